@@ -75,7 +75,7 @@ export interface ShardRecord {
   readonly epoch: number
   /** Unique to the compare-and-swap that issued this epoch. */
   readonly election: string
-  /** Replica ids. */
+  /** Replica ids. Empty while a recovery has not found enough of the shard's replicas to rebuild its record. */
   readonly members: readonly string[]
   /** During a replica change, the set that will replace `members`. */
   readonly next?: readonly string[] | undefined
@@ -86,6 +86,8 @@ export interface ShardRecord {
   readonly forming: boolean
   /** The epoch of the last forced recovery. */
   readonly forcedAt?: number | undefined
+  /** The first revision of the history that it starts. */
+  readonly forcedRevision?: number | undefined
 }
 
 /** A small document that all nodes share, such as the users. */

@@ -121,6 +121,13 @@ export class ClusterClient {
   }
 }
 
+/** The `directory` of the seed of a standby region. Its shards have no records until it is promoted. */
+export const standbySeed = 'region'
+
+export function isStandby({ seed }: ClusterRecord): boolean {
+  return seed?.directory === standbySeed
+}
+
 /** The shard whose record has this key, if any. */
 export function shardOfKey(key: string): number | undefined {
   return key.startsWith('shards/') ? Number(key.slice('shards/'.length)) : undefined

@@ -2,6 +2,8 @@
 
 export { defaultShardCount, place } from '@orbitkv/placement'
 export { checkCoordinator } from './admin/conditions.ts'
+export type { NewSource } from './admin/copies.ts'
+export type { ForcedPlan, LostShard } from './admin/forced.ts'
 export { drainNode, removeNode, shardsOn, undrainNode } from './admin/nodes.ts'
 export { recoverCluster, type ShardRecovery } from './admin/recover.ts'
 export { resetShardTime } from './admin/reset-time.ts'
@@ -25,7 +27,7 @@ export {
 } from './admin/status.ts'
 export { requestTransfer } from './admin/transfer.ts'
 export { type ShardCheck, verifyCluster, verifyShard } from './admin/verify.ts'
-export { ClusterClient } from './client.ts'
+export { ClusterClient, standbySeed } from './client.ts'
 export type { NodeCondition } from './condition.ts'
 export { clusterErrors } from './errors.ts'
 export { GuardedClock } from './guarded-clock.ts'

@@ -27,6 +27,7 @@ import {
 } from '@orbitkv/routing'
 import type { Connection, Timer } from '@orbitkv/runtime'
 import { loadAndRun, readOwnership } from '@orbitkv/shard'
+import { serveCopies } from './admin/copies.ts'
 import { serveTimeReset } from './admin/reset-time.ts'
 import { serveVerification } from './admin/verify.ts'
 import { BusySignal } from './busy-signal.ts'
@@ -211,10 +212,13 @@ export class ClusterNode implements Locator {
       await this.#checkClock(shard)
       return this.replica(shard).lead(election)
     })
-    // A node that has lost its coordinator cannot join, and must still take part in a forced recovery.
-    workers.handleShard<[number, { dryRun: boolean }]>('salvage', shardOf, ([shard, request]) =>
-      (this.#supervisors.get(shard)?.replica ?? this.replica(shard)).salvage(request),
-    )
+    serveCopies({
+      ...this.#options,
+      client: this.client,
+      workers,
+      supervisors: this.#supervisors,
+      supervise: (shard) => this.#supervisor(shard),
+    })
     workers.handleShard<Call>(
       'call',
       ({ shard }) => shard,

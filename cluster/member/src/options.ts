@@ -30,6 +30,19 @@ export interface Seed {
   read(shard: number): AsyncIterable<Uint8Array>
 }
 
+/** A shard's state, and when it was written. */
+export interface ShardPoint {
+  readonly revision: number
+  readonly time: number
+}
+
+/** The cluster's backups, from which a recovery can restore one shard. Both methods throw the errors of a restore. */
+export interface ShardBackups {
+  newest(cluster: string, shard: number): Promise<ShardPoint>
+  /** Writes the newest state as a closed store at `path`. It resumes an interrupted call. */
+  restore(cluster: string, shard: number, path: string): Promise<void>
+}
+
 export interface NodeOptions extends ClientOptions {
   readonly nodeId: string
   readonly zone: string
@@ -45,6 +58,8 @@ export interface NodeOptions extends ClientOptions {
   readonly seed?: Seed | undefined
   readonly path: string
   readonly storage: ReplicaStorage
+  /** Absent if the node has no backup target. */
+  readonly backups?: ShardBackups | undefined
   /** The monitor that watches the disk of `storage`. Without one, the node does not see the disk's errors. */
   readonly diskMonitor?: DiskMonitor | undefined
   /** The clock that `storage` gives to the stores. The node keeps it at the cluster's time. */

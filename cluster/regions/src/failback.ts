@@ -1,7 +1,7 @@
 /** The writes in a former primary's replica that never reached the promoted region. */
 
 import { hasCode, MiB, type OrbitError } from '@orbitkv/base'
-import { type CommittedBatch, copyKey, copyValue, epochKeyspace, type RecordView } from '@orbitkv/engine'
+import { type CommittedBatch, copyKey, copyValue, epochKeyspace, type RecordView, startsHistory } from '@orbitkv/engine'
 import { decodeShipped } from '@orbitkv/log'
 import { type SlotRange, slotOf } from '@orbitkv/routing'
 import { ownershipKeyspace } from '@orbitkv/shard'
@@ -25,6 +25,12 @@ const readBytesMax = 4 * MiB
 const isBookkeeping = (keyspace: number): boolean => preparedKeyspace <= keyspace && keyspace <= ownershipKeyspace
 /** Whether a keyspace holds a Redis database (docs/formats/redis-collections-v2.md). All protocols use database 0. */
 const hasUserKeys = (keyspace: number): boolean => keyspace === 0 || (64 < keyspace && keyspace < 80)
+
+/** Whether a batch has more than the records of transactions, splits, elections and the store's own upkeep. */
+export function holdsUserData({ records }: CommittedBatch): boolean {
+  for (const { keyspace } of records) if ((keyspace === 0 || keyspace > 31) && !isBookkeeping(keyspace)) return true
+  return false
+}
 
 /**
  * Yields the records after the shard's cut. A shard created by a later split has no cut, so its records start at its
@@ -79,7 +85,7 @@ class LossFilter {
     // dependency, the decision is no later than the latest ones recorded.
     if (endsPart && this.#isInCut(raised.length > 0 ? raised : [...this.#dependencies])) return []
     return records.filter((record) => {
-      if (record.keyspace === epochKeyspace || isBookkeeping(record.keyspace)) return false
+      if (record.keyspace === epochKeyspace || startsHistory(record) || isBookkeeping(record.keyspace)) return false
       return record.kind === 'delete-range' ? !isOwnershipChanged : !this.#isSwept(record)
     })
   }

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { seedsFor } from '@orbitkv/base'
-import { ClusterClient, clusterStatus, requestSplit } from '@orbitkv/cluster'
+import { ClusterClient, clusterStatus, recoverCluster, requestSplit, verifyCluster } from '@orbitkv/cluster'
 import type { Coordinator } from '@orbitkv/coordination'
 import { type Change, putChange } from '@orbitkv/engine'
 import { SlotMap } from '@orbitkv/routing'
@@ -64,6 +64,10 @@ class Regions {
       swapsMax-- > 0 ? real.swap(request) : Promise.reject(new Error('died'))
     const settings = { secret: 'simulation', electionTimeoutMs: 2000, randomUint32: () => random.uint32() }
     return new ClusterClient({ ...settings, clock, network, coordinator: { ...real, swap } })
+  }
+
+  emptyCoordinator(): void {
+    this.#coordinator.restore(0)
   }
 
   async startPrimary(): Promise<void> {
@@ -236,6 +240,46 @@ test('a standby behind the retained log resynchronizes from a snapshot, and is n
     assert.ok(world.trace.some((line) => line.includes('from a snapshot')))
     const { role, shards } = await regionStatus(regions.admin())
     assert.deepEqual([role, ...shards.map(({ lagMs }) => lagMs! < 2000)], ['standby', true, true])
+  })
+})
+
+test('a standby verifies, stays a standby through a recovery, and follows a forced recovery of its primary', async () => {
+  const regions = new Regions(2)
+  const { world, primary, standby } = regions
+  const verify = async () => (await verifyCluster(admin, () => {})).shards.map(({ result }) => result)
+  const admin = regions.admin()
+  await world.run(async () => {
+    await regions.startPrimary()
+    await regions.startStandby()
+    await regions.mark(5)
+    await regions.untilCaughtUp(standby[0])
+    regions.emptyCoordinator()
+    const peers = [{ host: standby[0].name, port: peerPort }]
+    const recovered = await recoverCluster(admin, { peers, acceptDataLoss: true })
+    assert.deepEqual(
+      recovered.map(({ action }) => action),
+      ['unchanged', 'unchanged'],
+    )
+    await regions.until(async () => (await clusterStatus(admin)).health === 'standby')
+    assert.deepEqual(await verify(), ['ok', 'ok'])
+    await assert.rejects(standby[0].call(0, 'marks', '999'), { code: 'region.read_only' })
+
+    const [behind, ...lost] = primary
+    await behind.stop()
+    await lost[0].call(0, 'marks', '100')
+    await regions.until(async () => (await regions.marksOn(standby[1], 1)).includes('100'))
+    for (const machine of lost) machine.crash()
+    await regions.start(behind)
+    await world.clock.sleep(1000)
+    await recoverCluster(world.admin, { peers: [], acceptDataLoss: true })
+    await behind.call(0, 'marks', '101', { timeoutMs: 60_000 })
+    regions.acknowledged.push('101')
+    await regions.untilCaughtUp(standby[1])
+    assert.deepEqual(await regions.marksOn(standby[1], 1), regions.acknowledged.toSorted())
+    behind.crash()
+    const issued = new Map((await promoteRegion(admin)).cut).get(0)!
+    const { revision } = await standby[0].call(0, 'marks', '102', { timeoutMs: 60_000 })
+    assert.ok(revision > issued + 1e9, 'a promotion skips the revisions that may not have arrived')
   })
 })
 

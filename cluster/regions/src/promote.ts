@@ -7,6 +7,7 @@
  */
 
 import type { ClusterClient } from '@orbitkv/cluster'
+import { historyRevisionStep } from '@orbitkv/engine'
 import { regionErrors } from './errors.ts'
 import {
   byShard,
@@ -25,6 +26,8 @@ import { callAll, type RegionRecord, readRegion, regionDocument, writeRegion } f
  * regions apart.
  */
 const epochGapMin = 2 ** 20
+/** It differs from the step of a forced recovery, which the former primary may have had without sending it. */
+const revisionStep = 5 * historyRevisionStep
 const settleRoundsMax = 64
 
 /** If it throws `region.not_standby`, `region.primary_alive` or `region.incomplete`, the region is not promoted. */
@@ -93,8 +96,13 @@ async function createShards(client: ClusterClient): Promise<void> {
     if (replicas.length === 0) {
       throw regionErrors.incomplete({ problem: `the nodes with shard ${shard} are down; start one and try again` })
     }
+    const lastEpoch = Math.max(...replicas.map(({ epoch }) => epoch))
     await client.metadata.swap('shards', shard, undefined, {
-      epoch: Math.max(...replicas.map(({ epoch }) => epoch)) + gap,
+      epoch: lastEpoch + gap,
+      // The writes that had not arrived are lost, so a history starts. It is dated to the last epoch of the log, which
+      // lets another standby that has reached that epoch follow without a snapshot.
+      forcedAt: lastEpoch,
+      forcedRevision: revision + revisionStep,
       election: client.newId(),
       members: replicas.map(({ replica }) => replica),
       learners: [],

@@ -1,6 +1,6 @@
 /** A region's record in its coordinator, and the calls between nodes. Spec: docs/formats/region-v1.md */
 
-import type { ClusterClient } from '@orbitkv/cluster'
+import { type ClusterClient, standbySeed } from '@orbitkv/cluster'
 import type { ClusterRecord, SharedRecord } from '@orbitkv/coordination'
 import type { EpochStart } from '@orbitkv/engine'
 import type { SlotMapData, SlotRange } from '@orbitkv/routing'
@@ -23,7 +23,7 @@ export interface StandbySeed extends NonNullable<ClusterRecord['seed']> {
   readonly firstSlots: readonly (readonly [shard: number, slot: number])[]
 }
 
-export const seedDirectory = 'region'
+export const seedDirectory: string = standbySeed
 export const regionDocument = 'region'
 
 export function readRegion({ metadata, config }: Pick<ClusterClient, 'metadata' | 'config'>): RegionRecord {

@@ -6,7 +6,7 @@
 
 import { hasCode, MiB, minute } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
-import { type LogSnapshot, retryCold } from '@orbitkv/engine'
+import { type LogSnapshot, readHistories, retryCold } from '@orbitkv/engine'
 import { commonPosition, nodeOf } from '@orbitkv/replication'
 import { routingErrors, serviceShardMin } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
@@ -110,6 +110,9 @@ export class Source {
     try {
       const reply = await retryCold((): ReadReply | undefined => {
         if (commonPosition(log.epochs(), epochs, head) < head) return undefined
+        // The copy that a forced recovery starts from may differ from the original at the same positions and epochs.
+        const forcedAt = readHistories(store.owner).at(-1)?.epoch ?? 0
+        if (head > 0 && (epochs.at(-1)?.epoch ?? 0) < forcedAt) return undefined
         const batches = log.read(head, replyBytesMax)
         return { kind: 'log', batches: batches?.bytes, isCaughtUp: (batches?.last ?? head) === log.head }
       })

@@ -113,9 +113,9 @@ export class ReplicaDirectory {
     return store
   }
 
-  async setFence({ epoch, election, members, next, forming, forcedAt }: Fence): Promise<void> {
+  async setFence({ epoch, election, members, next, forming, forcedAt, forcedRevision }: Fence): Promise<void> {
     assert(epoch > this.fence.epoch, 'a fence only rises')
-    await this.#save({ ...this.#state, fence: { epoch, election, members, next, forming, forcedAt } })
+    await this.#save({ ...this.#state, fence: { epoch, election, members, next, forming, forcedAt, forcedRevision } })
   }
 
   async setHold(holdMs: number): Promise<void> {

@@ -46,6 +46,8 @@ export const snapshotWanted = -1
 export interface SalvagedCopy {
   readonly head: Entry & { readonly replica: ReplicaId }
   readonly revision: number
+  /** When that revision was written, if the copy is an open store. */
+  readonly time?: number | undefined
   /** What is missing from it, in words. */
   readonly losses: readonly string[]
   /** Why a copy that reaches further cannot be used. */
@@ -155,7 +157,7 @@ export interface ReplicaContext {
   readonly node: string
   readonly path: string
   readonly storage: ReplicaStorage
-  readonly host: Pick<ShardHost, 'attach' | 'detach' | 'drain' | 'router'>
+  readonly host: Pick<ShardHost, 'attach' | 'detach' | 'drain' | 'router' | 'narrowOwnership'>
   readonly clock: Clock
   readonly tickMs: number
   readonly throttle: Throttle

@@ -298,10 +298,13 @@ export class Replica implements ReplicaProtocol {
       const { id, fence } = this.#directory
       assert(fence.election === election, 'a replica leads only the epoch of its fence')
       const leader = new Leader(this.#context, { id, fence, log: this.store.log }, () => this.#updateHost())
-      this.store.lead(fence.epoch, leader)
+      const forced =
+        fence.forcedAt === undefined ? undefined : { epoch: fence.forcedAt, revision: fence.forcedRevision }
+      this.store.lead(fence.epoch, leader, forced)
       this.#leader = leader
       this.#ledEpoch = fence.epoch
       leader.setLearners([])
+      if (forced !== undefined) this.#context.host.narrowOwnership(this.#context.shard, this.store)
       this.#updateHost()
       this.#context.report('info', 'leading', { epoch: fence.epoch })
     })
@@ -439,6 +442,12 @@ export class Replica implements ReplicaProtocol {
       }
       return { head: { ...head, replica: this.id }, revision, losses, problem }
     })
+  }
+
+  /** For a forced recovery: makes the closed store at `path` its store, under a new identity. */
+  restartFrom(path: string): Promise<void> {
+    const move = async (target: string): Promise<void> => this.#context.storage.disk.rename(path, target)
+    return this.#mutex.run(() => this.#reopen(() => this.#directory.restartFrom(move)))
   }
 
   /** The other voters that are damaged. Empty below cluster version 2, which added the calls that read from them. */

@@ -8,7 +8,16 @@ export {
   type ClusterRestoreReport,
 } from './cluster/restore.ts'
 export type { RestoredShardOptions } from './cluster/shard.ts'
-export { checkSet, claimsOf, type PlannedStore, planStore, type RestoreSource, slotMapOf, slotsOf } from './plan.ts'
+export {
+  checkSet,
+  claimsOf,
+  cutOfTails,
+  type PlannedStore,
+  planStore,
+  type RestoreSource,
+  slotMapOf,
+  slotsOf,
+} from './plan.ts'
 export { pruneSet } from './prune.ts'
 export {
   BackupService,
@@ -18,5 +27,7 @@ export {
   type RequestedKind,
   type StoreBackup,
 } from './service.ts'
+export { shardBackups } from './shard-backups.ts'
+export { BackupTail } from './tail.ts'
 export { BackupTarget } from './target.ts'
-export { verifySet } from './verify.ts'
+export { type RestorePoint, verifySet } from './verify.ts'

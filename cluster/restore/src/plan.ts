@@ -2,11 +2,14 @@
 
 import { type BackupRepository, backupErrors, type Moment, planShard, type RestorePlan } from '@orbitkv/backup'
 import { hasCode } from '@orbitkv/base'
+import { highestCut } from '@orbitkv/regions'
 import { type SlotAssignment, SlotMap, serviceShardMin, slotCount } from '@orbitkv/routing'
 import { readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { BackupSet } from './catalog.ts'
+import type { BackupTail } from './tail.ts'
 import type { BackupTarget } from './target.ts'
+import { assertNoLostNeeds, suspectEndOf, withoutAbandoned } from './unrecorded.ts'
 
 /** What is restored. */
 export interface RestoreSource {
@@ -20,6 +23,13 @@ export interface PlannedStore {
   readonly directory: string
   readonly vault: BackupRepository
   readonly plan: RestorePlan
+}
+
+/** The revision to which each shard is restored. Throws `backup.unrecorded_recovery`. */
+export function cutOfTails(tails: readonly BackupTail[], where: string): Map<number, number> {
+  const suspects = new Map(tails.map((tail) => [tail.shard, suspectEndOf(tail)]))
+  for (const tail of tails) assertNoLostNeeds(tail, (shard) => suspects.get(shard), where)
+  return highestCut(new Map(tails.map((tail) => [tail.shard, tail])))
 }
 
 /** The slots that a restored shard owns by its own records. */
@@ -79,7 +89,8 @@ export async function planStore(
   const members = set.members.filter((member) => member.shard === shard)
   const { directory } = members[0]
   const vault = repository.at(directory)
-  const histories = await Promise.all(members.map(({ storeId }) => vault.history(storeId)))
+  const all = await Promise.all(members.map(({ storeId }) => vault.history(storeId)))
+  const histories = await withoutAbandoned(vault, all, moment)
   const replicas = histories.map(({ manifests }) => manifests)
   const unreadable = histories.map((history) => history.unreadable)
   try {

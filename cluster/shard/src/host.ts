@@ -81,6 +81,20 @@ export class ShardHost implements Endpoint {
     await this.#shards.get(id)?.commit()
   }
 
+  /**
+   * Gives up the slots that the slot map assigns to other shards. Call it before attaching a leader's store that a forced
+   * recovery may have taken back to before a split.
+   */
+  narrowOwnership(id: number, store: Store): void {
+    const { slots } = this.router
+    const [range] = slots.rangesOf(id)
+    if (range === undefined) return
+    const { first, last } = range
+    const owned = readOwnership(store.owner)
+    const isWider = owned === undefined ? slots.version > 1 : owned.first < first || owned.last > last
+    if (isWider) this.#writeOwnership(store, { first, last: Math.min(last, owned?.last ?? last), isSwept: false })
+  }
+
   /** Stops the shard's services. The store stays open. */
   detach(id: number): void {
     const shard = this.#shards.get(id)

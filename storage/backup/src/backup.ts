@@ -276,6 +276,7 @@ class Backup {
       finishedAt: this.#options.clock.now(),
       end: logEndOf(this.#options.disk, hold),
       oldest: isArchive ? (chain.manifests.findLast(isComplete)?.oldest ?? hold.oldest) : hold.oldest,
+      ...(hold.histories && { histories: hold.histories }),
       ...(isArchive ? {} : { contents: hold.contents, coldObjects }),
       files: files.map(describeFile),
       pieces,

@@ -42,7 +42,11 @@ export const backupErrors = defineErrors('backup', {
   shard_missing: { retry: 'no', text: '{where} has no backup of shard {shard}, so the restore would lack keys' },
   inconsistent: {
     retry: 'no',
-    text: 'in {where}, shard {shard} has part of a transaction that the backup of shard {other} lacks; restore an earlier time with --at',
+    text: 'in {where}, shard {shard} has part of a transaction that the backup of shard {other} lacks, or that a forced recovery by release 0.4.0 or earlier lost; restore an earlier time with --at',
+  },
+  unrecorded_recovery: {
+    retry: 'no',
+    text: 'in {where}, shard {shard} depends on writes that a forced recovery of shard {other} lost, and the release that made these backups did not record that; restore a backup made after the upgrade, a time before {time} with --at, or each shard alone with --from TARGET/DIRECTORY',
   },
   needs_time: {
     retry: 'no',

@@ -8,6 +8,7 @@ export { backupErrors } from './errors.ts'
 export { type BackupKind, type History, isComplete, type Manifest, type Unreadable } from './manifest.ts'
 export type { Moment, RestorePlan } from './plan.ts'
 export { type PruneOptions, type PruneReport, pruneBackups } from './prune.ts'
+export { readLog } from './read-log.ts'
 export {
   BackupRepository,
   /** @deprecated Use `BackupRepository`. */

@@ -8,7 +8,7 @@
  * 3. Sequence numbers increase. If two backups finish with the same number, one is refused.
  */
 
-import type { HeldColdObject, HeldContents } from '@orbitkv/engine'
+import type { HeldColdObject, HeldContents, HistoryStart } from '@orbitkv/engine'
 
 export const formatVersion = 1
 
@@ -63,6 +63,8 @@ export interface Manifest {
    * preceding full or incremental backup.
    */
   readonly oldest: { readonly revision: number; readonly time: number }
+  /** The histories that the store had started by `end`, oldest first. Release 0.4.0 and earlier omit it. */
+  readonly histories?: readonly HistoryStart[]
   /** The store's own manifest. Absent in an archive, which holds only part of the log. */
   readonly contents?: HeldContents
   /** All files of the store or, in an archive, the log segments that it copied from. */

@@ -8,7 +8,7 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import { type CommittedBatch, shardsFileName } from '@orbitkv/engine'
+import { type CommittedBatch, historyRevisionStep, shardsFileName } from '@orbitkv/engine'
 import { decodeSegment, entriesOf, manifestName, restoreStore, storeFilePath } from '@orbitkv/log'
 import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFileSynced } from '@orbitkv/runtime'
 import { createRestoredCatalog } from '@orbitkv/tiering'
@@ -19,11 +19,6 @@ import type { BackupRepository } from './repository.ts'
 
 /** The marker file of an unfinished restore. */
 const markerName = 'restore.unfinished'
-/**
- * How many revisions a restored store skips, so that it does not reuse those of writes made after the last backup. This
- * covers about 15 minutes at a million writes per second.
- */
-export const revisionStepDefault = 1_000_000_000
 
 export interface RestoreOptions {
   readonly vault: BackupRepository
@@ -73,7 +68,7 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
 
 /** Downloads the files of a plan. */
 export async function stageRestore(first: RestorePlan, options: RestoreOptions): Promise<StagedRestore> {
-  const { disk, clock, randomUint32, path, moment, revisionStep = revisionStepDefault } = options
+  const { disk, clock, randomUint32, path, moment, revisionStep = historyRevisionStep } = options
   await claimDirectory(disk, path)
   const plan = await download(first, options)
   function* allBatches(): Generator<CommittedBatch> {
@@ -96,7 +91,7 @@ export async function stageRestore(first: RestorePlan, options: RestoreOptions):
     },
     async finish(revisionMax = limit.revision) {
       if (plan.coldObjects.length > 0) await createRestoredCatalog(disk, path, plan.coldObjects, randomUint32)
-      const revisionNext = plan.revisionSeen + revisionStep
+      const revisionNext = first.revisionSeen + revisionStep
       const { storeId, revision, time } = await restoreStore(path, {
         disk,
         clock,

@@ -6,8 +6,9 @@
  * member for each replica that has led it.
  */
 
+import type { HistoryStart } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
-import type { Manifest, Unreadable } from './manifest.ts'
+import type { History, Manifest, Unreadable } from './manifest.ts'
 import { assertNoneNewer, type Moment, planRestore, type RestorePlan } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
 
@@ -51,9 +52,19 @@ export function isMember(value: unknown, key: string): value is SetMember {
   )
 }
 
+/** The backups of one replica, as seen from a restore point. */
+interface Candidate extends History {
+  /** The histories that had started at the restore point. */
+  readonly started: readonly HistoryStart[]
+  /** The replica abandoned the history of the restore point here. */
+  readonly parting: HistoryStart['parent'] | undefined
+  /** How far its backups reach in the history of the restore point. */
+  readonly revision: number
+}
+
 /**
- * Plans the restore of one shard from the backups of its replicas, which share log positions. `unreadable` has the
- * unreadable manifests of each replica.
+ * Plans the restore of one shard from the backups of its replicas. It follows the history that the shard was in at the
+ * restore point, however far an abandoned one reaches. `unreadable` has the unreadable manifests of each replica.
  */
 export function planShard(
   replicas: readonly (readonly Manifest[])[],
@@ -61,17 +72,25 @@ export function planShard(
   where: string,
   unreadable: readonly (readonly Unreadable[])[] = [],
 ): RestorePlan {
-  const histories = replicas.map((manifests, index) => ({ manifests, unreadable: unreadable[index] ?? [] }))
-  const endOf = (manifests: readonly Manifest[]): number => Math.max(...manifests.map(({ end }) => end.position))
-  const newestFirst = histories.toSorted((a, b) => endOf(b.manifests) - endOf(a.manifests))
+  const all = replicas.map((manifests, index) =>
+    candidateOf({ manifests, unreadable: unreadable[index] ?? [] }, moment),
+  )
+  const positionOf = ({ manifests }: History): number => Math.max(0, ...manifests.map(({ end }) => end.position))
+  const newestFirst = all
+    .filter((one) => !all.some((other) => supersedes(other.started, one.started)))
+    .sort((a, b) => b.revision - a.revision || Number(!b.parting) - Number(!a.parting) || positionOf(b) - positionOf(a))
   // A replica whose backups end before the restore point may lack the last writes up to it.
-  const reaching = newestFirst.filter(({ manifests }) => manifests.some(({ end }) => reaches(end, moment)))
+  const reaching = newestFirst.filter(
+    ({ manifests, parting }) =>
+      manifests.some(({ end }) => reaches(end, moment)) && (!parting || reaches(parting, moment)),
+  )
+  const revisionSeen = replicas.flat().reduce((seen, { end }) => Math.max(seen, end.revision), 0)
   let failure: unknown
   for (const history of reaching.length > 0 ? reaching : [newestFirst[0] ?? { manifests: [], unreadable: [] }]) {
     try {
       const plan = planRestore(history, moment, where)
-      for (const other of histories) assertNoneNewer(other, plan.last, moment, where)
-      return plan
+      for (const other of all) assertNoneNewer(other, plan.last, moment, where)
+      return { ...plan, revisionSeen }
     } catch (error) {
       failure ??= error
     }
@@ -79,7 +98,26 @@ export function planShard(
   throw failure
 }
 
-function reaches(end: Manifest['end'], moment: Moment): boolean {
+function candidateOf(history: History, moment: Moment): Candidate {
+  const starts = history.manifests.findLast(({ histories }) => histories !== undefined)?.histories ?? []
+  const isLater = ({ revision, time }: HistoryStart): boolean =>
+    moment !== undefined && ('revision' in moment ? revision > moment.revision : time > moment.time)
+  const count = starts.findLastIndex((start) => !isLater(start)) + 1
+  const parting = starts[count]?.parent
+  const revision = parting?.revision ?? Math.max(-1, ...history.manifests.map(({ end }) => end.revision))
+  return { ...history, started: starts.slice(0, count), parting, revision }
+}
+
+/** Whether the shard left the last history of `older` for that of `newer`. */
+function supersedes(newer: readonly HistoryStart[], older: readonly HistoryStart[]): boolean {
+  const has = (starts: readonly HistoryStart[], start: HistoryStart | undefined): boolean =>
+    start === undefined || starts.some(({ revision, time }) => revision === start.revision && time === start.time)
+  if (has(older, newer.at(-1))) return false
+  // Neither descends from the other if a second recovery started from a copy that had missed the first.
+  return has(newer, older.at(-1)) || newer.at(-1)!.time > older.at(-1)!.time
+}
+
+function reaches(end: HistoryStart['parent'], moment: Moment): boolean {
   if (moment === undefined) return false
   return 'revision' in moment ? end.revision >= moment.revision : end.time > moment.time
 }

@@ -13,6 +13,7 @@
  *    part of a batch.
  */
 
+import type { HistoryStart } from './histories.ts'
 import type { RecordView } from './record.ts'
 import type { LogReplication } from './replication.ts'
 import type { EngineTiers, Tiering } from './tiers.ts'
@@ -158,6 +159,8 @@ export interface FilesHold {
   readonly time: number
   /** The oldest revision in the files, and a time at which it was current. */
   readonly oldest: { readonly revision: number; readonly time: number }
+  /** The histories that the files have been through, oldest first. The store adds them. */
+  readonly histories?: readonly HistoryStart[]
   /** Verifies the table files among `files`, whose checksums cannot be checked while copying. Fails with `engine.corrupt`. */
   verify?(files: readonly HeldFile[], pace: Pace): Promise<void>
   /** Releases the given files, or all of them. They must not be used afterwards. */

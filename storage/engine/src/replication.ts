@@ -1,13 +1,13 @@
 /** The part of a log that replication uses: shipping batches, epochs and snapshots. */
 
-import type { Change } from './contract.ts'
+import type { Batch, Change } from './contract.ts'
 
 /**
  * The keyspace that records where each epoch (leader term) starts. As ordinary records, these entries are truncated,
  * compacted and copied along with the data. Spec: docs/formats/replica-v1.md
  */
 export const epochKeyspace = 5
-/** The keyspace that records the revision up to which history has been compacted. */
+/** The keyspace that records the revision up to which history has been compacted, and the histories (histories.ts). */
 export const historyKeyspace = 4
 
 /**
@@ -49,8 +49,11 @@ export interface LogReplication {
   readonly isDiskFull: boolean
   /** Every epoch above 0 in the log, published or not, ascending. */
   epochs(): readonly EpochStart[]
-  /** Appends the first batch of an epoch and returns its position. Later batches belong to it. Throws `engine.stale_epoch`. */
-  startEpoch(epoch: number): number
+  /**
+   * Appends the first batch of an epoch and returns its position. Later batches belong to it. The batch takes no revision
+   * unless `first` adds changes to it. Throws `engine.stale_epoch`.
+   */
+  startEpoch(epoch: number, first?: Pick<Batch, 'changes' | 'revision' | 'time'>): number
   /**
    * Reads the batches after position `after`, published or not. Returns at least one batch, and more while they fit in
    * `bytesMax`, or undefined at the end of the log. Throws `engine.compacted` if they are no longer retained, and inside an

@@ -6,11 +6,25 @@
  */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
-import { type Change, copyValue, type Engine, engineErrors, Loads, putChange, retryCold } from '@orbitkv/engine'
+import {
+  type Batch,
+  type Change,
+  copyValue,
+  type Engine,
+  engineErrors,
+  historyChange,
+  historyRevisionStep,
+  Loads,
+  latest,
+  putChange,
+  readHistories,
+  retryCold,
+} from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
 import { historyKeyspace } from './keyspaces.ts'
+import type { ForcedRecovery } from './replication/types.ts'
 
 const tickMs = 1000
 /** The maximum number of `Engine.retain` calls in one `tick`. Each call drops a bounded number of old versions. */
@@ -75,6 +89,8 @@ class RevisionPin implements Pin {
 }
 
 export class History {
+  /** How many histories the store has started (histories.ts in @orbitkv/engine). Each has a record. */
+  startCount = 0
   readonly #engine: Engine
   readonly #clock: Clock
   readonly #config: StoreConfig
@@ -92,6 +108,7 @@ export class History {
     this.#config = config
     try {
       this.reload()
+      this.startCount = readHistories(engine).length
     } catch (error) {
       // If the record is corrupt, the store opens without it, and at worst serves history that was discarded.
       if (!hasCode(error, 'engine.corrupt')) throw error
@@ -103,7 +120,10 @@ export class History {
   reload(): void {
     const record = this.#engine.get(historyKeyspace, empty, 0, 0)
     if (record === undefined) return
-    this.#compactedTo = Math.max(this.#compactedTo, new DataView(copyValue(record).buffer).getFloat64(0))
+    const revision = new DataView(copyValue(record).buffer).getFloat64(0)
+    if (revision <= this.#compactedTo) return
+    this.#compactedTo = revision
+    this.startCount = readHistories(this.#engine).length
   }
 
   get snapshotsOpen(): number {
@@ -149,6 +169,17 @@ export class History {
     const value = new Uint8Array(8)
     new DataView(value.buffer).setFloat64(0, revision)
     return putChange(historyKeyspace, empty, value)
+  }
+
+  /** The batch that starts a new history after a forced recovery, or undefined if the log already has it. */
+  startAfter(forced: ForcedRecovery, time: number): Batch | undefined {
+    const engine = this.#engine
+    if (readHistories(engine, latest).some(({ epoch }) => epoch >= forced.epoch)) return undefined
+    const parent = { revision: engine.appendedRevision, time: engine.appendedTime }
+    const { epoch, revision: chosen = 0 } = forced
+    const revision = chosen > parent.revision ? chosen : parent.revision + historyRevisionStep
+    const start = historyChange({ revision, time, cause: 'recovery', epoch, parent })
+    return { changes: [start, this.compactChange(revision)], revision, time }
   }
 
   /** Makes earlier revisions unreadable immediately. They are discarded once no pin needs them. */

@@ -17,6 +17,7 @@ import {
   type Keyspace,
   published,
   putChange,
+  readHistories,
 } from '@orbitkv/engine'
 import { type Clock, type MemoryShare, type RandomUint32, realRandomUint32 } from '@orbitkv/runtime'
 import { StoreBatch } from './batch.ts'
@@ -38,7 +39,7 @@ import { ReadMeter } from './read-meter.ts'
 import { StoreReader, toBytes } from './reader.ts'
 import { contentHash } from './replication/content-hash.ts'
 import { StoreReplicaLog } from './replication/replica-log.ts'
-import type { CommitPolicy, Role } from './replication/types.ts'
+import type { CommitPolicy, ForcedRecovery, Role } from './replication/types.ts'
 import { StoreSnapshot } from './snapshot.ts'
 import { SpaceGuard } from './space-guard.ts'
 import { SteadyClock } from './steady-clock.ts'
@@ -144,15 +145,16 @@ export class EngineStore extends StoreReader implements Store {
     return this.#requireLog()
   }
 
-  lead(epoch: number, policy?: CommitPolicy): number {
+  lead(epoch: number, policy?: CommitPolicy, forced?: ForcedRecovery): number {
     this.assertReadable()
     this.#writes.queue.drain()
-    const position = this.#requireLog().startEpoch(epoch)
+    const first = forced && this.#history.startAfter(forced, this.#writes.now())
+    const position = this.#requireLog().startEpoch(epoch, first)
     this.follow()
     this.#gate.lead(policy)
     this.#writes.start()
     this.#rebuildCache()
-    this.#writes.settleInBackground()
+    this.#writes.settleInBackground(first && (() => this.#history.reload()))
     return position
   }
 
@@ -369,6 +371,8 @@ export class EngineStore extends StoreReader implements Store {
     const stats = this.engine.stats()
     return {
       ...stats,
+      // A restored store has as many keys as its original.
+      keysLive: stats.keysLive - this.#history.startCount,
       path: this.path,
       backend: this.engine.name,
       durability: this.#config.durability as Durability,
@@ -412,8 +416,11 @@ export class EngineStore extends StoreReader implements Store {
   async holdFiles(): Promise<FilesHold> {
     this.assertReadable()
     this.#writes.queue.drain()
-    if (this.engine.holdFiles !== undefined) return this.engine.holdFiles()
-    throw engineErrors.not_supported({ engine: this.engine.name, what: 'be copied by files' })
+    const { engine } = this
+    if (engine.holdFiles === undefined)
+      throw engineErrors.not_supported({ engine: engine.name, what: 'be copied by files' })
+    const histories = readHistories(engine, published)
+    return Object.assign(await engine.holdFiles(), { histories })
   }
 
   close(): Promise<void> {

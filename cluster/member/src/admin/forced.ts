@@ -1,46 +1,107 @@
 /** The forced recovery of a shard that cannot elect a leader: which copy it starts from, and what that loses (rule 10). */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, messageOf } from '@orbitkv/base'
 import {
   compareEntries,
   type Fence,
   nodeOf,
-  type ReplicaId,
   type ReplicaStatus,
   type SalvagedCopy,
   votersOf,
 } from '@orbitkv/replication'
 import type { ClusterClient } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
-import { clusterErrors } from '../errors.ts'
+import type { ShardPoint } from '../options.ts'
+import type { NewSource } from './copies.ts'
 
-/** The copy that a shard would start from. */
+/** How many nodes are asked for a shard's backup. */
+const backupNodesMax = 3
+
+/** What a shard would start from. */
 export interface ForcedPlan {
   readonly id: number
+  readonly source: 'replica' | NewSource
   readonly node: string
   readonly revision: number
+  /** When that revision was written, if it is known. */
+  readonly time?: number | undefined
   /** What is lost, in words. */
   readonly losses: readonly string[]
+  /** The newest backup, if it reaches further than the source. */
+  readonly backup?: ShardPoint | undefined
+}
+
+/** A shard that has nothing to start from, unless the operator chooses a source. */
+export interface LostShard {
+  readonly id: number
+  /** Why each source cannot be used, in words. */
+  readonly problems: readonly string[]
+  readonly backup?: ShardPoint | undefined
 }
 
 export interface ForcedStart {
   readonly plan: ForcedPlan
-  /** Makes the copy ready to lead, and resolves to its identity. */
-  prepare(): Promise<ReplicaId>
+  /** Makes the copy ready to lead. */
+  prepare(): Promise<SalvagedCopy>
+}
+
+export interface ForcedScope {
+  readonly client: ClusterClient
+  readonly shard: number
+  readonly fence: Fence
+  readonly nodes: readonly NodeDescription[]
 }
 
 /** Chooses the copy that a shard would restart from. Nothing changes until the caller calls `prepare`. */
-export async function planForcedStart(
-  client: ClusterClient,
-  shard: number,
-  fence: Fence,
-  nodes: readonly NodeDescription[],
-): Promise<ForcedStart> {
-  // The order is fixed, so that among equal copies the recovery uses the one that the operator was shown.
-  const holders = nodes.filter(({ replicas }) => replicas.has(shard)).sort((a, b) => (a.node < b.node ? -1 : 1))
+export async function planForcedStart(scope: ForcedScope, source?: NewSource): Promise<ForcedStart | LostShard> {
+  const { client, shard: id, fence } = scope
+  // The order is fixed, so that among equal choices the recovery uses the one that the operator was shown.
+  const nodes = scope.nodes.toSorted((a, b) => (a.node < b.node ? -1 : 1))
+  const hosts = nodes.toSorted((a, b) => a.replicas.size - b.replicas.size)
+  const { host = hosts[0], backup, problem } = await findBackup(client, id, hosts)
+  const { best, problems } = await bestCopy({ ...scope, nodes })
+  if (source === 'nothing' || (source === 'backup' && backup !== undefined)) {
+    const point = source === 'backup' ? backup! : { revision: 0 }
+    const losses = [source === 'backup' ? 'all later writes' : 'all of its data']
+    if (best !== undefined && best.revision > point.revision)
+      losses.push(`the copy on ${best.holder.node}, which reaches revision ${best.revision}`)
+    return {
+      plan: { id, source, node: host.node, ...point, losses, backup: source === 'nothing' ? backup : undefined },
+      prepare: () => client.peers.call(host.record.endpoints.peer, 'restart', [id, source]),
+    }
+  }
+  if (best === undefined || source !== undefined) {
+    return { id, backup, problems: problem === undefined ? problems : [...problems, `no backup: ${problem}`] }
+  }
+  const heads = nodes.flatMap(({ replicas }) => replicas.get(id)?.head ?? [])
+  const missing = votersOf(fence).filter((voter) => !heads.some(({ replica, lost }) => replica === voter && !lost))
+  const tail = missing.length === 0 ? [] : [`any later writes that reached only ${missing.map(nodeOf).join(', ')}`]
+  return {
+    plan: {
+      id,
+      source: 'replica',
+      node: best.holder.node,
+      revision: best.revision,
+      time: best.time,
+      losses: [...tail, ...best.losses, ...problems],
+      backup: backup !== undefined && backup.revision > best.revision ? backup : undefined,
+    },
+    prepare: () => salvage(client, best.holder, id, false),
+  }
+}
+
+type HeldCopy = SalvagedCopy & { readonly holder: NodeDescription }
+
+/** The copy that reaches furthest, and why others cannot be used. */
+async function bestCopy({
+  client,
+  shard,
+  fence,
+  nodes,
+}: ForcedScope): Promise<{ best?: HeldCopy; problems: string[] }> {
   const problems: string[] = []
-  const copies: (SalvagedCopy & { readonly holder: NodeDescription })[] = []
-  for (const holder of holders) {
+  const copies: HeldCopy[] = []
+  for (const holder of nodes.filter(({ replicas }) => replicas.has(shard))) {
     try {
       const copy = await salvage(client, holder, shard, true)
       copies.push({ ...copy, holder })
@@ -51,22 +112,26 @@ export async function planForcedStart(
     }
   }
   const [best] = copies.sort((a, b) => compareEntries(b.head, a.head) || a.losses.length - b.losses.length)
-  if (best === undefined || (best.head.position === 0 && problems.length > 0))
-    throw clusterErrors.cannot_recover({
-      reason: `shard ${shard} would start empty; restore a backup (${problems.join('; ')})`,
-    })
-  const heads = holders.map(({ replicas }) => replicas.get(shard)!.head)
-  const missing = votersOf(fence).filter((voter) => !heads.some(({ replica, lost }) => replica === voter && !lost))
-  const tail = missing.length === 0 ? [] : [`any later writes that reached only ${missing.map(nodeOf).join(', ')}`]
-  return {
-    plan: {
-      id: shard,
-      node: best.holder.node,
-      revision: best.revision,
-      losses: [...tail, ...best.losses, ...problems],
-    },
-    prepare: async () => (await salvage(client, best.holder, shard, false)).head.replica,
+  // A node that has lost its disk has an empty replica, which is no copy of the shard.
+  const isCopy = best?.head.position > 0 || (fence.members.includes(best?.head.replica) && problems.length === 0)
+  return isCopy ? { best, problems } : { problems }
+}
+
+/** Asks the nodes in turn, because some may have no backup target or run an older release. */
+async function findBackup(
+  { peers }: ClusterClient,
+  shard: number,
+  nodes: readonly NodeDescription[],
+): Promise<{ host?: NodeDescription; backup?: ShardPoint; problem?: string }> {
+  let problem = 'the nodes run a release that cannot restore a single shard'
+  for (const host of nodes.slice(0, backupNodesMax)) {
+    try {
+      return { host, backup: await peers.call<ShardPoint>(host.record.endpoints.peer, 'backup-point', shard) }
+    } catch (error) {
+      if (!hasCode(error, 'peer.no_such_method')) problem = messageOf(error)
+    }
   }
+  return { problem }
 }
 
 /** A node of cluster version 1 lacks the `salvage` call, so its open store is the only copy that it offers. */

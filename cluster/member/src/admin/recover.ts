@@ -2,43 +2,117 @@
  * Rebuilds the coordinator's records from the nodes, and restarts shards that cannot elect a leader.
  *
  * Every fence names its replica set. If a quorum of the set in the highest fence answers, no later set can have taken
- * effect, since that would have fenced one of them. Nothing is written unless every shard can be recovered.
+ * effect, since that would have fenced one of them.
+ *
+ * Invariants:
+ * 1. Each shard is decided alone. One that cannot be recovered keeps no other down.
+ * 2. Such a shard has a record before the cluster has one. Otherwise a node would create it empty.
+ * 3. A shard that has yet to begin, because it is on standby or being restored, is left as it is.
  */
 
-import { coordinatorErrors, type ShardRecord } from '@orbitkv/coordination'
+import { type ClusterRecord, coordinatorErrors, type ShardRecord } from '@orbitkv/coordination'
+import { historyRevisionStep } from '@orbitkv/engine'
 import { electLeader, type Fence, isQuorum, nodeOf, type ReplicaStatus } from '@orbitkv/replication'
 import { SlotMap } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
-import { type ClusterClient, voterNodes } from '../client.ts'
+import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
 import { clusterErrors } from '../errors.ts'
-import { type ForcedPlan, type ForcedStart, planForcedStart } from './forced.ts'
+import type { NewSource } from './copies.ts'
+import { type ForcedPlan, type ForcedStart, type LostShard, planForcedStart } from './forced.ts'
 import { newestConfig, restoreConfig, restoreNodeRecords } from './restore-records.ts'
 
 /** A recovery skips this many epochs, because nodes that did not answer may have seen later, unfinished elections. */
 const epochGap = 1000
+/** It differs from the step of a restore, whose backup may not have seen the recovery. */
+const revisionStep = 10 * historyRevisionStep
+/** A shard that starts empty may have had any revision, so it skips this many above the highest of the cluster. */
+const emptyRevisionStep = 100 * historyRevisionStep
+/** The record of a shard whose replicas are unknown. Every fence is newer. */
+const vacant: ShardRecord = { epoch: 0, election: '', members: [], learners: [], forming: false }
+const actionOf = { replica: 'forced', backup: 'restored', nothing: 'emptied' } as const
 
 export interface RecoverOptions {
   /** Peer addresses to start from; the nodes there know the others. */
   readonly peers: readonly Address[]
   readonly acceptDataLoss: boolean
+  /** The shards to start from their newest backup or from nothing, instead of from a replica. */
+  readonly sources?: ReadonlyMap<number, NewSource>
   /** Called with what the forced shards would lose, before anything changes and even without `acceptDataLoss`. */
   readonly onForced?: (plans: readonly ForcedPlan[]) => unknown
+  /** Called with the shards that have nothing to start from, before anything changes. */
+  readonly onLost?: (shards: readonly LostShard[]) => unknown
+  /** Called for each shard once it is recovered, even if the recovery then fails for another. */
+  readonly onRecovered?: (shard: ShardRecovery) => unknown
 }
 
 export interface ShardRecovery {
   readonly id: number
-  /** `forced`: restarted from one copy, so acknowledged writes may be lost. */
-  readonly action: 'unchanged' | 'rebuilt' | 'forced'
+  /** Every action after the first two starts a new history, and may lose acknowledged writes. */
+  readonly action: 'unchanged' | 'rebuilt' | 'forced' | 'restored' | 'emptied'
   readonly nodes: readonly string[]
 }
 
+interface Survey {
+  readonly client: ClusterClient
+  readonly config: ClusterRecord
+  readonly nodes: readonly NodeDescription[]
+  /** The nodes that have not joined. */
+  readonly waiting: readonly string[]
+}
+
+interface Decision {
+  readonly id: number
+  readonly action: 'unchanged' | 'rebuilt' | 'forced'
+  readonly stored: ShardRecord | undefined
+  readonly fence: Fence
+  readonly replicas: readonly ReplicaStatus[]
+}
+
+/**
+ * Recovers every shard that it can. It then throws `cluster.majority_lost` if others wait for `acceptDataLoss`, or
+ * `cluster.cannot_recover` if they have nothing to start from.
+ */
 export async function recoverCluster(client: ClusterClient, options: RecoverOptions): Promise<ShardRecovery[]> {
   const { metadata } = client
   await metadata.refresh()
   const nodes = await discover(client, options.peers)
   await metadata.refresh()
   const config = newestConfig(metadata.cluster, nodes)
+  const survey = { client, config, nodes, waiting: await waitingNodes(client, nodes) }
+  const decisions = shardsOf(survey).map((id) => decide(survey, id, options.sources?.has(id) === true))
+  const { starts, lost } = await planForced(survey, decisions, options)
+  const accepted = options.acceptDataLoss ? starts : new Map<Decision, ForcedStart>()
+  const recovered: ShardRecovery[] = []
+  const report = (shard: ShardRecovery): void => {
+    recovered.push(shard)
+    options.onRecovered?.(shard)
+  }
+  if (accepted.size > 0 || decisions.some(({ action }) => action !== 'forced')) {
+    await restoreNodeRecords(client, nodes)
+    for (const decision of decisions) {
+      const { id, action, stored, fence } = decision
+      const start = accepted.get(decision)
+      if (action === 'rebuilt') await writeRecord(client, decision, { ...fence, epoch: fence.epoch + epochGap })
+      if (action !== 'forced') report({ id, action, nodes: voterNodes(fence) })
+      else if (start?.plan.source === 'replica') report(await force(survey, decision, start))
+      else if (stored === undefined) await metadata.swap('shards', id, undefined, vacant)
+    }
+    await restoreConfig(client, config)
+    // A download may take long, so the other shards serve first.
+    for (const [decision, start] of accepted) {
+      if (start.plan.source !== 'replica') report(await forceFromNew(survey, decision, start))
+    }
+  }
+  const [refused] = options.acceptDataLoss ? [] : starts.keys()
+  if (refused !== undefined) {
+    throw clusterErrors.majority_lost({ shard: refused.id, nodes: voterNodes(refused.fence).join(', ') || 'its nodes' })
+  }
+  if (lost.length > 0) throw clusterErrors.cannot_recover({ reason: adviceFor(lost) })
+  return decisions.map(({ id }) => recovered.find((shard) => shard.id === id)!)
+}
+
+function shardsOf({ config, nodes }: Survey): number[] {
   const shards = new Set([
     ...config.slots.ranges.map(({ shard }) => shard),
     ...nodes.flatMap(({ replicas, record }) => [...replicas.keys(), ...record.serviceShards]),
@@ -46,63 +120,115 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
   // The copies that a split makes do not count as a shard until their first election.
   const child = config.split?.child ?? new SlotMap(config.slots).shards.length
   if (!nodes.some(({ replicas }) => replicas.get(child)?.fence.epoch)) shards.delete(child)
-  const waiting = await waitingNodes(client, nodes)
-  const decisions = Array.from(shards, (id) => {
-    const stored = metadata.get('shards', id)
-    const replicas = nodes.flatMap((node) => node.replicas.get(id) ?? [])
-    return { id, stored, replicas, ...decide(id, stored, replicas, waiting) }
-  })
-  const forced = decisions.filter(({ action }) => action === 'forced')
-  const starts = new Map<number, ForcedStart>()
-  for (const { id, fence } of forced) starts.set(id, await planForcedStart(client, id, fence, nodes))
-  if (forced.length > 0) {
-    await options.onForced?.(Array.from(starts.values(), ({ plan }) => plan))
-    const [{ id: shard, fence }] = forced
-    if (!options.acceptDataLoss) throw clusterErrors.majority_lost({ shard, nodes: voterNodes(fence).join(', ') })
-  }
-  for (const decision of forced) {
-    const { id, fence } = decision
-    const members = [await starts.get(id)!.prepare()]
-    decision.fence = { ...fence, members, next: undefined, forming: false, forcedAt: fence.epoch + epochGap }
-  }
-  await restoreNodeRecords(client, nodes)
-  for (const { id, stored, replicas, action, fence } of decisions) {
-    if (action === 'unchanged') continue
-    const learners = replicas
-      .map(({ head }) => nodeOf(head.replica))
-      .filter((node) => !voterNodes(fence).includes(node))
-    const record = { ...fence, epoch: fence.epoch + epochGap, election: client.newId(), leader: undefined, learners }
-    if (!(await metadata.swap('shards', id, stored, record)))
-      throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
-  }
-  await restoreConfig(client, config)
-  return decisions.map(({ id, action, fence }) => ({ id, action, nodes: voterNodes(fence) }))
+  return [...shards]
 }
 
-function decide(
-  shard: number,
-  stored: ShardRecord | undefined,
-  replicas: readonly ReplicaStatus[],
-  waiting: readonly string[],
-): { action: ShardRecovery['action']; fence: Fence } {
-  if (replicas.length === 0) {
-    throw clusterErrors.cannot_recover({
-      reason: `no replica of shard ${shard} is reachable; start one of its nodes, or restore a backup`,
-    })
-  }
+function decide({ client, config, nodes, waiting }: Survey, id: number, hasNewSource: boolean): Decision {
+  const stored = client.metadata.get('shards', id)
+  const replicas = nodes.flatMap((node) => node.replicas.get(id) ?? [])
   // If two elections share an epoch, the one with a leader wins, because a quorum has entered it.
-  const [{ fence: highest }] = replicas.toSorted(
+  const [{ fence: highest } = { fence: vacant }] = replicas.toSorted(
     (a, b) => b.fence.epoch - a.fence.epoch || Number(b.hasLeader) - Number(a.hasLeader),
   )
   const isStoredCurrent = stored !== undefined && (stored.epoch > highest.epoch || stored.election === highest.election)
   const fence = isStoredCurrent ? stored : highest
+  const found = { id, stored, fence, replicas }
+  const isFollowing = isStandby(config) && stored === undefined
+  // A restore gives its own id to the seed and to the first election of each shard.
+  const isSeeding = client.metadata.cluster?.seed?.shards.includes(id) && (stored?.election ?? config.id) === config.id
+  if (highest.epoch === 0 && (isFollowing || (isSeeding && !hasNewSource))) return { ...found, action: 'unchanged' }
   const heads = replicas.map(({ head }) => head)
   const ids = heads.map(({ replica }) => replica)
   // Damaged replicas repair each other only once their record is back and their nodes have joined.
   const hasTriedRepair = isStoredCurrent && !ids.some((id) => waiting.includes(nodeOf(id)))
   const canElect = hasTriedRepair ? electLeader(fence, heads) !== undefined : isQuorum(fence, ids)
-  if (!canElect) return { action: 'forced', fence }
-  return { action: isStoredCurrent ? 'unchanged' : 'rebuilt', fence }
+  if (!canElect) return { ...found, action: 'forced' }
+  return { ...found, action: isStoredCurrent ? 'unchanged' : 'rebuilt' }
+}
+
+/** Finds a start for each shard that cannot elect a leader, and tells the caller. */
+async function planForced(
+  { client, nodes }: Survey,
+  decisions: readonly Decision[],
+  { sources, onForced, onLost }: RecoverOptions,
+): Promise<{ starts: Map<Decision, ForcedStart>; lost: LostShard[] }> {
+  for (const shard of sources?.keys() ?? []) {
+    const action = decisions.find(({ id }) => id === shard)?.action
+    if (action === 'forced') continue
+    const reason =
+      action === undefined ? `it has no shard ${shard}` : `shard ${shard} is not lost, so it keeps its data`
+    throw clusterErrors.cannot_recover({ reason })
+  }
+  const starts = new Map<Decision, ForcedStart>()
+  const lost: LostShard[] = []
+  for (const decision of decisions.filter(({ action }) => action === 'forced')) {
+    const { id: shard, fence } = decision
+    const start = await planForcedStart({ client, shard, fence, nodes }, sources?.get(shard))
+    if ('plan' in start) starts.set(decision, start)
+    else lost.push(start)
+  }
+  if (starts.size > 0) await onForced?.(Array.from(starts.values(), ({ plan }) => plan))
+  if (lost.length > 0) await onLost?.(lost)
+  return { starts, lost }
+}
+
+/** Makes one copy the shard's only member. Its first leader starts the new history that the record names. */
+async function force(
+  { client, nodes }: Survey,
+  decision: Decision,
+  { plan, prepare }: ForcedStart,
+): Promise<ShardRecovery> {
+  const { id, stored, fence, replicas } = decision
+  const { head, revision } = await prepare()
+  // If nothing is left of the shard, the other shards are the only evidence of how far it had come.
+  const known = plan.source === 'replica' ? replicas : nodes.flatMap((node) => [...node.replicas.values()])
+  const epoch = known.reduce((max, one) => Math.max(max, one.fence.epoch), Math.max(fence.epoch, head.epoch)) + epochGap
+  const issued = known.reduce(
+    (max, one) => Math.max(max, one.revision, one.fence.forcedRevision ?? 0),
+    Math.max(revision, stored?.forcedRevision ?? 0),
+  )
+  const forcedRevision = issued + (plan.source === 'nothing' ? emptyRevisionStep : revisionStep)
+  await writeRecord(client, decision, {
+    epoch,
+    members: [head.replica],
+    forming: false,
+    forcedAt: epoch,
+    forcedRevision,
+  })
+  return { id, action: actionOf[plan.source], nodes: [plan.node] }
+}
+
+/** Names the chosen node in the shard's record first, so that it keeps the replica that it makes. */
+async function forceFromNew(survey: Survey, decision: Decision, start: ForcedStart): Promise<ShardRecovery> {
+  const { metadata } = survey.client
+  const { id, stored = vacant } = decision
+  const current = metadata.get('shards', id)
+  const learners = [...new Set([...stored.learners, start.plan.node])]
+  // An election since the survey would show that the shard is not lost.
+  const named =
+    current?.election === stored.election && (await metadata.swap('shards', id, current, { ...current, learners }))
+  if (!named) throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
+  return force(survey, { ...decision, stored: named }, start)
+}
+
+async function writeRecord(
+  client: ClusterClient,
+  { id, stored, replicas }: Decision,
+  fence: Omit<Fence, 'election'>,
+): Promise<void> {
+  const learners = replicas.map(({ head }) => nodeOf(head.replica)).filter((node) => !voterNodes(fence).includes(node))
+  const record = { ...fence, election: client.newId(), leader: undefined, learners }
+  if (!(await client.metadata.swap('shards', id, stored, record)))
+    throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
+}
+
+function adviceFor(lost: readonly LostShard[]): string {
+  const shards = lost.map(({ id }) => id).join(',')
+  const problems = [...new Set(lost.flatMap((shard) => shard.problems))].map((problem) => ` (${problem})`).join('')
+  return (
+    `no replica of shard ${shards} is reachable${problems}; start one of its nodes, or run orbit cluster recover ` +
+    `--accept-data-loss with --restore ${shards} to use its backup, or with --empty ${shards} to give up its data`
+  )
 }
 
 /** The nodes whose replicas are open but answer no calls, since they have not joined. */

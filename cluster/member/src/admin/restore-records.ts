@@ -9,7 +9,7 @@ import { bySplitProgress, type ClusterRecord, isOlder, versionOfCluster } from '
 import type { LogHead } from '@orbitkv/replication'
 import { SlotMap } from '@orbitkv/routing'
 import type { Ownership } from '@orbitkv/shard'
-import type { ClusterClient } from '../client.ts'
+import { type ClusterClient, isStandby } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
 import { clusterErrors } from '../errors.ts'
 import { isCancelled, published } from './splits.ts'
@@ -28,8 +28,12 @@ export function newestConfig(stored: ClusterRecord | undefined, nodes: Nodes): C
   const newest = copies.find((copy) => !isSuperseded(copy, copies, nodes))!
   // A node that knows a superseded slot map accepts only a higher version.
   const version = newest === copies[0] ? newest.slots.version : copies[0].slots.version + 1
+  // Only a promotion removes a seed, so a copy without one is the newer.
+  const seed = copies.every((copy) => copy.seed !== undefined) ? newest.seed : undefined
+  const config = { ...newest, seed, slots: { ...newest.slots, version } }
   return {
-    ...withUnrecordedSplits({ ...newest, slots: { ...newest.slots, version } }, nodes),
+    // A standby takes its splits from the primary.
+    ...(isStandby(config) ? config : withUnrecordedSplits(config, nodes)),
     clusterVersion: Math.max(...copies.map(versionOfCluster)),
     recoveries: Math.max(...copies.map(({ recoveries = 0 }) => recoveries)) + 1,
   }

@@ -193,6 +193,7 @@ export function shardStatus(client: ClusterClient, id: number, report: ReplicaSt
       leader: undefined,
       revision: undefined,
       replicas: (record ? voterNodes(record) : []).map((node) => ({ node, role: 'follower', state: 'unknown' })),
+      ...(record?.members.length === 0 && { problem: 'its replicas are unknown; run orbit cluster recover' }),
     }
   }
   const { fence, head, revision, followers } = report

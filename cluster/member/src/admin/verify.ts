@@ -7,7 +7,7 @@
 
 import { type Replica, replicationErrors } from '@orbitkv/replication'
 import type { Clock } from '@orbitkv/runtime'
-import { type ClusterClient, voterNodes } from '../client.ts'
+import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
 import type { Workers } from '../workers.ts'
 import { type ClusterStatus, clusterStatus } from './status.ts'
 
@@ -58,7 +58,8 @@ export async function verifyShard(client: ClusterClient, id: number): Promise<Sh
 
 async function compare(client: ClusterClient, id: number): Promise<ShardCheck> {
   const record = client.metadata.get('shards', id)
-  const nodes = record === undefined ? [] : voterNodes(record)
+  const followers = isStandby(client.config) ? (client.plan.get(id) ?? []) : []
+  const nodes = record === undefined ? followers : voterNodes(record)
   const pinned = await Promise.all(nodes.map((node) => client.call<number>(node, 'pin', id).catch(() => 0)))
   const revision = Math.max(0, ...pinned)
   const replicas = await Promise.all(

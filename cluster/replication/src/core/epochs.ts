@@ -11,6 +11,8 @@ export interface Fence extends ReplicaSet {
   readonly forming: boolean
   /** The epoch of the last forced recovery. Older copies are kept, since they may hold writes that it lost. */
   readonly forcedAt?: number | undefined
+  /** The first revision of the history that it starts. */
+  readonly forcedRevision?: number | undefined
 }
 
 /** An entry of a log. */

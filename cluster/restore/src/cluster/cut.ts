@@ -15,6 +15,7 @@ import { highestCut, type ShardTail } from '@orbitkv/regions'
 import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
 import { claimsOf, slotsOf } from '../plan.ts'
+import { assertNoLostNeeds, type SuspectEnd, suspectEndOf } from '../unrecorded.ts'
 import type { Agreement, RestoreRecords, ShardProposal } from './records.ts'
 import type { RestoredShard } from './shard.ts'
 
@@ -64,7 +65,8 @@ async function propose({ records, agreement, own }: CutOptions): Promise<void> {
     else await records.put(`restore/shards/${one.shard}`, { revision: null })
   })
   await inParallel(fresh, async (one) => {
-    await records.put(`restore/shards/${one.shard}`, { revision: (await one.tail()).revisionMax })
+    const tail = await one.tail()
+    await records.put(`restore/shards/${one.shard}`, { revision: tail.revisionMax, suspect: suspectEndOf(tail) })
   })
 }
 
@@ -78,7 +80,7 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
     [...proposals].filter(([, proposal]) => test(proposal)).map(([shard]) => shard)
 
   const undecided = shardsWhere((proposal) => proposal.accepts !== accepts)
-  if (own.some(({ shard }) => undecided.includes(shard))) return lower(records, own, revisions).then(() => [])
+  if (own.some(({ shard }) => undecided.includes(shard))) return lower(options, own, revisions).then(() => [])
   if (undecided.length > 0) return undecided
 
   await inParallel(own, async (one) => {
@@ -117,18 +119,23 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
 
 /** Lowers this node's proposals as far as those of the others require. */
 async function lower(
-  records: RestoreRecords,
+  { records, where }: CutOptions,
   own: readonly RestoredShard[],
   cut: ReadonlyMap<number, number>,
 ): Promise<void> {
   const tails = new Map<number, ShardTail>()
   for (const [shard, revision] of cut) tails.set(shard, { revisionMin: revision, revisionMax: revision, needs: [] })
+  const suspectEnd = (shard: number): SuspectEnd | undefined => records.get(`restore/shards/${shard}`)?.suspect
   await inParallel(own, async (one) => {
-    tails.set(one.shard, { ...(await one.tail()), revisionMax: cut.get(one.shard)! })
+    const tail = await one.tail()
+    assertNoLostNeeds(tail, suspectEnd, where)
+    tails.set(one.shard, { revisionMin: tail.revisionMin, revisionMax: cut.get(one.shard)!, needs: tail.needs })
   })
   const lowered = highestCut(tails)
   const accepts = fingerprintOf(lowered)
-  for (const { shard } of own) await records.put(`restore/shards/${shard}`, { revision: lowered.get(shard)!, accepts })
+  for (const { shard } of own) {
+    await records.put(`restore/shards/${shard}`, { revision: lowered.get(shard)!, accepts, suspect: suspectEnd(shard) })
+  }
 }
 
 function fingerprintOf(cut: ReadonlyMap<number, number>): string {

@@ -10,6 +10,7 @@ import { OrbitError, second } from '@orbitkv/base'
 import { type Coordinator, coordinatorErrors, type Entry } from '@orbitkv/coordination'
 import type { SlotAssignment } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
+import type { SuspectEnd } from '../unrecorded.ts'
 
 const version = 1
 const putAttemptsMax = 5
@@ -34,6 +35,8 @@ export interface ShardProposal {
   readonly revision: number | null
   /** The fingerprint of the last cut that met this shard's needs. */
   readonly accepts?: string
+  /** Present if the shard's backup may follow a forced recovery that left no record. */
+  readonly suspect?: SuspectEnd | undefined
   /** Present once the shard's store is restored to that cut. */
   readonly contents?: ShardContents
 }

@@ -7,12 +7,11 @@
  */
 
 import { isBeingRestored, type Moment, type RestorePlan, type StagedRestore, stageRestore } from '@orbitkv/backup'
-import { type ShardTail, tailOf } from '@orbitkv/regions'
 import { createReplicaOf, readStateFile, writeStateFile } from '@orbitkv/replication'
-import { serviceShardMin } from '@orbitkv/routing'
 import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import type { PlannedStore } from '../plan.ts'
+import { BackupTail } from '../tail.ts'
 
 const storeName = 'store-restored'
 const markName = 'restored.json'
@@ -58,7 +57,7 @@ export class RestoredShard {
   readonly #markPath: string
   #planned: { store: PlannedStore; moment: Moment } | undefined
   #staged: StagedRestore | undefined
-  #tail: ShardTail | undefined
+  #tail: BackupTail | undefined
   #store: Store | undefined
 
   constructor(options: RestoredShardOptions) {
@@ -78,11 +77,10 @@ export class RestoredShard {
   }
 
   /** Downloads the planned backup, and reads from its log what the shard needs of others. */
-  async tail(): Promise<ShardTail> {
+  async tail(): Promise<BackupTail> {
     if (this.#tail !== undefined) return this.#tail
     const staged = await this.#stage()
-    const tail = tailOf(this.shard, staged.batches(), staged.plan.base.oldest.revision)
-    this.#tail = this.shard < serviceShardMin ? tail : { ...tail, needs: [] }
+    this.#tail = new BackupTail(this.shard, staged.plan).add(staged.batches())
     return this.#tail
   }
 

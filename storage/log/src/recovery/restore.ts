@@ -2,19 +2,20 @@
  * Turns files copied from another store into a new store: the last step of a restore by `@orbitkv/backup`.
  *
  * The log is truncated after the requested state. The store gets a new id, so it is never confused with the original,
- * and one empty batch with a revision above any that the original may have reported. Earlier revisions become
- * unreadable, which tells the original's consumers that history has restarted. The manifest is written last, by a
+ * and a batch that starts a new history, above any revision that the original may have reported. Earlier revisions
+ * become unreadable, which tells the original's consumers that history has restarted. The manifest is written last, by a
  * rename, so the directory is not a store until the restore is complete.
  */
 
 import { assert } from '@orbitkv/base'
-import { crc32c, writeUint64 } from '@orbitkv/bytes'
-import { engineErrors, type HeldContents, type HeldFile } from '@orbitkv/engine'
-import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
+import { align8, crc32c, writeUint64 } from '@orbitkv/bytes'
+import { engineErrors, type HeldContents, type HeldFile, type HistoryStart, historyChange } from '@orbitkv/engine'
+import { type Clock, type Disk, type RandomUint32, readOrZeros } from '@orbitkv/runtime'
 import { logDirectoryOf, segmentFileName, segmentNumberOf, shardDirectoryOf } from '../layout.ts'
 import { newStoreId, writeManifest } from '../manifest.ts'
 import { commitSegmentManifest, type LogBase, stageSegmentManifest } from '../segment-manifest.ts'
 import { batchHeader, batchHeaderBytes, batchMagic, formatVersion, segmentHeaderBytes } from '../segments/format.ts'
+import { encodeRecord, recordBytesMax } from '../segments/record.ts'
 import { newBatchHead, readBatchHead, skipZeros } from '../segments/scan.ts'
 import { decodeHeader, encodeHeader, type SegmentHeader } from '../segments/segment.ts'
 import { installTableFiles } from '../table-files.ts'
@@ -63,10 +64,12 @@ export async function restoreStore(path: string, options: RestoreStoreOptions): 
   for (const { number } of contents.sorted) await rewriteHeader(disk, storeFilePath(path, 'sorted', number), storeId)
   const number = Math.max(contents.logStart - 1, ...numbers) + 1
   const header: SegmentHeader = { kind: 'log', number, seed: randomUint32(), createdAt: clock.now(), storeId }
-  const first = firstBatch(header, end.epoch, {
-    position: end.position + 1,
+  const first = firstBatch(header, end.position + 1, {
     revision: revisionNext,
     time: Math.max(end.time, clock.now()),
+    cause: 'restore',
+    epoch: end.epoch,
+    parent: { revision: end.revision, time: end.time },
   })
   await writeFile(disk, storeFilePath(path, 'log', number), first)
   await disk.syncDirectory(logDirectory)
@@ -148,7 +151,7 @@ async function rewriteHeader(disk: Disk, path: string, storeId: string): Promise
   const file = disk.open(path, 'write')
   try {
     const image = new Uint8Array(segmentHeaderBytes)
-    const header = decodeHeader(path, image, file.read(image, 0, segmentHeaderBytes, 0))
+    const header = decodeHeader(path, image, readOrZeros(file, image, 0, segmentHeaderBytes, 0))
     if ('problem' in header) throw engineErrors.corrupt({ file: path, offset: 0, problem: header.problem })
     encodeHeader(image, { ...header, storeId })
     file.write(image, 0, segmentHeaderBytes, 0)
@@ -158,21 +161,29 @@ async function rewriteHeader(disk: Disk, path: string, storeId: string): Promise
   }
 }
 
-/** Encodes a log segment that holds one empty batch. */
-function firstBatch(header: SegmentHeader, epoch: number, { position, revision, time }: LogBase): Uint8Array {
-  const bytes = new Uint8Array(segmentHeaderBytes + batchHeaderBytes)
+/** Encodes a log segment whose only batch starts a history. */
+function firstBatch(header: SegmentHeader, position: number, start: HistoryStart): Uint8Array {
+  const change = historyChange(start)
+  const recordStart = segmentHeaderBytes + batchHeaderBytes
+  const bytes = new Uint8Array(recordStart + recordBytesMax(change))
   const words = new Uint32Array(bytes.buffer)
   encodeHeader(bytes, header)
+  const image = { bytes, words, view: new DataView(bytes.buffer) }
+  const lineage = { exists: false, createRevision: 0, previousRevision: 0, version: 0 }
+  const valueEnd = encodeRecord(image, recordStart, change, start.revision, lineage)
+  words[recordStart >>> 2] = crc32c(header.seed, bytes, recordStart + 4, valueEnd)
+  const end = align8(valueEnd)
   const word = segmentHeaderBytes >>> 2
   words[word + batchHeader.magic / 4] = batchMagic
-  words[word + batchHeader.batchBytes / 4] = batchHeaderBytes
+  words[word + batchHeader.batchBytes / 4] = end - segmentHeaderBytes
+  words[word + batchHeader.recordCount / 4] = 1
   writeUint64(words, word + batchHeader.position / 4, position)
-  writeUint64(words, word + batchHeader.revision / 4, revision)
-  writeUint64(words, word + batchHeader.time / 4, time)
-  writeUint64(words, word + batchHeader.epoch / 4, epoch)
+  writeUint64(words, word + batchHeader.revision / 4, start.revision)
+  writeUint64(words, word + batchHeader.time / 4, start.time)
+  writeUint64(words, word + batchHeader.epoch / 4, start.epoch)
   const from = segmentHeaderBytes + batchHeader.batchBytes
-  words[word + batchHeader.checksum / 4] = crc32c(header.seed, bytes, from, bytes.length)
-  return bytes
+  words[word + batchHeader.checksum / 4] = crc32c(header.seed, bytes, from, end)
+  return bytes.subarray(0, end)
 }
 
 async function writeFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {

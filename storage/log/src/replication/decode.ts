@@ -19,6 +19,11 @@ export function decodeShipped(shipped: Uint8Array): Generator<CommittedBatch> {
 /** Decodes the batches of a log segment file, stopping at the first invalid one. */
 export function decodeSegment(disk: Disk, path: string): Generator<CommittedBatch> {
   const { bytes, size } = readWhole(disk, path)
+  return decodeSegmentBytes(path, bytes, size)
+}
+
+/** Like `decodeSegment`, for a file that is in memory at an offset that is a multiple of 4. */
+export function decodeSegmentBytes(path: string, bytes: Uint8Array, size: number): Generator<CommittedBatch> {
   const header = decodeHeader(path, bytes, size)
   if ('problem' in header) throw engineErrors.corrupt({ file: path, offset: 0, problem: header.problem })
   return decode(bytes, header.seed, segmentHeaderBytes, size)

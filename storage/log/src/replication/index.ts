@@ -1,7 +1,7 @@
 /** The log's support for replication: shipping batches, snapshots, and repair from other replicas. */
 
 export { createCommitMark, readCommitMark, updateCommitMark } from './commit-mark.ts'
-export { decodeSegment, decodeShipped } from './decode.ts'
+export { decodeSegment, decodeSegmentBytes, decodeShipped } from './decode.ts'
 export { readEpochs } from './epochs.ts'
 export { type BatchCopy, copyBatch, patchLog, readBatches } from './patch.ts'
 export { findRecords, findSortedDamage, patchSorted, type Remains, type SortedDamage } from './patch-sorted.ts'

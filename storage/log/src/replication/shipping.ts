@@ -6,6 +6,7 @@
 
 import { assert, messageOf } from '@orbitkv/base'
 import {
+  type Batch,
   Change,
   type EncodedBatches,
   type Engine,
@@ -69,12 +70,13 @@ export class Shipping implements LogReplication {
     return readEpochs(this.#options.engine)
   }
 
-  startEpoch(epoch: number): number {
+  startEpoch(epoch: number, first?: Pick<Batch, 'changes' | 'revision' | 'time'>): number {
     const { engine, batches } = this.#options
     assert(Number.isSafeInteger(epoch), 'an epoch is an integer')
     if (epoch <= batches.epoch) throw engineErrors.stale_epoch({ epoch, current: batches.epoch })
-    const changes = [epochChange({ epoch, start: engine.appendedPosition + 1 })]
-    return engine.append({ changes, revision: engine.appendedRevision, time: engine.appendedTime, epoch })
+    const { changes = [], revision = engine.appendedRevision, time = engine.appendedTime } = first ?? {}
+    const start = epochChange({ epoch, start: engine.appendedPosition + 1 })
+    return engine.append({ changes: [start, ...changes], revision, time, epoch })
   }
 
   read(after: number, bytesMax: number): EncodedBatches | undefined {

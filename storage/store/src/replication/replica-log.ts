@@ -59,11 +59,11 @@ export class StoreReplicaLog implements ReplicaLog {
     return this.#replication.epochs()
   }
 
-  startEpoch(epoch: number): number {
+  startEpoch(epoch: number, first?: Parameters<LogReplication['startEpoch']>[1]): number {
     if (!Number.isSafeInteger(epoch)) {
       throw storeErrors.bad_argument({ name: 'epoch', expected: 'an integer below 2^53', found: String(epoch) })
     }
-    return this.#replication.startEpoch(epoch)
+    return this.#replication.startEpoch(epoch, first)
   }
 
   read(after: number, bytesMax: number): EncodedBatches | undefined {

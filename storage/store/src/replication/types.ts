@@ -82,6 +82,13 @@ export interface ReplicaLog {
   exportSnapshot(): Promise<LogSnapshot>
 }
 
+/** A recovery that restarted a shard from a copy that may lack committed writes. */
+export interface ForcedRecovery {
+  readonly epoch: number
+  /** A revision above any that the shard is known to have issued. */
+  readonly revision?: number | undefined
+}
+
 export interface Replica {
   readonly role: Role
   /**
@@ -92,8 +99,11 @@ export interface Replica {
    * Makes this store the leader of a new epoch, so that it accepts writes. Appends the epoch's first batch, which
    * changes no user data, and returns its position. Without a policy, a write commits as soon as the local disk has it.
    * Throws `engine.stale_epoch` unless `epoch` is higher than every epoch in the log.
+   *
+   * If the log has no record of the recovery `forced`, that batch also starts a new history: the revision jumps, earlier
+   * revisions become unreadable, and watches end with `engine.compacted`.
    */
-  lead(epoch: number, policy?: CommitPolicy): number
+  lead(epoch: number, policy?: CommitPolicy, forced?: ForcedRecovery): number
   /**
    * Makes this store a follower, which stops writes, expiry and eviction. Pending writes fail with
    * `store.leadership_lost` but stay in the log, where the next leader commits or truncates them. Later writes fail

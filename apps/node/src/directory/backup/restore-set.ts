@@ -14,10 +14,11 @@ import {
   type StagedRestore,
   stageRestore,
 } from '@orbitkv/backup'
-import { highestCut, type ShardTail, tailOf } from '@orbitkv/regions'
 import {
+  BackupTail,
   checkSet,
   claimsOf,
+  cutOfTails,
   type PlannedStore,
   planStore,
   type RestoreSource,
@@ -73,13 +74,13 @@ export async function restoreSet(options: RestoreSetOptions): Promise<RestoredSt
 /** Restores the stores, truncating their logs at the latest point that has no partial transaction or split. */
 async function restoreStores(planned: readonly PlannedStore[], options: RestoreSetOptions): Promise<RestoredStore[]> {
   const staged = await stageStores(planned, options)
-  const tails = new Map<number, ShardTail>()
+  const tails: BackupTail[] = []
   for (const { shard, directory } of planned) {
     if (directory === '' || shard >= serviceShardMin) continue
     const store = staged.get(shard)!
-    tails.set(shard, tailOf(shard, store.batches(), store.plan.base.oldest.revision))
+    tails.push(new BackupTail(shard, store.plan).add(store.batches()))
   }
-  const cut = highestCut(tails)
+  const cut = cutOfTails(tails, options.repository.where)
   const restored: RestoredStore[] = []
   // Finish in reverse order, so that a top-level store comes last: writing its manifest file makes the directory
   // usable.

@@ -8,10 +8,12 @@ import { hostname } from 'node:os'
 import { ClusterNode, defaultShardCount, GuardedClock, type NodeOptions, WorkerState } from '@orbitkv/cluster'
 import { installSnapshot } from '@orbitkv/log'
 import { Region } from '@orbitkv/regions'
+import { shardBackups } from '@orbitkv/restore'
 import { endpointName, shardCountMax } from '@orbitkv/routing'
-import { onProgress } from '@orbitkv/runtime'
+import { onProgress, realRandomUint32 } from '@orbitkv/runtime'
 import { open, removeWarmFiles, repairStore } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
+import { Repository } from '../../directory/backup/repository.ts'
 import { clusterPath } from '../../directory/cluster.ts'
 import { clientOptions, configuredPeers } from '../cluster/connect.ts'
 import { clusterHandle } from '../cluster/handle.ts'
@@ -74,6 +76,8 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     seed?.slots.shards.length ?? (config.get('cluster.shards') || defaultShardCount(size, shardCountMax, workerCount))
   const replicas = Math.min(size, config.get('cluster.replicas'))
   const storeClock = new GuardedClock(clock, config.get('cluster.clock_offset_max'))
+  const storage = replicaStorage(worker, storeClock, Math.ceil((shards * replicas) / size))
+  const machine = { disk: storage.disk, clock: storeClock, randomUint32: realRandomUint32, remove: storage.remove }
   return {
     ...(await clientOptions(config, clock, config.get('cluster.coordinator'))),
     nodeId: config.get('node.id') || hostname(),
@@ -86,7 +90,8 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     serviceShards: worker.serviceShards.map(({ id }) => id),
     seed,
     path: clusterPath(root),
-    storage: replicaStorage(worker, storeClock, Math.ceil((shards * replicas) / size)),
+    storage,
+    backups: config.get('backup.target') ? shardBackups(() => Repository.open(worker, '--to'), machine) : undefined,
     diskMonitor: worker.diskMonitor,
     storeClock,
     host,

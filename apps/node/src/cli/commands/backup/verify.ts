@@ -7,11 +7,11 @@ import type { BackupFault } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
 import { openObjects, waitingOutFailures } from '@orbitkv/objects'
-import { pickSet, verifySet } from '@orbitkv/restore'
+import { pickSet, type RestorePoint, verifySet } from '@orbitkv/restore'
 import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { checkColdObjects } from '@orbitkv/tiering'
 import { storeOptions } from '../../../config/store-options.ts'
-import type { Repository } from '../../../directory/backup/repository.ts'
+import { type Repository, scheduleConfig } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
@@ -23,8 +23,10 @@ export async function verify(context: Context, repository: Repository): Promise<
   const { output, json, args } = context
   const target = repository.where
   const set = await pickSet(repository, args.text('store'))
-  const verified = await verifySet(repository, set, (where) => byteProgress(context, `checking ${where}`))
-  const { reports } = verified
+  // Shards archive their logs at different moments, so the newest transactions of a running server are incomplete.
+  const archivedBy = context.clock.now() - 2 * scheduleConfig(context.config).archiveEvery
+  const verified = await verifySet(repository, set, (where) => byteProgress(context, `checking ${where}`), archivedBy)
+  const { reports, points } = verified
   const coldObjects = new Map(reports.flatMap((report) => report.coldObjects.map((object) => [object.id, object])))
   const cold = await verifyCold(context, [...coldObjects.values()])
   const faults = [...verified.faults, ...cold.faults]
@@ -41,10 +43,21 @@ export async function verify(context: Context, repository: Repository): Promise<
   if (json) {
     const ok = faults.length === 0
     const notes = unchecked.length > 0 ? { unchecked } : {}
-    await output.json({ target, store: set.id, ok, faults, ...notes, backupsChecked, piecesChecked, bytesChecked })
+    await output.json({
+      target,
+      store: set.id,
+      ok,
+      faults,
+      points,
+      ...notes,
+      backupsChecked,
+      piecesChecked,
+      bytesChecked,
+    })
     return ok ? exitCodes.ok.code : exitCodes.damage.code
   }
   await output.lines([
+    ...(faults.length > 0 ? points.map(pointLine) : []),
     ...faults.map(({ object, file, problem }) => `${object}${file && ` (of ${file})`}: ${problem}`),
     ...reports.flatMap(({ directory, lost }) =>
       lost.length === 0
@@ -57,8 +70,15 @@ export async function verify(context: Context, repository: Repository): Promise<
   const verdict = unchecked.length === 0 ? output.styles.good('valid') : 'no damage found'
   await output.lines([
     `${verdict}: ${target}, ${counted(backupsChecked, 'backup')}, ${counted(piecesChecked, 'object')}, ${formatBytes(bytesChecked)}`,
+    ...points.map(pointLine),
   ])
   return exitCodes.ok.code
+}
+
+function pointLine({ directory, revision, time, revisionHeld }: RestorePoint): string {
+  const point = time === 0 ? `revision ${revision}` : `revision ${revision} of ${new Date(time).toISOString()}`
+  const rest = revisionHeld > revision ? `; the backup holds up to revision ${revisionHeld}` : ''
+  return `${directory || 'the store'} restores to ${point}${rest}`
 }
 
 export async function verifyCold(

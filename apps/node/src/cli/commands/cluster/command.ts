@@ -15,7 +15,7 @@ export const clusterCommand: Command = {
     '`status` shows nodes and shards. `verify` checks every replica and compares their contents. `drain` moves all replicas off a node. `remove` drains a node if it is up, then bars it from the cluster.',
     '`split` gives half the load or data of a shard to a new one; by default it picks the busiest shard, or else the largest. `rebalance` splits until every worker can lead a shard, and waits for replicas to move. Both show the load of each shard, and hot keys.',
     "`transfer SHARD NODE` makes another replica the leader. `reset-time SHARD` resets a shard's time to the cluster's after a clock ran ahead; the shard loses its history.",
-    '`recover` rebuilds the records of a lost or restored coordinator from the running nodes. With --accept-data-loss it also restarts shards that have lost most of their replicas.',
+    '`recover` rebuilds the records of a lost or restored coordinator from the running nodes. With --accept-data-loss it also restarts shards that have lost most of their replicas; without it, it shows what they would lose. A shard that has lost all of them also needs --restore or --empty.',
   ],
   operands: [
     {
@@ -82,6 +82,13 @@ export const clusterCommand: Command = {
       kind: 'switch',
       help: '`recover`: restart a shard from a minority of its replicas. Acknowledged writes may be lost.',
     },
+    {
+      name: 'restore',
+      kind: 'text',
+      value: 'SHARDS',
+      help: "`recover`: start these lost shards, separated by commas, from their newest backups in the nodes' backup.target.",
+    },
+    { name: 'empty', kind: 'text', value: 'SHARDS', help: '`recover`: start these lost shards without any data.' },
     ...commonFlags,
   ],
   examples: [

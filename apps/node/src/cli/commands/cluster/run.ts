@@ -7,7 +7,6 @@ import {
   checkCoordinator,
   clusterStatus,
   drainNode,
-  recoverCluster,
   removeNode,
   shardsOn,
   undrainNode,
@@ -15,7 +14,7 @@ import {
 } from '@orbitkv/cluster'
 import { nodeErrors } from '@orbitkv/cluster/directory'
 import { cliErrors } from '../../../errors.ts'
-import { clientOptions, configuredPeers } from '../../../server/cluster/connect.ts'
+import { clientOptions } from '../../../server/cluster/connect.ts'
 import { counted, escapeBytes, table } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
@@ -23,6 +22,7 @@ import { Progress } from '../../terminal/progress.ts'
 import { devCoordinatorPort } from './command.ts'
 import { dev } from './dev.ts'
 import { whenReachable } from './reach.ts'
+import { recover } from './recover.ts'
 import { resetTime, transfer } from './shard-actions.ts'
 import { rebalance, split } from './split.ts'
 import { problemLines, shardName, statusLines } from './status.ts'
@@ -63,6 +63,11 @@ export async function cluster(context: Context): Promise<number> {
   const action = args.operand(0)!
   for (const [name, takenBy] of Object.entries(actionsBySwitch)) {
     if (args.on(name) && !takenBy.includes(action)) {
+      throw cliErrors.flag_not_here({ flag: `--${name}`, what: `orbit cluster ${action}` })
+    }
+  }
+  for (const name of ['restore', 'empty']) {
+    if (args.text(name) !== undefined && action !== 'recover') {
       throw cliErrors.flag_not_here({ flag: `--${name}`, what: `orbit cluster ${action}` })
     }
   }
@@ -155,30 +160,6 @@ async function remove(context: Context, client: ClusterClient): Promise<Outcome>
   const pending = shardsOn(client, node).length
   const rest = pending === 0 ? '' : `; ${counted(pending, 'replica')} will be rebuilt when other nodes can hold them`
   return { document: { node, state: 'removed', moved }, lines: [`${node} is removed${rest}`] }
-}
-
-async function recover({ args, config, notes }: Context, client: ClusterClient): Promise<Outcome> {
-  const shards = await recoverCluster(client, {
-    peers: configuredPeers(config),
-    acceptDataLoss: args.on('accept-data-loss'),
-    onForced(plans) {
-      for (const { id, node, revision, losses } of plans) {
-        const start = `A forced recovery starts shard ${shardName(id)} from the copy on ${node}, at revision ${revision}.`
-        for (const line of [start, ...losses.map((loss) => `  lost: ${loss}`)])
-          notes.line(escapeBytes(Buffer.from(line)))
-      }
-    },
-  })
-  const lines = table([
-    ['SHARD', 'ACTION', 'NODES'],
-    ...shards.map(({ id, action, nodes }) => [shardName(id), action, nodes.join(', ')]),
-  ])
-  if (shards.some(({ action }) => action === 'forced'))
-    lines.push(
-      '',
-      'Forced shards may have lost acknowledged writes. The former copies stay in DATA/cluster/replicas/*.kept-*.',
-    )
-  return { document: { shards }, lines }
 }
 
 /** Drains a node and waits. Returns the number of replicas that moved. */

@@ -147,7 +147,7 @@ export const clusterSchemas = {
     fields: {
       shards: list('The shards.', {
         id: shard,
-        action: field('text', 'unchanged, rebuilt, or forced (writes may be lost).'),
+        action: field('text', 'unchanged or rebuilt; or forced, restored or emptied, which may lose writes.'),
         nodes: field('any', 'Ids of the nodes in its replica set.'),
       }),
     },

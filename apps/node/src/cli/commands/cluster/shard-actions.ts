@@ -37,9 +37,13 @@ export async function resetTime(
   return { document: { shard, aheadMs }, lines: [`the time of shard ${shardName(shard)} ${result}`] }
 }
 
+export function parseShard(text: string): number | undefined {
+  if (text === shardName(etcdShard)) return etcdShard
+  return /^\d{1,5}$/.test(text) ? Number(text) : undefined
+}
+
 function shardOperand({ args }: Context): number {
-  const operand = args.operand(1) ?? ''
-  if (operand === shardName(etcdShard)) return etcdShard
-  if (/^\d{1,5}$/.test(operand)) return Number(operand)
+  const shard = parseShard(args.operand(1) ?? '')
+  if (shard !== undefined) return shard
   throw nodeErrors.missing_argument({ action: args.operand(0), argument: 'the number of a shard, or etcd' })
 }

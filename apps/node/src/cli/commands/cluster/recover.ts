@@ -1,0 +1,95 @@
+/** `orbit cluster recover`. It says what each shard would lose before it changes anything. */
+
+import {
+  type ClusterClient,
+  type ForcedPlan,
+  type LostShard,
+  type NewSource,
+  recoverCluster,
+  type ShardRecovery,
+} from '@orbitkv/cluster'
+import { nodeErrors } from '@orbitkv/cluster/directory'
+import { configuredPeers } from '../../../server/cluster/connect.ts'
+import { escapeBytes, table } from '../../../text.ts'
+import type { Context } from '../../context.ts'
+import { parseShard } from './shard-actions.ts'
+import { shardName } from './status.ts'
+
+export async function recover(context: Context, client: ClusterClient): Promise<{ document: object; lines: string[] }> {
+  const { args, config, notes } = context
+  const note = (lines: readonly string[]): void => {
+    for (const line of lines) notes.line(escapeBytes(Buffer.from(line)))
+  }
+  const recovered: ShardRecovery[] = []
+  try {
+    const shards = await recoverCluster(client, {
+      peers: configuredPeers(config),
+      acceptDataLoss: args.on('accept-data-loss'),
+      sources: sourcesOf(context),
+      onForced: (plans) => note(plans.flatMap(planLines)),
+      onLost: (shards) => note(shards.flatMap(lostLines)),
+      onRecovered: (shard) => recovered.push(shard),
+    })
+    return { document: { shards }, lines: resultLines(shards) }
+  } catch (error) {
+    if (recovered.some(({ action }) => action !== 'unchanged')) note(resultLines(recovered))
+    throw error
+  }
+}
+
+function sourcesOf({ args }: Context): Map<number, NewSource> {
+  const sources = new Map<number, NewSource>()
+  for (const [flag, source] of [
+    ['restore', 'backup'],
+    ['empty', 'nothing'],
+  ] as const) {
+    for (const shard of args.text(flag)?.split(',').map(parseShard) ?? []) {
+      if (shard === undefined || sources.has(shard)) {
+        const argument = 'the numbers of shards, or etcd, separated by commas and each named once'
+        throw nodeErrors.missing_argument({ action: `recover --${flag}`, argument })
+      }
+      sources.set(shard, source)
+    }
+  }
+  return sources
+}
+
+function planLines(plan: ForcedPlan): string[] {
+  const { id, source, node, losses } = plan
+  const start = {
+    replica: `from the copy on ${node}, at ${pointText(plan)}`,
+    backup: `from its backup, at ${pointText(plan)}, on ${node}`,
+    nothing: `empty, on ${node}`,
+  }[source]
+  return [
+    `A forced recovery starts shard ${shardName(id)} ${start}.`,
+    ...losses.map((loss) => `  lost: ${loss}`),
+    ...backupLines(plan),
+  ]
+}
+
+function lostLines(shard: LostShard): string[] {
+  return [`Shard ${shardName(shard.id)} has nothing to start from, and stays unavailable.`, ...backupLines(shard)]
+}
+
+function backupLines({ id, backup }: ForcedPlan | LostShard): string[] {
+  if (backup === undefined) return []
+  return [`  Its backup reaches ${pointText(backup)}; to start from that, add --restore ${shardName(id)}.`]
+}
+
+function pointText({ revision, time }: Pick<ForcedPlan, 'revision' | 'time'>): string {
+  return time ? `revision ${revision} of ${new Date(time).toISOString()}` : `revision ${revision}`
+}
+
+function resultLines(shards: readonly ShardRecovery[]): string[] {
+  const lines = table([
+    ['SHARD', 'ACTION', 'NODES'],
+    ...shards.map(({ id, action, nodes }) => [shardName(id), action, nodes.join(', ')]),
+  ])
+  if (shards.every(({ action }) => action === 'unchanged' || action === 'rebuilt')) return lines
+  return [
+    ...lines,
+    '',
+    'Forced shards may have lost acknowledged writes. The former copies stay in DATA/cluster/replicas/*.kept-*.',
+  ]
+}

@@ -1,0 +1,75 @@
+/**
+ * A node's side of a forced recovery: it offers its best copy of a shard, or makes one from a backup or from nothing.
+ * Spec: docs/formats/peer-v1.md
+ *
+ * A node that has lost its coordinator cannot join, and must still answer these calls.
+ */
+
+import { Mutex } from '@orbitkv/base'
+import { replicationErrors, type SalvagedCopy } from '@orbitkv/replication'
+import type { ClusterClient } from '../client.ts'
+import type { NodeOptions, ShardBackups, ShardPoint } from '../options.ts'
+import type { Supervisor } from '../supervisor.ts'
+import type { Workers } from '../workers.ts'
+
+/** Where a shard without a usable replica can start from. */
+export type NewSource = 'backup' | 'nothing'
+
+export interface CopiesOptions extends Pick<NodeOptions, 'path' | 'storage' | 'backups'> {
+  readonly client: ClusterClient
+  readonly workers: Workers
+  readonly supervisors: ReadonlyMap<number, Supervisor>
+  /** Returns the shard's supervisor, which it creates if need be. */
+  readonly supervise: (shard: number) => Supervisor
+}
+
+export function serveCopies(options: CopiesOptions): void {
+  const { client, workers } = options
+  const shardOf = ([shard]: readonly [number, unknown]): number => shard
+  const mutex = new Mutex()
+  workers.handleShard<[number, { dryRun: boolean }]>('salvage', shardOf, ([shard, { dryRun }]) =>
+    salvage(options, shard, dryRun),
+  )
+  workers.handleShard('backup-point', Number, (shard: number): Promise<ShardPoint> => {
+    return backupsOf(options).newest(client.peers.name.cluster!, shard)
+  })
+  // A command that is run again waits for the download of the first.
+  workers.handleShard<[number, NewSource]>('restart', shardOf, ([shard, source]) =>
+    mutex.run(() => restart(options, shard, source)),
+  )
+}
+
+async function salvage({ supervisors }: CopiesOptions, shard: number, dryRun: boolean): Promise<SalvagedCopy> {
+  const replica = supervisors.get(shard)?.replica
+  if (replica === undefined) throw replicationErrors.not_ready({ shard })
+  const copy = await replica.salvage({ dryRun })
+  if (!replica.isHealthy || replica.store.publishedRevision !== copy.revision) return copy
+  const snapshot = replica.store.snapshot({ name: 'recovery' })
+  try {
+    return { ...copy, time: snapshot.time }
+  } finally {
+    snapshot.close()
+  }
+}
+
+/** The shard's record must name this node, or the supervisor would delete the replica. */
+async function restart(options: CopiesOptions, shard: number, source: NewSource): Promise<SalvagedCopy> {
+  const { client, storage } = options
+  await client.metadata.refresh()
+  const supervisor = options.supervise(shard)
+  await supervisor.open()
+  const path = `${options.path}/replicas/${shard}/restoring`
+  if (source === 'backup') await backupsOf(options).restore(client.config.id, shard, path)
+  else {
+    await storage.remove(path)
+    await (await storage.open(shard, path, true)).close()
+  }
+  await supervisor.replica.restartFrom(path)
+  const { head, revision } = supervisor.replica.status()
+  return { head, revision, losses: [], problem: undefined }
+}
+
+function backupsOf({ backups }: CopiesOptions): ShardBackups {
+  if (backups === undefined) throw replicationErrors.cannot_salvage({ problem: 'backup.target is not set' })
+  return backups
+}

@@ -1,0 +1,76 @@
+/** What the log of a shard's backup says about the points to which the shard can be cut. */
+
+import type { RestorePlan } from '@orbitkv/backup'
+import type { ShardPoint } from '@orbitkv/cluster'
+import type { CommittedBatch } from '@orbitkv/engine'
+import { holdsUserData, type Need, NeedScanner, type ShardTail } from '@orbitkv/regions'
+import { serviceShardMin } from '@orbitkv/routing'
+
+/** A batch before which a cut may fall. */
+interface Boundary {
+  readonly time: number
+  readonly timeBefore: number
+  /** The time of the first user's write from this batch on. */
+  writtenAt?: number
+}
+
+export class BackupTail implements ShardTail {
+  readonly shard: number
+  readonly plan: RestorePlan
+  readonly revisionMin: number
+  revisionMax: number
+  /** The epoch of the last batch. */
+  epoch = 0
+  readonly #scanner: NeedScanner
+  /** By revision. */
+  readonly #boundaries = new Map<number, Boundary>()
+  /** The boundaries that no user's write has followed yet. */
+  #unwritten: Boundary[] = []
+  #time: number
+
+  constructor(shard: number, plan: RestorePlan) {
+    this.shard = shard
+    this.plan = plan
+    this.revisionMin = plan.base.oldest.revision
+    this.revisionMax = this.revisionMin
+    this.#time = plan.base.oldest.time
+    this.#scanner = new NeedScanner(shard)
+  }
+
+  get needs(): readonly Need[] {
+    return this.shard < serviceShardMin ? this.#scanner.needs : []
+  }
+
+  /** The batches must be added in log order. */
+  add(batches: Iterable<CommittedBatch>): this {
+    for (const batch of batches) {
+      const { revision, time } = batch
+      const needCount = this.needs.length
+      this.#scanner.add(batch)
+      if (this.needs.length > needCount) {
+        const boundary = { time, timeBefore: this.#time }
+        this.#boundaries.set(revision, boundary)
+        this.#unwritten.push(boundary)
+      }
+      if (this.#unwritten.length > 0 && holdsUserData(batch)) {
+        for (const boundary of this.#unwritten) boundary.writtenAt = time
+        this.#unwritten = []
+      }
+      this.revisionMax = Math.max(this.revisionMax, revision)
+      this.epoch = batch.epoch
+      this.#time = time
+    }
+    return this
+  }
+
+  /** When the batch with this need was written. */
+  timeOf({ at }: Need): number {
+    return this.#boundaries.get(at)!.time
+  }
+
+  /** Describes a result of `highestCut`. `droppedFrom` is the time of the first user's write that it leaves out. */
+  pointAt(revision: number): ShardPoint & { readonly droppedFrom?: number | undefined } {
+    const next = revision < this.revisionMax ? this.#boundaries.get(revision + 1) : undefined
+    return { revision, time: next?.timeBefore ?? this.#time, droppedFrom: next?.writtenAt }
+  }
+}

@@ -1,0 +1,50 @@
+/**
+ * The histories of a store. Spec: docs/formats/histories-v1.md
+ *
+ * A restore or a forced recovery continues from an older state, and abandons the writes after it. Both start a new
+ * history with one batch, whose revision is above any that the abandoned history may have issued. The batch records where
+ * the two part. Each history is the parent of the next, and a store without a record is in its first history.
+ */
+
+import { putChange } from './change.ts'
+import type { Change, State } from './contract.ts'
+import { engineErrors } from './errors.ts'
+import { copyValue, type RecordView } from './record.ts'
+import { historyKeyspace } from './replication.ts'
+
+export interface HistoryStart {
+  /** The first revision of the history, which is also its name. */
+  readonly revision: number
+  readonly time: number
+  /** The promotion of a standby region is a recovery too. */
+  readonly cause: 'restore' | 'recovery'
+  /** The epoch of the forced recovery. After a restore, the last epoch of the restored log. */
+  readonly epoch: number
+  /** The last state that it shares with its parent. */
+  readonly parent: { readonly revision: number; readonly time: number }
+}
+
+/** How many revisions a new history skips at least. This covers about 15 minutes of lost writes at a million writes a second. */
+export const historyRevisionStep = 1_000_000_000
+
+const version = 1
+const keyPrefix = 'history/'
+const bounds = { gte: Buffer.from(keyPrefix), lt: Buffer.from(`${keyPrefix}~`) }
+
+export function historyChange(start: HistoryStart): Change {
+  const key = keyPrefix + String(start.revision).padStart(16, '0')
+  return putChange(historyKeyspace, Buffer.from(key), Buffer.from(JSON.stringify({ version, ...start })))
+}
+
+export function startsHistory({ keyspace, bytes, keyStart, keyBytes }: RecordView): boolean {
+  return keyspace === historyKeyspace && keyBytes > keyPrefix.length && bytes[keyStart] === bounds.gte[0]
+}
+
+/** Oldest first. Throws `engine.newer_format`. */
+export function readHistories(state: Pick<State, 'range'>, at?: number): HistoryStart[] {
+  return Array.from(state.range(historyKeyspace, at === undefined ? bounds : { ...bounds, at }), (record) => {
+    const { version: found, ...start } = JSON.parse(Buffer.from(copyValue(record)).toString())
+    if (found !== version) throw engineErrors.newer_format({ path: 'the record of a history', found, known: version })
+    return start
+  })
+}

@@ -1,0 +1,93 @@
+/** The commands of docs/operating/disasters.md, run as printed on real nodes and etcd. */
+
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { connect } from '@orbitkv/client'
+import { root } from '../support/files.ts'
+import { orbit, preferThisProcess } from '../support/orbit.ts'
+import { eventually } from '../support/wait.ts'
+import { missingEtcd, TestCluster } from './harness.ts'
+
+preferThisProcess()
+
+const page = readFileSync(join(root, 'docs/operating/disasters.md'), 'utf8')
+const printed = Array.from(page.matchAll(/(?:^|`)orbit ([^`#\n]+)/gm), ([, command]) => command.trim())
+/** On shards 0 and 1. */
+const keys = ['b', 'a']
+
+test('the page on disasters', { skip: missingEtcd }, async (t) => {
+  const cluster = new TestCluster(t, { env: { ORBIT_CLUSTER_SHARDS: '2' } })
+  const env = { ORBIT_BACKUP_TARGET: join(cluster.directory, 'backups') }
+  await cluster.start(() => ({ env }))
+  const [n1, n2, n3] = cluster.nodes
+  const client = await connect(n1.url, { reconnect: 'always' })
+  t.after(() => client.close())
+  const read = () => eventually(() => Promise.all(keys.map(async (key) => (await client.get(key)) !== undefined)))
+  const blanks = { 'HOST:PORT': `127.0.0.1:${n1.ports.peer}`, NODE: 'n3', URL: `redis://127.0.0.1:${n1.ports.redis}` }
+  const ran = new Set<string>()
+  const run = async (command: string, { fails = false } = {}): Promise<string> => {
+    const [name, ...args] = command.split(' ').map((word) => Reflect.get(blanks, word) ?? word)
+    const { code, stdout, stderr } = await (name === 'cluster'
+      ? cluster.command(...args)
+      : orbit([name, ...args], { env }))
+    assert.equal(code !== 0, fails, stdout + stderr)
+    ran.add(command)
+    return stdout + stderr
+  }
+  let lostRevision = 0
+
+  await t.test('two of three nodes are gone', async () => {
+    for (const key of keys) await client.put(key, 'kept')
+    await n1.kill('SIGTERM')
+    const other = await connect(n2.url)
+    lostRevision = await eventually(() => other.put('b', 'lost'))
+    await other.close()
+    await Promise.all([n2.wipe(), n3.wipe()])
+    await n1.start()
+    assert.match(
+      await run('cluster recover', { fails: true }),
+      /shard 0 from the copy on n1, at revision \d+.*\n {2}lost: /,
+    )
+    await run('cluster recover --accept-data-loss')
+    assert.deepEqual(await read(), [true, true])
+    assert.ok((await client.put('b', 'new')) > lostRevision)
+    await assert.rejects(client.put('b', 'stale', { ifRevision: lostRevision }))
+  })
+
+  await t.test('the recovery is finished', async () => {
+    await Promise.all([n2.start(), (await cluster.addNode({ env })).start()])
+    await eventually(() => run('cluster remove NODE'))
+    await run('cluster status --wait 5m')
+    await run('cluster verify')
+    await run('backup --full --url URL')
+    assert.match(await run('backup verify'), /^valid: .*\nshard-000 restores to revision \d{11} of 2/)
+  })
+
+  await t.test('the coordinator is lost', async () => {
+    const [etcd] = cluster.etcd.members
+    await etcd.wipe()
+    await etcd.start()
+    await run('cluster recover --peers HOST:PORT')
+    await run('cluster status --wait 5m')
+  })
+
+  await t.test('no replica is left', async () => {
+    await Promise.all(cluster.nodes.map((node) => node.wipe()))
+    await n1.start()
+    assert.match(await run('cluster recover --accept-data-loss', { fails: true }), /Its backup reaches .*--restore 0/)
+    assert.match(await run('cluster recover --empty 0,x', { fails: true }), /the numbers of shards/)
+    // Shard 1 is still lost afterwards.
+    assert.match(await run('cluster recover --accept-data-loss --restore 0', { fails: true }), /^0 +restored +n1$/m)
+    assert.match(await run('cluster recover --accept-data-loss --empty 1'), /^1 +emptied +n1$/m)
+    assert.deepEqual(await read(), [true, false])
+  })
+
+  await t.test('no command of the page is left out', () => {
+    assert.deepEqual(
+      printed.filter((command) => !ran.has(command)),
+      [],
+    )
+  })
+})
