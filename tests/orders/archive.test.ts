@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { realClock } from '@orbitkv/runtime'
 import { parquetReadObjects } from 'hyparquet'
+import { restore } from 'orbitkv'
 import { type Archive, clickHouseArchive, type Orders, parquetArchive } from 'orbitkv/orders'
 import { root, temporaryFolder } from '../support/files.ts'
 import { nodeFlags, TestProcess } from '../support/process.ts'
@@ -16,6 +17,7 @@ const instrument = `O'\\{x}`
 const instruments = { '*': { tick: '0.00000001', lot: '0.5' } }
 const manual = { instruments, archiveIntervalMs: 3_600_000 }
 const awkward = placement('a\'b\\\t\n\r"é😀', { instrument, price: '90071992.54740991', quantity: '100', data: 'IOC' })
+const trimmed = { code: 'orders.events_trimmed' }
 const backlog = async (orders: Orders) => (await orders.instruments()).reduce((sum, one) => sum + one.archiveBacklog, 0)
 
 async function finishOrders(orders: Orders, prefix: string, count: number) {
@@ -63,6 +65,62 @@ async function archiveWithInterruption(t: TestContext, open: () => Promise<Archi
   return orders
 }
 
+/** Restores one backup twice. Each time the history before it has archived more, and has finished an order differently. */
+async function continueAfterRestores(t: TestContext, open: () => Promise<Archive>, openEmpty: () => Promise<Archive>) {
+  const { path } = temporaryFolder(t)
+  const embedded = await Embedded.open(t, { ...manual, archive: await open() })
+  const listed = async () => (await embedded.orders.listFinished({ user: 'ann' })).orders
+  await finishOrders(embedded.orders, 'archived', 3)
+  await embedded.orders.archiveNow()
+  await finishOrders(embedded.orders, 'waiting', 3)
+  const pending = await embedded.orders.place(placement('pending'))
+  await embedded.store.backup(`${path}/backups`)
+  const issued = new Set<string>()
+  for (const [round, quantity] of ['0.5', '1', '1.5'].entries()) {
+    const { orders } = embedded
+    const { sequence } = await orders.fill({ instrument: 'BTC', id: pending.id, quantity })
+    await finishOrders(orders, `round ${round} `, 3)
+    const unseen = await orders.place(placement('new instrument', { instrument: 'ETH' }))
+    for (const name of [`BTC ${sequence}`, `ETH ${unseen.id}`]) assert.ok(!issued.has(name) && issued.add(name), name)
+    await orders.archiveNow()
+    assert.equal(await backlog(orders), 0)
+    assert.equal((await listed()).length, 10)
+    assert.equal((await orders.get({ instrument: 'BTC', id: pending.id }))?.filled, quantity)
+    assert.equal((await orders.history({ instrument: 'BTC', after: pending.sequence })).events[0].sequence, sequence)
+    if (round === 1) await assert.rejects(orders.history({ instrument: 'BTC', after: pending.sequence + 1 }), trimmed)
+    await embedded.close()
+    embedded.path = `${path}/restored-${round}`
+    await restore(`${path}/backups`, embedded.path)
+    await embedded.reopen({ ...manual, archive: await open() })
+    await assert.rejects(embedded.orders.history({ instrument: 'BTC', after: sequence }), trimmed)
+  }
+
+  await embedded.reopen({ ...manual, archive: await openEmpty() })
+  await embedded.orders.archiveNow()
+  await assert.rejects(listed(), { code: 'orders.archive_missing' })
+  await embedded.reopen({ ...manual, archive: await openEmpty(), archiveKeptMs: 3_600_000 })
+  await assert.rejects(embedded.orders.orderHistory({ instrument, user: 'ann' }), { code: 'orders.archive_missing' })
+  await embedded.reopen({ ...manual, archive: await openEmpty(), archiveKeptMs: 1 })
+  assert.equal((await listed()).length, 3)
+}
+
+test('a restored store continues its Parquet archive', async (t) => {
+  const { path } = temporaryFolder(t)
+  const at = (name: string) => () => parquetArchive(`${path}/${name}`)
+  await continueAfterRestores(t, at('archive'), at('empty'))
+})
+
+test('a Parquet file is replaced by a longer batch of the same events', async (t) => {
+  const archive = await parquetArchive(temporaryFolder(t).path)
+  t.after(() => archive.close())
+  const { orders } = await Embedded.open(t, manual)
+  await finishOrders(orders, 'a', 3)
+  const rows = (await orders.orderHistory({ instrument, user: 'ann' })).orders
+  const { signal } = new AbortController()
+  for (const some of [rows.slice(1), rows]) await archive.store([{ instrument, id: 4, orders: some }], signal)
+  assert.deepEqual(await archive.find({ instrument, batch: 4, id: rows[0].id }, signal), rows[0])
+})
+
 test('Parquet holds each order once', async (t) => {
   const { path } = temporaryFolder(t)
   await archiveWithInterruption(t, () => parquetArchive(path))
@@ -97,6 +155,11 @@ test('ClickHouse holds each order once, and trading goes on while it is down', {
   await server.start()
   await orders.archiveNow()
   assert.equal(await server.query(counts), '6011\t6011')
+
+  await t.test('a restored store continues its tables', async (t) => {
+    const at = (table: string) => () => clickHouseArchive({ url: server.url, table, holdMs: 0 })
+    await continueAfterRestores(t, at('continued'), at('unused'))
+  })
 
   await t.test('orders stay in the store until an unsynced table has kept them through the hold', async (t) => {
     const holdMs = 600_000
@@ -133,6 +196,17 @@ test('ClickHouse holds each order once, and trading goes on while it is down', {
     await afterHold()
     assert.deepEqual(await counts(), [0, 9])
     assert.equal((await embedded.orders.get({ instrument: 'BTC', id: 1 }))?.clientOrderId, 'a0')
+
+    // The batches that are sent ahead skip the gap in the sequence numbers that a restore leaves.
+    const { path } = temporaryFolder(t)
+    await embedded.store.backup(`${path}/backups`)
+    embedded.path = `${path}/restored`
+    await restore(`${path}/backups`, embedded.path)
+    await embedded.reopen(await options())
+    await finishOrders(embedded.orders, 'c', 3)
+    await afterHold()
+    await afterHold()
+    assert.deepEqual(await counts(), [0, 12])
   })
 })
 

@@ -9,6 +9,7 @@
  */
 
 import { assert } from '@orbitkv/base'
+import { type HistoryStart, readHistories } from '@orbitkv/engine'
 import { WriteBatch } from '@orbitkv/records'
 import type { ShardOwner, Transaction } from '@orbitkv/store'
 import { add, subtract } from './amounts.ts'
@@ -29,6 +30,7 @@ import { assertFitsV1, needsUpgrade } from './v1.ts'
 
 export class Book extends DeprecatedBook {
   readonly owner: ShardOwner
+  readonly histories: readonly HistoryStart[]
   readonly instruments: Instruments
   readonly kept: KeptEvents = new KeptEvents(this)
   readonly outbox: Outbox = new Outbox(this)
@@ -50,7 +52,8 @@ export class Book extends DeprecatedBook {
     super()
     this.owner = owner
     this.revision = owner.revision
-    this.instruments = new Instruments(rules)
+    this.histories = readHistories(owner)
+    this.instruments = new Instruments(rules, this.histories.at(-1))
     loadInstruments(this)
     if (loadsOrders) for (const _ of loadOrders(this));
   }
@@ -110,7 +113,7 @@ export class Book extends DeprecatedBook {
     const counters = this.#admit(instrument, event, 0)
     instrument.open.insert(view, orderOf(view, event), userHash, clientHash)
     instrument.pending.push(event)
-    counters.sequence++
+    counters.sequence = instrument.nextSequence
     counters.open++
   }
 
@@ -124,7 +127,7 @@ export class Book extends DeprecatedBook {
     this.events.keepReplaced(open.rows.view, recordOf(row))
     open.update(row, view, orderOf(view, event))
     instrument.pending.push(event)
-    counters.sequence++
+    counters.sequence = instrument.nextSequence
     if (isFill || isFinal) instrument.index.note(view, event)
     if (isFill) counters.executions++
     if (!isFinal) return

@@ -53,6 +53,10 @@ export const ordersErrors = defineErrors('orders', {
     retry: 'no',
     text: 'the orders of {instruments} stay in the store, because the column {column} in ClickHouse cannot hold {value}; {remedy}',
   },
+  archive_missing: {
+    retry: 'no',
+    text: 'the archive lacks order {id} of {instrument}; give a restored store the archive of its original, or a copy of it, and record a retention rule as archive.kept (archiveKeptMs)',
+  },
   archive_mismatch: {
     retry: 'no',
     text: 'the archive lacks order {id} of {instrument} or holds a different one; give each store an archive of its own',

@@ -20,7 +20,7 @@ import { TextInput } from './draft.ts'
 import { ordersErrors } from './errors.ts'
 import type { Instrument } from './instruments.ts'
 import { hasUser } from './record.ts'
-import { deleteValue, keysFrom, keyspaces, numberInKey, putValue } from './schema.ts'
+import { deleteValue, keyOf, keysFrom, keyspaces, numberInKey, putValue } from './schema.ts'
 import { type EventPage, type EventQuery, limits, type OrderEvent } from './types.ts'
 import { chunkOf } from './v1.ts'
 
@@ -33,14 +33,19 @@ const user = new TextInput('user', limits.userBytesMax)
 export function readEvents({ owner, instruments }: Book, query: EventQuery): EventPage {
   const instrument = instruments.named(query.instrument)
   const { sequence: newest, trimmed } = instrument.counters
-  const after = integerIn('after', query.after ?? newest, 0, newest)
+  if (typeof query.after === 'number' && newest < query.after && query.after < instrument.sequenceMin - 1)
+    throw ordersErrors.events_trimmed({ instrument: instrument.name, trimmed: instrument.sequenceMin - 1 })
+  const after = integerIn('after', query.after ?? newest, 0, Math.max(newest, instrument.sequenceMin - 1))
   if (after < trimmed) throw ordersErrors.events_trimmed({ instrument: instrument.name, trimmed })
   const events: OrderEvent[] = []
   let sequence = after
-  if (after === newest) return { events, sequence }
+  if (after >= newest) return { events, sequence }
   user.setString(query.user)
+  let skippedUpTo = 0
   for (const record of owner.range(keyspaces.events, keysFrom(instrument.number, after + 1))) {
     const chunk = chunkOf(record, keyspaces.events, instrument)
+    const before = sequenceOf(chunk, firstEvent) - 1
+    if (sequence === after && before > after && after !== trimmed) skippedUpTo = before
     for (let event = firstEvent; event < chunk.byteLength; event = endOf(chunk, event)) {
       if (sequenceOf(chunk, event) > after && (!user.isGiven || hasUser(chunk, orderOf(chunk, event), user)))
         events.push(readEvent(chunk, event, instrument.name))
@@ -48,6 +53,10 @@ export function readEvents({ owner, instruments }: Book, query: EventQuery): Eve
     sequence = numberInKey(record)
     if (events.length >= pageEventsMax || sequence - after >= scannedEventsMax) break
   }
+  // Sequence numbers jump when a history starts. A reader inside the gap has seen events that are now undone.
+  const key = keyOf(instrument.number, after)
+  if (skippedUpTo > 0 && owner.get(keyspaces.events, key, 0, key.length) === undefined)
+    throw ordersErrors.events_trimmed({ instrument: instrument.name, trimmed: skippedUpTo })
   return { events, sequence }
 }
 

@@ -271,7 +271,7 @@ export class Executor {
       throw ordersErrors.open_order_limit({ max, instrument: instrument.name })
     if (rules.ordersPerSecondMax !== unlimited) this.#checkRate(instrument, keyOfUser)
 
-    const id = instrument.counters.sequence + 1
+    const id = instrument.nextSequence
     const event = book.events.next()
     const { view } = book.events
     const order = beginEvent(view, event, 'placed', id)
@@ -457,7 +457,7 @@ export class Executor {
     const { view } = this.#book.events
     const rows = instrument.open.rows.view
     const old = recordOf(row)
-    const sequence = instrument.counters.sequence + 1
+    const sequence = instrument.nextSequence
     const order = beginEvent(view, event, eventOf[command], sequence, taken)
     copyWords(rows, old, old + lengthOf(rows, old), view, order)
     setState(view, order, transitions[stateOf(view, order)]![command][extent]!)

@@ -1,10 +1,12 @@
 /** The instruments of a shard: their stored records and settings, joined with the configured rules. */
 
+import type { HistoryStart } from '@orbitkv/engine'
 import { formatUnits, type WriteBatch } from '@orbitkv/records'
 import { slotOf } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { ordersErrors } from './errors.ts'
 import { KeptIndex } from './index/kept-index.ts'
+import { firstSequenceIn } from './numbering.ts'
 import { OpenOrders } from './open/open-orders.ts'
 import { Rows } from './open/rows.ts'
 import type { Scales } from './record.ts'
@@ -78,6 +80,8 @@ export class Instrument {
   number = unstored
   counters = Object.fromEntries([['format', 1], ...counterFields.map(([name]) => [name, 0])]) as Counters
   settings: Settings = {}
+  /** No new event gets a lower sequence number (numbering.ts). */
+  sequenceMin = 0
   /**
    * The error for new orders and amendments while the rules are missing or invalid. Open orders can still be filled and
    * cancelled.
@@ -116,6 +120,10 @@ export class Instrument {
   /** @deprecated Use `open.quantityScale`. */
   get quantityScale(): number {
     return this.open.quantityScale
+  }
+
+  get nextSequence(): number {
+    return Math.max(this.counters.sequence + 1, this.sequenceMin)
   }
 
   /** The rules in force, as they were given. */
@@ -189,12 +197,15 @@ export class Instruments {
   /** The instruments whose orders could not be loaded, with the error. None of their orders is in memory. */
   readonly unloaded = new Map<Instrument, Error>()
   readonly #rules: ReadonlyMap<string, InstrumentRules>
+  readonly #history: HistoryStart | undefined
   readonly #rows = new Rows()
   readonly #byName = new Map<string, Instrument>()
   readonly #byNumber = new Map<number, Instrument>()
 
-  constructor(rules: ReadonlyMap<string, InstrumentRules>) {
+  /** `history` is the store's current one, unless that is its first. */
+  constructor(rules: ReadonlyMap<string, InstrumentRules>, history?: HistoryStart) {
     this.#rules = rules
+    this.#history = history
   }
 
   /** The instruments that have had an order or a setting. */
@@ -220,7 +231,9 @@ export class Instruments {
     const rules = coming ?? configured
     if (rules === undefined) throw ordersErrors.unknown_instrument({ instrument: name })
     const firstScales = problemOf(name, rules) ? { priceScale: 0, quantityScale: 0 } : scalesOf(rules)
-    return new Instrument(name, { seed: realRandomUint32(), firstScales }, configured, this.#rows)
+    const instrument = new Instrument(name, { seed: realRandomUint32(), firstScales }, configured, this.#rows)
+    instrument.sequenceMin = firstSequenceIn(this.#history, 0)
+    return instrument
   }
 
   /** Like `named`, but also throws `orders.unreadable` if the instrument's orders could not be loaded. */
@@ -292,6 +305,7 @@ export class Instruments {
       this.#rows,
     )
     instrument.number = record.readUInt32LE(offsets.number)
+    instrument.sequenceMin = firstSequenceIn(this.#history, 0)
     this.#remember(instrument)
     return instrument
   }

@@ -53,6 +53,8 @@ export interface KeptEvent {
 /** The part of an archived order that remains in the store. */
 export interface Archived extends Pick<Order, 'id' | 'user' | 'clientOrderId' | 'side' | 'state'> {
   readonly batch: number
+  /** When it finished. A receipt from before format version 3 does not say. */
+  readonly time?: number | undefined
 }
 
 /** A finished order or an execution, with the sequence number and, unless only the archive has it, the time of its event. */
@@ -68,10 +70,11 @@ interface Entries<Value> {
   readonly next: number | undefined
 }
 
-export function finishedOrderOf({ view, order, batch }: KeptEvent, instrument: string): Order | Archived {
+export function finishedOrderOf({ view, event, order, batch }: KeptEvent, instrument: string): Order | Archived {
   if (batch === 0) return readOrder(view, order, instrument)
   const names = { user: userOf(view, order), clientOrderId: clientOrderIdOf(view, order) }
-  return { batch, id: idOf(view, order), ...names, side: sideOf(view, order), state: stateOf(view, order) }
+  const time = timeOf(view, event)
+  return { batch, time, id: idOf(view, order), ...names, side: sideOf(view, order), state: stateOf(view, order) }
 }
 
 type Match = (view: DataView, order: number, event: number) => boolean

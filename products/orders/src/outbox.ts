@@ -94,6 +94,12 @@ export class Outbox {
     return { after, last }
   }
 
+  /** The end of a batch of about `eventsMax` events after `after`. It skips any gap in the sequence numbers. */
+  endOfBatch(instrument: Instrument, after: number, eventsMax: number, lastMax: number): number {
+    const first = this.#edge(instrument, after, lastMax, false) ?? lastMax
+    return Math.min(lastMax, Math.max(after, first - chunkEventsMax) + Math.max(eventsMax, chunkEventsMax))
+  }
+
   /**
    * Scans about `bytesMax` bytes of a batch, and copies the events to archive into one chunk. To continue, pass the
    * returned `next` as `after`.

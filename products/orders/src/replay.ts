@@ -5,13 +5,14 @@
 
 import { hasCode, KiB } from '@orbitkv/base'
 import { keyAfter } from '@orbitkv/bytes'
-import { copyKey } from '@orbitkv/engine'
+import { copyKey, startsHistory } from '@orbitkv/engine'
 import { attempts } from '@orbitkv/shard'
 import type { Book } from './book.ts'
 import { endOf, finishesOrder, firstEvent, isBatchMarker, isKept, orderOf, sequenceOf } from './chunks.ts'
 import { asUnreadable, ordersErrors } from './errors.ts'
 import { FinishedIds } from './finished-ids.ts'
 import type { Instrument } from './instruments.ts'
+import { firstSequenceIn } from './numbering.ts'
 import { idOf, lengthOf } from './record.ts'
 import { instrumentInKey, jsonOf, keyOf, keysFrom, keyspaces, type Stored, u48Max, viewOf } from './schema.ts'
 import { chunkOf, visitPage } from './v1.ts'
@@ -68,7 +69,7 @@ function unload({ open, index }: Instrument): void {
 }
 
 function* loadInstrument(
-  { owner }: Book,
+  { owner, histories }: Book,
   instrument: Instrument,
   { at, budget, mayWait }: { at: number | undefined; budget: Budget; mayWait: boolean },
 ): Steps {
@@ -98,6 +99,15 @@ function* loadInstrument(
   if (settings !== undefined) instrument.adopt(jsonOf(settings))
   const manifest = owner.get(keyspaces.index, keyOf(number), 0, manifestKeyBytes, at)
   if (manifest !== undefined) index.adopt(owner, number, jsonOf(manifest))
+
+  const history = histories.at(-1)
+  if (history !== undefined) {
+    // The newest chunk of events is never trimmed, and its revision tells in which history it was written.
+    const { sequence } = instrument.counters
+    const key = keyOf(number, sequence)
+    const revision = owner.get(keyspaces.events, key, 0, key.length, at)?.revision ?? 0
+    instrument.sequenceMin = revision < history.revision ? firstSequenceIn(history, sequence) : 0
+  }
 
   const readEvents = (keyspace: number, after: number, visit: (chunk: DataView, event: number) => void): Steps =>
     read(keyspace, keysFrom(number, after + 1), (record) => {
@@ -161,6 +171,7 @@ function followStep(book: Book): 'current' | 'paused' | 'lost' {
         // Some hash slots, and their instruments, have moved to another shard.
         if (kind === 'delete-range' && keyspace === keyspaces.instruments) return 'lost'
         if (kind !== 'put') continue
+        if (startsHistory(record)) return 'lost'
         if (keyspace === keyspaces.instruments) instruments.adopt(record)
         else if (changesMemory(keyspace, record)) later.push({ keyspace, ...copyRecord(record) })
       }

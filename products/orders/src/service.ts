@@ -65,6 +65,12 @@ export interface OrdersOptions {
    * id or trade id can be used again. Default: for ever.
    */
   readonly receiptsKeptMs?: number | undefined
+  /**
+   * The archive's retention rule: how long after an order has finished its row or file may be deleted. Histories leave
+   * out a missing order that is older, and fail with `orders.archive_missing` for a younger one. By default they fail
+   * only for an order from before a restore.
+   */
+  readonly archiveKeptMs?: number | undefined
 }
 
 /** A callback that runs inside an atomic batch's transaction. Only a caller on the shard's thread can pass one. */
@@ -115,6 +121,7 @@ interface Settings extends Retention {
   readonly problems: readonly Error[]
   readonly archive: Archive | undefined
   readonly archiveIntervalMs: number
+  readonly archiveKeptMs: number | undefined
   readonly settle: Settle | undefined
   /**
    * Books saved across a change between leader and follower, so that a failover need not reload them. Only a book
@@ -143,8 +150,9 @@ export function ordersService(
     archiveIntervalMs = 5 * second,
     eventsKept = 10_000_000,
     receiptsKeptMs,
+    archiveKeptMs,
   } = options ?? {}
-  for (const [name, value] of Object.entries({ archiveIntervalMs, eventsKept, receiptsKeptMs })) {
+  for (const [name, value] of Object.entries({ archiveIntervalMs, archiveKeptMs, eventsKept, receiptsKeptMs })) {
     if (value === undefined || (Number.isSafeInteger(value) && value > 0)) continue
     throw ordersErrors.bad_config({ problem: `${name} must be a positive integer` })
   }
@@ -156,6 +164,7 @@ export function ordersService(
     problems,
     archive,
     archiveIntervalMs,
+    archiveKeptMs,
     eventsKept,
     receiptsKeptMs,
     settle,
@@ -392,8 +401,23 @@ export class OrdersService implements Service<OrdersRequest> {
 
   async #orderHistory(query: OrderHistoryQuery): Promise<OrderHistoryPage> {
     const { orders, next } = orderHistoryOf(this.#book, query)
-    const found = orders.map((one) => ('batch' in one ? this.#findArchived(query.instrument, one) : one))
+    const found = orders.map((one) => ('batch' in one ? this.#findListed(query.instrument, one) : one))
     return { orders: (await Promise.all(found)).filter((order) => order !== undefined), next }
+  }
+
+  /** Resolves to undefined if a retention rule may have removed the order. Throws `orders.archive_missing`. */
+  async #findListed(instrument: string, receipt: Archived): Promise<Order | undefined> {
+    const order = await this.#findArchived(instrument, receipt)
+    if (order !== undefined) return order
+    const { archiveKeptMs } = this.#settings
+    const { id, time = 0 } = receipt
+    // A restored store may have been given an archive that never had its orders.
+    const isExpected =
+      archiveKeptMs === undefined
+        ? this.#book.histories.some((history) => history.cause === 'restore' && time <= history.time)
+        : time > this.#shard.clock.now() - archiveKeptMs
+    if (isExpected) throw ordersErrors.archive_missing({ instrument, id })
+    return undefined
   }
 
   /** Resolves to undefined if the archive no longer has the order. */
@@ -427,7 +451,7 @@ export class OrdersService implements Service<OrdersRequest> {
     for (let step = 0; request.listing === 'trades' && this.#executor !== undefined && step < backfillStepsMax; step++)
       if (!(await read(rowsPerTurn, (book) => backfillFor(book, request.instrument)))) break
     return listKept(
-      { read, lost: this.#lost, find: (instrument, receipt) => this.#findArchived(instrument, receipt) },
+      { read, lost: this.#lost, find: (instrument, receipt) => this.#findListed(instrument, receipt) },
       request,
     )
   }
@@ -439,7 +463,7 @@ export class OrdersService implements Service<OrdersRequest> {
     if (!wait || page.events.length > 0 || page.sequence < newest) return page
     return this.#waiters
       .wait(query.instrument, query.user)
-      .then((skipped) => this.#read((book) => readEvents(book, { ...query, after: Math.max(newest, skipped) })))
+      .then((skipped) => this.#read((book) => readEvents(book, { ...query, after: Math.max(page.sequence, skipped) })))
   }
 
   async #nextDepth(name: string, levels: number, after: number): Promise<Depth> {

@@ -19,13 +19,14 @@ export interface OrdersFile {
   readonly eventsKept: number | undefined
   readonly receiptsKeptMs: number | undefined
   readonly archiveIntervalMs: number | undefined
+  readonly archiveKeptMs: number | undefined
   readonly clickHouse: ClickHouseOptions | undefined
   readonly parquet: string | undefined
 }
 
 type Table = Readonly<Record<string, unknown>>
 
-const archiveKeys = ['clickhouse', 'database', 'table', 'user', 'password_file', 'hold', 'parquet', 'interval']
+const archiveKeys = ['clickhouse', 'database', 'table', 'user', 'password_file', 'hold', 'parquet', 'interval', 'kept']
 const ruleByKey = new Map(ruleNames.map((name) => [snakeCase(name), name]))
 
 /**
@@ -85,7 +86,9 @@ function interpret(document: unknown): OrdersFile {
   }
 }
 
-function archiveOf(section: unknown): Pick<OrdersFile, 'archiveIntervalMs' | 'clickHouse' | 'parquet'> {
+function archiveOf(
+  section: unknown,
+): Pick<OrdersFile, 'archiveIntervalMs' | 'archiveKeptMs' | 'clickHouse' | 'parquet'> {
   const archive = tableOf(section ?? {}, 'archive', archiveKeys)
   const notText = Object.keys(archive).find((key) => typeof archive[key] !== 'string')
   if (notText !== undefined) throw new Error(`archive.${notText} must be a quoted string`)
@@ -98,18 +101,21 @@ function archiveOf(section: unknown): Pick<OrdersFile, 'archiveIntervalMs' | 'cl
     hold,
     parquet,
     interval,
+    kept,
   } = archive as Partial<Record<string, string>>
   if (section !== undefined && (url === undefined) === (parquet === undefined)) {
     throw new Error('archive needs either clickhouse or parquet')
   }
   const archiveIntervalMs = interval === undefined ? undefined : parseDuration(interval) || 0
   if (archiveIntervalMs === 0) throw new Error('archive.interval must be a duration such as "5s"')
+  const archiveKeptMs = kept === undefined ? undefined : parseDuration(kept) || 0
+  if (archiveKeptMs === 0) throw new Error('archive.kept must be a duration such as "365d"')
   const holdMs = hold === undefined ? undefined : (parseDuration(hold) ?? Number.NaN)
   if (Number.isNaN(holdMs)) throw new Error('archive.hold must be a duration such as "8m"')
   const password = password_file && readOperatorFile(password_file).toString().trimEnd()
   const clickHouse = url === undefined ? undefined : { url, database, table, username: user, password, holdMs }
   if (clickHouse !== undefined) assertClickHouseOptions(clickHouse)
-  return { archiveIntervalMs, clickHouse, parquet }
+  return { archiveIntervalMs, archiveKeptMs, clickHouse, parquet }
 }
 
 function tableOf(value: unknown, name: string, keys?: readonly string[]): Table {

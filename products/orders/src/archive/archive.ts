@@ -25,7 +25,10 @@ export interface ArchiveLocation {
 }
 
 export interface Archive {
-  /** Stores the rows that the archive lacks. Resolves only after all the batches have been read back unchanged. */
+  /**
+   * Stores the rows that the archive lacks. Resolves only after all the batches have been read back unchanged. After a
+   * restore, an order that was open in the backup may come a second time, and its row with the later `updatedAt` counts.
+   */
   store(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<void>
   /**
    * Resolves to undefined if the archive does not have the order, for example because a retention rule removed it.

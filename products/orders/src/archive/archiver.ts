@@ -166,7 +166,9 @@ export class Archiver {
     return {
       plan: (instrument, eventsMax, lastMax) => {
         const after = this.#held.sentUpTo(instrument)
-        return after < lastMax ? { after, last: Math.min(lastMax, after + eventsMax) } : undefined
+        if (after >= lastMax) return undefined
+        const end = (): number => this.#book.outbox.endOfBatch(instrument, after, eventsMax, lastMax)
+        return loadAndRun(this.#shard, () => ({ after, last: end() }))
       },
       send: (batches) => this.#archive.store(batches, signal),
       complete: (instrument, { last }) => this.#held.add(instrument, last, clock.monotonic()),

@@ -18,6 +18,8 @@ export interface Relation<Row> {
   /** The first two columns, an instrument and a number, are the key. */
   readonly columns: readonly Column<Row>[]
   keyOf(row: Row): RowKey
+  /** Whether `row` comes from a history that was abandoned, so that `own` replaces it. Both have the same key. */
+  isAbandoned(row: Row, own: Row): boolean
   /** Fields that have the same value in every archived row, and so are not stored. */
   readonly constants: Partial<Row>
 }
@@ -46,6 +48,12 @@ export const orderRelation: Relation<Order> = {
     { name: 'data', field: 'data', type: 'optional' },
   ],
   keyOf: (order) => order,
+  // An order that was open at a restore point finishes again, and later than in the history that was lost.
+  isAbandoned: (row, own) =>
+    row.updatedAt < own.updatedAt &&
+    row.createdAt === own.createdAt &&
+    row.user === own.user &&
+    row.clientOrderId === own.clientOrderId,
   constants: { remaining: '0' },
 }
 
@@ -63,6 +71,7 @@ export const executionRelation: Relation<Execution> = {
     { name: 'trade_id', field: 'tradeId', type: 'optional' },
   ],
   keyOf: ({ instrument, sequence }) => ({ instrument, id: sequence }),
+  isAbandoned: () => false,
   constants: {},
 }
 
@@ -92,7 +101,7 @@ export function rowOf<Row>({ columns, constants }: Relation<Row>, values: readon
 
 /**
  * Returns the expected rows that were not found. Throws `orders.archive_mismatch` if a row was found with an expected
- * key but different contents.
+ * key but different contents, unless it comes from an abandoned history.
  */
 export function missingFrom<Row extends object>(
   relation: Relation<Row>,
@@ -105,7 +114,7 @@ export function missingFrom<Row extends object>(
   for (const row of found) {
     const key = relation.keyOf(row)
     const own = byKey.get(textOfKey(key))
-    if (own === undefined) continue
+    if (own === undefined || relation.isAbandoned(row, own)) continue
     if (relation.columns.some(({ field }) => own[field] !== row[field])) throw mismatch(key)
     missing.delete(textOfKey(key))
   }

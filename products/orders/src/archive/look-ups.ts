@@ -18,7 +18,9 @@ export function joinedLookUps(findAll: Backend['findAll'], clock: Clock): Archiv
   async function run(locations: readonly ArchiveLocation[], signal: AbortSignal): Promise<Map<string, Order>> {
     await clock.turn()
     groups.delete(signal)
-    return new Map((await findAll(locations, signal)).map((order) => [textOfKey(order), order]))
+    // Until ClickHouse merges them, an order that finished again after a restore has two rows. The later one counts.
+    const found = (await findAll(locations, signal)).sort((a, b) => a.updatedAt - b.updatedAt)
+    return new Map(found.map((order) => [textOfKey(order), order]))
   }
 
   return async (location, signal, known) => {

@@ -57,7 +57,10 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     const isOwn = found.length === rows.length && found.every((row, index) => agreesWith(relation, row, rows[index]!))
     if (isOwn && (decoded.isShifted || found.some(isIncomplete))) return putChecked(objects, key, file, { signal })
     const [missing] = missingFrom(relation, found, rows)
-    if (missing !== undefined) throw mismatch(relation.keyOf(missing))
+    if (missing === undefined) return
+    // The history that a restore abandoned may have ended a shorter batch of the same events here.
+    if (missingFrom(relation, rows, found).length > 0) throw mismatch(relation.keyOf(missing))
+    await putChecked(objects, key, file, { signal })
   }
 
   function storeBatch(batch: ArchiveBatch, signal: AbortSignal): Promise<unknown> {
