@@ -5,17 +5,29 @@
 
 import fs from 'node:fs'
 import os from 'node:os'
+import { type GroupLimits, groupLimits } from './control-groups.ts'
 
-/** The memory available to this process: the machine's total or the container's limit, whichever is lower. */
+/** The memory available to this process: the machine's total or the limit of its control groups, whichever is lower. */
 export function memoryBytes(): number {
-  const total = os.totalmem()
-  const limit = process.constrainedMemory()
-  return limit > 0 && limit < total ? limit : total
+  return Math.min(
+    os.totalmem(),
+    process.constrainedMemory() || Number.POSITIVE_INFINITY,
+    recentGroupLimits().memoryBytes,
+  )
 }
 
 /** The limit of a container can change, but reading it takes several system calls, and caches ask for it often. */
 const refreshMs = 1000
 let recent = { bytes: 0, readMs: Number.NEGATIVE_INFINITY }
+
+let recentGroups: { readonly limits: GroupLimits; readonly readMs: number } | undefined
+
+function recentGroupLimits(): GroupLimits {
+  const readMs = performance.now()
+  if (recentGroups === undefined || readMs >= recentGroups.readMs + refreshMs)
+    recentGroups = { limits: groupLimits(), readMs }
+  return recentGroups.limits
+}
 
 /** `memoryBytes`, at most a second old. */
 export function recentMemoryBytes(): number {
@@ -38,14 +50,13 @@ export function ownMemoryBytes(): number | undefined {
 export function memoryLeftBytes(): number {
   const freeSwapBytes = readBytes('/proc/meminfo', /^SwapFree:\s+(\d+) kB$/m) ?? Number.POSITIVE_INFINITY
   // A container may be allowed less swap than its machine has, and usually none.
-  const swapBytesMax = readBytes('/sys/fs/cgroup/memory.swap.max', /^(\d+)$/m, 1) ?? freeSwapBytes
-  return memoryBytes() + Math.min(freeSwapBytes, swapBytesMax) - (ownMemoryBytes() ?? 0)
+  return memoryBytes() + Math.min(freeSwapBytes, recentGroupLimits().swapBytes) - (ownMemoryBytes() ?? 0)
 }
 
-function readBytes(path: string, pattern: RegExp, unitBytes = 1024): number | undefined {
+function readBytes(path: string, pattern: RegExp): number | undefined {
   try {
     const match = pattern.exec(fs.readFileSync(path, 'latin1'))
-    return match === null ? undefined : Number(match[1]) * unitBytes
+    return match === null ? undefined : Number(match[1]) * 1024
   } catch {
     return undefined
   }
