@@ -10,6 +10,9 @@ const checkMs = 10 * second
 const clockSkewMsMax = 10 * second
 const damagedMessage = 'the store is damaged; run `orbit verify`'
 
+/** The workers, by their loggers, that have said once that direct commits are unavailable. Their stores share a disk. */
+const toldOfFallback = new WeakSet<object>()
+
 interface StoreWarningsOptions {
   readonly store: Pick<Store, 'stats' | 'health'>
   readonly logger: Pick<Logger, 'tell'>
@@ -53,7 +56,7 @@ export class StoreWarnings {
   }
 
   #check(): void {
-    const { store, clock, openFilesLeft: left = openFilesLeft } = this.#options
+    const { store, clock, logger, openFilesLeft: left = openFilesLeft } = this.#options
     const { compactionFailure, details, segments, historyRevisionsYielded, oldestRevision, clockSkewMs } = store.stats()
     const { status, reason } = store.health
     this.#warnOnce(damagedMessage, status === 'damaged' ? reason : '')
@@ -66,6 +69,12 @@ export class StoreWarnings {
       clockSkewMs > clockSkewMsMax ? 'the clock was set back' : '',
     )
     this.#warnOnce('cannot write a checkpoint: opening will take longer', details.checkpointProblem)
+    if (details.directCommitsProblem && !toldOfFallback.has(logger)) {
+      toldOfFallback.add(logger)
+      logger.tell('info', 'commits go through the page cache instead of direct writes', {
+        reason: String(details.directCommitsProblem),
+      })
+    }
     this.#warnOnce('compaction is stalled', compactionFailure)
     this.#warnOnce('a tier pass failed and will be retried', details.tierFailure)
     // Warn if the store could not double in size without running out of file descriptors.
