@@ -58,6 +58,10 @@ export const cliErrors = defineErrors('cli', {
   tls_file: { retry: 'no', text: 'cannot read {path} for TLS ({reason}); it must be a readable PEM file' },
   tls_expired: { retry: 'no', text: 'the new TLS certificate expired on {time}; install a valid one' },
   users_file: { retry: 'no', text: 'cannot use the ACL file {path} ({reason}); restore or correct it' },
+  unwritable_setting: {
+    retry: 'no',
+    text: '{setting} names {path}, which cannot be written ({reason}); correct the setting, or give this user write permission',
+  },
   users_file_lost: {
     retry: 'no',
     text: 'the ACL file {path} {problem}, but this server has had users; restore the file, or delete {marker} to start without them',

@@ -4,7 +4,7 @@ import { engineErrors, type OpenTable } from '@orbitkv/engine'
 import { type RepairOptions as LogRepairOptions, repairStore as repairLogStore } from '@orbitkv/engine-log'
 import type { RepairReport } from '@orbitkv/log'
 import { entriesOf, lockPath } from '@orbitkv/log/layout'
-import { realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
+import { handOver, realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
 import { openConfig } from './config.ts'
 import { tableOf } from './engines.ts'
 import { identifyStore, verifyStore } from './verify.ts'
@@ -26,6 +26,8 @@ export async function repairStore(path: string, options: RepairOptions): Promise
   const report = await salvage(source, { ...options, target })
   const { createRepairedCatalog } = await import('@orbitkv/tiering')
   if (report.isWritten) await createRepairedCatalog(disk, { source, target }, realRandomUint32)
+  // The copy will replace the store, so it needs the store's owner.
+  if (report.isWritten) handOver(disk, target, source)
   return report
 }
 

@@ -11,6 +11,7 @@ import type { Disk, DiskFile, DiskLock, OpenMode } from './disk.ts'
 import { diskFailure, isErrno } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 import { openBriefly, openFilesLeft, reserveDescriptor } from './open-files.ts'
+import { inheritOwner } from './ownership.ts'
 import * as windows from './windows-files.ts'
 
 const isWindows = process.platform === 'win32'
@@ -53,6 +54,7 @@ export abstract class RealFolders implements Disk {
   makeDirectory(path: string): void {
     try {
       fs.mkdirSync(path)
+      inheritOwner(path)
     } catch (error) {
       const parent = dirname(path)
       if (isErrno(error, 'EEXIST')) {
@@ -154,6 +156,7 @@ export function openDescriptor(path: string, mode: OpenMode): number {
       fs.closeSync(fd)
       throw diskErrors.failed({ operation: 'opening', path, reason: 'it is a folder' })
     }
+    if (mode === 'create') inheritOwner(path)
     return fd
   })
 }
@@ -161,7 +164,9 @@ export function openDescriptor(path: string, mode: OpenMode): number {
 /** Opens a lock file, creating it if needed and leaving its contents unchanged. */
 export function openOrCreateDescriptor(path: string): number {
   const flags = fs.constants.O_RDWR | fs.constants.O_CREAT
-  return attempt('opening', path, () => fs.openSync(path, flags, fileMode))
+  const fd = attempt('opening', path, () => fs.openSync(path, flags, fileMode))
+  inheritOwner(path)
+  return fd
 }
 
 function attempt<Result>(operation: string, path: string, run: () => Result): Result {

@@ -38,9 +38,10 @@ import {
   readEpochs,
   type Segment,
   Shipping,
+  tableDirectoryOf,
   updateCommitMark,
 } from '@orbitkv/log'
-import type { DiskLock } from '@orbitkv/runtime'
+import { type DiskLock, handOver } from '@orbitkv/runtime'
 import { Applier } from './applier.ts'
 import { Maintenance, type MaintenanceOptions } from './maintenance.ts'
 import { isRange, latestView, replacesAny } from './overlay.ts'
@@ -493,7 +494,10 @@ export class TableEngine extends TableState implements Engine, AppliedState {
       }
     } finally {
       this.#log.close()
-      await this.stored.table.close().finally(() => this.#options.lock.release())
+      await this.stored.table.close().finally(() => {
+        if (this.#readOnly === undefined) handOver(this.#options.disk, tableDirectoryOf(this.#options.path))
+        this.#options.lock.release()
+      })
     }
   }
 

@@ -28,7 +28,7 @@ import {
   tableDirectoryOf,
   walkBatches,
 } from '@orbitkv/log'
-import { type Disk, type DiskLock, realClock, realRandomUint32 } from '@orbitkv/runtime'
+import { type Disk, type DiskLock, handOver, realClock, realRandomUint32 } from '@orbitkv/runtime'
 import { TableEngine, type TableEngineOptions } from './engine.ts'
 import { readOnlyTable } from './read-only.ts'
 import { SegmentSummaries } from './segments.ts'
@@ -83,6 +83,7 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     table ??= await new ReserveFile(disk, logDirectoryOf(path), config.reserveBytes, config.reserveDirectory).spendOn(
       () => options.openTable(context),
     )
+    if (!isReader) handOver(disk, tableDirectoryOf(path))
     const stored = new StoredVersions(table)
     const isReplica = readCommitMark(disk, logDirectoryOf(path)) !== undefined
     let readOnly = isReplica && !replica ? 'it is a replica; write through its cluster' : undefined

@@ -42,6 +42,7 @@ export const exitCodes = {
       'cli.tls_clients',
       'cli.users_file',
       'cli.users_file_lost',
+      'cli.unwritable_setting',
       'access',
       'actors.bad_module',
       'actors.bad_definition',

@@ -6,6 +6,8 @@
 import { appendFileSync } from 'node:fs'
 import type { AuditEntry } from '@orbitkv/access'
 import type { Log } from '@orbitkv/runtime'
+import { whyUnreadable } from '../config/operator-file.ts'
+import { cliErrors } from '../errors.ts'
 
 const ownerOnly = { mode: 0o600 }
 
@@ -14,7 +16,11 @@ const ownerOnly = { mode: 0o600 }
  * are logged, and do not fail requests.
  */
 export function auditFile(path: string, log: Log): (entry: AuditEntry, nowMs: number) => void {
-  appendFileSync(path, '', ownerOnly)
+  try {
+    appendFileSync(path, '', ownerOnly)
+  } catch (error) {
+    throw cliErrors.unwritable_setting({ setting: 'access.audit_file', path, reason: whyUnreadable(error) }, error)
+  }
   let lost = 0
   return (entry, nowMs) => {
     const line = JSON.stringify({ time: new Date(nowMs).toISOString(), ...entry, ...(lost > 0 ? { lost } : {}) })

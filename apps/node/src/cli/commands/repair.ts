@@ -5,7 +5,7 @@ import { basename, resolve } from 'node:path'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
 import { entriesOf } from '@orbitkv/log/layout'
-import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { handOver, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { assertWarmMounted, createRepairedCatalog } from '@orbitkv/tiering'
 import { type Lost, type RepairReport, repairStore } from 'orbitkv'
 import { type DataDirectory, pathOf, readDirectory, total } from '../../directory/stores.ts'
@@ -54,6 +54,7 @@ async function repairDirectory(context: Context, directory: DataDirectory, targe
       const paths = { source: pathOf(path, store), target: pathOf(target, store) }
       await createRepairedCatalog(disk, paths, realRandomUint32)
     }
+    handOver(disk, target, path)
     await disk.syncDirectory(target)
   }
   return {

@@ -1,0 +1,40 @@
+/** Files that a command cannot write, and files that it writes as root. */
+
+import assert from 'node:assert/strict'
+import { chownSync, globSync, lstatSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { temporaryFolder } from '../support/files.ts'
+import { orbit, orbitOk } from '../support/orbit.ts'
+
+const owner = 4321
+const skip = process.getuid?.() !== 0 && 'it needs root'
+
+test('an audit log that cannot be written is an error of its setting', async (t) => {
+  const folder = temporaryFolder(t).path
+  const env = { ORBIT_ACCESS_AUDIT_FILE: 'missing/audit.log' }
+  const { code, stderr } = await orbit(['serve', '--data', 'data', '--redis-port', '0', '--metrics-port', '0'], {
+    folder,
+    env,
+  })
+  assert.match(stderr, /access\.audit_file names .*audit\.log, which cannot be written \(ENOENT\)/)
+  assert.equal(code, 3)
+})
+
+for (const backend of ['mmap', 'btree']) {
+  test(`on ${backend}, commands that run as root leave every file to the store's owner`, { skip }, async (t) => {
+    const folder = temporaryFolder(t).path
+    const pathsOf = (name: string): string[] =>
+      [name, ...globSync(`${name}/**`, { cwd: folder })].map((one) => join(folder, one))
+    const strangers = (name: string): string[] => pathsOf(name).filter((path) => lstatSync(path).uid !== owner)
+    mkdirSync(join(folder, 'data'))
+    chownSync(join(folder, 'data'), owner, owner)
+    await orbitOk(['put', '--data', 'data', 'key', 'value'], { folder, env: { ORBIT_PERSISTENCE_BACKEND: backend } })
+    assert.deepEqual(strangers('data'), [])
+
+    const log = pathsOf('data').find((path) => path.endsWith('.log') && statSync(path).isFile())!
+    writeFileSync(log, readFileSync(log).fill(1, 8, 12))
+    await orbitOk(['repair', '--data', 'data'], { folder })
+    assert.deepEqual([...strangers('data'), ...strangers('data.repaired')], [])
+  })
+}
