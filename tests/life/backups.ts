@@ -18,11 +18,14 @@ export async function backUp(life: Life): Promise<void> {
   await command(life, site, kind === 'full' ? 'backup --full' : 'backup', run)
 }
 
-/** The bucket loses nothing, so a backup that has just been made must verify. */
+/** The bucket loses nothing, so a backup that has just been made must verify, unless a split has added a shard since. */
 export async function backUpAndVerify(life: Life): Promise<void> {
+  const { version } = life.primary.slots
   await backUp(life)
   const [fault] = await verify(life)
-  if (fault !== undefined) throw new Violation('wrong backup', `it does not verify: ${fault}`)
+  if (fault === undefined) return
+  if (life.primary.slots.version > version) return backUpAndVerify(life)
+  throw new Violation('wrong backup', `it does not verify: ${fault}`)
 }
 
 export async function verify(life: Life): Promise<string[]> {

@@ -3,7 +3,7 @@
 import { messageOf, type Random } from '@orbitkv/base'
 import { type CallOptions, type Reply, Router, type SlotMap, slotOf } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import { Model, Violation, type Write } from './model.ts'
+import { describe, Model, Violation, type Write } from './model.ts'
 import type { Site } from './site.ts'
 import { type Connection, type Holdings, tags, type Workload } from './workloads/workload.ts'
 
@@ -49,6 +49,7 @@ export class Clients {
   readonly #workloads: readonly Workload[]
   readonly #clock: Clock
   readonly #random: Random
+  readonly #resumed = new Set<Write>()
   readonly #pending = new Set<Promise<void>>()
 
   constructor(workloads: readonly Workload[], clock: Clock, random: Random) {
@@ -91,7 +92,7 @@ export class Clients {
       () => {},
       (one) => workload.write(one, 'stray', tags),
     )
-    if (await attempt.then(Boolean, () => false)) throw new Violation('second primary', `${site.name} accepts writes`)
+    if (await succeeds(attempt)) throw new Violation('second primary', `${site.name} accepts writes`)
   }
 
   /** Reads everything from a site that serves, and compares it with the model. The clients then write to that site. */
@@ -108,7 +109,17 @@ export class Clients {
         else throw error instanceof Violation ? error : new Violation('no way back', `reading: ${messageOf(error)}`)
       }
     }
+    await Promise.all(this.model.writes.map((write) => this.#assertLossIsNoticed(site, write)))
     this.site = site
+  }
+
+  async #assertLossIsNoticed(site: Site, write: Write): Promise<void> {
+    const { resume, positions } = write.receipt ?? {}
+    if (write.state !== 'gone' || resume === undefined || this.#resumed.has(write)) return
+    this.#resumed.add(write)
+    const resumed = this.#connect(site, writeTimeoutMs, () => {}, resume)
+    if (!(await succeeds(resumed))) return
+    throw new Violation('reused position', `${write.id} is lost, but a client continues from ${positions!.at(-1)}`)
   }
 
   async #compare(site: Site): Promise<void> {
@@ -141,10 +152,11 @@ export class Clients {
     if ('shard' in place) write.revisions.set(place.shard, 0)
     const saw = (shard: number, revision: number): void => raise(write.revisions, shard, revision)
     const sent = this.#connect(site, writeTimeoutMs, saw, (one) => workload.write(one, write.id, chosen))
-    const positions = await sent.catch((error: unknown) => site.cluster.note(`${write.id} failed: ${messageOf(error)}`))
+    const receipt = await sent.catch((error: unknown) => site.cluster.note(`${write.id} failed: ${messageOf(error)}`))
+    if (receipt === undefined) return
+    site.cluster.note(`${describe(write)}: ${receipt.positions.join(', ')}`)
     try {
-      if (positions !== undefined) this.model.acknowledge(write, positions, this.#clock.now())
-      if (positions !== undefined) site.cluster.note(`${write.id} ${workload.name} ${chosen}: ${positions}`)
+      this.model.acknowledge(write, receipt, this.#clock.now())
     } catch (error) {
       this.violation ??= error
     }
@@ -164,4 +176,8 @@ export class Clients {
 
 function raise(revisions: Map<number, number>, shard: number, revision: number): void {
   revisions.set(shard, Math.max(revision, revisions.get(shard) ?? 0))
+}
+
+function succeeds(attempt: Promise<unknown>): Promise<boolean> {
+  return attempt.then(() => true, () => false)
 }

@@ -6,7 +6,7 @@
  */
 
 import type { SlotMap } from '@orbitkv/routing'
-import type { Holdings } from './workloads/workload.ts'
+import type { Holdings, Receipt } from './workloads/workload.ts'
 
 /** The checks of the life test. */
 export type Check = 'lost write' | 'wrong backup' | 'reused position' | 'second primary' | 'no way back'
@@ -26,6 +26,7 @@ export interface Write {
   /** A revision that includes the write, for each shard that has answered. */
   readonly revisions: Map<number, number>
   state: 'unanswered' | 'kept' | 'doubtful' | 'gone'
+  receipt: Receipt | undefined
   /** When it became kept or gone. */
   since: number
   /** Whether one of its shards has gone back without the others. */
@@ -46,6 +47,7 @@ export class Model {
       sentAt: now,
       revisions: new Map(),
       state: 'unanswered',
+      receipt: undefined,
       since: now,
       mayBePartial: false,
     }
@@ -53,9 +55,10 @@ export class Model {
     return write
   }
 
-  acknowledge(write: Write, positions: readonly string[], now: number): void {
+  acknowledge(write: Write, receipt: Receipt, now: number): void {
+    write.receipt = receipt
     if (write.state === 'unanswered') this.#settle(write, 'kept', now)
-    for (const position of positions) {
+    for (const position of receipt.positions) {
       const owner = this.#owners.get(position)
       if (owner !== undefined) throw new Violation('reused position', `${position} went to ${owner} and ${write.id}`)
       this.#owners.set(position, write.id)

@@ -1,7 +1,7 @@
 /**
  * Runs the life test, and prints the story of the first seed that fails.
  *
- *   npm run test:life -- [--first 1] [--seeds 2000] [--story | --trace] [--keep-going] [--break FIX]
+ *   npm run test:life -- [--first 1] [--seeds 2000] [--story | --trace] [--keep-going] [--steps A,B] [--break FIX]
  *
  * --story prints every story, and --trace adds the logs of the nodes. With --keep-going a failure prints only one line.
  */
@@ -15,6 +15,7 @@ const { values } = parseArgs({
     story: { type: 'boolean' },
     trace: { type: 'boolean' },
     'keep-going': { type: 'boolean' },
+    steps: { type: 'string' },
     break: { type: 'string' },
   },
 })
@@ -27,7 +28,7 @@ const last = first + Number(values.seeds) - 1
 const totals: Record<string, number> = {}
 let failures = 0
 for (let seed = first; seed <= last; seed++) {
-  const { failure, story, trace, counts } = await simulateLife(seed)
+  const { failure, story, trace, counts } = await simulateLife(seed, values.steps?.split(','))
   if (values.trace) console.log(trace.join('\n'))
   else if (values.story || (failure !== undefined && !values['keep-going'])) console.log(story.join('\n'))
   if (failure !== undefined) {

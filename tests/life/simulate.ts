@@ -17,23 +17,24 @@ export interface Outcome {
   readonly counts: ReadonlyMap<string, number>
 }
 
-export async function simulateLife(seed: number): Promise<Outcome> {
+/** With a `script`, the operator takes those steps instead of random ones, and every workload runs. */
+export async function simulateLife(seed: number, script?: readonly string[]): Promise<Outcome> {
   const world = new SimulatedCluster({ seed, services: [], nodes: 0 })
   const { random } = world
   const workloads: Workload[] = []
-  for (const create of [...constantWorkloads, ...optionalWorkloads.filter(() => !random.chance(3))]) {
+  for (const create of [...constantWorkloads, ...optionalWorkloads.filter(() => script !== undefined || !random.chance(3))]) {
     workloads.push(await create(world))
   }
   const life = new Life(world, workloads)
   // Each life draws on a subset, so that some lives repeat a few steps often.
   const names = Object.keys(steps).filter((name) => name === 'back up' || !random.chance(3))
+  const chosen = script ?? Array.from({ length: stepCount }, () => random.pick(names))
   const live = async (): Promise<undefined> => {
     void life.clients.run()
     await settle(life)
-    for (let step = 1; step <= stepCount; step++) {
+    for (const [index, name] of chosen.entries()) {
       await life.clients.write(random.between(2, 8))
-      const name = random.pick(names)
-      life.tell(`step ${step}: ${name}`)
+      life.tell(`step ${index + 1}: ${name}`)
       life.count(name)
       await steps[name](life)
       life.check()

@@ -2,7 +2,7 @@
 
 import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
 import { defineActor } from '@orbitkv/actors/api'
-import { type CreateWorkload, tags, wholly } from './workload.ts'
+import { type Connection, type CreateWorkload, tags, wholly } from './workload.ts'
 
 const Journal = defineActor({
   name: 'journal',
@@ -16,36 +16,56 @@ const Journal = defineActor({
   },
 })
 
+const registry = Registry.fromExports({ Journal })
+const subscriptionMsMax = 3000
+
+type Steps = ReturnType<ActorGateway['events']>
+
 export const actors: CreateWorkload = () => {
-  const registry = Registry.fromExports({ Journal })
   let reads = 0
   return {
     name: 'actor',
     place: { tags: 1 },
     services: [actorService({ registry })],
-    async write({ router, clock }, id, [tag]) {
-      const gateway = new ActorGateway(router, registry, undefined, clock)
-      const stop = new AbortController()
-      const timer = clock.after(3000, () => stop.abort())
-      try {
-        const steps = gateway.events(Journal, tag, undefined, stop.signal)
-        await steps.next()
+    write: (connection, id, [tag]) =>
+      subscribed(connection, tag, undefined, async (gateway, steps) => {
         // The default key is random, and its length would make a seed unrepeatable.
         await gateway.get(Journal, tag, { idempotencyKey: id }).append(id)
-        const seen = async (): Promise<string[]> => {
-          for await (const { event } of steps) if (event?.name === id) return [`event ${event.id} of actor ${tag}`]
-          return []
+        const from = await idOfEvent(steps, id).catch(() => undefined)
+        if (from === undefined) return { positions: [] }
+        return {
+          positions: [`event ${from} of actor ${tag}`],
+          resume: (later: Connection) => subscribed(later, tag, from, async () => {}),
         }
-        return await seen().catch(() => [])
-      } finally {
-        timer.cancel()
-        stop.abort()
-      }
-    },
+      }),
     async read({ router, clock }) {
       const gateway = new ActorGateway(router, registry, undefined, clock)
       const lists = tags.map((tag) => gateway.get(Journal, tag, { idempotencyKey: `read ${++reads}` }).list())
       return wholly((await Promise.all(lists)).flat())
     },
   }
+}
+
+async function subscribed<Result>(
+  { router, clock }: Connection,
+  tag: string,
+  from: string | undefined,
+  use: (gateway: ActorGateway, steps: Steps) => Promise<Result>,
+): Promise<Result> {
+  const gateway = new ActorGateway(router, registry, undefined, clock)
+  const stop = new AbortController()
+  const timer = clock.after(subscriptionMsMax, () => stop.abort())
+  try {
+    const steps = gateway.events(Journal, tag, from, stop.signal)
+    if ((await steps.next()).done) throw new Error('the subscription did not start')
+    return await use(gateway, steps)
+  } finally {
+    timer.cancel()
+    stop.abort()
+  }
+}
+
+async function idOfEvent(steps: Steps, name: string): Promise<string | undefined> {
+  for await (const { event } of steps) if (event?.name === name) return event.id
+  return undefined
 }

@@ -12,7 +12,11 @@ export const etcd: CreateWorkload = ({ random }) => ({
   async write(connection, id) {
     const request = rpc.put.request.create({ key: Buffer.from(id), value: Buffer.from(id) })
     const { header } = await call<PutResponse>(connection, 'put', request)
-    return [`etcd revision ${header!.revision}`]
+    const { revision } = header!
+    return {
+      positions: [`etcd revision ${revision}`],
+      resume: (later) => call(later, 'range', rpc.range.request.create({ ...allKeys, revision })),
+    }
   },
   async read(connection) {
     const { kvs } = await call<RangeResponse>(connection, 'range', rpc.range.request.create(allKeys))

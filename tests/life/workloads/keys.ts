@@ -1,7 +1,7 @@
 /** Single keys, and transactions that write a key under each of two tags. */
 
-import { KvSession, kvService, type Put, toKeyRange, type WriteResult } from '@orbitkv/kv'
-import { slotOf } from '@orbitkv/routing'
+import { KvSession, kvService, type Put, toKeyRange, type WriteResult, watchRange } from '@orbitkv/kv'
+import { slotCount, slotOf } from '@orbitkv/routing'
 import { transactionService } from '@orbitkv/transactions'
 import { type Connection, type CreateWorkload, type Holdings, wholly } from './workload.ts'
 
@@ -15,7 +15,17 @@ export const keys: CreateWorkload = ({ random }) => ({
   async write(connection, id, [tag]) {
     const key = Buffer.from(`key:{${tag}}${id}`)
     const { revision } = await put(connection, [key])
-    return [`revision ${revision} of shard ${connection.router.slots.shardOfSlot(slotOf(key, 0, key.length))}`]
+    const slot = slotOf(key, 0, key.length)
+    return {
+      positions: [`revision ${revision} of shard ${connection.router.slots.shardOfSlot(slot)}`],
+      async resume({ router }) {
+        const after = [{ first: 0, last: slotCount - 1, revision }]
+        const range = toKeyRange({ prefix: Buffer.from(`key:{${tag}}`) })
+        const watch = watchRange(router, { id, range, after, signal: new AbortController().signal })
+        await watch.next()
+        await watch.return(undefined)
+      },
+    }
   },
   read: async (connection) => wholly(await idsUnder(connection, 'key:')),
 })
@@ -28,7 +38,7 @@ export const transactions: CreateWorkload = () => ({
     const written = tags.map((tag) => Buffer.from(`pair:{${tag}}${id}`))
     const { revisions = [] } = await put(connection, written)
     for (const [shard, revision] of revisions) connection.saw(shard, revision)
-    return []
+    return { positions: [] }
   },
   async read(connection) {
     const holdings: Holdings = new Map()

@@ -18,7 +18,10 @@ export const orders: CreateWorkload = async ({ random, clock }) => {
       const place = { type: 'place', ...order, side: 'buy', price: '1', quantity: '1' } as const
       const [result] = await new Orders(router).execute([place, { type: 'cancel', ...order }], { atomic: true })
       if (result.error !== undefined) throw new Error(result.error.message)
-      return [`order id ${result.id} of ${instrument}`, `order event ${result.sequence} of ${instrument}`]
+      return {
+        positions: [`order id ${result.id} of ${instrument}`, `order event ${result.sequence} of ${instrument}`],
+        resume: (later) => new Orders(later.router).history({ instrument, after: result.sequence }),
+      }
     },
     async read({ router }) {
       const client = new Orders(router)

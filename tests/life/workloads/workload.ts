@@ -24,13 +24,21 @@ export interface Connection {
 /** Whether a cluster holds all of a write, or only a part of it. */
 export type Holdings = Map<string, 'whole' | 'part'>
 
+/** What a client knows of an acknowledged write. */
+export interface Receipt {
+  /** The names that the write was given, such as `revision 7 of shard 0`. No other write may ever get one of them. */
+  readonly positions: readonly string[]
+  /** Starts to follow the changes after the write. It must fail once the write is lost, or the client would not notice. */
+  readonly resume?: (connection: Connection) => Promise<unknown>
+}
+
 export interface Workload {
   readonly name: string
   /** The number of different tags that each write gets. A workload with a shard of its own names it instead. */
   readonly place: { readonly tags: number } | { readonly shard: number }
   readonly services: readonly ServiceDefinition[]
-  /** Resolves, once the write is acknowledged, to the positions that it was given, such as `revision 7 of shard 0`. */
-  write(connection: Connection, id: string, tags: readonly string[]): Promise<string[]>
+  /** Resolves once the write is acknowledged. */
+  write(connection: Connection, id: string, tags: readonly string[]): Promise<Receipt>
   read(connection: Connection): Promise<Holdings>
 }
 
