@@ -1,4 +1,7 @@
-/** Flips bits in the logs of replicas, and never in two copies of one batch, so that every write can be recovered. */
+/**
+ * Flips bits in the logs of replicas, or makes their blocks unreadable. It never damages two copies of one batch, so
+ * that every write can be recovered.
+ */
 
 import type { Random } from '@orbitkv/base'
 import {
@@ -11,6 +14,7 @@ import {
   segmentHeaderBytes,
   segmentNumberOf,
 } from '@orbitkv/log'
+import { directBlockBytes } from '@orbitkv/runtime'
 import type { Machine } from './machine.ts'
 
 export interface StoredBatch {
@@ -30,7 +34,7 @@ export class BitFlips {
     this.#random = random
   }
 
-  /** Flips one bit in each replica on a machine, most often near the end of its log. Returns the places. */
+  /** Damages each replica on a machine in one place, most often near the end of its log. Returns the places. */
   flipAtRandom(machine: Machine): string[] {
     const random = this.#random
     const shards = entriesOf(machine.disk, `${machine.path}/replicas`).filter((name) => /^\d+$/.test(name))
@@ -42,12 +46,27 @@ export class BitFlips {
       )
       if (batches.length === 0) return []
       const { path, offset, bytes, position } = random.pick(batches.slice(-random.pick([1, 3, batches.length])))
+      if (random.chance(3) && this.#spoil(machine, all, path, offset)) return `${path}, in the block of byte ${offset}`
       const isInHeader = random.chance(20) && !this.#positions.has(0)
       const at = isInHeader ? random.below(segmentHeaderBytes) : offset + random.below(bytes)
       this.#positions.add(isInHeader ? 0 : position)
       this.flip(machine, path, at)
       return `${path} at byte ${at}, ${isInHeader ? 'in its header' : `position ${position}`}`
     })
+  }
+
+  /** Makes a block unreadable, unless another copy of something in it is damaged. */
+  #spoil(machine: Machine, batches: readonly StoredBatch[], path: string, offset: number): boolean {
+    const start = offset - (offset % directBlockBytes)
+    const isInBlock = (batch: StoredBatch): boolean =>
+      batch.path === path && batch.offset < start + directBlockBytes && batch.offset + batch.bytes > start
+    const positions = batches.filter(isInBlock).map(({ position }) => position)
+    if (start === 0) positions.push(0)
+    if (positions.some((position) => this.#positions.has(position))) return false
+    for (const position of positions) this.#positions.add(position)
+    this.count++
+    machine.spoil(path, offset)
+    return true
   }
 
   flip({ disk }: Machine, path: string, offset: number): void {

@@ -1,7 +1,7 @@
 /**
  * Random, overlapping faults. A cluster must survive all of them without losing an acknowledged write: any number of
  * machines may fail at once, but some copy of every batch survives. So a run has either one wiped disk or any number of
- * flipped bits, each in another batch.
+ * flipped bits and unreadable blocks, each in other batches.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -92,7 +92,10 @@ export const faults: Readonly<Record<string, Fault>> = {
   'full coordinator': ({ coordinator }) => {
     coordinator.isFull = true
   },
-  'full disk': ({ random }, victim) => victim.setFreeBytes(random.pick([0, 8, 24, 64]) * KiB),
+  'full disk': ({ random }, victim) => {
+    if (random.chance(2)) victim.copyOnWrite()
+    victim.setFreeBytes(random.pick([0, 8, 24, 64]) * KiB)
+  },
   'bit flip': (cluster, victim) => flip(cluster, victim),
   'bit flip in a reboot': (cluster, victim) => {
     victim.crash(cluster.random.pick(['keep-all', 'random', 'drop-all']))

@@ -119,7 +119,7 @@ export class Machine {
   readonly #hung: (() => void)[] = []
   /** The process of `runProgram`. */
   #program: SimulatedProcess | undefined
-  #hasFailedSyncs = false
+  #hasHadDiskFault = false
   #rotation = 0
 
   constructor(world: World, name: string, overrides: Partial<NodeOptions>) {
@@ -265,8 +265,20 @@ export class Machine {
 
   /** Every sync fails until `repairDisk`. */
   failSyncs(): void {
-    this.#hasFailedSyncs = true
+    this.#hasHadDiskFault = true
     this.disk.fail({ operation: 'sync', error: 'failed', lasting: true })
+  }
+
+  /** Makes the block at `offset` unreadable. `repairDisk` does not undo that. */
+  spoil(path: string, offset: number): void {
+    this.#hasHadDiskFault = true
+    this.disk.spoil(path, offset)
+  }
+
+  /** From now on an overwrite needs free space, as on btrfs, so a full disk can fail a write to reserved space. */
+  copyOnWrite(): void {
+    this.#hasHadDiskFault = true
+    this.disk.copiesOnWrite = true
   }
 
   /** Ends every fault of the disk. */
@@ -274,7 +286,7 @@ export class Machine {
     this.setFreeBytes()
     this.diskDelayMsMax = 3
     this.syncDelayMs = 0
-    if (this.#hasFailedSyncs) this.disk.clearFaults()
+    if (this.#hasHadDiskFault) this.disk.clearFaults()
     for (const resume of this.#hung.splice(0)) resume()
   }
 
@@ -322,7 +334,7 @@ export class Machine {
   }
 
   #isDiskFault(error: unknown): boolean {
-    return this.#hasFailedSyncs && diskFaultCodes.some((code) => hasCode(error, code))
+    return this.#hasHadDiskFault && diskFaultCodes.some((code) => hasCode(error, code))
   }
 
   /** Clients reach the workers in turn. */
