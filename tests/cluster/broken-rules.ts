@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { registerHooks } from 'node:module'
 
-type Edit = readonly [file: string, from: string, to: string]
+export type Edit = readonly [file: string, from: string, to: string]
 
 export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
   '1-epoch-reused': [
@@ -182,8 +182,10 @@ export const brokenRecoveryGuards: Readonly<Record<string, readonly [drill: stri
 }
 
 /** Call before the cluster's code is imported. Returns a function that breaks one guard and restores the others. */
-export function prepareGuards(): (name: string | undefined) => void {
-  const edits = Object.entries(brokenRecoveryGuards).map(
+export function prepareGuards(
+  guards: Readonly<Record<string, readonly [unknown, ...Edit]>> = brokenRecoveryGuards,
+): (name: string | undefined) => void {
+  const edits = Object.entries(guards).map(
     ([name, [, file, from, to]]): Edit => [file, from, `(globalThis.brokenGuard === '${name}' ? ${to} : ${from})`],
   )
   applyOnLoad(edits)

@@ -26,6 +26,9 @@ const passingFaults = [
   'compact',
 ]
 
+const waitMsMax = 30_000
+const pollMs = 200
+
 export class Life {
   readonly world: SimulatedCluster
   readonly clock: Clock
@@ -101,6 +104,15 @@ export class Life {
 
   async untilFaultEnds(): Promise<void> {
     await this.#fault
+  }
+
+  /** Resolves to false if `isDone` has not held within `waitMsMax`. */
+  async until(isDone: () => boolean | Promise<boolean>): Promise<boolean> {
+    const { clock } = this
+    for (const deadlineMs = clock.monotonic() + waitMsMax; clock.monotonic() < deadlineMs; await clock.sleep(pollMs)) {
+      if (await isDone()) return true
+    }
+    return false
   }
 
   /** Throws what has gone wrong in the background. */

@@ -1,6 +1,6 @@
 /** The operator's steps with a standby region. */
 
-import { hasCode, second } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
 import { type ClusterClient, clusterStatus } from '@orbitkv/cluster'
 import { lostWrites, promoteRegion, regionStatus } from '@orbitkv/regions'
 import { readStateFile } from '@orbitkv/replication'
@@ -11,8 +11,6 @@ import { command } from './operator.ts'
 import { restore } from './restore.ts'
 import { mend, settle } from './settle.ts'
 import type { Site } from './site.ts'
-
-const waitMsMax = 30 * second
 
 export async function startStandby(life: Life): Promise<Site> {
   life.standby ??= life.addSite({ primary: life.primary })
@@ -117,7 +115,7 @@ async function assertDeposed(life: Life, former: Site, machines: readonly Machin
   former.cluster.heal()
   for (const machine of machines) former.switchOn(machine)
   const isDeposed = (): boolean => machines.every(({ failure }) => hasCode(failure, 'region.deposed'))
-  if (!(await until(life, isDeposed))) throw new Violation('second primary', `${former.name} is not deposed`)
+  if (!(await life.until(isDeposed))) throw new Violation('second primary', `${former.name} is not deposed`)
 }
 
 /** Waits until `orbit region status` on the standby shows the revisions of `orbit cluster status` on the primary. */
@@ -131,14 +129,7 @@ async function untilCaughtUp(life: Life, standby: Site): Promise<void> {
     seen = JSON.stringify(copies)
     return shards.every(({ id, revision }) => copies.some((copy) => copy.id === id && copy.revision >= revision!))
   }
-  const hasCaughtUp = await until(life, isCaughtUp)
+  const hasCaughtUp = await life.until(isCaughtUp)
   for (const client of clients) void client.close()
   if (!hasCaughtUp) throw new Violation('no way back', `the standby does not catch up: ${seen}`)
-}
-
-async function until({ clock }: Life, isDone: () => boolean | Promise<boolean>): Promise<boolean> {
-  for (const deadlineMs = clock.monotonic() + waitMsMax; clock.monotonic() < deadlineMs; await clock.sleep(200)) {
-    if (await isDone()) return true
-  }
-  return false
 }

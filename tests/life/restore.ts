@@ -2,6 +2,7 @@
 
 import type { Moment } from '@orbitkv/backup'
 import { messageOf, OrbitError, second } from '@orbitkv/base'
+import { clusterStatus } from '@orbitkv/cluster'
 import { ClusterRestore } from '@orbitkv/restore'
 import { type Machine, openLogStore, peerPort, removeDirectory } from '@orbitkv/simulation'
 import { verify } from './backups.ts'
@@ -44,6 +45,12 @@ async function loseNodeWhileCopying(
   site.switchOff(machine)
   machine.wipe()
   await restoreNode(machine)
+  const client = site.connect()
+  const hasFormed = await life.until(async () =>
+    (await clusterStatus(client)).shards.every(({ health }) => health !== 'forming'),
+  )
+  void client.close()
+  if (!hasFormed) throw new Violation('no way back', `a restored shard waits for ever for the lost ${machine.name}`)
 }
 
 /** `orbit restore --cluster && orbit serve`, again after each interruption. */

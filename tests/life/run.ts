@@ -6,7 +6,10 @@
  * --story prints every story, and --trace adds the logs of the nodes. With --keep-going a failure prints only one line.
  */
 
+import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
+import { prepareGuards } from '../cluster/broken-rules.ts'
+import { revertedFixes } from './reverted-fixes.ts'
 
 const { values } = parseArgs({
   options: {
@@ -19,6 +22,10 @@ const { values } = parseArgs({
     break: { type: 'string' },
   },
 })
+if (values.break !== undefined) {
+  assert.ok(values.break in revertedFixes, `--break must be one of ${Object.keys(revertedFixes).join(', ')}`)
+  prepareGuards(revertedFixes)(values.break)
+}
 const { simulateLife } = await import('./simulate.ts')
 
 // Faults raise many errors, whose stacks are a good part of the run time.

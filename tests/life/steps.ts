@@ -89,8 +89,7 @@ async function repair(life: Life): Promise<void> {
   const site = anySite(life)
   if (site.cluster.initial.replicas > 1) {
     const machine = life.random.pick(site.machines)
-    for (const place of site.cluster.flips.flipAtRandom(machine))
-      life.tell(`  ${machine.name} has a wrong bit in ${place}`)
+    for (const place of site.cluster.flips.flipAtRandom(machine)) life.tell(`  ${machine.name} has damage in ${place}`)
   }
   for (let checks = 1; ; checks++) {
     const run = async (client: ClusterClient) => client.metadata.refresh().then(() => verifyCluster(client, () => {}))
