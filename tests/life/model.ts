@@ -33,6 +33,17 @@ export interface Write {
   mayBePartial: boolean
 }
 
+/** What a command has announced: that a shard continues from a copy at `revision`. */
+export interface Loss {
+  readonly shard: number
+  readonly revision: number
+  readonly slots: SlotMap
+  /** Whether the shard goes back without the others. */
+  readonly isAlone: boolean
+  /** Set if the copy is a backup, which must show the state of this time or a later one. */
+  readonly coveredAt?: number | undefined
+}
+
 export class Model {
   readonly writes: Write[] = []
   readonly #owners = new Map<string, string>()
@@ -65,14 +76,14 @@ export class Model {
     }
   }
 
-  /** A command has announced that a shard continues from a copy at this revision. */
-  loseAfter(shard: number, revision: number, slots: SlotMap, { isAlone }: { readonly isAlone: boolean }): void {
+  loseAfter({ shard, revision, slots, isAlone, coveredAt = 0 }: Loss): void {
     for (const write of this.writes) {
       const isOwner = write.slots.some((slot) => slots.shardOfSlot(slot) === shard)
       if (!isOwner && !write.revisions.has(shard)) continue
       // A shard that was split off continues the revisions of its parent.
       const reached = write.revisions.get(shard) ?? Math.max(0, ...write.revisions.values())
       if (write.state === 'kept' && reached > 0 && reached <= revision) continue
+      if (write.since < coveredAt && write.state !== 'unanswered') continue
       write.state = 'doubtful'
       write.mayBePartial ||= isAlone
     }

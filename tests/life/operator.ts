@@ -22,13 +22,14 @@ const interrupted = new Error('interrupted; run the command again')
 export async function command<Result>(
   life: Life,
   site: Site,
-  name: string,
+  name: string | (() => string),
   run: (client: ClusterClient) => Promise<Result>,
   advice: Advice = [],
 ): Promise<Result | undefined> {
   const { clock, random } = life
   for (let attempt = 1; ; attempt++) {
-    life.tell(`  ${site.name}$ orbit ${name}`)
+    const line = `orbit ${typeof name === 'string' ? name : name()}`
+    life.tell(`  ${site.name}$ ${line}`)
     const client = site.connect()
     if (attempt <= 2 && random.chance(4)) life.strike(site)
     const interruptions = attempt <= 2 && random.chance(6) ? [clock.sleep(random.below(80))] : []
@@ -44,7 +45,7 @@ export async function command<Result>(
       life.tell(`    ${text}`)
       life.check()
       const follow = [...advice, ...commonAdvice(life, site, error)].find(([pattern]) => pattern.test(text))?.[1]
-      if (follow === undefined || attempt === attemptsMax) throw new Violation('no way back', `orbit ${name}: ${text}`)
+      if (follow === undefined || attempt === attemptsMax) throw new Violation('no way back', `${line}: ${text}`)
       if ((await follow()) === 'done') return undefined
     } finally {
       void client.close()

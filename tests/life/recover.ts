@@ -1,53 +1,98 @@
 /** The operator's recovery of a cluster that has lost its coordinator or too many replicas. */
 
-import { type ClusterClient, recoverCluster } from '@orbitkv/cluster'
+import { type ClusterClient, clusterStatus, recoverCluster } from '@orbitkv/cluster'
 import type { Life } from './life.ts'
+import { Violation } from './model.ts'
 import { command } from './operator.ts'
 import { restore } from './restore.ts'
 import type { Site } from './site.ts'
 
-/** Runs `orbit cluster recover`, and accepts a loss only after the missing nodes had their chance to start. */
+type Options = Parameters<typeof recoverCluster>[1]
+type Plans = Parameters<NonNullable<Options['onForced']>>[0]
+type LostShards = Parameters<NonNullable<Options['onLost']>>[0]
+
+/** Runs `orbit cluster recover`. It accepts a loss only after the missing nodes have had their chance to start. */
 export async function recover(life: Life, site: Site): Promise<void> {
-  let refusals = 0
+  const { random } = life
+  const sources = new Map<number, 'backup' | 'nothing'>()
+  let acceptDataLoss = false
+  let hasWaited = false
+  let lost: LostShards = []
   const run = async (client: ClusterClient): Promise<void> => {
-    const acceptDataLoss = refusals >= 2
-    const starts = new Map<number, number>()
+    let plans: Plans = []
+    const onForced = (offered: Plans): void => {
+      if (site !== life.primary) throw new Violation('second primary', `a recovery would elect leaders in ${site.name}`)
+      if (acceptDataLoss) plans = offered
+      for (const { id, source, node, revision } of plans) {
+        life.tell(`    shard ${id} starts on ${node} from ${source} at revision ${revision}`)
+        life.count(`recoveries from ${source}`)
+      }
+      announce(life, site, plans)
+    }
+    const onLost = (shards: LostShards): void => {
+      lost = shards
+    }
     try {
-      await recoverCluster(client, {
-        peers: site.addresses,
-        acceptDataLoss,
-        onForced(plans) {
-          for (const { id, node, revision } of acceptDataLoss ? plans : []) {
-            life.tell(`    with --accept-data-loss, shard ${id} starts from ${node} at revision ${revision}`)
-            life.count('forced recoveries')
-            starts.set(id, revision)
-          }
-          announce(life, site, starts)
-        },
-      })
+      await recoverCluster(client, { peers: site.addresses, acceptDataLoss, sources, onForced, onLost })
     } finally {
-      announce(life, site, starts)
+      announce(life, site, plans)
     }
   }
-  const startNodes = async (): Promise<'again'> => {
-    refusals++
+  const unlessNodesStart = (otherwise: () => Promise<'again' | 'done'>) => async (): Promise<'again' | 'done'> => {
+    if (hasWaited) return otherwise()
     await life.untilFaultEnds()
     await life.clock.sleep(200)
+    hasWaited = true
     return 'again'
   }
-  const giveUp = async (): Promise<'again' | 'done'> => {
-    if (refusals < 2) return startNodes()
+  const accept = async (): Promise<'again'> => {
+    acceptDataLoss = true
+    return 'again'
+  }
+  const giveUp = async (): Promise<'done'> => {
     if (site === life.primary) await restore(life)
     else life.scrapStandby()
     return 'done'
   }
-  await command(life, site, 'cluster recover', run, [
-    [/start the missing nodes, or run orbit cluster recover --accept-data-loss/, startNodes],
-    [/restore a backup|no node answered|start all nodes/, giveUp],
+  const chooseSources = async (): Promise<'again' | 'done'> => {
+    if (acceptDataLoss) await assertOthersServe(life, site, lost)
+    if (random.chance(6)) return giveUp()
+    for (const { id, backup } of lost) sources.set(id, backup === undefined || random.chance(5) ? 'nothing' : 'backup')
+    return accept()
+  }
+  const keepData = (): 'again' => {
+    sources.clear()
+    return 'again'
+  }
+  const flags = (): string =>
+    [
+      ...(acceptDataLoss ? ['--accept-data-loss'] : []),
+      ...Array.from(sources, ([id, source]) => `--${source === 'backup' ? 'restore' : 'empty'} ${id}`),
+    ].join(' ')
+  await command(life, site, () => `cluster recover ${flags()}`, run, [
+    [/start the missing nodes, or run orbit cluster recover --accept-data-loss/, unlessNodesStart(accept)],
+    [/with --restore [\d,]+ to use its backup, or with --empty/, unlessNodesStart(chooseSources)],
+    [/is not lost, so it keeps its data/, keepData],
+    [/no node answered|start all nodes/, unlessNodesStart(giveUp)],
   ])
 }
 
-function announce(life: Life, site: Site, starts: ReadonlyMap<number, number>): void {
-  if (site !== life.primary) return
-  for (const [shard, revision] of starts) life.clients.model.loseAfter(shard, revision, site.slots, { isAlone: true })
+function announce(life: Life, { slots, backups }: Site, plans: Plans): void {
+  for (const { id: shard, revision, source } of plans) {
+    const coveredAt = source === 'backup' ? backups?.lastAt : undefined
+    life.clients.model.loseAfter({ shard, revision, slots, isAlone: true, coveredAt })
+  }
+}
+
+/** A shard that is wholly lost must not keep the others down. */
+async function assertOthersServe(life: Life, site: Site, lost: LostShards): Promise<void> {
+  await life.untilFaultEnds()
+  const client = site.connect()
+  const areLed = async (): Promise<boolean> => {
+    const status = await clusterStatus(client).catch(() => undefined)
+    return status?.shards.every(({ id, leader }) => leader !== undefined || lost.some((one) => one.id === id)) === true
+  }
+  const doServe = await life.until(areLed)
+  void client.close()
+  if (!doServe) throw new Violation('no way back', `the loss of shard ${lost[0].id} keeps other shards down`)
 }

@@ -67,7 +67,7 @@ async function promote(life: Life, standby: Site, { isPlanned }: { readonly isPl
   const acknowledged = clients.model.writes.filter(({ state, workload }) => state === 'kept' && workload === 'key')
   const slots = former.slots
   for (const shard of isPlanned ? [] : [...slots.shards, ...former.serviceShards]) {
-    clients.model.loseAfter(shard, cut.get(shard) ?? 0, slots, { isAlone: false })
+    clients.model.loseAfter({ shard, revision: cut.get(shard) ?? 0, slots, isAlone: false })
   }
   life.primary = standby
   life.standby = undefined

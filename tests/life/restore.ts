@@ -4,7 +4,7 @@ import type { Moment } from '@orbitkv/backup'
 import { messageOf, OrbitError, second } from '@orbitkv/base'
 import { clusterStatus } from '@orbitkv/cluster'
 import { ClusterRestore } from '@orbitkv/restore'
-import { type Machine, openLogStore, peerPort, removeDirectory } from '@orbitkv/simulation'
+import { type Machine, openLogStore, peerPort } from '@orbitkv/simulation'
 import { verify } from './backups.ts'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
@@ -83,16 +83,12 @@ async function restoreAndServe(life: Life, site: Site, machine: Machine, source:
 }
 
 function runRestore(site: Site, machine: Machine, source: Site, moment: Moment): ReturnType<ClusterRestore['run']> {
-  const { random, initial } = site.cluster
-  const randomUint32 = (): number => random.uint32()
+  const { initial } = site.cluster
   const peer = { host: machine.name, port: peerPort }
   return machine.runProgram((clock, coordinator) => {
-    const { disk } = clock
+    const parts = site.restoreMachine(clock)
     return new ClusterRestore({
-      disk,
-      clock,
-      randomUint32,
-      remove: async (path) => removeDirectory(disk, path, randomUint32),
+      ...parts,
       repository: site.backupTarget(clock),
       setId: source.id,
       moment,
@@ -102,7 +98,7 @@ function runRestore(site: Site, machine: Machine, source: Site, moment: Moment):
       size: initial.size,
       replicas: initial.replicas,
       node: { id: machine.name, zone: '', endpoints: { peer }, serviceShards: site.serviceShards },
-      open: ({ path }) => openLogStore(path, { disk, clock, randomUint32, createIfMissing: false, replica: false }),
+      open: ({ path }) => openLogStore(path, { ...parts, createIfMissing: false, replica: false }),
       warn: () => {},
       report: () => {},
     }).run()

@@ -1,5 +1,6 @@
 /** Runs the life of one seed: a new cluster, then random steps of its operator, with every check after each. */
 
+import { day } from '@orbitkv/base'
 import { SimulatedCluster } from '@orbitkv/simulation'
 import { Life } from './life.ts'
 import { settle } from './settle.ts'
@@ -20,6 +21,8 @@ export interface Outcome {
 /** With a `script`, the operator takes those steps instead of random ones, and every workload runs. */
 export async function simulateLife(seed: number, script?: readonly string[]): Promise<Outcome> {
   const world = new SimulatedCluster({ seed, services: [], nodes: 0 })
+  // Order ids after a restore follow the time since 2024, when the simulated clock starts.
+  world.clock.stepWall(365 * day)
   const { random } = world
   const workloads: Workload[] = []
   for (const create of [...constantWorkloads, ...optionalWorkloads.filter(() => script !== undefined || !random.chance(3))]) {

@@ -4,7 +4,13 @@ import { hasCode, second } from '@orbitkv/base'
 import { ClusterClient, type ClusterNode, type NodeOptions } from '@orbitkv/cluster'
 import { clusterPath } from '@orbitkv/cluster/directory'
 import { Region } from '@orbitkv/regions'
-import { BackupService, BackupTarget, backupServiceName } from '@orbitkv/restore'
+import {
+  BackupService,
+  BackupTarget,
+  backupServiceName,
+  type ClusterRestoreOptions,
+  shardBackups,
+} from '@orbitkv/restore'
 import { routingErrors, SlotMap, shardName } from '@orbitkv/routing'
 import type { Address, Clock } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
@@ -15,6 +21,7 @@ import {
   type Machine,
   peerPort,
   type RunningWorker,
+  removeDirectory,
   SimulatedCluster,
 } from '@orbitkv/simulation'
 import type { Bucket } from './bucket.ts'
@@ -80,6 +87,9 @@ export class Site {
       seed: 0,
       beside: world,
       node: this.#node,
+      optionsOf: (process) => ({
+        backups: shardBackups(async () => this.backupTarget(process), this.restoreMachine(process)),
+      }),
       extend: (worker, node) => this.#extend(worker, node),
     })
     // They hold only while no command gives up committed entries.
@@ -115,6 +125,14 @@ export class Site {
     const { bucket, world } = this.#options
     const randomUint32 = (): number => world.random.uint32()
     return new BackupTarget('s3://backups', bucket.connect(clock), { disk: new SimulatedDisk(), clock, randomUint32 })
+  }
+
+  restoreMachine(
+    process: RunningWorker['process'],
+  ): Pick<ClusterRestoreOptions, 'disk' | 'clock' | 'randomUint32' | 'remove'> {
+    const { disk } = process
+    const randomUint32 = (): number => this.#options.world.random.uint32()
+    return { disk, clock: process, randomUint32, remove: async (path) => removeDirectory(disk, path, randomUint32) }
   }
 
   /** Starts a node on an empty disk, under a new name or that of a former node. */

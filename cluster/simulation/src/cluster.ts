@@ -28,6 +28,8 @@ export interface SimulationOptions {
   readonly missShare?: number
   /** Starts a protocol's server on a worker that has joined, before the worker opens its shards. */
   readonly onWorker?: World['onWorker']
+  /** The options of a worker that depend on its clock or disk. */
+  readonly optionsOf?: World['optionsOf']
   /** Called for each worker before it joins. */
   readonly extend?: World['extend']
   /** Another cluster whose clock, network, randomness and trace this one shares. Its `run` checks both. */
@@ -53,6 +55,7 @@ export class SimulatedCluster implements World {
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
   readonly onWorker: World['onWorker']
+  readonly optionsOf: World['optionsOf']
   readonly extend: World['extend']
   readonly machines: Machine[] = []
   /** An administrator's client, which no partition affects. */
@@ -80,6 +83,7 @@ export class SimulatedCluster implements World {
     openStore = openLogStore,
     missShare = 0,
     onWorker,
+    optionsOf,
     extend,
     beside,
     name = 'n',
@@ -100,6 +104,7 @@ export class SimulatedCluster implements World {
     this.workers = workers
     this.openStore = missShare === 0 ? openStore : withMisses(openStore, missShare)
     this.onWorker = onWorker
+    this.optionsOf = optionsOf
     this.extend = extend
     this.initial = { size: nodes, shards, replicas }
     const coordinator = this.coordinator.connect(clock)

@@ -63,6 +63,7 @@ export interface World {
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
   readonly onWorker: ((worker: RunningWorker) => Promise<void>) | undefined
+  readonly optionsOf: ((process: SimulatedProcess) => Partial<NodeOptions>) | undefined
   readonly extend: ((worker: RunningWorker, options: NodeOptions) => Extension) | undefined
   /** The number of workers for a process that starts now. */
   workerCount(): number
@@ -188,7 +189,7 @@ export class Machine {
     for (const service of this.#world.services) host.register(service)
     const listen = { host: this.name, port: peerPort + worker.index }
     const diskMonitor = new DiskMonitor({ clock: process, worker: worker.index, memory })
-    const defaults = this.#nodeOptions(process, diskMonitor)
+    const defaults = { ...this.#nodeOptions(process, diskMonitor), ...this.#world.optionsOf?.(process) }
     const options = { ...defaults, worker, listen, host, onFatal: fail, ...this.#overrides }
     const node = new ClusterNode(options)
     const extension = this.#world.extend?.({ process, host, node }, options)
