@@ -26,6 +26,8 @@ static const char *errno_name(int number) {
     case EBADMSG: return "EBADMSG";
     case EILSEQ: return "EILSEQ";
     case ENODATA: return "ENODATA";
+    case EEXIST: return "EEXIST";
+    case ENOENT: return "ENOENT";
     case EFAULT: return "EFAULT";
     case EFBIG: return "EFBIG";
     case EINTR: return "EINTR";

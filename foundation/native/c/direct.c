@@ -1,6 +1,7 @@
 /**
  * Durable writes that bypass the page cache, through Linux AIO. The writes that an event loop starts in one iteration
  * share an io_submit, and an eventfd on that loop reports their completion. Elsewhere, direct_open returns -1.
+ * io_submit blocks on a frozen file system, so a loop that has a queue of writes (writes.c) leaves the call to that.
  *
  * Invariants:
  * 1. A file has at most one write at a time.
@@ -25,6 +26,7 @@ static napi_value slot_value(napi_env env, int slot) {
 #include <fcntl.h>
 #include <linux/aio_abi.h>
 #include <sched.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -67,11 +69,20 @@ struct direct_file {
   bool is_open;
   /** The errno value of the last write, or 0. */
   int error;
+  /** The errno value with which io_submit has refused the write, until that is settled. */
+  atomic_int refusal;
   /** Not NULL while a write is queued or running. */
   napi_deferred deferred;
   struct iocb request;
   /** The copy of the data, and the zeros after it. */
   struct iovec parts[2];
+};
+
+/** The writes that share an io_submit. */
+struct batch {
+  struct direct_writer *writer;
+  int count;
+  struct iocb *requests[FILES_MAX + PADDING];
 };
 
 struct direct_writer {
@@ -85,8 +96,8 @@ struct direct_writer {
   uv_handle_t *iteration;
   int open_files;
   int unsettled;
-  int queued;
-  struct iocb *queue[FILES_MAX + PADDING];
+  atomic_bool has_refusals;
+  struct batch batch;
   struct direct_file files[FILES_MAX];
 };
 
@@ -105,15 +116,36 @@ static void settle(struct direct_file *file, int64_t result) {
  * If the disk completes a write before io_submit has finished with it, io_submit itself flushes the disk, and blocks.
  * Given a longer list, Linux holds the writes back until the call ends. It stops at the padding, and counts only the writes.
  */
-static void submit(void) {
-  for (int i = 0; i < PADDING; i++) writer->queue[writer->queued + i] = &invalid_request;
-  for (int done = 0, retries = 0; done < writer->queued;) {
-    long count = syscall(SYS_io_submit, writer->aio, (long)(writer->queued + PADDING - done), writer->queue + done);
+static void submit_batch(void *data) {
+  struct batch *batch = data;
+  struct direct_writer *own = batch->writer;
+  for (int done = 0, retries = 0; done < batch->count;) {
+    long count = syscall(SYS_io_submit, own->aio, (long)(batch->count + PADDING - done), batch->requests + done);
     if (count > 0) done += (int)count;
     else if ((errno == EAGAIN || errno == EINTR) && retries++ < RETRIES_MAX) sched_yield();
-    else settle(&writer->files[writer->queue[done++]->aio_data], -errno);
+    else {
+      own->files[batch->requests[done++]->aio_data].refusal = errno;
+      own->has_refusals = true;
+      eventfd_write(own->event_fd, 1);
+    }
   }
-  writer->queued = 0;
+}
+
+static void submit(void) {
+  struct batch *batch = &writer->batch;
+  if (batch->count == 0) return;
+  for (int i = 0; i < PADDING; i++) batch->requests[batch->count + i] = &invalid_request;
+  size_t used_bytes = (size_t)((char *)(batch->requests + batch->count + PADDING) - (char *)batch);
+  if (!queue_call(submit_batch, batch, used_bytes)) submit_batch(batch);
+  batch->count = 0;
+}
+
+static void settle_refusals(void) {
+  if (!atomic_exchange(&writer->has_refusals, false)) return;
+  for (struct direct_file *file = writer->files; file < writer->files + FILES_MAX; file++) {
+    int refusal = atomic_exchange(&file->refusal, 0);
+    if (refusal != 0) settle(file, -refusal);
+  }
 }
 
 /** Settles the writes that have completed, after waiting for `count_min` of them. */
@@ -127,6 +159,7 @@ static void reap(long count_min) {
 static void reap_ready(void) {
   uint64_t count;
   if (read(writer->event_fd, &count, sizeof count) > 0) reap(0);
+  settle_refusals();
 }
 
 /** Calls `run` from the event loop, in a scope whose end runs the reactions to the promises that it settled. */
@@ -148,9 +181,7 @@ static void on_completions(uv_handle_t *handle, int status, int events) {
 
 static void on_iteration(uv_handle_t *handle) {
   (void)handle;
-  if (writer->queued > 0) in_callback_scope(submit);
-  // The reaction to a refused write may have queued another, and the loop is about to sleep.
-  if (writer->queued > 0) on_iteration(handle);
+  submit();
 }
 
 static void free_writer(uv_handle_t *handle) {
@@ -167,7 +198,8 @@ static void close_iteration(uv_handle_t *handle) {
 
 static void on_thread_end(napi_async_cleanup_hook_handle hook, void *data) {
   (void)hook, (void)data;
-  writer->queued = 0;
+  writer->batch.count = 0;
+  drain_writes();
   // This waits for the running writes.
   syscall(SYS_io_destroy, writer->aio);
   for (struct direct_file *file = writer->files; file < writer->files + FILES_MAX; file++) {
@@ -185,6 +217,7 @@ static struct direct_writer *create_writer(napi_env env) {
   struct direct_writer *made = calloc(1, sizeof *made);
   if (made == NULL) return NULL;
   made->env = env;
+  made->batch.writer = made;
   made->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   made->completions = malloc(uv_handle_size(UV_POLL));
   made->iteration = malloc(uv_handle_size(UV_PREPARE));
@@ -287,7 +320,7 @@ napi_value direct_write(napi_env env, napi_callback_info info) {
   file->parts[0] = (struct iovec){memcpy(copy, source.data, (size_t)length), (size_t)length};
   file->parts[1] = (struct iovec){zeros, (size_t)zero_bytes};
   file->request.aio_offset = offset;
-  writer->queue[writer->queued++] = &file->request;
+  writer->batch.requests[writer->batch.count++] = &file->request;
   if (writer->unsettled++ == 0) uv_ref(writer->completions);
   // If every file has a write, no other can join these.
   if (writer->unsettled == writer->open_files) submit();
@@ -295,7 +328,10 @@ napi_value direct_write(napi_env env, napi_callback_info info) {
 }
 
 static void wait_for(struct direct_file *file) {
-  if (file->deferred != NULL) submit();
+  if (file->deferred == NULL) return;
+  submit();
+  drain_writes();
+  settle_refusals();
   while (file->deferred != NULL) reap(1);
 }
 

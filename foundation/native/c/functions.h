@@ -4,6 +4,7 @@
 
 #include <node_api.h>
 #include <stdbool.h>
+#include <stddef.h>
 
 /* mapping.c */
 /** Sets up the thread's memory accounting. Returns false if out of memory. */
@@ -53,6 +54,18 @@ struct read_pool *prepare_reads(napi_env env);
 napi_value read_async(napi_env env, napi_callback_info info);
 napi_value thread_disk_reads(napi_env env, napi_callback_info info);
 napi_value is_resident(napi_env env, napi_callback_info info);
+
+/* writes.c */
+/** Has this thread's queue run `call` with a copy of `data`. Returns false if there is no queue or no memory. */
+bool queue_call(void (*call)(void *data), const void *data, size_t data_bytes);
+/** Blocks until this thread's queue is empty. */
+void drain_writes(void);
+napi_value start_writes(napi_env env, napi_callback_info info);
+napi_value queue_write(napi_env env, napi_callback_info info);
+napi_value writes_done(napi_env env, napi_callback_info info);
+napi_value after_writes(napi_env env, napi_callback_info info);
+napi_value wait_for_writes(napi_env env, napi_callback_info info);
+napi_value take_write_error(napi_env env, napi_callback_info info);
 
 /* direct.c */
 napi_value direct_open(napi_env env, napi_callback_info info);

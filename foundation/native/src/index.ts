@@ -22,6 +22,12 @@ export interface TlsContext {
   readonly kind: unique symbol
 }
 
+/**
+ * What a queued job does. A write stores `data` at `offset`, and a truncation sets the size to `offset`. A creation makes the
+ * file that `data` names, puts it in the place of `fd`, and gives it to user `offset` and group `length` unless that user is 0.
+ */
+export const writeJob = { write: 0, allocate: 1, truncate: 2, create: 3 } as const
+
 export interface NativeBinding {
   /**
    * Maps a range within the file. `offset` must be a multiple of the page size. The mapping is private and writable, so
@@ -72,6 +78,18 @@ export interface NativeBinding {
   isResident(bytes: Uint8Array, start: number, length: number): boolean | undefined
   /** Repeats pwrite until everything is written. A partial write is not undone on error. */
   write(fd: number, source: Uint8Array, start: number, length: number, offset: number): void
+  /** Starts this thread's queue of writes, which also submits its direct writes from then on. It needs Linux. */
+  startWrites(): boolean | undefined
+  /** Queues a job and returns its number. It first waits for the queue if that holds more than `heldBytesMax`. */
+  queueWrite(kind: number, fd: number, data: Uint8Array, offset: number, length: number, heldBytesMax: number): number
+  /** The number of the last job that is done. */
+  writesDone(): number
+  /** Resolves once the jobs that are queued now are done, whether or not they failed. */
+  afterWrites(): Promise<void>
+  /** Blocks until all jobs are done. */
+  waitForWrites(): void
+  /** The first error of a descriptor's jobs since the last call. */
+  takeWriteError(fd: number): Error | undefined
   /** Syncs a file on a thread outside libuv's pool. The descriptor must stay open until the promise settles. */
   fdatasync(fd: number): Promise<void>
   /** Like `fdatasync`, on the calling thread. */

@@ -20,10 +20,16 @@ export function openDirectFile(native: NativeBinding, path: string): DirectFile 
   return undefined
 }
 
+/** The test blocks on a frozen file system, so each device that passes it takes it once. */
+const allocatingDevices = new Set<number>()
+
 /** ext2, ext3 and ext4 without extents look like ext4, but cannot allocate space without writing it. */
 function allocates(native: NativeBinding, fd: number): boolean {
   try {
-    if (fs.fstatSync(fd).size > 0) native.fallocate(fd, 0, 1)
+    const { size, dev } = fs.fstatSync(fd)
+    if (size === 0 || allocatingDevices.has(dev)) return true
+    native.fallocate(fd, 0, 1)
+    allocatingDevices.add(dev)
     return true
   } catch {
     return false

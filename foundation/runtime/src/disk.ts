@@ -23,6 +23,8 @@ export interface Disk {
    * `memory`, the first mapping at offset 0 aliases the file, so stray writes reach it, and other mappings are copies.
    */
   readonly kind: 'native' | 'javascript' | 'memory' | 'simulated'
+  /** Whether files are created and changed on another thread, so that only a sync reports a failure (queued-disk.ts). */
+  readonly queuesWrites?: boolean
   open(path: string, mode: OpenMode): DiskFile
   /** Opens an existing file for direct writes. Returns undefined where the system or the file system lacks them. */
   openDirect?(path: string): DirectFile | undefined

@@ -12,7 +12,7 @@ export function stagedPathOf(path: string): string {
 
 /** Writes and syncs a file, replacing any existing one. It is not atomic, and not durable until the directory is synced. */
 export async function writeFileSynced(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
-  if (disk.exists(path)) disk.remove(path)
+  if (disk.exists(path)) await disk.discard(path)
   const file = disk.open(path, 'create')
   try {
     file.write(bytes, 0, bytes.length, 0)
@@ -31,6 +31,5 @@ export async function commitFile(disk: Disk, path: string, staged: string = stag
 /** Creates or replaces a file atomically; it is durable once this resolves. Calls for one path must not overlap. */
 export async function replaceFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   await writeFileSynced(disk, stagedPathOf(path), bytes)
-  disk.rename(stagedPathOf(path), path)
-  await disk.syncDirectory(dirname(path))
+  await commitFile(disk, path)
 }

@@ -114,7 +114,7 @@ export class NativeDisk extends RealFolders {
   }
 }
 
-class NativeFile extends RealFile {
+export class NativeFile extends RealFile {
   readonly #native: NativeBinding
   readonly #window: WriteWindow
 

@@ -20,18 +20,24 @@ export function inheritOwner(path: string): void {
   asRoot(dirname(path), (owner) => give(path, owner, false))
 }
 
+/** The owner that a new file at `path` must be given, if any. */
+export function ownerToInherit(path: string): Owner | undefined {
+  return asRoot(dirname(path), (owner) => owner)
+}
+
 /** Gives all that root owns under `directory` to the owner of `model`. Use it after a library or a copy has made files. */
 export function handOver({ kind }: Disk, directory: string, model: string = directory): void {
   if (kind === 'native' || kind === 'javascript') asRoot(model, (owner) => give(directory, owner, true))
 }
 
-function asRoot(model: string, run: (owner: Owner) => void): void {
-  if (process.geteuid?.() !== 0) return
+function asRoot<Result>(model: string, run: (owner: Owner) => Result): Result | undefined {
+  if (process.geteuid?.() !== 0) return undefined
   try {
     const status = fs.statSync(model)
-    if (status.uid !== 0 && (status.mode & stickyBit) === 0) run(status)
+    return status.uid !== 0 && (status.mode & stickyBit) === 0 ? run(status) : undefined
   } catch {
     // Some file systems have no owners, and a container may deny root the right. The store works all the same.
+    return undefined
   }
 }
 

@@ -95,7 +95,7 @@ export abstract class RealFile implements DiskFile {
   async readAsync(target: Uint8Array, start: number, length: number, offset: number): Promise<number> {
     const fd = this.#descriptor()
     checkSpan(target, start, length, offset)
-    // `#whilePending` would cost a second promise for each read.
+    // `whilePending` would cost a second promise for each read.
     this.#pending++
     try {
       return await this.readAsyncFrom(fd, target, start, length, offset)
@@ -138,7 +138,7 @@ export abstract class RealFile implements DiskFile {
 
   async sync(): Promise<void> {
     const fd = this.#descriptor()
-    await this.#whilePending('sync', () => this.syncData(fd))
+    await this.whilePending('sync', () => this.syncData(fd))
   }
 
   trySync(): boolean {
@@ -153,17 +153,21 @@ export abstract class RealFile implements DiskFile {
 
   async dropCached(offset: number, length: number): Promise<void> {
     const fd = this.#descriptor()
-    await this.#whilePending('advising', () => this.dropFrom(fd, offset, length))
+    await this.whilePending('advising', () => this.dropFrom(fd, offset, length))
   }
 
   truncate(size: number): void {
     const fd = this.#descriptor()
     this.#assertWritable()
     try {
-      fs.ftruncateSync(fd, size)
+      this.resizeTo(fd, size)
     } catch (error) {
       throw diskFailure(error, 'resizing', this.path)
     }
+  }
+
+  protected resizeTo(fd: number, size: number): void {
+    fs.ftruncateSync(fd, size)
   }
 
   map(offset: number, length: number): Mapping {
@@ -195,7 +199,8 @@ export abstract class RealFile implements DiskFile {
     if (this.#mode === 'read') throw diskErrors.read_only({ path: this.path, reason: 'it was opened for reading' })
   }
 
-  async #whilePending<Result>(operation: string, run: () => Promise<Result>): Promise<Result> {
+  /** Keeps the descriptor open until `run` has settled. */
+  protected async whilePending<Result>(operation: string, run: () => Promise<Result>): Promise<Result> {
     this.#pending++
     try {
       return await run()

@@ -66,6 +66,8 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const shard = shardDirectoryOf(path)
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
+      // Otherwise the first checkpoint would create it, and block a server's event loop.
+      if (disk.queuesWrites === true) disk.makeDirectory(shard)
       await syncStoreDirectories(disk, path)
       for (const orphan of [...leftovers, ...orphans]) disk.remove(orphan)
       await keepCheckpoint(disk, shard, checkpointFile)

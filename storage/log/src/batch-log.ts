@@ -8,6 +8,7 @@
 
 import { assert, MiB } from '@orbitkv/base'
 import { type Batch, type Change, type CommittedBatch, engineErrors, type StatePlace } from '@orbitkv/engine'
+import { blocking } from '@orbitkv/runtime'
 import { checkBatch, fitsLimits, mayUseReserve } from './batch-limits.ts'
 import { LogFollower } from './follow.ts'
 import type { Log, LogAddress } from './log.ts'
@@ -175,6 +176,7 @@ export class BatchLog {
     else this.#hide(segment, head)
   }
 
+  readonly #write = (): void => this.#log.write()
   readonly #seal = (): void => this.seal()
 
   /** Computes the open batch's checksums, after which it accepts no more changes. */
@@ -187,7 +189,7 @@ export class BatchLog {
 
   write(): number {
     this.seal()
-    this.#log.write()
+    blocking(this.#write)
     if (this.#unannounced !== undefined) this.#announce(this.#unannounced)
     return this.#state.appendedPosition
   }

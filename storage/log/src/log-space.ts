@@ -6,7 +6,7 @@
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
-import { type Disk, directBlockBytes } from '@orbitkv/runtime'
+import { blocking, type Disk, directBlockBytes } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { type DiskBudget, diskBudget } from './disk-budget.ts'
 import { ReserveFile, reservePieceBytes } from './reserve-file.ts'
@@ -23,6 +23,8 @@ interface StoredSegments {
   readonly storedBytes: number
   inOrder(): Iterable<Segment>
 }
+
+const ampleSegments = 4
 
 export class LogSpace {
   readonly reserveFile: ReserveFile
@@ -117,13 +119,21 @@ export class LogSpace {
     if (!deletesOnly && !this.reserveFile.take()) throw engineErrors.full({ path: this.#options.directory })
     for (;;) {
       try {
-        return run()
+        return this.#mayQueue ? run() : blocking(run)
       } catch (error) {
         if (!hasCode(error, 'disk.full')) throw error
         const hasFreed = deletesOnly && this.reserveFile.release()
         if (!hasFreed) throw engineErrors.full({ path: this.#options.directory }, error)
       }
     }
+  }
+
+  /** A queued allocation fails only at the next sync, when its batch can no longer be refused. So it needs ample space. */
+  get #mayQueue(): boolean {
+    const { disk, config } = this.#options
+    return (
+      disk.queuesWrites === true && this.reserveFile.isHeld && this.#freeBytes >= ampleSegments * config.segmentBytes
+    )
   }
 
   /** The most that one step of preallocation adds, unless a batch needs more. */

@@ -10,7 +10,7 @@
 
 import { hasCode, KiB, messageOf, OrbitError } from '@orbitkv/base'
 import { engineErrors, isRefusal } from '@orbitkv/engine'
-import { writeZeros } from '@orbitkv/runtime'
+import { blocking, writeZeros } from '@orbitkv/runtime'
 import { DirectAppender } from './direct-appender.ts'
 import type { Log, LogAddress, LogOptions } from './log.ts'
 import { rewriteTail, type UnsyncedTail } from './recovery/rewrite-tail.ts'
@@ -41,6 +41,7 @@ export class LogWriter {
   readonly #assertInPlace: (() => void) | undefined
   /** Present if the segment that was last passed to `begin` can be written directly. */
   #direct: DirectAppender | undefined
+  #awaitsDirect: Segment | undefined
   #observeSync: ((ms: number) => void) | undefined
   /** Whether commits are direct as a rule. If not, new space is zeroed in the page cache, as buffered ones need. */
   #expectsDirect = true
@@ -75,6 +76,13 @@ export class LogWriter {
     this.#isDirectoryDirty ||= isDirectoryDirty
     this.close()
     if (config.directCommits !== 'on' || !config.zeroAhead) return
+    // A queued file may not exist before its first sync, which is not direct in any case.
+    if (disk.queuesWrites === true) this.#awaitsDirect = segment
+    else this.#openDirect(segment)
+  }
+
+  #openDirect(segment: Segment): void {
+    const { disk } = this.#options
     try {
       const file = disk.openDirect?.(segment.file.path)
       this.#direct = file && new DirectAppender(segment, file)
@@ -91,7 +99,8 @@ export class LogWriter {
   readonly extend = (offset: number, length: number): void => {
     const { file } = this.#log.active
     // Allocating would wait for a running direct write. Writing zeros beyond it does not.
-    if (this.isDirect && !this.isWritingDirectly) this.#direct!.allocate(offset, length)
+    const allocator = this.#options.disk.queuesWrites === true ? file : this.#direct
+    if (this.isDirect && !this.isWritingDirectly) allocator!.allocate(offset, length)
     else if (!this.#options.config.zeroAhead) file.allocate(offset, length)
     else {
       this.#unsyncedBytes += length
@@ -122,7 +131,7 @@ export class LogWriter {
   /** A copy-on-write file system needs new space even for allocated blocks. */
   #writeWithReserve({ file, bytes, writtenEnd, end }: Segment): void {
     try {
-      this.#log.space.allocate(true, () => file.write(bytes, writtenEnd, end - writtenEnd, writtenEnd))
+      blocking(() => this.#log.space.allocate(true, () => file.write(bytes, writtenEnd, end - writtenEnd, writtenEnd)))
     } catch (error) {
       throw this.#refuseOrPoison(error)
     }
@@ -130,9 +139,10 @@ export class LogWriter {
 
   /** Writes the uncertain bytes again. */
   catchUp(): void {
-    if (this.uncertain === undefined) return
+    const { uncertain } = this
+    if (uncertain === undefined) return
     try {
-      rewriteTail(this.#log, this.uncertain)
+      blocking(() => rewriteTail(this.#log, uncertain))
     } catch (error) {
       const failure = this.#refuseOrPoison(error)
       throw this.poison === undefined ? failure : error
@@ -182,7 +192,7 @@ export class LogWriter {
 
   close(): void {
     this.#direct?.close()
-    this.#direct = undefined
+    this.#direct = this.#awaitsDirect = undefined
   }
 
   #refuseOrPoison(error: unknown): Error {
@@ -277,6 +287,11 @@ export class LogWriter {
     }
     this.durable = target
     this.#rewritten = undefined
+    const created = this.#awaitsDirect
+    if (created !== undefined && created.durableEnd > 0) {
+      this.#awaitsDirect = undefined
+      this.#openDirect(created)
+    }
     this.isBehind &&= this.#log.active.writtenEnd < this.#log.active.end
   }
 

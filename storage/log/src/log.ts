@@ -16,6 +16,7 @@ import { engineErrors, isRefusal } from '@orbitkv/engine'
 import { type Clock, type Disk, type DiskFile, diskErrors, mappingsSeeWrites, noteLoadedStore } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { retractDurableWatermark, writeDurableWatermark } from './durable-watermark.ts'
+import { FullSegments } from './full-segments.ts'
 import { segmentFileName } from './layout.ts'
 import { LogSpace } from './log-space.ts'
 import { LogWriter } from './log-writer.ts'
@@ -60,9 +61,6 @@ export interface LogAddress {
 /** Before a direct write, at least this much is allocated beyond the end of a segment that already holds as much. */
 const aheadBytesMin = 256 * KiB
 
-/** Trailing zeros up to this fraction of a full segment are not worth truncating. */
-const zerosLeftShare = 1 / 256
-
 /** Ratio of segment size to streaming buffer (window) size. A 64 MiB segment is streamed through a 4 MiB window. */
 const windowsPerSegment = 16
 /** Minimum window size. With compression, a window must fit several blocks, or blocks would be cut short. */
@@ -98,8 +96,7 @@ export class Log {
   readonly bytesOf: Uint8Array[] = []
   readonly wordsOf: Uint32Array[] = []
   #active: Segment | undefined
-  /** Segments that take no more appends, oldest first. They are written and sealed once no direct write is running. */
-  #full: Segment[] = []
+  readonly #full: FullSegments
   /** The segment manifest. Compaction replaces it once the new one is durable. */
   contents: SegmentManifest = emptySegmentManifest
   /** Tells readers in other processes and threads how far they may read. Absent if this log was opened by a reader. */
@@ -118,6 +115,7 @@ export class Log {
     this.directory = options.directory
     this.space = new LogSpace(options, this)
     this.#writer = new LogWriter(options, this)
+    this.#full = new FullSegments(options.disk, this, this.#writer)
     const { segmentBytes, unpackedBytesMax, checksums, compression, imageBytesMax, residentBytesMax } = options.config
     // On the in-memory disk a mapping is the file itself, so keeping an image gains nothing.
     const keepsImages = residentBytesMax === 0 && options.disk.kind !== 'memory'
@@ -383,12 +381,12 @@ export class Log {
 
   /** Whether a segment before the active one awaits its last write. */
   get hasFullSegments(): boolean {
-    return this.#full.length > 0
+    return this.#full.hasUnwritten
   }
 
   /** Writes all appended bytes to the file, without syncing. Blocks while a direct write is running. */
   write(): void {
-    this.#sealFull()
+    this.#full.write()
     this.#writer.write()
   }
 
@@ -399,9 +397,10 @@ export class Log {
   async sync(seal?: () => void): Promise<void> {
     for (let isRetry = false; ; isRetry = true) {
       try {
-        this.#sealFull()
+        this.#full.write()
         if (this.#writer.isDirect) this.#preallocateAhead()
         await this.#writer.sync()
+        this.#full.seal()
         return
       } catch (error) {
         if (!isRefusal(error)) throw error
@@ -413,7 +412,7 @@ export class Log {
 
   /** A synchronous `sync`. Returns false, without advancing `durable`, if that is impossible or would block for long. */
   trySync(): boolean {
-    this.#sealFull()
+    this.#full.write()
     return this.#writer.trySync()
   }
 
@@ -423,7 +422,7 @@ export class Log {
     const segment = this.segment(address.segment)
     assert(address.bytes <= segment.end, 'the truncation point is within the segment')
     this.#cuts++
-    this.#full = this.#full.filter(({ number }) => number < address.segment)
+    this.#full.forgetFrom(address.segment)
     const laterPaths: string[] = []
     for (let number = this.segments.length - 1; number > address.segment; number--) {
       const later = this.segments[number]
@@ -460,7 +459,7 @@ export class Log {
       await retractDurableWatermark(disk, this.directory, address)
       // Newest first and one at a time, so that a crash leaves a prefix of the log and never a gap.
       for (const path of laterPaths) {
-        disk.remove(path)
+        await disk.discard(path)
         await disk.syncDirectory(this.directory)
       }
       try {
@@ -530,34 +529,8 @@ export class Log {
     this.#publishImage(segment)
     this.#active = segment
     if (full === undefined) this.#writer.begin(segment, true)
-    else this.#full.push(full)
-    if (!this.#writer.isWritingDirectly) this.#sealFull()
-  }
-
-  /** Writes and seals the full segments, and moves the writer on to the active one. */
-  #sealFull(): void {
-    if (this.#full.length === 0) return
-    this.#writer.assertHealthy()
-    const full = this.#full.filter((segment) => this.segments[segment.number] === segment)
-    for (const segment of full) this.#writer.write(segment)
-    this.#full = []
-    this.#writer.begin(this.active, true)
-    for (const segment of full) {
-      try {
-        this.#truncateZeros(segment)
-        this.seal(segment)
-      } catch (error) {
-        // The segment keeps its zeros and its image, which must not fail a commit.
-        if (!(error instanceof OrbitError)) throw error
-      }
-    }
-  }
-
-  /** Truncates a full segment's trailing zeros, but only if there are many: on some systems truncation blocks on the disk. */
-  #truncateZeros(segment: Segment): void {
-    if (segment.zeroedEnd - segment.end <= segment.capacity * zerosLeftShare) return
-    segment.file.truncate(segment.end)
-    segment.zeroedEnd = segment.end
+    else this.#full.add(full)
+    if (!this.#writer.isWritingDirectly) this.#full.write()
   }
 
   /** Whether sealed segments are read from their in-memory images: temporarily, or always if files cannot be mapped. */

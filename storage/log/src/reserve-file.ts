@@ -8,7 +8,7 @@
  */
 
 import { hasCode, KiB } from '@orbitkv/base'
-import { type Disk, type DiskFile, writeZeros } from '@orbitkv/runtime'
+import { blocking, type Disk, type DiskFile, writeZeros } from '@orbitkv/runtime'
 import { reservePath } from './layout.ts'
 
 /** How much of a shared reserve a delete takes at a time. */
@@ -62,7 +62,7 @@ export class ReserveFile {
     }
     return this.#withFile((file) => {
       const size = file.size()
-      file.truncate(Math.max(0, size - sharedBytes))
+      blocking(() => file.truncate(Math.max(0, size - sharedBytes)))
       return size > 0 && sharedBytes > 0
     })
   }
@@ -93,8 +93,8 @@ export class ReserveFile {
       disk.makeDirectory(this.#directory)
       // With less free space than this, puts would find the disk full again at once.
       if (!isMoving && size + disk.freeBytes(this.#directory) < 2 * this.#bytes) return false
-      if (!disk.exists(this.#path)) disk.open(this.#path, 'create').close()
-      this.#withFile((file) => writeZeros(file, size, this.#bytes - size))
+      if (!disk.exists(this.#path)) blocking(() => disk.open(this.#path, 'create').close())
+      blocking(() => this.#withFile((file) => writeZeros(file, size, this.#bytes - size)))
       return true
     } catch (error) {
       if (hasCode(error, 'disk.exists') && disk.exists(this.#path)) return this.#fill()

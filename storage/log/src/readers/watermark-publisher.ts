@@ -7,7 +7,7 @@
  */
 
 import { OrbitError } from '@orbitkv/base'
-import { type Clock, type Disk, every, type Timer } from '@orbitkv/runtime'
+import { blocking, type Clock, type Disk, every, type Timer } from '@orbitkv/runtime'
 import type { Log, LogAddress } from '../log.ts'
 import { updateMode, WatermarkWriter } from './published-watermark.ts'
 import { countReaders } from './registration.ts'
@@ -118,7 +118,10 @@ export class WatermarkPublisher {
         bytes: end,
         capacity,
       }
-      this.#file.write(watermark)
+      const file = this.#file
+      // A registered reader must see a batch before its writer is acknowledged.
+      if (this.#updateMode === updateMode.periodic) file.write(watermark)
+      else blocking(() => file.write(watermark))
       this.#written = this.#published
       this.#writtenGeneration = generation
     } catch (error) {

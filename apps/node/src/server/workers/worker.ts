@@ -64,6 +64,8 @@ export class LocalWorker implements WorkerControl {
     const host = new ShardHost({ clock, router, onError })
     this.#releases.push(() => host.stop())
     const diskMonitor = new DiskMonitor({ clock, worker: index, memory: diskMemory })
+    // Under a weaker durability, a reply waits for the write itself, which another thread would only delay.
+    const queuesWrites = layout.kind === 'cluster' || config.get('persistence.mmap.sync_mode') === 'always'
     this.context = {
       ...options,
       index,
@@ -72,7 +74,7 @@ export class LocalWorker implements WorkerControl {
       serviceShards: modules.flatMap((module) => module.serviceShards?.(config) ?? []),
       host,
       router,
-      disk: diskMonitor.watch(realDisk(), config.get('persistence.mmap.data_dir')),
+      disk: diskMonitor.watch(realDisk({ queuesWrites }), config.get('persistence.mmap.data_dir')),
       diskMonitor,
       clientCounters,
       shared: <Value>(create: (worker: WorkerContext) => Value): Value => {
