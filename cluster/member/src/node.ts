@@ -161,6 +161,7 @@ export class ClusterNode implements Locator {
       storeClock: this.storeClock,
       tickMs: this.#tickMs,
       candidates: () => this.#membership.neighbours(),
+      partners: () => this.health.partners(),
       unreachable: () => (this.#ticks === 0 ? undefined : this.reach.lastUnreachable),
       vitals: () => this.health.vitals,
     })
@@ -178,7 +179,7 @@ export class ClusterNode implements Locator {
       watch: this.#watch,
       storeClock: this.storeClock,
       replicas: this.#supervisors,
-      isCutOff: () => this.#ticks > 0 && this.reach.isCutOff,
+      reach: this.reach,
       outdated: () =>
         this.client.metadata.refusal ??
         Array.from(this.#supervisors.values(), ({ lostElection }) => lostElection).find(Boolean),
@@ -363,7 +364,7 @@ export class ClusterNode implements Locator {
 
   /** Why the node should get no traffic. Undefined while it is ready. */
   notReady(): string | undefined {
-    return this.health.reasonToAvoid ?? this.reach.notReady()
+    return this.health.notReady()
   }
 
   /** Describes this worker only; `describeNode` covers all workers. */
@@ -525,7 +526,7 @@ export class ClusterNode implements Locator {
       report: (level, event, fields) => report(level, event, { shard, ...fields }),
       onError: (error) => this.#warn(error),
       nodeObstacle: (fence) => this.health.obstacle(shard, fence),
-      unreachable: () => this.health.links.unreachable,
+      unreachable: () => this.#watch.uncalled,
       wantsLease: () => this.#options.readLeases ?? this.client.metadata.cluster?.readLeases === true,
       isBusy: (node) => this.client.isBusy(node, shard),
     }

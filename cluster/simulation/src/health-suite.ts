@@ -76,6 +76,57 @@ scenario('an idle leader that loses large packets is named and gives way', async
 })
 
 scenario(
+  'a cut link between two nodes is named by both ends, and a dead node is none',
+  async (cluster, leader, a, b) => {
+    cluster.block(a, b)
+    cluster.block(b, a)
+    await cluster.clock.sleep(8000)
+    assert.deepEqual(await diagnosis(cluster), ['degraded', ...[a, b].map(({ name }) => `${name} link`)])
+    assert.equal(a.running!.node.health.problems[0].text, `it cannot reach ${b.name}, which ${leader.name} reaches`)
+    cluster.heal()
+    await cluster.clock.sleep(8000)
+    assert.deepEqual(await diagnosis(cluster), ['healthy'])
+    const problems = logged(cluster, /"kind":"link"/)
+    b.crash('keep-all')
+    await cluster.clock.sleep(10_000)
+    assert.equal(logged(cluster, /"kind":"link"/), problems)
+  },
+)
+
+for (const pauseMs of [400, 1500, 2600]) {
+  scenario(`a node that runs for 20 ms in every ${pauseMs} blames neither disk nor links`, async (cluster, leader) => {
+    const { clock } = cluster
+    const { process } = leader.running!
+    await clock.sleep(2000)
+    for (let spentMs = 0; spentMs < 90_000; spentMs += pauseMs) {
+      process.pause()
+      await clock.sleep(pauseMs - 20)
+      process.resume()
+      await clock.sleep(20)
+    }
+    await clock.sleep(3000)
+    assert.deepEqual(
+      cluster.trace.filter((line) => /"kind":"(link|disk-\w+)"/.test(line)),
+      [],
+    )
+  })
+}
+
+scenario('a node that is short of CPU names that as the cause of its late syncs', async (cluster, leader) => {
+  const { process } = leader.running!
+  for (let round = 0; round < 200; round++) {
+    // The thread that syncs is starved too.
+    if (round === 20) impairments['hung disk'](cluster, leader)
+    process.pause()
+    await cluster.clock.sleep(250)
+    process.resume()
+    await cluster.clock.sleep(50)
+  }
+  assert.deepEqual(kindsOn(leader), [['starved']])
+  assert.equal(logged(cluster, /disk-hung/), 0)
+})
+
+scenario(
   'a follower with a hung disk does not turn a short pause of its leader into an election',
   async (cluster, leader, a) => {
     const { clock, network } = cluster

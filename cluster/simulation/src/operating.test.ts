@@ -1,6 +1,7 @@
 /** Restored coordinators, wrong clocks, health, readiness and transfers, one simulated scenario each. */
 
 import { test } from 'node:test'
+import './bad-disks-suite.ts'
 import './busy-suite.ts'
 import './clocks-suite.ts'
 import './failed-syncs-suite.ts'

@@ -6,13 +6,11 @@ import type { Address } from '@orbitkv/runtime'
 export interface HttpExtensions {
   /** Components add their routes here when they start. */
   readonly routes: Route[]
-  /** Each check returns why the node should receive no traffic, or undefined if it is ready. */
-  readonly readinessChecks: (() => string | undefined)[]
   /** The advertised HTTP addresses of the cluster's members, including those that are restarting. */
   nodes: () => readonly (Address & { readonly id: string })[]
 }
 
 /** Creates a worker's empty set of extensions. Components get it with `worker.shared(httpExtensions)`. */
 export function httpExtensions(): HttpExtensions {
-  return { routes: [], readinessChecks: [], nodes: () => [] }
+  return { routes: [], nodes: () => [] }
 }

@@ -13,15 +13,25 @@ import type { Peer } from '@orbitkv/transport'
 import { type ClusterClient, voterNodes } from '../client.ts'
 import type { GuardedClock } from '../guarded-clock.ts'
 import type { NodeOptions } from '../options.ts'
+import type { Reach } from '../reach.ts'
 import type { Workers } from '../workers.ts'
 import { CoordinatorTest } from './coordinator-test.ts'
 import { crashLoop } from './crashes.ts'
 import { DiskHealth } from './disk-health.ts'
 import { DiskTest } from './disk-test.ts'
-import { LinkProbes } from './link-probes.ts'
 import type { PeerWatch, Vitals } from './peer-watch.ts'
 import { Probation } from './probation.ts'
-import { type Finding, type NodeProblem, packVerdict, type Standing, unpackVerdict, worstStanding } from './problems.ts'
+import {
+  type Finding,
+  type NodeProblem,
+  onlyIn,
+  packVerdict,
+  type Standing,
+  spaceFindings,
+  unpackVerdict,
+  worstStanding,
+} from './problems.ts'
+import type { Health } from './server-health.ts'
 
 export interface Verdict {
   readonly standing: Standing
@@ -38,7 +48,7 @@ export interface HealthSources {
   readonly storeClock: GuardedClock
   /** This worker's replicas by shard, including those that are not open. */
   readonly replicas: ReadonlyMap<number, { readonly replica: Replica }>
-  readonly isCutOff: () => boolean
+  readonly reach: Reach
   /** The error that shows that the coordinator has lost records. */
   readonly outdated: () => Error | undefined
   /** How many processes in a row crashed before this one. */
@@ -48,18 +58,21 @@ export interface HealthSources {
 const diskTestTicks = electionTicks / 2
 /** These problems result from earlier trouble, so they do not count as new trouble. */
 const probationKinds: readonly NodeProblem['kind'][] = ['unstable', 'crash-loop']
+/** A worker that is short of CPU is late for its own syncs and its peers' probes, and would find these problems. */
+const timingKinds: readonly NodeProblem['kind'][] = ['disk-hung', 'disk-slow', 'link']
+/** A worker is short of CPU while its last ticks, an election timeout's worth, have taken this many times as long. */
+const starvedFactor = 2
 /** The problems that have a log message of their own. */
 const startEvents: Partial<Record<NodeProblem['kind'], string>> = {
   clock: "the clock differs from the cluster's; this node will not lead until it is corrected",
   'cut-off': 'cut off from a majority of the nodes; clients are sent away',
 }
 
-export class NodeHealth {
+export class NodeHealth implements Health {
   /** The verdict as of the last tick. */
   verdict: Verdict = { standing: 'sound', reason: undefined, problems: [] }
   /** The node has been stopped for `replaceAfterMs` since it was last sound. Its replicas are to be replaced. */
   isLost = false
-  readonly links: LinkProbes
   readonly coordinatorTest: CoordinatorTest
   readonly #options: NodeOptions
   readonly #sources: HealthSources
@@ -69,7 +82,9 @@ export class NodeHealth {
   #ticks = 0
   #stoppedTicks = 0
   #hasLostQuorum = false
-  #isDiskFull = false
+  #space: Finding[] = []
+  /** The monotonic times of the last ticks, oldest first. */
+  readonly #tickTimesMs: number[] = []
   #isTestDue = false
   #tickedAtMs: number | undefined
   /** The last time that this worker had any trouble, however slight, on the monotonic clock. */
@@ -77,10 +92,9 @@ export class NodeHealth {
 
   constructor(options: NodeOptions, sources: HealthSources) {
     const { clock, storage, path, electionTimeoutMs, diskMonitor: monitor = new DiskMonitor({ clock }) } = options
-    const { client, workers, watch } = sources
+    const { workers, watch } = sources
     this.#options = options
     this.#sources = sources
-    this.links = new LinkProbes(client.peers, () => this.#partners())
     this.coordinatorTest = new CoordinatorTest(options.coordinator)
     this.#diskTest = new DiskTest(storage.disk, clock, `${path}/disk-test-${workers.index}`)
     this.#disk = new DiskHealth({ clock, electionTimeoutMs, test: this.#diskTest, monitor, watch })
@@ -92,18 +106,23 @@ export class NodeHealth {
     return { ...this.#disk.vitals, calmMs: this.#options.clock.monotonic() - this.#troubledAtMs }
   }
 
+  get problems(): readonly NodeProblem[] {
+    return this.verdict.problems
+  }
+
   /** Why clients should use another node. Trouble that most nodes share does not count. */
-  get reasonToAvoid(): string | undefined {
+  notReady(): string | undefined {
     const { standing, reason, problems } = this.verdict
     if (standing === 'stopped') return reason
-    return this.#probation.isRecovering ? problems.find(({ kind }) => kind === 'link')?.text : undefined
+    const link = this.#probation.isRecovering ? problems.find(({ kind }) => kind === 'link') : undefined
+    return link?.text ?? this.#sources.reach.notReady()
   }
 
   /** Why this node's replica of a shard would make a poor leader (rule 9). */
   obstacle(shard: number, set: ReplicaSet): string | undefined {
     const isLinked = (voter: string): boolean => {
       const peer = this.#peerOf(nodeOf(voter), shard)
-      return peer === undefined || !this.links.isInDoubt(peer)
+      return peer === undefined || !this.#sources.watch.isInDoubt(peer)
     }
     const hasQuorum = set.members.length === 0 || isQuorum(set, votersOf(set).filter(isLinked))
     return this.verdict.reason ?? (hasQuorum ? undefined : 'it has no two-way link to a majority')
@@ -119,7 +138,7 @@ export class NodeHealth {
       this.#isTestDue = false
       this.#diskTest.start()
     }
-    this.links.tick()
+    if (this.#tickTimesMs.push(this.#options.clock.monotonic()) > electionTicks + 1) this.#tickTimesMs.shift()
     const findings = this.findings({ checksSpace: isDiskDue })
     this.#noteTrouble(findings, wasBusy)
     const before = this.verdict
@@ -142,13 +161,16 @@ export class NodeHealth {
 
   /** What this worker finds now. The check of free space costs a system call for each replica. */
   findings({ checksSpace = true } = {}): Finding[] {
-    const { replicas, storeClock, isCutOff, outdated } = this.#sources
+    const { replicas, storeClock, reach, outdated } = this.#sources
     const findings: (Finding | undefined)[] = []
     const lostRecords = outdated()
     if (lostRecords) findings.push({ kind: 'coordinator-outdated', text: lostRecords.message, standing: 'sound' })
     const wrongClock = clockProblem(storeClock)
     if (wrongClock) findings.push({ kind: 'clock', text: wrongClock, standing: 'suspect' })
-    if (checksSpace) this.#isDiskFull = [...replicas.values()].some(({ replica }) => replica.isDiskFull)
+    if (checksSpace)
+      this.#space = spaceFindings(
+        [...replicas.values()].flatMap(({ replica }) => (replica.isHealthy ? replica.store : [])),
+      )
     let holdsUpCommits = false
     for (const [shard, { replica }] of replicas) {
       holdsUpCommits ||= replica.leader?.progress.isDiskStalled === true
@@ -156,16 +178,28 @@ export class NodeHealth {
       const text = `its replica of shard ${shard} is damaged: ${replica.damage}`
       findings.push({ kind: 'damaged', text, standing: 'sound' })
     }
-    if (this.#isDiskFull) findings.push({ kind: 'disk-full', text: 'its disk is full', standing: 'suspect' })
+    findings.push(...this.#space)
     findings.push(this.#disk.judge(holdsUpCommits), this.coordinatorTest.finding, this.#relapses(), this.#crashLoop())
-    if (!isCutOff()) findings.push(this.#brokenLinks())
+    if (this.#ticks === 0 || !reach.isCutOff) findings.push(this.#brokenLinks() ?? this.#cutLinks())
     else findings.push({ kind: 'cut-off', text: 'it is cut off from a majority of the nodes', standing: 'sound' })
-    return findings.filter((finding) => finding !== undefined)
+    return this.#allowForStarvation(findings.filter((finding) => finding !== undefined))
+  }
+
+  /** Gives the true cause in place of the findings that lateness explains. */
+  #allowForStarvation(findings: Finding[]): Finding[] {
+    const tookMs = this.#tickTimesMs.at(-1)! - this.#tickTimesMs[0]
+    if (!(tookMs >= starvedFactor * this.#options.electionTimeoutMs)) return findings
+    const others = findings.filter(({ kind }) => !timingKinds.includes(kind))
+    if (others.length === findings.length) return findings
+    return [
+      ...others,
+      { kind: 'starved', text: 'it is short of CPU, and so answers and syncs late', standing: 'suspect' },
+    ]
   }
 
   /** Returns the nodes with broken links if this node and the remaining ones are not a majority, and otherwise none. */
   #missingMajority(): readonly string[] {
-    const { nodes, broken } = this.links.census
+    const { nodes, broken } = this.#sources.watch.census
     return 2 * broken.length > nodes.length ? broken : []
   }
 
@@ -175,6 +209,14 @@ export class NodeHealth {
     if (impaired.length === 0) return undefined
     const text = `its links to ${impaired.join(', ')} lose large packets or work in one direction only`
     return { kind: 'link', text, standing: 'suspect' }
+  }
+
+  /** Either end may be at fault, so neither is suspect. */
+  #cutLinks(): Finding | undefined {
+    const cuts = this.#sources.watch.cutLinks.map(({ node, witness }) => `${node}, which ${witness} reaches`)
+    return cuts.length === 0
+      ? undefined
+      : { kind: 'link', text: `it cannot reach ${cuts.join(', or ')}`, standing: 'sound' }
   }
 
   #relapses(): Finding | undefined {
@@ -231,8 +273,6 @@ export class NodeHealth {
   #reportChanges(before: readonly NodeProblem[]): void {
     const { report } = this.#options
     const { problems } = this.verdict
-    const onlyIn = (some: readonly NodeProblem[], others: readonly NodeProblem[]): NodeProblem[] =>
-      some.filter(({ kind }) => !others.some((other) => other.kind === kind))
     for (const { kind, text } of onlyIn(problems, before)) {
       const offset = kind === 'clock' && { offsetMs: Math.round(this.#sources.storeClock.offsetMs) }
       report('warn', startEvents[kind] ?? `this node has a problem: ${text}`, { kind, ...offset })
@@ -243,7 +283,7 @@ export class NodeHealth {
   }
 
   /** The peer workers that run the other voters of this worker's shards. */
-  #partners(): Peer[] {
+  partners(): Peer[] {
     return [...this.#sources.replicas].flatMap(([shard, { replica }]) =>
       replica.isOpen ? voterNodes(replica.currentFence).flatMap((node) => this.#peerOf(node, shard) ?? []) : [],
     )

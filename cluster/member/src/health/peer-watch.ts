@@ -1,11 +1,15 @@
 /**
- * Probes a few other nodes, twice per election timeout, to learn who answers, what time they have, how they are doing,
- * and which shards they cannot reach. It needs no coordinator. Spec: docs/formats/peer-v1.md
+ * The one loop that probes other nodes. It needs no coordinator. Spec: docs/formats/peer-v1.md
  *
- * Silence is counted in ticks, so that a pause of this process is not blamed on its peers.
+ * Twice per election timeout it asks two kinds of peer. A few *neighbours* tell what time they have, how they are doing, and
+ * which shards they cannot reach. The *partners*, the workers with which this one shares a shard, need a link that works in
+ * both directions, so each reply lists the nodes that its sender cannot call. Partners also get a full-size probe, which
+ * detects a path that drops only large packets. It has its own connection, because a lost packet stalls all behind it.
+ *
+ * Silence is counted in ticks, so that a pause of this process is not blamed on its peers or links.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, KiB } from '@orbitkv/base'
 import { electionTicks } from '@orbitkv/replication'
 import type { Clock } from '@orbitkv/runtime'
 import type { Peer, Peers } from '@orbitkv/transport'
@@ -30,6 +34,15 @@ export interface ProbeReply {
   readonly unreachable: readonly number[] | undefined
   /** Undefined while the node is starting, and from a release that has no vitals. */
   readonly vitals?: Vitals | undefined
+  /** The partners that it cannot call, and the nodes that have lately answered it in time. A node of cluster version 3 sends neither. */
+  readonly uncalled?: readonly string[] | undefined
+  readonly heard?: readonly string[] | undefined
+}
+
+interface Echo {
+  readonly padding: Uint8Array | undefined
+  /** The same as `ProbeReply.uncalled`. */
+  readonly unreachable: readonly string[]
 }
 
 export interface PeerWatchOptions {
@@ -37,93 +50,182 @@ export interface PeerWatchOptions {
   readonly clock: Clock
   readonly storeClock: GuardedClock
   readonly tickMs: number
-  /** The other nodes, in the order in which they should be asked. */
+  /** The other nodes, in the order in which they should become neighbours. */
   readonly candidates: () => readonly Peer[]
+  readonly partners: () => readonly Peer[]
   readonly unreachable: () => ProbeReply['unreachable']
   readonly vitals: () => Vitals | undefined
 }
 
+interface Probe {
+  /** The tick at which the oldest unanswered probe was sent. */
+  askedAtTick?: number | undefined
+  running?: Promise<void> | undefined
+}
+
 interface Watched {
+  readonly peer: Peer
+  readonly small: Probe
+  readonly full: Probe
   /** Undefined before the first answer. A node of cluster version 1 answers that it has no such method. */
   reply?: ProbeReply | 'unsupported'
   /** When the probe that brought the reply was sent, on the monotonic clock. */
   repliedToMs?: number
-  /** When the first probe since its last answer was sent. */
-  askedAtTick?: number | undefined
-  probe?: Promise<void> | undefined
+  /** The last tick at which its answer was overdue. */
+  lateAtTick?: number
+  /** The tick since which the peer has reported that it cannot call this node. */
+  accusedAtTick?: number | undefined
 }
 
-const method = 'probe'
-/** The number of watched peers is limited, so that probing does not cost more in a larger cluster. */
-const watchedMax = 8
+/** The number of neighbours is limited, so that probing does not cost more in a larger cluster. */
+const neighboursMax = 8
+/** The padding makes a full-size probe larger than a jumbo frame. */
+const padding = new Uint8Array(10 * KiB)
 const roundTicks = electionTicks / 2
-const replyTicksMax = electionTicks / 4
+/** A link that works gets a full-size probe this often. */
+const fullRoundTicks = 4 * roundTicks
+/** A round waits this long for replies, and a partner's probe that has failed is repeated this often. */
+const retryTicks = electionTicks / 4
+/** A link counts as cut after this long. A node that is dead or starved was late for the witnesses too in that time. */
+const cutTicks = 2 * electionTicks
 
 export class PeerWatch {
   readonly #options: PeerWatchOptions
-  #watched = new Map<string, Watched>()
+  /** By node. A neighbour that is also a partner has one entry in both maps, and gets one probe. */
+  #neighbours = new Map<string, Watched>()
+  /** By `keyOf`. */
+  #partners = new Map<string, Watched>()
+  /** The clock readings of the running round. */
+  #readings: ClockReading[] = []
   #ticks = 0
   #round: Promise<void> | undefined
 
   constructor(options: PeerWatchOptions) {
     const { peers, clock, storeClock, unreachable, vitals } = options
     this.#options = options
-    peers.handle(method, (): ProbeReply => {
+    peers.handle('probe', (): ProbeReply => {
       if (storeClock.state !== 'checked') void this.probe()
-      return { timeMs: clock.now(), isConfirmed: storeClock.isConfirmed, unreachable: unreachable(), vitals: vitals() }
+      return {
+        timeMs: clock.now(),
+        isConfirmed: storeClock.isConfirmed,
+        unreachable: unreachable(),
+        vitals: vitals(),
+        uncalled: this.uncalled,
+        heard: nodesOf(
+          this.#all,
+          ({ reply, lateAtTick = -cutTicks }) => reply !== undefined && this.#ticks - lateAtTick >= cutTicks,
+        ),
+      }
     })
+    peers.handle('echo', (padding: Uint8Array | undefined): Echo => ({ padding, unreachable: this.uncalled }))
   }
 
-  /** Whether a watched node has not answered for an election timeout. */
+  // ---- neighbours
+
+  /** Whether a neighbour has not answered for an election timeout. */
   isSilent(node: string): boolean {
-    return this.#ticks - (this.#watched.get(node)?.askedAtTick ?? this.#ticks) >= electionTicks
+    return this.#waitedTicks(this.#neighbours.get(node)?.small) >= electionTicks
   }
 
-  /** Whether a node is watched, has answered, and is not silent. */
+  /** Whether a node is a neighbour, has answered, and is not silent. */
   answers(node: string): boolean {
-    return this.#watched.get(node)?.reply !== undefined && !this.isSilent(node)
+    return this.#neighbours.get(node)?.reply !== undefined && !this.isSilent(node)
   }
 
   /** Whether a node answers, and has left no probe unanswered for a whole round. */
   hasJustAnswered(node: string): boolean {
-    return this.answers(node) && this.#ticks - (this.#watched.get(node)!.askedAtTick ?? this.#ticks) < roundTicks
+    return this.answers(node) && this.#waitedTicks(this.#neighbours.get(node)!.small) < roundTicks
   }
 
   /** Whether the peers whose vitals pass `test` are a majority, counting this node and all peers that answer. */
   holdsForMost(test: (vitals: Vitals, askedAtMs: number) => boolean): boolean {
-    const answering = [...this.#watched].filter(([node]) => this.answers(node))
+    const answering = [...this.#neighbours].filter(([node]) => this.answers(node))
     const passing = answering.filter(
       ([, { reply, repliedToMs }]) => typeof reply === 'object' && reply.vitals && test(reply.vitals, repliedToMs!),
     )
     return 2 * passing.length > answering.length + 1
   }
 
-  /** Whether this node and the watched nodes that are not silent fall short of a majority of that group. */
+  /** Whether this node and the neighbours that are not silent fall short of a majority of that group. */
   get isInMinority(): boolean {
-    const silent = [...this.#watched.keys()].filter((node) => this.isSilent(node)).length
-    return 2 * silent >= this.#watched.size + 1
+    const silent = [...this.#neighbours.keys()].filter((node) => this.isSilent(node)).length
+    return 2 * silent >= this.#neighbours.size + 1
   }
 
-  /** For each node that answers and serves, the shards that it cannot reach. */
+  /** For each neighbour that answers and serves, the shards that it cannot reach. */
   get reports(): Map<string, readonly number[]> {
     const reports = new Map<string, readonly number[]>()
-    for (const [node, { reply }] of this.#watched) {
+    for (const [node, { reply }] of this.#neighbours) {
       if (typeof reply === 'object' && reply.unreachable && !this.isSilent(node)) reports.set(node, reply.unreachable)
     }
     return reports
   }
 
-  tick(): void {
-    // Reading the clock often keeps drift from adding up to what looks like a jump.
-    this.#options.storeClock.now()
-    for (const { node } of this.#options.peers.busyPeers) {
-      const watched = this.#watched.get(node!)
-      if (watched?.askedAtTick !== undefined) watched.askedAtTick = this.#ticks
-    }
-    if (++this.#ticks % roundTicks === 0) void this.probe()
+  // ---- links
+
+  /** The partners that this worker has failed to call for an election timeout. */
+  get uncalled(): string[] {
+    return nodesOf(this.#partners.values(), (watched) => this.#unansweredTicks(watched) >= electionTicks)
   }
 
-  /** Runs a round, or joins the running one. It takes at most a quarter of an election timeout, and never fails. */
+  /** All partners, and those whose link has failed in either direction for an election timeout. */
+  get census(): { readonly nodes: readonly string[]; readonly broken: readonly string[] } {
+    return {
+      nodes: nodesOf(this.#partners.values(), () => true),
+      broken: nodesOf(this.#partners.values(), (watched) => this.#brokenTicks(watched) >= electionTicks),
+    }
+  }
+
+  /** Doubts a link sooner than `census` does, so that a leader that has just lost its quorum is not elected again. */
+  isInDoubt(peer: Peer): boolean {
+    const watched = this.#partners.get(keyOf(peer))
+    return watched !== undefined && this.#brokenTicks(watched) >= roundTicks
+  }
+
+  /** The nodes that do not answer this worker although they answer a third node, the witness. */
+  get cutLinks(): { readonly node: string; readonly witness: string }[] {
+    const silent = nodesOf(this.#all, ({ small }) => this.#waitedTicks(small) >= cutTicks)
+    return silent.flatMap((node) => {
+      const hears = ({ reply, small }: Watched): boolean =>
+        typeof reply === 'object' && reply.heard?.includes(node) === true && this.#waitedTicks(small) < retryTicks
+      const [witness] = nodesOf(this.#all, hears).filter((other) => other !== node)
+      return witness === undefined ? [] : { node, witness }
+    })
+  }
+
+  // ---- probing
+
+  tick(): void {
+    const { peers, storeClock, partners } = this.#options
+    // Reading the clock often keeps drift from adding up to what looks like a jump.
+    storeClock.now()
+    const ticks = ++this.#ticks
+    for (const { node } of peers.busyPeers) {
+      const small = this.#neighbours.get(node!)?.small
+      if (small?.askedAtTick !== undefined) small.askedAtTick = ticks
+    }
+    if (ticks % retryTicks !== 0) return
+    for (const watched of this.#all) if (this.#waitedTicks(watched.small) >= retryTicks) watched.lateAtTick = ticks
+    if (ticks % roundTicks === 0) void this.probe()
+    const before = this.#partners
+    this.#partners = new Map(partners().map((peer) => [keyOf(peer), this.#watchedAt(peer)]))
+    // A former partner gets no more full-size probes, so an unanswered one must not count if it becomes a partner again.
+    for (const [key, { full }] of before) if (!this.#partners.has(key)) full.askedAtTick = undefined
+    for (const watched of this.#partners.values()) {
+      const { peer, small, full, accusedAtTick } = watched
+      const isAccused = accusedAtTick !== undefined
+      if (ticks % roundTicks === 0 || small.askedAtTick !== undefined || isAccused) void this.#ask(watched, small)
+      // An older peer withdraws its report only in the answer to a full-size probe.
+      const isOlder = typeof watched.reply === 'object' && watched.reply.uncalled === undefined
+      if (ticks % fullRoundTicks === 0 || full.askedAtTick !== undefined || (isAccused && isOlder))
+        void this.#ask(watched, full)
+      if (!peers.isBusy(peer)) continue
+      small.askedAtTick &&= ticks
+      full.askedAtTick &&= ticks
+    }
+  }
+
+  /** Asks the neighbours, or joins the running round. It takes at most a quarter of an election timeout, and never fails. */
   probe(): Promise<void> {
     this.#round ??= this.#runRound().finally(() => {
       this.#round = undefined
@@ -133,40 +235,93 @@ export class PeerWatch {
 
   async #runRound(): Promise<void> {
     const { clock, storeClock, tickMs, candidates } = this.#options
-    const peers = candidates().slice(0, watchedMax)
+    const peers = candidates().slice(0, neighboursMax)
     const readings: ClockReading[] = []
-    this.#watched = new Map(peers.map(({ node }) => [node!, this.#watched.get(node!) ?? {}]))
-    const probes = peers.map((peer) => {
-      const watched = this.#watched.get(peer.node!)!
-      watched.askedAtTick ??= this.#ticks
-      watched.probe ??= this.#ask(peer, watched, readings)
-      return watched.probe
-    })
-    await waitFor(clock, probes, replyTicksMax * tickMs)
-    const hasOldPeer = [...this.#watched.values()].some(({ reply }) => reply === 'unsupported')
+    this.#readings = readings
+    this.#neighbours = new Map(peers.map((peer) => [peer.node!, this.#watchedAt(peer)]))
+    const neighbours = [...this.#neighbours.values()]
+    await waitFor(
+      clock,
+      neighbours.map((watched) => this.#ask(watched, watched.small)),
+      retryTicks * tickMs,
+    )
+    const hasOldPeer = neighbours.some(({ reply }) => reply === 'unsupported')
     if (readings.length > 0) storeClock.compare(readings, peers.length)
     else if (peers.length === 0 || hasOldPeer) storeClock.standAlone(peers.length > 0)
     else storeClock.expectPeers()
   }
 
-  async #ask(peer: Peer, watched: Watched, readings: ClockReading[]): Promise<void> {
-    const { peers, clock, storeClock } = this.#options
-    const sentMs = clock.monotonic()
+  #ask(watched: Watched, probe: Probe): Promise<void> {
+    probe.askedAtTick ??= this.#ticks
+    probe.running ??= this.#call(watched, probe)
+    return probe.running
+  }
+
+  async #call(watched: Watched, probe: Probe): Promise<void> {
+    const { peers } = this.#options
     try {
-      const reply = await peers.call<ProbeReply>(peer, method)
-      const roundTripMs = clock.monotonic() - sentMs
-      watched.reply = reply
-      watched.repliedToMs = sentMs
-      watched.askedAtTick = undefined
-      // The reading may be wrong by half the round trip.
-      if (roundTripMs > storeClock.offsetMsMax / 2) return
-      readings.push({ originMs: reply.timeMs - sentMs - roundTripMs / 2, isConfirmed: reply.isConfirmed })
+      const uncalled = await (probe === watched.full ? this.#callFull(watched) : this.#callSmall(watched))
+      probe.askedAtTick = undefined
+      if (uncalled?.includes(peers.name.node!)) watched.accusedAtTick ??= this.#ticks
+      else if (uncalled !== undefined) watched.accusedAtTick = undefined
     } catch (error) {
+      // An older node has no such method, but it has received the whole probe.
       if (!hasCode(error, 'peer.no_such_method')) return
-      watched.reply = 'unsupported'
-      watched.askedAtTick = undefined
+      if (probe === watched.small) watched.reply = 'unsupported'
+      probe.askedAtTick = watched.accusedAtTick = undefined
     } finally {
-      watched.probe = undefined
+      probe.running = undefined
     }
   }
+
+  async #callSmall(watched: Watched): Promise<ProbeReply['uncalled']> {
+    const { peers, clock, storeClock } = this.#options
+    const readings = this.#readings
+    const sentMs = clock.monotonic()
+    const reply = await peers.call<ProbeReply>(watched.peer, 'probe')
+    const roundTripMs = clock.monotonic() - sentMs
+    watched.reply = reply
+    watched.repliedToMs = sentMs
+    // The reading may be wrong by half the round trip.
+    if (this.#neighbours.get(watched.peer.node!) === watched && roundTripMs <= storeClock.offsetMsMax / 2) {
+      readings.push({ originMs: reply.timeMs - sentMs - roundTripMs / 2, isConfirmed: reply.isConfirmed })
+    }
+    return reply.uncalled
+  }
+
+  async #callFull({ peer }: Watched): Promise<Echo['unreachable']> {
+    return (await this.#options.peers.call<Echo>({ ...peer, lane: 'echo' }, 'echo', padding)).unreachable
+  }
+
+  #watchedAt(peer: Peer): Watched {
+    const key = keyOf(peer)
+    const neighbour = this.#neighbours.get(peer.node!)
+    if (neighbour !== undefined && keyOf(neighbour.peer) === key) return neighbour
+    return this.#partners.get(key) ?? { peer, small: {}, full: {} }
+  }
+
+  get #all(): Watched[] {
+    return [...this.#neighbours.values(), ...this.#partners.values()]
+  }
+
+  #waitedTicks(probe: Probe | undefined): number {
+    return this.#ticks - (probe?.askedAtTick ?? this.#ticks)
+  }
+
+  #unansweredTicks({ small, full }: Watched): number {
+    return Math.max(this.#waitedTicks(small), this.#waitedTicks(full))
+  }
+
+  /** A peer's report must persist too, because its first replies after this node restarts still list this node. */
+  #brokenTicks(watched: Watched): number {
+    return Math.max(this.#unansweredTicks(watched), this.#ticks - (watched.accusedAtTick ?? this.#ticks))
+  }
+}
+
+function nodesOf(all: Iterable<Watched>, holds: (watched: Watched) => boolean): string[] {
+  return [...new Set([...all].filter(holds).map(({ peer }) => peer.node!))]
+}
+
+function keyOf({ node, host, port }: Peer): string {
+  return `${node}@${host}:${port}`
 }

@@ -3,9 +3,8 @@
  * nodes count it once.
  */
 
-import { type ClusterNode, problemKinds, shardStatus } from '@orbitkv/cluster'
+import { type ClusterNode, shardStatus } from '@orbitkv/cluster'
 import type { Family, Sample } from '@orbitkv/metrics'
-import { problemFamily } from '../monitoring/problems.ts'
 
 export function clusterMetrics(node: ClusterNode): Family[] {
   const { replicas, elections, hasCoordinator } = node.describe()
@@ -19,7 +18,6 @@ export function clusterMetrics(node: ClusterNode): Family[] {
   )
   const leaderless = node.leaderlessShards()
   const condition = node.condition()
-  const problems = problemFamily(problemKinds, condition.problems)
   const up = nodes.filter(({ live }) => live).length
   return [
     ofNode('cluster_nodes', 'Nodes of the cluster by state.', [
@@ -37,8 +35,6 @@ export function clusterMetrics(node: ClusterNode): Family[] {
     ofNode('cluster_leaderless_shards', 'Shards whose leader is unknown to this node or unresponsive.', [
       { value: leaderless.length },
     ]),
-    problems,
-    { ...problems, name: 'orbit_cluster_node_problem', help: 'The former name of orbit_node_problem.' },
     gauge(
       'shard_time_ahead_seconds',
       "How far the time of a shard led by this node is ahead of the cluster's; 0 within the allowed clock offset.",

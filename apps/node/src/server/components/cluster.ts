@@ -63,7 +63,6 @@ function extendHttp(worker: WorkerContext, node: ClusterNode): void {
   const http = worker.shared(httpExtensions)
   http.nodes = () =>
     node.topology().nodes.flatMap(({ id, endpoints }) => (endpoints.http ? { id, ...endpoints.http } : []))
-  http.readinessChecks.push(() => node.notReady())
 }
 
 async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<NodeOptions> {

@@ -1,12 +1,13 @@
 /** Routes that report on every node. They never call the coordinator, and therefore work while it is down. */
 
 import type { ClusterNode, NodeCondition, ShardStatus } from '@orbitkv/cluster'
+import type { NodeProblem } from '@orbitkv/cluster/health'
 import { type Route, route, type ServerInfo } from '@orbitkv/http'
 import type { Family } from '@orbitkv/metrics'
 import * as v from 'valibot'
 import { clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
-import { nodeProblems, type Problem } from '../monitoring/problems.ts'
+import { healthOf } from '../monitoring/problems.ts'
 import { type Activity, activityOf, activitySchema, latencyBounds } from './activity.ts'
 import { onEveryNode, sortedNodes } from './every-node.ts'
 
@@ -20,7 +21,7 @@ interface Report {
   /** The node's own report of its condition. Absent outside a cluster, and for nodes of cluster version 1. */
   readonly condition?: NodeCondition | undefined
   /** Those of `condition`, and those that need no cluster. Absent for a node that has not been upgraded yet. */
-  readonly problems?: Problem[]
+  readonly problems?: NodeProblem[]
 }
 
 const number = v.number()
@@ -78,7 +79,7 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
       ),
       shards: node === undefined ? [] : await ledShards(node),
       condition,
-      problems: nodeProblems(worker, families, condition?.problems ?? []),
+      problems: [...(condition?.problems ?? healthOf(worker)?.problems ?? [])],
     }
   })
   return route({

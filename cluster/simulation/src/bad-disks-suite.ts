@@ -1,0 +1,72 @@
+/** Bad sectors, and disks that are full although the space was allocated. */
+
+import assert from 'node:assert/strict'
+import { KiB } from '@orbitkv/base'
+import { readWhole } from '@orbitkv/log'
+import type { Machine } from './machine.ts'
+import { diagnosis, present, put, scenario, until } from './scenario-suite.ts'
+
+const keys = Array.from({ length: 60 }, (_, index) => `key-${index}-`.padEnd(200, '.'))
+
+function filesOf(disk: Machine['disk'], path = '/'): string[] {
+  try {
+    return disk.list(path).flatMap((name) => filesOf(disk, `${path}/${name}`))
+  } catch {
+    return [path]
+  }
+}
+
+for (const [place, victimIndex] of [
+  ['leader', 0],
+  ['follower', 1],
+] as const) {
+  for (const block of [0, 2]) {
+    scenario(
+      `a ${place} whose log block ${block} is unreadable is repaired from its peers`,
+      async (cluster, ...nodes) => {
+        const victim = nodes[victimIndex]
+        for (const key of keys) await put(nodes[0], [key])
+        victim.crash('keep-all')
+        const holdsKeys = (path: string): boolean => Buffer.from(readWhole(victim.disk, path).bytes).includes(keys[20])
+        const path = filesOf(victim.disk).find((file) => file.endsWith('.log') && holdsKeys(file))!
+        victim.disk.spoil(path, block * 4 * KiB)
+        victim.start()
+        await cluster.clock.sleep(1000)
+        await cluster.untilHealthy()
+        assert.ok(cluster.trace.some((line) => line.includes(`${victim.name}:`) && /damaged/.test(line)))
+        assert.deepEqual(await present(victim, keys), keys)
+        await cluster.verify()
+        assert.deepEqual((await victim.running!.node.replica(0).store.verify()).faults, [])
+      },
+    )
+  }
+
+  scenario(
+    `a ${place} on a full copy-on-write disk holds nobody up, and resumes by itself`,
+    async (cluster, ...nodes) => {
+      const { disk, name, running } = nodes[victimIndex]
+      const { capacityBytes } = disk
+      await put(nodes[2], keys.slice(0, 1))
+      disk.copiesOnWrite = true
+      disk.capacityBytes = 0
+      for (const key of keys.slice(1, 10)) {
+        // A write that the full leader had accepted has an unknown outcome.
+        while (
+          !(await put(nodes[2], [key]).then(
+            () => true,
+            () => false,
+          ))
+        )
+          await cluster.clock.sleep(500)
+      }
+      await cluster.clock.sleep(3000)
+      assert.notEqual((await diagnosis(cluster))[0], 'healthy')
+      disk.capacityBytes = capacityBytes
+      await cluster.untilHealthy()
+      await until(cluster, () => nodes[victimIndex].running!.node.replica(0).isHealthy)
+      assert.equal(nodes[victimIndex].running, running, `${name} was not restarted`)
+      assert.deepEqual(await present(nodes[victimIndex], keys), keys.slice(0, 10))
+      await cluster.verify()
+    },
+  )
+}
