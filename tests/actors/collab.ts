@@ -4,20 +4,21 @@
  */
 
 import assert from 'node:assert/strict'
-import { cpSync, readFileSync, writeFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { actorsOf, connect } from 'orbitkv/client'
 import type { Page } from 'playwright-core'
 import { TestCluster } from '../cluster/harness.ts'
 import { launch } from '../console/browser.ts'
-import { npmOutput, output } from '../packages/npm.ts'
-import { root, temporaryFolder } from '../support/files.ts'
+import { output } from '../packages/npm.ts'
+import { temporaryFolder } from '../support/files.ts'
 import { orbitOk } from '../support/orbit.ts'
 import { freePort } from '../support/ports.ts'
-import { nodeFlags, TestProcess } from '../support/process.ts'
+import { TestProcess } from '../support/process.ts'
 import { eventually, waitMsMax } from '../support/wait.ts'
+import { installExample, withoutSourceFlags } from './example-project.ts'
 
 const outageMs = 30_000
 const browserProgram = `
@@ -25,16 +26,6 @@ import { actorsOf, connect } from 'orbitkv/client'
 import { useActor } from 'orbitkv/react'
 const db = await connect('https://db.example')
 export const uses = [useActor, actorsOf(db), new Blob([(await db.get('a'))!]), new Response((await db.getEntry('a'))?.value)]`
-
-async function install(folder: string): Promise<string> {
-  const pack = async () =>
-    join(folder, JSON.parse(await npmOutput(['pack', '--json', '--pack-destination', folder], root))[0].filename)
-  const tarball = process.argv[2] === undefined ? await pack() : resolve(process.argv[2])
-  const project = join(folder, 'collab')
-  cpSync(join(root, 'examples/collab'), project, { recursive: true })
-  await npmOutput(['install', '--no-audit', '--no-fund', tarball], project)
-  return project
-}
 
 const documentOf = (page: Page) => page.getByLabel('Document')
 
@@ -48,15 +39,13 @@ async function shows(page: Page, role: 'status' | 'alert', text: string): Promis
 }
 
 test('shared notes go on through a kill, an outage, a deploy and the removal of a member', async (t) => {
-  const project = await install(temporaryFolder(t).path)
+  const project = await installExample('collab', temporaryFolder(t).path)
   const bin = (name: string) => join(project, 'node_modules/.bin', name)
   const port = await freePort()
   const web = `http://127.0.0.1:${port}`
   const env = { ORBIT_CLUSTER_SHARDS: '1', ORBIT_HTTP_ALLOWED_ORIGINS: web, SESSION_SECRET: 'a secret for tests only' }
   const cluster = new TestCluster(t, { args: ['--actors', join(project, 'server/room.ts')], env })
-  // The installed package has no source, so the nodes start without the flags that select it.
-  const wrapper = ['sh', '-c', `shift ${nodeFlags.length}; exec "$0" "$@"`]
-  await cluster.start(() => ({ launcher: bin('orbit'), wrapper }))
+  await cluster.start(() => ({ launcher: bin('orbit'), wrapper: withoutSourceFlags }))
   const urls = cluster.nodes.map(({ url }) => url)
   const viteEnv = { ...env, VITE_ORBIT_URLS: urls.join(',') }
   const run = (name: string, ...args: string[]) =>

@@ -1,4 +1,4 @@
-/** The golden stores of docs/formats/actors-v1.md to actors-v3.md: every kind of record in them still means what it did. */
+/** The golden stores of docs/formats/actors-v1.md to actors-v4.md: every kind of record in them still means what it did. */
 
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
@@ -13,6 +13,7 @@ import { eventually } from '../support/wait.ts'
 import { Golden, goldenTime } from './golden.ts'
 import { Lobby } from './golden-v2.ts'
 import { Hall } from './golden-v3.ts'
+import { outside, Purchase } from './golden-v4.ts'
 import { Counter, take } from './harness.ts'
 
 function copyOfFixture(t: Parameters<typeof temporaryFolder>[0], name = 'actors-v1'): string {
@@ -84,4 +85,23 @@ test('the golden store of format 3 opens whole, and its dismissed connection and
   await clock.advanceAwaiting(1000)
   assert.deepEqual((await actors.inspect(Hall, 'h')).state, { left: 1 })
   assert.equal((await actors.inspect(Hall, 'large')).keys, 0)
+})
+
+test('the golden store of format 4 opens whole, and its sleeping and its failed run go on', async (t) => {
+  const clock = new SimulatedClock(goldenTime + 2 * day)
+  const actors = await openActors(copyOfFixture(t, 'actors-v4'), { actors: [Purchase, Counter], store: { clock } })
+  t.after(() => actors.close())
+  const [step] = Array.from(actors.store.owner.range(364, {}), (record) => Buffer.from(copyValue(record)).toString())
+  assert.match(step.slice(1), /^\{"kind":"step","name":"pay","status":"done",.*\}\n"charge 1"$/)
+  assert.equal(step[0], '\x04')
+  let result: unknown
+  void actors
+    .get(Purchase, 'asleep', { idempotencyKey: 'k' })
+    .buy()
+    .then((value) => (result = value))
+  await eventually(() => clock.advanceAwaiting(0).then(() => result !== undefined))
+  assert.deepEqual([result, outside.charges], [[0, 1, 'charge 1', 'yes'], 0])
+  outside.isUp = true
+  assert.equal(await actors.deadLetters.resend((await actors.deadLetters.list()).letters[0]), true)
+  await eventually(() => clock.advanceAwaiting(0).then(() => outside.charges === 1))
 })

@@ -5,18 +5,20 @@ import { Random } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
 import { injectFaults, SimulatedCluster, type SimulationOptions } from '@orbitkv/simulation'
 import * as bank from './bank.ts'
+import { Sagas } from './sagas.ts'
 import { type Surroundings, Workload } from './workload.ts'
 
 const attemptMs = 3000
 
 export function simulatedActors(
   options: Omit<SimulationOptions, 'services'>,
-): Surroundings & { cluster: SimulatedCluster } {
+): Surroundings & { cluster: SimulatedCluster; registry: Registry } {
   const registry = Registry.fromExports(bank)
   const cluster = new SimulatedCluster({ ...options, services: [actorService({ registry, idleTimeout: 2000 })] })
   const { clock, random, machines } = cluster
   return {
     cluster,
+    registry,
     random,
     sleep: (ms) => clock.sleep(ms),
     attempt: (run) =>
@@ -30,6 +32,20 @@ export function simulatedActors(
         })
       }),
   }
+}
+
+/** Runs the sagas while `faults` last, deploys a new version of them every few seconds, and then checks them. */
+export async function checkSagas(world: ReturnType<typeof simulatedActors>, faults: Promise<unknown>): Promise<void> {
+  const sagas = new Sagas(world)
+  let isOver = false
+  const deploy = async (): Promise<void> => {
+    for (let version = 1; !isOver; version++) {
+      world.registry.replace([...Object.values(bank), sagas.typeAt(version)])
+      await world.sleep(500 + world.random.below(3000))
+    }
+  }
+  await Promise.all([deploy(), sagas.runDuring(faults).finally(() => (isOver = true))])
+  await sagas.check()
 }
 
 /** Resolves to the number of operations. */
@@ -46,7 +62,8 @@ export async function runSeed(seed: number): Promise<number> {
   await cluster.run(async () => {
     await cluster.untilHealthy()
     await workload.open()
-    await workload.runDuring(injectFaults(cluster, 12_000), 400)
+    const faults = injectFaults(cluster, 12_000)
+    await Promise.all([workload.runDuring(faults, 400), checkSagas(world, faults)])
     await cluster.untilHealthy()
     await workload.check()
     await cluster.verify()

@@ -8,7 +8,7 @@ import { slotOf } from '@orbitkv/routing'
 import type { Machine } from '@orbitkv/simulation'
 import * as bank from './bank.ts'
 import { outcomeOf } from './harness.ts'
-import { runSeed, simulatedActors } from './simulated.ts'
+import { checkSagas, runSeed, simulatedActors } from './simulated.ts'
 import { Workload } from './workload.ts'
 
 const { Ledger, Tally } = bank
@@ -60,7 +60,8 @@ test('every effect happens once while the shard splits', async () => {
   await cluster.run(async () => {
     await cluster.untilHealthy()
     await workload.open()
-    await workload.runDuring(split(), 400)
+    const splitting = split()
+    await Promise.all([workload.runDuring(splitting, 400), checkSagas(world, splitting)])
     await workload.check()
     await cluster.verify()
     for (const shard of [0, 1]) {

@@ -121,15 +121,20 @@ export class Workload {
     assert.deepEqual(new Map(balances.map(({ id, value }) => [id, value])), expected, 'balances follow the transfers')
   }
 
-  async #retry<Result>(run: (actors: Actors) => Promise<Result>): Promise<Result> {
-    for (let attempts = 1; ; attempts++) {
-      try {
-        return await this.#world.attempt(run)
-      } catch (error) {
-        const isFinal = !(error instanceof OrbitError) || (error.code.startsWith('actors.') && error.retry === 'no')
-        if (isFinal || attempts === attemptsMax) throw error
-        await this.#world.sleep(100)
-      }
+  #retry<Result>(run: (actors: Actors) => Promise<Result>): Promise<Result> {
+    return retried(this.#world, run)
+  }
+}
+
+/** Repeats a request until it has an outcome. */
+export async function retried<Result>(world: Surroundings, run: (actors: Actors) => Promise<Result>): Promise<Result> {
+  for (let attempts = 1; ; attempts++) {
+    try {
+      return await world.attempt(run)
+    } catch (error) {
+      const isFinal = !(error instanceof OrbitError) || (error.code.startsWith('actors.') && error.retry === 'no')
+      if (isFinal || attempts === attemptsMax) throw error
+      await world.sleep(100)
     }
   }
 }

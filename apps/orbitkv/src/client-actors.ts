@@ -14,11 +14,13 @@ import {
   argumentErrors,
   type Credentials,
   checkId,
+  checkOutputFrom,
   checkPosition,
   type DeadLetterName,
   type DeadLetters,
   decodeValue,
   encodeArguments,
+  encodeValue,
   type ListOptions,
   type OnOutput,
   type OutputInfo,
@@ -27,6 +29,9 @@ import {
   packBytes,
   proxyTo,
   type QueryPage,
+  type RunInfo,
+  type RunName,
+  type Runs,
   type StoredType,
   type SubscribeOptions,
   type TypeInfo,
@@ -37,7 +42,7 @@ import {
 } from '@orbitkv/actors/api'
 import { hasCode } from '@orbitkv/base'
 import { type Api, type ApiCall, type Client, encodePathSegment } from '@orbitkv/client'
-import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
+import { awaited, portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
 import { CallQueue } from './client-call-queue.ts'
 
 export interface RemoteActorsOptions {
@@ -46,6 +51,7 @@ export interface RemoteActorsOptions {
 }
 
 type TypeArgument = ActorType | string
+type Output = OutputInfo & { readonly data: never; readonly mark?: string }
 type Headers = Record<string, string>
 
 /**
@@ -90,6 +96,7 @@ export function actorsOf(client: Client, { credentials }: RemoteActorsOptions = 
 
 class RemoteActors implements Actors {
   readonly deadLetters: DeadLetters
+  readonly runs: Runs
   readonly #api: Api
   readonly #credentials: Credentials | undefined
   readonly #traffic: Traffic
@@ -100,6 +107,7 @@ class RemoteActors implements Actors {
     this.#traffic = trafficOfClient.get(api) ?? { queues: new Map(), openings: new Map() }
     trafficOfClient.set(api, this.#traffic)
     this.deadLetters = remoteDeadLetters(api)
+    this.runs = remoteRuns(api)
   }
 
   get<Reference>(type: TypeArgument, id: string, options?: ActorCallOptions<never>): Reference {
@@ -200,6 +208,7 @@ class RemoteActors implements Actors {
     const caller = callerOf(options.credentials ?? this.#credentials, call)
     const name = `${actorPath} ${caller}`
     const queue = queues.get(name) ?? new CallQueue()
+    const isBacklog = !queue.isEmpty && options.timeout === undefined
     const queued = queue.add()
     const opening = openings.has(actorPath)
       ? Promise.all(Array.from(openings.get(actorPath)!, (one) => (one.caller === caller ? one.settled : one.tried)))
@@ -214,7 +223,6 @@ class RemoteActors implements Actors {
       // A call that waits behind others gets another timeout for as long as the queue advances.
       for (let next = { ...call, runAttempt }; ; ) {
         const { successes } = queue
-        const isBacklog = queued.previous !== undefined && options.timeout === undefined
         try {
           return await this.#api.write(next, { ...options, onOutput: receiverOf(options.onOutput) })
         } catch (error) {
@@ -237,16 +245,26 @@ class RemoteActors implements Actors {
     const { openings } = this.#traffic
     const { from, onOutput, onStatus } = options
     const query = { output: onOutput && 'true' }
+    let mark = checkOutputFrom(options.outputFrom)
+    const noteMark = (item: { readonly mark?: string }): void => {
+      mark = item.mark ?? mark
+    }
+    const receive = receiverOf(onOutput)
     let caller = ''
     let onTried = (): void => {}
     const callOf = (): ApiCall => {
       const next = { ...call, path: actorPath + call.path, query, ...this.#senderOf(options) }
+      if (onOutput !== undefined) next.headers['orbit-output-from'] = encodeURIComponent(mark)
       caller = callerOf(options.credentials ?? this.#credentials, next)
       return next
     }
     const subscription = this.#api.subscribe(callOf, unpackBytes<never>, {
       from: checkPosition(from),
-      onOutput: receiverOf(onOutput),
+      onOpen: noteMark,
+      onOutput(output: Output) {
+        noteMark(output)
+        receive?.(output)
+      },
       onStatus(status, error) {
         onTried()
         onStatus?.(status, error)
@@ -254,7 +272,7 @@ class RemoteActors implements Actors {
       holdsWrites: false,
     })
     const tried = new Promise<void>((resolve) => {
-      const timer = clock.after(strangerMsMax, resolve)
+      const timer = clock.after(strangerMsMax, resolve, awaited)
       onTried = () => {
         timer.cancel()
         resolve()
@@ -310,12 +328,25 @@ function remoteDeadLetters(api: Api): DeadLetters {
   }
 }
 
-function receiverOf(
-  onOutput: OnOutput<never> | undefined,
-): ((output: OutputInfo & { data: never }) => void) | undefined {
+function remoteRuns(api: Api): Runs {
+  const runPath = ({ type, actor, id }: RunName): string =>
+    `${pathOf(type, actor, 'runs')}/${encodePathSegment(checkId(id, 'the id of a run'))}`
+  const change = async (run: RunName, action: string, body?: object): Promise<boolean> =>
+    (await api.write<{ found: boolean }>({ method: 'POST', path: `${runPath(run)}/${action}`, key: run.actor, body }))
+      .found
+  return {
+    get: async (run) => (await api.call<{ run?: RunInfo }>({ method: 'GET', path: runPath(run), key: run.actor })).run,
+    signal: async (run, name, value) =>
+      change(run, 'signal', packBytes({ name, value: decodeValue(encodeValue(value, 'a signal')) })),
+    cancel: (run) => change(run, 'cancel'),
+    retry: (run) => change(run, 'retry'),
+  }
+}
+
+function receiverOf(onOutput: OnOutput<never> | undefined): ((output: Output) => void) | undefined {
   if (onOutput === undefined) return undefined
   return (output) => {
-    const { data, ...info } = unpackBytes(output)
+    const { data, mark: _, ...info } = unpackBytes(output)
     onOutput(data, info)
   }
 }

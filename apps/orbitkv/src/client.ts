@@ -13,6 +13,9 @@ export type {
   EventOf,
   OutputInfo,
   PublicReference,
+  RunInfo,
+  RunName,
+  RunSummary,
 } from '@orbitkv/actors/types'
 export * from '@orbitkv/client'
 export {

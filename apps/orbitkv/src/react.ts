@@ -2,7 +2,10 @@
 
 import type { Actors, ActorType, EventOf, OutputOf, PublicReference, SubscribeOptions } from '@orbitkv/actors/types'
 import type { StreamStatus, Watch } from '@orbitkv/client'
-import { useEffect, useRef, useState } from 'react'
+import * as React from 'react'
+
+const { useEffect, useRef, useState, version } = React
+if (Number.parseInt(version, 10) < 18) throw new Error(`orbitkv/react needs React 18 or later, but found ${version}`)
 
 export interface StreamState {
   readonly status: StreamStatus
@@ -10,22 +13,33 @@ export interface StreamState {
   readonly error: unknown
 }
 
-export interface UseActorOptions<Type extends ActorType> {
+export interface UseActorOptions<Type extends ActorType, Data = unknown> {
+  /** If false, there is no connection, and the status is `closed`. Default: true. */
+  readonly enabled?: boolean | undefined
   /**
    * Loads what the component shows. It runs when the connection opens, and again if events were missed because they are
-   * no longer kept. Events wait until it has finished, and may repeat what it loaded.
+   * no longer kept. Events wait until it has finished, and may repeat what it loaded. Its result becomes `data`. Once the
+   * component has moved on to another actor, the calls on its argument no longer settle.
    */
-  readonly onOpen?: (actor: PublicReference<Type>) => unknown
+  readonly onOpen?: (actor: PublicReference<Type>) => Data | PromiseLike<Data>
+  /** Returns `data` as it is after an event. */
+  readonly reduce?: (data: NoInfer<Data>, event: EventOf<Type>) => NoInfer<Data>
   readonly onEvent?: (event: EventOf<Type>) => void
   readonly onOutput?: SubscribeOptions<OutputOf<Type>>['onOutput']
+  /** With `start`, `onOutput` first gets what the methods in progress have streamed so far. */
+  readonly outputFrom?: SubscribeOptions['outputFrom']
 }
 
-export interface ActorState<Type extends ActorType> extends StreamState {
+export interface ActorState<Type extends ActorType, Data = unknown> extends StreamState {
+  /** What `onOpen` has loaded for this actor, changed by `reduce`. It is never that of an earlier id. */
+  readonly data?: Data | undefined
   /** Calls the actor through the connection. Undefined until the connection first opens. */
   readonly actor: PublicReference<Type> | undefined
 }
 
 export interface UseWatchOptions<Change> {
+  /** Like `enabled` of `useActor`. */
+  readonly enabled?: boolean | undefined
   /** Like `onOpen` of `useActor`. */
   readonly onOpen?: () => unknown
   readonly onChange: (change: Change) => void
@@ -34,76 +48,95 @@ export interface UseWatchOptions<Change> {
 type OnStatus = (status: StreamStatus, error?: unknown) => void
 
 interface Handlers<Stream, Item> {
-  open(onStatus: OnStatus): Stream
-  onOpen(stream: Stream): unknown
-  onItem(item: Item): void
+  open(onStatus: OnStatus, isCurrent: () => boolean): Stream
+  /** These return the stream's data. */
+  onOpen(stream: Stream, isCurrent: () => boolean): unknown
+  onItem(item: Item, data: unknown): unknown
 }
 
+type Shown<Stream> = StreamState & { readonly stream: Stream | undefined; readonly data?: unknown }
+
 const connecting = { status: 'connecting', error: undefined, stream: undefined } as const
+const disabled = { ...connecting, status: 'closed' } as const
 const missedEvents = ['actors.events_expired', 'engine.compacted']
 const outages = ['client.timeout', 'client.connection_lost', 'client.bad_reply']
 const reopenMsMin = 100
 const reopenMsMax = 5000
 
 /** Connects to an actor. `actors` must keep its identity between renders; the callbacks need not. */
-export function useActor<Type extends ActorType>(
+export function useActor<Type extends ActorType, Data = unknown>(
   actors: Actors,
   type: Type['name'],
   id: string,
-  options: UseActorOptions<Type> = {},
-): ActorState<Type> {
+  options: UseActorOptions<Type, Data> = {},
+): ActorState<Type, Data> {
   const latest = useLatest(options)
   const wantsOutput = options.onOutput !== undefined
-  const { status, error, stream } = useStream([actors, type, id, wantsOutput], {
-    open: (onStatus: OnStatus) =>
+  const { enabled = true, outputFrom, onOpen, onEvent, reduce } = options
+  const { status, error, stream, data } = useStream([actors, type, id, wantsOutput], enabled, {
+    open: (onStatus: OnStatus, isCurrent: () => boolean) =>
       actors.connect<Type>(type, id, {
         onStatus,
-        onOutput: wantsOutput ? (data, info) => latest.current.onOutput?.(data, info) : undefined,
+        onOutput: wantsOutput ? (data, info) => isCurrent() && latest.current.onOutput?.(data, info) : undefined,
+        outputFrom,
       }),
-    onOpen: ({ actor }) => options.onOpen?.(actor),
-    onItem: (event: EventOf<Type>) => options.onEvent?.(event),
+    onOpen: ({ actor }, isCurrent) => onOpen?.(whileCurrent(actor, isCurrent)),
+    onItem(event: EventOf<Type>, loaded) {
+      onEvent?.(event)
+      return reduce === undefined ? loaded : reduce(loaded as Data, event)
+    },
   })
-  return { actor: stream?.actor, status, error }
+  return { actor: stream?.actor, status, error, data: data as Data | undefined }
 }
 
 /** Watches a client or a typed keyspace, which must keep its identity between renders. `range` is compared by value. */
 export function useWatch<Range, Change>(
   source: { watch(options?: Range): Watch<Change> },
   range: NoInfer<Range>,
-  { onOpen, onChange }: UseWatchOptions<Change>,
+  { enabled = true, onOpen, onChange }: UseWatchOptions<Change>,
 ): StreamState {
   const rangeText = JSON.stringify(range, (_, part) => (typeof part === 'bigint' ? `${part}n` : part))
-  const { status, error } = useStream([source, rangeText], {
+  const { status, error } = useStream([source, rangeText], enabled, {
     open: (onStatus: OnStatus) => source.watch({ ...range, onStatus }),
-    onOpen: () => onOpen?.(),
-    onItem: onChange,
+    onOpen: async () => void (await onOpen?.()),
+    onItem: (change: Change) => void onChange(change),
   })
   return { status, error }
 }
 
 function useStream<Stream extends Watch<Item>, Item>(
-  identity: readonly unknown[],
+  inputs: readonly unknown[],
+  isEnabled: boolean,
   handlers: Handlers<Stream, Item>,
-): StreamState & { readonly stream: Stream | undefined } {
+): Shown<Stream> {
+  const identity = [...inputs, isEnabled]
   const latest = useLatest(handlers)
-  const [state, setState] = useState<StreamState & { stream: Stream | undefined; identity: readonly unknown[] }>()
+  const [state, setState] = useState<Shown<Stream> & { identity: readonly unknown[] }>()
   useEffect(() => {
+    if (!isEnabled) return undefined
     let isMounted = true
+    const isCurrent = (): boolean => isMounted
+    let shown: Shown<Stream> = connecting
     let stream: Stream | undefined
     let opened: Stream | undefined
     let failures = 0
     let timer: ReturnType<typeof setTimeout> | undefined
+    const show = (change: Partial<Shown<Stream>>): void => {
+      shown = { ...shown, ...change }
+      if (isMounted) setState({ ...shown, identity })
+    }
+    const showData = (data: unknown): unknown => data === shown.data || show({ data })
     const onStatus: OnStatus = (status, error) => {
       if (status === 'connected') opened = stream
-      if (isMounted) setState({ status, error, stream: opened, identity })
+      show({ status, error, stream: opened })
     }
     async function follow(): Promise<void> {
       // `follow` reports the end itself, since it may open another stream.
-      stream = latest.current.open((status, error) => status !== 'closed' && onStatus(status, error))
+      stream = latest.current.open((status, error) => status !== 'closed' && onStatus(status, error), isCurrent)
       await stream.ready
-      if (isMounted) await latest.current.onOpen(stream)
+      if (isMounted) showData(await latest.current.onOpen(stream, isCurrent))
       failures = 0
-      for await (const item of stream) if (isMounted) latest.current.onItem(item)
+      for await (const item of stream) if (isMounted) showData(latest.current.onItem(item, shown.data))
       onStatus('closed')
     }
     function onFailure(error: unknown): void {
@@ -122,10 +155,23 @@ function useStream<Stream extends Watch<Item>, Item>(
       stream?.close()
       setState(undefined)
     }
-    // biome-ignore lint/correctness/useExhaustiveDependencies: the caller lists what identifies the stream.
   }, identity)
+  if (!isEnabled) return disabled
   // The first render with another identity must not return the previous stream.
   return state?.identity.every((part, index) => part === identity[index]) ? state : connecting
+}
+
+/** Returns a reference whose calls settle only while `isCurrent` holds, so that a late reply is not shown elsewhere. */
+function whileCurrent<Reference>(actor: Reference, isCurrent: () => boolean): Reference {
+  if (typeof actor !== 'object' || actor === null) return actor
+  const hold = (): unknown => isCurrent() || new Promise(() => {})
+  return new Proxy(actor, {
+    get(target, name) {
+      const member: unknown = Reflect.get(target, name)
+      if (typeof member !== 'function' || name in Object.prototype) return member
+      return (...args: unknown[]) => Promise.resolve(member(...args)).finally(hold)
+    },
+  })
 }
 
 /** A stream that has been open starts afresh after it has missed events, or if an outage has interrupted its `onOpen`. */

@@ -7,9 +7,9 @@
  */
 
 import type { PlainError } from '@orbitkv/routing'
-import type { AccessRequest, KeyListOptions, TypeInfo } from './api/types.ts'
+import type { AccessRequest, KeyListOptions, RunSummary, StepInfo, TypeInfo } from './api/types.ts'
 import type { HostedType } from './hosted-type.ts'
-import type { ActorName } from './protocol.ts'
+import type { ActorName, Outcome } from './protocol.ts'
 import type { Reader } from './protocol-clients.ts'
 import type { NewReminder } from './schedule.ts'
 
@@ -84,6 +84,43 @@ export interface TurnStart {
   readonly connection?: string | undefined
   readonly access?: Access | undefined
   readonly stored: StoredState | undefined
+  /** Present if the turn continues a stored run. */
+  readonly run?:
+    | { readonly id: string; readonly version: number; readonly journal: readonly JournalEntry[] }
+    | undefined
+}
+
+/** A step, sleep or wait. It is pending while it has no outcome. */
+export interface JournalEntry extends Pick<StepInfo, 'kind' | 'name'>, Observations {
+  readonly outcome?: Outcome | undefined
+}
+
+/** What the code between the previous entry and this one saw. A replay shows it the same. */
+export interface Observations {
+  /** Absent if it is the state of the previous entry. */
+  readonly state?: StoredState | undefined
+  readonly calls: readonly { readonly callee: string; readonly outcome: Outcome }[]
+}
+
+export interface EntryRequest extends Pick<StepInfo, 'kind' | 'name'> {
+  /** The length of a sleep, or the timeout of a wait. */
+  readonly durationMs?: number | undefined
+  readonly isOnce?: boolean | undefined
+  readonly attempts?: number | undefined
+}
+
+/** The changes that a run commits without ending. Without `next`, it ends the running step with `changes.result`. */
+export interface Checkpoint {
+  readonly changes: TurnResult
+  readonly next?: (EntryRequest & Observations & { readonly index: number }) | undefined
+}
+
+export interface Continuation {
+  readonly stored: StoredState | undefined
+  /** Absent if the entry is a step that must run now. */
+  readonly outcome: Outcome | undefined
+  /** The step's idempotency key. */
+  readonly key: string
 }
 
 export interface RunningTurn {
@@ -123,7 +160,13 @@ export interface Effects {
   readonly reminders: readonly (readonly [name: string, change: ReminderChange | null])[]
   readonly messages: readonly OutgoingMessage[]
   readonly events: readonly EmittedEvent[]
+  readonly runs: readonly RunChange[]
 }
+
+export type RunChange =
+  | { readonly kind: 'start'; readonly run: string; readonly method: string; readonly args: string }
+  | { readonly kind: 'signal'; readonly run: string; readonly name: string; readonly value: string }
+  | { readonly kind: 'cancel'; readonly run: string }
 
 export type KeyEntry = readonly [key: string, text: string]
 
@@ -168,6 +211,12 @@ export interface TurnHost extends KeySource {
   connections(): string
   /** The actor's stored reminders, or only the one with this name. */
   reminders(name?: string): [name: string, stored: ReminderChange][]
+  /** The id that the turn has, or would have, as a stored run. */
+  runId(): string
+  runs(): RunSummary[]
+  loadKeys(reads: readonly (string | KeyRange)[]): Promise<void>
+  /** Resolves to undefined if the turn ends here: its run continues later, or the checkpoint has failed. */
+  checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined>
   stream(text: string): void
   call(message: OutgoingMessage): Promise<string>
   /** Releases the actor's lock, so that its other calls can run while a reentrant method waits. */

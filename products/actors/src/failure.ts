@@ -14,7 +14,14 @@ export interface Cause {
 export const shownCharsMax = 2000
 const causesMax = 8
 /** Errors that tell callers only about their own request. */
-const aboutRequest = ['cancelled', 'deadline_exceeded', 'idempotency_mismatch', 'events_expired']
+const aboutRequest = [
+  'cancelled',
+  'deadline_exceeded',
+  'idempotency_mismatch',
+  'events_expired',
+  'still_running',
+  'run_cancelled',
+]
 const outageCodes = [
   /^E(CONN(REFUSED|RESET|ABORTED)|(HOST|NET)UNREACH|TIMEDOUT|PIPE|NOTFOUND|AI_AGAIN)$/,
   /^UND_ERR_(SOCKET|\w+_TIMEOUT)$/,
@@ -53,6 +60,11 @@ export function failureOf(error: unknown, actor: ActorName, method: string): Orb
 export function migrationFailureOf(error: unknown, actor: ActorName, method: string): OrbitError {
   const failure = failureOf(error, actor, method)
   return Object.assign(failure, { details: { ...failure.details, inMigration: true } })
+}
+
+/** Marks a failure as one that no further attempt can mend. */
+export function asTerminal(failure: OrbitError): OrbitError {
+  return Object.assign(failure, { details: { ...failure.details, terminal: true } })
 }
 
 /** Whether an error, or one of its causes, says that another service could not be reached. */

@@ -24,6 +24,8 @@ export interface EventStep {
   /** The event's or output's data, as JSON text. */
   readonly text?: string
   readonly to?: string | undefined
+  /** The cursor in the output after this item. The first item of a subscription has it too. */
+  readonly mark?: string | undefined
 }
 
 export type Cursor = Pick<EventsRequest, 'after' | 'mark'>
@@ -184,8 +186,9 @@ export function pageOf(reply: EventsReply): Page {
   }
 }
 
-export function outputStep({ call, index, text }: OutputChunk, position: string): EventStep {
-  return { position, output: { call, index, data: decodeValue(text) }, text }
+export function outputStep({ call, index, attempt, step, mark, text }: OutputChunk, position: string): EventStep {
+  const info = { call, index, ...(attempt !== undefined && { attempt }), ...(step !== undefined && { step }) }
+  return { position, output: { ...info, data: decodeValue(text) }, text, mark }
 }
 
 function stepsOf({ after, events, output = [] }: EventsReply): EventStep[] {

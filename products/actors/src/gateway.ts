@@ -12,11 +12,12 @@ import {
 import type { Clock } from '@orbitkv/runtime'
 import { dropDeadLetter, listDeadLetters, purgeType, resendDeadLetter, storedTypes } from './admin.ts'
 import { actorErrors } from './api/errors.ts'
-import { decodeValue, encodeArguments } from './api/json.ts'
+import { decodeValue, encodeArguments, encodeValue } from './api/json.ts'
 import { actorLimits } from './api/limits.ts'
 import {
   checkId,
   checkInteger,
+  checkOutputFrom,
   checkPrefix,
   credentialsOf,
   obtainCredentials,
@@ -41,6 +42,8 @@ import type {
   OnOutput,
   PublicReference,
   QueryPage,
+  RunName,
+  Runs,
   StoredType,
   SubscribeOptions,
   TypeInfo,
@@ -49,6 +52,7 @@ import type {
 import { followOutput } from './call-output.ts'
 import type { ActorCode } from './code.ts'
 import { type EventStep, Feeds } from './feeds.ts'
+import { requestMethod } from './hosted-type.ts'
 import {
   type ActorName,
   type CallRequest,
@@ -56,9 +60,11 @@ import {
   type Idempotency,
   type QueryReply,
   type QueryRequest,
+  type RunRequest,
   type Sender,
   serviceName,
 } from './protocol.ts'
+import type { PlainRequest, PlainResponse } from './runner/request.ts'
 import { assertSendable, callActor, hasFormat4, sendCall } from './runtime/environment.ts'
 import { digest } from './runtime/receipt.ts'
 import { slotOfActor } from './storage/keys.ts'
@@ -98,6 +104,7 @@ const idempotencyKeyCharsMax = 1024
 
 export class ActorGateway implements Actors {
   readonly deadLetters: DeadLetters
+  readonly runs: Runs
   readonly #router: Router
   readonly #code: ActorCode
   readonly #onlyShard: Endpoint | undefined
@@ -129,6 +136,42 @@ export class ActorGateway implements Actors {
       resend: async ({ type, actor, id }) => resendDeadLetter(this.#openRouter(), { type, id: actor }, id),
       drop: async ({ type, actor, id }) => dropDeadLetter(this.#openRouter(), { type, id: actor }, id),
     }
+    this.runs = {
+      get: (run) => this.manageRun(run, 'get'),
+      signal: async (run, name, value) => this.manageRun(run, { name, value }),
+      cancel: (run) => this.manageRun(run, 'cancel'),
+      retry: (run) => this.manageRun(run, 'retry'),
+    }
+  }
+
+  /** Implements `runs`. A change takes effect once for its idempotency key. */
+  async manageRun<Reply>(
+    { type, actor, id }: RunName,
+    given: Extract<RunRequest['action'], string> | { readonly name: string; readonly value?: unknown },
+    options: GatewayCallOptions = { idempotencyKey: randomKey() },
+  ): Promise<Reply> {
+    if (!hasFormat4({ router: this.#openRouter() })) throw actorErrors.not_upgraded({ what: 'a run' })
+    const action =
+      typeof given === 'string'
+        ? given
+        : {
+            name: checkId(given.name, 'the name of a signal'),
+            value: encodeValue(given.value === undefined || given.value, 'a signal'),
+          }
+    const idempotency = this.#idempotencyOf(options)
+    const request = {
+      kind: 'run',
+      ...this.#actor(type, actor),
+      run: checkId(id, 'the id of a run'),
+      action,
+      idempotency,
+    } as const
+    return callActor(this.#router, request, { idempotent: idempotency !== undefined })
+  }
+
+  /** Runs the actor's `onRequest`. */
+  async request(type: TypeArgument, id: string, request: PlainRequest): Promise<PlainResponse> {
+    return (await this.call(type, id, requestMethod, [request])) as PlainResponse
   }
 
   get<Type extends ActorType>(type: Type['name'], id: string, options?: GatewayCallOptions): PublicReference<Type>
@@ -153,7 +196,9 @@ export class ActorGateway implements Actors {
       return decodeValue(await this.#send(this.#request(type, id, method, args, options), options))
     const { steps, result } = this.stream(type, id, method, args, options)
     for await (const { output } of steps) {
-      if (output !== undefined) onOutput(output.data as never, { call: output.call, index: output.index })
+      if (output === undefined) continue
+      const { data, ...info } = output
+      onOutput(data as never, info)
     }
     return result
   }
@@ -236,19 +281,19 @@ export class ActorGateway implements Actors {
     id: string,
     from: string | undefined,
     signal: AbortSignal,
-    options: SenderOptions & { readonly wantsOutput?: boolean } = {},
+    options: SenderOptions & { readonly wantsOutput?: boolean; readonly outputFrom?: string | undefined } = {},
   ): Steps {
     const actor = this.#hostedActor(type, id)
     // A node of cluster version 1 would send an event meant for one connection to all of its subscribers.
     if (options.connection !== undefined && this.#router.clusterVersion < clusterVersions.second) {
       throw actorErrors.not_upgraded({ what: 'connecting to an actor' })
     }
-    const wantsOutput = options.wantsOutput === true
+    const outputFrom = options.wantsOutput ? (options.outputFrom ?? 'now') : undefined
     const timeoutMs = this.#timeoutMsOf(actor.type)
     const found = obtainCredentials(options.credentials)
     const senderWith = (credentials: string | undefined): Sender => senderOf({ ...options, credentials })
     const sender = found instanceof Promise ? found.then(senderWith) : senderWith(found)
-    return followEvents(this.#feeds, actor, { from, sender, wantsOutput, timeoutMs }, signal)
+    return followEvents(this.#feeds, actor, { from, sender, outputFrom, timeoutMs }, signal)
   }
 
   async types(): Promise<TypeInfo[]> {
@@ -274,11 +319,17 @@ export class ActorGateway implements Actors {
   #subscribe(
     type: TypeArgument,
     id: string,
-    { from, credentials, onOutput, onStatus }: SubscribeOptions<never>,
+    { from, credentials, onOutput, outputFrom, onStatus }: SubscribeOptions<never>,
     connection: string | undefined,
   ): ActorSubscription<never> {
     const subscription: ActorSubscription = new Subscription(
-      (signal) => this.events(type, id, from, signal, { credentials, connection, wantsOutput: onOutput !== undefined }),
+      (signal) =>
+        this.events(type, id, from, signal, {
+          credentials,
+          connection,
+          outputFrom: checkOutputFrom(outputFrom),
+          wantsOutput: onOutput !== undefined,
+        }),
       () => this.#subscriptions.delete(subscription),
       { onOutput: onOutput as OnOutput | undefined, onStatus },
     )

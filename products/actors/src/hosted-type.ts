@@ -12,12 +12,16 @@ const hookNames = [
   'onDeactivate',
   'onConnect',
   'onDisconnect',
+  'onRequest',
   'onDeadLetter',
   'onError',
 ] as const
 const retryMsMax = minute
 const retriedMsMax = 3650 * day
 const shownCharsMax = 2000
+
+/** The reserved method name of a call that runs `onRequest`. It is not valid in a definition. */
+export const requestMethod = 'onRequest()'
 
 export type HookName = (typeof hookNames)[number]
 
@@ -85,7 +89,7 @@ export class HostedType {
   }
 
   hasMethod(name: string): boolean {
-    return this.#methods.has(name)
+    return this.#methods.has(name) || (name === requestMethod && this.hasHook('onRequest'))
   }
 
   hasHook(name: HookName): boolean {

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { day, hour, minute } from '@orbitkv/base'
+import { type HistoryStart, historyChange, Loads } from '@orbitkv/engine'
 import { type ActorCallOptions, defineActor } from './api/index.ts'
 import type { GatewayCallOptions } from './gateway.ts'
 import { callActor } from './runtime/environment.ts'
@@ -226,4 +227,48 @@ test('a deleted sender leaves no key, and a delayed copy of its message is still
   )
   assert.equal(await outcomeOf(callActor(router, copy, {})), 'actors.out_of_order')
   assert.equal(await actors.get(Counter, 'done').read(), 20)
+})
+
+test('event ids are not issued again in a new history, and the kept events go on without a gap', async (t) => {
+  const { type, script } = scripted({ eventsMax: 3 })
+  const { actors, changeLeader } = await new World(t).host([type])
+  const emit = () => actors.get(type, 'a').run(script((ctx) => ctx.emit('n', ++ctx.state.n)))
+  const follow = (from: string, count: number) => take(actors.subscribe(type, 'a', { from }), count)
+  for (let count = 0; count < 3; count++) await emit()
+  const last = (await follow('start', 3))[2].id
+  const { owner } = actors.store
+  const parent = { revision: owner.revision, time: 0 }
+  owner.write([historyChange({ revision: owner.revision, cause: 'restore', epoch: 0, parent } as HistoryStart)])
+  changeLeader()
+  await emit()
+  assert.deepEqual(
+    (await follow('start', 3)).map(({ data }) => data),
+    [2, 3, 4],
+  )
+  assert.equal((await follow(last, 1))[0].data, 4)
+  await assert.rejects(follow(String(Number(last) + 1), 1), { code: 'actors.events_expired' })
+})
+
+test('the keys that a method reads are loaded before it runs in another actor, or on request', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  const actors = await world.open([type])
+  const fill = script((ctx) => Array.from({ length: 50 }, (_, key) => ctx.keys.set(`${key}`, key)).length)
+  for (const id of 'abc') await actors.get(type, id).other(fill)
+  const { owner } = actors.store
+  const get = owner.get.bind(owner)
+  const loaded = new Set<string>()
+  const blocked: string[] = []
+  Object.defineProperty(owner, 'mayMiss', { value: true })
+  t.mock.method(owner, 'get', (...args: Parameters<typeof get>) => {
+    const name = Buffer.from(args[1]).toString('latin1', 2).replaceAll('\0', ' ')
+    if (args[0] !== keyspaces.keys || loaded.has(name)) return get(...args)
+    loaded.add(name)
+    if (Loads.mayMiss) Loads.throwMiss(Promise.resolve())
+    blocked.push(name)
+    return get(...args)
+  })
+  for (const id of 'ab') await actors.get(type, id).run(script((ctx) => ctx.keys.get('7')))
+  await actors.get(type, 'c').other(script((ctx) => ctx.keys.load(['9']).then(() => ctx.keys.get('9'))))
+  assert.deepEqual([blocked, loaded.size], [['s a 7'], 3])
 })

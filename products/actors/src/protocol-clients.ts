@@ -11,7 +11,7 @@ export interface EventsRequest extends ActorName, Sender {
   readonly waits: boolean
   /** Set if an earlier request has already authenticated the subscribers that this poll serves. */
   readonly isAdmitted?: boolean
-  /** Also requests the streamed output after this cursor, which is `now` or the `mark` of an earlier reply. */
+  /** Also requests the streamed output after this cursor, which is `now`, `start` or an earlier `mark`. */
   readonly mark?: string | undefined
 }
 
@@ -57,6 +57,10 @@ export interface OutputChunk {
   /** Starts at 0 in each attempt of the call. */
   readonly index: number
   readonly text: string
+  /** These are absent from a node of an older release. `mark` is the cursor after the chunk. */
+  readonly attempt?: string | undefined
+  readonly step?: string | undefined
+  readonly mark?: string | undefined
 }
 
 /**

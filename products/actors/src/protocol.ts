@@ -1,6 +1,6 @@
 /** Requests to the actor service of a shard, and its replies. Users' values travel as JSON text. */
 
-import type { PlainError } from '@orbitkv/routing'
+import { fromPlainError, type PlainError } from '@orbitkv/routing'
 import type { ClientRequest } from './protocol-clients.ts'
 
 export const serviceName = 'actors'
@@ -166,6 +166,14 @@ export interface SettleRequest extends ActorName {
   readonly letter: string
 }
 
+/** Reads or changes a run by its id. The reply to a change says whether it found the run. Only at cluster version 4. */
+export interface RunRequest extends ActorName {
+  readonly kind: 'run'
+  readonly run: string
+  readonly action: 'get' | 'cancel' | 'retry' | { readonly name: string; readonly value: string }
+  readonly idempotency?: Idempotency | undefined
+}
+
 export interface CensusRequest {
   readonly kind: 'census'
 }
@@ -200,11 +208,18 @@ export type ActorRequest =
   | WaitsRequest
   | LettersRequest
   | SettleRequest
+  | RunRequest
   | CensusRequest
   | PurgeRequest
 
 /** How a call ended. */
 export type Outcome = { readonly result: string } | { readonly error: PlainError }
+
+/** Returns the result, or throws the error. */
+export function resultOf(outcome: Outcome): string {
+  if ('error' in outcome) throw fromPlainError(outcome.error)
+  return outcome.result
+}
 
 export function labelOf({ type, id }: ActorName): string {
   return `${type}/${id}`

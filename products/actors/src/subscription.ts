@@ -26,7 +26,8 @@ export interface FollowOptions {
   readonly from: string | undefined
   /** If the sender has a connection, it is kept open until the subscription ends. */
   readonly sender: Sender | Promise<Sender>
-  readonly wantsOutput: boolean
+  /** Where the output starts: `now`, `start` or the mark of an item. Without it, there is none. */
+  readonly outputFrom: string | undefined
   /** The timeout of `onConnect`. */
   readonly timeoutMs: number
 }
@@ -38,7 +39,7 @@ export interface FollowOptions {
 export function followEvents(feeds: Feeds, actor: ActorName, options: FollowOptions, signal: AbortSignal): Steps {
   const from = checkPosition(options.from)
   const after = from === 'start' ? from : from === undefined ? 'now' : Number(from)
-  return new Follower(feeds, actor, options, signal, { after, mark: options.wantsOutput ? 'now' : undefined })
+  return new Follower(feeds, actor, options, signal, { after, mark: options.outputFrom })
 }
 
 export function randomKey(): string {
@@ -138,14 +139,15 @@ class Follower implements Steps, PageReader {
     // Establish the position before connecting, so that events emitted by `onConnect` are delivered.
     let page = await this.#feed.first(this.#start, sender)
     this.identity = { kind: sender.connection === undefined ? 'subscribe' : 'connect', caller: page.caller }
+    const mark = page.steps.some(({ output }) => output !== undefined) ? this.#start.mark : page.next.mark
     const isDismissed = page.steps.some(({ event, to }) => event?.name === disconnectEvent && to === sender.connection)
     if (sender.connection !== undefined && this.#failure === undefined && !isDismissed) {
       const start = await this.#connect(sender.connection, this.#start.after === 'now' ? Number(page.start) : undefined)
-      if (typeof start === 'number') page = pageOf({ after: start, events: [], time: page.time, mark: page.next.mark })
+      if (typeof start === 'number') page = pageOf({ after: start, events: [], time: page.time, mark })
     }
     this.#page = page
     this.#toldAt = page.time
-    this.#resolve({ done: false, value: { position: page.start } })
+    this.#resolve({ done: false, value: { position: page.start, mark } })
   }
 
   async #connect(connection: string, after: number | undefined): Promise<ConnectReply> {
@@ -218,7 +220,10 @@ export class Subscription implements ActorSubscription {
       await this.ready
       for await (const { position, event, output, text = '' } of steps) {
         this.resumeFrom = position
-        if (output !== undefined) onOutput?.(decodeValue(text), { call: output.call, index: output.index })
+        if (output !== undefined) {
+          const { data: _, ...info } = output
+          onOutput?.(decodeValue(text), info)
+        }
         if (event !== undefined) yield { ...event, data: decodeValue(text) }
       }
     } catch (error) {

@@ -59,6 +59,30 @@ export function connectWith(platform: Platform): Connect {
   }
 }
 
+export type CreateClient = (...args: Parameters<Connect>) => Client
+
+export function createClientWith(platform: Platform): CreateClient {
+  return (url, options = {}) => {
+    const page: string | undefined = Object(globalThis).location?.href
+    const given = [url].flat()
+    const isPath = (text: string): boolean => /^\/(?!\/)/.test(text)
+    const urls = given.map((text) => (isPath(text) ? new URL(text, page ?? 'http://localhost').href : text))
+    // Server rendering makes the client too, but does not use it.
+    const transport = new Transport(page === undefined && given.some(isPath) ? withoutPage : platform, urls, options)
+    transport.connectLater()
+    return new RemoteClient(transport)
+  }
+}
+
+const withoutPage: Platform = {
+  http: () => ({ open: async () => refusePath(), close() {} }),
+  openSocket: refusePath,
+}
+
+function refusePath(): never {
+  throw clientErrors.bad_argument({ name: 'url', expected: 'absolute outside a web page' })
+}
+
 class RemoteClient extends RemoteWriter implements Client {
   readonly api: Api
   readonly leases: Leases

@@ -1,10 +1,12 @@
 /** The client on Node, published as `orbitkv/client`. Other runtimes get web.ts. */
 
-import { type Connect, connectWith } from './client.ts'
+import { type Connect, type CreateClient, connectWith, createClientWith } from './client.ts'
 import { nodeHttp } from './node-http.ts'
 import { openNodeSocket } from './node-socket.ts'
 
 export * from './exports.ts'
+
+const platform = { http: nodeHttp, openSocket: openNodeSocket }
 
 /**
  * Connects to a server or cluster. It tries each URL once, so a wrong address or password fails here.
@@ -17,4 +19,14 @@ export * from './exports.ts'
  * console.log(await client.get('greeting'))
  * await client.close()
  */
-export const connect: Connect = connectWith({ http: nodeHttp, openSocket: openNodeSocket })
+export const connect: Connect = connectWith(platform)
+
+/**
+ * Returns a client at once, which connects at its first use. In a web page, the URL may be a path on the page's origin.
+ *
+ * @example
+ * import { actorsOf, createClient } from 'orbitkv/client'
+ *
+ * export const actors = actorsOf(createClient('/orbit', { reconnect: 'always' }))
+ */
+export const createClient: CreateClient = createClientWith(platform)

@@ -45,6 +45,8 @@ export class Nodes {
   readonly #probed = new Set<string>()
   #origins: readonly string[]
   #cluster: ClusterReply = { nodes: [] }
+  /** Until the first reply of `/v1/cluster`, each slot may be on a shard of its own. */
+  #isKnown = false
 
   constructor(seeds: readonly URL[], options: LinkOptions, probe: (link: Link) => Promise<ClusterReply>) {
     this.#origins = this.#seeds = [...new Set(seeds.map((url) => url.origin + url.pathname.replace(/\/$/, '')))]
@@ -54,11 +56,12 @@ export class Nodes {
   }
 
   get hasShards(): boolean {
-    return (this.#cluster.slots?.length ?? 0) > 1
+    return !this.#isKnown || (this.#cluster.slots?.length ?? 0) > 1
   }
 
   /** The index of the slot range that contains a slot. All keys of a range are on one shard. */
   rangeOf(slot: number): number {
+    if (!this.#isKnown) return slot
     const { slots = [] } = this.#cluster
     let low = 0
     for (let high = slots.length - 1; low < high; ) {
@@ -85,6 +88,7 @@ export class Nodes {
     const scheme = source.origin.slice(0, source.origin.indexOf('/'))
     const nodes = cluster.nodes.filter(({ url }) => url.startsWith(scheme))
     this.#cluster = { ...cluster, nodes }
+    this.#isKnown = true
     this.#origins = [...new Set([...this.#seeds, ...nodes.map(({ url }) => url)])]
     this.#probed.clear()
     if (cluster.self !== undefined && !this.#verified.has(cluster.self)) this.#verified.set(cluster.self, source)

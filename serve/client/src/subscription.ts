@@ -22,6 +22,8 @@ export interface SubscriptionOptions extends OutputOptions, Pick<WatchOptions, '
   /** Opens the stream, starting after the given event id. The generator never returns; it ends only by throwing. */
   readonly open: (after: string | undefined, attempt: Attempt, signal: AbortSignal) => Promise<Messages>
   readonly onClose: () => void
+  /** Gets the data of the first event each time the stream opens. */
+  readonly onOpen?: ((data: never) => void) | undefined
 }
 
 type Messages = AsyncGenerator<StreamEvent, never>
@@ -104,7 +106,9 @@ export class Subscription<Data, Event> implements Watch<Event> {
   #connect(): Promise<Messages> {
     const open = async (attempt: Attempt): Promise<Messages> => {
       const messages = await this.#options.open(this.resumeFrom, attempt, this.#signal)
-      this.resumeFrom = (await messages.next()).value.id ?? this.resumeFrom
+      const { id, data } = (await messages.next()).value
+      this.resumeFrom = id ?? this.resumeFrom
+      this.#options.onOpen?.(JSON.parse(data) as never)
       this.#report('connected')
       return messages
     }

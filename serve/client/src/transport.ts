@@ -113,6 +113,12 @@ export class Transport implements Api {
     await link.channel(channel.authorization)
   }
 
+  /** Takes the place of `connect`: the first call connects, and discovers the nodes. */
+  connectLater(): void {
+    this.isUpgraded = true
+    this.#discoveredAtMs = Number.NEGATIVE_INFINITY
+  }
+
   async call<Reply>(call: ApiCall, options: CallOptions = {}): Promise<Reply> {
     return this.#run(call, options, true)
   }
@@ -133,7 +139,8 @@ export class Transport implements Api {
   subscribe<Data, Event>(
     callOf: ApiCall | (() => ApiCall),
     decode: (data: Data) => Event,
-    options: WatchOptions & OutputOptions & { readonly holdsWrites?: boolean } = {},
+    options: WatchOptions &
+      OutputOptions & { readonly holdsWrites?: boolean; readonly onOpen?: (data: never) => void } = {},
   ): Watch<Event> {
     this.#assertOpen()
     const timeoutMs = this.timeoutOf(options)
@@ -142,6 +149,7 @@ export class Transport implements Api {
       signal: options.signal,
       timeoutMs: this.#options.reconnect === 'always' ? Infinity : timeoutMs,
       onOutput: options.onOutput,
+      onOpen: options.onOpen,
       onStatus: options.onStatus,
       open: async (after, attempt, signal) => {
         const given = typeof callOf === 'function' ? callOf() : callOf

@@ -293,13 +293,13 @@ export interface Api {
   /**
    * Subscribes to an event stream. The route must send a `progress` event first, and then some event at least every 5
    * s. If `call` is a function, it is called again for each reconnection. The client's writes wait until the stream is
-   * open, unless `holdsWrites` is false.
+   * open, unless `holdsWrites` is false. `onOpen` gets the data of each first event.
    */
   subscribe<Data, Event>(
     call: ApiCall | (() => ApiCall),
     decode: (data: Data) => Event,
     options?: Pick<WatchOptions, 'from' | 'timeout' | 'signal' | 'onStatus'> &
-      OutputOptions & { readonly holdsWrites?: boolean },
+      OutputOptions & { readonly holdsWrites?: boolean; readonly onOpen?: (data: never) => void },
   ): Watch<Event>
 }
 

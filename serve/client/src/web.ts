@@ -1,13 +1,17 @@
 /** The client for browsers, Bun and edge runtimes. Nothing that it imports may import Node. */
 
-import { type Connect, connectWith } from './client.ts'
+import { type Connect, type CreateClient, connectWith, createClientWith } from './client.ts'
 import { nodeHttp } from './node-http.ts'
+import type { Platform } from './platform.ts'
 import { fetchHttp, openWebSocket } from './web-platform.ts'
 
 export * from './exports.ts'
 
-export const connect: Connect = connectWith({
+const platform: Platform = {
   // Jest's jsdom environment has no fetch, and fetch has no TLS options.
   http: (options) => (typeof fetch === 'function' && options.tls === undefined ? fetchHttp() : nodeHttp(options)),
   openSocket: openWebSocket,
-})
+}
+
+export const connect: Connect = connectWith(platform)
+export const createClient: CreateClient = createClientWith(platform)

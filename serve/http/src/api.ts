@@ -150,14 +150,26 @@ export class HttpApi {
   }
 }
 
-function toResponse({ status, headers, body, events }: Outgoing, isHead = false): Response {
+/** `onEnd` is called when a stream of events has ended, or its reader has cancelled it. */
+export function toResponse({ status, headers, body, events }: Outgoing, isHead = false, onEnd?: () => void): Response {
   // Stored values must never be rendered as a page, nor served from a cache.
   headers['x-content-type-options'] ??= 'nosniff'
   headers['cache-control'] ??= 'no-store'
   if (events !== undefined) headers['content-type'] = 'text/event-stream'
   else headers['content-type'] ??= typeof body === 'string' ? 'application/json' : 'application/octet-stream'
   if (isHead) return new Response(null, { status, headers })
-  return new Response(events === undefined ? body : ReadableStream.from(serverSentEvents(events)), { status, headers })
+  if (events === undefined) return new Response(body, { status, headers })
+  const chunks = serverSentEvents(events)
+  const source = {
+    async pull(controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> {
+      const { done, value } = await chunks.next()
+      if (!done) return controller.enqueue(value)
+      onEnd?.()
+      controller.close()
+    },
+    cancel: () => onEnd?.(),
+  }
+  return new Response(new ReadableStream(source, { highWaterMark: 0 }), { status, headers })
 }
 
 /** Streams that send the same event one after the other share its bytes. */

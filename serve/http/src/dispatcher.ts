@@ -21,8 +21,10 @@ import { hasLongList, stringifyInSlices } from './slices.ts'
 export interface Incoming {
   readonly method: string
   readonly url: string
+  /** The whole URL, if `url` is only the part below the path where the routes are mounted. */
+  readonly href?: string
   readonly headers: IncomingHttpHeaders
-  readonly login: Login
+  readonly login: Pick<Login, 'caller'>
   readBody(): Buffer | Promise<Buffer>
   /** For a stream: registers what to call once the client is gone. */
   onClose(end: () => void): void
@@ -215,13 +217,21 @@ class RouteRequest implements ApiRequest {
   authenticated: Caller | undefined
   readonly #template: readonly string[]
   readonly #path: string
+  readonly #incoming: Incoming
 
-  constructor(template: readonly string[], path: string, { method, headers }: Incoming, slice: TimeSlice) {
+  constructor(template: readonly string[], path: string, incoming: Incoming, slice: TimeSlice) {
+    const { method, headers } = incoming
+    this.#incoming = incoming
     this.slice = slice
     this.isHead = method === 'HEAD'
     this.headers = headers
     this.#template = template
     this.#path = path
+  }
+
+  get url(): string {
+    const { href, url, headers } = this.#incoming
+    return href ?? `http://${headers.host ?? 'localhost'}${url}`
   }
 
   get caller(): Caller {

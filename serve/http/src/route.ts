@@ -13,6 +13,8 @@ export interface ApiRequest<Query = unknown, Body = unknown> {
   readonly caller: Caller
   /** A `GET` route also answers `HEAD`. The body of that reply is dropped. */
   readonly isHead: boolean
+  /** The absolute URL. Its origin is what the sender claims. */
+  readonly url: string
   readonly headers: IncomingHttpHeaders
   readonly query: Query
   readonly body: Body

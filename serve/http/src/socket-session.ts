@@ -65,7 +65,7 @@ interface Exchange {
 
 export class SocketSession {
   readonly #socket: WebSocket
-  readonly #login: Login
+  readonly #login: Pick<Login, 'caller'>
   readonly #client: ClientEntry
   readonly #options: SessionOptions
   readonly #exchanges = new Map<number, Exchange>()
@@ -80,7 +80,7 @@ export class SocketSession {
   #receivingSinceMs: number | undefined
   #isDraining = false
 
-  constructor(socket: WebSocket, login: Login, client: ClientEntry, options: SessionOptions) {
+  constructor(socket: WebSocket, login: Pick<Login, 'caller'>, client: ClientEntry, options: SessionOptions) {
     this.#socket = socket
     this.#login = login
     this.#client = client

@@ -5,6 +5,7 @@
  */
 
 import type { IncomingMessage } from 'node:http'
+import type { Duplex } from 'node:stream'
 import type { Timer } from '@orbitkv/runtime'
 import { authorizationPrefix, messageBytesMax, subprotocol } from '@orbitkv/wire'
 import { WebSocketServer } from 'ws'
@@ -50,8 +51,13 @@ export class Sockets {
   }
 
   /** Completes the handshake of an authenticated request. */
-  accept(request: IncomingMessage, socket: ConnectionSocket, login: Login): void {
-    this.#server.handleUpgrade(request, socket, Buffer.alloc(0), (webSocket) => {
+  accept(
+    request: IncomingMessage,
+    socket: Duplex & Pick<ConnectionSocket, 'client'>,
+    login: Pick<Login, 'caller'>,
+    head: Buffer = Buffer.alloc(0),
+  ): void {
+    this.#server.handleUpgrade(request, socket, head, (webSocket) => {
       const { client } = socket
       client.upgrade('websocket')
       const session = new SocketSession(webSocket, login, client, this.#options)

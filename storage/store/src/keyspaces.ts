@@ -16,6 +16,6 @@ export const directoryKeyspace = 16
 export const isInternalKeyspace = (id: number): boolean => id >= 1 && id <= 31
 /** Whether a keyspace holds elements of Redis collections. */
 export const isCollectionKeyspace = (id: number): boolean => id >= 32 && id <= 159
-// Ids that services use: etcd 160-163, cluster 288-295, actors 352-361, record tables 384-385, orders 386-393.
+// Ids that services use: etcd 160-163, cluster 288-295, actors 352-366, record tables 384-385, orders 386-393.
 /** The lowest id of a named keyspace or index. */
 export const namedKeyspaceMin = 1024

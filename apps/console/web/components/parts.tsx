@@ -7,7 +7,7 @@ import type { Pages, Query } from '../hooks.ts'
 type Children = { readonly children?: ComponentChildren }
 
 const tones: Readonly<Record<string, readonly string[]>> = {
-  good: ['healthy', 'up', 'in-sync', 'active', 'current', 'standby'],
+  good: ['healthy', 'up', 'in-sync', 'active', 'current', 'standby', 'done'],
   warn: ['moving', 'degraded', 'under-replicated', 'forming', 'draining', 'catching-up', 'snapshot'],
   bad: ['unavailable', 'down', 'unreachable', 'unknown', 'stale', 'failed', 'failing'],
 }

@@ -2,9 +2,11 @@
 
 import { Card, Table } from '../components/parts.tsx'
 import { bytes, dateTime } from '../format.ts'
+import type { Run } from './actor-runs.tsx'
 
 export interface Details {
   readonly running: readonly { method: string; durationMs: number }[]
+  readonly runs?: readonly Run[]
   readonly connectionCount: number
   readonly connections: readonly { caller?: unknown; since: number }[]
   readonly keys: readonly { key: string; bytes: number; preview: string }[]

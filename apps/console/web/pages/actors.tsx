@@ -19,6 +19,7 @@ import { link, type Params, queryString, usePages, useQuery } from '../hooks.ts'
 import { total, useMetrics } from '../metrics.ts'
 import { ActorCall } from './actor-call.tsx'
 import { ActorDetails, type Details } from './actor-details.tsx'
+import { ActorRun } from './actor-runs.tsx'
 import { DeadLetters } from './dead-letters.tsx'
 
 interface ActorType {
@@ -152,6 +153,9 @@ function ActorDetail({ title, path }: { title: string; path: string }) {
               <Empty>No state is stored yet.</Empty>
             )}
           </section>
+          {details?.runs?.map((run) => (
+            <ActorRun key={run.id} run={run} path={path.replace('v1/actors/', 'v1/runs/')} onChanged={query.reload} />
+          ))}
           {details && <ActorDetails details={details} keys={keys} outbox={outbox} />}
           {reminders.length > 0 && (
             <Card title="Reminders">

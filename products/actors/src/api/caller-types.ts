@@ -2,6 +2,7 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
+import type { RunInfo, Runs } from './run-types.ts'
 import type { Arguments, Result } from './storable.ts'
 import type { ActorLease, ActorReference, ActorType, ConnectionInfo, DeadLetter, StateOf } from './types.ts'
 
@@ -38,13 +39,17 @@ export type EventOf<Type> =
 export type Credentials = string | (() => string | undefined | PromiseLike<string | undefined>)
 
 export interface OutputInfo {
-  /** Identifies the call, to distinguish the output of concurrent calls. */
+  /** Identifies the call, to distinguish the output of concurrent calls. It is the id of the run. */
   readonly call: string
   /**
    * The chunk's index in the call's output. It restarts at 0 if the call runs again, for example after a failover. The
    * receiver should then discard the call's earlier output.
    */
   readonly index: number
+  /** Differs each time `index` starts at 0. Absent from a node of an older release. */
+  readonly attempt?: string | undefined
+  /** The step that sent the chunk. Each step counts its output from 0. */
+  readonly step?: string | undefined
 }
 
 export type OnOutput<Output = unknown> = (data: Output, info: OutputInfo) => void
@@ -133,7 +138,9 @@ export interface ActorInfo {
 /** What an actor holds and does. Each list has at most 100 entries, and a `preview` is the start of a JSON text. */
 export interface ActorDetails {
   /** The methods and hooks in progress. Several run only if they are reentrant. */
-  readonly running: { readonly method: string; readonly durationMs: number }[]
+  readonly running: { readonly method: string; readonly durationMs: number; readonly run?: string }[]
+  /** Absent from a node of an older release. */
+  readonly runs?: RunInfo[]
   readonly connectionCount: number
   readonly connections: ConnectionInfo[]
   readonly keys: { readonly key: string; readonly bytes: number; readonly preview: string }[]
@@ -181,6 +188,8 @@ export interface SubscribeOptions<Output = unknown> {
    * iterated.
    */
   readonly onOutput?: OnOutput<Output> | undefined
+  /** With `start`, `onOutput` first gets what the methods in progress have streamed so far. Default: `now`. */
+  readonly outputFrom?: 'now' | 'start' | undefined
 }
 
 export interface ActorSubscription<Event = ActorEvent> extends AsyncIterableIterator<Event>, AsyncDisposable {
@@ -302,6 +311,7 @@ export interface Actors {
   /** Describes the actor types that are hosted. */
   types(): Promise<TypeInfo[]>
   readonly deadLetters: DeadLetters
+  readonly runs: Runs
   /** The types that have stored actors. */
   storedTypes(): Promise<StoredType[]>
   /** Deletes the actors of a type that is no longer hosted, and the messages that wait for them. */

@@ -55,6 +55,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   eventsMax: checkInteger(1, 100_000_000),
   onActivate: checkFunction,
   onDeactivate: checkFunction,
+  onRequest: checkFunction,
   onDeadLetter: checkFunction,
   onError: checkFunction,
   authenticate: checkFunction,

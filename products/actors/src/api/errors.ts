@@ -40,6 +40,18 @@ export const actorErrors = defineErrors('actors', {
   crashed: { retry: 'no', text: '{method} of {actor} ended the process that ran it: {reason}' },
   interrupted: { retry: 'no', text: '{method} of {actor} was interrupted: {reason}' },
   cancelled: { retry: 'no', text: '{method} of {actor} was cancelled; its changes were discarded' },
+  step_failed: { retry: 'no', text: 'step {step} of {actor} failed: {reason}' },
+  diverged: {
+    retry: 'no',
+    text: 'run {run} of {actor} recorded {recorded}, but its code now reaches {found}; deploy code with the same steps, and retry the run',
+  },
+  run_cancelled: { retry: 'no', text: 'run {run} of {actor} was cancelled; its finished steps remain' },
+  run_exists: { retry: 'no', text: '{actor} has an unfinished run {run}; nothing was changed' },
+  no_such_run: { retry: 'no', text: '{actor} has no run {run}; nothing was changed' },
+  still_running: {
+    retry: 'no',
+    text: 'the call continues as run {run} of {actor}; repeat it with the same idempotency key to get its result',
+  },
   not_deployed: {
     retry: 'later',
     text: 'the node of {actor} does not have the method {method} yet; the call was not run',

@@ -4,11 +4,12 @@ export { argumentErrors } from './argument-errors.ts'
 export { packBytes, unpackBytes } from './bytes.ts'
 export { defineActor } from './define.ts'
 export { actorErrors } from './errors.ts'
-export { decodeValue, encodeArguments } from './json.ts'
+export { decodeValue, encodeArguments, encodeValue } from './json.ts'
 export { actorLimits } from './limits.ts'
 export { PublicError, publicErrorOf } from './public-error.ts'
 export {
   checkId,
+  checkOutputFrom,
   checkPosition,
   credentialsOf,
   obtainCredentials,

@@ -21,6 +21,12 @@ export const actorLimits = {
   effectsMax: 1000,
   effectBytesMax: 16 * MiB,
   remindersMax: 10_000,
+  /** The stored runs of one actor, including failed ones. */
+  runsMax: 10_000,
+  /** The steps, sleeps and waits of one run, and also the signals that it has not taken yet. */
+  stepsMax: 1000,
+  /** The total size of a run's results, and of the copies of the state that its replay needs. */
+  journalBytesMax: 32 * MiB,
   outboxMax: 100_000,
   /** The total size of the arguments in all mailboxes of a shard. */
   mailboxBytesMax: 256 * MiB,

@@ -95,3 +95,8 @@ export function checkPosition(from: string | undefined): string | undefined {
   if (from === undefined || (typeof from === 'string' && /^(start|\d{1,15})$/.test(from))) return from
   throw argumentErrors.bad_argument({ name: 'from', expected: 'the id of an event, or start' })
 }
+
+export function checkOutputFrom(from: string | undefined): string {
+  if (from === undefined || from === 'now' || from === 'start') return from ?? 'now'
+  throw argumentErrors.bad_argument({ name: 'outputFrom', expected: 'now or start' })
+}

@@ -5,9 +5,11 @@
 
 import type { StandardSchema } from '@orbitkv/store/typed-codec'
 import type { ReminderInfo } from './caller-types.ts'
+import type { RunContext } from './run-types.ts'
 import type { Arguments, MaybeUnstorable, Refusal, Result, SurelyUnstorable, Unusable } from './storable.ts'
 
 export type * from './caller-types.ts'
+export type * from './run-types.ts'
 
 export interface KeyListOptions {
   readonly prefix?: string
@@ -34,6 +36,8 @@ export interface ActorKeys extends KeyReader {
   set(key: string, value: unknown): void
   /** Removes a key when the call commits. */
   delete(key: string): void
+  /** Brings these keys, or those of a listing, into memory, so that reading them does not stop other actors. */
+  load(keys: readonly string[] | KeyListOptions): Promise<void>
 }
 
 /**
@@ -124,7 +128,7 @@ export interface ConnectionInfo<Caller = unknown> {
 }
 
 /** The context of a method. All changes commit together when the method returns, and none if it throws. */
-export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
+export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> extends RunContext {
   readonly id: string
   /** What `authenticate` returned. Undefined in messages, reminders and calls from other actors. */
   readonly caller: Caller | undefined
@@ -289,7 +293,15 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   readonly onConnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
   /** Called once for each connection that `onConnect` accepted. */
   readonly onDisconnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
-  /** Runs when a message or reminder has failed permanently. */
+  /**
+   * Answers a plain HTTP request, such as a webhook, and commits like a method. `authenticate` and `authorize` do not run,
+   * so it must check the sender itself.
+   */
+  readonly onRequest?: (
+    ctx: NoInfer<ActorContext<State, Caller, Types>>,
+    request: Request,
+  ) => Response | PromiseLike<Response>
+  /** Runs when a message, reminder or run has failed permanently. */
   readonly onDeadLetter?: (ctx: NoInfer<ActorContext<State, Caller, Types>>, letter: DeadLetter) => unknown
   /**
    * Receives each failure of a method or hook, for an error tracker. `error.cause` is what the code threw. Nothing
@@ -373,7 +385,7 @@ export type MessageReference<Type extends ActorType> = {
 export interface DeadLetter {
   readonly id: string
   readonly time: number
-  /** What failed: `message from TYPE/ID`, `message to TYPE/ID` or `reminder NAME`. */
+  /** What failed: `message from TYPE/ID`, `message to TYPE/ID`, `reminder NAME` or `run ID`. */
   readonly source: string
   readonly method: string
   readonly args: unknown[]

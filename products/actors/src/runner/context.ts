@@ -13,14 +13,19 @@ import type {
   ActorType,
   ConnectionInfo,
   EmitOptions,
+  KeyListOptions,
   MessageReference,
   ReminderInfo,
   ReminderOptions,
+  RunSummary,
+  StartOptions,
+  StepContext,
+  StepOptions,
 } from '../api/types.ts'
 import { disconnectEvent } from '../code.ts'
 import { shownCharsMax } from '../failure.ts'
 import { describeReminder, isSameReminder, reminderOf } from '../schedule.ts'
-import { Keys } from './keys.ts'
+import { Keys, keyRangeOf } from './keys.ts'
 import type { Turn } from './turn.ts'
 
 export class Context implements ActorContext<unknown> {
@@ -56,6 +61,10 @@ export class Context implements ActorContext<unknown> {
       list: (options) => reader().list(options),
       set,
       delete: (key) => set(key, undefined),
+      load: async (keys) =>
+        turn.host.loadKeys(
+          Array.isArray(keys) ? keys.map((key) => checkId(key, 'a key')) : [keyRangeOf(keys as KeyListOptions)],
+        ),
     }
   }
 
@@ -72,6 +81,55 @@ export class Context implements ActorContext<unknown> {
     return this.#turn.signal
   }
 
+  get run(): { id: string; version: number } {
+    const { start, host, instance } = this.#turn
+    return { id: start.run?.id ?? host.runId(), version: start.run?.version ?? instance.type.version }
+  }
+
+  step<Value>(
+    name: string,
+    work: (step: StepContext) => Value | PromiseLike<Value>,
+    options?: StepOptions,
+  ): Promise<Value> {
+    return this.#turn.journal.step(name, work, options) as Promise<Value>
+  }
+
+  async sleep(ms: number): Promise<void> {
+    await this.#turn.journal.wait('sleep', '', Number(ms))
+  }
+
+  waitFor<Value>(signal: string, options?: { readonly timeout?: number }): Promise<Value | undefined> {
+    return this.#turn.journal.wait(
+      'signal',
+      checkId(signal, 'the name of a signal'),
+      options?.timeout,
+    ) as Promise<Value>
+  }
+
+  start(id: string, { method = id, args = [] }: StartOptions = {}): void {
+    const { effects, instance } = this.#turn
+    const run = checkId(id, 'the id of a run')
+    instance.type.assertMethod(method)
+    effects.runs.push({ kind: 'start', run, method, args: effects.admit(encodeArguments(args)) })
+  }
+
+  notify(id: string, signal: string, value: unknown = true): void {
+    const { effects } = this.#turn
+    const run = checkId(id, 'the id of a run')
+    const name = checkId(signal, 'the name of a signal')
+    effects.runs.push({ kind: 'signal', run, name, value: effects.admit(encodeValue(value, 'a signal')) })
+  }
+
+  cancelRun(id: string): void {
+    const { effects } = this.#turn
+    effects.runs.push({ kind: 'cancel', run: effects.admit(checkId(id, 'the id of a run')) })
+  }
+
+  runs(): RunSummary[] {
+    this.#turn.assertRunning()
+    return this.#turn.host.runs()
+  }
+
   now(): number {
     this.#turn.assertRunning()
     return this.#turn.host.now()
@@ -82,7 +140,7 @@ export class Context implements ActorContext<unknown> {
     const target = { type: typeNameOf(type), id: checkId(id) }
     const call = async (method: string, args: string): Promise<unknown> => {
       turn.assertRunning()
-      return decodeValue(await turn.host.call({ target, method, args }))
+      return decodeValue(await turn.journal.call({ target, method, args }))
     }
     return referenceTo(type, (method, args) => turn.wait(call(method, encodeArguments(args))))
   }
@@ -135,7 +193,7 @@ export class Context implements ActorContext<unknown> {
 
   stream(data: unknown): void {
     this.#turn.assertRunning()
-    this.#turn.host.stream(encodeValue(data, 'the output'))
+    if (!this.#turn.isReplaying) this.#turn.host.stream(encodeValue(data, 'the output'))
   }
 
   connections(): ConnectionInfo[] {

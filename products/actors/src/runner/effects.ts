@@ -2,7 +2,7 @@
 
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import type { Effects, EmittedEvent, OutgoingMessage, ReminderChange } from '../code.ts'
+import type { Effects, EmittedEvent, OutgoingMessage, ReminderChange, RunChange } from '../code.ts'
 
 const { effectsMax, effectBytesMax } = actorLimits
 
@@ -11,6 +11,7 @@ export class PendingEffects {
   readonly reminders = new Map<string, ReminderChange | null>()
   readonly messages: OutgoingMessage[] = []
   readonly events: EmittedEvent[] = []
+  readonly runs: RunChange[] = []
   #count = 0
   #bytes = 0
 
@@ -20,7 +21,8 @@ export class PendingEffects {
    */
   get createsActor(): boolean {
     const setsReminder = [...this.reminders.values()].some((change) => change !== null)
-    return setsReminder || this.events.length > 0 || [...this.keys.values()].some((text) => text !== '')
+    const startsRun = this.runs.some(({ kind }) => kind === 'start')
+    return setsReminder || startsRun || this.events.length > 0 || [...this.keys.values()].some((text) => text !== '')
   }
 
   /** Counts one more effect against the limits of a call, and returns its text. */
@@ -37,6 +39,7 @@ export class PendingEffects {
   /** Returns the collected effects, or undefined if there are none. */
   finish(): Effects | undefined {
     if (this.#count === 0) return undefined
-    return { keys: [...this.keys], reminders: [...this.reminders], messages: this.messages, events: this.events }
+    const { messages, events, runs } = this
+    return { keys: [...this.keys], reminders: [...this.reminders], messages, events, runs }
   }
 }

@@ -8,6 +8,17 @@ import type { KeyEntry, KeyRange, KeySource } from '../code.ts'
 
 const listedMax = 10_000
 
+export function keyRangeOf(options: KeyListOptions): KeyRange {
+  // A caller that passes `after`, even as undefined, reads page by page and so gets a page instead of an error.
+  const { prefix, after, reverse = false, limit = 'after' in options ? listedMax : undefined } = options
+  return {
+    prefix: checkPrefix(prefix),
+    ...(after !== undefined && { after: checkId(after, 'after') }),
+    reverse: Boolean(reverse),
+    limit: limit === undefined ? listedMax + 1 : checkInteger(limit, 'limit', 1, listedMax),
+  }
+}
+
 export class Keys implements KeyReader {
   readonly #source: KeySource
   readonly #id: string
@@ -26,15 +37,7 @@ export class Keys implements KeyReader {
   }
 
   list<Value>(options: KeyListOptions = {}): { key: string; value: Value }[] {
-    // A caller that passes `after`, even as undefined, reads page by page and so gets a page instead of an error.
-    const { prefix, after, reverse = false, limit = 'after' in options ? listedMax : undefined } = options
-    const range: KeyRange = {
-      prefix: checkPrefix(prefix),
-      ...(after !== undefined && { after: checkId(after, 'after') }),
-      reverse: Boolean(reverse),
-      limit: limit === undefined ? listedMax + 1 : checkInteger(limit, 'limit', 1, listedMax),
-    }
-    const entries = this.#entries(range)
+    const entries = this.#entries(keyRangeOf(options))
     if (entries.length > listedMax) {
       throw actorErrors.too_large({ what: 'a listing of keys without a limit', max: listedMax, unit: 'keys' })
     }

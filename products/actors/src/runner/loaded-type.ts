@@ -8,7 +8,8 @@ import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { ActorContext, ActorDefinition, ActorType, ViewContext } from '../api/types.ts'
 import { failureOf, shownCharsMax } from '../failure.ts'
-import { type HookName, HostedType, manifestOf } from '../hosted-type.ts'
+import { type HookName, HostedType, manifestOf, requestMethod } from '../hosted-type.ts'
+import { answerRequest, type PlainRequest } from './request.ts'
 
 type Method = (ctx: ActorContext<unknown>, ...args: unknown[]) => unknown
 type View = (ctx: ViewContext<unknown>, ...args: unknown[]) => unknown
@@ -40,6 +41,7 @@ export class LoadedType extends HostedType {
 
   method(name: string): Method {
     this.assertMethod(name)
+    if (name === requestMethod) return (ctx, request) => answerRequest(this.definition, ctx, request as PlainRequest)
     return this.definition.methods[name] as Method
   }
 

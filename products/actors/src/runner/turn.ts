@@ -25,6 +25,8 @@ import { labelOf } from '../protocol.ts'
 import { assertAuthorized } from './authorize.ts'
 import { Context } from './context.ts'
 import { PendingEffects } from './effects.ts'
+import { HeldState } from './held-state.ts'
+import { Journal } from './journal.ts'
 import { Keys } from './keys.ts'
 import type { LoadedType } from './loaded-type.ts'
 
@@ -79,6 +81,8 @@ export class Turn {
   #loadedText = ''
   #storedVersion: number | undefined
   #effects: PendingEffects | undefined
+  #journal: Journal | undefined
+  #held: HeldState | undefined
   #lifetime: AbortController | undefined
   #pause: Pause | undefined
   #reject: ((error: unknown) => void) | undefined
@@ -97,6 +101,16 @@ export class Turn {
     return this.#effects
   }
 
+  get journal(): Journal {
+    this.assertRunning()
+    this.#journal ??= new Journal(this, this.#loaded)
+    return this.#journal
+  }
+
+  get isReplaying(): boolean {
+    return this.#journal?.isReplaying === true
+  }
+
   get signal(): AbortSignal {
     this.#lifetime ??= new AbortController()
     if (this.#isEnded) this.#lifetime.abort(this.#endReason)
@@ -107,15 +121,37 @@ export class Turn {
     const { type } = this.instance
     const { isHook, method, args, access, stored } = this.start
     try {
-      this.#context.state = this.#load(stored)
+      if (this.start.run === undefined) this.#context.state = this.#load(stored)
+      else this.#journal = new Journal(this, this.continueWith(this.start.run.journal.at(0)?.state ?? stored))
       const run = isHook ? type.hook(method) : type.method(method)
       const values = type.argumentsFor(method, args)
       if (access !== undefined && type.definition.authorize !== undefined) this.#authorize(access, values)
       const value = run(this.#context, ...values)
       return isThenable(value) || this.#pause !== undefined ? this.#finishLater(value) : this.#finish(value)
     } catch (error) {
-      throw this.#fail(error)
+      throw this.fail(error)
     }
+  }
+
+  /** Discards the changes made so far, and shows the method this state. Returns it in the current version. */
+  continueWith(stored: StoredState | undefined): StoredState {
+    this.#held ??= new HeldState()
+    this.#context.state = this.#held.update(this.#context.state, this.#load(stored))
+    this.#effects = undefined
+    return this.#loaded
+  }
+
+  /** The changes made so far. With `isStored`, the actor gets a state record even if nothing has changed. */
+  changes(result: string, isStored: boolean): TurnResult {
+    this.assertRunning()
+    const { deletesActor } = this
+    const state = deletesActor ? undefined : this.#stateToStore(isStored)
+    return { result, state, effects: this.#effects?.finish(), deletesActor }
+  }
+
+  /** The method may go on without awaiting a `ctx.wait` or `ctx.call`. The lock must be reacquired before it writes. */
+  async untilLocked(): Promise<void> {
+    while (this.#pause !== undefined) await this.#pause.ended
   }
 
   assertRunning(): void {
@@ -125,7 +161,7 @@ export class Turn {
   /** In a reentrant method, lets other calls run until the promise settles. */
   wait<Value>(promise: PromiseLike<Value>): Promise<Value> {
     const { isHook, method } = this.start
-    const suspends = !isHook && !this.#isEnded && this.instance.type.isReentrant(method)
+    const suspends = !isHook && !this.#isEnded && !this.isReplaying && this.instance.type.isReentrant(method)
     const result = suspends ? this.#suspendFor(promise) : Promise.resolve(promise)
     // Avoid an unhandled rejection, which would end the process, if the method does not await a nested call that fails.
     result.catch(() => {})
@@ -142,27 +178,24 @@ export class Turn {
     const finished = new Promise<TurnResult>((resolve, reject) => {
       this.#reject = reject
       const finish = async (value: unknown): Promise<void> => {
-        // The method may return without awaiting a `ctx.wait` or `ctx.call`. The lock must be reacquired first.
-        while (this.#pause !== undefined) await this.#pause.ended
+        if (this.#pause !== undefined) await this.untilLocked()
         if (!this.#isEnded) resolve(this.#finish(value))
       }
       Promise.resolve(pending)
         .then(finish)
-        .catch((error: unknown) => this.#fail(error))
+        .catch((error: unknown) => this.fail(error))
     })
     return { finished, isHeldUp: false, abort: (reason) => this.#end(reason) }
   }
 
   #finish(value: unknown): TurnResult {
-    const result = this.start.isHook ? '' : encodeValue(value, 'the result')
-    const { deletesActor } = this
-    const state = deletesActor ? undefined : this.#stateToStore()
-    const effects = this.#effects?.finish()
+    this.#journal?.assertComplete()
+    const changes = this.changes(this.start.isHook ? '' : encodeValue(value, 'the result'), false)
     this.#end(undefined)
-    return { result, state, effects, deletesActor }
+    return changes
   }
 
-  #fail(error: unknown): Error {
+  fail(error: unknown): Error {
     const failure = failureOf(error, this.instance.actor, this.start.method)
     this.#reject?.(failure)
     this.#end(failure)
@@ -186,7 +219,7 @@ export class Turn {
     await undefined
     if (pause.phase === 'starting') this.#suspend(pause)
     await settled
-    if (--pause.waits === 0 && pause.phase === 'suspended') this.#resume(pause).catch((error) => this.#fail(error))
+    if (--pause.waits === 0 && pause.phase === 'suspended') this.#resume(pause).catch((error) => this.fail(error))
     await pause.ended
     this.assertRunning()
     return promise
@@ -216,7 +249,8 @@ export class Turn {
     const isChanged = this.#encodeState() !== this.#loadedText
     if (isChanged || this.deletesActor || this.#effects?.keys.size) throw actorErrors.conflict(this.#details)
     const [old, fresh] = [context.state, this.#load(stored)]
-    if (!isPlainObject(old) || !isPlainObject(fresh)) context.state = fresh
+    if (this.#held !== undefined) context.state = this.#held.update(old, fresh)
+    else if (!isPlainObject(old) || !isPlainObject(fresh)) context.state = fresh
     else {
       // Update in place, since the method may hold the object in a variable.
       for (const name of Object.keys(old)) delete old[name]
@@ -243,11 +277,13 @@ export class Turn {
     }
   }
 
-  #stateToStore(): string | undefined {
+  #stateToStore(isStored: boolean): string | undefined {
     const { type } = this.instance
     const text = this.#encodeState()
     const needsRecord =
-      this.#storedVersion === undefined ? this.#effects?.createsActor === true : this.#storedVersion !== type.version
+      this.#storedVersion === undefined
+        ? isStored || this.#effects?.createsActor === true
+        : this.#storedVersion !== type.version
     if (text === this.#loadedText && !needsRecord) return undefined
     if (type.definition.schema !== undefined) this.#validate(text)
     return text
@@ -272,6 +308,10 @@ export class Turn {
 
   #encodeState(): string {
     return this.instance.type.encode(this.#context.state, 'the state')
+  }
+
+  get #loaded(): StoredState {
+    return { version: this.instance.type.version, text: this.#loadedText }
   }
 
   get #details(): { actor: string; method: string } {

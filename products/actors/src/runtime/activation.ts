@@ -21,6 +21,7 @@ import type { Turn } from './turn.ts'
 export interface ActivationOwner {
   readonly environment: Environment
   readonly totals: MailboxTotals
+  readonly isDraining: boolean
   permitsOf(type: HostedType): Permits
   /**
    * Whether the job may have crashed an earlier process. Code that runs in the shard's process can do so before its
@@ -95,6 +96,7 @@ export class Activation {
     const first = job.guard && this.#byIdentity?.get(job.guard.identity)
     if (first === undefined || first.job.guard?.fingerprint !== job.guard?.fingerprint) return this.#start(job)
     first.hasCopies = true
+    if (job.streamId !== undefined) this.environment.onJoined(this.address, job.streamId, first.runId)
     return this.#attempts?.get(first) as Promise<string>
   }
 
@@ -106,7 +108,7 @@ export class Activation {
   /** Cancels the waiting or running job with this identity and owner. Returns whether there was one. */
   cancel(identity: string, owner: string | undefined): boolean {
     const attempt = this.#byIdentity?.get(identity)
-    if (attempt === undefined || attempt.isFailing || attempt.job.owner !== owner) return false
+    if (attempt === undefined || attempt.isFailing || attempt.isAborted || attempt.job.owner !== owner) return false
     attempt.abort(actorErrors.cancelled({ actor: this.label, method: attempt.job.method }))
     return true
   }

@@ -55,6 +55,10 @@ export class Activations implements ActivationOwner {
     return this.#pending.size === 0
   }
 
+  get isDraining(): boolean {
+    return this.#drain !== undefined
+  }
+
   find({ type, id }: ActorName): Activation | undefined {
     return this.#byType.get(type)?.get(id)
   }

@@ -41,11 +41,14 @@ export class KeyReads {
     const first = { ...address.range(), limit: preloadedKeysMax + 1 }
     return load(reads.length + 1, (index) => {
       const read = reads.at(index)
-      if (typeof read === 'string') return getKey(records, address, read)
-      if (read !== undefined) return listKeys(records, address, read)
+      if (read !== undefined) return readKeys(records, address, read)
       return records.count('keys', first) <= preloadedKeysMax && [...records.range('keys', first)]
     })
   }
+}
+
+export function readKeys(records: Records, address: ActorAddress, read: string | KeyRange): unknown {
+  return typeof read === 'string' ? getKey(records, address, read) : listKeys(records, address, read)
 }
 
 /** Returns an empty string if the key does not exist. */

@@ -10,7 +10,7 @@ import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { KeySource, Refusals } from '../code.ts'
 import { publicFailureOf } from '../failure.ts'
-import type { HostedType } from '../hosted-type.ts'
+import { type HostedType, requestMethod } from '../hosted-type.ts'
 import { type ActorName, labelOf, type Sender } from '../protocol.ts'
 import type { Reader } from '../protocol-clients.ts'
 import { ActorAddress } from '../storage/keys.ts'
@@ -52,7 +52,7 @@ export class Admission {
       throw actorErrors.internal({ what: `method ${method} of actor type ${type.name}` })
     }
     const run = (): Reply | Promise<Reply> => {
-      if (!type.hasHook('authenticate')) return admitted(undefined)
+      if (!type.hasHook('authenticate') || method === requestMethod) return admitted(undefined)
       return this.#callerOf(type, request).then((caller) => {
         resume(this.#environment)
         return admitted(caller)

@@ -11,22 +11,23 @@
  * user's code is never part of one, and runs once.
  */
 
-import { assert, OrbitError } from '@orbitkv/base'
-import { fromPlainError } from '@orbitkv/routing'
+import { OrbitError } from '@orbitkv/base'
 import { attempts } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import { disconnectEvent, type Instance, TurnLost, type TurnResult } from '../code.ts'
+import { type Instance, TurnLost, type TurnResult } from '../code.ts'
 import type { HookName, HostedType } from '../hosted-type.ts'
-import { labelOf, type Outcome } from '../protocol.ts'
+import { labelOf, type Outcome, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
 import { deadlock } from './deadlocks.ts'
-import { addChanges, deleteActor } from './effects.ts'
-import { assertSendable, type Environment, isFailure, resume } from './environment.ts'
+import { deleteActor } from './effects.ts'
+import { type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
 import type { Permits } from './permits.ts'
+import { digest } from './receipt.ts'
 import { Turn } from './turn.ts'
+import { Parked, writeOutcome } from './writes.ts'
 
 export type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
 
@@ -38,11 +39,13 @@ const restartsMax = 10
  * write is not worthwhile.
  */
 const markAfterMs = 100
+/** A call of a burst that has waited this long may have timed out, and its client then sends it again. */
+const backlogMs = 500
 
 export class Attempt {
   readonly activation: Activation
   readonly job: Job
-  /** Whether a duplicate of the job arrived meanwhile, or its turn was restarted. */
+  /** Whether a duplicate of the job arrived meanwhile or is likely to, or its turn was restarted. */
   hasCopies = false
   /** Whether the attempt has acquired the actor's lock and a concurrency permit. */
   hasStarted = false
@@ -71,17 +74,26 @@ export class Attempt {
     return this.#identity
   }
 
+  /** Names the job's output, and the stored run that the job is or may become. */
+  get runId(): string {
+    return this.job.run?.id ?? this.job.streamId ?? digest(`${this.identity} ${this.job.guard?.fingerprint}`)
+  }
+
+  get isAborted(): boolean {
+    return this.#aborted !== undefined
+  }
+
   /** Whether the job cannot have run before and has no duplicate in flight. */
-  get #isOnlyCopy(): boolean {
+  get isOnlyCopy(): boolean {
     const { guard } = this.job
     return !this.hasCopies && (guard === undefined || guard.isOptional === true)
   }
 
   /** Whether this is a message or reminder whose method must not start a second time, whatever interrupts it. */
   get #isOnlyAttempt(): boolean {
-    const { kind, method, mark } = this.job
+    const { kind, method, mark, run } = this.job
     const type = this.#environment.registry.find(this.activation.address.type)
-    return mark !== undefined && kind === 'method' && type?.attemptsOf(method) === 1
+    return mark !== undefined && kind === 'method' && run === undefined && type?.attemptsOf(method) === 1
   }
 
   /**
@@ -183,7 +195,7 @@ export class Attempt {
       if (!activation.mailbox.tryLock(this)) {
         // Waiting for the disk here would let later jobs overtake this one. The check is repeated under the lock.
         const { done, value: recorded } = this.#findOutcome().next()
-        if (done && recorded !== undefined) return replay(recorded)
+        if (done && recorded !== undefined) return resultOf(recorded)
         yield this.#enqueue()
         // The predecessor may have left the mailbox without running.
         const { predecessor } = job
@@ -191,12 +203,13 @@ export class Attempt {
           yield* attempts(() => this.#environment.order.assertKnown(activation.address, predecessor))
       }
       const recorded = job.guard && (yield* this.#findOutcome())
-      if (recorded !== undefined) return replay(recorded)
+      if (recorded !== undefined) return resultOf(recorded)
       if (job.kind === 'delete') return yield* attempts(() => this.#delete())
       if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* this.#deactivate()
       yield* this.#admit()
       return yield* this.#run()
     } catch (error) {
+      if (error instanceof Parked) return error.result
       return yield* this.#fail(error)
     } finally {
       this.releasePermit()
@@ -250,6 +263,9 @@ export class Attempt {
     if (mark && (yield* attempts(() => mark.isMarked()))) throw this.#interrupted('its node stopped or lost the shard')
     this.#permits = activation.owner.permitsOf(type)
     if (!this.#permits.tryTake(this)) yield* this.#awaitPermit(this.#permits)
+    if (job.predecessor !== undefined) {
+      this.hasCopies ||= this.waitedMs(this.#environment.shard.clock.monotonic()) >= backlogMs
+    }
     this.#waitingSinceMs = undefined
     this.hasStarted = true
     if (mark !== undefined && this.#isOnlyAttempt) {
@@ -295,11 +311,12 @@ export class Attempt {
         const current = isActive && instance?.status === 'current' ? instance : yield* this.#chooseInstance()
         // Check again after an activation or a restart: a hook, or a call that ran meanwhile, may have cancelled the
         // reminder that this job fires.
-        const recorded = current === instance && restarts === 0 ? undefined : yield* this.#findOutcome()
-        if (recorded !== undefined) return replay(recorded)
+        const recorded =
+          current === instance && restarts === 0 && job.run === undefined ? undefined : yield* this.#findOutcome()
+        if (recorded !== undefined) return resultOf(recorded)
         if (job.kind === 'method') this.#hostedType()
         else if (!current.type.hasHook(job.method as HookName))
-          return yield* attempts(() => this.#write(job, undefined, noChanges))
+          return yield* attempts(() => writeOutcome(this, job, undefined, noChanges))
         return yield* this.#runTurn(current, job)
       } catch (error) {
         if (!(error instanceof TurnLost)) throw error
@@ -382,6 +399,7 @@ export class Attempt {
     const loading = this.#environment.keyReads.preload(activation, job.method)
     if (loading !== undefined) yield loading
     const stored = yield* attempts(() => turn.readState())
+    if (job.run !== undefined) yield* attempts(() => turn.readJournal())
     // A job that runs beside others does not hold the lock, so the actor may have been deleted while it waited.
     if (activation.instance !== instance && activation.mailbox.holder !== this) throw new TurnLost()
     this.turn = turn
@@ -390,7 +408,7 @@ export class Attempt {
       const outcome = 'finished' in started ? yield* this.#awaitTurn(started.finished) : started
       turn.end()
       this.turn = undefined
-      return job.access === 'subscribe' ? '' : yield* attempts(() => this.#write(job, turn, outcome))
+      return job.access === 'subscribe' ? '' : yield* attempts(() => writeOutcome(this, job, turn, outcome))
     } catch (error) {
       turn.end(error)
       // A call without an idempotency key must take effect at most once. Its nested calls may have committed, so it
@@ -398,7 +416,7 @@ export class Attempt {
       if (error instanceof TurnLost && turn.hasCalled && job.kind === 'method' && job.guard === undefined) {
         throw this.#interrupted('its process ended after a nested call, and it has no idempotency key')
       }
-      if (error instanceof TurnLost && error.mayHaveRun && job === this.job && this.#isOnlyAttempt) {
+      if (error instanceof TurnLost && error.mayHaveRun && job === this.job && (job.run || this.#isOnlyAttempt)) {
         throw this.#interrupted('its process ended')
       }
       if (isFailure(error) || (error instanceof OrbitError && error.code.startsWith('actors.'))) {
@@ -420,41 +438,13 @@ export class Attempt {
     }
   }
 
-  /** Writes the outcome of the attempt's job, or of a hook that runs before it. */
-  #write({ guard }: Job, turn: Turn | undefined, outcome: TurnResult): string {
-    const { activation } = this
-    const { result, state, effects, deletesActor } = outcome
-    assert(activation.mailbox.holder === this, 'a turn writes under the lock')
-    assertSendable(this.#environment.shard.router, result)
-    // While the turn was suspended, a duplicate of the job may have finished.
-    const recorded = turn?.wasSuspended && !guard?.isOwnWork ? guard?.find() : undefined
-    if (recorded !== undefined) return replay(recorded)
-    const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
-    const batch = new Batch(this.#environment)
-    if (!(isRead && this.#isOnlyCopy)) guard?.recordResult(batch, result)
-    else if (guard !== undefined) this.#environment.order.onUnrecorded(guard.identity)
-    if (turn !== undefined) addChanges(batch, this.#environment.records, activation.address, turn, outcome)
-    batch.write()
-    if (state !== undefined || deletesActor || effects?.keys.length) activation.writes++
-    if (effects?.events.length) this.#environment.onEvents(activation.address)
-    for (const { name, to } of effects?.events ?? []) {
-      if (name === disconnectEvent) this.#environment.onDismissed(activation.address, to!)
-    }
-    turn?.acknowledgeCalls()
-    if (deletesActor) {
-      activation.isActive = false
-      activation.onDeleted(this)
-    }
-    return result
-  }
-
   #delete(): string {
     const { activation, job } = this
     const { records, registry } = this.#environment
     const result = String(records.has('states', activation.address.prefix))
     const batch = new Batch(this.#environment)
     job.guard?.recordResult(batch, result)
-    deleteActor(batch, records, activation.address, registry.find(activation.address.type))
+    deleteActor(batch, this.#environment, activation.address, registry.find(activation.address.type))
     batch.write()
     activation.writes++
     activation.onDeleted(this)
@@ -487,7 +477,7 @@ export class Attempt {
       return recorded
     })
     if (recorded === undefined) throw error
-    return replay(recorded)
+    return resultOf(recorded)
   }
 
   /** Whether an external call failed before `authorize` had allowed it. Such a caller must not be able to store data. */
@@ -522,8 +512,3 @@ export class Attempt {
 }
 
 const noChanges: TurnResult = { result: '', deletesActor: false }
-
-function replay(outcome: Outcome): string {
-  if ('error' in outcome) throw fromPlainError(outcome.error)
-  return outcome.result
-}

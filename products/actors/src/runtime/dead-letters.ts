@@ -10,8 +10,8 @@ import { traceOf } from '../failure.ts'
 import { type ActorName, type LettersReply, type LettersRequest, labelOf, type SettleRequest } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import { ActorAddress, sequenceOf } from '../storage/keys.ts'
+import { addMessage } from '../storage/outbox.ts'
 import { encodeRecord, type Headers, type Stored } from '../storage/records.ts'
-import { addMessage } from './effects.ts'
 import type { Environment } from './environment.ts'
 import { digest } from './receipt.ts'
 
@@ -64,14 +64,17 @@ export function retryDelayMs(
   return Math.ceil(delayMs * (1 - byte / 512))
 }
 
-/** Stores a dead letter, and sends the message that runs `onDeadLetter`, unless that very message is what failed. */
+/**
+ * Stores a dead letter, and sends the message that runs `onDeadLetter`, unless that very message is what failed.
+ * Returns the letter's id.
+ */
 export function addDeadLetter(
   environment: Environment,
   batch: Batch,
   address: ActorAddress,
   { source, method, args }: GivenUp,
   cause: OrbitError,
-): void {
+): number {
   const { shard, records, registry } = environment
   const { code, message } = cause
   const headerWith = (error: DeadLetter['error']): Headers['deadLetters'] => ({
@@ -83,7 +86,7 @@ export function addDeadLetter(
   // A dead letter is larger than its message, so it may exceed the store's value limit. A failed write would block all
   // later messages for ever, so omit the stack trace, and then the arguments, to make it fit.
   const whole = [headerWith({ code, message, stack: traceOf(cause) }), headerWith({ code, message })].find(
-    (header) => encodeRecord(header, args).length <= shard.store.valueBytesMax,
+    (header) => encodeRecord(1, header, args).length <= shard.store.valueBytesMax,
   )
   const id = batch.nextSequence()
   const header = whole ?? headerWith({ code, message: message + argumentsOmitted })
@@ -92,6 +95,7 @@ export function addDeadLetter(
     addMessage(batch, records, address, { target: address, method: hookMessage, args: `["${id}"]` })
   }
   batch.afterWrite(() => environment.onDeadLetter(address, source, cause))
+  return id
 }
 
 export function findDeadLetter({ records }: Environment, address: ActorAddress, id: string): DeadLetter | undefined {
@@ -128,7 +132,9 @@ export function listDeadLetters({ records }: Environment, { type, id, after, lim
   return { rows, last: undefined }
 }
 
-/** Resends or drops a dead letter. A resent letter is a new message from its actor, with its attempt count reset. */
+/**
+ * Resends or drops a dead letter. A resent letter is a new message from its actor, with its attempt count reset.
+ */
 export function settleDeadLetter(environment: Environment, request: SettleRequest): boolean {
   const { records } = environment
   const address = new ActorAddress(request)
@@ -136,8 +142,8 @@ export function settleDeadLetter(environment: Environment, request: SettleReques
   const stored = records.get('deadLetters', key)
   if (stored === undefined) return false
   const batch = new Batch(environment)
+  const { source, method, error } = stored.header
   if (request.kind === 'resend') {
-    const { source, method, error } = stored.header
     if (error.message.endsWith(argumentsOmitted)) {
       throw actorErrors.bad_argument({ name: 'the dead letter', expected: 'one whose arguments were stored' })
     }

@@ -3,22 +3,23 @@
 import { day, minute } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import { disconnectEvent, type Effects, type EmittedEvent, type OutgoingMessage, type TurnResult } from '../code.ts'
+import { disconnectEvent, type Effects, type EmittedEvent, type TurnResult } from '../code.ts'
 import type { HostedType } from '../hosted-type.ts'
 import { labelOf } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import { deleteKeys } from '../storage/erasure.ts'
 import {
   type ActorAddress,
-  channelTag,
   directoryKeyspace,
   dismissalTag,
   keyspaces,
-  peerSuffix,
   reminderTag,
   sequenceOf,
 } from '../storage/keys.ts'
+import { addMessage } from '../storage/outbox.ts'
 import type { Headers, Records } from '../storage/records.ts'
+import type { Environment } from './environment.ts'
+import { changeRuns, endRuns } from './stored-run.ts'
 
 const { outboxMax, remindersMax, effectsMax, pageBytesMax } = actorLimits
 /** How long the last events of a deleted actor stay, for the subscribers that have not read them yet. */
@@ -28,11 +29,12 @@ const dismissalMs = day
 
 export function addChanges(
   batch: Batch,
-  records: Records,
+  environment: Environment,
   address: ActorAddress,
   { type, isStored }: { readonly type: HostedType; readonly isStored: boolean },
   { state, effects, deletesActor }: TurnResult,
 ): void {
+  const { records } = environment
   if (effects !== undefined && effects.messages.length > 0) {
     if (records.count('outbox', address.range()) + effects.messages.length > outboxMax) {
       throw actorErrors.outbox_full({ actor: labelOf(address), max: outboxMax })
@@ -46,7 +48,7 @@ export function addChanges(
     batch.put('receipts', address.key(dismissalTag + to), { fingerprint: '' }, data, dismissalMs)
   }
   if (deletesActor) {
-    deleteActor(batch, records, address, type, effects?.events)
+    deleteActor(batch, environment, address, type, effects?.events)
     return
   }
   if (effects !== undefined) {
@@ -56,23 +58,16 @@ export function addChanges(
       else if (records.has('keys', key)) batch.delete('keys', key)
     }
     addReminders(batch, records, address, effects.reminders)
-    addEvents(batch, records, address, effects.events, type.manifest.eventsMax)
+    changeRuns(environment, batch, address, type.version, effects.runs)
+    addEvents(batch, environment, address, effects.events, type.manifest.eventsMax)
   }
   if (state === undefined) return
   batch.put('states', address.prefix, type.version, state)
   if (!isStored) batch.index(directoryKeyspace, address.directoryKey)
 }
 
-export function addMessage(batch: Batch, records: Records, sender: ActorAddress, message: OutgoingMessage): void {
-  const { target, method, args } = message
-  const peer = peerSuffix(target)
-  batch.put('outbox', sender.key(peer, batch.nextSequence()), { method, time: batch.now }, args)
-  const timerKey = sender.key(channelTag + peer)
-  if (!records.has('timers', timerKey)) batch.setTimer(timerKey, { dueAt: batch.now, delays: 0 })
-}
-
 /**
- * Deletes an actor's state, keys, reminders, events and dead letters. Its latest events stay briefly for current
+ * Deletes an actor's state, keys, reminders, runs, events and dead letters. Its latest events stay briefly for current
  * subscribers. Undelivered messages, recorded replies and the last sequence number from each sender are kept, because
  * exactly-once delivery and retries need them. Connections are also kept.
  *
@@ -81,11 +76,13 @@ export function addMessage(batch: Batch, records: Records, sender: ActorAddress,
  */
 export function deleteActor(
   batch: Batch,
-  records: Records,
+  environment: Environment,
   address: ActorAddress,
   type: HostedType | undefined,
   lastEvents: readonly EmittedEvent[] = [],
 ): void {
+  const { records } = environment
+  endRuns(environment, batch, address)
   if (records.has('states', address.prefix)) {
     batch.delete('states', address.prefix)
     batch.unindex(directoryKeyspace, address.directoryKey)
@@ -107,7 +104,7 @@ export function deleteActor(
     bytes += text.length
   }
   const kept = isGuarded ? lastEvents.filter(({ name }) => name === disconnectEvent) : lastEvents
-  for (const { sequence, header, data } of numbered(batch, records, address, kept)) {
+  for (const { sequence, header, data } of numbered(batch, environment, address, kept)) {
     batch.put('events', address.key('', sequence), { ...header, isDeleted: true }, data, lingerMs)
   }
 }
@@ -128,12 +125,13 @@ function addReminders(batch: Batch, records: Records, address: ActorAddress, cha
 
 function addEvents(
   batch: Batch,
-  records: Records,
+  environment: Environment,
   address: ActorAddress,
   emitted: readonly EmittedEvent[],
   eventsMax: number,
 ): void {
-  const events = numbered(batch, records, address, emitted)
+  const { records, eventSequenceMin } = environment
+  const events = numbered(batch, environment, address, emitted)
   if (events.length === 0) return
   const oldestKept = Math.max(0, events[0].sequence + events.length - eventsMax)
   for (const { sequence, header, data } of events) {
@@ -141,26 +139,34 @@ function addEvents(
   }
   // Delete up to twice as many events as are added, so that a lowered `eventsMax` is eventually reached.
   const expired = { gte: address.prefix, lt: address.key('', oldestKept), limit: 2 * events.length }
-  for (const key of records.keys(keyspaces.events, expired)) batch.delete('events', key)
+  const keys = records.keys(keyspaces.events, expired)
+  // The numbers jump where a new history starts, so the events from before that are counted instead.
+  if (keys.length > 0 && sequenceOf(keys[0]) < eventSequenceMin) {
+    keys.splice(Math.max(0, records.count('events', address.range()) + events.length - eventsMax))
+  }
+  for (const key of keys) batch.delete('events', key)
 }
 
 /**
  * Assigns sequence numbers to new events. An actor's events are numbered consecutively, above those of any deleted
- * actor with the same name.
+ * actor with the same name, and above any that a discarded history has issued.
  */
 function numbered(
   batch: Batch,
-  records: Records,
+  { records, eventSequenceMin }: Environment,
   address: ActorAddress,
   events: readonly EmittedEvent[],
 ): { sequence: number; header: Headers['events']; data: string }[] {
   if (events.length === 0) return []
   const [newest] = records.range('events', { ...address.range(), reverse: true, limit: 1 })
   const startsAnew = newest === undefined || newest.header.isDeleted === true
-  const first = newest === undefined ? batch.nextSequence() : sequenceOf(newest.key) + 1
+  const previous = newest && sequenceOf(newest.key)
+  const skips = newest !== undefined && previous < eventSequenceMin
+  const first = newest === undefined || skips ? batch.nextSequence() : previous + 1
+  const opening = { ...(startsAnew && { isFirst: true as const }), ...(skips && { after: previous }) }
   return events.map(({ name, data, to }, index) => ({
     sequence: first + index,
-    header: { name, time: batch.now, to, ...(startsAnew && index === 0 && { isFirst: true as const }) },
+    header: { name, time: batch.now, to, ...(index === 0 && opening) },
     data,
   }))
 }

@@ -8,6 +8,7 @@ import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import type { ActorsConfig } from '../config.ts'
 import { type ActorName, type ActorRequest, type CallRequest, type DeleteRequest, serviceName } from '../protocol.ts'
+import type { OutputChunk } from '../protocol-clients.ts'
 import type { BatchTarget } from '../storage/batch.ts'
 import { type ActorAddress, slotOfActor } from '../storage/keys.ts'
 import type { Acknowledgements } from './acknowledgements.ts'
@@ -15,6 +16,7 @@ import type { KeyReads } from './actor-keys.ts'
 import type { CallOrder } from './call-order.ts'
 import type { Job } from './job.ts'
 import type { RecentCalls } from './recent-calls.ts'
+import type { Runs } from './runs.ts'
 
 export interface ActorObserver {
   onActivation(type: string): void
@@ -30,9 +32,12 @@ export interface Environment extends BatchTarget {
   readonly config: ActorsConfig
   readonly registry: ActorCode
   readonly observer: ActorObserver | undefined
+  /** Lower event numbers may have been issued in a history that a restore or forced recovery has discarded. */
+  readonly eventSequenceMin: number
   readonly order: CallOrder
   readonly acknowledgements: Acknowledgements
   readonly keyReads: KeyReads
+  readonly runs: Runs
   readonly recentCalls: RecentCalls
   /** Called after the write of an actor's events. */
   onEvents(actor: ActorName): void
@@ -40,7 +45,11 @@ export interface Environment extends BatchTarget {
   onDismissed(actor: ActorName, connection: string): void
   onDeadLetter(actor: ActorName, source: string, cause: Error): void
   /** Reports a chunk of a call's streamed output. `index` counts from 0 in each run of the method. */
-  onOutput(actor: ActorName, output: { readonly call: string; readonly index: number; readonly text: string }): void
+  onOutput(actor: ActorName, output: OutputChunk): void
+  /** Reports that an attempt or step which has sent output is over. */
+  onOutputEnd(actor: ActorName, attempt: string): void
+  /** Reports that a retry, which reads the output under `streamId`, has joined the call with this id. */
+  onJoined(actor: ActorName, streamId: string, call: string): void
   /** The actor's connections as the job sees them, as JSON text. */
   listConnections(address: ActorAddress, job: Job): string
   onFailure(actor: ActorName, method: string, error: OrbitError): void

@@ -23,6 +23,7 @@ import { newWaiters } from './waiters.ts'
 
 const { pageBytesMax } = actorLimits
 const pageEventsMax = 1000
+const joinedMax = 10_000
 
 const topics = {
   events: (actor: ActorName): string => labelOf(actor),
@@ -34,6 +35,8 @@ export class EventPolls {
   readonly #environment: Environment
   readonly #waiters: LongPolls<string>
   readonly #output: OutputBuffer
+  /** The call that each retry has joined, by the id under which the retry reads output. Oldest first. */
+  readonly #joined = new Map<string, string>()
 
   constructor(environment: Environment) {
     this.#environment = environment
@@ -54,7 +57,7 @@ export class EventPolls {
   }
 
   async pollOutput(request: OutputRequest): Promise<OutputReply> {
-    const topic = topics.call(request, request.call)
+    const topic = topics.call(request, this.#joined.get(request.call) ?? request.call)
     // A poll that does not wait is the call's last. Release the earlier waiting poll, which the gateway has abandoned.
     if (!request.waits) this.#waiters.wake(topic)
     else if (this.#readOutput(request).output.length === 0) await this.#waiters.wait(topic)
@@ -73,6 +76,18 @@ export class EventPolls {
     this.#waiters.wake(topics.call(actor, chunk.call))
   }
 
+  onOutputEnd(actor: ActorName, attempt: string): void {
+    this.#output.end(labelOf(actor), attempt)
+  }
+
+  /** A retry has another stream id than its call if its credentials were renewed meanwhile. */
+  onJoined(actor: ActorName, streamId: string, call: string): void {
+    if (streamId === call) return
+    this.#joined.set(streamId, call)
+    if (this.#joined.size > joinedMax) this.#joined.delete(this.#joined.keys().next().value!)
+    this.#waiters.wake(topics.call(actor, streamId))
+  }
+
   tick(): void {
     this.#output.trim(this.#environment.shard.clock.monotonic())
   }
@@ -88,17 +103,19 @@ export class EventPolls {
     if (request.mark === undefined) return { after, events, time, isGuarded }
     const label = labelOf(request)
     let eventsBefore = 0
-    const output = this.#output.after(label, request.mark).map(({ call, index, text, afterEvent }) => {
+    const output = this.#output.after(label, request.mark).map(({ afterEvent, ...chunk }) => {
       while (events[eventsBefore]?.sequence <= afterEvent) eventsBefore++
-      return { call, index, text, eventsBefore }
+      return { ...chunk, eventsBefore }
     })
     return { after, events, time, isGuarded, output, mark: this.#output.newestMark(label) }
   }
 
   #readOutput(request: OutputRequest): OutputReply {
     const label = labelOf(request)
-    const own = this.#output.after(label, request.mark).filter(({ call }) => call === request.call)
-    return { output: own.map(({ call, index, text }) => ({ call, index, text })), mark: this.#output.newestMark(label) }
+    const id = this.#joined.get(request.call) ?? request.call
+    const output = this.#output.after(label, request.mark).filter(({ call }) => call === id)
+    // The cursor passes only the call's own chunks, since a retry may poll before it has joined its call.
+    return { output, mark: output.at(-1)?.mark ?? request.mark }
   }
 
   /**
@@ -113,7 +130,7 @@ export class EventPolls {
     let bytes = 0
     for (const { key, header, text } of this.#environment.records.range('events', range)) {
       const sequence = sequenceOf(key)
-      const follows = after !== 'start' && (sequence === after + 1 || header.isFirst === true)
+      const follows = after !== 'start' && (sequence === after + 1 || header.after === after || header.isFirst === true)
       if (events.length === 0 && !follows) {
         if (header.isDeleted) continue
         if (after !== 'start') throw actorErrors.events_expired({ actor: labelOf(address), from: after })

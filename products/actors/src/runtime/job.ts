@@ -4,6 +4,10 @@ import type { OrbitError } from '@orbitkv/base'
 import type { Access } from '../code.ts'
 import type { Origin, Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
+import type { RunReceipt } from '../storage/records.ts'
+
+/** Starts the result of a job that has become a stored run, and is followed by the run's id. No value starts with it. */
+export const runMarker = '\0'
 
 /**
  * Deduplicates a job, so that it takes effect once. `find` is checked before the job runs, and again just before its
@@ -30,6 +34,8 @@ export interface Guard {
   find(): Outcome | undefined
   recordResult(batch: Batch, result: string): void
   recordFailure(batch: Batch, error: OrbitError): void
+  /** Records that a call has become a run, whose end completes the returned receipt. Other jobs just end there. */
+  recordRun?(batch: Batch, run: string): RunReceipt
 }
 
 /** A stored flag that an attempt is in progress. A new leader that finds it counts that attempt as failed. */
@@ -48,6 +54,8 @@ export interface Job {
   readonly guard?: Guard | undefined
   /** Present for a message, a reminder or `onDisconnect`: no caller waits for it, and its attempts are counted. */
   readonly mark?: AttemptMark | undefined
+  /** Present for a turn of a stored run. */
+  readonly run?: { readonly id: string; readonly version: number } | undefined
   readonly origin?: Origin | undefined
   /** The result of `authenticate`, as JSON text. */
   readonly caller?: string | undefined

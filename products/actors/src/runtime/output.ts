@@ -1,6 +1,7 @@
 /**
- * Buffers a shard's recent `ctx.stream` output, in memory only. The buffer covers the gap between two polls, and lets a
- * retry of a running call read its output from the start. When the buffer is full, the oldest output is dropped, so a
+ * Buffers a shard's recent `ctx.stream` output, in memory only. The buffer covers the gap between two polls or
+ * connections, and lets a retry or a new subscriber read a running call's output from the start.
+ * When the buffer is full, the oldest output is dropped, so a
  * slow reader never slows a method down.
  */
 
@@ -10,7 +11,7 @@ import type { OutputChunk } from '../protocol-clients.ts'
 const actorBytesMax = 4 * MiB
 const shardBytesMax = 64 * MiB
 const chunkOverheadBytes = 128
-/** How long output is kept after an actor's last chunk. */
+/** How long output is kept after an actor's last chunk, unless the method that sent it is still running. */
 const keptMs = minute
 
 export interface BufferedChunk extends OutputChunk {
@@ -21,6 +22,8 @@ export interface BufferedChunk extends OutputChunk {
 
 interface ActorOutput {
   readonly chunks: BufferedChunk[]
+  /** The attempts that have sent chunks and are not over. */
+  readonly running: Set<string | undefined>
   bytes: number
   usedAtMs: number
 }
@@ -38,22 +41,28 @@ export class OutputBuffer {
   }
 
   add(label: string, chunk: OutputChunk, afterEvent: number, nowMs: number): void {
-    const output = this.#actors.get(label) ?? { chunks: [], bytes: 0, usedAtMs: 0 }
+    const output = this.#actors.get(label) ?? { chunks: [], running: new Set(), bytes: 0, usedAtMs: 0 }
     this.#actors.delete(label)
     this.#actors.set(label, output)
     output.usedAtMs = nowMs
+    output.running.add(chunk.attempt)
     output.chunks.push({ ...chunk, afterEvent, mark: `${this.#markPrefix} ${this.#count++}` })
     this.#resize(output, bytesOf(chunk))
     while (output.bytes > actorBytesMax) this.#resize(output, -bytesOf(output.chunks.shift()!))
     if (this.#bytes > shardBytesMax) this.trim(nowMs)
   }
 
+  end(label: string, attempt: string): void {
+    this.#actors.get(label)?.running.delete(attempt)
+  }
+
   /**
    * Returns the chunks after a cursor. If the cursor's chunk was dropped, or the cursor is from another leader, it
-   * returns all the actor's buffered chunks.
+   * returns all the actor's buffered chunks. The cursor `start` selects those of the attempts in progress.
    */
   after(label: string, mark: string): BufferedChunk[] {
-    const chunks = this.#actors.get(label)?.chunks ?? []
+    const { chunks = [], running } = this.#actors.get(label) ?? {}
+    if (mark === 'start') return chunks.filter(({ attempt }) => running!.has(attempt))
     return mark === 'now' ? [] : chunks.slice(chunks.findLastIndex((chunk) => chunk.mark === mark) + 1)
   }
 
@@ -64,8 +73,9 @@ export class OutputBuffer {
   trim(nowMs: number): void {
     for (const [label, output] of this.#actors) {
       if (this.#bytes <= shardBytesMax && nowMs - output.usedAtMs < keptMs) return
-      this.#bytes -= output.bytes
       this.#actors.delete(label)
+      if (output.running.size === 0 || this.#bytes > shardBytesMax) this.#bytes -= output.bytes
+      else this.#actors.set(label, Object.assign(output, { usedAtMs: nowMs }))
     }
   }
 

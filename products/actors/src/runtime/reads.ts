@@ -14,9 +14,11 @@ import type { Activations } from './activations.ts'
 import { getKey, listKeys } from './actor-keys.ts'
 import { letterOf } from './dead-letters.ts'
 import { assertSendable, type Environment, resume } from './environment.ts'
+import { describeRuns } from './run-reads.ts'
 
 const { pageBytesMax } = actorLimits
 const inspectedMax = 100
+const inspectedStepsMax = 20
 const previewChars = 200
 
 type Rows = ViewStart['rows']
@@ -76,7 +78,9 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
     deadLetters: firstPage(letters).map(letterOf),
     details: {
       running: [...(activation?.attempts ?? [])]
-        .flatMap(({ turn }) => (turn ? { method: turn.method, durationMs: turn.elapsedMs(nowMs) } : []))
+        .flatMap(({ turn, runId: run }) =>
+          turn ? { method: turn.method, durationMs: turn.elapsedMs(nowMs), run } : [],
+        )
         .slice(0, inspectedMax),
       recentCalls: request.time === undefined ? environment.recentCalls.of(labelOf(address)) : [],
       ...storedDetails(records, address),
@@ -89,6 +93,7 @@ function storedDetails(records: Records, address: ActorAddress): Omit<ActorDetai
   const suffixOf = (key: Buffer): string => key.toString('utf8', address.prefix.length)
   const previewOf = (text: string): string => storedAsJson(text).slice(0, previewChars)
   return {
+    runs: describeRuns(records, address, inspectedMax, inspectedStepsMax),
     connectionCount: records.count('connections', address.range()),
     connections: firstPage(records.range('connections', range)).map(({ key, header, text }) => ({
       id: suffixOf(key),

@@ -10,8 +10,8 @@ import { actorErrors } from '../api/errors.ts'
 import { type Idempotency, labelOf, type Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { ActorAddress } from '../storage/keys.ts'
-import type { Records } from '../storage/records.ts'
-import type { Guard, Job } from './job.ts'
+import type { Records, RunReceipt } from '../storage/records.ts'
+import { type Guard, type Job, runMarker } from './job.ts'
 
 /** 132 bits of SHA-256. */
 export function digest(text: string): string {
@@ -47,15 +47,22 @@ export class Receipt implements Guard {
   find(): Outcome | undefined {
     const stored = this.#records.get('receipts', this.#key)
     if (stored === undefined) return undefined
-    const { fingerprint, error } = stored.header
+    const { fingerprint, error, run } = stored.header
     // A receipt from before an upgrade, or from before the type had `callerId`, names the whole caller.
     const isSame = fingerprint === this.fingerprint || fingerprint === fingerprintOf(this.#job, this.#job.caller)
-    if (isSame) return error === undefined ? { result: stored.text } : { error }
+    if (isSame) return error === undefined ? { result: run === undefined ? stored.text : runMarker + run } : { error }
     return { error: toPlainError(actorErrors.idempotency_mismatch({ actor: labelOf(this.#address) })) }
   }
 
   recordResult(batch: Batch, result: string): void {
     batch.put('receipts', this.#key, { fingerprint: this.fingerprint }, result, this.retainMs)
+  }
+
+  /** The receipt does not expire while the run lasts. */
+  recordRun(batch: Batch, run: string): RunReceipt {
+    const { identity, fingerprint, retainMs } = this
+    batch.put('receipts', this.#key, { fingerprint, run })
+    return { identity, fingerprint, retainMs, owner: this.#job.owner }
   }
 
   /**

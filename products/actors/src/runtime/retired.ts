@@ -40,7 +40,7 @@ function purgeActors(environment: Environment, type: string): PurgeReply {
   const addresses = keys.map((key) => new ActorAddress({ type, id: key.toString('utf8', type.length + 1) }))
   // Reads after the first write would block, so a batch for each actor is built first, for the sake of its loads.
   if (environment.owner.mayMiss)
-    gather(keys.length, (index) => deleteActor(new Batch(environment), records, addresses[index], undefined))
+    gather(keys.length, (index) => deleteActor(new Batch(environment), environment, addresses[index], undefined))
   let actors = 0
   for (const [index, key] of keys.entries()) {
     const address = addresses[index]
@@ -48,7 +48,7 @@ function purgeActors(environment: Environment, type: string): PurgeReply {
     // After a split, the index of actors may still list actors that moved to the other shard.
     if (records.has('states', address.prefix)) actors++
     else batch.unindex(directoryKeyspace, key)
-    deleteActor(batch, records, address, undefined)
+    deleteActor(batch, environment, address, undefined)
     batch.write()
   }
   return { actors, messages: 0, cursor: keys.length === actorsPerStep ? '' : '00' }

@@ -1,11 +1,14 @@
 /** The actor service of one shard. It runs on the leader only and is rebuilt from the store at every leader change. */
 
+import { readHistories } from '@orbitkv/engine'
 import { fromPlainError } from '@orbitkv/routing'
 import { loadAndRun, type Service, type ServiceDefinition, type Shard, type Sweep } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
+import { requestMethod } from '../hosted-type.ts'
 import {
+  type ActorName,
   type ActorRequest,
   type CallRequest,
   type CancelRequest,
@@ -15,7 +18,7 @@ import {
 } from '../protocol.ts'
 import type { EventsReply, EventsRequest } from '../protocol-clients.ts'
 import { eraseSome } from '../storage/erasure.ts'
-import { ActorAddress, dueKeyOf, dueKeyspace, keyspaces, parseDueKey } from '../storage/keys.ts'
+import { ActorAddress, dueKeyOf, dueKeyspace, keyspaces, parseDueKey, sequencesPerRevision } from '../storage/keys.ts'
 import { Records } from '../storage/records.ts'
 import { sweepIndexes } from '../storage/sweep.ts'
 import { Acknowledgements, acknowledge } from './acknowledgements.ts'
@@ -27,13 +30,14 @@ import { Connections, listConnections } from './connections.ts'
 import { listDeadLetters, settleDeadLetter } from './dead-letters.ts'
 import { type ActorObserver, type Environment, resume } from './environment.ts'
 import { EventPolls } from './events.ts'
-import type { Job } from './job.ts'
+import { type Job, runMarker } from './job.ts'
 import { deliverChannel, isPending, receive } from './messages.ts'
 import { inspect, query } from './reads.ts'
 import { digest, Receipt } from './receipt.ts'
 import { RecentCalls } from './recent-calls.ts'
 import { Firing } from './reminders.ts'
 import { census, purge } from './retired.ts'
+import { Runs } from './runs.ts'
 import { Scheduler } from './scheduler.ts'
 
 /** Runs a call within a span. `run` gets the request with that span's context as its `traceparent`. */
@@ -93,6 +97,7 @@ const restartableKinds = new Set([
   'purge',
   'acknowledge',
   'pending',
+  'run',
 ])
 
 export class ActorService implements Service<ActorRequest> {
@@ -103,6 +108,7 @@ export class ActorService implements Service<ActorRequest> {
   readonly #connections: Connections
   readonly #order: CallOrder
   readonly #polls: EventPolls
+  readonly #runs: Runs
   readonly #scheduler: Scheduler
   readonly #trace: TraceCall | undefined
 
@@ -117,22 +123,29 @@ export class ActorService implements Service<ActorRequest> {
     let keys = 0
     const order = (): CallOrder => this.#order
     const acknowledgements = (): Acknowledgements => this.#acknowledgements
+    const runs = (): Runs => this.#runs
     const environment: Environment = {
       ...options,
       shard,
       owner,
       records: new Records(owner),
+      eventSequenceMin: (readHistories(owner).at(-1)?.revision ?? 0) * sequencesPerRevision,
       get order() {
         return order()
       },
       get acknowledgements() {
         return acknowledgements()
       },
+      get runs() {
+        return runs()
+      },
       keyReads: new KeyReads(),
       onScheduled: (dueKey) => this.#scheduler.onScheduled(dueKey),
       onEvents: (actor) => this.#polls.onEvents(actor),
       onDismissed: (actor, connection) => this.#connections.dismiss(actor, connection),
       onOutput: (actor, chunk) => this.#polls.onOutput(actor, chunk),
+      onOutputEnd: (actor, attempt) => this.#polls.onOutputEnd(actor, attempt),
+      onJoined: (actor, streamId, call) => this.#polls.onJoined(actor, streamId, call),
       listConnections: (address, job) => listConnections(environment, address, job),
       onFailure({ type, id }, method, error) {
         const { registry, onFailure } = options
@@ -156,8 +169,10 @@ export class ActorService implements Service<ActorRequest> {
     this.#admission = new Admission(environment)
     this.#connections = new Connections(this.#activations)
     this.#polls = new EventPolls(environment)
+    this.#runs = new Runs(this.#activations)
     this.#scheduler = new Scheduler(environment, async (key, stored) => {
-      const { reminder, isErasure } = stored.header
+      const { reminder, isErasure, run } = stored.header
+      if (run !== undefined) return this.#runs.fire(ActorAddress.parse(key).address, run, stored.header)
       if (isErasure) {
         await loadAndRun(shard, () => eraseSome(environment, ActorAddress.parse(key).address))
         return 'done'
@@ -207,7 +222,9 @@ export class ActorService implements Service<ActorRequest> {
         return listDeadLetters(this.#environment, request)
       case 'resend':
       case 'drop':
-        return settleDeadLetter(this.#environment, request)
+        return this.#runs.settleLetter(request) || settleDeadLetter(this.#environment, request)
+      case 'run':
+        return this.#runs.manage(request)
       case 'census':
         return census(this.#environment)
       case 'purge':
@@ -222,7 +239,7 @@ export class ActorService implements Service<ActorRequest> {
 
   /** Calls keep their order in the mailbox, which these requests do not enter. */
   orderOf(request: ActorRequest): string | undefined {
-    return request.kind === 'resend' || request.kind === 'drop' ? labelOf(request) : undefined
+    return ['resend', 'drop', 'run'].includes(request.kind) ? labelOf(request as ActorName) : undefined
   }
 
   /** Whether nothing is running, being delivered or due. */
@@ -269,6 +286,8 @@ export class ActorService implements Service<ActorRequest> {
     this.#scheduler.stop()
     this.#connections.stop()
     this.#polls.wakeAll()
+    // A method in progress may wait for a run, which would not continue here.
+    this.#runs.stop()
     await this.#activations.drain()
     await shard.commit().catch((error: unknown) => shard.reportError(error))
   }
@@ -277,6 +296,7 @@ export class ActorService implements Service<ActorRequest> {
     this.#scheduler.stop()
     this.#connections.stop()
     this.#order.stop()
+    this.#runs.stop()
     this.#polls.wakeAll()
     this.#activations.stop(this.#environment.shard.signal.reason)
   }
@@ -304,7 +324,7 @@ export class ActorService implements Service<ActorRequest> {
     const { method, args, origin, streamId, traceparent } = request
     const isConnected = request.connection !== undefined && this.#connections.has(request, request.connection)
     const connection = isConnected ? request.connection : undefined
-    const access = origin === undefined ? 'call' : undefined
+    const access = origin === undefined && method !== requestMethod ? 'call' : undefined
     const predecessor = request.after === undefined ? undefined : digest(request.after)
     const job: Job = {
       kind: 'method',
@@ -323,9 +343,11 @@ export class ActorService implements Service<ActorRequest> {
     return this.#order.after(request, predecessor, () => this.#submit(request, job))
   }
 
-  #cancel(request: CancelRequest, caller: string | undefined): boolean {
+  #cancel(request: CancelRequest, caller: string | undefined): boolean | Promise<boolean> {
     const identity = digest(request.idempotency.key)
-    return this.#activations.find(request)?.cancel(identity, this.#ownerOf(request, caller)) ?? false
+    const owner = this.#ownerOf(request, caller)
+    if (this.#activations.find(request)?.cancel(identity, owner)) return true
+    return loadAndRun(this.#environment.shard, () => this.#runs.cancelCall(new ActorAddress(request), identity, owner))
   }
 
   #ownerOf({ type, idempotency }: CallRequest | CancelRequest, caller: string | undefined): string | undefined {
@@ -341,7 +363,13 @@ export class ActorService implements Service<ActorRequest> {
       return guard === undefined ? job : { ...job, guard }
     })
     if (guard !== undefined) this.#order.onArrival(guard.identity)
-    return result
+    const follow = (text: string): string | Promise<string> => {
+      if (text[0] !== runMarker) return text
+      const run = text.slice(runMarker.length)
+      if (job.streamId !== undefined) this.#polls.onJoined(request, job.streamId, run)
+      return this.#runs.resultOf(new ActorAddress(request), run, guard)
+    }
+    return typeof result === 'string' ? follow(result) : result.then(follow)
   }
 }
 

@@ -7,11 +7,16 @@
  */
 
 import { hasCode } from '@orbitkv/base'
+import { load } from '@orbitkv/engine'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
+import type { RunSummary } from '../api/types.ts'
 import type {
+  Checkpoint,
+  Continuation,
   Instance,
+  JournalEntry,
   KeyEntry,
   KeyRange,
   OutgoingMessage,
@@ -24,11 +29,14 @@ import type {
 import type { HostedType } from '../hosted-type.ts'
 import { type ActorName, type CallRequest, type Idempotency, labelOf } from '../protocol.ts'
 import type { Activation } from './activation.ts'
-import { getKey, listKeys, readReminders } from './actor-keys.ts'
+import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
 import { assertSendable, type Environment, hasFormat4, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
 import { digest } from './receipt.ts'
+import { describeRuns } from './run-reads.ts'
+import { readJournal } from './stored-run.ts'
+import { Parked, writeCheckpoint } from './writes.ts'
 
 /**
  * Added to a nested call's timeout, so that the calling method's own deadline expires first and gives a clearer error.
@@ -46,10 +54,13 @@ export class Turn implements TurnHost {
   wasSuspended = false
   /** Whether it started before its module was replaced. */
   wasCurrent = true
+  /** How many checkpoints it has written. */
+  checkpoints = 0
   readonly #attempt: Attempt
   readonly #activation: Activation
   readonly #environment: Environment
   readonly #job: Job
+  #instance: Instance | undefined
   #running: RunningTurn | undefined
   #isEnded = false
   #runningMs = 0
@@ -57,7 +68,13 @@ export class Turn implements TurnHost {
   #startedMs = 0
   /** The activation's write count when the turn was last suspended, to detect writes by other calls. */
   #writes = 0
-  #outputs = 0
+  /** The output since the last checkpoint. */
+  #output: { readonly attempt: string; count: number } | undefined
+  #journal: JournalEntry[] | undefined
+  /** For a stored run: the number of entries that it has reached, and the step that is running. */
+  #entries = 0
+  #step: string | undefined
+  #isAtCheckpoint = false
   /** How many times each distinct nested call has been made, so that identical calls get different idempotency keys. */
   #nestedCounts: Map<string, number> | undefined
   /** The nested calls whose replies are kept for long, until this turn has committed. */
@@ -72,14 +89,24 @@ export class Turn implements TurnHost {
     this.#job = job
   }
 
+  get isOutdated(): boolean {
+    return this.#instance?.status !== 'current'
+  }
+
   get isReentrant(): boolean {
     return this.#job.kind === 'method' && this.type.isReentrant(this.method)
   }
 
   run(instance: Instance, stored: StoredState | undefined): TurnResult | RunningTurn {
     const { kind, method, args, caller, connection, access } = this.#job
-    this.wasCurrent = instance.status === 'current'
-    const started = instance.run({ isHook: kind === 'hook', method, args, caller, connection, access, stored }, this)
+    const run = this.#job.run && { ...this.#job.run, journal: this.#journal! }
+    this.#journal = undefined
+    this.#instance = instance
+    this.wasCurrent = !this.isOutdated
+    const started = instance.run(
+      { isHook: kind === 'hook', method, args, caller, connection, access, stored, run },
+      this,
+    )
     if ('finished' in started) {
       this.#running = started
       this.#startedMs = this.#checkedAtMs = this.#environment.shard.clock.monotonic()
@@ -92,7 +119,7 @@ export class Turn implements TurnHost {
    * code.
    */
   runningMs(nowMs: number): number {
-    if (this.#running?.isHeldUp === false) this.#runningMs += nowMs - this.#checkedAtMs
+    if (this.#running?.isHeldUp === false && !this.#isAtCheckpoint) this.#runningMs += nowMs - this.#checkedAtMs
     this.#checkedAtMs = nowMs
     return this.#runningMs
   }
@@ -105,6 +132,7 @@ export class Turn implements TurnHost {
   end(reason?: unknown): void {
     if (!this.#isEnded && reason !== undefined) this.#running?.abort(reason)
     this.#isEnded = true
+    this.#endOutput()
   }
 
   now(): number {
@@ -144,8 +172,37 @@ export class Turn implements TurnHost {
       this.#attempt.abort(error)
       return
     }
-    const output = { call: this.#job.streamId ?? digest(this.#attempt.identity), index: this.#outputs++, text }
+    this.#output ??= { attempt: digest(this.#environment.uniqueKey()), count: 0 }
+    const { attempt } = this.#output
+    const output = { call: this.runId(), attempt, step: this.#step, index: this.#output.count++, text }
     this.#environment.onOutput(this.#activation.address, output)
+  }
+
+  runId(): string {
+    return this.#attempt.runId
+  }
+
+  runs(): RunSummary[] {
+    this.#enter()
+    const runs = describeRuns(this.#environment.records, this.#activation.address, actorLimits.runsMax, 1)
+    return runs.map(({ steps: _, ...summary }) => summary)
+  }
+
+  async loadKeys(reads: readonly (string | KeyRange)[]): Promise<void> {
+    this.#enter()
+    await load(reads.length, (index) => readKeys(this.#environment.records, this.#activation.address, reads[index]))
+  }
+
+  async checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
+    this.#isAtCheckpoint = true
+    try {
+      return await this.#passCheckpoint(checkpoint)
+    } catch (error) {
+      if (!this.#isEnded) this.#attempt.abort(error)
+      return undefined
+    } finally {
+      this.#isAtCheckpoint = false
+    }
   }
 
   async call({ target, method, args }: OutgoingMessage): Promise<string> {
@@ -217,9 +274,53 @@ export class Turn implements TurnHost {
     return stored && { version: stored.header, text: stored.text }
   }
 
+  readJournal(): void {
+    this.#journal = readJournal(this.#environment.records, this.#activation.address, this.runId())
+    this.#entries = this.#journal.length
+  }
+
+  async #passCheckpoint(checkpoint: Checkpoint): Promise<Continuation> {
+    const { shard } = this.#environment
+    const { next } = checkpoint
+    const written = await loadAndRun(shard, () => {
+      this.#enter()
+      if (this.#attempt.isAborted) throw this.#ended
+      const continuation = writeCheckpoint(this.#attempt, this, checkpoint)
+      this.checkpoints++
+      // Abort in the step of the write, so that nothing is taken for a failure of the turn after it.
+      if (continuation instanceof Parked) this.#attempt.abort(continuation)
+      return continuation
+    })
+    if (written instanceof Parked) throw written
+    this.#endOutput()
+    this.#runningMs = 0
+    this.#nestedCounts = undefined
+    this.#entries = next === undefined ? this.#entries : next.index + 1
+    this.#step = written.outcome === undefined ? next?.name : undefined
+    if (this.#step !== undefined) {
+      // The step may act outside, so its start must be committed. Meanwhile other calls have their turn.
+      this.suspend()
+      await shard.commit()
+      await this.resume()
+    }
+    return loadAndRun(shard, () => {
+      this.#enter()
+      return { ...written, stored: this.readState() }
+    })
+  }
+
+  #endOutput(): void {
+    if (this.#output !== undefined) this.#environment.onOutputEnd(this.#activation.address, this.#output.attempt)
+    this.#output = undefined
+  }
+
+  get #ended(): Error {
+    return actorErrors.call_ended({ actor: this.#activation.label, method: this.method })
+  }
+
   /** Call before each use of the store on behalf of the user's code. */
   #enter(): void {
-    if (this.#isEnded) throw actorErrors.call_ended({ actor: this.#activation.label, method: this.method })
+    if (this.#isEnded) throw this.#ended
     resume(this.#environment)
   }
 
@@ -236,7 +337,8 @@ export class Turn implements TurnHost {
     // A job without a guard is never rerun after a nested call. Only a cluster's router can then repeat the nested
     // call, so a standalone store (epoch 0) needs no key.
     if (guard === undefined) return shard.epoch === 0 ? undefined : { key: uniqueKey(), retainMs, isAutomatic: true }
-    const name = digest(call)
+    // A replay skips the calls before its last entry, so each stretch of a run counts its own.
+    const name = digest(this.#job.run === undefined ? call : `${this.#entries} ${this.#step !== undefined} ${call}`)
     this.#nestedCounts ??= new Map()
     const count = (this.#nestedCounts.get(name) ?? 0) + 1
     this.#nestedCounts.set(name, count)

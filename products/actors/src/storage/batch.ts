@@ -31,6 +31,7 @@ interface TimerChange {
 const formats: Readonly<Record<number, { readonly clusterVersion: number; readonly what: string }>> = {
   2: { clusterVersion: clusterVersions.second, what: 'a value of the codec, or an event for one connection,' },
   3: { clusterVersion: clusterVersions.third, what: 'a value with bytes, or ctx.disconnect,' },
+  4: { clusterVersion: clusterVersions.fourth, what: 'a run' },
 }
 const empty = new Uint8Array(0)
 
@@ -65,12 +66,12 @@ export class Batch {
   }
 
   put<Name extends Table>(table: Name, key: Buffer, header: Headers[Name], text = '', ttlMs?: number): void {
-    const format = formatOf(header, text)
+    const format = formatOf(table, header, text)
     if (format > 1 && this.clusterVersion < formats[format].clusterVersion) {
       throw actorErrors.not_upgraded({ what: formats[format].what })
     }
     const options = ttlMs === undefined ? undefined : { expiresAt: this.now + ttlMs }
-    this.#changes.push(putChange(keyspaces[table], key, encodeRecord(header, text), options))
+    this.#changes.push(putChange(keyspaces[table], key, encodeRecord(format, header, text), options))
   }
 
   delete(table: Table, key: Buffer): void {

@@ -20,16 +20,21 @@ export const keyspaces = {
   events: 358,
   deadLetters: 359,
   connections: 362,
+  runs: 363,
+  steps: 364,
+  observations: 365,
+  signals: 366,
 } as const
 /** The index of actors. It has the key `type 00 id` for every actor that has a stored state. */
 export const directoryKeyspace = 360
 /** The index of timers by due time. It has the key `u64 time | timer key` for every timer. */
 export const dueKeyspace = 361
 
-/** The first byte of a timer key's suffix, for a reminder, a channel of messages to one receiver, or an erasure. */
+/** The first byte of a timer key's suffix, for a reminder, a channel of messages to one receiver, an erasure or a run. */
 export const reminderTag = 'r'
 export const channelTag = 'm'
 export const erasureTag = 'e'
+export const runTag = 'w'
 /** Starts the suffix of the receipt that records why an actor ended a connection. No digest has a space. */
 export const dismissalTag = 'dismissed '
 

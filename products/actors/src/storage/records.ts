@@ -1,5 +1,5 @@
 /**
- * Encodes and reads the values of actor records. Spec: docs/formats/actors-v1.md to actors-v3.md
+ * Encodes and reads the values of actor records. Spec: docs/formats/actors-v1.md to actors-v4.md
  *
  *   u8 format | header as JSON | 0a | the user's value as JSON, or nothing
  */
@@ -9,12 +9,14 @@ import { type At, engineErrors, type Range, type RecordView } from '@orbitkv/eng
 import type { PlainError } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
 import { bytesMarker } from '../api/bytes.ts'
-import { disconnectEvent } from '../code.ts'
+import type { StepInfo } from '../api/types.ts'
+import { disconnectEvent, type Observations } from '../code.ts'
 import { keyspaces } from './keys.ts'
 
-const formatMax = 3
+/** The tables that exist only in format 4. Timers and receipts may have that format too, and other records at most 3. */
+const runTables: ReadonlySet<string> = new Set(['runs', 'steps', 'observations', 'signals'])
 
-/** A reminder, the next delivery of the messages from one sender to one receiver, or an erasure of keys. */
+/** A reminder, the next delivery of the messages from one sender to one receiver, an erasure of keys, or a run. */
 export interface Timer {
   /** Its time in the due index. */
   readonly dueAt: number
@@ -22,6 +24,8 @@ export interface Timer {
   readonly delays: number
   readonly reminder?: Reminder
   readonly isErasure?: true
+  /** The id of the run that it continues, or deletes if that has failed. */
+  readonly run?: string
   /** Set while an attempt to fire the reminder is in progress, so that a new leader counts that attempt as failed. */
   readonly isRunning?: true
 }
@@ -40,6 +44,40 @@ export interface Reminder {
   readonly attempts: number
 }
 
+export interface Run {
+  /** Distinguishes the run from an earlier one with the same id. */
+  readonly sequence: number
+  readonly method: string
+  readonly version: number
+  readonly startedAt: number
+  readonly caller?: string | undefined
+  readonly connection?: string | undefined
+  /** The receipt that gets the outcome, if the run began as a call with an idempotency key. */
+  readonly receipt?: RunReceipt | undefined
+  readonly stepCount: number
+  readonly journalBytes: number
+  /** How often it was interrupted outside a step, since its last checkpoint. */
+  readonly interruptions: number
+  readonly isRunning?: true | undefined
+  /** The run has been cancelled, and its method has not been told yet. */
+  readonly isCancelled?: true | undefined
+  /** Why the run has failed, and the id of its dead letter. */
+  readonly failure?: { readonly message: string; readonly letter: number } | undefined
+}
+
+export interface RunReceipt {
+  readonly identity: string
+  readonly fingerprint: string
+  readonly retainMs: number
+  readonly owner?: string | undefined
+}
+
+export interface Step extends Omit<StepInfo, 'error' | 'preview'> {
+  readonly attemptsMax?: number | undefined
+  readonly isOnce?: boolean | undefined
+  readonly error?: PlainError | undefined
+}
+
 export interface Headers {
   /** The state's version. */
   readonly states: number
@@ -51,7 +89,12 @@ export interface Headers {
    * and whether an attempt is in progress.
    */
   readonly inbox: { readonly sequence: number; readonly attempts: number; readonly isRunning?: true }
-  readonly receipts: { readonly fingerprint: string; readonly error?: PlainError }
+  readonly receipts: { readonly fingerprint: string; readonly error?: PlainError; readonly run?: string }
+  readonly runs: Run
+  readonly steps: Step
+  /** `version` is that of the state in the payload, if there is one. */
+  readonly observations: { readonly version?: number | undefined; readonly calls: Observations['calls'] }
+  readonly signals: { readonly time: number }
   readonly events: {
     readonly name: string
     readonly time: number
@@ -60,6 +103,8 @@ export interface Headers {
      * events.
      */
     readonly isFirst?: true
+    /** The number of the previous event, if a restore or forced recovery lies between them. */
+    readonly after?: number
     /** The only connection that receives it. */
     readonly to?: string | undefined
     /** The actor has been deleted. The event expires soon, and is delivered only to existing subscribers. */
@@ -89,16 +134,17 @@ export interface Stored<Name extends Table> {
 
 /**
  * Returns the lowest format version whose readers understand the record. A superjson value or an event for one
- * connection needs 2, and bytes, an erasure or the event that ends a connection need 3.
+ * connection needs 2, and bytes, an erasure or the event that ends a connection need 3. Runs need 4.
  */
-export function formatOf(header: Headers[Table], text: string): number {
-  const { name, to, isErasure } = (header ?? {}) as Partial<Headers['events'] & Timer>
+export function formatOf(table: Table, header: Headers[Table], text: string): number {
+  const { name, to, isErasure, run } = (header ?? {}) as Partial<Headers['events'] & Timer>
+  if (run !== undefined || runTables.has(table)) return 4
   if (text[0] === bytesMarker || isErasure || name === disconnectEvent) return 3
   return text[0] === '~' || to !== undefined ? 2 : 1
 }
 
-export function encodeRecord(header: Headers[Table], text: string): Buffer {
-  return Buffer.from(`${String.fromCharCode(formatOf(header, text))}${JSON.stringify(header)}\n${text}`)
+export function encodeRecord(format: number, header: Headers[Table], text: string): Buffer {
+  return Buffer.from(`${String.fromCharCode(format)}${JSON.stringify(header)}\n${text}`)
 }
 
 /** Reads the newest state of a shard, or the one at a revision. */
@@ -113,7 +159,7 @@ export class Records {
 
   get<Name extends Table>(table: Name, key: Buffer): Stored<Name> | undefined {
     const record = this.#find(table, key)
-    return record && decodeRecord(record)
+    return record && decodeRecord(table, record)
   }
 
   has(table: Table, key: Buffer): boolean {
@@ -122,7 +168,7 @@ export class Records {
 
   *range<Name extends Table>(table: Name, range: Range): Iterable<Stored<Name> & { readonly key: Buffer }> {
     for (const record of this.#owner.range(keyspaces[table], { ...range, ...this.#state })) {
-      yield { ...decodeRecord<Name>(record), key: keyOf(record) }
+      yield { ...decodeRecord(table, record), key: keyOf(record) }
     }
   }
 
@@ -144,7 +190,8 @@ export function keyOf({ bytes, keyStart, keyBytes }: RecordView): Buffer {
   return Buffer.from(bytes.subarray(keyStart, keyStart + keyBytes))
 }
 
-function decodeRecord<Name extends Table>({ bytes, valueStart, valueBytes }: RecordView): Stored<Name> {
+function decodeRecord<Name extends Table>(table: Name, { bytes, valueStart, valueBytes }: RecordView): Stored<Name> {
+  const formatMax = table === 'timers' || table === 'receipts' || runTables.has(table) ? 4 : 3
   if (bytes[valueStart] < 1 || bytes[valueStart] > formatMax) {
     throw engineErrors.newer_format({ path: 'an actor record', found: bytes[valueStart], known: formatMax })
   }

@@ -3,10 +3,21 @@
  * permission to call an actor does not grant any of them.
  */
 
-import type { ActorGateway, DeadLetterName, TypeInfo } from '@orbitkv/actors'
+import { type ActorGateway, type DeadLetterName, type RunName, type TypeInfo, unpackBytes } from '@orbitkv/actors'
 import { type ApiRequest, fields, type Route, route } from '@orbitkv/http'
+import {
+  authorized,
+  bytes,
+  callOptionsOf,
+  idempotencyHeader,
+  keyOf,
+  optionalText,
+  statuses,
+  textOf,
+  typesReply,
+  writeQuery,
+} from '@orbitkv/http/actors'
 import * as v from 'valibot'
-import { authorized, keyOf, optionalText, statuses, textOf, typesReply } from './requests.ts'
 
 const allActors = Buffer.from('actor:')
 const found = v.object({ found: v.boolean() })
@@ -62,6 +73,58 @@ export function deadLetterRoutes({ deadLetters }: ActorGateway): Route[] {
   ]
 }
 
+export function runRoutes(gateway: ActorGateway): Route[] {
+  const path = '/v1/runs/{type}/{id}/{run}'
+  const changing = {
+    method: 'POST',
+    query: writeQuery,
+    headers: idempotencyHeader,
+    isAudited: true,
+    reply: found,
+    statuses,
+  } as const
+  async function change(
+    request: Parameters<typeof callOptionsOf>[0],
+    action: Parameters<ActorGateway['manageRun']>[1],
+  ): Promise<{ json: { found: boolean } }> {
+    authorized(request, 'orbit.actor', 'write')
+    return { json: { found: await gateway.manageRun(runOf(request, 'del'), action, callOptionsOf(request)) } }
+  }
+  return [
+    route({
+      method: 'GET',
+      path,
+      name: 'getRun',
+      summary: 'Show the steps of a run, and what it waits for',
+      reply: v.object({ run: v.optional(v.object({ id: v.string(), method: v.string(), status: v.string() })) }),
+      statuses,
+      handle: async (request) => ({ json: { run: await gateway.runs.get(runOf(request, 'get')) } }),
+    }),
+    route({
+      ...changing,
+      path: `${path}/signal`,
+      name: 'signalRun',
+      summary: 'Send a signal to a run',
+      body: v.strictObject({ name: v.string(), value: v.optional(v.unknown()), bytes }),
+      handle: (request) => change(request, unpackBytes(request.body)),
+    }),
+    route({
+      ...changing,
+      path: `${path}/cancel`,
+      name: 'cancelRun',
+      summary: 'Cancel a run',
+      handle: (request) => change(request, 'cancel'),
+    }),
+    route({
+      ...changing,
+      path: `${path}/retry`,
+      name: 'retryRun',
+      summary: 'Continue a failed run',
+      handle: (request) => change(request, 'retry'),
+    }),
+  ]
+}
+
 /** The routes that manage the actor module and its types. `reload` replaces the module in every worker of this node. */
 export function deploymentRoutes(gateway: ActorGateway, reload: () => Promise<TypeInfo[]>): Route[] {
   return [
@@ -106,6 +169,11 @@ export function deploymentRoutes(gateway: ActorGateway, reload: () => Promise<Ty
       },
     }),
   ]
+}
+
+function runOf(request: ApiRequest, command: 'get' | 'del'): RunName {
+  const { type, id } = authorized(request, command, command === 'get' ? 'read' : 'write')
+  return { type, actor: id, id: textOf(request, 'run') }
 }
 
 function letterOf(request: ApiRequest): DeadLetterName {

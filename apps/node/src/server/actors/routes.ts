@@ -1,17 +1,17 @@
 /**
- * The HTTP routes of actors. This file has those that read and delete actors; requests.ts explains how ACL rules apply.
+ * The HTTP routes of actors. This file has those that read and delete actors. serve/http/src/actors has
+ * those that call them, and explains how ACL rules apply.
  */
 
 import { type ActorGateway, actorLimits, packBytes, type TypeInfo, unpackBytes } from '@orbitkv/actors'
 import { type ApiRequest, fields, type Route, route } from '@orbitkv/http'
-import * as v from 'valibot'
-import { deadLetterRoutes, deploymentRoutes } from './admin-routes.ts'
-import { callRoutes, followRoutes } from './call-routes.ts'
 import {
   args,
   authorized,
   bytes,
   callOptionsOf,
+  callRoutes,
+  followRoutes,
   idempotencyHeader,
   keyOf,
   names,
@@ -19,8 +19,11 @@ import {
   statuses,
   textOf,
   typesReply,
+  webhookRoutes,
   writeQuery,
-} from './requests.ts'
+} from '@orbitkv/http/actors'
+import * as v from 'valibot'
+import { deadLetterRoutes, deploymentRoutes, runRoutes } from './admin-routes.ts'
 
 const timeMax = 8.64e15
 const pageOf = <Row extends v.GenericSchema>(row: Row) => v.object({ actors: v.array(row), cursor: optionalText })
@@ -32,6 +35,8 @@ export function actorRoutes(gateway: ActorGateway, { reload }: { reload(): Promi
     ...callRoutes(gateway),
     ...followRoutes(gateway),
     ...deadLetterRoutes(gateway),
+    ...webhookRoutes(gateway, 'server'),
+    ...runRoutes(gateway),
     ...deploymentRoutes(gateway, reload),
   ]
 }

@@ -41,7 +41,7 @@ export function fixedSource(owner: ShardOwner, keyspace: number): Source {
     return { keyspace, kind: database === 0 ? 'keys' : `db${database}`, root: '' }
   }
   if (keyspace === etcdKeyspace) return { keyspace, kind: 'etcd', root: '' }
-  if (isIn(352, 362)) return { keyspace, kind: 'actors', nameOf: (key) => actorOf(key, actorOffsets[keyspace] ?? 2) }
+  if (isIn(352, 366)) return { keyspace, kind: 'actors', nameOf: (key) => actorOf(key, actorOffsets[keyspace] ?? 2) }
   if (isIn(386, 393)) return { keyspace, kind: 'orders', nameOf: (key) => [`orders:${instrumentOf(owner, key)}`, ''] }
   if (keyspace === 32 || isIn(81, 95)) return { keyspace, kind: 'elements' }
   return { keyspace, kind: keyspace === expiryKeyspace ? 'expiry' : 'internal' }

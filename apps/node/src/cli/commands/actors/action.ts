@@ -27,3 +27,16 @@ export function tableOf(rows: readonly (readonly (string | number)[])[]): string
 export function printable(text: string): string {
   return escapeBytes(Buffer.from(text))
 }
+
+/** Parses JSON or plain text. A malformed object, array or string is rejected instead of being passed as text. */
+export function parseArgument(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch (error) {
+    if (!/^\s*["[{]/.test(text)) return text
+    throw actorErrors.bad_argument(
+      { name: 'an ARG that starts with a quote or bracket', expected: 'valid JSON' },
+      error,
+    )
+  }
+}

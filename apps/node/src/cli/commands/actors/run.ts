@@ -7,9 +7,10 @@ import { counted } from '../../../text.ts'
 import { connectOptions } from '../../connect-options.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { type Action, type Outcome, printable, required, tableOf } from './action.ts'
+import { type Action, type Outcome, parseArgument, printable, required, tableOf } from './action.ts'
 import { defaultUrl } from './command.ts'
 import { deadLetters, purge, reload, settle } from './repair.ts'
+import { changeRun, showRun, summaryOf } from './runs.ts'
 
 const actions: Readonly<Record<string, Action>> = {
   list,
@@ -18,6 +19,10 @@ const actions: Readonly<Record<string, Action>> = {
   'dead-letters': deadLetters,
   resend: settle('resend'),
   drop: settle('drop'),
+  run: showRun,
+  signal: changeRun('signal'),
+  cancel: changeRun('cancel'),
+  retry: changeRun('retry'),
   reload,
   purge,
 }
@@ -87,10 +92,11 @@ function rowsOf(info: ActorInfo): (string | number)[][] {
     ['keys', info.keys],
     ['mailbox', info.mailbox],
     ['outbox', info.outbox],
-    ...(details?.running ?? []).map(({ method, durationMs }) => [
+    ...(details?.running ?? []).map(({ method, durationMs, run }) => [
       'running',
-      `${method} for ${Math.round(durationMs)} ms`,
+      `${method} for ${Math.round(durationMs)} ms${run === undefined ? '' : `, as run ${run}`}`,
     ]),
+    ...(details?.runs ?? []).map((run) => ['run', summaryOf(run)]),
     ...(details?.connections ?? []).map(({ caller, since }) => [
       'connection',
       `${JSON.stringify(caller ?? null)} since ${time(since)}`,
@@ -107,19 +113,6 @@ function rowsOf(info: ActorInfo): (string | number)[][] {
       `${time(letter.time)} ${letter.source}: ${letter.error.message}`,
     ]),
   ]
-}
-
-/** Parses JSON or plain text. A malformed object, array or string is rejected instead of being passed as text. */
-function parseArgument(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch (error) {
-    if (!/^\s*["[{]/.test(text)) return text
-    throw actorErrors.bad_argument(
-      { name: 'an ARG that starts with a quote or bracket', expected: 'valid JSON' },
-      error,
-    )
-  }
 }
 
 /** JSON with control and bidirectional characters escaped, so that it is safe to print to a terminal. */

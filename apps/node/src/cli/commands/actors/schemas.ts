@@ -33,7 +33,7 @@ export const actorSchemas = {
       lease: optional('object', 'While it is active: node, shard, epoch, grantedAt and expiresAt.'),
       reminders: field('any', 'The first 100 reminders.'),
       deadLetters: field('any', 'The newest 100 dead letters.'),
-      details: optional('any', 'running, connectionCount, connections, keys, outbox and recentCalls.'),
+      details: optional('any', 'running, runs, connectionCount, connections, keys, outbox and recentCalls.'),
     },
   },
   actorsCall: {
@@ -53,6 +53,16 @@ export const actorSchemas = {
     name: 'actors resend, actors drop',
     where,
     fields: { letters: field('number', 'Dead letters that were resent or dropped.') },
+  },
+  actorsRun: {
+    name: 'actors run',
+    where,
+    fields: { run: field('any', 'The id, method, version, status and steps of the run.') },
+  },
+  actorsChangeRun: {
+    name: 'actors signal, actors cancel, actors retry',
+    where,
+    fields: { found: field('boolean', 'True. The command fails if there is no such run.') },
   },
   actorsReload: {
     name: 'actors reload',

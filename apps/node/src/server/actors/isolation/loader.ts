@@ -1,6 +1,7 @@
 /**
- * Imports an actor module with the conventions of a TypeScript project: enums, imports of types, and paths without an
- * extension or with `.js` for `.ts`. Outside a project, `orbitkv` resolves to the server's own installation.
+ * Imports an actor module with the conventions of a TypeScript project: enums, imports of types, `paths` in
+ * `tsconfig.json`, and paths without an extension or with `.js` for `.ts`.
+ * Outside a project, `orbitkv` resolves to the server's own installation.
  *
  * This applies only to the user's own files. Installed packages load as usual.
  */
@@ -9,6 +10,7 @@ import { readFileSync } from 'node:fs'
 import { createRequire, type LoadHookSync, type ResolveHookSync, registerHooks } from 'node:module'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import type { Sources } from './messages.ts'
+import { aliasedPaths } from './path-aliases.ts'
 
 const ownPackage = /^@?orbitkv($|\/)/
 const namedImport = /^[ \t]*import\s+(?!type\s)([^'";]{1,2000}?)\s+from\s*('[^']+'|"[^"]+")(?!\s*with\b)/gm
@@ -31,7 +33,7 @@ export function importModule(path: string, sources: Sources): Promise<object> {
     const name = `${parent} ${specifier}`
     const known = sources.urls[name]
     if (known !== undefined) return { url: known, shortCircuit: true }
-    const found = firstOf(candidatesFor(specifier), (candidate) => next(candidate, context))
+    const found = firstOf(candidatesFor(specifier, parent), (candidate) => next(candidate, context))
     if (found.url.startsWith('file:') && !found.url.includes('/node_modules/')) {
       sources.urls[name] = found.url
       userUrls.add(found.url)
@@ -55,8 +57,15 @@ export function importModule(path: string, sources: Sources): Promise<object> {
   return import(entry)
 }
 
-function candidatesFor(specifier: string): string[] {
-  if (!/^\.\.?($|\/)/.test(specifier)) return [specifier]
+/** An alias is looked up only if Node cannot resolve the specifier, so it never replaces an installed package. */
+function* candidatesFor(specifier: string, parent: string): Generator<string> {
+  if (/^\.\.?($|\/)/.test(specifier)) return yield* filesFor(specifier)
+  yield specifier
+  if (parent === '') return
+  for (const path of aliasedPaths(specifier, fileURLToPath(parent))) yield* filesFor(pathToFileURL(path).href)
+}
+
+function filesFor(specifier: string): string[] {
   const base = specifier.replace(/\/$/, '')
   const suffixes = ['.ts', '.js', '/index.ts', '/index.js']
   return [specifier, specifier.replace(/\.([cm]?)js$/, '.$1ts'), ...suffixes.map((suffix) => base + suffix)]
@@ -66,7 +75,7 @@ function candidatesFor(specifier: string): string[] {
  * Returns the first attempt that succeeds, or throws the first error, which concerns the specifier as the user wrote
  * it.
  */
-function firstOf<Option, Result>(options: readonly Option[], attempt: (option: Option) => Result): Result {
+function firstOf<Option, Result>(options: Iterable<Option>, attempt: (option: Option) => Result): Result {
   const errors: unknown[] = []
   for (const option of options) {
     try {

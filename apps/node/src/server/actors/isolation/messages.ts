@@ -8,7 +8,6 @@ import type {
   AuthorizeStart,
   Cause,
   InstanceStart,
-  OutgoingMessage,
   TurnStart,
   TypeManifest,
   ViewStart,
@@ -105,15 +104,22 @@ export type Command =
    */
   | { readonly kind: 'reopen'; readonly lastSent: number }
 
-export type Read = 'getKey' | 'listKeys' | 'connections' | 'reminders'
+export type Read = 'getKey' | 'listKeys' | 'connections' | 'reminders' | 'runId' | 'runs'
+/** Unlike a read, a question does not block the runner. */
+export type Question = 'call' | 'resume' | 'checkpoint' | 'loadKeys'
 
 export type Report =
   | { readonly kind: 'loaded'; readonly types: readonly TypeManifest[]; readonly sources: Sources }
   | { readonly kind: 'not_loaded'; readonly error: RemoteError; readonly sources: Sources }
   | { readonly kind: 'ended'; readonly task: number; readonly answer: Answer }
   | { readonly kind: 'read'; readonly task: number; readonly read: Read; readonly args: readonly unknown[] }
-  | { readonly kind: 'call'; readonly task: number; readonly question: number; readonly message: OutgoingMessage }
-  | { readonly kind: 'resume'; readonly task: number; readonly question: number }
+  | {
+      readonly kind: 'ask'
+      readonly task: number
+      readonly question: number
+      readonly about: Question
+      readonly args: readonly unknown[]
+    }
   | { readonly kind: 'suspend'; readonly task: number }
   | { readonly kind: 'stream'; readonly task: number; readonly text: string }
   /** Reports an unhandled rejection, an uncaught exception or a call to `process.exit`. */

@@ -232,9 +232,9 @@ export class Runner {
       const send = (answer: Answer): unknown => this.#pipe(pipes.reports)?.write(lineOf(answer))
       if (answer instanceof Promise) answer.then(send, (error: unknown) => send({ error: toPlainError(error) }))
       else send(answer)
-    } else if (kind === 'call' || kind === 'resume') {
+    } else if (kind === 'ask') {
       const ask = async (): Promise<Answer> => ({
-        value: await (kind === 'call' ? host().call(report.message) : host().resume()),
+        value: await Reflect.apply(host()[report.about], host(), report.args),
       })
       void ask()
         .catch((error: unknown) => ({ error: toPlainError(error) }))

@@ -6,6 +6,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import {
   actorErrors,
+  type Checkpoint,
   failureOf,
   type Instance,
   type InstanceStart,
@@ -19,7 +20,17 @@ import {
 } from '@orbitkv/actors/runner'
 import { assert } from '@orbitkv/base'
 import type { Link } from './link.ts'
-import { type Answer, type Command, cells, closed, type Origin, type Read, type Report, type Work } from './messages.ts'
+import {
+  type Answer,
+  type Command,
+  cells,
+  closed,
+  type Origin,
+  type Question,
+  type Read,
+  type Report,
+  type Work,
+} from './messages.ts'
 import { fromRemoteError, toRemoteError, valueOf } from './remote-error.ts'
 
 /** Tracks the current task across timers and promises. */
@@ -198,12 +209,28 @@ class Task implements TurnHost {
     return this.#read('reminders', name === undefined ? [] : [name])
   }
 
+  runId(): string {
+    return this.#read('runId', [])
+  }
+
+  runs(): ReturnType<TurnHost['runs']> {
+    return this.#read('runs', [])
+  }
+
+  loadKeys(reads: readonly (string | KeyRange)[]): Promise<void> {
+    return this.#ask('loadKeys', [reads])
+  }
+
+  checkpoint(checkpoint: Checkpoint): ReturnType<TurnHost['checkpoint']> {
+    return this.#ask('checkpoint', [checkpoint])
+  }
+
   stream(text: string): void {
     this.#tasks.link.sendNow({ kind: 'stream', task: this.origin.task, text })
   }
 
   call(message: OutgoingMessage): Promise<string> {
-    return this.#tasks.ask((question) => ({ kind: 'call', task: this.origin.task, question, message }))
+    return this.#ask('call', [message])
   }
 
   suspend(): void {
@@ -211,7 +238,11 @@ class Task implements TurnHost {
   }
 
   resume(): ReturnType<TurnHost['resume']> {
-    return this.#tasks.ask((question) => ({ kind: 'resume', task: this.origin.task, question }))
+    return this.#ask('resume', [])
+  }
+
+  #ask<Value>(about: Question, args: readonly unknown[]): Promise<Value> {
+    return this.#tasks.ask((question) => ({ kind: 'ask', task: this.origin.task, question, about, args }))
   }
 
   #read<Value>(read: Read, args: readonly unknown[]): Value {

@@ -5,8 +5,11 @@
 
 import { isUtf8 } from 'node:buffer'
 import { actorErrors, actorLimits, type GatewayCallOptions, type SenderOptions } from '@orbitkv/actors'
-import { type ApiRequest, fields, idempotencyOf, type Statuses } from '@orbitkv/http'
 import * as v from 'valibot'
+import type { Statuses } from '../errors.ts'
+import * as fields from '../fields.ts'
+import type { ApiRequest } from '../route.ts'
+import { idempotencyOf } from '../routes/common.ts'
 
 const codes = (...names: string[]): string[] => names.map((name) => `actors.${name}`)
 export const statuses: Statuses = {
@@ -14,10 +17,18 @@ export const statuses: Statuses = {
   // Use 403 because a 401 would close the client's WebSocket, and fail all its other calls.
   403: codes('unauthenticated', 'forbidden', 'disconnected', 'internal'),
   404: codes('unknown_type', 'unknown_method'),
-  409: codes('deadlock', 'conflict', 'newer_state', 'no_migration', 'bad_migration', 'cancelled', 'still_hosted'),
+  409: codes(
+    'deadlock',
+    'conflict',
+    'newer_state',
+    'no_migration',
+    'bad_migration',
+    'cancelled',
+    'still_hosted',
+  ).concat(codes('run_cancelled', 'run_exists', 'no_such_run', 'still_running', 'diverged')),
   410: codes('events_expired'),
   413: codes('too_large'),
-  422: codes('method_failed', 'not_json', 'idempotency_mismatch', 'bad_module', 'bad_definition'),
+  422: codes('method_failed', 'step_failed', 'not_json', 'idempotency_mismatch', 'bad_module', 'bad_definition'),
   429: codes('mailbox_full', 'out_of_order', 'outbox_full'),
 }
 

@@ -4,8 +4,10 @@
  */
 
 import { type ActorGateway, actorErrors, type EventStep, packBytes, unpackBytes } from '@orbitkv/actors'
-import { type ApiRequest, type EventSource, fields, type Route, route, type ServerEvent } from '@orbitkv/http'
 import * as v from 'valibot'
+import * as fields from '../fields.ts'
+import { percentDecode } from '../input.ts'
+import { type ApiRequest, type EventSource, type Route, route, type ServerEvent } from '../route.ts'
 import {
   args,
   authorized,
@@ -42,7 +44,11 @@ const calling = {
 } as const
 const following = {
   query: v.strictObject({ from: optionalText, output: v.optional(fields.queryFlag) }),
-  headers: { ...credentialsHeader, 'Last-Event-ID': 'The event to resume after; overrides the query parameter' },
+  headers: {
+    ...credentialsHeader,
+    'Last-Event-ID': 'The event to resume after; overrides the query parameter',
+    'Orbit-Output-From': 'now, start, or the percent-encoded mark of the last event that had one',
+  },
   reply: 'events',
   statuses,
 } as const
@@ -101,7 +107,9 @@ export function followRoutes(gateway: ActorGateway): Route[] {
   function follow(request: ApiRequest<v.InferOutput<typeof following.query>>, connection?: string): EventSource {
     const { type, id } = authorized(request, 'orbit.watch', 'read')
     const from = String(request.headers['last-event-id'] ?? '') || request.query.from
-    const options = { ...senderOf(request), connection, wantsOutput: request.query.output === true }
+    const mark = request.headers['orbit-output-from']
+    const outputFrom = mark === undefined ? undefined : percentDecode(String(mark)).toString()
+    const options = { ...senderOf(request), connection, outputFrom, wantsOutput: request.query.output === true }
     return (signal) => mapSteps(gateway.events(type, id, from, signal, options))
   }
   return [
@@ -154,7 +162,8 @@ function convert({ value: step }: IteratorResult<EventStep>): IteratorResult<Ser
   return newest.result
 }
 
-function serverEventOf({ position: id, event, output }: EventStep): ServerEvent {
+function serverEventOf({ position: id, event, output, mark }: EventStep): ServerEvent {
   if (event !== undefined) return { event: 'event', id, data: packBytes(event) }
-  return output === undefined ? { event: 'progress', id, data: {} } : { event: 'output', id, data: packBytes(output) }
+  if (output === undefined) return { event: 'progress', id, data: { mark } }
+  return { event: 'output', id, data: packBytes({ ...output, mark }) }
 }

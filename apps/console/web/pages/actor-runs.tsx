@@ -1,0 +1,78 @@
+/** The runs of an actor: their steps and what they wait for, with buttons that retry or cancel them. */
+
+import { useState } from 'preact/hooks'
+import { type ApiError, api } from '../api.ts'
+import { Badge, Card, Facts, Problem, Table } from '../components/parts.tsx'
+import { dateTime } from '../format.ts'
+
+interface Step {
+  readonly kind: 'step' | 'sleep' | 'signal'
+  readonly name: string
+  readonly status: string
+  readonly attempts: number
+  readonly startedAt: number
+  readonly until?: number
+  readonly error?: string
+  readonly preview: string
+}
+
+export interface Run {
+  readonly id: string
+  readonly method: string
+  readonly version: number
+  readonly status: string
+  readonly stepCount: number
+  readonly step?: Step
+  readonly steps: readonly Step[]
+  readonly error?: string
+}
+
+/** `path` is that of the actor's runs. */
+export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onChanged(): void }) {
+  const [error, setError] = useState<ApiError | undefined>(undefined)
+  const { id, method, version, status, stepCount, steps } = run
+  const removal = status === 'failed' ? 'Delete' : 'Cancel'
+  const change = (action: 'retry' | 'cancel'): void => {
+    if (action === 'cancel' && !confirm(`${removal} the run ${id}?`)) return
+    void api(`${path}/${encodeURIComponent(id)}/${action}`, {})
+      .then(() => setError(undefined), setError)
+      .finally(onChanged)
+  }
+  const aside = (
+    <span class="row">
+      <Badge state={status} />
+      {status === 'failed' && (
+        <button type="button" class="small" onClick={() => change('retry')}>
+          Retry
+        </button>
+      )}
+      <button type="button" class="small danger" onClick={() => change('cancel')}>
+        {removal}
+      </button>
+    </span>
+  )
+  const rows = steps.map((step, index) => [
+    `${stepCount - steps.length + index + 1}. ${step.kind === 'step' ? step.name : `${step.kind} ${step.name}`}`,
+    <Badge key="status" state={step.status} />,
+    dateTime(step.startedAt),
+    step.error === undefined ? step.preview : `attempt ${step.attempts || 1}: ${step.error}`,
+  ])
+  return (
+    <Card title={`Run ${id}`} aside={aside}>
+      <Problem error={error} />
+      {run.error !== undefined && <p class="notice warn">{run.error}</p>}
+      <Facts items={{ Method: method, Version: version, 'Waits for': waitOf(run) }} />
+      {rows.length > 0 && <Table label={`Steps of ${id}`} head={['Step', 'Status', 'Started', 'Result']} rows={rows} />}
+    </Card>
+  )
+}
+
+function waitOf({ status, step }: Run): string {
+  if (status !== 'waiting' || step === undefined) return '–'
+  const what = {
+    step: `the next attempt of ${step.name}`,
+    sleep: 'the end of a sleep',
+    signal: `the signal ${step.name}`,
+  }
+  return what[step.kind] + (step.until === undefined ? '' : `, until ${dateTime(step.until)}`)
+}

@@ -1,0 +1,114 @@
+/** The public types of runs: methods that take steps, sleep or wait for signals, and so outlast their process. */
+
+export interface StepOptions {
+  /**
+   * Starts the function at most once. If it is interrupted, the step fails with `details.isInDoubt`. Use it for a service
+   * that has no idempotency keys.
+   */
+  readonly once?: boolean
+  /** How many times the function is tried. Default: the method's `attempts`. */
+  readonly attempts?: number
+}
+
+export interface StepContext {
+  /** An idempotency key for an outside service. Every attempt of this step has the same, and no other step has it. */
+  readonly key: string
+  readonly signal: AbortSignal
+}
+
+export interface StartOptions {
+  /** The method to run. Default: the id of the run. */
+  readonly method?: string
+  readonly args?: readonly unknown[]
+}
+
+/** The members of a method's context that concern runs. The first step, sleep or wait makes the method a stored run. */
+export interface RunContext {
+  /** This run. `version` is that of the definition which began it, so that newer code can keep its steps. */
+  readonly run: { readonly id: string; readonly version: number }
+  /**
+   * Runs `work`, and commits its result together with the changes made so far. When the method is replayed, it gets that
+   * result and `work` does not run. If `work` throws, it is retried; after the last attempt, or a `TerminalError`, this
+   * rejects with `actors.step_failed`.
+   *
+   * @example
+   * import type { ActorContext } from 'orbitkv/actors'
+   *
+   * const pay = (ctx: ActorContext<unknown>, charge: (key: string) => Promise<string>) =>
+   *   ctx.step('pay', ({ key }) => charge(key))
+   */
+  step<Value>(
+    name: string,
+    work: (step: StepContext) => Value | PromiseLike<Value>,
+    options?: StepOptions,
+  ): Promise<Value>
+  /** Commits the changes made so far, and continues after this many milliseconds. Meanwhile the run uses no memory. */
+  sleep(ms: number): Promise<void>
+  /**
+   * Like `sleep`, but continues with the value of the next signal of this name, or with undefined after `timeout`. A signal
+   * that came earlier is kept for it. `Value` is not checked.
+   */
+  waitFor<Value = unknown>(signal: string, options?: { readonly timeout?: number }): Promise<Value | undefined>
+  /** Starts a run of this actor when the call commits. The call fails if a run with this id is unfinished. */
+  start(id: string, options?: StartOptions): void
+  /** Sends a signal to a run of this actor when the call commits. The call fails if there is no such run. */
+  notify(run: string, signal: string, value?: unknown): void
+  /** Cancels a run of this actor when the call commits, if it exists. */
+  cancelRun(id: string): void
+  /** The actor's stored runs, without this call's changes. */
+  runs(): RunSummary[]
+}
+
+export interface StepInfo {
+  readonly kind: 'step' | 'sleep' | 'signal'
+  /** The name of the step or signal. A sleep has none. */
+  readonly name: string
+  readonly status: 'waiting' | 'running' | 'done' | 'failed'
+  /** The number of failed attempts. */
+  readonly attempts: number
+  readonly startedAt: number
+  readonly endedAt?: number | undefined
+  /** When a sleep ends, a wait times out, or a step is tried again. */
+  readonly until?: number | undefined
+  /** The message of the latest failure. */
+  readonly error?: string | undefined
+  /** The start of the result's JSON text. */
+  readonly preview: string
+}
+
+export interface RunSummary {
+  readonly id: string
+  readonly method: string
+  readonly version: number
+  readonly status: 'running' | 'waiting' | 'failed'
+  readonly startedAt: number
+  readonly stepCount: number
+  /** The latest step, sleep or wait. */
+  readonly step?: StepInfo | undefined
+  /** Why the run has failed. */
+  readonly error?: string | undefined
+}
+
+export interface RunInfo extends RunSummary {
+  /** Oldest first. `inspect` has only the latest 20. */
+  readonly steps: StepInfo[]
+}
+
+export interface RunName {
+  readonly type: string
+  /** The id of the actor. */
+  readonly actor: string
+  readonly id: string
+}
+
+/** Manages runs by id. These operations bypass `authenticate` and `authorize`. */
+export interface Runs {
+  /** Resolves to undefined once the run has finished. */
+  get(run: RunName): Promise<RunInfo | undefined>
+  /** Sends a signal, whose value is true by default. Resolves to whether the run exists. */
+  signal(run: RunName, name: string, value?: unknown): Promise<boolean>
+  /** Cancels a stored run or a running method, or deletes a failed run. Resolves to whether there was one. */
+  cancel(run: RunName): Promise<boolean>
+  /** Continues a failed run, and tries its last step again if that failed. Resolves to whether it had failed. */
+  retry(run: RunName): Promise<boolean>
+}

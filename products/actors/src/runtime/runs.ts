@@ -1,0 +1,259 @@
+/** Continues a shard's stored runs when they are due, answers the callers that wait for them, and manages them by id. */
+
+import { minute, OrbitError, second } from '@orbitkv/base'
+import { routingErrors } from '@orbitkv/routing'
+import type { Timer } from '@orbitkv/runtime'
+import { loadAndRun } from '@orbitkv/shard'
+import { actorErrors } from '../api/errors.ts'
+import type { RunInfo } from '../api/types.ts'
+import { asTerminal } from '../failure.ts'
+import { type ActorName, labelOf, type Outcome, type RunRequest, resultOf, type SettleRequest } from '../protocol.ts'
+import { Batch } from '../storage/batch.ts'
+import { ActorAddress } from '../storage/keys.ts'
+import type { Stored, Timer as StoredTimer } from '../storage/records.ts'
+import type { Activations } from './activations.ts'
+import type { Attempt } from './attempt.ts'
+import { type Environment, resume } from './environment.ts'
+import type { AttemptMark, Guard, Job } from './job.ts'
+import { Receipt } from './receipt.ts'
+import { describeRun } from './run-reads.ts'
+import { postponementMs } from './scheduler.ts'
+import { lastStep, runSource, StoredRun } from './stored-run.ts'
+
+/** Longer than a client waits for one call. */
+const callerWaitMs = 10 * minute
+const callersMax = 100_000
+/** How long a cancelled method that is outside any step has to reach the next one, where it can catch the error. */
+const cancelGraceMs = second
+
+interface Caller {
+  readonly timer: Timer
+  readonly answer: (outcome: Outcome | Error) => void
+}
+
+export class Runs {
+  readonly #activations: Activations
+  readonly #environment: Environment
+  /** By actor and run. */
+  readonly #callers = new Map<string, Set<Caller>>()
+  #callerCount = 0
+  #isStopped = false
+
+  constructor(activations: Activations) {
+    this.#activations = activations
+    this.#environment = activations.environment
+  }
+
+  /** Runs the next turn of a run whose timer is due, or deletes a run that failed long ago. */
+  async fire(address: ActorAddress, id: string, timer: StoredTimer): Promise<'done' | 'parked'> {
+    const environment = this.#environment
+    const { shard, records, registry } = environment
+    const stored = await loadAndRun(shard, () => {
+      const found = records.get('runs', address.key(id))
+      if (found?.header.failure === undefined) return found
+      this.#change(address, id, (run) => run.expire())
+      return undefined
+    })
+    if (stored === undefined) return 'done'
+    resume(environment)
+    if (!registry.find(address.type)?.hasMethod(stored.header.method)) {
+      environment.onParked(`runs of method ${stored.header.method} of type ${address.type}`)
+      return 'parked'
+    }
+    const turn = new NextTurn(environment, address, id, stored, timer.dueAt)
+    try {
+      await this.#activations.submit(address, () => turn.job)
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+      const postpone = (run: StoredRun): void => run.postpone(postponementMs(timer.delays), timer.delays + 1)
+      await loadAndRun(shard, () => turn.hasFailed || turn.find() !== undefined || this.#change(address, id, postpone))
+    }
+    return 'done'
+  }
+
+  /** Resolves to the result of a call that has become this run. `guard` has the outcome if the run has just ended. */
+  async resultOf(address: ActorAddress, id: string, guard: Guard | undefined): Promise<string> {
+    const { shard, records } = this.#environment
+    const actor = labelOf(address)
+    const outcome = await loadAndRun(shard, () => {
+      const run = records.get('runs', address.key(id))?.header
+      return run !== undefined && run.failure === undefined ? this.#endOf(address, id) : guard?.find()
+    })
+    if (outcome === undefined) throw actorErrors.run_cancelled({ actor, run: id })
+    if (outcome instanceof Error) throw outcome
+    return resultOf(outcome)
+  }
+
+  onEnded(actor: ActorName, id: string, outcome: Outcome): void {
+    for (const caller of this.#callers.get(`${labelOf(actor)}\0${id}`) ?? []) caller.answer(outcome)
+  }
+
+  /** Aborts the turn of a cancelled run: at once, or unless it soon reaches a checkpoint. */
+  interrupt(actor: ActorName, id: string, reason: OrbitError, isUrgent: boolean): void {
+    const attempt = this.#attemptOf(actor, id)
+    const turn = attempt?.turn
+    if (isUrgent) attempt?.abort(reason)
+    else if (turn !== undefined) {
+      const { checkpoints } = turn
+      this.#environment.shard.clock.after(cancelGraceMs, () => {
+        if (attempt?.turn === turn && turn.checkpoints === checkpoints) attempt.abort(reason)
+      })
+    }
+  }
+
+  /** Cancels the run that the call with this receipt has become, if the call has this owner. */
+  cancelCall(address: ActorAddress, identity: string, owner: string | undefined): boolean {
+    const { records } = this.#environment
+    const id = records.get('receipts', address.key(identity))?.header.run
+    const receipt = id === undefined ? undefined : records.get('runs', address.key(id))?.header.receipt
+    return receipt !== undefined && receipt.owner === owner && this.#change(address, id!, (run) => run.cancel())
+  }
+
+  manage(request: RunRequest): RunInfo | undefined | boolean {
+    const { records } = this.#environment
+    const { run: id, action, idempotency } = request
+    const address = new ActorAddress(request)
+    if (action === 'get') {
+      const stored = records.get('runs', address.key(id))
+      return stored && describeRun(records, address, id, stored.header, Infinity)
+    }
+    const job: Job = { kind: 'method', method: 'run()', args: JSON.stringify([id, action]) }
+    const receipt = idempotency && new Receipt(records, address, job, idempotency)
+    const recorded = receipt?.find()
+    if (recorded !== undefined) return resultOf(recorded) === 'true'
+    const batch = new Batch(this.#environment)
+    const run = StoredRun.find(this.#environment, batch, address, id)
+    if (run === undefined) return action === 'cancel' && this.#cancelMethod(address, id)
+    if (action === 'cancel') run.cancel()
+    else if (action !== 'retry') run.signal(action.name, action.value)
+    else if (!run.retry()) return false
+    receipt?.recordResult(batch, 'true')
+    batch.write()
+    return true
+  }
+
+  /** Retries or deletes a failed run through its dead letter. Returns false if the letter is not that of a stored run. */
+  settleLetter(request: SettleRequest): boolean {
+    const { records } = this.#environment
+    const address = new ActorAddress(request)
+    const letter = Number(request.letter)
+    const source = records.get('deadLetters', address.key('', letter))?.header.source
+    if (!source?.startsWith(runSource)) return false
+    const id = source.slice(runSource.length)
+    if (records.get('runs', address.key(id))?.header.failure?.letter === letter) {
+      return this.#change(address, id, (run) => (request.kind === 'resend' ? run.retry() : run.cancel()))
+    }
+    if (request.kind === 'drop') return false
+    throw actorErrors.bad_argument({ name: 'the dead letter', expected: 'that of a run which has not been replaced' })
+  }
+
+  /** Releases the callers. One that has an idempotency key asks the next leader. */
+  stop(): void {
+    this.#isStopped = true
+    for (const callers of this.#callers.values()) for (const caller of callers) caller.answer(leftRunning())
+  }
+
+  /** A message or reminder that is cancelled becomes a dead letter, since nobody waits for its outcome. */
+  #cancelMethod(address: ActorAddress, id: string): boolean {
+    const attempt = this.#attemptOf(address, id)
+    attempt?.abort(asTerminal(actorErrors.cancelled({ actor: labelOf(address), method: attempt.job.method })))
+    return attempt !== undefined
+  }
+
+  #attemptOf(actor: ActorName, id: string): Attempt | undefined {
+    const attempts = [...(this.#activations.find(actor)?.attempts ?? [])]
+    return attempts.find((attempt) => attempt.hasStarted && attempt.runId === id)
+  }
+
+  #change(address: ActorAddress, id: string, change: (run: StoredRun) => void): boolean {
+    const batch = new Batch(this.#environment)
+    const run = StoredRun.find(this.#environment, batch, address, id)
+    if (run !== undefined) change(run)
+    batch.write()
+    return run !== undefined
+  }
+
+  #endOf(address: ActorAddress, id: string): Error | Promise<Outcome | Error> {
+    const name = `${labelOf(address)}\0${id}`
+    const stillRunning = (): Error => actorErrors.still_running({ actor: labelOf(address), run: id })
+    if (this.#isStopped) return leftRunning()
+    if (this.#callerCount === callersMax) return stillRunning()
+    return new Promise((resolve) => {
+      const callers = this.#callers.get(name) ?? new Set()
+      const caller: Caller = {
+        timer: this.#environment.shard.clock.after(callerWaitMs, () => caller.answer(stillRunning())),
+        answer: (outcome) => {
+          caller.timer.cancel()
+          callers.delete(caller)
+          if (callers.size === 0) this.#callers.delete(name)
+          this.#callerCount--
+          resolve(outcome)
+        },
+      }
+      this.#callers.set(name, callers.add(caller))
+      this.#callerCount++
+    })
+  }
+}
+
+function leftRunning(): Error {
+  return routingErrors.outcome_unknown({
+    reason: 'the call has become a run, which continues after its shard has stopped',
+  })
+}
+
+/** The job of one turn of a stored run. */
+class NextTurn implements Guard, AttemptMark {
+  readonly identity: string
+  readonly dueAt: number
+  readonly isOwnWork = true
+  readonly job: Job
+  /** Whether its failure has been recorded, which also sets the timer. */
+  hasFailed = false
+  readonly #environment: Environment
+  readonly #address: ActorAddress
+  readonly #id: string
+  readonly #sequence: number
+
+  constructor(environment: Environment, address: ActorAddress, id: string, stored: Stored<'runs'>, dueAt: number) {
+    const { sequence, method, version, caller, connection } = stored.header
+    this.#environment = environment
+    this.#address = address
+    this.#id = id
+    this.#sequence = sequence
+    this.identity = `run ${sequence}`
+    this.dueAt = dueAt
+    const run = { id, version }
+    this.job = { kind: 'method', method, args: stored.text, caller, connection, run, guard: this, mark: this }
+  }
+
+  find(): Outcome | undefined {
+    const run = this.#environment.records.get('runs', this.#address.key(this.#id))?.header
+    return run?.sequence === this.#sequence && run.failure === undefined ? undefined : { result: '' }
+  }
+
+  isMarked(): boolean {
+    const { records } = this.#environment
+    const { header } = records.get('runs', this.#address.key(this.#id))!
+    return header.isRunning === true || lastStep(records, this.#address, this.#id, header)?.header.status === 'running'
+  }
+
+  setMark(batch: Batch, isMarked: boolean): void {
+    this.#runIn(batch)?.update({ isRunning: isMarked || undefined })
+  }
+
+  recordResult(batch: Batch, result: string): void {
+    this.#runIn(batch)?.end({ result })
+  }
+
+  recordFailure(batch: Batch, error: OrbitError): void {
+    this.#runIn(batch)?.recordFailure(error)
+    batch.afterWrite(() => {
+      this.hasFailed = true
+    })
+  }
+
+  #runIn(batch: Batch): StoredRun | undefined {
+    return this.find() === undefined ? StoredRun.find(this.#environment, batch, this.#address, this.#id) : undefined
+  }
+}

@@ -1,0 +1,91 @@
+/**
+ * The two writes of a turn: its outcome, and a checkpoint of its run. Each is one batch, with the changes that the
+ * method has made and the record that keeps them from being made again.
+ */
+
+import { assert } from '@orbitkv/base'
+import { type Checkpoint, type Continuation, disconnectEvent, type TurnResult } from '../code.ts'
+import { resultOf } from '../protocol.ts'
+import { Batch } from '../storage/batch.ts'
+import type { Attempt } from './attempt.ts'
+import { addChanges } from './effects.ts'
+import { assertSendable } from './environment.ts'
+import { type Job, runMarker } from './job.ts'
+import { outcomeOf, StoredRun } from './stored-run.ts'
+import type { Turn } from './turn.ts'
+
+/** Ends an attempt whose method goes on later, as a stored run. */
+export class Parked extends Error {
+  readonly result: string
+
+  constructor(result: string) {
+    super('the run waits, and continues in a later turn')
+    this.result = result
+  }
+}
+
+/** Writes the outcome of the attempt's job, or of a hook that runs before it. */
+export function writeOutcome(attempt: Attempt, { guard }: Job, turn: Turn | undefined, outcome: TurnResult): string {
+  const { environment } = attempt.activation
+  const { result, state, effects, deletesActor } = outcome
+  assertSendable(environment.shard.router, result)
+  // While the turn was suspended, a duplicate of the job may have finished.
+  const recorded = turn?.wasSuspended && !guard?.isOwnWork ? guard?.find() : undefined
+  if (recorded !== undefined) return resultOf(recorded)
+  const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
+  const batch = new Batch(environment)
+  if (!(isRead && attempt.isOnlyCopy)) guard?.recordResult(batch, result)
+  else if (guard !== undefined) environment.order.onUnrecorded(guard.identity)
+  write(attempt, batch, turn, outcome)
+  return result
+}
+
+/**
+ * Writes a checkpoint, and returns how the turn goes on. The first checkpoint of a call, message or reminder ends that
+ * job, and stores a run in its place.
+ */
+export function writeCheckpoint(
+  attempt: Attempt,
+  turn: Turn,
+  { changes, next }: Checkpoint,
+): Omit<Continuation, 'stored'> | Parked {
+  const { activation, job, runId } = attempt
+  const { environment, address } = activation
+  const { guard, method, args, caller, connection } = job
+  const recorded = guard?.isOwnWork && job.run === undefined ? undefined : guard?.find()
+  if (recorded !== undefined) return new Parked(resultOf(recorded))
+  const batch = new Batch(environment)
+  let run: StoredRun
+  if (job.run !== undefined) run = StoredRun.find(environment, batch, address, runId)!
+  else {
+    const receipt = guard?.recordRun?.(batch, runId)
+    if (receipt === undefined) guard?.recordResult(batch, '')
+    const header = { method, version: turn.type.version, caller, connection, receipt }
+    run = StoredRun.create(environment, batch, address, runId, header, args)
+  }
+  // Between its steps, a run moves to a new module, and lets its shard stop.
+  const mustLeave = activation.owner.isDraining || (turn.checkpoints > 0 && turn.isOutdated)
+  if (next === undefined) run.finishStep(changes.result)
+  const goesOn = next === undefined || run.reach(next, job.run !== undefined && !mustLeave)
+  const continuation = { outcome: outcomeOf(run.last!), key: run.stepKey }
+  write(attempt, batch, turn, changes)
+  return goesOn ? continuation : new Parked(runMarker + runId)
+}
+
+function write(attempt: Attempt, batch: Batch, turn: Turn | undefined, changes: TurnResult): void {
+  const { activation } = attempt
+  const { environment, address } = activation
+  const { state, effects, deletesActor } = changes
+  assert(activation.mailbox.holder === attempt, 'a turn writes under the lock')
+  if (turn !== undefined) addChanges(batch, environment, address, turn, changes)
+  batch.write()
+  if (state !== undefined || deletesActor || effects?.keys.length) activation.writes++
+  if (effects?.events.length) environment.onEvents(address)
+  for (const { name, to } of effects?.events ?? []) {
+    if (name === disconnectEvent) environment.onDismissed(address, to!)
+  }
+  turn?.acknowledgeCalls()
+  if (!deletesActor) return
+  activation.isActive = false
+  activation.onDeleted(attempt)
+}

@@ -1,0 +1,14 @@
+/** Adds a message to its sender's outbox, and makes sure that the channel to its receiver has a timer. */
+
+import type { OutgoingMessage } from '../code.ts'
+import type { Batch } from './batch.ts'
+import { type ActorAddress, channelTag, peerSuffix } from './keys.ts'
+import type { Records } from './records.ts'
+
+export function addMessage(batch: Batch, records: Records, sender: ActorAddress, message: OutgoingMessage): void {
+  const { target, method, args } = message
+  const peer = peerSuffix(target)
+  batch.put('outbox', sender.key(peer, batch.nextSequence()), { method, time: batch.now }, args)
+  const timerKey = sender.key(channelTag + peer)
+  if (!records.has('timers', timerKey)) batch.setTimer(timerKey, { dueAt: batch.now, delays: 0 })
+}

@@ -1,0 +1,6 @@
+/** The routes through which applications reach actors, for a server and for a handler in the application itself. */
+
+export { callRoutes, followRoutes } from './call-routes.ts'
+export { type ActorHandler, type HandlerOptions, mountActors } from './handler.ts'
+export * from './requests.ts'
+export { webhookRoutes } from './webhook-routes.ts'

@@ -1,0 +1,84 @@
+/** Runs on a server: their code in a child process, the command line, the console, webhooks and path aliases. */
+
+import assert from 'node:assert/strict'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { actorsOf, createClient } from 'orbitkv/client'
+import { assertAccessible, launch, noChromium, openPage } from '../console/browser.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
+import { eventually } from '../support/wait.ts'
+
+preferThisProcess()
+
+const files = {
+  'tsconfig.json': '{ "extends": ["./lib/base", "@absent/config"], /* a comment */ }',
+  'lib/base.json': '{ "compilerOptions": { "paths": { "@/*": ["./missing/*", "./*"] } } }',
+  'lib/bank.ts': 'export const bank = { isUp: false }',
+  'actors.ts': `import { defineActor } from 'orbitkv/actors'
+import { bank } from '@/bank'
+export const Order = defineActor({
+  name: 'order',
+  state: () => ({ parcel: '' }),
+  async onRequest(ctx, request) {
+    bank.isUp = true
+    await ctx.keys.load(['a'])
+    return new Response(String(request.headers.get('authorization')))
+  },
+  methods: {
+    place: (ctx) => ctx.start('checkout'),
+    async checkout(ctx) {
+      await ctx.step('reserve', () => ({ items: 2 }))
+      await ctx.step('pay', () => (bank.isUp ? 'charge-1' : process.kill(process.pid, 'SIGKILL')), { once: true })
+      ctx.state.parcel = await ctx.waitFor('shipped', { timeout: 86_400_000 })
+    },
+  },
+})`,
+}
+
+test('an operator sees why a run failed, retries it, signals it and cancels another', async (t) => {
+  const { path } = temporaryFolder(t)
+  mkdirSync(join(path, 'lib'))
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(path, name), text)
+  const args = ['--data', join(path, 'data'), '--http-port', '0', '--actors', join(path, 'actors.ts')]
+  const server = await startServer(args, { env: { ORBIT_SERVER_WORKERS: '1' } })
+  const { url } = server.listeners.http
+  const client = createClient(url, { timeout: 120_000 })
+  const actors = actorsOf(client)
+  const command = async (...words: string[]) => (await orbitOk(['actors', ...words, '--url', url])).stdout
+  const runOf = (actor: string) => actors.runs.get({ type: 'order', actor, id: 'checkout' })
+  try {
+    await Promise.all([client.put('a', '1'), client.put('b', '2'), actors.call('order', '7', 'place')])
+    await eventually(async () => (await runOf('7'))?.status === 'failed')
+    assert.match(await command('run', 'order', '7', 'checkout'), /step pay +failed +1 .*may have taken effect/)
+    const hook = await fetch(`${url}/v1/webhooks/order/7`, { headers: { authorization: `Basic ${btoa('default:x')}` } })
+    assert.deepEqual([await hook.text(), hook.headers.get('content-security-policy')], ['null', 'sandbox'])
+
+    if (noChromium) await command('retry', 'order', '7', 'checkout')
+    else {
+      const browser = await launch()
+      t.after(() => browser.close())
+      const { page, problems } = await openPage(browser, `${url}/#/actors?type=order&id=7`)
+      await page.getByRole('table', { name: 'Steps of checkout' }).getByText('{"items":2}').waitFor()
+      await assertAccessible(page)
+      await page.getByRole('button', { name: 'Retry' }).click()
+      await page.getByText(/the signal shipped, until/).waitFor()
+      assert.deepEqual(problems, [])
+    }
+
+    await actors.call('order', '8', 'place')
+    await eventually(async () => (await runOf('8'))?.step?.name === 'shipped')
+    assert.match(await command('inspect', 'order', '8'), /checkout: checkout, waiting at signal shipped until/)
+    await command('signal', 'order', '7', 'checkout', 'shipped', 'parcel-1')
+    await command('cancel', 'order', '8', 'checkout')
+    await eventually(async () => (await runOf('7')) === undefined && (await runOf('8')) === undefined)
+    assert.deepEqual(
+      (await actors.query('order')).actors.map(({ value }) => value),
+      [{ parcel: 'parcel-1' }, { parcel: '' }],
+    )
+  } finally {
+    await client.close()
+    await server.stop()
+  }
+})
