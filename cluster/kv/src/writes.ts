@@ -6,7 +6,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
-import { type Change, copyValue, deleteChange, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, deleteChange, isAbandonedRevision, putChange } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
 import { checkWritable, keyspaceNumber, keyspaceToRead, keyspaceToWrite } from './keyspaces.ts'
@@ -108,6 +108,8 @@ export function countUnchanged(shard: Shard, condition: RangeCondition): number 
       ? (revisionOfShard(condition.snapshot, shard.router.slots, shard.id) ?? 0)
       : condition.revisionMax
   const { owner } = shard.store
+  // The reader saw writes that have been undone, and the keys may now have older revisions than those.
+  if (isAbandonedRevision(owner, revisionMax)) return -1
   let found = 0
   for (const { bytes, keyStart, keyBytes, revision } of owner.range(
     keyspaceToRead(owner, condition.keyspace),

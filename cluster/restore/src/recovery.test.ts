@@ -171,6 +171,17 @@ drill('a forced recovery records its history, and ends a watch that waits in the
   const [start, ...more] = readHistories(store.owner)
   assert.deepEqual([start.parent.revision, start.revision, more], [parent, parent + 10 * historyRevisionStep, []])
   assert.throws(() => store.snapshot({ revision: parent + 3 }), { code: 'engine.compacted' })
+  for (const [revisionMax, failedCondition] of [
+    [parent + 3, 0],
+    [parent, -1],
+  ]) {
+    const conditions = [{ range: { gte: Buffer.from('k') }, count: 1, revisionMax }]
+    const write = { kind: 'write', conditions, mutations: [] } as const
+    assert.equal(
+      (await survivor.request((router) => new KvSession(router).write(write))).failedCondition,
+      failedCondition,
+    )
+  }
 
   d.cluster.heal()
   await d.cluster.verify()

@@ -40,6 +40,11 @@ export function startsHistory({ keyspace, bytes, keyStart, keyBytes }: RecordVie
   return keyspace === historyKeyspace && keyBytes > keyPrefix.length && bytes[keyStart] === bounds.gte[0]
 }
 
+/** Whether a revision lies in a gap before one of the histories, so that only an abandoned history can have issued it. */
+export function isAbandonedRevision(state: Pick<State, 'range'>, revision: number): boolean {
+  return readHistories(state).some((start) => start.parent.revision < revision && revision < start.revision)
+}
+
 /** Oldest first. Throws `engine.newer_format`. */
 export function readHistories(state: Pick<State, 'range'>, at?: number): HistoryStart[] {
   return Array.from(state.range(historyKeyspace, at === undefined ? bounds : { ...bounds, at }), (record) => {

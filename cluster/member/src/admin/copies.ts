@@ -8,7 +8,7 @@
 import { Mutex } from '@orbitkv/base'
 import { replicationErrors, type SalvagedCopy } from '@orbitkv/replication'
 import type { ClusterClient } from '../client.ts'
-import type { NodeOptions, ShardBackups, ShardPoint } from '../options.ts'
+import type { NodeOptions } from '../options.ts'
 import type { Supervisor } from '../supervisor.ts'
 import type { Workers } from '../workers.ts'
 
@@ -30,9 +30,9 @@ export function serveCopies(options: CopiesOptions): void {
   workers.handleShard<[number, { dryRun: boolean }]>('salvage', shardOf, ([shard, { dryRun }]) =>
     salvage(options, shard, dryRun),
   )
-  workers.handleShard('backup-point', Number, (shard: number): Promise<ShardPoint> => {
-    return backupsOf(options).newest(client.peers.name.cluster!, shard)
-  })
+  workers.handleShard('backup-point', Number, (shard: number) =>
+    options.backups?.newest(client.peers.name.cluster!, shard),
+  )
   // A command that is run again waits for the download of the first.
   workers.handleShard<[number, NewSource]>('restart', shardOf, ([shard, source]) =>
     mutex.run(() => restart(options, shard, source)),
@@ -52,14 +52,17 @@ async function salvage({ supervisors }: CopiesOptions, shard: number, dryRun: bo
   }
 }
 
-/** The shard's record must name this node, or the supervisor would delete the replica. */
+/**
+ * The shard's record must name this node, or the supervisor would delete the replica. To restore, the node must have
+ * answered `backup-point` with a backup.
+ */
 async function restart(options: CopiesOptions, shard: number, source: NewSource): Promise<SalvagedCopy> {
   const { client, storage } = options
   await client.metadata.refresh()
   const supervisor = options.supervise(shard)
   await supervisor.open()
   const path = `${options.path}/replicas/${shard}/restoring`
-  if (source === 'backup') await backupsOf(options).restore(client.config.id, shard, path)
+  if (source === 'backup') await options.backups!.restore(client.config.id, shard, path)
   else {
     await storage.remove(path)
     await (await storage.open(shard, path, true)).close()
@@ -67,9 +70,4 @@ async function restart(options: CopiesOptions, shard: number, source: NewSource)
   await supervisor.replica.restartFrom(path)
   const { head, revision } = supervisor.replica.status()
   return { head, revision, losses: [], problem: undefined }
-}
-
-function backupsOf({ backups }: CopiesOptions): ShardBackups {
-  if (backups === undefined) throw replicationErrors.cannot_salvage({ problem: 'backup.target is not set' })
-  return backups
 }

@@ -126,7 +126,9 @@ async function findBackup(
   let problem = 'the nodes run a release that cannot restore a single shard'
   for (const host of nodes.slice(0, backupNodesMax)) {
     try {
-      return { host, backup: await peers.call<ShardPoint>(host.record.endpoints.peer, 'backup-point', shard) }
+      const backup = await peers.call<ShardPoint | undefined>(host.record.endpoints.peer, 'backup-point', shard)
+      if (backup !== undefined) return { host, backup }
+      problem = `backup.target is not set on ${host.node}`
     } catch (error) {
       if (!hasCode(error, 'peer.no_such_method')) problem = messageOf(error)
     }
