@@ -76,16 +76,18 @@ for (const [name, { from, command, run, env }] of Object.entries(managers)) {
     const folder = newProject(name)
     const manager = (...args: string[]) => output(join(home, 'node_modules/.bin', command), args, folder, env)
     t.diagnostic(`${name} ${(await manager('--version')).trim()}`)
-    await manager('add', name === 'Yarn' ? `orbitkv@file:${tarball}` : tarball)
+    await manager('add', name === 'Yarn' ? `orbitkv@file:${tarball}` : tarball, 'hyparquet', 'hyparquet-writer')
     writeFileSync(join(folder, 'program.js'), program)
     if (name === 'Yarn') await manager('node', 'program.js')
     else await output(process.execPath, ['program.js'], folder, {})
     assert.equal((await manager(...run, 'orbit', 'get', 'greeting')).trim(), 'hello')
+    // The package must find the application's optional peers.
+    await manager(...run, 'orbit', 'export', 'keys.parquet')
     assert.match(await manager(...run, 'orbit', 'plan', '--preset', 'orbit-1pb'), /nodes/)
   })
 }
 
-for (const peer of Object.keys(readJson(join(root, 'package.json')).peerDependencies)) {
+for (const peer of Object.keys(readJson(join(root, 'package.json')).peerDependenciesMeta)) {
   test(`it installs beside the oldest and the newest major version of ${peer}`, async () => {
     const all: string[] = [JSON.parse(await npmOutput(['view', peer, 'versions', '--json'], top))].flat()
     const versions = all.filter((version) => !version.includes('-'))
@@ -97,6 +99,13 @@ for (const peer of Object.keys(readJson(join(root, 'package.json')).peerDependen
     }
   })
 }
+
+test('it installs beside peers of older versions that depend on each other', async () => {
+  const folder = newProject('older', { '@opentelemetry/api': '~1.9.0', '@opentelemetry/resources': '^2.0.0', react: '^17' })
+  await npmOutput(['install', '--package-lock-only', ...quiet], folder)
+  await npmOutput(['install', '--package-lock-only', ...quiet, tarball], folder)
+  assert.match(readJson(join(folder, 'package-lock.json')).packages['node_modules/@opentelemetry/api'].version, /^1\.9\./)
+})
 
 test('a peer of an unsupported version is refused when it is needed, and the advised command helps', async () => {
   const folder = newProject('old lmdb', { lmdb: '^2.9.0' })

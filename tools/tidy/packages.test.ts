@@ -98,9 +98,10 @@ test('the root manifest declares what the packages that it bundles import from o
   const { dependencies, peerDependencies, peerDependenciesMeta } = readJson(join(root, 'package.json'))
   assert.deepEqual(dependencies, thirdPartyOf(bundledFolders()).declared)
   const optional = Object.assign({}, ...manifests.flatMap((one) => [one.peerDependencies, one.optionalDependencies]))
-  // Any other range would make npm refuse an application that has another version for its own use.
-  assert.deepEqual(peerDependencies, Object.fromEntries(Object.keys(optional).map((name) => [name, '*'])))
-  for (const name of Object.keys(optional)) assert.deepEqual(peerDependenciesMeta[name], { optional: true }, name)
+  // npm resolves even optional peers, and refuses an application in which they conflict. pnpm and Yarn need only the names.
+  assert.equal(peerDependencies, undefined)
+  const names = Object.keys(optional).map((name) => [name, { optional: true }])
+  assert.deepEqual(peerDependenciesMeta, Object.fromEntries(names))
 })
 
 test('canary: an incomplete package, a stale lockfile and an undocumented dependency are found', () => {

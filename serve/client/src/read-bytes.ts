@@ -5,6 +5,8 @@
  * of this type accepts any `Uint8Array`. Before TypeScript 5.7 there is only one kind.
  */
 export type ReadBytes = Uint8Array extends ReturnType<Uint8Array['slice']> ? Uint8Array : BytesInAnyBuffer
-// biome-ignore lint/suspicious/noTsIgnore: The line is an error only before TypeScript 5.7, where it is unused.
-/** @ts-ignore */ // biome-ignore lint/suspicious/noExplicitAny: No other type is assignable in both directions.
-type BytesInAnyBuffer = Uint8Array<any>
+
+// biome-ignore-start lint/suspicious: Only `any` is assignable in both directions. Old compilers reject the unused line.
+/** @ts-ignore */
+export type BytesInAnyBuffer = Uint8Array<any>
+// biome-ignore-end lint/suspicious: See above.
