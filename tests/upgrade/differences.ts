@@ -9,6 +9,9 @@ const largerBundle = 'No result changes: the actor client is up to 2 KB larger, 
 
 const mergeRunsAtOnce = '`merge` ran its function after it had returned, so that it need not block on a cold record.'
 
+const dataOfHook = 'A second type parameter names what `onOpen` loads. Its default, `unknown`, gives the released types.'
+const methodOfRuns = 'This is the type parameter of a new method. The runtime makes contexts, and programs only use them.'
+
 const since030: Reasons = {
   "tests/orders/clickhouse.test.ts: Debian's ClickHouse": zeroAmount,
   'tests/orders/clickhouse.test.ts: a table of version 1 stays readable and takes wide values, but does not sync':
@@ -38,4 +41,12 @@ const since040: Reasons = {
 export const correctedTests: Readonly<Record<string, Reasons>> = { '91957502': since030, f4e4ee6d: since040 }
 
 /** Declarations that changed since the last release, by the start of their line in the report, each with the reason why no program breaks. */
-export const changedDeclarations: Reasons = {}
+export const changedDeclarations: Reasons = {
+  'removed ActorDetails.running:': 'Each entry has one more optional member, the id of its run.',
+  'removed UseActorOptions.onOpen()': dataOfHook,
+  'removed orbitkv/react useActor(': dataOfHook,
+  'required ActorContext.step<': methodOfRuns,
+  'required ActorContext.waitFor<': methodOfRuns,
+  'required ConnectionContext.step<': methodOfRuns,
+  'required ConnectionContext.waitFor<': methodOfRuns,
+}
