@@ -305,6 +305,30 @@ test('a standby replica with a damaged log copies the shard again', async () => 
   })
 })
 
+test('a standby replica that is due to move stays until the cut includes what it has received', async () => {
+  const regions = new Regions(4)
+  const { world, standby } = regions
+  await world.run(async () => {
+    await regions.startPrimary()
+    await regions.startStandby()
+    await regions.mark(5)
+    const [leaving] = standby
+    await regions.untilCaughtUp(leaving)
+    const admin = regions.admin()
+    await admin.metadata.refresh()
+    await admin.metadata.update('nodes', leaving.name, (record) => ({ ...record!, state: 'draining', sequence: 9 }))
+    const staysAfter = async (revision: number): Promise<boolean> => {
+      await world.clock.sleep(1000)
+      await admin.call(leaving.name, 'region.publish', { cut: new Map([[0, revision]]), replicated: [0] })
+      await world.clock.sleep(1000)
+      return leaving.disk.exists('/data/replicas/0')
+    }
+    // A round that hears only the empty replicas that are planned finds that they all have its cut.
+    assert.equal(await staysAfter(0), true)
+    assert.equal(await staysAfter(leaving.running!.node.replica(0).store.publishedRevision), false)
+  })
+})
+
 test('a standby whose logs all end in a hole after a power cut is promoted without its primary', async () => {
   const regions = new Regions(5)
   const { world, primary, standby } = regions

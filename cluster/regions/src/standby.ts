@@ -32,6 +32,8 @@ export class Standby implements Locator {
   readonly #onError: (error: unknown) => void
   readonly #pullers = new Map<number, Puller>()
   readonly #retiring = new Set<number>()
+  /** What each replica had received when it was first due to leave this node. */
+  readonly #leavingAt = new WeakMap<Puller, number>()
   #rotation = 0
 
   constructor(
@@ -178,9 +180,22 @@ export class Standby implements Locator {
     if (this.#role !== 'standby') return
     for (const [shard, puller] of this.#pullers) {
       if (cut.has(shard)) puller.publish(cut.get(shard)!)
-      const hasMoved = replicated.includes(shard) && !client.plan.get(shard)?.includes(nodeId)
-      if (hasMoved) this.#retire(shard, puller).catch(this.#onError)
+      if (client.plan.get(shard)?.includes(nodeId)) this.#leavingAt.delete(puller)
+      else if (replicated.includes(shard) && this.#isCovered(puller, cut.get(shard)!)) {
+        this.#retire(shard, puller).catch(this.#onError)
+      }
     }
+  }
+
+  /**
+   * Whether a cut includes all that a leaving replica may have shown. The cut may come from a round that did not hear
+   * this replica, and a restart may have lowered its published revision, so it must reach what the replica has received.
+   */
+  #isCovered(puller: Puller, cut: number): boolean {
+    const report = puller.report()
+    if (report === undefined) return false
+    if (!this.#leavingAt.has(puller)) this.#leavingAt.set(puller, report.revisionMax)
+    return cut >= Math.max(this.#leavingAt.get(puller)!, report.revisionMin)
   }
 
   async #retire(shard: number, puller: Puller): Promise<void> {
