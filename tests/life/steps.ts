@@ -71,8 +71,9 @@ async function remove(life: Life): Promise<void> {
   const { name } = machine
   const run = async (client: ClusterClient): Promise<boolean> => {
     await checkCoordinator(client)
-    if (client.isLive(name) && client.metadata.get('nodes', name)?.state !== 'removed') await drainNode(client, name)
-    for (let polls = 0; shardsOn(client, name).length > 0; polls++) {
+    const drains = client.isLive(name) && client.metadata.get('nodes', name)?.state !== 'removed'
+    if (drains) await drainNode(client, name)
+    for (let polls = 0; drains && shardsOn(client, name).length > 0; polls++) {
       if (polls === 200) throw new Violation('no way back', `${name} is never drained`)
       await life.clock.sleep(250)
       await client.metadata.refresh()
@@ -80,7 +81,8 @@ async function remove(life: Life): Promise<void> {
     await removeNode(client, name)
     return true
   }
-  if (await command(life, site, `cluster remove ${name}`, run, [[/has no node/, () => 'done']])) site.switchOff(machine)
+  if (await command(life, site, `cluster remove ${name}`, run, [[/has no node|no reachable majority/, () => 'done']]))
+    site.switchOff(machine)
 }
 
 /** Damages the replicas of one node, and verifies the cluster until their peers have repaired them. */
