@@ -18,5 +18,7 @@ const timedSequenceMax = 2 ** 45
 export function firstSequenceIn(history: HistoryStart | undefined, previous: number): number {
   if (history === undefined) return previous + 1
   const timed = Math.min(Math.floor(history.time - originMs) * sequencesPerMs, timedSequenceMax)
-  return Math.max(timed, previous + historyRevisionStep)
+  // An instrument may be ahead of the time. Whole steps keep apart two histories that start from the same event.
+  const steps = Math.max(0, Math.ceil((previous - timed) / historyRevisionStep) + 1)
+  return timed + steps * historyRevisionStep
 }
