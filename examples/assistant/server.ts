@@ -25,7 +25,7 @@ const handler = actors && actorHandler(actors, { types: [Assistant] })
 if (handler) app.all('/orbit/*', (c) => handler.fetch(c.req.raw))
 else {
   const db = createClient(cluster!)
-  app.post('/token', async (c) => c.text(await db.tokens.issue('~actor:assistant:* +orbit.actor +orbit.watch')))
+  app.post('/token', async (c) => c.text(await db.tokens.issue(['~actor:assistant:*', '+orbit.actor', '+orbit.watch'])))
 }
 
 const address = { hostname: '127.0.0.1', port: Number(process.env.PORT ?? 3000) }

@@ -210,11 +210,11 @@ class RemoteActors implements Actors {
     const queue = queues.get(name) ?? new CallQueue()
     const isBacklog = !queue.isEmpty && options.timeout === undefined
     const queued = queue.add()
-    const opening = openings.has(actorPath)
-      ? Promise.all(Array.from(openings.get(actorPath)!, (one) => (one.caller === caller ? one.settled : one.tried)))
-      : undefined
+    const opening = Array.from(openings.get(actorPath) ?? [], (one) =>
+      one.caller === caller ? one.settled : one.tried,
+    )
     const runAttempt: ApiCall['runAttempt'] = async (send, key) => {
-      if (opening !== undefined) await opening
+      if (opening.length > 0) await Promise.all(opening)
       return queue.attempt(queued, key, send)
     }
     let timedOut: unknown
@@ -272,11 +272,8 @@ class RemoteActors implements Actors {
       holdsWrites: false,
     })
     const tried = new Promise<void>((resolve) => {
-      const timer = clock.after(strangerMsMax, resolve, awaited)
-      onTried = () => {
-        timer.cancel()
-        resolve()
-      }
+      onTried = resolve
+      clock.after(strangerMsMax, resolve, awaited)
     })
     const opening = { caller, tried, settled: Promise.allSettled([subscription.ready]) }
     const all = (openings.get(actorPath) ?? new Set()).add(opening)

@@ -65,17 +65,18 @@ export function createClientWith(platform: Platform): CreateClient {
   return (url, options = {}) => {
     const page: string | undefined = Object(globalThis).location?.href
     const given = [url].flat()
-    const isPath = (text: string): boolean => /^\/(?!\/)/.test(text)
+    const isPath = (text: string): boolean => text?.[0] === '/'
     const urls = given.map((text) => (isPath(text) ? new URL(text, page ?? 'http://localhost').href : text))
     // Server rendering makes the client too, but does not use it.
     const transport = new Transport(page === undefined && given.some(isPath) ? withoutPage : platform, urls, options)
-    transport.connectLater()
+    // The first call discovers the nodes, and corrects this if they are old.
+    transport.isUpgraded = true
     return new RemoteClient(transport)
   }
 }
 
 const withoutPage: Platform = {
-  http: () => ({ open: async () => refusePath(), close() {} }),
+  http: () => ({ open: refusePath, close() {} }),
   openSocket: refusePath,
 }
 

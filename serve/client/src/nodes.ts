@@ -23,6 +23,8 @@ export interface ClusterReply {
   readonly self?: string
 }
 
+/** Until the first reply of `/v1/cluster`, each slot may be on a shard of its own. */
+const undiscovered: ClusterReply = { nodes: [] }
 const scratch = new Uint8Array(1024)
 
 export function slotOfKey(key: Bytes): number {
@@ -44,9 +46,7 @@ export class Nodes {
   /** The nodes that were probed since the last reply of `/v1/cluster`. */
   readonly #probed = new Set<string>()
   #origins: readonly string[]
-  #cluster: ClusterReply = { nodes: [] }
-  /** Until the first reply of `/v1/cluster`, each slot may be on a shard of its own. */
-  #isKnown = false
+  #cluster = undiscovered
 
   constructor(seeds: readonly URL[], options: LinkOptions, probe: (link: Link) => Promise<ClusterReply>) {
     this.#origins = this.#seeds = [...new Set(seeds.map((url) => url.origin + url.pathname.replace(/\/$/, '')))]
@@ -56,12 +56,12 @@ export class Nodes {
   }
 
   get hasShards(): boolean {
-    return !this.#isKnown || (this.#cluster.slots?.length ?? 0) > 1
+    return this.#cluster === undiscovered || (this.#cluster.slots?.length ?? 0) > 1
   }
 
   /** The index of the slot range that contains a slot. All keys of a range are on one shard. */
   rangeOf(slot: number): number {
-    if (!this.#isKnown) return slot
+    if (this.#cluster === undiscovered) return slot
     const { slots = [] } = this.#cluster
     let low = 0
     for (let high = slots.length - 1; low < high; ) {
@@ -88,7 +88,6 @@ export class Nodes {
     const scheme = source.origin.slice(0, source.origin.indexOf('/'))
     const nodes = cluster.nodes.filter(({ url }) => url.startsWith(scheme))
     this.#cluster = { ...cluster, nodes }
-    this.#isKnown = true
     this.#origins = [...new Set([...this.#seeds, ...nodes.map(({ url }) => url)])]
     this.#probed.clear()
     if (cluster.self !== undefined && !this.#verified.has(cluster.self)) this.#verified.set(cluster.self, source)

@@ -15,8 +15,8 @@ import type { OutputOptions, StreamStatus, Watch, WatchOptions } from './types.t
 const heldCharsMax = 32 * MiB
 
 export interface SubscriptionOptions extends OutputOptions, Pick<WatchOptions, 'onStatus'> {
-  readonly from: string | undefined
-  readonly signal: AbortSignal | undefined
+  readonly from?: string | undefined
+  readonly signal?: AbortSignal | undefined
   /** How long to try to connect. Infinity never gives up. */
   readonly timeoutMs: number
   /** Opens the stream, starting after the given event id. The generator never returns; it ends only by throwing. */

@@ -67,7 +67,7 @@ export class Transport implements Api {
   #lastMerged = ''
   #writeCount = 0
   #callCount = 0
-  #discoveredAtMs = 0
+  #discoveredAtMs = Number.NEGATIVE_INFINITY
   #isDiscovering = false
   #onIdle: (() => void) | undefined
   #closing: Promise<void> | undefined
@@ -113,12 +113,6 @@ export class Transport implements Api {
     await link.channel(channel.authorization)
   }
 
-  /** Takes the place of `connect`: the first call connects, and discovers the nodes. */
-  connectLater(): void {
-    this.isUpgraded = true
-    this.#discoveredAtMs = Number.NEGATIVE_INFINITY
-  }
-
   async call<Reply>(call: ApiCall, options: CallOptions = {}): Promise<Reply> {
     return this.#run(call, options, true)
   }
@@ -145,12 +139,8 @@ export class Transport implements Api {
     this.#assertOpen()
     const timeoutMs = this.timeoutOf(options)
     const subscription: Watch<Event> = new Subscription(decode, {
-      from: options.from,
-      signal: options.signal,
+      ...options,
       timeoutMs: this.#options.reconnect === 'always' ? Infinity : timeoutMs,
-      onOutput: options.onOutput,
-      onOpen: options.onOpen,
-      onStatus: options.onStatus,
       open: async (after, attempt, signal) => {
         const given = typeof callOf === 'function' ? callOf() : callOf
         const call = given.obtainHeaders === undefined ? given : await this.#withObtainedHeaders(given)

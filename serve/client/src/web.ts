@@ -13,5 +13,5 @@ const platform: Platform = {
   openSocket: openWebSocket,
 }
 
-export const connect: Connect = connectWith(platform)
-export const createClient: CreateClient = createClientWith(platform)
+export const connect: Connect = /* @__PURE__ */ connectWith(platform)
+export const createClient: CreateClient = /* @__PURE__ */ createClientWith(platform)

@@ -35,7 +35,7 @@ function numbers<Value>({ name, bytes, expected, accepts, write, read }: Numbers
 }
 
 /** Integers from 0 to 2^32 - 1, in 4 bytes. */
-export const u32: Codec<number> = numbers({
+export const u32: Codec<number> = /* @__PURE__ */ numbers({
   name: 'u32',
   bytes: 4,
   expected: 'an integer from 0 to 2^32 - 1',
@@ -45,7 +45,7 @@ export const u32: Codec<number> = numbers({
 })
 
 /** Integers from -2^31 to 2^31 - 1, in 4 bytes. */
-export const i32: Codec<number> = numbers({
+export const i32: Codec<number> = /* @__PURE__ */ numbers({
   name: 'i32',
   bytes: 4,
   expected: 'an integer from -2^31 to 2^31 - 1',
@@ -55,7 +55,7 @@ export const i32: Codec<number> = numbers({
 })
 
 /** Integers from 0 to 2^53 - 1, in 8 bytes. The encoding is the same as that of `u64Big`. */
-export const u64: Codec<number> = numbers({
+export const u64: Codec<number> = /* @__PURE__ */ numbers({
   name: 'u64',
   bytes: 8,
   expected: 'an integer from 0 to 2^53 - 1',
@@ -72,7 +72,7 @@ export const u64: Codec<number> = numbers({
 })
 
 /** Bigints from 0 to 2^64 - 1, in 8 bytes. */
-export const u64Big: Codec<bigint> = numbers({
+export const u64Big: Codec<bigint> = /* @__PURE__ */ numbers({
   name: 'u64Big',
   bytes: 8,
   expected: 'a bigint from 0 to 2^64 - 1',
@@ -82,7 +82,7 @@ export const u64Big: Codec<bigint> = numbers({
 })
 
 /** Any number except NaN, which has no order, in 8 bytes. -0 is stored as 0, because equal values need equal bytes. */
-export const float64: Codec<number> = numbers({
+export const float64: Codec<number> = /* @__PURE__ */ numbers({
   name: 'float64',
   bytes: 8,
   expected: 'a number other than NaN',

@@ -4,7 +4,6 @@
 
 import { day, hour } from '@orbitkv/base'
 import { actorErrors } from './errors.ts'
-import { typeNamePattern } from './limits.ts'
 import type {
   ActorCodec,
   ActorDefinition,
@@ -15,6 +14,7 @@ import type {
   StateCheck,
   Views,
 } from './types.ts'
+import { typeNamePattern } from './value-limits.ts'
 
 type Check = (value: unknown, definition: ActorDefinition<unknown>) => string | undefined
 

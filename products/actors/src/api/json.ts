@@ -7,9 +7,8 @@ import { isBytes } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes/portable'
 import { argumentErrors } from './argument-errors.ts'
 import { bytesMarker, packBytes, unpackBytes } from './bytes.ts'
-import { actorLimits } from './limits.ts'
+import { valueBytesMax, valueDepthMax } from './value-limits.ts'
 
-const { valueBytesMax, valueDepthMax } = actorLimits
 const pathStepsMax = 8
 
 interface Problem {

@@ -46,5 +46,3 @@ export const actorLimits = {
   /** How long an undelivered message and a dead letter are kept. */
   messageMs: 30 * day,
 } as const
-
-export const typeNamePattern = /^[A-Za-z][\w.-]{0,63}$/

@@ -3,10 +3,9 @@
 import { isDate } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes/portable'
 import { argumentErrors } from './argument-errors.ts'
-import { actorLimits, typeNamePattern } from './limits.ts'
 import type { ActorType, Credentials } from './types.ts'
+import { nameBytesMax, typeNamePattern } from './value-limits.ts'
 
-const { nameBytesMax } = actorLimits
 const credentialsCharsMax = 4096
 /** NUL separates the parts of a stored key, and a lone surrogate cannot be encoded as UTF-8. */
 const forbidden = /[\0\p{Surrogate}]/u
