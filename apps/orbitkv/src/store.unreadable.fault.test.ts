@@ -4,9 +4,13 @@
  */
 
 import assert from 'node:assert/strict'
+import { mkdtempSync, readFileSync, rmSync, truncateSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import { hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
 import { readWhole } from '@orbitkv/log'
+import { realDisk } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { open, repairStore, type Store, verifyStore } from './index.ts'
 import { entriesOf, read, smallSegments, storeTest } from './store-suite.ts'
@@ -117,6 +121,28 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
     })
   }
 }
+
+const lacksMappings = (realDisk().kind !== 'native' || process.platform !== 'linux') && 'it needs the addon on Linux'
+
+test('files that another program cuts short give errors, and no signal', { skip: lacksMappings }, async (t) => {
+  const path = mkdtempSync(join(tmpdir(), 'orbit-cut-'))
+  t.after(() => rmSync(path, { recursive: true }))
+  const store = await open(path, { segmentBytes: 256 * KiB, zeroAheadBytes: 256 * KiB, imageBytesMax: 0, durability: 'none' })
+  const model: Model = new Map(
+    Array.from({ length: 60 }, (_, index) => [`key-${index}`, String(index).padEnd(9000, '.')]),
+  )
+  for (const [key, value] of model) await store.put(key, value!)
+  await store.put('small', 'v')
+  assert.deepEqual(failedReads(store, model), [])
+  // The first ten records stay whole. The header of the eleventh does too, but not its value.
+  truncateSync(`${path}/log-00/0000000001.log`, 23 * blockBytes)
+  assert.deepEqual(failedReads(store, model), [...model.keys()].slice(10, 28))
+  // A small write goes through a mapping of the active segment.
+  truncateSync(`${path}/log-00/0000000003.log`, 0)
+  await store.put('small', 'w')
+  assert.ok(readFileSync(`${path}/log-00/0000000003.log`).includes('smallw'))
+  await store.close()
+})
 
 describe('a block that becomes unreadable', () => {
   const valueOf = (index: number): string => `value-${index}-`.padEnd(1000, '.')

@@ -30,6 +30,7 @@ for (const [place, victimIndex] of [
         const holdsKeys = (path: string): boolean => Buffer.from(readWhole(victim.disk, path).bytes).includes(keys[20])
         const path = filesOf(victim.disk).find((file) => file.endsWith('.log') && holdsKeys(file))!
         victim.disk.spoil(path, block * 4 * KiB)
+        for (const file of filesOf(victim.disk)) if (/committed$|disk-test/.test(file)) victim.disk.spoil(file, 0)
         victim.start()
         await cluster.clock.sleep(1000)
         await cluster.untilHealthy()

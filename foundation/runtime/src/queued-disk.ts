@@ -246,6 +246,11 @@ class QueuedFile extends NativeFile {
     // An earlier failure belongs to the next sync, and must not be taken for this change's.
     if (isBlocking) this.#failure = this.#firstFailure()
     if (!this.#exists) this.#create()
+    else if (isBlocking && kind === writeJob.write) {
+      // The queue is empty, and an actor's every turn may come here.
+      this.#native.write(this.#fd, data, 0, length, offset)
+      return
+    }
     this.#changedFrom = isQueued(this.#jobs.last) ? Math.min(this.#changedFrom, offset) : offset
     this.#push(kind, data, offset, length)
     if (!isBlocking) return

@@ -2,8 +2,8 @@
 
 import type { Engine } from '@orbitkv/engine'
 import {
-  createCommitMark,
   type EngineOptions,
+  ensureCommitMark,
   Log,
   lockPath,
   logDirectoryOf,
@@ -73,7 +73,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
       await keepCheckpoint(disk, shard, checkpointFile)
       await log.start(cut, unsynced, segmentIndexOf(index, memory))
       await log.finish()
-      if (replica && committedPosition === undefined) await createCommitMark(disk, directory, engine.appendedPosition)
+      if (replica) await ensureCommitMark(disk, directory, committedPosition ?? engine.appendedPosition)
     }
     if (config.prefault) await prefaultSegments(log, config)
     engine.start({ faults, gaps }, opening())

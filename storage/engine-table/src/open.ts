@@ -5,9 +5,9 @@ import { type Engine, engineErrors, type OpenTable, type Table, type TableContex
 import {
   BatchDirectory,
   commitSegmentManifest,
-  createCommitMark,
   dataDirectoryNames,
   type EngineOptions,
+  ensureCommitMark,
   Log,
   type LogSettings,
   lockPath,
@@ -205,8 +205,8 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
 
   if (!inspect)
     await replay(engine, options, { unapplied, unappliedBytes, committedPosition, isDamaged: faults.length > 0 })
-  if (faults.length === 0 && options.replica && committedPosition === undefined) {
-    await createCommitMark(disk, log.directory, engine.appendedPosition)
+  if (faults.length === 0 && options.replica) {
+    await ensureCommitMark(disk, log.directory, committedPosition ?? engine.appendedPosition)
   }
   // Without all of the log, the state may be older than the oldest that was retained.
   if (inspect || gap !== undefined) engine.oldestRevision = Math.min(engine.oldestRevision, engine.publishedRevision)

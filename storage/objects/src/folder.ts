@@ -16,6 +16,8 @@ import {
   type DiskLock,
   makeDurableDirectory,
   type RandomUint32,
+  readOrZeros,
+  readOrZerosAsync,
 } from '@orbitkv/runtime'
 import { blockBytes, blockCount, findDamage, makeChecksums, objectBytesMax } from './checksums.ts'
 import { objectsErrors } from './errors.ts'
@@ -128,8 +130,9 @@ export class FolderObjects implements ObjectStore {
   async #readBlocks(key: string, { file, bytes, checksums }: Opened, first: number, end: number): Promise<Uint8Array> {
     const from = first * blockBytes
     const body = new Uint8Array(Math.min(bytes, end * blockBytes) - from)
+    const refuse = this.#refuseUnreadable(key)
     for (let at = 0; at < body.length; ) {
-      const read = await file.readAsync(body, at, Math.min(stepBytes, body.length - at), from + at)
+      const read = await readOrZerosAsync(file, body, at, Math.min(stepBytes, body.length - at), from + at, refuse)
       if (read === 0) throw this.#corrupt(key, from + at, 'unexpected end of file')
       at += read
     }
@@ -234,9 +237,19 @@ export class FolderObjects implements ObjectStore {
   #readTail(key: string, file: DiskFile): Tail {
     const size = file.size()
     const end = new Uint8Array(Math.min(size, tailBytesMax))
-    const found = decodeTail(end.subarray(0, file.read(end, 0, end.length, size - end.length)), size)
+    const found = decodeTail(
+      end.subarray(0, readOrZeros(file, end, 0, end.length, size - end.length, this.#refuseUnreadable(key))),
+      size,
+    )
     if ('problem' in found) throw this.#corrupt(key, found.offset, found.problem)
     return found
+  }
+
+  /** Zeros would not do, since a file that another program has put here has no checksums. */
+  #refuseUnreadable(key: string): (offset: number) => never {
+    return (offset) => {
+      throw this.#corrupt(key, offset, 'the disk cannot read this block')
+    }
   }
 
   #corrupt(key: string, offset: number, problem: string): Error {

@@ -9,7 +9,7 @@ import { basename, dirname, resolve } from 'node:path'
 import { assert, hasCode, MiB } from '@orbitkv/base'
 import { type EngineTiers, engineErrors, type Pause } from '@orbitkv/engine'
 import { dataDirectoryNames } from '@orbitkv/log/layout'
-import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory, readOrZerosAsync } from '@orbitkv/runtime'
 import { isCopied, readCatalog } from './catalog.ts'
 import { tierErrors } from './errors.ts'
 
@@ -119,8 +119,11 @@ export class WarmTier {
       const target = disk.open(to, 'create')
       opened.push(target)
       const buffer = new Uint8Array(copiedBytesPerSlice)
+      const refuse = (offset: number): never => {
+        throw engineErrors.corrupt({ file: from, offset, problem: 'the disk cannot read this block' })
+      }
       for (let offset = 0, size = source.size(); offset < size; ) {
-        const bytes = await source.readAsync(buffer, 0, Math.min(buffer.length, size - offset), offset)
+        const bytes = await readOrZerosAsync(source, buffer, 0, Math.min(buffer.length, size - offset), offset, refuse)
         if (bytes === 0) throw engineErrors.corrupt({ file: from, offset, problem: 'it shrank while it was copied' })
         target.write(buffer, 0, bytes, offset)
         offset += bytes

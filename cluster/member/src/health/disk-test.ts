@@ -10,7 +10,8 @@ import type { Clock, Disk, DiskFile, Timer } from '@orbitkv/runtime'
 /** The resolution of the times. */
 export const stepMs = 20
 const samplesMax = 5
-const block = new Uint8Array(512)
+/** A whole block, because the kernel would have to read one that is written in part, and that one may be unreadable. */
+const block = new Uint8Array(4096)
 
 export class DiskTest {
   /** How long the running test has taken; 0 between tests. */

@@ -6,7 +6,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { crc32c, layout, readUint64, u32, u64, writeUint64 } from '@orbitkv/bytes'
-import { type Disk, type DiskFile, readOrZeros, replaceFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, readOrZeros, replaceFile, unreadableBlocks } from '@orbitkv/runtime'
 import { commitMarkPath } from '../layout.ts'
 
 /** `OBc1` in file order. */
@@ -32,6 +32,13 @@ export function readCommitMark(disk: Disk, logDirectory: string): number | undef
 /** Turns a directory into a replica, atomically and durably. */
 export async function createCommitMark(disk: Disk, logDirectory: string, position: number): Promise<void> {
   await replaceFile(disk, commitMarkPath(logDirectory), encodeMark(position))
+}
+
+/** Creates the mark if there is none. It also replaces one that the disk cannot read, since that cannot be updated either. */
+export async function ensureCommitMark(disk: Disk, logDirectory: string, position: number): Promise<void> {
+  const unreadable = unreadableBlocks.count
+  const isMissing = readCommitMark(disk, logDirectory) === undefined
+  if (isMissing || unreadableBlocks.count > unreadable) await createCommitMark(disk, logDirectory, position)
 }
 
 export function updateCommitMark(disk: Disk, logDirectory: string, position: number): void {

@@ -1,6 +1,6 @@
 /** The log's support for replication: shipping batches, snapshots, and repair from other replicas. */
 
-export { createCommitMark, readCommitMark, updateCommitMark } from './commit-mark.ts'
+export { createCommitMark, ensureCommitMark, readCommitMark, updateCommitMark } from './commit-mark.ts'
 export { decodeSegment, decodeSegmentBytes, decodeShipped } from './decode.ts'
 export { readEpochs } from './epochs.ts'
 export { type BatchCopy, copyBatch, patchLog, readBatches } from './patch.ts'

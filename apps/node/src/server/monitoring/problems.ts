@@ -6,7 +6,7 @@
 import { second } from '@orbitkv/base'
 import { type Health, type NodeProblem, onlyIn, problemKinds, ServerHealth, spaceOf } from '@orbitkv/cluster/health'
 import type { Family } from '@orbitkv/metrics'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, every, type Timer, unreadableBlocks } from '@orbitkv/runtime'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import type { Logger } from '../log.ts'
@@ -38,6 +38,13 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
     : undefined
   const health = node?.health ?? startServerHealth(worker, new Int32Array(memory), crashes)
   worker.shared(healthHandle).health = health
+  let lastUnreadable = ''
+  const watching = every(clock, checkMs, () => {
+    const { last } = unreadableBlocks
+    if (last !== lastUnreadable) worker.logger.tell('warn', 'the disk cannot read a block', { at: last })
+    lastUnreadable = last
+  })
+  worker.onStop(() => watching.cancel())
   return {
     drain: async () => crashes?.remove(),
     metrics() {
