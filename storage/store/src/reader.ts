@@ -109,28 +109,24 @@ function allocateFromSlab(length: number): number {
   return offset
 }
 
-/** Copies a record into an entry. Throws `engine.corrupt` if one of its pages is lost meanwhile. */
+/**
+ * Copies a record into an entry. An adjacent key and value are copied in one operation. Throws `engine.corrupt` if one of the
+ * record's pages is lost meanwhile.
+ */
 export function copyEntry(record: RecordView): Entry {
   const faults = mappingFaults[0]
-  const entry = entryOf(record)
-  if (mappingFaults[0] === faults) return entry
-  throw engineErrors.corrupt({
-    file: 'a segment',
-    offset: record.keyStart,
-    problem: 'it became unreadable during a read',
-  })
-}
-
-/** An adjacent key and value are copied in one operation. */
-function entryOf(record: RecordView): Entry {
   const { bytes, words, keyStart, keyBytes, valueStart, valueBytes, revision } = record
   const length = keyBytes + valueBytes
-  if (valueStart !== keyStart + keyBytes || length > slabValueBytesMax) {
-    return { key: copySpan(bytes, keyStart, keyBytes), value: copyOut(record), revision }
-  }
-  const offset = copyToSlab(bytes, keyStart, length, words)
-  const key = new Uint8Array(slab, offset, keyBytes)
-  return { key, value: new Uint8Array(slab, offset + keyBytes, valueBytes), revision }
+  const isJoined = valueStart === keyStart + keyBytes && length <= slabValueBytesMax
+  const offset = isJoined ? copyToSlab(bytes, keyStart, length, words) : 0
+  const key = isJoined ? new Uint8Array(slab, offset, keyBytes) : copySpan(bytes, keyStart, keyBytes)
+  const value = isJoined ? new Uint8Array(slab, offset + keyBytes, valueBytes) : copyOut(record)
+  if (mappingFaults[0] !== faults) throwLost(keyStart)
+  return { key, value, revision }
+}
+
+function throwLost(offset: number): never {
+  throw engineErrors.corrupt({ file: 'a segment', offset, problem: 'it became unreadable during a read' })
 }
 
 export abstract class StoreReader implements Reader {

@@ -55,13 +55,13 @@ export class Records implements KeySource, PointKeys {
   verify(number: number, offset8: number): void {
     if (this.guard !== undefined) this.guard(number, offset8)
     const segment = this.#segments[number] as Segment
-    if (!segment.isStillVerified(offset8, 'record')) verifyRecord(segment, offset8)
+    if (!segment.isStillVerified(offset8)) verifyRecord(segment, offset8)
   }
 
   isIntact(number: number, offset8: number): boolean {
     if (this.guard !== undefined) this.guard(number, offset8)
     const segment = this.#segments[number] as Segment
-    return segment.isStillVerified(offset8, 'record') || isIntact(segment, offset8)
+    return segment.isStillVerified(offset8) || isIntact(segment, offset8)
   }
 
   /** Verifies the record at a location and returns `into`, pointed at that record. */

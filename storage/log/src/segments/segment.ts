@@ -14,8 +14,8 @@ import { engineErrors, type Fault } from '@orbitkv/engine'
 import { type Disk, type DiskFile, type MapAdvice, type Mapping, mappingFaults, noteUnreadable } from '@orbitkv/runtime'
 import type { SegmentKind } from '../layout.ts'
 import {
-  batchHeader,
   blocksFormatVersion,
+  bytesBeforeKey,
   coldFormatVersion,
   formatVersion,
   segmentHeader,
@@ -44,6 +44,7 @@ let verifiedBytes = 0
 
 /** The smallest page of any system. */
 const pageBytes = 4096
+const bytesBeforeKeyMax = Math.max(...bytesBeforeKey)
 
 export const unreadableProblem = 'the disk cannot read this block, or the file has been cut short'
 
@@ -87,7 +88,7 @@ export class Segment {
   mapping: Mapping | undefined
   /** Bytes below this offset come from the file and must be verified before use. */
   unverifiedEnd = 0
-  /** Receives the bytes that `isStillVerified` touches, so that the compiler does not eliminate those loads. */
+  /** Receives the bytes that `isReadable` touches, so that the compiler does not eliminate those loads. */
   touched = 0
   #damage: Fault | undefined
   /** The value of `mappingFaults` when the mapping was last asked about unreadable pages. */
@@ -121,17 +122,27 @@ export class Segment {
     return this.#damage
   }
 
-  /**
-   * Whether the verified bytes at `offset8` can be used without another check. Their pages may have been evicted and lost
-   * since, and would then turn into zeros while the caller reads them. So this touches them first.
-   */
-  isStillVerified(offset8: number, what: 'record' | 'batch'): boolean {
+  /** Whether the record at `offset8` can be used without another check. Most records lie within the page of their header. */
+  isStillVerified(offset8: number): boolean {
     const start = offset8 << 3
     if (start >= this.unverifiedEnd) return true
     if (!this.isVerified(offset8)) return false
-    const { bytes, words } = this
-    const length = what === 'record' ? recordBytesAt(words, offset8) : words[(start + batchHeader.batchBytes) >>> 2]
-    const end = Math.min(start + length, bytes.length)
+    const { words } = this
+    const word = offset8 << 1
+    const endMax = (start & (pageBytes - 1)) + bytesBeforeKeyMax + words[word + 1] + (words[word + 2] & 0xffff)
+    return (
+      (endMax <= pageBytes && mappingFaults[0] === this.#faultsSeen) ||
+      this.isReadable(start, recordBytesAt(words, offset8))
+    )
+  }
+
+  /**
+   * Verified pages may have been evicted and lost since, and would then turn into zeros while a caller reads them. So this
+   * touches those after the first, which the caller has read. Returns false if any page of the mapping was lost.
+   */
+  isReadable(start: number, length: number): boolean {
+    const { bytes } = this
+    const end = Math.min(start + length, this.unverifiedEnd)
     for (let page = (start | (pageBytes - 1)) + 1; page < end; page += pageBytes) this.touched = bytes[page]
     return mappingFaults[0] === this.#faultsSeen || this.#checkMapping()
   }
