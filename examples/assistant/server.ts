@@ -4,7 +4,7 @@ import { serve } from '@hono/node-server'
 import { buildSync } from 'esbuild'
 import { Hono } from 'hono'
 import { openActors } from 'orbitkv/actors'
-import { actorHandler } from 'orbitkv/actors/http'
+import { type ActorHandler, actorHandler } from 'orbitkv/actors/http'
 import { createClient } from 'orbitkv/client'
 import { Assistant } from './assistant.ts'
 
@@ -21,7 +21,7 @@ app.get('/', (c) => c.html(html))
 app.get('/page.js', (c) => c.body(outputFiles[0].text, 200, { 'content-type': 'text/javascript' }))
 
 const actors = cluster ? undefined : await openActors('./data', { actors: [Assistant] })
-const handler = actors && actorHandler(actors, { types: [Assistant] })
+const handler: ActorHandler | undefined = actors && actorHandler(actors, { types: [Assistant] })
 if (handler) app.all('/orbit/*', (c) => handler.fetch(c.req.raw))
 else {
   const db = createClient(cluster!)

@@ -327,7 +327,7 @@ function remoteDeadLetters(api: Api): DeadLetters {
 
 function remoteRuns(api: Api): Runs {
   const runPath = ({ type, actor, id }: RunName): string =>
-    `${pathOf(type, actor, 'runs')}/${encodePathSegment(checkId(id, 'the id of a run'))}`
+    `${pathOf(type, actor, 'runs')}/${encodePathSegment(id, 'id')}`
   const change = async (run: RunName, action: string, body?: object): Promise<boolean> =>
     (await api.write<{ found: boolean }>({ method: 'POST', path: `${runPath(run)}/${action}`, key: run.actor, body }))
       .found

@@ -247,6 +247,8 @@ test('event ids are not issued again in a new history, and the kept events go on
   )
   assert.equal((await follow(last, 1))[0].data, 4)
   await assert.rejects(follow(String(Number(last) + 1), 1), { code: 'actors.events_expired' })
+  await actors.get(type, 'all lost').run(script((ctx) => ctx.emit('n')))
+  await assert.rejects(take(actors.subscribe(type, 'all lost', { from: last }), 1), { code: 'actors.events_expired' })
 })
 
 test('the keys that a method reads are loaded before it runs in another actor, or on request', async (t) => {

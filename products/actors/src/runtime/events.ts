@@ -3,6 +3,7 @@
  * poll carries its position, so subscriptions survive a leader change.
  */
 
+import { readHistories } from '@orbitkv/engine'
 import { type LongPolls, loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -15,7 +16,7 @@ import type {
   OutputRequest,
   StoredEvent,
 } from '../protocol-clients.ts'
-import { ActorAddress, keyspaces, sequenceOf } from '../storage/keys.ts'
+import { ActorAddress, keyspaces, sequenceOf, sequencesPerRevision } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
 import type { Environment } from './environment.ts'
 import { OutputBuffer } from './output.ts'
@@ -118,6 +119,12 @@ export class EventPolls {
     return { output, mark: output.at(-1)?.mark ?? request.mark }
   }
 
+  /** Whether a history began between two events. The earlier one may then be lost, and not merely deleted. */
+  #partsHistories(after: number, sequence: number): boolean {
+    const starts = readHistories(this.#environment.owner).map(({ revision }) => revision * sequencesPerRevision)
+    return after > 0 && starts.some((start) => after < start && start <= sequence)
+  }
+
   /**
    * Reads a page of events. A deleted actor's last events are returned only to subscribers that were already following
    * it.
@@ -130,7 +137,11 @@ export class EventPolls {
     let bytes = 0
     for (const { key, header, text } of this.#environment.records.range('events', range)) {
       const sequence = sequenceOf(key)
-      const follows = after !== 'start' && (sequence === after + 1 || header.after === after || header.isFirst === true)
+      const follows =
+        after !== 'start' &&
+        (sequence === after + 1 ||
+          header.after === after ||
+          (header.isFirst === true && !this.#partsHistories(after, sequence)))
       if (events.length === 0 && !follows) {
         if (header.isDeleted) continue
         if (after !== 'start') throw actorErrors.events_expired({ actor: labelOf(address), from: after })
