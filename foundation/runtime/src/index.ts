@@ -27,6 +27,7 @@ export type { Log, LogLevel } from './log.ts'
 export { MemoryDisk } from './memory-disk.ts'
 export {
   comfortBytes,
+  headroomBytes,
   hugePageBytes,
   memoryBytes,
   memoryLeftBytes,

@@ -91,3 +91,8 @@ export function countOfList(list: string): number | undefined {
   }
   return count
 }
+
+/** How much more this thread can allocate before the process is killed or its JavaScript heap is full. */
+export function headroomBytes(): number {
+  return Math.min(memoryLeftBytes(), process.getBuiltinModule('node:v8').getHeapStatistics().total_available_size)
+}

@@ -202,6 +202,10 @@ export class Loads {
     }
   }
 
+  static get isRunning(): boolean {
+    return running !== undefined
+  }
+
   /** Whether the running attempt is a repeat, which may read what has just come from the disk. */
   static get isRepeat(): boolean {
     return running !== undefined && running.retries > 0

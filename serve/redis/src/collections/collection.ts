@@ -35,6 +35,7 @@ import {
 } from './header.ts'
 import { elementKeyspace, redisKeyspace } from './keyspaces.ts'
 import { longMark, withFullMembers } from './long-members.ts'
+import { chargeElement } from './memory-guard.ts'
 import { PendingChanges } from './pending.ts'
 import { absent, elementSize, estimateSize } from './sizes.ts'
 
@@ -140,7 +141,7 @@ export class Collection implements Header {
       this.flags |= flagLongMembers
     }
     this.#growthBytes += elementSize(end - start, valueEnd - valueStart) - elementSize(end - start, oldValueBytes)
-    this.#stageIfLarge()
+    this.#stageIfLarge(end - start + valueEnd - valueStart)
   }
 
   delete(
@@ -177,7 +178,7 @@ export class Collection implements Header {
       const key = bytes.slice(keyStart, keyStart + keyBytes)
       key.set(prefix)
       pending.put(elementKeyspace, key, 0, keyBytes, bytes, valueStart, valueStart + valueBytes)
-      this.#stageIfLarge()
+      this.#stageIfLarge(keyBytes + valueBytes)
     }
   }
 
@@ -205,7 +206,8 @@ export class Collection implements Header {
     this.#mayStage = true
   }
 
-  #stageIfLarge(): void {
+  #stageIfLarge(addedBytes: number): void {
+    if (this.#mayStage) chargeElement(addedBytes)
     if (this.#mayStage && this.#collections.pending.batchBytes > stagedBatchBytes) {
       this.#mayStage = this.#collections.stage(this.generation)
     }
@@ -417,6 +419,7 @@ function headerBytesOf(tag: number): number {
 
 /** Returns a copy of the field, member or position: the part of an element's key after its fixed prefix. */
 export function memberOf({ bytes, keyStart, keyBytes }: RecordView, headBytes: number = elementHeadBytes): Uint8Array {
+  chargeElement(keyBytes)
   const member = new Uint8Array(keyBytes - headBytes)
   copyBytes(member, 0, bytes, keyStart + headBytes, keyStart + keyBytes)
   return member

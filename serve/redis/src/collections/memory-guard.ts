@@ -1,0 +1,36 @@
+/**
+ * Refuses a command whose working memory would get the process killed. A command is atomic, so it holds what it has
+ * computed, and the store holds what it has written, until it ends.
+ *
+ * Invariant: only a command that has itself taken much memory is refused, so small ones never pay for a measurement.
+ */
+
+import { MiB } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
+import { headroomBytes } from '@orbitkv/runtime'
+import { CommandError } from '../protocol/command-error.ts'
+
+/** The approximate cost of an element beyond its bytes: its objects, and its entries in maps and indexes. */
+const elementBytes = 256
+const bytesPerCheck = 4 * MiB
+const reserveBytes = 64 * MiB
+
+let attempt = -1
+let chargedBytes = 0
+let nextCheckBytes = 0
+
+/** Counts an element that the running command keeps or writes. It may throw, so nothing may be half changed. */
+export function chargeElement(bytes: number): void {
+  if (attempt !== Loads.attempts) {
+    attempt = Loads.attempts
+    chargedBytes = 0
+    nextCheckBytes = bytesPerCheck
+  }
+  chargedBytes += bytes + elementBytes
+  if (chargedBytes < nextCheckBytes || !Loads.isRunning) return
+  nextCheckBytes = chargedBytes + bytesPerCheck
+  // Whether the command ends or is refused, the store still has to copy what it has written into its files and table.
+  if (headroomBytes() < Math.min(3 * nextCheckBytes, reserveBytes + nextCheckBytes)) {
+    throw new CommandError('OOM the result does not fit in the memory of this server; nothing was changed')
+  }
+}
