@@ -1,9 +1,9 @@
 /**
- * Estimates which users, addresses, prefixes and keys cause most operations, over the last one or two windows.
+ * Estimates which users, addresses, prefixes and keys cause most operations and most running time, over the last one or two windows.
  *
  * The first operations of a window are all counted, so a light load is exact. Later ones are sampled at random intervals,
- * which a periodic load cannot evade, and each sample stands for its interval. A full table drops its quieter half, so a
- * name is never overcounted by another.
+ * which a periodic load cannot evade, and each sample stands for its interval. Time is sampled too: the request during which
+ * a millisecond ends is charged with it. A full table drops its quieter half, so a name is never overcounted by another.
  */
 
 import { Random, second } from '@orbitkv/base'
@@ -18,10 +18,11 @@ export interface BusyName {
   readonly protocol: ClientProtocol
   /** With one character per byte. */
   readonly name: string
+  /** Operations per second or, in the list by time, milliseconds of running time per second. */
   readonly perSecond: number
 }
 
-interface Sender {
+export interface Sender {
   readonly protocol: ClientProtocol
   readonly user: string
   readonly address: string
@@ -34,22 +35,39 @@ const operationsPerStep = 256
 const intervalMax = 1024
 const prefixLevelsMax = 3
 
+class Table {
+  /** For each kind, the amounts by protocol and name, which are joined by a space. */
+  readonly byKind = new Map(busiestKinds.map((kind) => [kind, new Map<string, number>()]))
+
+  add({ protocol, user, address }: Sender, key: string | undefined, amount: number): void {
+    this.#add('users', protocol, user, amount)
+    this.#add('addresses', protocol, address, amount)
+    if (key === undefined) return
+    this.#add('keys', protocol, key, amount)
+    for (let end = 1, levels = 0; end < key.length && levels < prefixLevelsMax; end++) {
+      if (key[end] !== ':' && key[end] !== '/') continue
+      this.#add('prefixes', protocol, key.slice(0, end + 1), amount)
+      levels++
+    }
+  }
+
+  #add(kind: BusiestKind, protocol: ClientProtocol, name: string, amount: number): void {
+    const amounts = this.byKind.get(kind)!
+    const id = `${protocol} ${name}`
+    amounts.set(id, (amounts.get(id) ?? 0) + amount)
+    if (amounts.size <= namesMax) return
+    for (const [quiet] of [...amounts].sort((a, b) => a[1] - b[1]).slice(0, namesMax / 2)) amounts.delete(quiet)
+  }
+}
+
 class Window {
   readonly startedMs: number
-  /** For each kind, the operations by protocol and name, which are joined by a space. */
-  readonly counts = new Map(busiestKinds.map((kind) => [kind, new Map<string, number>()]))
+  readonly counts = new Table()
+  readonly ms = new Table()
   operations = 0
 
   constructor(startedMs: number) {
     this.startedMs = startedMs
-  }
-
-  add(kind: BusiestKind, protocol: ClientProtocol, name: string, operations: number): void {
-    const counts = this.counts.get(kind)!
-    const id = `${protocol} ${name}`
-    counts.set(id, (counts.get(id) ?? 0) + operations)
-    if (counts.size <= namesMax) return
-    for (const [quiet] of [...counts].sort((a, b) => a[1] - b[1]).slice(0, namesMax / 2)) counts.delete(quiet)
   }
 }
 
@@ -60,6 +78,7 @@ export class Busiest {
   #current: Window
   #interval = 1
   #untilSample = 1
+  #unchargedMs = 0
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -72,28 +91,32 @@ export class Busiest {
     return --this.#untilSample <= 0
   }
 
-  count({ protocol, user, address }: Sender, key: string | undefined): void {
+  count(sender: Sender, key: string | undefined): void {
     const window = this.advance()
     const operations = this.#interval
     window.operations += operations
     this.#interval = 1 + this.#random.below(Math.min(Math.ceil(window.operations / operationsPerStep), intervalMax))
     this.#untilSample = this.#interval
-    window.add('users', protocol, user, operations)
-    window.add('addresses', protocol, address, operations)
-    if (key === undefined) return
-    window.add('keys', protocol, key, operations)
-    for (let end = 1, levels = 0; end < key.length && levels < prefixLevelsMax; end++) {
-      if (key[end] !== ':' && key[end] !== '/') continue
-      window.add('prefixes', protocol, key.slice(0, end + 1), operations)
-      levels++
-    }
+    window.counts.add(sender, key, operations)
+  }
+
+  /** Call it with the running time of every request, and `countTime` if it returns true. */
+  isTimeSampled(ms: number): boolean {
+    this.#unchargedMs += ms
+    return this.#unchargedMs >= 1
+  }
+
+  countTime(sender: Sender, key: string | undefined): void {
+    const ms = Math.floor(this.#unchargedMs)
+    this.#unchargedMs -= ms
+    this.advance().ms.add(sender, key, ms)
   }
 
   /** A name may appear twice, once for each window. Its rate is the sum. */
-  list(): BusyName[] {
+  list(by: 'counts' | 'ms' = 'counts'): BusyName[] {
     const current = this.advance()
     const seconds = Math.max(1, (this.#clock.monotonic() - this.#previous.startedMs) / second)
-    return [...this.#previous.counts, ...current.counts].flatMap(([kind, counts]) =>
+    return [...this.#previous[by].byKind, ...current[by].byKind].flatMap(([kind, counts]) =>
       Array.from(counts, ([id, operations]) => {
         const protocol = id.slice(0, id.indexOf(' ')) as ClientProtocol
         return { kind, protocol, name: id.slice(protocol.length + 1), perSecond: operations / seconds }

@@ -1,7 +1,7 @@
 /** Access control for every protocol server: users, permissions, connections, login and rate limits. */
 
 export { type AuditEntry, type AuditEvent, AuditLog, type AuditSubject } from './audit.ts'
-export { type BusiestKind, type BusyName, busiestKinds } from './busiest.ts'
+export { type BusiestKind, type BusyName, busiestKinds, type Sender } from './busiest.ts'
 export { Catalogue, type CatalogueEntry, commandClasses } from './catalogue.ts'
 export {
   type ClientEntry,

@@ -69,3 +69,13 @@ test('the slow log keeps the newest, and no key of a large delete is left out of
     keys,
   )
 })
+
+test('a user with few, long requests leads the ranking by time', () => {
+  const busiest = new Busiest(new SimulatedClock())
+  for (let i = 0; i < 10_000; i++) {
+    const [user, ms] = i % 1000 === 0 ? ['reports', 90] : ['web', 0.01]
+    if (busiest.isTimeSampled(ms)) busiest.countTime({ protocol: 'redis', user, address: '::1' }, undefined)
+  }
+  const ms = Object.fromEntries(busiest.list('ms').map(({ name, perSecond }) => [name, perSecond]))
+  assert.ok(Math.abs(ms.reports - 900) <= 10 && Math.abs(ms.web - 100) <= 10, JSON.stringify(ms))
+})

@@ -43,6 +43,11 @@ export class RequestRecord extends CallOrigin {
   outcome: AuditEvent['outcome'] = 'ok'
   /** The client's W3C trace context, unchecked. */
   traceparent: string | undefined
+  tracestate: string | undefined
+  /** What a request that was denied or failed has thrown. */
+  error: unknown
+  /** The HTTP statuses of the error codes that are special to its route. */
+  statuses: Readonly<Record<number, readonly string[]>> | undefined
   /** Of a Redis command that runs on another worker: `sent` where the client is, and `received` where it runs. */
   forwarded: 'sent' | 'received' | undefined
   readonly #log: RequestLog
@@ -84,7 +89,10 @@ function recorded<Keys>(keys: Uint8Array | Keys): RecordedKeys | Keys {
 }
 
 /** `time` is when the request ended, in milliseconds since the epoch. */
-export type SlowRequest = Omit<RequestRecord, 'deletes' | 'traceparent' | 'add' | 'touch' | 'noteDelete'> & {
+export type SlowRequest = Omit<
+  RequestRecord,
+  'deletes' | 'traceparent' | 'tracestate' | 'error' | 'statuses' | 'add' | 'touch' | 'noteDelete'
+> & {
   readonly time: number
 }
 
@@ -119,9 +127,11 @@ export class RequestLog {
     user: string,
     address: string,
     traceparent?: string,
+    tracestate?: string,
   ): RequestRecord {
     const record = new RequestRecord(this, protocol, operation, user, address)
     record.traceparent = traceparent
+    record.tracestate = tracestate
     return record
   }
 
@@ -130,10 +140,12 @@ export class RequestLog {
     const end = (): void => {
       // `touch` has counted the operations of a request with keys.
       if (record.keys === undefined && this.busiest.isSampled()) this.busiest.count(record, undefined)
+      if (this.busiest.isTimeSampled(record.runningMs)) this.busiest.countTime(record, record.keys?.key)
       this.end(record)
     }
     const fail = (error: unknown): void => {
       record.outcome = isDenial(error) ? 'denied' : 'failed'
+      record.error = error
       end()
     }
     let result: Result
@@ -154,7 +166,14 @@ export class RequestLog {
     this.busiest.advance(nowMs)
     if (record.deletes !== undefined) this.auditDeletes(record)
     if (record.durationMs < this.slowMs) return
-    const { deletes: _deletes, traceparent: _traceparent, ...fields } = record
+    const {
+      deletes: _deletes,
+      traceparent: _traceparent,
+      tracestate: _tracestate,
+      error: _error,
+      statuses: _statuses,
+      ...fields
+    } = record
     if (this.slow.push({ ...fields, time: this.clock.now() }) > slowEntriesMax) this.slow.shift()
   }
 

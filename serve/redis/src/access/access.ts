@@ -160,6 +160,11 @@ export class Access {
     }
   }
 
+  /** The arguments of any command may be another key or its value, so only such a user may see those in the slow log. */
+  mayReadAll(user: User): boolean {
+    return user.isFree || user.allowsPrefix(this.users.catalogue.numberOf('get') ?? -1, new Uint8Array(0))
+  }
+
   /** Whether the user still has permission for the key or prefix of an ORBIT.WATCH. */
   allowsWatch(user: User, { key, prefix }: { key?: Uint8Array; prefix?: Uint8Array }): boolean {
     const keys = key === undefined ? [] : [{ bytes: key, start: 0, end: key.length, isRead: true, isWritten: false }]

@@ -61,6 +61,8 @@ export const slowlogCommands: readonly CommandSpec[] = [
   },
 ]
 
+/** Stands for the arguments of a command, for a user who may not read every key. */
+export const hiddenArguments = '(hidden)'
 /** The number of entries returned without a count. */
 const countDefault = 10
 
@@ -77,14 +79,16 @@ export function requestedSlowLogCount(call: Call): number {
 function get(call: Call): void {
   const { reply, server } = call
   const shown = server.timings.slowLog.entries.slice(0, requestedSlowLogCount(call))
+  const mayReadAll = server.access.mayReadAll(call.session.user)
   reply.array(shown.length)
   for (const entry of shown) {
     reply.array(6)
     reply.integer(entry.id)
     reply.integer(Math.floor(entry.timeMs / 1000))
     reply.integer(Math.round(entry.microseconds))
-    reply.array(entry.arguments.length)
-    for (const argument of entry.arguments) reply.bulkText(argument)
+    const words = mayReadAll || entry.arguments.length < 2 ? entry.arguments : [entry.arguments[0], hiddenArguments]
+    reply.array(words.length)
+    for (const argument of words) reply.bulkText(argument)
     reply.bulkText(entry.address)
     reply.bulkText(entry.connectionName)
   }

@@ -1,7 +1,7 @@
 /** MULTI, EXEC, DISCARD, WATCH and UNWATCH. */
 
 import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
-import { hasChanged, runAtomically, Transaction, watchKey } from '../core/transaction.ts'
+import { hasChanged, runAtomically, Transaction, watchKeys } from '../core/transaction.ts'
 import { CommandError } from '../protocol/command-error.ts'
 
 const transactions = {
@@ -67,7 +67,7 @@ export const transactionCommands: readonly CommandSpec[] = [
     run: (call) => {
       if (call.session.transaction !== undefined) throw new CommandError('ERR WATCH inside MULTI is not allowed')
       if (call.session.isLane) return replyRevisions(call)
-      for (let index = 1; index < call.arguments.count; index++) watchKey(call, index)
+      watchKeys(call)
       call.reply.ok()
     },
   },

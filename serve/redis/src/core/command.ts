@@ -211,7 +211,7 @@ export interface CommandRouter {
 /** Runs nested commands on behalf of EXEC and EVAL. */
 export interface CommandRunner {
   /** `miss` is set once the running command needs data that is not in memory. It must then commit nothing. */
-  readonly attempts: { readonly miss: unknown }
+  readonly attempts: { readonly miss: unknown; stage(effect: () => void): void }
   /** Runs a command whose arity has been checked. A thrown error becomes its reply. */
   runQueued(command: Command, call: Call): void
   /** Validates and runs a command issued by a script. Any error becomes its reply. */

@@ -40,6 +40,8 @@ export interface AccessControl {
   refusalAfterWait(command: Command, call: Call): string | undefined
   allowsAlways(user: User, fullName: string): boolean
   denialOf(user: User, command: Command, args: Arguments, offset?: number): Denial | undefined
+  /** Whether the user may read every key. */
+  mayReadAll(user: User): boolean
 }
 
 /** The Lua script cache and runner, implemented in scripts/scripts.ts. */

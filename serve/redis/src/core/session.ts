@@ -56,7 +56,7 @@ export interface Session extends ReplyOwner {
   /** Set while `lastCommand` has passed its checks but is suspended. It holds a copy of that command's arguments. */
   deferred: Arguments | undefined
   /** What the next attempt of a command that missed takes over from the earlier ones. */
-  retry: { readonly loads: Loads; readonly randomState: number } | undefined
+  retry: { readonly loads: Loads; readonly randomState: number; readonly firstMissMs: number } | undefined
   lastCommand: Command | undefined
   followed?: Followed | undefined
   /** Set from MULTI until EXEC or DISCARD. */

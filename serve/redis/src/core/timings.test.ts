@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { injectMisses } from '@orbitkv/engine/suite'
 import { encode, startTestServer } from '../server/server-suite.ts'
 
 test('a command whose cost scales with its arguments is sampled, but always timed with many arguments', async () => {
@@ -47,5 +48,22 @@ test('a slow turn is logged with its slowest command, and counted', async () => 
     { labels: { cause: 'request' }, value: 1 },
     { labels: { cause: 'other' }, value: 1 },
   ])
+  await setup.close()
+})
+
+test('the histogram and the slow log count the wait for a load, and the slow log hides arguments from other users', async () => {
+  const setup = await startTestServer()
+  const client = await setup.connect()
+  await client.say(encode(['GET', 'warm']).repeat(70))
+  const injected = injectMisses(setup.store, { seed: 1, share: 0, clock: setup.clock, delayMsMax: 50 })
+  injected.readsUntilMiss = 0
+  await client.call('GET', 'secret')
+  const families = setup.server.families({ memoryTotalBytes: 0, storageFreeBytes: 0 })
+  const { samples } = families.find(({ name }) => name === 'orbit_command_duration_seconds')!
+  const sum = samples.find(({ suffix, labels }) => suffix === '_sum' && labels?.command === 'get')!
+  assert.equal(Math.round(1000 * sum.value), 50)
+  assert.match(await client.call('SLOWLOG', 'GET'), /:500\d\d\r\n\*2\r\n\$3\r\nGET\r\n\$6\r\nsecret/)
+  await client.say('ACL SETUSER support on nopass ~public:* +@all\r\nAUTH support any\r\n')
+  assert.match(await client.call('SLOWLOG', 'GET'), /GET\r\n\$8\r\n\(hidden\)/)
   await setup.close()
 })

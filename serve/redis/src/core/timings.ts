@@ -84,18 +84,22 @@ export class Timings {
     this.writes.add(Math.max(0, (this.#clock.monotonic() - startedMs) * 1000), writes)
   }
 
-  /** Records a timed command, and returns its milliseconds. `startedMs` is the value of `now` before it ran. */
-  ended(command: Command, call: Call, startedMs: number): number {
-    const microseconds = Math.max(0, (this.#clock.monotonic() - startedMs) * 1000)
-    const ms = microseconds / 1000
+  /**
+   * Records a timed command, and returns the milliseconds of its last attempt, which began at `startedMs`. The histogram and
+   * the slow log also count the time since its first miss.
+   */
+  ended(command: Command, call: Call, startedMs: number, firstMissMs?: number): number {
+    const nowMs = this.#clock.monotonic()
+    const microseconds = Math.max(0, (nowMs - (firstMissMs ?? startedMs)) * 1000)
+    const ms = Math.max(0, nowMs - startedMs)
     if (ms > this.slowTurns.slowestMs) this.slowTurns.noteRequest(ms, describe(command, call))
     command.durations ??= new Durations()
-    if (command.calls >= command.nextTimedCall) {
+    if (command.calls >= command.nextTimedCall && firstMissMs === undefined) {
       command.durations.add(microseconds, command.calls - command.timedCalls)
       command.timedCalls = command.calls
       command.nextTimedCall = command.calls + (startedMs < this.#timeAllUntilMs ? 1 : this.#stride(command))
     } else {
-      // This call was timed because it has many arguments, not as a sample, so give it a weight of 1.
+      // This call was timed because it has many arguments or has missed, not as a sample, so give it a weight of 1.
       command.durations.add(microseconds, 1)
       command.timedCalls++
     }

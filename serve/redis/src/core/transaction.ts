@@ -53,14 +53,18 @@ export function nameOf(database: number, key: Uint8Array, start: number, end: nu
   return String.fromCharCode(database) + latin1(key, start, end)
 }
 
-export function watchKey(call: Call, index: number): void {
-  const { arguments: args, session } = call
-  const start = args.start(index)
-  const end = args.end(index)
-  session.watched ??= new Map()
-  const name = nameOf(session.database, args.bytes, start, end)
-  if (!session.watched.has(name)) session.watched.set(name, revisionOf(call.owner, args.bytes, start, end))
-  call.owner.endBatch()
+/** Watches the keys that are the command's arguments. */
+export function watchKeys({ arguments: args, executor, owner, session }: Call): void {
+  const revisions = Array.from({ length: args.count - 1 }, (_, index) => {
+    const start = args.start(index + 1)
+    const end = args.end(index + 1)
+    return [nameOf(session.database, args.bytes, start, end), revisionOf(owner, args.bytes, start, end)] as const
+  })
+  owner.endBatch()
+  executor.attempts.stage(() => {
+    session.watched ??= new Map()
+    for (const [name, revision] of revisions) if (!session.watched.has(name)) session.watched.set(name, revision)
+  })
 }
 
 /** Whether any watched key has changed. */

@@ -55,7 +55,7 @@ export class Notifications {
   #recorded: RecordedChange[] = []
   /** The events that the current command reported explicitly. */
   #explicit: Message[] = []
-  /** The unsent events of completed commands. */
+  /** The events of the commands of the running transaction. */
   #waiting: Message[] = []
   #missesBefore = 0
   readonly #watches: DatabaseWatches
@@ -137,7 +137,13 @@ export class Notifications {
    * Schedules the waiting events to be sent. Call it once the commands that caused them have been written to the store.
    */
   committed(): void {
-    if (this.#waiting.length > 0) this.#options.server.later(() => this.#send())
+    const waiting = this.#waiting
+    if (waiting.length === 0) return
+    // A blocked client may be served before these are sent, and its failure or miss must not discard them.
+    this.#waiting = []
+    this.#options.server.later(() => {
+      for (const message of waiting) this.#publish(message)
+    })
   }
 
   /** Discards the events of a failed command, or of all commands of a failed transaction. */
@@ -156,12 +162,6 @@ export class Notifications {
 
   #add(database: number, kind: EventClass, name: string, key: Uint8Array): void {
     if (this.#classes.has(kind)) this.#waiting.push({ database, kind, name, key })
-  }
-
-  #send(): void {
-    const waiting = this.#waiting
-    this.#waiting = []
-    for (const message of waiting) this.#publish(message)
   }
 
   #publish({ database, name, key }: Message): void {

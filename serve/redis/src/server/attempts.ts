@@ -3,7 +3,7 @@
  * tier is undone, and the command runs again once the data is in memory.
  *
  * Invariant: an attempt that missed leaves no trace. The store refuses its writes, and `end` takes back its reply, its
- * messages to other clients, its statistics and its changes to the session.
+ * messages to other clients and its statistics. A command changes what a session holds through `stage`.
  */
 
 import { Random } from '@orbitkv/base'
@@ -20,6 +20,8 @@ type Counts = Pick<Command, 'calls' | 'failures' | 'rejections'>
 export class Attempts {
   /** The first miss of the running attempt, if the command is going to run again. */
   miss: unknown
+  /** When the running command first missed, in monotonic time. Undefined if it has not waited. */
+  firstMissMs: number | undefined
   #mayRetry = false
   #hits = 0
   #misses = 0
@@ -28,6 +30,7 @@ export class Attempts {
   /** The statistics from before the first command that a transaction or script ran, and the counts of those commands. */
   #outerStats: RedisStats | undefined
   readonly #innerCounts = new Map<Command, Counts>()
+  readonly #staged: (() => void)[] = []
   #spareLoads = new Loads()
 
   /**
@@ -45,6 +48,7 @@ export class Attempts {
       call.random = new Random(randomState)
     }
     let miss: unknown
+    this.firstMissMs = retry?.firstMissMs
     this.begin(call, loads.retries)
     loads.begin()
     try {
@@ -53,6 +57,7 @@ export class Attempts {
     } finally {
       loads.end()
       call.random = random
+      this.firstMissMs = undefined
       miss = this.end(call)
     }
     if (miss === undefined) return undefined
@@ -60,7 +65,7 @@ export class Attempts {
       this.#spareLoads = new Loads()
       call.random = new Random(random.uint32())
     }
-    session.retry = { loads, randomState }
+    session.retry = { loads, randomState, firstMissMs: retry?.firstMissMs ?? call.server.timings.now() }
     session.transaction = transaction
     session.watched = watched
     session.database = database
@@ -95,7 +100,13 @@ export class Attempts {
       this.#outerStats = undefined
       this.#innerCounts.clear()
     }
+    if (this.#staged.length > 0) for (const effect of this.#staged.splice(0)) if (miss === undefined) effect()
     return miss
+  }
+
+  /** Applies an effect on memory when the attempt ends, unless it has missed. A dry run stages nothing that is applied. */
+  stage(effect: () => void): void {
+    this.#staged.push(effect)
   }
 
   /**

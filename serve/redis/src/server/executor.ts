@@ -27,7 +27,7 @@ import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 import { OutputLimitReached } from '../protocol/reply.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
 import { Attempts } from './attempts.ts'
-import { auditDelete, countSample, follow } from './request-records.ts'
+import { auditDelete, countSample, countTime, follow } from './request-records.ts'
 
 /** Commands that run immediately inside MULTI instead of being queued. */
 const unqueuedCommands = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
@@ -271,6 +271,7 @@ export class Executor implements CommandRunner {
     let isServed = true
     const attempt = (): void => {
       try {
+        if (server.notifications.isOn) server.notifications.began(call)
         const isTaken = take(call, name)
         call.collections.pending.commit(true)
         if (server.notifications.isOn) server.notifications.ended(command, call)
@@ -327,7 +328,11 @@ export class Executor implements CommandRunner {
     const { server, session } = call
     session.lastCommand = command
     if (command.isWrite) server.stats.writes++
-    const isTimed = ++command.calls >= command.nextTimedCall || call.arguments.count > argumentsUntimedMax
+    const firstMissMs = call.isInTransaction ? undefined : this.attempts.firstMissMs
+    const isTimed =
+      ++command.calls >= command.nextTimedCall ||
+      call.arguments.count > argumentsUntimedMax ||
+      firstMissMs !== undefined
     const startedMs = isTimed ? server.timings.now() : 0
     const { notifications } = server
     if (notifications.isOn) notifications.began(call)
@@ -345,7 +350,9 @@ export class Executor implements CommandRunner {
       }
     }
     if (!isTimed) return
-    const ms = server.timings.ended(command, call, startedMs)
+    const callsBefore = command.timedCalls
+    const ms = server.timings.ended(command, call, startedMs, firstMissMs)
+    if (!call.isInTransaction) countTime(command, call, ms * (command.timedCalls - callsBefore))
     const isUnnoticed = session.followed?.isRunning !== true && !call.isInTransaction
     if (isUnnoticed && ms >= server.access.registry.requests.slowMs) follow(command, call, ms)
   }

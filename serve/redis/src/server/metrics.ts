@@ -107,7 +107,7 @@ function commandFamilies(server: ServerView): Family[] {
     {
       name: 'orbit_command_duration_seconds',
       type: 'histogram',
-      help: 'Command execution time, by name. Fast commands are sampled.',
+      help: 'Command execution time, with the wait for data on disk, by name. Fast commands are sampled.',
       samples: durations,
     },
     {

@@ -72,13 +72,19 @@ export class RedisShard implements LocalShard {
       run()
     }
     const databases = new Databases(owner, clock, server.compactLimits, isLeader)
-    const blocking = new Blocking(exchange, inTurn)
+    // Serving a blocked client queues its notifications, which would otherwise wait for the next command.
+    const serveInTurn = (serve: () => void): void =>
+      inTurn(() => {
+        serve()
+        exchange.runAdded()
+      })
+    const blocking = new Blocking(exchange, serveInTurn)
     databases.onReady = (database, key, start, end) => {
       this.onCollectionWritten(database, key, start, end)
       if (blocking.markReady(database, key, start, end)) server.later(() => blocking.serveReady())
     }
     databases.onExpired = (database, key) => {
-      if (blocking.markReady(database, key, 0, key.length)) inTurn(() => blocking.serveReady())
+      if (blocking.markReady(database, key, 0, key.length)) serveInTurn(() => blocking.serveReady())
     }
     // Only the leader announces expired keys, or subscribers would hear of them once per replica.
     const watch = isLeader ? source.watch : undefined

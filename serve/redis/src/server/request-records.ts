@@ -6,7 +6,7 @@
  * a pipeline, which shares its commit with the others. A command that misses or runs slowly is followed in any case.
  */
 
-import { type RequestLog, type RequestRecord, recordedKeyBytesMax } from '@orbitkv/access'
+import { type RequestLog, type RequestRecord, recordedKeyBytesMax, type Sender } from '@orbitkv/access'
 import type { StepTimes } from '@orbitkv/routing'
 import { unauthenticatedUser } from '../access/built-in-users.ts'
 import type { Call, Command } from '../core/command.ts'
@@ -141,14 +141,24 @@ export function follow(command: Command, call: Call, ranMs = 0): void {
 
 /** Counts a command that `Busiest.isSampled` has chosen. */
 export function countSample(command: Command, call: Call): void {
-  const { user, remote } = call.session
-  const sender = {
-    protocol: 'redis',
-    user: user === unauthenticatedUser ? '' : user.name,
-    address: remote.host,
-  } as const
+  call.server.access.registry.requests.busiest.count(senderOf(call), firstKeyOf(command, call))
+}
+
+/** Counts running time, which a timed command may stand for on behalf of untimed ones. */
+export function countTime(command: Command, call: Call, ms: number): void {
+  const { busiest } = call.server.access.registry.requests
+  if (busiest.isTimeSampled(ms)) busiest.countTime(senderOf(call), firstKeyOf(command, call))
+}
+
+/** A lane knows neither the user nor the address of a command's client. */
+function senderOf({ session }: Call): Sender {
+  const isUnknown = session.isLane || session.user === unauthenticatedUser
+  return { protocol: 'redis', user: isUnknown ? '' : session.user.name, address: addressOf(session) }
+}
+
+function firstKeyOf(command: Command, call: Call): string | undefined {
   const index = keyIndexOf(command, call.arguments)
-  call.server.access.registry.requests.busiest.count(sender, index > 0 ? keyAt(call.arguments, index) : undefined)
+  return index > 0 ? keyAt(call.arguments, index) : undefined
 }
 
 /** Audits a command whose `isDelete` is set, before it runs. Its client's worker does so, unless a script has sent it. */

@@ -6,7 +6,7 @@ import { encodeText } from '@orbitkv/bytes'
 import { slotOf } from '@orbitkv/routing'
 import { requestedDenialCount } from '../commands/acl.ts'
 import { killClients, noSuchClient } from '../commands/client.ts'
-import { requestedSlowLogCount } from '../commands/slowlog.ts'
+import { hiddenArguments, requestedSlowLogCount } from '../commands/slowlog.ts'
 import type { ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Command } from '../core/command.ts'
@@ -16,7 +16,7 @@ import type { Forwarder, Request } from './forwarder.ts'
 import { Gather } from './gather.ts'
 import { discardReply, type Lane } from './lane.ts'
 import type { Lanes } from './lanes.ts'
-import { inKeyOrder, mergeReplies } from './merge.ts'
+import { elementsOf, inKeyOrder, isError, list, mergeReplies } from './merge.ts'
 import type { Placement } from './placement.ts'
 
 type Merge = (replies: readonly Uint8Array[]) => Uint8Array
@@ -147,7 +147,21 @@ function mergerOf(kind: MergeKind, call: ClientCall): Merge {
   const { random } = call
   const entriesMax =
     kind === 'newest' ? requestedSlowLogCount(call) : kind === 'youngest' ? requestedDenialCount(call) : undefined
-  return (replies) => mergeReplies(kind, replies, (below) => random.below(below), entriesMax)
+  const merge: Merge = (replies) => mergeReplies(kind, replies, (below) => random.below(below), entriesMax)
+  // The other workers answer without knowing who asks.
+  const hidesArguments = kind === 'newest' && !call.server.access.mayReadAll(call.session.user)
+  return hidesArguments ? (replies) => withoutArguments(merge(replies)) : merge
+}
+
+function withoutArguments(slowLog: Uint8Array): Uint8Array {
+  if (isError(slowLog)) return slowLog
+  const hidden = encodeText(`$${hiddenArguments.length}\r\n${hiddenArguments}\r\n`)
+  const entries = elementsOf(slowLog).map((entry) => {
+    const fields = elementsOf(entry)
+    const [name, ...rest] = elementsOf(fields[3])
+    return list(entry[0], fields.with(3, list(entry[0], rest.length === 0 ? [name] : [name, hidden])))
+  })
+  return list(slowLog[0], entries)
 }
 
 function gatherShards(count: number, isWrite: boolean, sink: Sink, merge: Merge): Gather {

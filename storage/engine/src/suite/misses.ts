@@ -20,6 +20,8 @@ export interface InjectedMisses {
   share: number
   /** The number of misses thrown so far. */
   count: number
+  /** If set, this many more reads succeed. The next one misses, and so does every other until its load has ended. */
+  readsUntilMiss?: number | undefined
 }
 
 /** Makes random reads inside attempts miss. `target` is an engine, or a store, whose engine it then changes. */
@@ -28,7 +30,8 @@ export function injectMisses(target: object, options: MissOptions): InjectedMiss
   const { clock, delayMsMax = 5 } = options
   const random = new Random(options.seed)
   const fraction = (): number => random.uint32() / 2 ** 32
-  const injected = { share: options.share ?? 0.3, count: 0 }
+  let loading: Promise<void> | undefined
+  const injected: InjectedMisses = { share: options.share ?? 0.3, count: 0 }
 
   async function delay(share: number): Promise<void> {
     if (clock !== undefined) return clock.sleep(share * delayMsMax)
@@ -36,6 +39,13 @@ export function injectMisses(target: object, options: MissOptions): InjectedMiss
   }
 
   function mayMiss(): void {
+    if (Loads.mayMiss && injected.readsUntilMiss !== undefined && injected.readsUntilMiss-- === 0) {
+      injected.count++
+      loading = delay(1).then(() => {
+        loading = undefined
+      })
+    }
+    if (Loads.mayMiss && loading !== undefined) Loads.throwMiss(loading)
     // A real scan loads more records with each retry, and so misses less often.
     if (!Loads.mayMiss || fraction() >= (injected.share * 32) / Loads.readAhead) return
     injected.count++
