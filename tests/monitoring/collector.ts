@@ -15,7 +15,7 @@ const exportRequest = protobuf
     message Resource { repeated Attribute attributes = 1; }
     message ScopeSpans { repeated Span spans = 2; }
     message Span {
-      bytes trace = 1; bytes id = 2; bytes parent = 4; string name = 5; int32 kind = 6;
+      bytes trace = 1; bytes id = 2; string state = 3; bytes parent = 4; string name = 5; int32 kind = 6;
       fixed64 start = 7; fixed64 end = 8; repeated Attribute attributes = 9; Status status = 15;
     }
     message Status { int32 code = 3; }
@@ -29,6 +29,7 @@ export interface Span {
   readonly trace: string
   readonly id: string
   readonly parent: string
+  readonly state: string | undefined
   readonly name: string
   readonly kind: number
   readonly startedMs: number
@@ -76,12 +77,13 @@ function* spansIn(body: Buffer): Generator<Span> {
   const hex = (bytes: Buffer | undefined): string => bytes?.toString('hex') ?? ''
   const { resources } = exportRequest.toObject(exportRequest.decode(body), { longs: Number, arrays: true })
   for (const { resource, scopes } of resources) {
-    for (const { trace, id, parent, name, kind, start, end, status, attributes } of scopes[0].spans) {
+    for (const { trace, id, state, parent, name, kind, start, end, status, attributes } of scopes[0].spans) {
       const pairs = [...resource.attributes, ...attributes].map(({ key, value }) => [key, Object.values(value)[0]])
       yield {
         trace: hex(trace),
         id: hex(id),
         parent: hex(parent),
+        state,
         name,
         kind,
         startedMs: start / 1e6,

@@ -48,8 +48,9 @@ async function clientOf(t: TestContext, url: string, transport: 'http' | 'websoc
   return client
 }
 
-async function serve(t: TestContext, collector: Collector, sample: string, flags: readonly string[]) {
+async function serve(t: TestContext, collector: Collector, sample: string, flags: readonly string[], more = {}) {
   const env = {
+    ...more,
     ORBIT_MONITORING_TRACES_ENDPOINT: collector.url,
     ORBIT_MONITORING_TRACES_SAMPLE: sample,
     OTEL_EXPORTER_OTLP_HEADERS: 'authorization=Bearer%20abc',
@@ -215,4 +216,41 @@ test('a bad endpoint or a missing package stops the start, with the remedy', asy
     registerHooks({ resolve: (name, context, next) => next(name.replace('@opentelemetry/', '@absent/'), context) })`
   const flags = [...nodeFlags, `--import=data:text/javascript,${encodeURIComponent(hide)}`]
   assert.match(await failure(url, flags), /npm install @opentelemetry\/api @opentelemetry\/sdk-trace /)
+})
+
+test("a server follows OpenTelemetry's variables, a parent's state and decision, and the rules for a status", async (t) => {
+  const collector = await new Collector().start()
+  t.after(() => collector.close())
+  const server = await serve(t, collector, '0%', [], {
+    OTEL_RESOURCE_ATTRIBUTES: 'deployment.environment.name=staging,service.name=loses',
+    OTEL_SERVICE_NAME: 'wins',
+    OTEL_TRACES_SAMPLER: 'parentbased_always_on',
+  })
+  const { url } = server.listeners.http
+  const id = newTrace()
+  const client = await connect(url, { traceparent: () => `00-${newTrace()}-${callerSpan}-00` })
+  await Promise.all([client.get('a'), client.get('b'), client.put('c', 'value')])
+  await client.close()
+  const headers = { traceparent: parentIn(id), tracestate: 'vendor=kept' }
+  const refused = await fetch(`${url}/v1/kv/c`, {
+    method: 'PUT',
+    body: 'x',
+    headers: { ...headers, 'if-none-match': '*' },
+  })
+  assert.ok(refused.status >= 400 && refused.status < 500, String(refused.status))
+  await fetch(`${url}/v1/kv/c`, { method: 'DELETE' })
+  await server.stop()
+  const [{ state, isError, attributes }] = await collector.trace(id, 1)
+  assert.deepEqual(
+    [state, isError, attributes['error.type'], attributes['service.name'], attributes['deployment.environment.name']],
+    ['vendor=kept', false, 'failed', 'wins', 'staging'],
+  )
+  const names = collector.spans.map(({ name }) => name).filter((name) => /get|put|delete|batch|packed/i.test(name))
+  assert.equal(names.length, 2, `only the request with a sampled parent and the one without a parent: ${names}`)
+
+  const disabled = await serve(t, collector, '100%', [], { OTEL_SDK_DISABLED: 'true' })
+  const before = collector.spans.length
+  await fetch(`${disabled.listeners.http.url}/v1/kv/c`, { headers })
+  await disabled.stop()
+  assert.equal(collector.spans.length, before)
 })

@@ -201,10 +201,12 @@ export class Transport implements Api {
     if (--this.#callCount === 0) this.#onIdle?.()
   }
 
-  /** The caller's trace context, if it is sampled and safe in a header. The server checks the rest. */
+  /** The caller's trace context, if it is safe in a header. The server checks the rest. */
   traceparent(): string | undefined {
     const text = this.#options.traceparent?.()
-    return text && /^[\da-f-]{54}[13]$/.test(text) ? text : undefined
+    if (!text || !/^[\da-f-]{54}[0-3]$/.test(text)) return undefined
+    // Only the decision of an unsampled trace matters, so the calls of all such traces can share a request.
+    return /[13]$/.test(text) ? text : `00-${'1'.repeat(32)}-${'1'.repeat(16)}-00`
   }
 
   toRequest({ method, path, query, headers: given = {}, body }: ApiCall, traceparent?: string): Request {

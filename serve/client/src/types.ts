@@ -65,7 +65,7 @@ export interface ConnectOptions {
   readonly reconnect?: 'always' | undefined
   /**
    * Returns the W3C `traceparent` of the caller's current span, and runs at the start of each call. The server's spans
-   * become children of that span. A value that is invalid or not sampled is not sent.
+   * become children of that span. If it is not sampled, the server starts no trace. An invalid value is not sent.
    */
   readonly traceparent?: (() => string | undefined) | undefined
 }

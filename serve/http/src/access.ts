@@ -134,11 +134,24 @@ export class Caller {
   }
 
   /** Runs the handler of one of this caller's requests, and records it. The keys are those that it authorizes before it waits. */
-  serve<Result>(operation: string, traceparent: unknown, handle: (record?: RequestRecord) => Result): Result {
+  serve<Result>(
+    operation: string,
+    traceparent: unknown,
+    handle: (record?: RequestRecord) => Result,
+    tracestate?: unknown,
+  ): Result {
     const { requests } = this.#access
     if (requests === undefined) return handle()
     const context = typeof traceparent === 'string' ? traceparent : undefined
-    const record = requests.begin(this.client?.protocol ?? 'http', operation, this.user.name, this.#address, context)
+    const state = typeof tracestate === 'string' ? tracestate : undefined
+    const record = requests.begin(
+      this.client?.protocol ?? 'http',
+      operation,
+      this.user.name,
+      this.#address,
+      context,
+      state,
+    )
     return requests.serve(record, () => handle(record), isDenial)
   }
 

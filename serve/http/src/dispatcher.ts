@@ -136,7 +136,12 @@ export class Dispatcher {
     }
     const reply = await (caller === undefined
       ? route.handle(request)
-      : caller.serve(route.name, incoming.headers.traceparent, (record) => handle(route, request, record)))
+      : caller.serve(
+          route.name,
+          incoming.headers.traceparent,
+          (record) => handle(route, request, record),
+          incoming.headers.tracestate,
+        ))
     const headers = request.replyHeaders
     if (!('events' in reply)) {
       let body: Outgoing['body']
@@ -173,6 +178,7 @@ export class Dispatcher {
 
 function handle(route: Route, request: ApiRequest, record: RequestRecord | undefined): ReturnType<Route['handle']> {
   if (record === undefined) return route.handle(request)
+  record.statuses = route.statuses
   // Each operation of a batch has its own result, which the record does not see.
   if (route.method === 'POST') record.outcome = 'allowed'
   const reply = route.handle(request)

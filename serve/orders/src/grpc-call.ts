@@ -1,10 +1,10 @@
 /** One gRPC call of the order store: who makes it, what it counts towards, and how it fails. */
 
 import type { Call, Init, Message, StreamCall } from '@orbitkv/grpc'
-import { Caller, httpErrors, isLoopback, type SharedAccess } from '@orbitkv/http'
+import { Caller, httpErrors, isLoopback, type SharedAccess, type Statuses } from '@orbitkv/http'
 import type { Clock } from '@orbitkv/runtime'
 import { type OrdersApi, Session } from './session.ts'
-import { toStatus } from './statuses.ts'
+import { statuses, toStatus } from './statuses.ts'
 
 export interface CallOptions extends OrdersApi {
   readonly access: SharedAccess
@@ -20,6 +20,7 @@ export class OrdersCall {
   readonly #options: CallOptions
   readonly #caller: Caller
   readonly #traceparent: string | undefined
+  readonly #tracestate: string | undefined
   #stopWatching: (() => void) | undefined
 
   /** Authenticates the caller, and turns any failure into a gRPC status. */
@@ -47,12 +48,17 @@ export class OrdersCall {
     this.#options = options
     this.#caller = new Caller(options.access, options.clock, sender).forStream()
     this.#traceparent = call.header('traceparent')
+    this.#tracestate = call.header('tracestate')
     this.session = new Session(options, this.#caller)
   }
 
   /** Runs a unary call or one batch of a stream, and records it. */
   serve<Value>(operation: string, handle: () => Promise<Value>): Promise<Value> {
-    return this.#caller.serve(operation, this.#traceparent, handle)
+    const run = (record?: { statuses: Statuses | undefined }): Promise<Value> => {
+      if (record !== undefined) record.statuses = statuses
+      return handle()
+    }
+    return this.#caller.serve(operation, this.#traceparent, run, this.#tracestate)
   }
 
   /** Counts a request against the rate limits. Throws `http.rate_limited`. */

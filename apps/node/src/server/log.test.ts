@@ -39,3 +39,9 @@ test('debug lines and stack traces appear only when enabled', () => {
   loud.logger.log('debug', 'detail', new Error('x'))
   assert.match(loud.lines[0], /"stack":"Error: x/)
 })
+
+test("a user's text cannot forge a line or drive the terminal", () => {
+  const { lines, logger: log } = logger('human')
+  log.tell('info', 'script: one\n2030-01-01 error two \x1b[2J', { user: 'a\x1b[31m\u202eb' })
+  assert.match(lines[0], /info {2}script: one\\n2030-01-01 error two \\x1b\[2J user=a\\x1b\[31m\\u202eb$/)
+})

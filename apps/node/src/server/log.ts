@@ -4,6 +4,7 @@ import { OrbitError } from '@orbitkv/base'
 import type { Clock, Log, LogLevel } from '@orbitkv/runtime'
 import { withoutSecrets } from '../secrets.ts'
 import type { Styles } from '../styles.ts'
+import { escapeText } from '../text.ts'
 
 export type LogFormat = 'human' | 'json'
 
@@ -64,12 +65,13 @@ function jsonLine({ clock }: LoggerOptions, level: LogLevel, message: string, fi
   return JSON.stringify({ time: new Date(clock.now()).toISOString(), level, message, ...fields })
 }
 
+/** Users and scripts choose parts of messages and fields, which must not forge a line or drive the terminal. */
 function humanLine({ clock, notes }: LoggerOptions, level: LogLevel, message: string, fields: LogFields): string {
   const { styles } = notes
   const time = new Date(clock.now()).toISOString().slice(0, 23).replace('T', ' ')
   const label = level === 'error' || level === 'warn' ? styles.bad(level.padEnd(5)) : level.padEnd(5)
   const rest = Object.entries(fields).map(([name, value]) => `${name}=${quoted(value)}`)
-  return [styles.dim(time), label, message, ...rest].join(' ')
+  return [styles.dim(time), label, escapeText([message, ...rest].join(' '))].join(' ')
 }
 
 function quoted(value: string | number | boolean): string {

@@ -8,14 +8,20 @@ import type { Attributes, Span, Tracer as SpanFactory } from '@opentelemetry/api
 import { bytesOf, currentRequest, type RequestRecord } from '@orbitkv/access'
 import type { TraceCall } from '@orbitkv/actors'
 import { OrbitError } from '@orbitkv/base'
+import { errorBody } from '@orbitkv/http'
 import type { Clock } from '@orbitkv/runtime'
 
-export interface TracerOptions {
+export interface Sampling {
+  /** The share of the requests without a valid `traceparent` that start a trace, from 0 to 1. */
+  readonly sampledShare: number
+  /** Whether that share also applies to requests with a `traceparent`, whatever it has decided. */
+  readonly ignoresParents?: boolean
+}
+
+export interface TracerOptions extends Sampling {
   readonly api: typeof import('@opentelemetry/api')
   readonly spans: SpanFactory
   readonly clock: Clock
-  /** The share of the requests without a valid `traceparent` that start a trace, from 0 to 1. */
-  readonly sampledShare: number
 }
 
 /** Holds the worker's tracer if tracing is on. Get it with `worker.shared(tracerHandle)`. */
@@ -48,14 +54,18 @@ export class Tracer {
     if (span === undefined) return
     span.setAttributes(attributesOf(record))
     const { startedMs, durationMs, outcome } = record
-    this.#end(span, startedMs + durationMs, outcome === 'denied' || outcome === 'failed' ? outcome : undefined)
+    this.#end(
+      span,
+      startedMs + durationMs,
+      outcome === 'denied' || outcome === 'failed' ? outcome : undefined,
+      isServerFault(record),
+    )
   }
 
   readonly traceActorCall: TraceCall = (request, run) => {
     const { clock } = this.#options
     const { type, method, traceparent } = request
     const span = this.#start(`${type}.${method}`, traceparent, clock.monotonic())
-    if (span === undefined) return run(request)
     span.setAttributes({ 'orbit.actor.type': type, 'orbit.actor.method': method })
     const succeed = (): void => this.#end(span, clock.monotonic(), undefined)
     const fail = (error: unknown): void =>
@@ -71,16 +81,20 @@ export class Tracer {
     }
   }
 
-  #startRequest({ protocol, operation, traceparent, startedMs }: RequestRecord): Span | undefined {
-    return this.#start(`${protocol} ${operation}`, traceparent, startedMs)
+  #startRequest({ protocol, operation, traceparent, tracestate, startedMs }: RequestRecord): Span | undefined {
+    const { sampledShare, ignoresParents } = this.#options
+    const parent = traceparent === undefined ? undefined : parseTraceparent(traceparent)
+    // Sampling comes before the SDK, so that an untraced request allocates no span.
+    const isSampled =
+      parent === undefined || ignoresParents ? Math.random() < sampledShare : (parent.traceFlags & 1) === 1
+    return isSampled ? this.#start(`${protocol} ${operation}`, traceparent, startedMs, tracestate) : undefined
   }
 
-  /** Samples before the SDK is involved, so that an untraced request allocates no span. */
-  #start(name: string, traceparent: string | undefined, startedMs: number): Span | undefined {
-    const { api, spans, sampledShare } = this.#options
+  #start(name: string, traceparent: string | undefined, startedMs: number, tracestate?: string): Span {
+    const { api, spans } = this.#options
     const parent = traceparent === undefined ? undefined : parseTraceparent(traceparent)
-    if (parent === undefined ? Math.random() >= sampledShare : (parent.traceFlags & 1) === 0) return undefined
-    const context = parent && api.trace.setSpanContext(api.ROOT_CONTEXT, { ...parent, isRemote: true })
+    const state = tracestate === undefined ? {} : { traceState: api.createTraceState(tracestate) }
+    const context = parent && api.trace.setSpanContext(api.ROOT_CONTEXT, { ...parent, ...state, isRemote: true })
     return spans.startSpan(
       name,
       { kind: api.SpanKind.SERVER, startTime: this.#epochMsOf(startedMs) },
@@ -88,9 +102,9 @@ export class Tracer {
     )
   }
 
-  #end(span: Span, endedMs: number, error: string | undefined): void {
-    if (error !== undefined)
-      span.setAttribute('error.type', error).setStatus({ code: this.#options.api.SpanStatusCode.ERROR })
+  #end(span: Span, endedMs: number, error: string | undefined, isFault = error !== undefined): void {
+    if (error !== undefined) span.setAttribute('error.type', error)
+    if (isFault) span.setStatus({ code: this.#options.api.SpanStatusCode.ERROR })
     span.end(this.#epochMsOf(endedMs))
   }
 
@@ -109,6 +123,17 @@ export function parseTraceparent(text: string): { traceId: string; spanId: strin
   if (match === null) return undefined
   const [, version, traceId, spanId, flags, more] = match
   return version === '00' && more !== '' ? undefined : { traceId, spanId, traceFlags: Number.parseInt(flags, 16) }
+}
+
+/** UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS. */
+const serverGrpcCodes: readonly unknown[] = [2, 4, 12, 13, 14, 15]
+
+/** By the semantic conventions, a server's span is not an error if the request was at fault, as with a status of 4xx. */
+function isServerFault({ outcome, error, statuses }: RequestRecord): boolean {
+  if (outcome !== 'failed') return false
+  if (error instanceof OrbitError) return errorBody(error, statuses).status >= 500
+  const { code } = Object(error) as { code?: unknown }
+  return typeof code !== 'number' || serverGrpcCodes.includes(code)
 }
 
 function traceparentOf(span: Span): string {

@@ -104,6 +104,7 @@ export class Access {
       this.#userOf(call) ?? '',
       call.peer.address,
       call.header('traceparent'),
+      call.header('tracestate'),
     )
     const keys = keysOf(request)
     if (keys !== undefined) record.touch(keys)

@@ -10,6 +10,8 @@ export { sharePortMesh as share } from '../workers/ports.ts'
 
 export interface RequestsQuery {
   readonly of: 'slow' | 'busiest'
+  /** Ranks the busiest by running time. An older node ignores it, and its names then lack `isByTime`. */
+  readonly isByTime?: boolean
   readonly protocol?: ClientProtocol | undefined
   /** Filters only slow requests. It has one character per byte. */
   readonly user?: string | undefined
@@ -21,7 +23,7 @@ interface Found {
   /** Newest first. */
   readonly slow: SlowRow[]
   /** Busiest first within each kind. */
-  readonly busiest: BusyName[]
+  readonly busiest: (BusyName & { readonly isByTime?: boolean | undefined })[]
 }
 
 /** The most slow requests, and names of each kind, that a node or cluster reports. */
@@ -36,9 +38,12 @@ export function requestsHandle(): { find?: (query: RequestsQuery) => Promise<Gat
 
 export function start(worker: WorkerContext, ports: PeerPorts): Component {
   const log = worker.shared(accessRegistry).requests
-  const inWorker = ({ of, protocol, user }: RequestsQuery): Found => {
+  const inWorker = ({ of, isByTime, protocol, user }: RequestsQuery): Found => {
     const isWanted = (one: BusyName | SlowRequest): boolean => one.protocol === (protocol ?? one.protocol)
-    if (of === 'busiest') return { slow: [], busiest: log.busiest.list().filter(isWanted) }
+    if (of === 'busiest') {
+      const names = log.busiest.list(isByTime ? 'ms' : 'counts').filter(isWanted)
+      return { slow: [], busiest: names.map((name) => ({ ...name, isByTime })) }
+    }
     const slow = log.slow.filter((one) => isWanted(one) && (one.user === (user ?? one.user) || isReceived(one)))
     return { slow: slow.reverse().map((one) => ({ ...one, node: ownNodeId(worker) })), busiest: [] }
   }
@@ -50,9 +55,10 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
   return {}
 }
 
-function merge(parts: readonly Found[]): Found {
+function merge(parts: readonly Found[], { isByTime }: RequestsQuery): Found {
   const byName = new Map<string, BusyName>()
   for (const one of parts.flatMap(({ busiest }) => busiest)) {
+    if (isByTime && !one.isByTime) continue
     const id = `${one.kind} ${one.protocol} ${one.name}`
     byName.set(id, { ...one, perSecond: one.perSecond + (byName.get(id)?.perSecond ?? 0) })
   }

@@ -13,7 +13,7 @@ import { cliErrors } from '../../errors.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
 import type { Component, WorkerContext } from '../component.ts'
-import { Tracer, tracerHandle } from '../tracer.ts'
+import { type Sampling, Tracer, tracerHandle } from '../tracer.ts'
 
 const queuedSpansMax = 2048
 const attributeCharsMax = 256
@@ -26,13 +26,17 @@ const packages = ['api', 'sdk-trace', 'resources', 'exporter-trace-otlp-proto'].
 
 export async function start(worker: WorkerContext): Promise<Component> {
   const { config, clock } = worker
+  if (worker.env.OTEL_SDK_DISABLED?.trim().toLowerCase() === 'true') return {}
+  if (worker.env.OTEL_TRACES_EXPORTER?.trim().toLowerCase() === 'none') return {}
   for (const name of packages) assertPeerVersion(name, import.meta.url)
-  const [api, sdk, { resourceFromAttributes }, { OTLPTraceExporter }] = await Promise.all([
-    import('@opentelemetry/api'),
-    loadSdk(),
-    import('@opentelemetry/resources'),
-    import('@opentelemetry/exporter-trace-otlp-proto'),
-  ]).catch((error: unknown) => {
+  const [api, sdk, { detectResources, envDetector, resourceFromAttributes }, { OTLPTraceExporter }] = await Promise.all(
+    [
+      import('@opentelemetry/api'),
+      loadSdk(),
+      import('@opentelemetry/resources'),
+      import('@opentelemetry/exporter-trace-otlp-proto'),
+    ],
+  ).catch((error: unknown) => {
     throw cliErrors.tracing_missing({ reason: messageOf(error).split('\n', 1)[0], names: packages.join(' ') }, error)
   })
   const url = new URL(config.get('monitoring.traces.endpoint'))
@@ -42,16 +46,16 @@ export async function start(worker: WorkerContext): Promise<Component> {
   const queue = sdk.newQueue(exporter, { maxQueueSize: queuedSpansMax, scheduledDelayMillis: exportDelayMs })
   const provider = new sdk.TracerProvider({
     resource: resourceFromAttributes({
-      'service.name': worker.env.OTEL_SERVICE_NAME || 'orbitkv',
+      'service.name': 'orbitkv',
       'service.version': version,
       'service.instance.id': config.get('node.id') || hostname(),
-    }),
+    }).merge(detectResources({ detectors: [envDetector] })),
     sampler: new sdk.AlwaysOnSampler(),
     spanLimits: { attributeValueLengthLimit: attributeCharsMax },
     spanProcessors: [counts.beforeQueue(queue)],
   })
-  const sampledShare = Number.parseFloat(config.get('monitoring.traces.sample')) / 100
-  const tracer = new Tracer({ api, spans: provider.getTracer('orbitkv', version), clock, sampledShare })
+  const sampling = samplingOf(worker.env, Number.parseFloat(config.get('monitoring.traces.sample')) / 100)
+  const tracer = new Tracer({ api, spans: provider.getTracer('orbitkv', version), clock, ...sampling })
   worker.shared(tracerHandle).tracer = tracer
   worker.shared(accessRegistry).requests.onEnd = tracer.endRequest
   worker.onStop(() => Promise.race([provider.shutdown().catch(() => {}), clock.sleep(flushMsMax)]))
@@ -65,6 +69,17 @@ export async function start(worker: WorkerContext): Promise<Component> {
       },
     ],
   }
+}
+
+/** `OTEL_TRACES_SAMPLER` overrides the setting. As the specification asks, a value that is not understood is ignored. */
+export function samplingOf(env: WorkerContext['env'], sampledShare: number): Sampling {
+  const [, parentBased, name] =
+    /^(parentbased_)?(always_on|always_off|traceidratio)$/.exec(env.OTEL_TRACES_SAMPLER?.trim().toLowerCase() ?? '') ??
+    []
+  if (name === undefined) return { sampledShare }
+  const ratio = Number(env.OTEL_TRACES_SAMPLER_ARG || 1)
+  const share = name === 'always_off' ? 0 : name === 'traceidratio' && ratio >= 0 && ratio <= 1 ? ratio : 1
+  return { sampledShare: share, ignoresParents: parentBased === undefined }
 }
 
 type Sdk = typeof import('@opentelemetry/sdk-trace')

@@ -73,7 +73,11 @@ function slowRoute(worker: WorkerContext): Route {
     async handle({ caller }) {
       caller.authorize('slowlog|get')
       const all = [...(await askAll(undefined))].flatMap(([node, own]) => own.map((request) => ({ node, ...request })))
-      return { json: { requests: all.sort((a, b) => b.time - a.time).slice(0, slowRequestsMax) } }
+      const newest = all.sort((a, b) => b.time - a.time).slice(0, slowRequestsMax)
+      if (caller.mayRead('get', new Uint8Array(0), true)) return { json: { requests: newest } }
+      const hide = ([name, ...rest]: (typeof all)[number]['arguments']) =>
+        rest.length === 0 ? [name] : [name, '(hidden)']
+      return { json: { requests: newest.map((request) => ({ ...request, arguments: hide(request.arguments) })) } }
     },
   })
 }

@@ -2,6 +2,7 @@
 
 import {
   type BusiestKind,
+  type BusyName,
   busiestKinds,
   bytesOf,
   type ClientProtocol,
@@ -30,6 +31,7 @@ const slowRequest = v.object({
   ),
 })
 const busyName = v.object({ name: bytes, protocol: v.string(), perSecond: v.number() })
+const rankings = v.entriesFromList(busiestKinds, v.array(busyName))
 const unreachableNodes = v.array(v.string())
 
 export type SlowRequestJson = v.InferInput<typeof slowRequest>
@@ -57,24 +59,30 @@ export function requestRoutes(worker: WorkerContext): Route[] {
       method: 'GET',
       path: '/v1/requests/busiest',
       name: 'busiest',
-      summary: 'Estimate the users, addresses, prefixes and keys with most operations in the last 15 to 30 seconds',
+      summary:
+        'Estimate the users, addresses, prefixes and keys with most operations and running time in the last 15 to 30 seconds',
       exemptRight: 'client|list',
       query: v.strictObject(filterFields),
-      reply: v.object({ ...v.entriesFromList(busiestKinds, v.array(busyName)), unreachableNodes }),
+      reply: v.object({ ...rankings, byTime: v.object(rankings), unreachableNodes }),
       async handle({ caller, query: { protocol, limit = 10 } }) {
         caller.authorize('client|list')
-        const found = await find({ of: 'busiest', protocol })
-        const lists: BusiestJson = { users: [], addresses: [], prefixes: [], keys: [] }
-        for (const { kind, name, protocol, perSecond } of found.busiest) {
-          const isOfKeys = kind === 'keys' || kind === 'prefixes'
-          if (lists[kind].length === limit || (isOfKeys && !maySee(caller, protocol, name, kind === 'prefixes')))
-            continue
-          lists[kind].push({ name: toJson(name), protocol, perSecond: rounded(perSecond) })
-        }
-        return { json: { ...lists, unreachableNodes: found.unreachableNodes } }
+        const query = { of: 'busiest', protocol } as const
+        const [counted, timed] = await Promise.all([find(query), find({ ...query, isByTime: true })])
+        const byTime = rank(timed.busiest, caller, limit)
+        return { json: { ...rank(counted.busiest, caller, limit), byTime, unreachableNodes: counted.unreachableNodes } }
       },
     }),
   ]
+}
+
+function rank(names: readonly BusyName[], caller: Caller, limit: number): BusiestJson {
+  const lists: BusiestJson = { users: [], addresses: [], prefixes: [], keys: [] }
+  for (const { kind, name, protocol, perSecond } of names) {
+    const isOfKeys = kind === 'keys' || kind === 'prefixes'
+    if (lists[kind].length === limit || (isOfKeys && !maySee(caller, protocol, name, kind === 'prefixes'))) continue
+    lists[kind].push({ name: toJson(name), protocol, perSecond: rounded(perSecond) })
+  }
+  return lists
 }
 
 function describe(row: SlowRow, caller: Caller): SlowRequestJson {

@@ -46,7 +46,7 @@ export const topCommand: Command = {
   summary: 'show the busiest users, addresses, prefixes and keys',
   description: [
     source,
-    'The rates are estimates for the last 15 to 30 seconds. The command needs the right to CLIENT LIST.',
+    'They are ranked by operations, and then by milliseconds of running time. The rates are estimates for the last 15 to 30 seconds. The command needs the right to CLIENT LIST.',
   ],
   operands: [],
   flags: [urlFlag, protocolFlag, { ...limitFlag, default: '10' }, ...commonFlags],
@@ -70,6 +70,13 @@ export const requestSchemas = {
   top: {
     name: 'top',
     where,
-    fields: { users: names, addresses: names, prefixes: names, keys: names, unreachableNodes },
+    fields: {
+      users: names,
+      addresses: names,
+      prefixes: names,
+      keys: names,
+      byTime: { type: 'any', means: 'The same four lists, in which perSecond is milliseconds of running time.' },
+      unreachableNodes,
+    },
   },
 } satisfies Record<string, Schema>

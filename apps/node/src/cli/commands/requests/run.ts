@@ -56,14 +56,20 @@ function keysOf({ key, rangeEnd, isPrefix, isKeyHidden }: SlowRequestJson): stri
   return rangeEnd === undefined ? shown(key) : `${shown(key)} to ${shown(rangeEnd)}`
 }
 
-function busiestLines(reply: BusiestJson): string[] {
-  return Object.entries(headings).flatMap(([kind, heading], index) => {
-    const rows = reply[kind as keyof BusiestJson].map((one) => [
+/** An older server does not rank by time. */
+function busiestLines(reply: BusiestJson & { byTime?: BusiestJson }): string[] {
+  const byTime = reply.byTime === undefined ? [] : tablesOf(reply.byTime, 'MS/S').filter((lines) => lines.length > 1)
+  return [...tablesOf(reply, 'OPS/S'), ...byTime].flatMap((lines, index) => (index === 0 ? lines : ['', ...lines]))
+}
+
+function tablesOf(lists: BusiestJson, unit: string): string[][] {
+  return Object.entries(headings).map(([kind, heading]) => {
+    const rows = lists[kind as keyof BusiestJson].map((one) => [
       one.perSecond.toFixed(1),
       one.protocol,
       shown(one.name),
     ])
-    return [...(index === 0 ? [] : ['']), ...table([['OPS/S', 'PROTOCOL', heading], ...rows])]
+    return table([[unit, 'PROTOCOL', heading], ...rows])
   })
 }
 
