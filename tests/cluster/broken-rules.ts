@@ -174,8 +174,8 @@ export const brokenRecoveryGuards: Readonly<Record<string, readonly [drill: stri
   'obstacle-wins-elections': ['a leader that cannot call', 'core/epochs.ts', 'obstacle === undefined', 'true'],
   'inbound-links-are-not-checked': [
     'a leader that cannot be called',
-    'link-probes.ts',
-    'unreachable.includes(this.#peers.name.node!)',
+    'peer-watch.ts',
+    'uncalled?.includes(peers.name.node!)',
     'false',
   ],
   'coordinator-is-not-relayed': ['a node without the coordinator', 'src/relay.ts', 'others.length === 0', 'true'],

@@ -1,7 +1,7 @@
 /** The operator's restore of a whole cluster. */
 
 import type { Moment } from '@orbitkv/backup'
-import { messageOf, OrbitError, second } from '@orbitkv/base'
+import { OrbitError, second } from '@orbitkv/base'
 import { clusterStatus } from '@orbitkv/cluster'
 import { ClusterRestore } from '@orbitkv/restore'
 import { type Machine, openLogStore, peerPort } from '@orbitkv/simulation'
@@ -23,14 +23,28 @@ export async function restore(life: Life): Promise<void> {
   for (const fault of await verify(life)) life.tell(`    ${fault}`)
   const oldestAt = Math.max(firstAt, clock.now() - backupSettings.keep)
   const time = oldestAt < lastAt && random.chance(3) ? oldestAt + random.below(lastAt - oldestAt) : undefined
-  life.primary = life.addSite({ isHeld: true })
-  life.count(time === undefined ? 'restores' : 'restores to a time')
-  clients.model.restore(time ?? lastAt, time ?? Number.POSITIVE_INFINITY)
-  const site = life.primary
-  const restoreNode = (machine: Machine): Promise<void> =>
-    restoreAndServe(life, site, machine, source, time === undefined ? undefined : { time })
-  await Promise.all(site.cluster.machines.map(restoreNode))
-  if (site.cluster.initial.replicas > 1 && random.chance(2)) await loseNodeWhileCopying(life, site, restoreNode)
+  if (time !== undefined && (await restoreOntoNewSite(life, source, { time }))) clients.model.restore(time, time)
+  else if (await restoreOntoNewSite(life, source, undefined)) clients.model.restore(lastAt, Number.POSITIVE_INFINITY)
+}
+
+/** Resolves to false if the backups do not cover the moment, as when it falls into the outage of a shard. */
+async function restoreOntoNewSite(life: Life, source: Site, moment: Moment): Promise<boolean> {
+  const site = life.addSite({ isHeld: true })
+  life.primary = site
+  const restoreNode = (machine: Machine): Promise<void> => restoreAndServe(life, site, machine, source, moment)
+  try {
+    await Promise.all(site.cluster.machines.map(restoreNode))
+  } catch (error) {
+    if (!(error instanceof OrbitError)) throw error
+    if (moment === undefined || error.code !== 'backup.not_covered') throw new Violation('wrong backup', error.message)
+    life.tell(`    ${error.message}`)
+    life.count('times not covered')
+    for (const machine of site.cluster.machines) site.switchOff(machine)
+    return false
+  }
+  life.count(moment === undefined ? 'restores' : 'restores to a time')
+  if (site.cluster.initial.replicas > 1 && life.random.chance(2)) await loseNodeWhileCopying(life, site, restoreNode)
+  return true
 }
 
 async function loseNodeWhileCopying(
@@ -72,9 +86,8 @@ async function restoreAndServe(life: Life, site: Site, machine: Machine, source:
         life.tell(`    ${machine.name} restored shard ${shard} at revision ${revision}`)
       break
     } catch (error) {
-      if (!(error instanceof OrbitError)) throw error
-      const isPassing = error.retry !== 'no' || error.code === 'routing.outcome_unknown'
-      if (!isPassing || attempt === restoreAttemptsMax) throw new Violation('wrong backup', messageOf(error))
+      const isPassing = error instanceof OrbitError && (error.retry !== 'no' || error.code === 'routing.outcome_unknown')
+      if (!isPassing || attempt === restoreAttemptsMax || site !== life.primary) throw error
     } finally {
       fault?.cancel()
     }

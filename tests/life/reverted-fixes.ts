@@ -11,10 +11,46 @@ export interface Canary {
 }
 
 export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>> = {
+  'recovery-starts-no-history': [
+    { steps: ['lose a majority'], seed: 1, violation: /^reused position/ },
+    'replication/src/replica.ts',
+    '{ epoch: fence.forcedAt, revision: fence.forcedRevision }',
+    'undefined',
+  ],
+  'promotion-starts-no-history': [
+    { steps: ['lose the region'], seed: 1, violation: /^reused position/ },
+    'regions/src/promote.ts',
+    'revision + revisionStep',
+    '0',
+  ],
+  'restore-takes-the-longest-log': [
+    { steps: ['lose a majority', 'restore'], seed: 1, violation: /^wrong backup/ },
+    'backup/src/sets.ts',
+    'candidateOf({ manifests, unreadable: unreadable[index] ?? [] }, moment)',
+    '({ manifests, unreadable: [], started: [], revision: 0 })',
+  ],
+  'lost-shard-blocks-the-others': [
+    { steps: ['lose a shard'], seed: 1, violation: /^no way back: the loss of shard \d+ keeps other shards down/ },
+    'admin/recover.ts',
+    'options.acceptDataLoss ? starts : new Map<Decision, ForcedStart>()',
+    'options.acceptDataLoss && lost.length === 0 ? starts : new Map()',
+  ],
+  'recovery-ends-a-standby': [
+    { steps: ['start a standby', 'lose the coordinator'], seed: 1, violation: /^second primary/ },
+    'admin/recover.ts',
+    'isStandby(config) && stored === undefined',
+    'false',
+  ],
   'forming-shard-is-not-restored-again': [
     { steps: ['restore'], seed: 1, violation: /^no way back: a restored shard waits for ever/ },
     'restore/src/cluster/restore.ts',
     'record.forming',
     'false',
+  ],
+  'orders-repeat-their-numbers': [
+    { steps: ['restore'], seed: 1, violation: /^reused position: .*order/ },
+    'orders/src/numbering.ts',
+    'history === undefined',
+    'true',
   ],
 }
