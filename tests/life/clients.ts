@@ -49,7 +49,7 @@ export class Clients {
   readonly #workloads: readonly Workload[]
   readonly #clock: Clock
   readonly #random: Random
-  readonly #resumed = new Set<Write>()
+  readonly #noticed = new Set<Write>()
   readonly #pending = new Set<Promise<void>>()
 
   constructor(workloads: readonly Workload[], clock: Clock, random: Random) {
@@ -95,8 +95,11 @@ export class Clients {
     if (await succeeds(attempt)) throw new Violation('second primary', `${site.name} accepts writes`)
   }
 
-  /** Reads everything from a site that serves, and compares it with the model. The clients then write to that site. */
-  async audit(site: Site): Promise<void> {
+  /**
+   * Reads everything from a site that serves, and compares it with the model. The clients then write to that site.
+   * Resolves to whether acknowledged writes have gone since the last audit.
+   */
+  async audit(site: Site): Promise<boolean> {
     await this.stop()
     for (let attempt = 1; ; attempt++) {
       try {
@@ -109,17 +112,19 @@ export class Clients {
         else throw error instanceof Violation ? error : new Violation('no way back', `reading: ${messageOf(error)}`)
       }
     }
-    await Promise.all(this.model.writes.map((write) => this.#assertLossIsNoticed(site, write)))
+    const lost = this.model.writes.filter((write) => write.state === 'gone' && write.receipt && !this.#noticed.has(write))
+    await Promise.all(lost.map((write) => this.#assertLossIsNoticed(site, write)))
     this.site = site
+    return lost.length > 0
   }
 
   async #assertLossIsNoticed(site: Site, write: Write): Promise<void> {
-    const { resume, positions } = write.receipt ?? {}
-    if (write.state !== 'gone' || resume === undefined || this.#resumed.has(write)) return
-    this.#resumed.add(write)
+    const { resume, positions } = write.receipt!
+    this.#noticed.add(write)
+    if (resume === undefined) return
     const resumed = this.#connect(site, writeTimeoutMs, () => {}, resume)
     if (!(await succeeds(resumed))) return
-    throw new Violation('reused position', `${write.id} is lost, but a client continues from ${positions!.at(-1)}`)
+    throw new Violation('reused position', `${write.id} is lost, but a client continues from ${positions.at(-1)}`)
   }
 
   async #compare(site: Site): Promise<void> {

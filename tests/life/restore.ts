@@ -52,8 +52,11 @@ async function loseNodeWhileCopying(
   site: Site,
   restoreNode: (one: Machine) => Promise<void>,
 ): Promise<void> {
-  await life.clock.sleep(life.random.below(second))
-  const machine = life.random.pick(site.machines)
+  const { clock, random } = life
+  const machine = random.pick(site.machines)
+  const leads = (): boolean => [...(machine.running?.node.replicas.values() ?? [])].some(({ leader }) => leader)
+  for (const endMs = clock.monotonic() + 3 * second; !leads() && clock.monotonic() < endMs; ) await clock.sleep(20)
+  await clock.sleep(random.below(random.pick([50, 500])))
   life.tell(`  ${machine.name} loses its disk`)
   life.count('nodes lost in a restore')
   site.switchOff(machine)

@@ -19,9 +19,9 @@ export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>>
   ],
   'promotion-starts-no-history': [
     { steps: ['lose the region'], seed: 1, violation: /^reused position/ },
-    'regions/src/promote.ts',
-    'revision + revisionStep',
-    '0',
+    'replication/src/replica.ts',
+    'fence.forcedAt === undefined',
+    'true',
   ],
   'restore-takes-the-longest-log': [
     { steps: ['lose a majority', 'restore'], seed: 1, violation: /^wrong backup/ },

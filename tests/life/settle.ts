@@ -19,7 +19,8 @@ const patienceMs = 20 * second
 export async function settle(life: Life, { isFinal = false } = {}): Promise<void> {
   // The remedy may be a restore, which replaces the primary.
   for (let mended: Site | undefined; mended !== life.primary; await mend(life, mended, isFinal)) mended = life.primary
-  await life.clients.audit(life.primary)
+  // New writes would take the positions of the lost ones.
+  if (await life.clients.audit(life.primary)) await life.clients.write(12)
   if (life.primary.backups === undefined) await backUp(life)
   if (life.standby !== undefined) await mend(life, life.standby, isFinal)
   if (life.standby !== undefined) await life.clients.assertRefused(life.standby)

@@ -116,7 +116,7 @@ async function loseMajority(life: Life): Promise<void> {
   if (holders.length > 2 && !random.chance(4)) {
     life.tell(`  ${survivor.name} is cut off`)
     site.switchOff(survivor)
-    await clients.write(4)
+    await clients.write(random.pick([4, 40]))
     // The backups then hold writes that the survivor lacks.
     if (site === life.primary && site.backups !== undefined && random.chance(2)) await backUp(life)
     await clients.write(8)
