@@ -97,6 +97,8 @@ export class History {
   readonly #pins = new Set<RevisionPin>()
   /** Revisions before this one were discarded by `compactTo`. */
   #compactedTo = 0
+  /** The published revision minus the published position, at the last `reload`. */
+  #skipped = Number.NEGATIVE_INFINITY
   /** The tick that is waiting for the disk. */
   #loading: Promise<unknown> | undefined
   #timer: Timer | undefined
@@ -108,7 +110,6 @@ export class History {
     this.#config = config
     try {
       this.reload()
-      this.startCount = readHistories(engine).length
     } catch (error) {
       // If the record is corrupt, the store opens without it, and at worst serves history that was discarded.
       if (!hasCode(error, 'engine.corrupt')) throw error
@@ -116,14 +117,22 @@ export class History {
     this.#schedule(tickMs)
   }
 
-  /** Loads the revision of the last committed `compactTo`, which another process or replica may have written. */
+  /**
+   * Loads the last committed `compactTo` and the start of the last history, which another process or replica may have
+   * written. A replica that receives a restored log has only the history's record to tell it what is unreadable.
+   */
   reload(): void {
-    const record = this.#engine.get(historyKeyspace, empty, 0, 0)
-    if (record === undefined) return
-    const revision = new DataView(copyValue(record).buffer).getFloat64(0)
-    if (revision <= this.#compactedTo) return
-    this.#compactedTo = revision
-    this.startCount = readHistories(this.#engine).length
+    const engine = this.#engine
+    const record = engine.get(historyKeyspace, empty, 0, 0)
+    const revision = record === undefined ? 0 : new DataView(copyValue(record).buffer).getFloat64(0)
+    // A follower calls this at every commit, so the histories are read only when revisions have been skipped.
+    const skipped = engine.publishedRevision - engine.publishedPosition
+    if (revision > this.#compactedTo || skipped > this.#skipped) {
+      const starts = readHistories(engine)
+      this.startCount = starts.length
+      this.#compactedTo = Math.max(this.#compactedTo, revision, starts.at(-1)?.revision ?? 0)
+    }
+    this.#skipped = skipped
   }
 
   get snapshotsOpen(): number {
