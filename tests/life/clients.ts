@@ -10,7 +10,6 @@ import { type Connection, type Holdings, tags, type Workload } from './workloads
 const writeTimeoutMs = 1000
 const readTimeoutMs = 5000
 const pauseMsMax = 800
-const auditAttemptsMax = 4
 
 /** Works like the router of a node, with a shorter timeout, and reports the revision of each reply. */
 class ObservedRouter extends Router {
@@ -101,18 +100,10 @@ export class Clients {
    */
   async audit(site: Site): Promise<boolean> {
     await this.stop()
-    for (let attempt = 1; ; attempt++) {
-      try {
-        await this.#compare(site)
-        break
-      } catch (error) {
-        // A leader may change, and a transaction that its client gave up on may still be applying its parts.
-        const mayPass = !(error instanceof Violation) || error.message.endsWith('half applied')
-        if (mayPass && attempt < auditAttemptsMax) await this.#clock.sleep(1000 * attempt)
-        else throw error instanceof Violation ? error : new Violation('no way back', `reading: ${messageOf(error)}`)
-      }
-    }
-    const lost = this.model.writes.filter((write) => write.state === 'gone' && write.receipt && !this.#noticed.has(write))
+    await this.#compare(site)
+    const lost = this.model.writes.filter(
+      (write) => write.state === 'gone' && write.receipt && !this.#noticed.has(write),
+    )
     await Promise.all(lost.map((write) => this.#assertLossIsNoticed(site, write)))
     this.site = site
     return lost.length > 0
@@ -184,5 +175,8 @@ function raise(revisions: Map<number, number>, shard: number, revision: number):
 }
 
 function succeeds(attempt: Promise<unknown>): Promise<boolean> {
-  return attempt.then(() => true, () => false)
+  return attempt.then(
+    () => true,
+    () => false,
+  )
 }

@@ -53,9 +53,11 @@ async function loseNodeWhileCopying(
   restoreNode: (one: Machine) => Promise<void>,
 ): Promise<void> {
   const { clock, random } = life
-  const machine = random.pick(site.machines)
-  const leads = (): boolean => [...(machine.running?.node.replicas.values() ?? [])].some(({ leader }) => leader)
-  for (const endMs = clock.monotonic() + 3 * second; !leads() && clock.monotonic() < endMs; ) await clock.sleep(20)
+  const leads = ({ running }: Machine): boolean =>
+    [...(running?.node.replicas.values() ?? [])].some(({ leader }) => leader)
+  for (const endMs = clock.monotonic() + 10 * second; !site.machines.some(leads) && clock.monotonic() < endMs; )
+    await clock.sleep(20)
+  const machine = site.machines.find(leads) ?? random.pick(site.machines)
   await clock.sleep(random.below(random.pick([50, 500])))
   life.tell(`  ${machine.name} loses its disk`)
   life.count('nodes lost in a restore')
@@ -89,7 +91,8 @@ async function restoreAndServe(life: Life, site: Site, machine: Machine, source:
         life.tell(`    ${machine.name} restored shard ${shard} at revision ${revision}`)
       break
     } catch (error) {
-      const isPassing = error instanceof OrbitError && (error.retry !== 'no' || error.code === 'routing.outcome_unknown')
+      const isPassing =
+        error instanceof OrbitError && (error.retry !== 'no' || error.code === 'routing.outcome_unknown')
       if (!isPassing || attempt === restoreAttemptsMax || site !== life.primary) throw error
     } finally {
       fault?.cancel()

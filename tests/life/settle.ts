@@ -1,6 +1,6 @@
 /** The operator's way back to a healthy cluster, by `orbit cluster status` and the runbook. */
 
-import { OrbitError, second } from '@orbitkv/base'
+import { messageOf, OrbitError, second } from '@orbitkv/base'
 import { type ClusterStatus, clusterStatus, removeNode } from '@orbitkv/cluster'
 import { backUp } from './backups.ts'
 import type { Life } from './life.ts'
@@ -10,6 +10,7 @@ import { recover } from './recover.ts'
 import type { Site } from './site.ts'
 
 const remediesMax = 6
+const auditsMax = 4
 const pollMs = 400
 /** How long the operator watches a cluster that does not serve, and one that does, before acting. */
 const outageMs = 7 * second
@@ -17,10 +18,23 @@ const patienceMs = 20 * second
 
 /** Follows the advice of the status and of the runbook until every shard serves with all its replicas, and audits. */
 export async function settle(life: Life, { isFinal = false } = {}): Promise<void> {
-  // The remedy may be a restore, which replaces the primary.
-  for (let mended: Site | undefined; mended !== life.primary; await mend(life, mended, isFinal)) mended = life.primary
-  // New writes would take the positions of the lost ones.
-  if (await life.clients.audit(life.primary)) await life.clients.write(12)
+  for (let attempt = 1; ; attempt++) {
+    // The remedy may be a restore, which replaces the primary.
+    for (let mended: Site | undefined; mended !== life.primary; await mend(life, mended, isFinal)) mended = life.primary
+    try {
+      // New writes would take the positions of the lost ones.
+      if (await life.clients.audit(life.primary)) await life.clients.write(12)
+      break
+    } catch (error) {
+      // The status misses a failure for an election timeout, and a transaction may still be applying its parts.
+      const mayPass = !(error instanceof Violation) || error.message.endsWith('half applied')
+      if (!mayPass || attempt === auditsMax) {
+        throw error instanceof Violation ? error : new Violation('no way back', `reading: ${messageOf(error)}`)
+      }
+      life.tell(`  a read fails: ${messageOf(error)}`)
+      await life.clock.sleep(second)
+    }
+  }
   if (life.primary.backups === undefined) await backUp(life)
   if (life.standby !== undefined) await mend(life, life.standby, isFinal)
   if (life.standby !== undefined) await life.clients.assertRefused(life.standby)

@@ -1,0 +1,35 @@
+/** Some lives pass, a life replays exactly, and each fix of recovery is missed when it is undone. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import { prepareGuards } from '../cluster/broken-rules.ts'
+import { revertedFixes } from './reverted-fixes.ts'
+
+const canarySeedsMax = 40
+const revert = prepareGuards(revertedFixes)
+const { simulateLife } = await import('./simulate.ts')
+
+for (const seed of seedsFor('life', { kept: [27], fresh: 2 })) {
+  test(`the operator keeps the data through ten steps, seed ${seed}`, async () => {
+    const { failure, story } = await simulateLife(seed)
+    if (failure !== undefined) assert.fail(`${story.join('\n')}\n${failure.stack}`)
+  })
+}
+
+test('a life replays exactly', async () => {
+  const script = ['lose a shard', 'restore']
+  assert.deepEqual(await simulateLife(1, script), await simulateLife(1, script))
+})
+
+for (const [fix, [{ steps, seed: first, violation }]] of Object.entries(revertedFixes)) {
+  test(`canary: ${fix} is caught`, async (t) => {
+    revert(fix)
+    t.after(() => revert(undefined))
+    for (let seed = first; seed < first + canarySeedsMax; seed++) {
+      const { failure } = await simulateLife(seed, steps)
+      if (failure !== undefined && violation.test(failure.message)) return
+    }
+    assert.fail(`no seed from ${first} on fails with ${violation}`)
+  })
+}
