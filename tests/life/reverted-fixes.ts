@@ -30,13 +30,13 @@ export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>>
     '({ manifests, unreadable: [], started: [], revision: 0 })',
   ],
   'lost-shard-blocks-the-others': [
-    { steps: ['lose a shard'], seed: 1, violation: /^no way back: the loss of shard \d+ keeps other shards down/ },
+    { steps: ['lose a shard'], seed: 3, violation: /^no way back: the loss of shard \d+ keeps other shards down/ },
     'admin/recover.ts',
     'options.acceptDataLoss ? starts : new Map<Decision, ForcedStart>()',
     'options.acceptDataLoss && lost.length === 0 ? starts : new Map()',
   ],
   'recovery-ends-a-standby': [
-    { steps: ['start a standby', 'lose the coordinator'], seed: 1, violation: /^second primary/ },
+    { steps: ['start a standby', 'lose the coordinator'], seed: 2, violation: /^second primary/ },
     'admin/recover.ts',
     'isStandby(config) && stored === undefined',
     'false',

@@ -43,7 +43,7 @@ for (let seed = first; seed <= last; seed++) {
     if (!values['keep-going']) process.exit(1)
     failures++
   }
-  if (seed % 100 === 0) console.log(`ran up to seed ${seed}`)
+  if (seed % 25 === 0) console.log(`ran up to seed ${seed}`)
   for (const [name, count] of counts) totals[name] = (totals[name] ?? 0) + count
 }
 console.log(`seeds ${first} to ${last}: ${failures} failed; ${JSON.stringify(totals)}`)
