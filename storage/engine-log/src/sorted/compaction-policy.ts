@@ -7,6 +7,9 @@
  * Rewriting a sorted segment does not always remove its deletes: they are kept while another segment may hold the
  * records that they delete (compaction.ts). Once deletes accumulate, all such segments are rewritten in turn, after
  * which the deletes can be dropped.
+ *
+ * A pass over mostly dead segments writes a tiny one, which may never get garbage of its own. So passes also merge small
+ * segments, and the number of files follows the data.
  */
 
 import { MiB } from '@orbitkv/base'
@@ -42,6 +45,11 @@ const coldShareMin = 0.2
 const coldShareMinWhenShort = 0.04
 /** Sorted segments are rewritten to drop their delete records once those make up this fraction of their bytes. */
 const deletesShareMin = 0.2
+/** A sorted segment is small below this fraction of a full one. */
+const smallShareMax = 1 / 4
+/** Small segments are merged once there are this many. One pass takes at most `mergedMax`. */
+const smallCountMin = 8
+const mergedMax = 4096
 
 /**
  * Limits what compaction may rewrite: nothing newer than the oldest retained revision, and nothing after the last
@@ -205,10 +213,32 @@ export function pickInputs(
     }
   }
   if (inputs.length === 0 && lacksSpace) throw engineErrors.full({ path: log.directory })
-  if (garbageBytes >= bytes * gainShareMin) return inputs
-  // These inputs would free little. But log segments must be compacted oldest first, so mostly live ones can block the
-  // garbage in newer ones. Compact them anyway if the store as a whole has enough garbage.
-  return reclaimableBytes(log, relocation, horizon) >= storeBytes * (isShort ? coldShareMinWhenShort : coldShareMin)
-    ? inputs
-    : []
+  // Log segments must be compacted oldest first, so mostly live ones can block the garbage in newer ones. Inputs that
+  // would free little are therefore compacted if the store as a whole has enough garbage.
+  const isWorthwhile =
+    garbageBytes >= bytes * gainShareMin ||
+    reclaimableBytes(log, relocation, horizon) >= storeBytes * (isShort ? coldShareMinWhenShort : coldShareMin)
+  if (!isWorthwhile) return []
+  if (inputs.length === 0 || isShort) return inputs
+  const others = found.filter((segment) => segment.kind === 'sorted' && !inputs.includes(segment))
+  const mergedBytesMax = Math.min(inputBytesMax, passBytesMax - bytes, freeBytes / 2 - writtenBytes)
+  return [...inputs, ...smallSegments(others, segmentBytes * smallShareMax, mergedBytesMax)]
+}
+
+/**
+ * The small segments to merge, smallest first. One joins only if it is at most twice as large as those before it, so a
+ * record is rewritten only a logarithmic number of times. The two smallest always join.
+ */
+function smallSegments(segments: readonly Segment[], smallBytesMax: number, bytesMax: number): Segment[] {
+  const sizeOf = ({ end, savedBytes }: Segment): number => end + savedBytes
+  const small = segments.filter((segment) => sizeOf(segment) < smallBytesMax).sort((a, b) => sizeOf(a) - sizeOf(b))
+  if (small.length < smallCountMin) return []
+  const merged: Segment[] = []
+  let bytes = 0
+  for (const segment of small.slice(0, mergedMax)) {
+    if (bytes + sizeOf(segment) > bytesMax || (merged.length > 1 && sizeOf(segment) > 2 * bytes)) break
+    merged.push(segment)
+    bytes += sizeOf(segment)
+  }
+  return merged
 }

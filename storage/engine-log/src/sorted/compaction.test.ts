@@ -362,3 +362,23 @@ describe('compaction', () => {
     await engine.close()
   })
 })
+
+test('under steady overwrites, the number of sorted segments follows the live data, and few bytes are rewritten', async () => {
+  const disk = new SimulatedDisk()
+  const engine = await open(disk)
+  const passes = 300
+  let countMax = 0
+  for (let pass = 0; pass < passes; pass++) {
+    commit(engine, put(`invoice:${pass}`, 'stays'))
+    for (let i = 0; i < 8; i++) commit(engine, put('status', 'x'.repeat(4 * KiB)))
+    commit(engine, deleteChange(0, encodeText('status')))
+    await engine.sync()
+    while (!engine.retain(engine.publishedRevision));
+    await engine.compact('garbage')
+    countMax = Math.max(countMax, Number(engine.stats().details.sortedSegments))
+  }
+  assert.ok(countMax <= 20, `${countMax} sorted segments`)
+  const { compactedBytes } = engine.stats().details
+  assert.ok(Number(compactedBytes) < passes * 2 * KiB, `${compactedBytes} bytes were rewritten`)
+  assert.equal(keysAt(await reopened(disk, engine)).length, passes)
+})
