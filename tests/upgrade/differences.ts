@@ -9,8 +9,10 @@ const largerBundle = 'No result changes: the actor client is up to 2 KB larger, 
 
 const mergeRunsAtOnce = '`merge` ran its function after it had returned, so that it need not block on a cold record.'
 
-const dataOfHook = 'A second type parameter names what `onOpen` loads. Its default, `unknown`, gives the released types.'
-const methodOfRuns = 'This is the type parameter of a new method. The runtime makes contexts, and programs only use them.'
+const dataOfHook =
+  'A second type parameter names what `onOpen` loads. Its default, `unknown`, gives the released types.'
+const methodOfRuns =
+  'This is the type parameter of a new method. The runtime makes contexts, and programs only use them.'
 
 const since030: Reasons = {
   "tests/orders/clickhouse.test.ts: Debian's ClickHouse": zeroAmount,
@@ -43,6 +45,9 @@ export const correctedTests: Readonly<Record<string, Reasons>> = { '91957502': s
 /** Declarations that changed since the last release, by the start of their line in the report, each with the reason why no program breaks. */
 export const changedDeclarations: Reasons = {
   'removed ActorDetails.running:': 'Each entry has one more optional member, the id of its run.',
+  'removed Store.lead(0):': 'It has a third, optional parameter.',
+  'required ShardHost.narrowOwnership':
+    'It is a new method of a class with private fields, which no program can implement.',
   'removed UseActorOptions.onOpen()': dataOfHook,
   'removed orbitkv/react useActor(': dataOfHook,
   'required ActorContext.step<': methodOfRuns,
