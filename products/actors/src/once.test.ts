@@ -4,11 +4,11 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { day, hour, minute } from '@orbitkv/base'
 import { type HistoryStart, historyChange, Loads } from '@orbitkv/engine'
-import { type ActorCallOptions, defineActor } from './api/index.ts'
+import { type ActorCallOptions, type ActorContext, defineActor } from './api/index.ts'
 import type { GatewayCallOptions } from './gateway.ts'
 import { callActor } from './runtime/environment.ts'
 import { keyspaces } from './storage/keys.ts'
-import { Counter, gate, outcomeOf, scripted, take, World } from './world-suite.ts'
+import { Counter, gate, outcomeOf, type State, scripted, take, World } from './world-suite.ts'
 
 test('a nested call happens once through a downtime of days, and its reply goes an hour after the success', async (t) => {
   const { type, script } = scripted({ attempts: 5, retryDelay: minute })
@@ -273,4 +273,23 @@ test('the keys that a method reads are loaded before it runs in another actor, o
   for (const id of 'ab') await actors.get(type, id).run(script((ctx) => ctx.keys.get('7')))
   await actors.get(type, 'c').other(script((ctx) => ctx.keys.load(['9']).then(() => ctx.keys.get('9'))))
   assert.deepEqual([blocked, loaded.size], [['s a 7'], 3])
+})
+
+test('an actor that onActivate creates for a refused caller is removed again', async (t) => {
+  const { type, script } = scripted({
+    authenticate: ({ credentials }: { credentials: string }) => credentials,
+    authorize: ({ caller }: { caller: string }) => caller === 'ann',
+    onActivate: (ctx: ActorContext<State>) => ctx.remind('run', { every: day }),
+  })
+  const world = new World(t)
+  const actors = await world.open([type], { idleTimeout: 100 })
+  const callAs = (credentials: string, id: string) =>
+    outcomeOf(actors.get(type, id, { credentials }).run(script(() => 1)))
+  await callAs('ann', 'own')
+  await world.pass(500)
+  assert.deepEqual([await callAs('eve', 'own'), await callAs('eve', 'new')], ['actors.forbidden', 'actors.forbidden'])
+  assert.deepEqual(
+    [(await actors.list(type)).actors.map(({ id }) => id), actors.store.owner.count(keyspaces.timers)],
+    [['own'], 1],
+  )
 })

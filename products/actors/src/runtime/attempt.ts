@@ -23,7 +23,7 @@ import type { Activation } from './activation.ts'
 import { deadlock } from './deadlocks.ts'
 import { deleteActor } from './effects.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
-import type { AttemptMark, Job } from './job.ts'
+import type { AttemptMark, Guard, Job } from './job.ts'
 import type { Permits } from './permits.ts'
 import { digest } from './receipt.ts'
 import { Turn } from './turn.ts'
@@ -58,6 +58,8 @@ export class Attempt {
   /** Set while the attempt waits to start and can still fail with `actors.busy`. */
   #waitingSinceMs: number | undefined
   #isMarked = false
+  /** Whether it has run `onActivate` for an actor that had no stored state. */
+  #mayHaveCreated = false
   #aborted: { readonly reason: unknown } | undefined
   /** Rejects the promise that the attempt is currently waiting for. */
   #interrupt: ((reason: unknown) => void) | undefined
@@ -204,7 +206,7 @@ export class Attempt {
       }
       const recorded = job.guard && (yield* this.#findOutcome())
       if (recorded !== undefined) return resultOf(recorded)
-      if (job.kind === 'delete') return yield* attempts(() => this.#delete())
+      if (job.kind === 'delete') return yield* attempts(() => this.#delete(job.guard))
       if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* this.#deactivate()
       yield* this.#admit()
       return yield* this.#run()
@@ -402,6 +404,7 @@ export class Attempt {
     if (job.run !== undefined) yield* attempts(() => turn.readJournal())
     // A job that runs beside others does not hold the lock, so the actor may have been deleted while it waited.
     if (activation.instance !== instance && activation.mailbox.holder !== this) throw new TurnLost()
+    if (job.kind === 'hook' && job.method === 'onActivate') this.#mayHaveCreated = stored === undefined
     this.turn = turn
     try {
       const started = turn.run(instance, stored)
@@ -438,12 +441,12 @@ export class Attempt {
     }
   }
 
-  #delete(): string {
-    const { activation, job } = this
+  #delete(guard: Guard | undefined): string {
+    const { activation } = this
     const { records, registry } = this.#environment
     const result = String(records.has('states', activation.address.prefix))
     const batch = new Batch(this.#environment)
-    job.guard?.recordResult(batch, result)
+    guard?.recordResult(batch, result)
     deleteActor(batch, this.#environment, activation.address, registry.find(activation.address.type))
     batch.write()
     activation.writes++
@@ -458,11 +461,12 @@ export class Attempt {
   *#fail(error: unknown): Steps<string> {
     const { guard, mark } = this.job
     resume(this.#environment)
-    if (guard === undefined) throw error
     if (this.#isRefusal(error)) {
-      this.#environment.order.onUnrecorded(guard.identity)
+      if (this.#mayHaveCreated) yield* this.#undoCreation()
+      if (guard !== undefined) this.#environment.order.onUnrecorded(guard.identity)
       throw error
     }
+    if (guard === undefined) throw error
     this.isFailing = true
     this.#aborted = this.#waitingSinceMs = undefined
     if (!isFailure(error)) {
@@ -478,6 +482,17 @@ export class Attempt {
     })
     if (recorded === undefined) throw error
     return resultOf(recorded)
+  }
+
+  /** Deletes what `onActivate` has stored for a caller who was then refused. No other job has seen it. */
+  *#undoCreation(): Steps {
+    const { records } = this.#environment
+    const { address } = this.activation
+    const isNew = (): boolean =>
+      records.has('states', address.prefix) && records.count('deadLetters', address.range()) === 0
+    if (!(yield* attempts(isNew))) return
+    yield* this.#deactivate()
+    yield* attempts(() => this.#delete(undefined))
   }
 
   /** Whether an external call failed before `authorize` had allowed it. Such a caller must not be able to store data. */
