@@ -64,6 +64,8 @@ async function loseNodeWhileCopying(
   site.switchOff(machine)
   machine.wipe()
   await restoreNode(machine)
+  // One of two replicas may have been a part of the majority, which calls for a recovery.
+  if (site.cluster.initial.replicas < 3) return
   const client = site.connect()
   const hasFormed = await life.until(async () =>
     (await clusterStatus(client)).shards.every(({ health }) => health !== 'forming'),
