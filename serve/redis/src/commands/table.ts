@@ -41,7 +41,7 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     isWrite: spec.flags.includes('write'),
     mayWrite: mayChange({ name: spec.name, isWrite: spec.flags.includes('write') }),
     mayBlock: spec.flags.includes('blocking'),
-    isStoreRead: isStoreRead(spec),
+    isStoreRead: isStoreRead(spec) || connectionCommands.has(fullName),
     isRepeatable: isRepeatable(spec, fullName),
     isAudited: auditedCommands.has(fullName),
     isDelete: ['del', 'unlink', 'getdel'].includes(fullName),
@@ -62,10 +62,13 @@ function isRepeatable({ flags }: CommandSpec, fullName: string): boolean {
   return flags.includes('write') || flags.includes('readonly') || otherRepeatable.has(fullName)
 }
 
+/** They see no data. Holding them behind a commit would keep new clients out while the disk is full or hangs. */
+const connectionCommands = new Set(['ping', 'hello', 'auth', 'select', 'client|setinfo', 'client|setname'])
+
 function isStoreRead({ name, flags, group }: CommandSpec): boolean {
   // The replies of these groups also depend on in-memory state, which may be ahead of the committed state.
   if (['scripting', 'server', 'cluster', 'orbit'].includes(group) || flags.includes('blocking')) return false
-  return name === 'ping' || (flags.includes('readonly') && !mayChange({ name, isWrite: false }))
+  return flags.includes('readonly') && !mayChange({ name, isWrite: false })
 }
 
 /** The hash table's size: a power of two, large enough that most commands have their own bucket. */

@@ -5,6 +5,7 @@
  * nothing.
  */
 
+import { hasCode } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import type { Log } from '@orbitkv/runtime'
 import { CommandIndex, type CommandTable } from '../commands/table.ts'
@@ -51,6 +52,8 @@ const missText = 'ERR the data is being loaded'
 const shownCharsMax = 128
 
 export class Executor implements CommandRunner {
+  /** How many commands a full disk has refused. */
+  refusals = 0
   /** Forwards commands to other shards. Undefined if there is only one shard. */
   router: CommandRouter | undefined
   readonly attempts = new Attempts()
@@ -386,6 +389,7 @@ export class Executor implements CommandRunner {
 
   #textOf(error: unknown, command: Command): string {
     if (error instanceof CommandError) return error.message
+    if (hasCode(error, 'engine.full')) this.refusals++
     const text = storeErrorText(error)
     if (text !== undefined) return text
     this.#log('error', `the command ${command.fullName} failed`, error)

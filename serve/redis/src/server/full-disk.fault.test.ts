@@ -59,3 +59,19 @@ for (const seed of seedsFor('redis full disk', { kept: [400637482], fresh })) {
     await setup.close()
   })
 }
+
+test('while a full disk holds up a write, new clients connect and read, and other writes are told why they fail', async () => {
+  const setup = await startTestServer({ seed: 1, capacityBytes, reserveBytes: 0, historyMs: 0 })
+  const [writer, other] = [await setup.connect(), await setup.connect()]
+  assert.equal(await writer.call('SET', 'old', 'v'), '+OK\r\n')
+  setup.disk.copiesOnWrite = true
+  setup.disk.capacityBytes = 0
+  assert.equal(await writer.say(encode(['SET', 'held', 'v']), 5), '')
+  assert.equal(await other.call('CLIENT', 'SETINFO', 'LIB-NAME', 'test'), '+OK\r\n')
+  assert.equal(await other.call('GET', 'old'), '$1\r\nv\r\n')
+  assert.match(await other.call('SET', 'refused', 'v'), /^-MISCONF no space left/)
+  setup.disk.capacityBytes = capacityBytes
+  await setup.pass(500)
+  assert.equal(await other.call('GET', 'held'), '$1\r\nv\r\n')
+  await setup.close()
+})

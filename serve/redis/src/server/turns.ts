@@ -345,11 +345,14 @@ export class Turns implements ClientHost, ExchangeHost {
         call.arguments = parser.arguments
       }
       const processedAlone = stats.commandsProcessed + (client.deferred === undefined ? 1 : 0)
+      const { refusals } = this.executor
       if (client.isLane) this.#runForwarded(call)
       else if (client.deferred === undefined) this.executor.run(call)
       else this.executor.resume(call)
+      // A refused write has changed nothing, and must not wait for the writes that the same disk is holding up.
+      const hasOnlyRead = client.lastCommand?.isStoreRead === true || this.executor.refusals > refusals
       // After EXEC or a script, `lastCommand` is only the last of several.
-      this.#isRunReading &&= stats.commandsProcessed <= processedAlone && client.lastCommand?.isStoreRead === true
+      this.#isRunReading &&= stats.commandsProcessed <= processedAlone && hasOnlyRead
       // Marking adds the bytes encoded so far to the client's output count, which `hasCapacity` checks.
       this.reply.mark()
       if (!this.exchange.isEmpty) this.exchange.run(client)
