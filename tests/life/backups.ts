@@ -31,7 +31,7 @@ export async function backUpAndVerify(life: Life): Promise<void> {
 export async function verify(life: Life): Promise<string[]> {
   const site = life.primary
   const target = site.backupTarget(life.clock)
-  const run = async () => verifySet(target, await pickSet(target, site.id))
+  const run = async () => verifySet(target, await pickSet(target, site.id), undefined, site.backups?.lastAt)
   const { faults } = (await command(life, site, 'backup verify', run))!
   return faults.map(({ object, problem }) => `${object}: ${problem}`)
 }

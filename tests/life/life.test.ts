@@ -7,13 +7,15 @@ import { prepareGuards } from '../cluster/broken-rules.ts'
 import { revertedFixes } from './reverted-fixes.ts'
 
 const canarySeedsMax = 40
+// Faults raise many errors, whose stacks are a good part of the run time. `run.ts --trace` shows them.
+Error.stackTraceLimit = 0
 const revert = prepareGuards(revertedFixes)
 const { simulateLife } = await import('./simulate.ts')
 
 for (const seed of seedsFor('life', { kept: [27], fresh: 2 })) {
   test(`the operator keeps the data through ten steps, seed ${seed}`, async () => {
     const { failure, story } = await simulateLife(seed)
-    if (failure !== undefined) assert.fail(`${story.join('\n')}\n${failure.stack}`)
+    if (failure !== undefined) assert.fail(`${story.join('\n')}\n${failure.message}`)
   })
 }
 

@@ -42,7 +42,7 @@ export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>>
     'false',
   ],
   'forming-shard-is-not-restored-again': [
-    { steps: ['restore'], seed: 1, violation: /^no way back: a restored shard waits for ever/ },
+    { steps: ['restore'], seed: 6, violation: /^no way back: a restored shard waits for ever/ },
     'restore/src/cluster/restore.ts',
     'record.forming',
     'false',

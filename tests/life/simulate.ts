@@ -25,7 +25,10 @@ export async function simulateLife(seed: number, script?: readonly string[]): Pr
   world.clock.stepWall(365 * day)
   const { random } = world
   const workloads: Workload[] = []
-  for (const create of [...constantWorkloads, ...optionalWorkloads.filter(() => script !== undefined || !random.chance(3))]) {
+  for (const create of [
+    ...constantWorkloads,
+    ...optionalWorkloads.filter(() => script !== undefined || !random.chance(3)),
+  ]) {
     workloads.push(await create(world))
   }
   const life = new Life(world, workloads)

@@ -36,11 +36,12 @@ export const actors: CreateWorkload = () => {
         if (from === undefined) return { positions: [] }
         return {
           positions: [`event ${from} of actor ${tag}`],
-          resume: (later: Connection) => subscribed(later, tag, from, async (again, rest) => {
-  // A subscriber learns of a gap with the next event.
-  await again.get(Journal, tag, { idempotencyKey: `after ${id}` }).announce(`after ${id}`)
-  if ((await idOfEvent(rest, `after ${id}`)) === undefined) throw new Error('the subscription has ended')
-}),
+          resume: (later: Connection) =>
+            subscribed(later, tag, from, async (again, rest) => {
+              // A subscriber learns of a gap with the next event.
+              await again.get(Journal, tag, { idempotencyKey: `after ${id}` }).announce(`after ${id}`)
+              if ((await idOfEvent(rest, `after ${id}`)) === undefined) throw new Error('the subscription has ended')
+            }),
         }
       }),
     async read({ router, clock }) {
