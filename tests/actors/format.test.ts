@@ -1,4 +1,6 @@
-/** The golden stores of docs/formats/actors-v1.md to actors-v4.md: every kind of record in them still means what it did. */
+/**
+ * The golden stores of docs/formats/actors-v1.md to actors-v4.md: every kind of record in them still means what it did.
+ */
 
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'

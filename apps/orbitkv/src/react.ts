@@ -18,8 +18,8 @@ export interface UseActorOptions<Type extends ActorType, Data = unknown> {
   readonly enabled?: boolean | undefined
   /**
    * Loads what the component shows. It runs when the connection opens, and again if events were missed because they are
-   * no longer kept. Events wait until it has finished, and may repeat what it loaded. Its result becomes `data`. Once the
-   * component has moved on to another actor, the calls on its argument no longer settle.
+   * no longer kept. Events wait until it has finished, and may repeat what it loaded. Its result becomes `data`. Once
+   * the component has moved on to another actor, the calls on its argument no longer settle.
    */
   readonly onOpen?: (actor: PublicReference<Type>) => Data | PromiseLike<Data>
   /** Returns `data` as it is after an event. */

@@ -56,7 +56,9 @@ export function failureOf(error: unknown, actor: ActorName, method: string): Orb
   return actorErrors.method_failed(details, error)
 }
 
-/** Marks the failure of a migration. It uses no attempt of a message or reminder, which waits for a corrected module. */
+/**
+ * Marks the failure of a migration. It uses no attempt of a message or reminder, which waits for a corrected module.
+ */
 export function migrationFailureOf(error: unknown, actor: ActorName, method: string): OrbitError {
   const failure = failureOf(error, actor, method)
   return Object.assign(failure, { details: { ...failure.details, inMigration: true } })

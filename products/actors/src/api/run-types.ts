@@ -2,8 +2,8 @@
 
 export interface StepOptions {
   /**
-   * Starts the function at most once. If it is interrupted, the step fails with `details.isInDoubt`. Use it for a service
-   * that has no idempotency keys.
+   * Starts the function at most once. If it is interrupted, the step fails with `details.isInDoubt`. Use it for a
+   * service that has no idempotency keys.
    */
   readonly once?: boolean
   /** How many times the function is tried. Default: the method's `attempts`. */
@@ -27,9 +27,9 @@ export interface RunContext {
   /** This run. `version` is that of the definition which began it, so that newer code can keep its steps. */
   readonly run: { readonly id: string; readonly version: number }
   /**
-   * Runs `work`, and commits its result together with the changes made so far. When the method is replayed, it gets that
-   * result and `work` does not run. If `work` throws, it is retried; after the last attempt, or a `TerminalError`, this
-   * rejects with `actors.step_failed`.
+   * Runs `work`, and commits its result together with the changes made so far. When the method is replayed, it gets
+   * that result and `work` does not run. If `work` throws, it is retried; after the last attempt, or a `TerminalError`,
+   * this rejects with `actors.step_failed`.
    *
    * @example
    * import type { ActorContext } from 'orbitkv/actors'
@@ -45,8 +45,8 @@ export interface RunContext {
   /** Commits the changes made so far, and continues after this many milliseconds. Meanwhile the run uses no memory. */
   sleep(ms: number): Promise<void>
   /**
-   * Like `sleep`, but continues with the value of the next signal of this name, or with undefined after `timeout`. A signal
-   * that came earlier is kept for it. `Value` is not checked.
+   * Like `sleep`, but continues with the value of the next signal of this name, or with undefined after `timeout`. A
+   * signal that came earlier is kept for it. `Value` is not checked.
    */
   waitFor<Value = unknown>(signal: string, options?: { readonly timeout?: number }): Promise<Value | undefined>
   /** Starts a run of this actor when the call commits. The call fails if a run with this id is unfinished. */

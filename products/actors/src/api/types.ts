@@ -294,8 +294,8 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   /** Called once for each connection that `onConnect` accepted. */
   readonly onDisconnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
   /**
-   * Answers a plain HTTP request, such as a webhook, and commits like a method. `authenticate` and `authorize` do not run,
-   * so it must check the sender itself.
+   * Answers a plain HTTP request, such as a webhook, and commits like a method. `authenticate` and `authorize` do not
+   * run, so it must check the sender itself.
    */
   readonly onRequest?: (
     ctx: NoInfer<ActorContext<State, Caller, Types>>,

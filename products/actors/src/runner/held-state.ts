@@ -1,6 +1,6 @@
 /**
- * Updates a run's state in place at each step, since its method may hold parts of the state in variables. A part that has
- * no counterpart in the new state is frozen, so that a change to it fails instead of being lost.
+ * Updates a run's state in place at each step, since its method may hold parts of the state in variables. A part that
+ * has no counterpart in the new state is frozen, so that a change to it fails instead of being lost.
  *
  * Invariant: only objects that were decoded from a stored state are changed or frozen, never those of the user's code.
  */

@@ -2,8 +2,8 @@
  * The steps, sleeps and waits of a run, on the side of the user's code. runtime/stored-run.ts is the shard's side.
  *
  * A run continues by replay: its method starts again, and each entry that has an outcome returns it at once. The code
- * between recorded entries sees the state and the replies of nested calls that it saw the first time, and its changes are
- * discarded, since they were committed then.
+ * between recorded entries sees the state and the replies of nested calls that it saw the first time, and its changes
+ * are discarded, since they were committed then.
  *
  * Invariant: the method sees only outcomes that are recorded. Any other failure ends the turn, and the promise that the
  * method awaits never settles, so that no `catch` or `finally` of its own runs.

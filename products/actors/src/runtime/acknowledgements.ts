@@ -1,7 +1,7 @@
 /**
  * Lets actors forget the messages and nested calls that cannot be repeated any more, so that their records follow the
- * work that is unacknowledged. A shard collects acknowledgements for a few seconds, and sends them once. If one is lost,
- * the record stays until its own expiry.
+ * work that is unacknowledged. A shard collects acknowledgements for a few seconds, and sends them once. If one is
+ * lost, the record stays until its own expiry.
  *
  * Invariant: an acknowledgement leaves only after the write that ends the repeats has committed.
  */

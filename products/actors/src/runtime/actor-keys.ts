@@ -14,8 +14,8 @@ const preloadedKeysMax = 16
 const rememberedReadsMax = 8
 
 /**
- * `ctx.keys` is synchronous, so a read from disk stops all code in its process. To avoid that, this remembers the latest
- * reads of each method, and loads the same keys before the method first runs in another actor.
+ * `ctx.keys` is synchronous, so a read from disk stops all code in its process. To avoid that, this remembers the
+ * latest reads of each method, and loads the same keys before the method first runs in another actor.
  */
 export class KeyReads {
   readonly #byMethod = new Map<string, Map<string, string | KeyRange>>()

@@ -495,7 +495,9 @@ export class Attempt {
     yield* attempts(() => this.#delete(undefined))
   }
 
-  /** Whether an external call failed before `authorize` had allowed it. Such a caller must not be able to store data. */
+  /**
+   * Whether an external call failed before `authorize` had allowed it. Such a caller must not be able to store data.
+   */
   #isRefusal(error: unknown): boolean {
     const { access, method } = this.job
     if (access !== 'call' || !(error instanceof OrbitError)) return false

@@ -6,7 +6,9 @@ import type { Origin, Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { RunReceipt } from '../storage/records.ts'
 
-/** Starts the result of a job that has become a stored run, and is followed by the run's id. No value starts with it. */
+/**
+ * Starts the result of a job that has become a stored run, and is followed by the run's id. No value starts with it.
+ */
 export const runMarker = '\0'
 
 /**

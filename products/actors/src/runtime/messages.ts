@@ -172,8 +172,8 @@ export async function receive(activations: Activations, request: DeliverRequest)
 }
 
 /**
- * The sequence number of the last message that the receiver has taken from this sender. Without a record, an old request
- * may be a delayed copy whose messages were acknowledged and forgotten, which only the sender can tell.
+ * The sequence number of the last message that the receiver has taken from this sender. Without a record, an old
+ * request may be a delayed copy whose messages were acknowledged and forgotten, which only the sender can tell.
  */
 async function lastTaken(environment: Environment, address: ActorAddress, request: DeliverRequest): Promise<number> {
   const { shard, records, owner } = environment

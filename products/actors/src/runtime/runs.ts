@@ -1,4 +1,6 @@
-/** Continues a shard's stored runs when they are due, answers the callers that wait for them, and manages them by id. */
+/**
+ * Continues a shard's stored runs when they are due, answers the callers that wait for them, and manages them by id.
+ */
 
 import { minute, OrbitError, second } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
@@ -132,7 +134,9 @@ export class Runs {
     return true
   }
 
-  /** Retries or deletes a failed run through its dead letter. Returns false if the letter is not that of a stored run. */
+  /**
+   * Retries or deletes a failed run through its dead letter. Returns false if the letter is not that of a stored run.
+   */
   settleLetter(request: SettleRequest): boolean {
     const { records } = this.#environment
     const address = new ActorAddress(request)

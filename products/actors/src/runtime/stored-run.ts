@@ -4,7 +4,8 @@
  * Invariants:
  * 1. Only the last entry of the journal can be without an outcome.
  * 2. A run has a timer, unless it waits for a signal without a timeout. A turn that starts too early only waits again.
- * 3. A step's `running` status is committed before its function starts. A turn that finds it so knows of an interruption.
+ * 3. A step's `running` status is committed before its function starts. A turn that finds it so knows of an
+ *    interruption.
  * 4. A run ends in one batch with its receipt. One that fails stays, with its journal, for as long as its dead letter.
  */
 

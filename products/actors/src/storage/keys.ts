@@ -30,7 +30,9 @@ export const directoryKeyspace = 360
 /** The index of timers by due time. It has the key `u64 time | timer key` for every timer. */
 export const dueKeyspace = 361
 
-/** The first byte of a timer key's suffix, for a reminder, a channel of messages to one receiver, an erasure or a run. */
+/**
+ * The first byte of a timer key's suffix, for a reminder, a channel of messages to one receiver, an erasure or a run.
+ */
 export const reminderTag = 'r'
 export const channelTag = 'm'
 export const erasureTag = 'e'

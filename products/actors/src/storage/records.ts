@@ -13,7 +13,9 @@ import type { StepInfo } from '../api/types.ts'
 import { disconnectEvent, type Observations } from '../code.ts'
 import { keyspaces } from './keys.ts'
 
-/** The tables that exist only in format 4. Timers and receipts may have that format too, and other records at most 3. */
+/**
+ * The tables that exist only in format 4. Timers and receipts may have that format too, and other records at most 3.
+ */
 const runTables: ReadonlySet<string> = new Set(['runs', 'steps', 'observations', 'signals'])
 
 /** A reminder, the next delivery of the messages from one sender to one receiver, an erasure of keys, or a run. */

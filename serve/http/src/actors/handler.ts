@@ -1,7 +1,7 @@
 /**
- * Serves embedded actors from the application's own HTTP server, with the routes and the WebSocket protocol of a database
- * server. There are no database users here, so a request can only call and follow the listed types, through their own
- * `authenticate`.
+ * Serves embedded actors from the application's own HTTP server, with the routes and the WebSocket protocol of a
+ * database server. There are no database users here, so a request can only call and follow the listed types, through
+ * their own `authenticate`.
  */
 
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
