@@ -9,6 +9,15 @@ type Drill = (cluster: SimulatedCluster, leader: Machine, ...followers: Machine[
 const put = (machine: Machine, value = 'second') => machine.call(0, 'registers', { key: 'key', value })
 
 export const drills: Readonly<Record<string, Drill>> = {
+  async 'the leader dies'({ admin, clock }, leader, a) {
+    const recordOf = () => admin.metadata.refresh().then(() => admin.metadata.get('shards', 0)!)
+    const { epoch, election } = await recordOf()
+    await put(leader)
+    leader.crash()
+    while ((await recordOf()).election === election) await clock.sleep(100)
+    assert.ok((await recordOf()).epoch > epoch, 'two elections have one epoch')
+    return a
+  },
   async 'a lagging replica runs the election'(_cluster, leader, a, b) {
     b.crash()
     await put(leader)

@@ -5,6 +5,7 @@
  *
  * With --transactions the seeds run transactions across shards while shards split, and no drills. With --mixed every
  * second seed does. With --sickness some nodes stay sick, and the seeds assert progress; there are no drills either.
+ * With --drills TEXT only the drills run whose name contains that text.
  * With --workers there are two shards, and each start of a node has one to three workers.
  */
 
@@ -22,6 +23,7 @@ const { values } = parseArgs({
     mixed: { type: 'boolean' },
     'keep-going': { type: 'boolean' },
     break: { type: 'string' },
+    drills: { type: 'string', default: '' },
   },
 })
 if (values.break !== undefined) breakRule(values.break)
@@ -29,6 +31,7 @@ const { randomRun, sicknessRun, transactionRun } = await import('@orbitkv/simula
 const { drills, runDrill } = await import('./drills.ts')
 
 for (const [name, drill] of Object.entries(values.transactions || values.sickness ? {} : drills)) {
+  if (!name.includes(values.drills)) continue
   for (const seed of [1, 2]) {
     await runDrill(drill, seed).catch((error: Error) => {
       console.log(`drill "${name}" failed: ${error.message}`)

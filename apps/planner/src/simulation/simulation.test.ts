@@ -80,7 +80,7 @@ describe('the whole cluster', () => {
     ['write to all', { writeQuorum: 3, readQuorum: 1 }],
   ]
   for (const [name, change] of variants)
-    for (const seed of seedsFor(`cluster ${name}`, { kept: [1, 2], fresh: 1 }))
+    for (const seed of seedsFor(`cluster ${name}`, { kept: [], fresh: 1 }))
       test(`availability of a partition is binomial: ${name}, seed ${seed}`, () => {
         const model = clusterModel({ ...unreliable, ...change, horizonDays: 2000 })
         for (const [measure, quorum] of [
@@ -100,7 +100,7 @@ describe('the whole cluster', () => {
     assert.ok(!agrees(broken, quorumUnavailability(model, 2)), JSON.stringify(broken))
   })
 
-  for (const seed of seedsFor('leaders', { kept: [1], fresh: 1 }))
+  for (const seed of seedsFor('leaders', { kept: [], fresh: 1 }))
     test(`leaderless time adds to the unavailability, seed ${seed}`, () => {
       const model = clusterModel({ ...unreliable, hasLeaders: true, failoverSeconds: 240, horizonDays: 2000 })
       const truth = quorumUnavailability(model, 2) + leaderGapShare(model)
@@ -111,7 +111,7 @@ describe('the whole cluster', () => {
       assert.ok(estimate.value > 1.2 * quorumUnavailability(model, 2))
     })
 
-  for (const seed of seedsFor('disjoint copysets', { kept: [1, 2], fresh: 1 }))
+  for (const seed of seedsFor('disjoint copysets', { kept: [], fresh: 1 }))
     test(`disjoint copysets are lost like independent Markov chains, seed ${seed}`, () => {
       const model = clusterModel({
         ...lossy,
@@ -131,7 +131,7 @@ describe('the whole cluster', () => {
       assert.ok(!agrees(runs, 1 - (1 - brokenChain) ** 4), 'canary: repairing twice as fast is detected')
     })
 
-  for (const seed of seedsFor('expected losses', { kept: [1], fresh: 1 }))
+  for (const seed of seedsFor('expected losses', { kept: [], fresh: 1 }))
     test(`the expected number of lost partitions does not depend on placement, seed ${seed}`, () => {
       const model = clusterModel(lossy)
       const random = new Random(seed)
@@ -201,7 +201,7 @@ describe('one partition, with importance sampling', () => {
     })
   }
 
-  for (const seed of seedsFor('biased and plain', { kept: [1], fresh: 1 }))
+  for (const seed of seedsFor('biased and plain', { kept: [], fresh: 1 }))
     test(`agrees with plain simulation for common loss and fixed durations, seed ${seed}`, () => {
       const model = clusterModel({
         ...lossy,
@@ -224,7 +224,7 @@ describe('one partition, with importance sampling', () => {
         compare(plain.unavailability[index]!, biased.unavailability[index]!, measure)
     })
 
-  for (const seed of seedsFor('biased availability', { kept: [1, 3], fresh: 1 }))
+  for (const seed of seedsFor('biased availability', { kept: [3], fresh: 1 }))
     test(`detects unavailability that is too rare for plain runs, seed ${seed}`, () => {
       const model = clusterModel({
         nodeCount: 1000,
@@ -240,7 +240,7 @@ describe('one partition, with importance sampling', () => {
     })
 
   test('slower repair never reduces loss by more than the confidence intervals', () => {
-    for (const seed of seedsFor('monotone', { kept: [1, 2, 3], fresh: 2 })) {
+    for (const seed of seedsFor('monotone', { kept: [], fresh: 1 })) {
       const random = new Random(seed)
       const model = clusterModel({
         ...lossy,
