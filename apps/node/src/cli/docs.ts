@@ -80,6 +80,30 @@ function commandSections(command: Command): string[] {
   ]
 }
 
+const commonKeys = [
+  'persistence.mmap.data_dir',
+  'persistence.backend',
+  'persistence.mmap.sync_mode',
+  'persistence.mmap.file_size_gb',
+  'store.memory_bytes_max',
+  'store.history_ms',
+  'server.workers',
+  'redis.host',
+  'redis.port',
+  'redis.acl_file',
+  'redis.tls_cert_file',
+  'redis.tls_key_file',
+  'http.port',
+  'monitoring.metrics_endpoint',
+  'log.format',
+  'actors.module',
+  'backup.target',
+  'backup.key_file',
+  'cluster.coordinator',
+  'cluster.size',
+  'cluster.secret',
+]
+
 function configPage(): string {
   const acting = configKeys.filter((key) => key.later === undefined)
   const later = configKeys.filter((key) => key.later !== undefined)
@@ -88,6 +112,11 @@ function configPage(): string {
     made,
     'Flags override `ORBIT_*` variables, which override `orbit.toml` in the working directory (or the file of `--config` or `ORBIT_CONFIG`). Amounts take units (`64MiB`, `100ms`, `1h`). `orbit config check` lists every error, and each effective value with its source. It also notes keys that are set for a backend or feature that is not in use. `orbit config show` prints an `orbit.toml` to start from.',
     'An unknown key, section or `ORBIT_*` variable is an error. Variables that Kubernetes sets for services whose name begins with "orbit" (`ORBIT_RS_SERVICE_HOST`, `ORBIT_PORT_8080_TCP`) are ignored.',
+    '## The keys that most users need',
+    table(
+      ['key', 'why'],
+      commonKeys.map((path) => [code(path), configKeys.find((key) => key.path === path)!.setting.why]),
+    ),
     '## Keys',
     ...keyTables(acting),
     '## Keys without effect',
