@@ -6,6 +6,7 @@ const zeroAmount = 'ClickHouse 18.16 stored an amount of over 20 digits as 0. Th
 const noPriority =
   'An open order did not show its time priority, so matchers guessed it wrongly. It has one more field.'
 const largerBundle = 'No result changes: the actor client is up to 2 KB larger, and the plain client 100 bytes.'
+const slightlyLargerBundle = 'No result changes: the client is less than 100 bytes over the limit of the release.'
 
 const mergeRunsAtOnce = '`merge` ran its function after it had returned, so that it need not block on a cold record.'
 
@@ -13,6 +14,8 @@ const dataOfHook =
   'A second type parameter names what `onOpen` loads. Its default, `unknown`, gives the released types.'
 const methodOfRuns =
   'This is the type parameter of a new method. The runtime makes contexts, and programs only use them.'
+
+const anyBuffer = 'Bytes that are read leave their kind of buffer open, so they take and give the types of every release.'
 
 const since030: Reasons = {
   "tests/orders/clickhouse.test.ts: Debian's ClickHouse": zeroAmount,
@@ -37,6 +40,8 @@ const since030: Reasons = {
 const since040: Reasons = {
   'apps/orbitkv/src/store.cold.test.ts: asynchronous calls on cold data read nothing from disk on the event loop':
     mergeRunsAtOnce,
+  'tests/http/browser.test.ts: with all codecs, the bundle has under 23600 bytes compressed': slightlyLargerBundle,
+  'tests/http/browser.test.ts: with everything, the bundle has under 27500 bytes compressed': slightlyLargerBundle,
 }
 
 /** For the commit of each release, its tests that fail now, each with the wrong result that it expected. */
@@ -54,4 +59,17 @@ export const changedDeclarations: Reasons = {
   'required ActorContext.waitFor<': methodOfRuns,
   'required ConnectionContext.step<': methodOfRuns,
   'required ConnectionContext.waitFor<': methodOfRuns,
+  'removed ReadBytes': anyBuffer,
+  'removed Client.get': anyBuffer,
+  'removed Client.history': anyBuffer,
+  'removed Client.page': anyBuffer,
+  'removed Client.range': anyBuffer,
+  'removed Client.watch()': anyBuffer,
+  'removed Reader.get': anyBuffer,
+  'removed Reader.range': anyBuffer,
+  'removed Snapshot.get': anyBuffer,
+  'removed Snapshot.page': anyBuffer,
+  'removed Snapshot.range': anyBuffer,
+  'removed Transaction.get': anyBuffer,
+  'removed Transaction.range': anyBuffer,
 }

@@ -183,7 +183,7 @@ class ItemReader {
     const end =
       omitted?.getStart() ?? (node.members ? text.lastIndexOf('{', node.members[0]?.pos ?? node.end) : node.end)
     const indent = /^ */.exec(text.slice(text.lastIndexOf('\n', node.getStart()) + 1))![0]
-    const written = text.slice(node.getStart(), end).replaceAll(`\n${indent}`, '\n')
+    const written = text.slice(node.getStart(), end).replaceAll(`\n${indent}`, '\n').replace('/* @__PURE__ */', '')
     const signature = written.replace(/^((export|declare|async|override|readonly) )+|[\s=,]+$/g, '')
     if (isComputed(node)) return `${signature} = …`
     return isVariable ? `const ${signature}` : signature.replace(/^get (\w+)\(\)/, '$1')

@@ -95,9 +95,9 @@ async function loadSdk(): Promise<Tracing> {
     const sdk = await import('@opentelemetry/sdk-trace')
     return { ...sdk, newQueue: (exporter, options) => new sdk.BatchSpanProcessor({ exporter, ...options }) }
   } catch (error) {
-    const name = '@opentelemetry/sdk-trace-base'
-    assertPeerVersion(name, import.meta.url)
-    const base = await import(name).catch(() => Promise.reject(error))
+    assertPeerVersion('@opentelemetry/sdk-trace-base', import.meta.url)
+    // The cast keeps the compiler from looking for a package that the repository does not install.
+    const base = await import('@opentelemetry/sdk-trace-base' as string).catch(() => Promise.reject(error))
     return {
       TracerProvider: base.BasicTracerProvider,
       AlwaysOnSampler: base.AlwaysOnSampler,
