@@ -204,6 +204,23 @@ test('a repeated restore accepts neither another state, nor a directory that lac
   await assert.rejects(restore('a', alone), { code: 'backup.not_empty' })
 })
 
+test('a node that has lost its disk restores a shard again while it is forming, and not once it has served', async (t) => {
+  const { root, connect, restore } = await setUp(t, [[[put('a')]]])
+  const restoreAll = () => Promise.all(['a', 'b', 'c'].map((id) => restore(id)))
+  await restoreAll()
+  const metadata = new Metadata(connect())
+  for (const forming of [true, false]) {
+    await metadata.refresh()
+    const elect = { epoch: forming ? 7 : 9, election: 'held', forming }
+    const [lost] = (await metadata.update('shards', 0, (record) => ({ ...record!, ...elect }))).members
+    rmSync(`${root}/${lost.split('/')[0]}`, { recursive: true })
+    const restored = (await restoreAll()).flatMap(({ shards }) => shards)
+    await metadata.refresh()
+    const { epoch, members } = metadata.get('shards', 0)!
+    assert.deepEqual([restored.length, epoch, members.includes(lost)], forming ? [1, 8, false] : [0, 9, true])
+  }
+})
+
 test('the replicas of an abandoned restore are removed, and an unavailable coordinator is reported', async (t) => {
   const { root, connect, restore } = await setUp(t, [[[put('a')]]])
   await assert.rejects(restore('a', { size: 1, replicas: 1, coordinator: connect(0) }), killed)
