@@ -7,13 +7,17 @@
 const expectedReasons = [
   // The test does not apply to this implementation of a contract.
   /^the engine lacks |^needs the simulated disk|^this network has no half-close|^this disk does not page out/,
+  // A longer run has the test.
+  /^npm run \S+ runs it$|^slow: set /,
+  // The pass without the addon has the test.
+  /^only without the addon$/,
   // The data or the package is too large to keep or install.
   /is not there$|^there are no traces beside the repository|^chdb is not installed/,
   // The machine's kernel, file system or privileges decide.
   /\broot\b|^mounting is not allowed|file system|^this system |ext4 or XFS|^this Node version lacks|^needs Node 18 or 20/,
 ]
 /** Expected only in the pass that turns the addon off. */
-const needsAddon = /\baddon\b/
+const needsAddon = /\baddon\b|ORBIT_NATIVE=0/
 
 /** @param {readonly Skip[]} skips @param {{ hasAddon: boolean }} pass */
 export function unexpectedSkips(skips, { hasAddon }) {

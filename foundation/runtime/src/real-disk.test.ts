@@ -15,6 +15,7 @@ import { diskSuite } from './disk-suite.ts'
 import { realDisk } from './real-disk.ts'
 
 const hasNative = native !== undefined
+const needsAddon = !hasNative && 'needs the native addon'
 const isLinux = process.platform === 'linux'
 const module = JSON.stringify(fileURLToPath(new URL('./real-disk.ts', import.meta.url)))
 const nodeOptions = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning', '--input-type=module']
@@ -303,7 +304,7 @@ describe('choice of the real disk', () => {
   }
   const noAddon = { NODE_OPTIONS: '--no-addons', CC: 'no-such-compiler' }
 
-  test('native if the addon loads, without a warning', { skip: !hasNative }, () => {
+  test('native if the addon loads, without a warning', { skip: needsAddon }, () => {
     const { stdout, stderr } = run({})
     assert.equal(stdout.trim(), 'native native')
     assert.equal(stderr, '')
@@ -321,12 +322,12 @@ describe('choice of the real disk', () => {
     assert.equal(stderr, '')
   })
 
-  test('requiring a missing addon fails with the reason', { skip: hasNative }, () => {
+  test('requiring a missing addon fails with the reason', { skip: hasNative && 'only without the addon' }, () => {
     assert.throws(() => realDisk({ native: true }), code('failed'))
   })
 })
 
-describe('the page cache', { skip: !hasNative || !isLinux }, () => {
+describe('the page cache', { skip: needsAddon || (!isLinux && 'only on Linux') }, () => {
   test('small writes to allocated blocks use a shared mapping, and survive a killed process', async (context) => {
     const folder = temporaryFolder()
     const count = 20_000
