@@ -293,3 +293,19 @@ test('an actor that onActivate creates for a refused caller is removed again', a
     [['own'], 1],
   )
 })
+
+test('a nested call that is refused does not delete the new actor that made it', async (t) => {
+  const Strict = defineActor({ name: 'strict', state: () => 0, inputs: { run: [] }, methods: { run: () => 1 } })
+  const { type, script } = scripted({ reentrant: true, authorize: () => true, onActivate: () => {} })
+  const world = new World(t)
+  const actors = await world.open([type, Strict])
+  const { opened, open } = gate()
+  const delegate = script(async (ctx) => {
+    await ctx.wait(opened)
+    await ctx.call(Strict, 'b').run(...([1] as never as []))
+  })
+  const failing = outcomeOf(actors.get(type, 'a').run(delegate))
+  await actors.get(type, 'a').run(script((ctx) => ++ctx.state.n))
+  open()
+  assert.deepEqual([await failing, (await actors.inspect(type, 'a')).state], ['actors.invalid', { n: 1 }])
+})

@@ -287,3 +287,38 @@ test('output resumes by its mark, starts over for a new tab, and names each atte
     [2, 'answer', 'job'],
   )
 })
+
+test('a step whose work has succeeded is not repeated because the state cannot be stored', async (t) => {
+  const { type, script } = scripted({ attempts: 3 })
+  const world = new World(t)
+  const actors = await world.open([type])
+  let charges = 0
+  const pay = script((ctx) => ctx.step('pay', () => void Object.assign(ctx.state, { receipt: () => {}, n: ++charges })))
+  const outcome = outcomeOf(actors.get(type, 'a').run(pay))
+  await world.pass(1000)
+  assert.deepEqual([await outcome, charges], ['actors.step_failed', 1])
+})
+
+test('a sleep until a deadline is replayed after it, and a duration that is not a number is refused', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  const actors = await world.open([type])
+  const deadline = world.clock.now() + 200
+  const scripts: Script[] = [
+    (ctx) => ctx.sleep(deadline - ctx.now()).then(() => ctx.sleep(100).then(() => 'woken')),
+    ...[Number.NaN, undefined, new Date(deadline)].map(
+      (ms): Script =>
+        (ctx) =>
+          ctx.sleep(ms as number),
+    ),
+    ...[100, { timeout: null }].map(
+      (options): Script =>
+        (ctx) =>
+          ctx.waitFor('approval', options as never),
+    ),
+  ]
+  const outcomes = scripts.map((one) => outcomeOf(actors.get(type, 'a').run(script(one))))
+  await world.pass(1000)
+  assert.deepEqual(await actors.get(type, 'a').run(script((ctx) => ctx.runs())), [])
+  assert.deepEqual(await Promise.all(outcomes), ['woken', ...Array(5).fill('actors.bad_argument')])
+})

@@ -3,6 +3,7 @@
  * and events until the method returns.
  */
 
+import { actorErrors } from '../api/errors.ts'
 import { decodeValue, encodeArguments, encodeValue } from '../api/json.ts'
 import { checkId, referenceTo, typeNameOf } from '../api/reference.ts'
 import type {
@@ -95,15 +96,14 @@ export class Context implements ActorContext<unknown> {
   }
 
   async sleep(ms: number): Promise<void> {
-    await this.#turn.journal.wait('sleep', '', Number(ms))
+    await this.#turn.journal.wait('sleep', '', ms)
   }
 
-  waitFor<Value>(signal: string, options?: { readonly timeout?: number }): Promise<Value | undefined> {
-    return this.#turn.journal.wait(
-      'signal',
-      checkId(signal, 'the name of a signal'),
-      options?.timeout,
-    ) as Promise<Value>
+  waitFor<Value>(signal: string, options: { readonly timeout?: number } = {}): Promise<Value | undefined> {
+    if (typeof options !== 'object' || options === null) {
+      throw actorErrors.bad_argument({ name: 'the options of waitFor', expected: 'an object, such as { timeout }' })
+    }
+    return this.#turn.journal.wait('signal', checkId(signal, 'the name of a signal'), options.timeout) as Promise<Value>
   }
 
   start(id: string, { method = id, args = [] }: StartOptions = {}): void {

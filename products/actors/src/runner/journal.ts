@@ -67,7 +67,7 @@ export class Journal {
   }
 
   async wait(kind: 'sleep' | 'signal', name: string, ms: number | undefined): Promise<unknown> {
-    const durationMs = ms === undefined ? ms : checkInteger(Math.ceil(ms), 'a duration', 0, durationMsMax)
+    const durationMs = kind === 'signal' && ms === undefined ? ms : durationMsOf(ms)
     const { outcome } = await this.#guarded(() => this.#enter({ kind, name, durationMs }))
     return valueOf(outcome!)
   }
@@ -120,28 +120,32 @@ export class Journal {
     }
     const isNew = recorded === undefined && this.#state.text !== this.#recordedState?.text
     if (isNew) this.#recordedState = this.#state
-    return this.#checkpoint('', { ...request, index, calls, state: isNew ? this.#state : undefined })
+    return this.#checkpoint(this.#changes(''), { ...request, index, calls, state: isNew ? this.#state : undefined })
   }
 
   async #work(work: (step: StepContext) => unknown, key: string): Promise<Outcome> {
     const turn = this.#turn
     const value = await work({ key, signal: turn.signal })
     await turn.untilLocked()
-    let result: string
+    let changes: Checkpoint['changes']
     try {
-      result = encodeValue(value, 'the result of a step')
+      changes = this.#changes(encodeValue(value, 'the result of a step'))
     } catch (error) {
       // The work has succeeded, so it must not be repeated.
       throw asTerminal(failureOf(error, turn.instance.actor, turn.start.method))
     }
-    await this.#checkpoint(result, undefined)
-    return { result }
+    await this.#checkpoint(changes, undefined)
+    return { result: changes.result }
   }
 
-  async #checkpoint(result: string, next: Checkpoint['next']): Promise<Continuation> {
+  #changes(result: string): Checkpoint['changes'] {
+    if (this.#turn.deletesActor) throw misuse('taken before ctx.delete')
+    return this.#turn.changes(result, true)
+  }
+
+  async #checkpoint(changes: Checkpoint['changes'], next: Checkpoint['next']): Promise<Continuation> {
     const turn = this.#turn
-    if (turn.deletesActor) throw misuse('taken before ctx.delete')
-    const continuation = await turn.host.checkpoint({ changes: turn.changes(result, true), next })
+    const continuation = await turn.host.checkpoint({ changes, next })
     if (continuation === undefined) return never()
     this.#state = turn.continueWith(continuation.stored)
     this.#phase = continuation.outcome === undefined ? 'step' : 'between'
@@ -161,6 +165,12 @@ export class Journal {
     const { instance, start } = this.#turn
     return actorErrors.diverged({ actor: labelOf(instance.actor), run: start.run?.id ?? '', recorded, found })
   }
+}
+
+/** A duration that is computed from a deadline is negative in a replay after that deadline. */
+function durationMsOf(ms: unknown): number {
+  if (typeof ms === 'number' && ms <= durationMsMax) return Math.max(0, Math.ceil(ms))
+  throw actorErrors.bad_argument({ name: 'a duration', expected: 'a number of milliseconds, up to 100 years' })
 }
 
 function describe({ kind, name }: Pick<JournalEntry, 'kind' | 'name'>): string {

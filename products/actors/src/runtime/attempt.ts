@@ -60,6 +60,8 @@ export class Attempt {
   #isMarked = false
   /** Whether it has run `onActivate` for an actor that had no stored state. */
   #mayHaveCreated = false
+  /** Whether its method failed after a nested call or a wait. The error may then be another actor's refusal. */
+  #hasReachedOut = false
   #aborted: { readonly reason: unknown } | undefined
   /** Rejects the promise that the attempt is currently waiting for. */
   #interrupt: ((reason: unknown) => void) | undefined
@@ -414,6 +416,7 @@ export class Attempt {
       return job.access === 'subscribe' ? '' : yield* attempts(() => writeOutcome(this, job, turn, outcome))
     } catch (error) {
       turn.end(error)
+      this.#hasReachedOut ||= turn.hasCalled || turn.wasSuspended
       // A call without an idempotency key must take effect at most once. Its nested calls may have committed, so it
       // cannot be restarted.
       if (error instanceof TurnLost && turn.hasCalled && job.kind === 'method' && job.guard === undefined) {
@@ -500,7 +503,7 @@ export class Attempt {
    */
   #isRefusal(error: unknown): boolean {
     const { access, method } = this.job
-    if (access !== 'call' || !(error instanceof OrbitError)) return false
+    if (access !== 'call' || this.#hasReachedOut || !(error instanceof OrbitError)) return false
     const isGuarded = this.#environment.registry.find(this.activation.address.type)?.hasHook('authorize') === true
     const isBadArgument = error.code === 'actors.invalid' && String(error.details.what).endsWith(` of ${method}`)
     return isGuarded && (error.code === 'actors.forbidden' || isBadArgument)
