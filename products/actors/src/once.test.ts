@@ -65,7 +65,7 @@ test('a reminder commits although it was replaced or cancelled while it waited, 
   assert.equal(signals.deleted.reason.code, 'actors.cancelled')
 })
 
-test('the only attempt of a reminder counts from its first moment', async (t) => {
+test('the only attempt of a reminder counts once it has run for 100 ms, and not before', async (t) => {
   const { type, script } = scripted({ attempts: 1 })
   const world = new World(t)
   const { actors, changeLeader } = await world.host([type])
@@ -75,7 +75,10 @@ test('the only attempt of a reminder counts from its first moment', async (t) =>
   await world.pass(1)
   changeLeader()
   await world.pass(1000)
-  assert.deepEqual([starts, (await actors.inspect(type, 'a')).deadLetters[0].error.code], [1, 'actors.interrupted'])
+  assert.deepEqual([starts, (await actors.inspect(type, 'a')).deadLetters], [2, []])
+  changeLeader()
+  await world.pass(1000)
+  assert.deepEqual([starts, (await actors.inspect(type, 'a')).deadLetters[0].error.code], [2, 'actors.interrupted'])
 })
 
 test('a deploy with a migration lets waiting calls finish, and is not held up by later ones for ever', async (t) => {

@@ -93,11 +93,11 @@ export class Attempt {
     return !this.hasCopies && (guard === undefined || guard.isOptional === true)
   }
 
-  /** Whether this is a message or reminder whose method must not start a second time, whatever interrupts it. */
-  get #isOnlyAttempt(): boolean {
-    const { kind, method, mark, run } = this.job
+  /** Whether this message or reminder has only one attempt, and has run for so long that the attempt counts. */
+  get #hasUsedOnlyAttempt(): boolean {
+    const { kind, method } = this.job
     const type = this.#environment.registry.find(this.activation.address.type)
-    return mark !== undefined && kind === 'method' && run === undefined && type?.attemptsOf(method) === 1
+    return this.#isMarked && kind === 'method' && type?.attemptsOf(method) === 1
   }
 
   /**
@@ -272,10 +272,6 @@ export class Attempt {
     }
     this.#waitingSinceMs = undefined
     this.hasStarted = true
-    if (mark !== undefined && this.#isOnlyAttempt) {
-      yield* attempts(() => this.#setMark(mark, true))
-      yield this.#environment.shard.commit()
-    }
     if (mark === undefined || !activation.owner.mayHaveCrashed(mark)) return
     // Count the attempt even if it crashes this process, which needs no sync. The write includes the outcomes of earlier
     // jobs, so they are not blamed for the crash.
@@ -422,7 +418,7 @@ export class Attempt {
       if (error instanceof TurnLost && turn.hasCalled && job.kind === 'method' && job.guard === undefined) {
         throw this.#interrupted('its process ended after a nested call, and it has no idempotency key')
       }
-      if (error instanceof TurnLost && error.mayHaveRun && job === this.job && (job.run || this.#isOnlyAttempt)) {
+      if (error instanceof TurnLost && error.mayHaveRun && job === this.job && (job.run || this.#hasUsedOnlyAttempt)) {
         throw this.#interrupted('its process ended')
       }
       if (isFailure(error) || (error instanceof OrbitError && error.code.startsWith('actors.'))) {
