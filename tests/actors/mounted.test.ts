@@ -97,7 +97,9 @@ for (const transport of ['websocket', 'http'] as const) {
 }
 
 test('a handler offers only calls to the listed types, from the allowed origins', async (t) => {
-  const { handler, url, client } = await mount(t)
+  const { embedded, handler, url, client } = await mount(t)
+  const options = { types: [], allowedOrigins: 'https://app.example' as never }
+  assert.throws(() => actorHandler(embedded, options), { message: 'allowedOrigins must be an array' })
   const actors = actorsOf(client)
   const refused = [
     actors.call('counter', 'a', 'add', [1]),

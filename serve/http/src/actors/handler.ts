@@ -55,6 +55,7 @@ export function mountActors(
   { clock, onError }: { readonly clock: Clock; readonly onError: (error: unknown) => void },
 ): ActorHandler {
   if (!Array.isArray(types)) throw actorErrors.bad_argument({ name: 'types', expected: 'an array of definitions' })
+  if (!Array.isArray(allowedOrigins)) throw actorErrors.bad_argument({ name: 'allowedOrigins', expected: 'an array' })
   const limits = httpConfig.parse({ allowedOrigins: allowedOrigins.join(), bodyBytesMax })
   const dispatcher = new Dispatcher(routesOf(gateway, types.map(typeNameOf)), { clock, onError })
   const sockets = new Sockets({ ...limits, clock, dispatcher, isReady: () => true })
