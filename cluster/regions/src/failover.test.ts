@@ -283,6 +283,40 @@ test('a standby verifies, stays a standby through a recovery, and follows a forc
   })
 })
 
+const switchovers = [
+  { how: 'a planned switchover', isCut: false, newHistory: false, jumps: false },
+  { how: 'a promotion across a silent link', isCut: true, newHistory: false, jumps: true },
+  { how: 'a promotion that asks for a new history', isCut: false, newHistory: true, jumps: true },
+]
+
+for (const { how, isCut, newHistory, jumps } of switchovers) {
+  test(`${how} ${jumps ? 'skips revisions and ends watches' : 'continues revisions and watches'}`, async () => {
+    const regions = new Regions(3)
+    const { world, primary, standby } = regions
+    await world.run(async () => {
+      await regions.startPrimary()
+      await regions.startStandby()
+      await regions.mark(5)
+      await regions.untilCaughtUp(standby[0])
+      await world.clock.sleep(300)
+      if (isCut) {
+        for (const from of primary) for (const to of standby) world.block(from, to)
+        await regions.mark(3)
+        await world.clock.sleep(3000)
+      }
+      for (const machine of primary) await machine.stop()
+      const cut = new Map((await promoteRegion(regions.admin(), { newHistory })).cut).get(0)!
+      const { revision } = await standby[0].call(0, 'marks', '100', { timeoutMs: 60_000 })
+      assert.ok(jumps ? revision > cut + 1e9 : revision < cut + 10, `revision ${revision} follows ${cut}`)
+      await world.clock.sleep(500)
+      const { store } = standby[0].running!.node.replica(0)
+      const next = async () => store.watch({ from: cut + 1 }).next()
+      if (jumps) await assert.rejects(next, { code: 'engine.compacted' })
+      else assert.equal((await next()).done, false)
+    })
+  })
+}
+
 test('a standby replica with a damaged log copies the shard again', async () => {
   const regions = new Regions(4)
   const { world, standby } = regions

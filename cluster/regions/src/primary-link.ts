@@ -58,6 +58,11 @@ export class PrimaryLink {
   }
 }
 
+/** Whether an open connection timed out. A node that is stopped closes its connections instead. */
+export function hasFallenSilent(error: unknown): boolean {
+  return hasCode(error, 'routing.outcome_unknown') && messageOf(error).includes('not responding')
+}
+
 /** Whether a call failed without any reply from the peer, not even in the TLS or peer handshake. */
 function isSilence(error: Error): boolean {
   if (hasCode(error, 'routing.outcome_unknown')) return true

@@ -76,6 +76,15 @@ export function inconsistencyOf(reports: Reports, slots: SlotMapData, shards: re
 }
 
 /**
+ * Whether a shard's replicas have seen a sign that the primary wrote past the cut. A primary that is stopped after its
+ * clients gives none. Neither does one that takes writes after the link was closed, which only the operator can know.
+ */
+export function mayLoseWrites(cut: number, replicas: readonly ReplicaReport[]): boolean {
+  if (replicas.some(({ revisionMax }) => revisionMax > cut)) return true
+  return replicas.every(({ revisionMax, mayLackWrites }) => revisionMax < cut || mayLackWrites === true)
+}
+
+/**
  * Chooses the first members of a promoted shard, or none if no replica is at the cut. Replicas behind the cut catch up
  * like any follower. They are at most half of the members, so that every quorum elects one that has the cut.
  */

@@ -15,6 +15,7 @@ import {
   followSplits,
   inconsistencyOf,
   isServing,
+  mayLoseWrites,
   membersAt,
   mostPublished,
   type Reports,
@@ -30,8 +31,13 @@ const epochGapMin = 2 ** 20
 const revisionStep = 5 * historyRevisionStep
 const settleRoundsMax = 64
 
+export interface PromoteOptions {
+  /** Starts a new history even if the standby has seen no sign of lost writes. */
+  readonly newHistory?: boolean
+}
+
 /** If it throws `region.not_standby`, `region.primary_alive` or `region.incomplete`, the region is not promoted. */
-export async function promoteRegion(client: ClusterClient): Promise<RegionRecord> {
+export async function promoteRegion(client: ClusterClient, options: PromoteOptions = {}): Promise<RegionRecord> {
   await client.metadata.refresh()
   const region = readRegion(client)
   if (region.role === 'primary' && region.cut !== undefined) return region
@@ -39,7 +45,7 @@ export async function promoteRegion(client: ClusterClient): Promise<RegionRecord
     throw regionErrors.not_standby({ cluster: client.config.id })
   if (region.cut === undefined) {
     await begin(client)
-    await chooseCut(client)
+    await chooseCut(client, options)
   }
   await createShards(client)
   if (client.config.seed)
@@ -58,7 +64,7 @@ async function begin(client: ClusterClient): Promise<void> {
   if (probes.length === 0) throw regionErrors.incomplete({ problem: 'no node that has region.primary set answers' })
 }
 
-async function chooseCut(client: ClusterClient): Promise<void> {
+async function chooseCut(client: ClusterClient, { newHistory = false }: PromoteOptions): Promise<void> {
   const sequence = (): number | undefined => client.metadata.get('shared', regionDocument)?.sequence
   const sealedAt = sequence()
   const reports = await settle(client)
@@ -71,7 +77,9 @@ async function chooseCut(client: ClusterClient): Promise<void> {
     await change(client, { role: 'standby' })
     throw regionErrors.incomplete({ problem })
   }
-  await change(client, { cut: shards.map((shard) => [shard, mostPublished(reports.get(shard)!).revisionMin]) })
+  const cut = shards.map((shard) => [shard, mostPublished(reports.get(shard)!).revisionMin] as const)
+  const startsHistory = newHistory || cut.some(([shard, revision]) => mayLoseWrites(revision, reports.get(shard)!))
+  await change(client, { cut, startsHistory })
 }
 
 /** Publishes the highest consistent cut that half of the replicas have received. Each split needs another round. */
@@ -90,7 +98,8 @@ async function settle(client: ClusterClient): Promise<Reports> {
 async function createShards(client: ClusterClient): Promise<void> {
   const reports = byShard(await callAll(client, 'region.cut'))
   const gap = epochGapMin + Number.parseInt(client.newId().slice(0, 7), 16)
-  for (const [shard, revision] of readRegion(client).cut!) {
+  const { cut, startsHistory } = readRegion(client)
+  for (const [shard, revision] of cut!) {
     if (client.metadata.get('shards', shard) !== undefined) continue
     const replicas = membersAt(revision, reports.get(shard) ?? [], client.config.replicas)
     if (replicas.length === 0) {
@@ -99,10 +108,8 @@ async function createShards(client: ClusterClient): Promise<void> {
     const lastEpoch = Math.max(...replicas.map(({ epoch }) => epoch))
     await client.metadata.swap('shards', shard, undefined, {
       epoch: lastEpoch + gap,
-      // The writes that had not arrived are lost, so a history starts. It is dated to the last epoch of the log, which
-      // lets another standby that has reached that epoch follow without a snapshot.
-      forcedAt: lastEpoch,
-      forcedRevision: revision + revisionStep,
+      // A history is dated to the last epoch of the log, so that another standby in that epoch needs no snapshot.
+      ...(startsHistory && { forcedAt: lastEpoch, forcedRevision: revision + revisionStep }),
       election: client.newId(),
       members: replicas.map(({ replica }) => replica),
       learners: [],

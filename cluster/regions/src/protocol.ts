@@ -15,6 +15,8 @@ export interface RegionRecord {
   readonly peer?: string | undefined
   /** Where a promotion cuts each shard. */
   readonly cut?: readonly (readonly [shard: number, revision: number])[] | undefined
+  /** Whether the promotion may have lost writes, and so starts a new history. It is decided with the cut. */
+  readonly startsHistory?: boolean | undefined
 }
 
 /** The cluster record of a standby lists the primary's shards as seeded, so that no node creates them. */
@@ -78,6 +80,8 @@ export interface ReplicaReport extends ShardTail {
   readonly dependencies: readonly (readonly [shard: number, revision: number])[]
   readonly state: 'following' | 'snapshot' | 'disconnected'
   readonly lagMs: number | undefined
+  /** False if the primary was idle at the last contact, and has not fallen silent since. Older nodes omit it. */
+  readonly mayLackWrites?: boolean | undefined
 }
 
 export interface Publication {

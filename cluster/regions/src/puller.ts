@@ -13,6 +13,8 @@ import type { Clock } from '@orbitkv/runtime'
 import { readOwnership, type ShardHost } from '@orbitkv/shard'
 import { dependenciesOf } from '@orbitkv/transactions'
 import { NeedScanner } from './cut.ts'
+import { holdsUserData } from './failback.ts'
+import { hasFallenSilent } from './primary-link.ts'
 import type { Call, ReadReply, ReplicaReport } from './protocol.ts'
 
 export interface PullerOptions {
@@ -45,6 +47,7 @@ export class Puller {
   #state: ReplicaReport['state'] = 'disconnected'
   /** The log contains everything that the primary had committed by this time. */
   #caughtUpAt = 0
+  #mayLackWrites = true
   #isLoaded = false
   #isHosted = false
   #isPaused = true
@@ -119,6 +122,7 @@ export class Puller {
       dependencies: [...dependenciesOf(store)],
       state: this.#state,
       lagMs: visibleAt === 0 ? undefined : Math.max(0, clock.now() - visibleAt),
+      mayLackWrites: this.#mayLackWrites,
     }
   }
 
@@ -161,6 +165,7 @@ export class Puller {
         if (!hasMore) await clock.sleep(pollMs)
       } catch (error) {
         this.#state = 'disconnected'
+        this.#mayLackWrites ||= hasFallenSilent(error)
         onError(error)
         await clock.sleep(retryMs)
       }
@@ -174,6 +179,7 @@ export class Puller {
     const askedAt = clock.now()
     const request = { replica: replica.id, origin, shard, head: log.head, epochs: log.epochs() }
     const reply = await callPrimary('region.read', request)
+    this.#mayLackWrites = reply.kind !== 'log' || !reply.isCaughtUp
     if (reply.kind === 'log' && reply.batches !== undefined) await log.load?.(reply.batches)
     if (this.#isPaused) return true
     if (reply.kind === 'snapshot') return this.#resync(reply).then(() => true)
@@ -193,6 +199,8 @@ export class Puller {
     for (const batch of decodeShipped(batches)) {
       const { position, revision, time } = batch
       this.#scanner.add(batch)
+      // A client that was still writing may have been answered again since.
+      this.#mayLackWrites ||= holdsUserData(batch)
       this.#unpublished.push({ position, revision, time })
       this.#caughtUpAt = Math.max(this.#caughtUpAt, time)
     }

@@ -24,11 +24,20 @@ export const regionCommand: Command = {
       default: '5m',
       help: '`promote`: how long to wait for every shard to have a leader.',
     },
+    {
+      name: 'new-history',
+      kind: 'switch',
+      help: '`promote`: writes may be lost, so skip the revisions and order ids that they may have had.',
+    },
     ...commonFlags,
   ],
   examples: [
     { line: 'orbit region status --coordinator http://etcd.west:2379', does: 'show role and lag' },
-    { line: 'orbit region promote --coordinator http://etcd.west:2379', does: 'promote after losing the primary' },
+    { line: 'orbit region promote --coordinator http://etcd.west:2379', does: 'promote after stopping the primary' },
+    {
+      line: 'orbit region promote --coordinator http://etcd.west:2379 --new-history',
+      does: 'promote after losing the primary',
+    },
     {
       line: 'orbit region failback --coordinator http://etcd.west:2379 --data /var/lib/orbit --json',
       does: 'list the writes that were never replicated',

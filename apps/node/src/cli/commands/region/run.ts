@@ -4,6 +4,7 @@ import { formatDuration, minute } from '@orbitkv/base'
 import { ClusterClient, clusterStatus } from '@orbitkv/cluster'
 import { promoteRegion, regionStatus } from '@orbitkv/regions'
 import { routingErrors } from '@orbitkv/routing'
+import { cliErrors } from '../../../errors.ts'
 import { clientOptions } from '../../../server/cluster/connect.ts'
 import { table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -21,6 +22,9 @@ const actions: Readonly<Record<string, (context: Context, client: ClusterClient)
 
 export async function region(context: Context): Promise<number> {
   const { args, config, clock } = context
+  if (args.on('new-history') && args.operand(0) !== 'promote') {
+    throw cliErrors.flag_not_here({ flag: '--new-history', what: `orbit region ${args.operand(0)}` })
+  }
   const endpoints = config.get('cluster.coordinator') || `http://127.0.0.1:${devCoordinatorPort}`
   const client = new ClusterClient(await clientOptions(config, clock, endpoints))
   try {
@@ -52,7 +56,7 @@ async function status({ output, json }: Context, client: ClusterClient): Promise
 
 async function promote({ args, clock, output, json }: Context, client: ClusterClient): Promise<void> {
   const startedMs = clock.monotonic()
-  const { cut = [] } = await promoteRegion(client)
+  const { cut = [], startsHistory = false } = await promoteRegion(client, { newHistory: args.on('new-history') })
   for (const deadlineMs = startedMs + (args.number('wait') ?? 5 * minute); ; await clock.sleep(pollMs)) {
     const { shards } = await clusterStatus(client)
     const waiting = shards.find(({ health }) => health === 'unavailable' || health === 'forming')
@@ -61,12 +65,15 @@ async function promote({ args, clock, output, json }: Context, client: ClusterCl
   }
   const elapsedMs = Math.round(clock.monotonic() - startedMs)
   const shards = cut.map(([id, revision]) => ({ id, revision }))
-  if (json) return output.json({ cluster: client.config.id, shards, seconds: elapsedMs / 1000 })
+  if (json) return output.json({ cluster: client.config.id, shards, startsHistory, seconds: elapsedMs / 1000 })
   await output.lines([
     `${output.styles.good('promoted')}: cluster ${client.config.id} accepts writes, after ${formatDuration(elapsedMs)}`,
     ...table(
       [['shard', 'cut at revision'], ...shards.map(({ id, revision }) => [String(id), thousands(revision)])],
       [0, 1],
     ),
+    startsHistory
+      ? 'Writes may have been lost, so a new history starts: revisions and order ids jump.'
+      : 'Revisions and order ids continue from the cut.',
   ])
 }

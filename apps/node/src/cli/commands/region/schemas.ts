@@ -36,6 +36,7 @@ export const regionSchemas = {
         ...field('list', 'The cut-over point of each shard.'),
         fields: { id: shard, revision: field('number', 'The last revision from the former primary.') },
       },
+      startsHistory: field('boolean', 'Whether revisions and order ids jump, because writes may have been lost.'),
       seconds: field('number', 'Time until every shard had a leader.'),
     },
   },
