@@ -77,7 +77,10 @@ test('the page on disasters', { skip: missingEtcd }, async (t) => {
     await Promise.all(cluster.nodes.map((node) => node.wipe()))
     await n1.start()
     assert.match(await run('cluster recover --accept-data-loss', { fails: true }), /Its backup reaches .*--restore 0/)
-    assert.match(await run('cluster recover --empty 0,x', { fails: true }), /the numbers of shards/)
+    for (const flags of ['--empty 0,x', '--empty=', '--restore 0,', '--restore=-1', '--restore 0 --empty 0']) {
+      assert.match(await run(`cluster recover ${flags}`, { fails: true }), /the numbers of shards|needs a value/)
+    }
+    assert.match(await run('cluster recover --accept-data-loss --empty 7', { fails: true }), /it has no shard 7/)
     // Shard 1 is still lost afterwards.
     assert.match(await run('cluster recover --accept-data-loss --restore 0', { fails: true }), /^0 +restored +n1$/m)
     assert.match(await run('cluster recover --accept-data-loss --empty 1'), /^1 +emptied +n1$/m)

@@ -11,7 +11,7 @@ import {
   recoverCluster,
   requestSplit,
 } from '@orbitkv/cluster'
-import { historyRevisionStep, readHistories } from '@orbitkv/engine'
+import { historyRevisionStep, readAllHistories, readHistories } from '@orbitkv/engine'
 import { KvSession, kvService } from '@orbitkv/kv'
 import { FolderObjects } from '@orbitkv/objects'
 import { slotOf } from '@orbitkv/routing'
@@ -264,6 +264,34 @@ drill(
     assert.deepEqual([faults, points[sound].revision], [[], d.store(sound).publishedRevision])
   },
 )
+
+drill('a recovery that is recorded late keeps watches and old revisions', {}, async (d) => {
+  await d.put('kept')
+  const survivor = await d.loseMajority(() => d.put('lost'))
+  await assert.rejects(d.recover(true, [[0, 'backup']]), { message: /and no backup .*leave out --restore/ })
+  await d.recoverUnrecorded(survivor)
+  await d.put('before')
+  const { store } = survivor.running!.node.replica(0)
+  const before = store.publishedRevision
+  const watch = store.watch({ from: before + 1 })
+  await d.recoverUnrecorded(survivor, { forcedAt: 1000 })
+  await d.put('after')
+  assert.deepEqual([readHistories(store.owner), readAllHistories(store.owner).length], [[], 1])
+  assert.equal((await watch.next()).done, false)
+  assert.equal((await store.watch({ from: before + 1 }).next()).done, false)
+  for (const revision of [before, before + 1]) store.snapshot({ revision }).close()
+})
+
+drill('a shard with only an empty replica and no backup starts from that replica', {}, async (d) => {
+  await d.put('lost')
+  for (const machine of d.cluster.machines) machine.wipe()
+  d.cluster.machines[0].start()
+  await d.cluster.clock.sleep(8000)
+  await assert.rejects(d.recover(false), { code: 'cluster.majority_lost' })
+  assert.deepEqual(d.plans[0].losses, ['all of its data'])
+  assert.deepEqual(await d.recover(true), ['forced'])
+  assert.ok(d.store(0).publishedRevision >= 100 * historyRevisionStep)
+})
 
 drill('verify fails once a shard that is behind would make a restore drop writes', { shards: 4 }, async (d) => {
   const { clock } = d.cluster

@@ -279,7 +279,7 @@ export interface Top {
 }
 
 export interface OrderEvent {
-  /** Counts the events of one instrument from 1, without gaps. */
+  /** Counts the events of one instrument from 1, without gaps until a restore or a recovery loses some. */
   readonly sequence: number
   readonly type: EventType
   /** The order as it is after the event. */

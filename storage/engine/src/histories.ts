@@ -22,6 +22,11 @@ export interface HistoryStart {
   readonly epoch: number
   /** The last state that it shares with its parent. */
   readonly parent: { readonly revision: number; readonly time: number }
+  /**
+   * Set if the shard had already served since the recovery, under a release that recorded none. The record then only
+   * sets its backups right. Clients have gone on in this history, so their positions stay valid.
+   */
+  readonly isLate?: true
 }
 
 /** How many revisions a new history skips at least. This covers about 15 minutes of lost writes at a million writes a second. */
@@ -40,16 +45,28 @@ export function startsHistory({ keyspace, bytes, keyStart, keyBytes }: RecordVie
   return keyspace === historyKeyspace && keyBytes > keyPrefix.length && bytes[keyStart] === bounds.gte[0]
 }
 
-/** Whether a revision lies in a gap before one of the histories, so that only an abandoned history can have issued it. */
-export function isAbandonedRevision(state: Pick<State, 'range'>, revision: number): boolean {
-  return readHistories(state).some((start) => start.parent.revision < revision && revision < start.revision)
+/** Whether a record starts a history in which the positions that clients hold are void. */
+export function voidsPositions(record: RecordView): boolean {
+  return startsHistory(record) && !decodeStart(record).isLate
 }
 
-/** Oldest first. Throws `engine.newer_format`. */
-export function readHistories(state: Pick<State, 'range'>, at?: number): HistoryStart[] {
-  return Array.from(state.range(historyKeyspace, at === undefined ? bounds : { ...bounds, at }), (record) => {
-    const { version: found, ...start } = JSON.parse(Buffer.from(copyValue(record)).toString())
-    if (found !== version) throw engineErrors.newer_format({ path: 'the record of a history', found, known: version })
-    return start
-  })
+/** Whether a revision lies in a gap before one of the histories, so that only an abandoned history can have issued it. */
+export function isAbandonedRevision(state: Pick<State, 'range'>, revision: number): boolean {
+  return readAllHistories(state).some((start) => start.parent.revision < revision && revision < start.revision)
+}
+
+/** The histories whose start clients must notice, oldest first. */
+export function readHistories(state: Pick<State, 'range'>): HistoryStart[] {
+  return readAllHistories(state).filter(({ isLate }) => !isLate)
+}
+
+/** Includes those that were recorded late. Oldest first. Throws `engine.newer_format`. */
+export function readAllHistories(state: Pick<State, 'range'>, at?: number): HistoryStart[] {
+  return Array.from(state.range(historyKeyspace, at === undefined ? bounds : { ...bounds, at }), decodeStart)
+}
+
+function decodeStart(record: RecordView): HistoryStart {
+  const { version: found, ...start } = JSON.parse(Buffer.from(copyValue(record)).toString())
+  if (found !== version) throw engineErrors.newer_format({ path: 'the record of a history', found, known: version })
+  return start
 }

@@ -17,7 +17,7 @@ import {
   Loads,
   latest,
   putChange,
-  readHistories,
+  readAllHistories,
   retryCold,
 } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
@@ -128,9 +128,9 @@ export class History {
     // A follower calls this at every commit, so the histories are read only when revisions have been skipped.
     const skipped = engine.publishedRevision - engine.publishedPosition
     if (revision > this.#compactedTo || skipped > this.#skipped) {
-      const starts = readHistories(engine)
+      const starts = readAllHistories(engine)
       this.startCount = starts.length
-      this.#compactedTo = Math.max(this.#compactedTo, revision, starts.at(-1)?.revision ?? 0)
+      this.#compactedTo = Math.max(this.#compactedTo, revision, starts.findLast(({ isLate }) => !isLate)?.revision ?? 0)
     }
     this.#skipped = skipped
   }
@@ -181,14 +181,16 @@ export class History {
   }
 
   /** The batch that starts a new history after a forced recovery, or undefined if the log already has it. */
-  startAfter(forced: ForcedRecovery, time: number): Batch | undefined {
+  startAfter(forced: ForcedRecovery, lastEpoch: number, time: number): Batch | undefined {
     const engine = this.#engine
-    if (readHistories(engine, latest).some(({ epoch }) => epoch >= forced.epoch)) return undefined
+    if (readAllHistories(engine, latest).some(({ epoch }) => epoch >= forced.epoch)) return undefined
     const parent = { revision: engine.appendedRevision, time: engine.appendedTime }
     const { epoch, revision: chosen = 0 } = forced
     const revision = chosen > parent.revision ? chosen : parent.revision + historyRevisionStep
-    const start = historyChange({ revision, time, cause: 'recovery', epoch, parent })
-    return { changes: [start, this.compactChange(revision)], revision, time }
+    const start = { revision, time, cause: 'recovery', epoch, parent } as const
+    // A leader of a release without histories has served since the recovery.
+    if (lastEpoch > epoch) return { changes: [historyChange({ ...start, isLate: true })], revision, time }
+    return { changes: [historyChange(start), this.compactChange(revision)], revision, time }
   }
 
   /** Makes earlier revisions unreadable immediately. They are discarded once no pin needs them. */

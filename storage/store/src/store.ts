@@ -17,7 +17,7 @@ import {
   type Keyspace,
   published,
   putChange,
-  readHistories,
+  readAllHistories,
 } from '@orbitkv/engine'
 import { type Clock, type MemoryShare, type RandomUint32, realRandomUint32 } from '@orbitkv/runtime'
 import { StoreBatch } from './batch.ts'
@@ -148,8 +148,9 @@ export class EngineStore extends StoreReader implements Store {
   lead(epoch: number, policy?: CommitPolicy, forced?: ForcedRecovery): number {
     this.assertReadable()
     this.#writes.queue.drain()
-    const first = forced && this.#history.startAfter(forced, this.#writes.now())
-    const position = this.#requireLog().startEpoch(epoch, first)
+    const log = this.#requireLog()
+    const first = forced && this.#history.startAfter(forced, log.epochs().at(-1)?.epoch ?? 0, this.#writes.now())
+    const position = log.startEpoch(epoch, first)
     this.follow()
     this.#gate.lead(policy)
     this.#writes.start()
@@ -419,7 +420,7 @@ export class EngineStore extends StoreReader implements Store {
     const { engine } = this
     if (engine.holdFiles === undefined)
       throw engineErrors.not_supported({ engine: engine.name, what: 'be copied by files' })
-    const histories = readHistories(engine, published)
+    const histories = readAllHistories(engine, published)
     return Object.assign(await engine.holdFiles(), { histories })
   }
 

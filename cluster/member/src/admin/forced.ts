@@ -11,11 +11,14 @@ import {
 } from '@orbitkv/replication'
 import type { ClusterClient } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
+import { clusterErrors } from '../errors.ts'
 import type { ShardPoint } from '../options.ts'
 import type { NewSource } from './copies.ts'
 
 /** How many nodes are asked for a shard's backup. */
 const backupNodesMax = 3
+/** After any other error, the target may hold a backup that cannot be read just now. */
+const noBackupCodes = ['backup.none', 'backup.no_such_store', 'backup.shard_missing']
 
 /** What a shard would start from. */
 export interface ForcedPlan {
@@ -58,8 +61,8 @@ export async function planForcedStart(scope: ForcedScope, source?: NewSource): P
   // The order is fixed, so that among equal choices the recovery uses the one that the operator was shown.
   const nodes = scope.nodes.toSorted((a, b) => (a.node < b.node ? -1 : 1))
   const hosts = nodes.toSorted((a, b) => a.replicas.size - b.replicas.size)
-  const { host = hosts[0], backup, problem } = await findBackup(client, id, hosts)
-  const { best, problems } = await bestCopy({ ...scope, nodes })
+  const { host = hosts[0], backup, problem, mayExist } = await findBackup(client, id, hosts)
+  const { best, problems } = await bestCopy({ ...scope, nodes }, mayExist)
   if (source === 'nothing' || (source === 'backup' && backup !== undefined)) {
     const point = source === 'backup' ? backup! : { revision: 0 }
     const losses = [source === 'backup' ? 'all later writes' : 'all of its data']
@@ -69,6 +72,12 @@ export async function planForcedStart(scope: ForcedScope, source?: NewSource): P
       plan: { id, source, node: host.node, ...point, losses, backup: source === 'nothing' ? backup : undefined },
       prepare: () => client.peers.call(host.record.endpoints.peer, 'restart', [id, source]),
     }
+  }
+  if (best !== undefined && best.head.position > 0 && source !== undefined) {
+    const found = `it has a copy on ${best.holder.node}, and no backup (${problem})`
+    throw clusterErrors.cannot_recover({
+      reason: `shard ${id} is not lost, so it keeps its data: ${found}; leave out --restore`,
+    })
   }
   if (best === undefined || source !== undefined) {
     return { id, backup, problems: problem === undefined ? problems : [...problems, `no backup: ${problem}`] }
@@ -83,7 +92,7 @@ export async function planForcedStart(scope: ForcedScope, source?: NewSource): P
       node: best.holder.node,
       revision: best.revision,
       time: best.time,
-      losses: [...tail, ...best.losses, ...problems],
+      losses: [...(best.head.position === 0 ? ['all of its data'] : tail), ...best.losses, ...problems],
       backup: backup !== undefined && backup.revision > best.revision ? backup : undefined,
     },
     prepare: () => salvage(client, best.holder, id, false),
@@ -93,12 +102,10 @@ export async function planForcedStart(scope: ForcedScope, source?: NewSource): P
 type HeldCopy = SalvagedCopy & { readonly holder: NodeDescription }
 
 /** The copy that reaches furthest, and why others cannot be used. */
-async function bestCopy({
-  client,
-  shard,
-  fence,
-  nodes,
-}: ForcedScope): Promise<{ best?: HeldCopy; problems: string[] }> {
+async function bestCopy(
+  { client, shard, fence, nodes }: ForcedScope,
+  mayHaveBackup: boolean,
+): Promise<{ best?: HeldCopy; problems: string[] }> {
   const problems: string[] = []
   const copies: HeldCopy[] = []
   for (const holder of nodes.filter(({ replicas }) => replicas.has(shard))) {
@@ -112,8 +119,9 @@ async function bestCopy({
     }
   }
   const [best] = copies.sort((a, b) => compareEntries(b.head, a.head) || a.losses.length - b.losses.length)
-  // A node that has lost its disk has an empty replica, which is no copy of the shard.
-  const isCopy = best?.head.position > 0 || (fence.members.includes(best?.head.replica) && problems.length === 0)
+  // A node that has lost its disk has an empty replica, which is used only if the data cannot be anywhere else.
+  const mayBeEmpty = problems.length === 0 && (!mayHaveBackup || fence.members.includes(best?.head.replica))
+  const isCopy = best?.head.position > 0 || mayBeEmpty
   return isCopy ? { best, problems } : { problems }
 }
 
@@ -122,18 +130,21 @@ async function findBackup(
   { peers }: ClusterClient,
   shard: number,
   nodes: readonly NodeDescription[],
-): Promise<{ host?: NodeDescription; backup?: ShardPoint; problem?: string }> {
+): Promise<{ host?: NodeDescription; backup?: ShardPoint; problem?: string; mayExist: boolean }> {
+  let mayExist = false
   let problem = 'the nodes run a release that cannot restore a single shard'
   for (const host of nodes.slice(0, backupNodesMax)) {
     try {
       const backup = await peers.call<ShardPoint | undefined>(host.record.endpoints.peer, 'backup-point', shard)
-      if (backup !== undefined) return { host, backup }
+      if (backup !== undefined) return { host, backup, mayExist: true }
       problem = `backup.target is not set on ${host.node}`
     } catch (error) {
-      if (!hasCode(error, 'peer.no_such_method')) problem = messageOf(error)
+      if (hasCode(error, 'peer.no_such_method')) continue
+      problem = messageOf(error)
+      mayExist ||= !noBackupCodes.some((code) => hasCode(error, code))
     }
   }
-  return { problem }
+  return { problem, mayExist }
 }
 
 /** A node of cluster version 1 lacks the `salvage` call, so its open store is the only copy that it offers. */

@@ -11,7 +11,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { Change, CommittedBatch, Engine, Keyspace } from '@orbitkv/engine'
-import { engineErrors, startsHistory } from '@orbitkv/engine'
+import { engineErrors, voidsPositions } from '@orbitkv/engine'
 import type { Clock } from '@orbitkv/runtime'
 import type { Committer } from '../committer.ts'
 import { storeErrors } from '../errors.ts'
@@ -262,7 +262,7 @@ export class WatchHub implements WatcherHub {
     const { revision, time } = batch
     const matched = this.#matched
     for (const record of batch.records) {
-      if (startsHistory(record)) {
+      if (voidsPositions(record)) {
         // A watcher that waits for a revision of the abandoned history must learn that what it has seen is undone.
         this.end(engineErrors.compacted({ what: 'the change of revision', asked: revision, oldest: revision + 1 }))
         return
