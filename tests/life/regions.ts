@@ -51,10 +51,15 @@ async function promote(life: Life, standby: Site, { isPlanned }: { readonly isPl
   const machines = former.cluster.machines.filter(({ disk }) => disk.exists('/data/cluster/replicas'))
   const stopPrimary = (): 'again' => {
     life.tell(`  the nodes of ${former.name} are stopped`)
-    for (const machine of former.machines) former.switchOff(machine)
+    for (const machine of former.machines) {
+      // Unlike a loss of power, the end of a process closes its connections.
+      machine.crash('keep-all')
+      former.switchOff(machine)
+    }
     return 'again'
   }
-  const record = await command(life, standby, 'region promote', promoteRegion, [
+  const run = (client: ClusterClient) => promoteRegion(client, { newHistory: !isPlanned })
+  const record = await command(life, standby, `region promote${isPlanned ? '' : ' --new-history'}`, run, [
     [/stop its nodes before promoting/, stopPrimary],
     [/a snapshot has put it ahead|needs revision/, () => restore(life).then(() => 'done')],
   ])
@@ -62,6 +67,7 @@ async function promote(life: Life, standby: Site, { isPlanned }: { readonly isPl
   if (former.machines.length > 0)
     throw new Violation('second primary', `${standby.name} was promoted beside ${former.name}`)
   life.count('promotions')
+  if (!record.startsHistory) life.count('promotions that continue the history')
   const cut = new Map(record.cut)
   life.tell(`    ${Array.from(cut, ([shard, revision]) => `shard ${shard} is cut at ${revision}`).join(', ')}`)
   const acknowledged = clients.model.writes.filter(({ state, workload }) => state === 'kept' && workload === 'key')
