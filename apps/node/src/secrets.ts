@@ -7,7 +7,7 @@
 const password = /\b[a-z][a-z0-9+.-]*:\/\/[^\s:/@]*(:[^\s]*@)/gi
 const userInfo = /:\/\/([^\s/?#]+@)/g
 const secretParameter =
-  /([?&;][\w.-]*(?:password|passwd|secret|token|signature|sig|credential|access_?key\w*)=)[^\s&;"']+/gi
+  /([?&;][\w.-]*(?:pass(?:word|wd)?|pwd|secret|token|signature|sig|credentials?|key|access_?key\w*|auth\w*)=)[^\s&;"']+/gi
 /**
  * Matches `user:password@` at the start of a value, even if the scheme is missing or mistyped or the password has
  * spaces.

@@ -285,7 +285,7 @@ function readEnvironment(reading: Reading, env: Readonly<Record<string, string |
         key: key.path,
         value: env[first],
         origin,
-        fault: `${different} is set to ${key.isSecret ? 'a different value' : JSON.stringify(env[different])}; keep only one`,
+        fault: `${different} is set to ${key.isSecret ? 'a different value' : JSON.stringify(valueWithoutSecrets(env[different] ?? ''))}; keep only one`,
       })
   }
   const known = [...seen, ...Object.keys(otherVariables)].map((name) => name.slice(variablePrefix.length))
