@@ -470,6 +470,8 @@ export class Log {
         mapping.release()
         segment.file.truncate(address.bytes)
       }
+      // A queued truncation fails only at a sync. The one below would retry, and keep the removed batches.
+      if (disk.queuesWrites === true) await segment.file.sync()
     } catch (error) {
       throw this.poisonWith(error)
     }
