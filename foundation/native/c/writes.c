@@ -21,6 +21,7 @@
 #include <string.h>
 
 #define STACK_BYTES (128 * 1024)
+#define ZEROS_BYTES (64 * 1024)
 /** How often a job is tried while the kernel answers EAGAIN or EINTR. */
 #define ATTEMPTS_MAX 8
 
@@ -74,17 +75,34 @@ static int create_file(const struct job *job) {
   return error;
 }
 
-/** Returns 0 or the errno value. */
-static int change_file(const struct job *job) {
-  if (job->kind == JOB_CREATE) return create_file(job);
-  if (job->kind == JOB_ALLOCATE) return posix_fallocate(job->fd, job->offset, job->length);
-  if (job->kind == JOB_TRUNCATE) return ftruncate(job->fd, job->offset) < 0 ? errno : 0;
-  for (size_t done = 0; done < job->data_bytes;) {
-    ssize_t count = pwrite(job->fd, job->data + done, job->data_bytes - done, job->offset + (off_t)done);
+static int write_all(int fd, const uint8_t *source, size_t length, off_t offset) {
+  for (size_t done = 0; done < length;) {
+    ssize_t count = pwrite(fd, source + done, length - done, offset + (off_t)done);
     if (count <= 0) return count < 0 ? errno : EIO;
     done += (size_t)count;
   }
   return 0;
+}
+
+/** Writes zeros where the file system cannot allocate. musl's posix_fallocate would fail there. */
+static int allocate_range(const struct job *job) {
+  static uint8_t zeros[ZEROS_BYTES];
+  if (fallocate(job->fd, 0, job->offset, job->length) == 0) return 0;
+  if (errno != EOPNOTSUPP && errno != ENOSYS) return errno;
+  int error = 0;
+  for (int64_t done = 0; done < job->length && error == 0; done += ZEROS_BYTES) {
+    int64_t rest = job->length - done;
+    error = write_all(job->fd, zeros, rest < ZEROS_BYTES ? (size_t)rest : ZEROS_BYTES, job->offset + done);
+  }
+  return error;
+}
+
+/** Returns 0 or the errno value. */
+static int change_file(const struct job *job) {
+  if (job->kind == JOB_CREATE) return create_file(job);
+  if (job->kind == JOB_ALLOCATE) return allocate_range(job);
+  if (job->kind == JOB_TRUNCATE) return ftruncate(job->fd, job->offset) < 0 ? errno : 0;
+  return write_all(job->fd, job->data, job->data_bytes, job->offset);
 }
 
 /** The link to a descriptor's failed job, or to the end of the list. The caller holds the lock. */

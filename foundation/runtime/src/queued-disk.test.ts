@@ -1,6 +1,7 @@
 /** The disk that queues its writes. This file needs its own process, since the queue stays with the thread. */
 
 import assert from 'node:assert/strict'
+import { execFileSync, spawnSync } from 'node:child_process'
 import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -44,6 +45,32 @@ if (disk.queuesWrites === true) {
     file.write(bytes, 0, bytes.length, 0)
     await file.sync()
     assert.deepEqual(fs.readFileSync(path), Buffer.from(bytes))
+    file.close()
+  })
+
+  const skip = spawnSync('strace', ['-V']).status !== 0 && 'strace is not installed'
+  test('an allocation writes zeros where the system has no call for it', { skip }, (t) => {
+    const path = join(folderOf(t), 'file')
+    const program = `
+      const { realDisk } = await import(${JSON.stringify(new URL('./real-disk.ts', import.meta.url).href)})
+      const file = realDisk({ queuesWrites: true }).open(process.argv[1], 'create')
+      file.write(Uint8Array.of(7), 0, 1, 0)
+      file.allocate(1, 100_000)
+      await file.sync()`
+    const failing = ['-f', '-o', '/dev/null', '-e', 'trace=fallocate', '-e', 'inject=fallocate:error=ENOSYS']
+    const node = [process.execPath, '--conditions=orbit-source', '--input-type=module', '-e', program, path]
+    execFileSync('strace', [...failing, ...node])
+    assert.deepEqual(fs.readFileSync(path), Buffer.concat([Buffer.of(7), Buffer.alloc(100_000)]))
+  })
+
+  test('a mapping shows a write at once, although others are queued before it', (t) => {
+    const file = disk.open(join(folderOf(t), 'file'), 'create')
+    file.write(bytes, 0, bytes.length, 0)
+    const mapping = file.map(0, bytes.length)
+    for (let block = 1; block < 500; block++) file.write(bytes, 0, bytes.length, block * bytes.length)
+    file.write(Uint8Array.of(9), 0, 1, 0)
+    assert.equal(mapping.bytes[0], 9)
+    mapping.release()
     file.close()
   })
 

@@ -12,7 +12,7 @@ import fs from 'node:fs'
 import { dirname } from 'node:path'
 import { MiB } from '@orbitkv/base'
 import { type NativeBinding, writeJob } from '@orbitkv/native'
-import type { DiskFile, OpenMode } from './disk.ts'
+import type { DiskFile, Mapping, OpenMode } from './disk.ts'
 import { diskFailure } from './disk-failure.ts'
 import { comfortBytes } from './memory-info.ts'
 import { NativeDisk, NativeFile } from './native-disk.ts'
@@ -148,6 +148,8 @@ class QueuedFile extends NativeFile {
   #jobs: Jobs
   /** The queued jobs change nothing before this offset. */
   #changedFrom = 0
+  /** A mapping may show the file up to this offset. Its reads cannot wait for a queued write. */
+  #mappedEnd = 0
   /** False until a creation is queued, and again if it fails. */
   #exists: boolean
   /** The first failure since the last sync. */
@@ -166,6 +168,7 @@ class QueuedFile extends NativeFile {
 
   protected override writeTo(_fd: number, source: Uint8Array, start: number, length: number, offset: number): void {
     this.#change(writeJob.write, source.subarray(start, start + length), offset, length)
+    if (offset < this.#mappedEnd) waitFor(this.#jobs.last)
   }
 
   protected override allocateIn(_fd: number, offset: number, length: number): boolean {
@@ -175,6 +178,12 @@ class QueuedFile extends NativeFile {
 
   protected override resizeTo(_fd: number, size: number): void {
     this.#change(writeJob.truncate, noBytes, size, 0)
+    this.#mappedEnd = Math.min(this.#mappedEnd, size)
+  }
+
+  protected override mapFrom(fd: number, offset: number, length: number): Mapping {
+    this.#mappedEnd = Math.max(this.#mappedEnd, offset + length)
+    return super.mapFrom(fd, offset, length)
   }
 
   protected override async syncData(fd: number): Promise<void> {
