@@ -421,7 +421,9 @@ export class ClusterNode implements Locator {
     return this.client.peers.openStream(peer, name)
   }
 
-  #conditionWith(problems: readonly NodeProblem[]): NodeCondition {
+  /** A quota is left out: all replicas reach it together, and it must not hold up a transfer, a split or an upgrade. */
+  #conditionWith(found: readonly NodeProblem[]): NodeCondition {
+    const problems = found.filter(({ kind }) => kind !== 'quota')
     return { problems, replicas: replicaConditions(this.#supervisors.values(), this.#options.host, this.storeClock) }
   }
 

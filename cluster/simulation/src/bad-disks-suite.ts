@@ -1,8 +1,11 @@
-/** Bad sectors, and disks that are full although the space was allocated. */
+/** Bad sectors, disks that are full although the space was allocated, and quotas. */
 
 import assert from 'node:assert/strict'
 import { KiB } from '@orbitkv/base'
+import { requestTransfer } from '@orbitkv/cluster'
+import { openLogEngine } from '@orbitkv/engine-log'
 import { readWhole } from '@orbitkv/log'
+import { EngineStore, storeConfig } from '@orbitkv/store'
 import type { Machine } from './machine.ts'
 import { diagnosis, present, put, scenario, until } from './scenario-suite.ts'
 
@@ -71,3 +74,26 @@ for (const [place, victimIndex] of [
     },
   )
 }
+
+scenario(
+  'a shard at its quota is reported by its nodes, stays healthy, and can be transferred',
+  async (cluster, leader, a) => {
+    const hasQuota = ({ running }: Machine): boolean =>
+      running!.node.health.problems.some(({ kind }) => kind === 'quota')
+    const { store } = leader.running!.node.replica(0)
+    for (let index = 0; Number(store.stats().details.quotaUsed) < 0.96; index++) {
+      await put(leader, [`key-${index}-`.padEnd(200, '.')])
+    }
+    await until(cluster, () => cluster.machines.every(hasQuota))
+    assert.deepEqual(await diagnosis(cluster), ['healthy'])
+    await requestTransfer(cluster.admin, 0, a.name)
+    await until(cluster, () => cluster.leaderOf(0) === a)
+  },
+  {
+    async openStore(path, options) {
+      const config = { segmentBytes: 32 * KiB, zeroAheadBytes: 8 * KiB, reserveBytes: 0, storedBytesMax: 64 * KiB }
+      const engine = await openLogEngine(path, { ...options, config })
+      return new EngineStore(engine, { ...options, path, config: storeConfig.parse({}) })
+    },
+  },
+)

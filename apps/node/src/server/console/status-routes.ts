@@ -72,6 +72,7 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
   const askAll = onEveryNode(worker, 'status-report', async (): Promise<Report> => {
     const families = await info.metrics()
     const condition = await node?.nodeCondition()
+    const own = healthOf(worker)?.problems ?? []
     return {
       activity: activityOf(families, worker.clock.now()),
       hasFailed: families.some(
@@ -79,7 +80,8 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
       ),
       shards: node === undefined ? [] : await ledShards(node),
       condition,
-      problems: [...(condition?.problems ?? healthOf(worker)?.problems ?? [])],
+      problems:
+        condition === undefined ? [...own] : [...condition.problems, ...own.filter(({ kind }) => kind === 'quota')],
     }
   })
   return route({

@@ -51,7 +51,7 @@ export const clusterSchemas = {
         problems: list('Problems that the node reports.', {
           kind: field(
             'text',
-            'disk-full, disk-slow, disk-hung, disk-failed, damaged, clock, cut-off, link, unstable, starved, quota, crash-loop, coordinator-outdated or coordinator-read-only.',
+            'disk-full, disk-slow, disk-hung, disk-failed, damaged, clock, cut-off, link, unstable, starved, crash-loop, coordinator-outdated or coordinator-read-only.',
           ),
           text: field('text', 'A human-readable description.'),
         }),
