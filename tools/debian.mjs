@@ -40,6 +40,7 @@ const packages = [
   'python3-celery=5.2.6-*',
   'python3-redis=4.3.4-*',
   'python3-rq=1.13.0-*',
+  'strace=6.1-*',
   'chromium',
   'chromium-common',
   'fonts-dejavu-core',
@@ -56,6 +57,7 @@ const programs = {
   etcdctl: 'usr/bin/etcdctl',
   'clickhouse-server': 'usr/sbin/clickhouse-server',
   mdb_load: 'usr/bin/mdb_load',
+  strace: 'usr/bin/strace',
   chromium: 'usr/lib/chromium/chromium',
   'debian-python3': 'usr/bin/python3.11',
 }
