@@ -60,7 +60,9 @@ function canLoad(file: string, seen = new Set<string>()): boolean {
 export function writeTypeProject(folder: string, files: readonly string[]): string {
   const path = join(folder, 'tsconfig.released.json')
   const settings = { extends: './tsconfig.json', compilerOptions: { rewriteRelativeImportExtensions: false } }
-  writeFileSync(path, JSON.stringify({ ...settings, files, include: ['examples/*/*.ts'] }))
+  // An example with a project of its own has other compiler options, and dependencies that are not installed here.
+  const exclude = globSync('examples/*/tsconfig.json', { cwd: folder }).map((project) => dirname(project))
+  writeFileSync(path, JSON.stringify({ ...settings, files, include: ['examples/*/*.ts'], exclude }))
   return path
 }
 
