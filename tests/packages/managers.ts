@@ -101,10 +101,17 @@ for (const peer of Object.keys(readJson(join(root, 'package.json')).peerDependen
 }
 
 test('it installs beside peers of older versions that depend on each other', async () => {
-  const folder = newProject('older', { '@opentelemetry/api': '~1.9.0', '@opentelemetry/resources': '^2.0.0', react: '^17' })
+  const folder = newProject('older', {
+    '@opentelemetry/api': '~1.9.0',
+    '@opentelemetry/resources': '^2.0.0',
+    react: '^17',
+  })
   await npmOutput(['install', '--package-lock-only', ...quiet], folder)
   await npmOutput(['install', '--package-lock-only', ...quiet, tarball], folder)
-  assert.match(readJson(join(folder, 'package-lock.json')).packages['node_modules/@opentelemetry/api'].version, /^1\.9\./)
+  assert.match(
+    readJson(join(folder, 'package-lock.json')).packages['node_modules/@opentelemetry/api'].version,
+    /^1\.9\./,
+  )
 })
 
 test('a peer of an unsupported version is refused when it is needed, and the advised command helps', async () => {

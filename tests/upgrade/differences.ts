@@ -15,7 +15,8 @@ const dataOfHook =
 const methodOfRuns =
   'This is the type parameter of a new method. The runtime makes contexts, and programs only use them.'
 
-const anyBuffer = 'Bytes that are read leave their kind of buffer open, so they take and give the types of every release.'
+const anyBuffer =
+  'Bytes that are read leave their kind of buffer open, so they take and give the types of every release.'
 
 const since030: Reasons = {
   "tests/orders/clickhouse.test.ts: Debian's ClickHouse": zeroAmount,

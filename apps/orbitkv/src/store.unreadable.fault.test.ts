@@ -127,7 +127,12 @@ const lacksMappings = (realDisk().kind !== 'native' || process.platform !== 'lin
 test('files that another program cuts short give errors, and no signal', { skip: lacksMappings }, async (t) => {
   const path = mkdtempSync(join(tmpdir(), 'orbit-cut-'))
   t.after(() => rmSync(path, { recursive: true }))
-  const store = await open(path, { segmentBytes: 256 * KiB, zeroAheadBytes: 256 * KiB, imageBytesMax: 0, durability: 'none' })
+  const store = await open(path, {
+    segmentBytes: 256 * KiB,
+    zeroAheadBytes: 256 * KiB,
+    imageBytesMax: 0,
+    durability: 'none',
+  })
   const model: Model = new Map(
     Array.from({ length: 60 }, (_, index) => [`key-${index}`, String(index).padEnd(9000, '.')]),
   )

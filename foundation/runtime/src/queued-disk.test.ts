@@ -19,6 +19,10 @@ function folderOf(t: TestContext): string {
   return folder
 }
 
+test('writes are queued wherever the addon can do so', () => {
+  assert.equal(disk.queuesWrites === true, disk.kind === 'native' && process.platform === 'linux')
+})
+
 if (disk.queuesWrites === true) {
   diskSuite('queued', () => {
     const root = fs.mkdtempSync(join(tmpdir(), 'orbit-queued-'))
