@@ -94,8 +94,12 @@ test("requests join their callers' traces", async (t) => {
   await t.test('a failed actor call marks its spans', async (t) => {
     const actors = actorsOf(await clientOf(t, http.url))
     const trace = await traced(() => assert.rejects(actors.get(Relay, 'a').fail()))
-    const errors = chainOf(await collector.trace(trace, 2)).map((span) => span.isError && span.attributes['error.type'])
-    assert.deepEqual(errors, ['failed', 'actors.method_failed'])
+    const errors = chainOf(await collector.trace(trace, 2)).map((span) => [span.attributes['error.type'], span.isError])
+    // The route answers with a 4xx status, which is no fault of a server's span.
+    assert.deepEqual(errors, [
+      ['failed', false],
+      ['actors.method_failed', true],
+    ])
   })
 
   await t.test('gRPC metadata carries the context', async (t) => {

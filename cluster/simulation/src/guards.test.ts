@@ -60,8 +60,8 @@ const guards: Readonly<Record<string, Guard>> = {
   ],
   'a failed sync counts later': [
     'a follower whose sync has failed',
-    'log/src/log.ts',
-    'rewriteTail(this, unsynced)',
+    'log/src/log-writer.ts',
+    'rewriteTail(this.#log, uncertain)',
     'undefined',
   ],
   'a lease never ends': ['until its lease ends', 'core/lease.ts', 'nowMs < this.#endsAtMs', 'true'],
