@@ -13,6 +13,8 @@ const expectedReasons = [
   /^only without the addon$/,
   // The data or the package is too large to keep or install.
   /is not there$|^there are no traces beside the repository|^chdb is not installed/,
+  // The completion scripts of these shells are checked where a developer has them.
+  /^(fish|zsh) is not installed/,
   // The machine's kernel, file system or privileges decide.
   /\broot\b|^mounting is not allowed|file system|^this system |ext4 or XFS|^this Node version lacks|^needs Node 18 or 20/,
 ]

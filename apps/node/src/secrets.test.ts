@@ -1,3 +1,5 @@
+/** Credentials in the URLs of printed text. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { withoutSecrets } from './secrets.ts'

@@ -50,7 +50,7 @@ function run(error: unknown): { reply: string; logged: [LogLevel, unknown][] } {
   const timings = { now: () => 0, ended() {} }
   const notifications = { isOn: false, failed() {} }
   const pauses = { isOn: false }
-  const access = { registry: { requests: { slowMs: 10 }, busiest: { isTimeSampled: () => false } } }
+  const access = { registry: { requests: { slowMs: 10, busiest: { isTimeSampled: () => false } } } }
   writer.begin(session)
   const call = {
     arguments: args,
