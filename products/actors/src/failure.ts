@@ -64,7 +64,7 @@ export function migrationFailureOf(error: unknown, actor: ActorName, method: str
   return Object.assign(failure, { details: { ...failure.details, inMigration: true } })
 }
 
-/** Marks a failure as one that no further attempt can mend. */
+/** Marks a failure as one that no further attempt can fix. */
 export function asTerminal(failure: OrbitError): OrbitError {
   return Object.assign(failure, { details: { ...failure.details, terminal: true } })
 }
