@@ -1,10 +1,11 @@
 /**
  * Runs the drills and simulated seeds, and stops at the first failure.
  *
- *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed] [--workers] [--keep-going]
+ *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed | --redis] [--workers] [--keep-going]
  *
  * With --transactions the seeds run transactions across shards while shards split, and no drills. With --mixed every
  * second seed does. With --sickness some nodes stay sick, and the seeds assert progress; there are no drills either.
+ * With --redis the seeds run Redis commands and transactions on several workers, without drills.
  * With --drills TEXT only the drills run whose name contains that text.
  * With --workers there are two shards, and each start of a node has one to three workers.
  */
@@ -19,6 +20,7 @@ const { values } = parseArgs({
     trace: { type: 'boolean' },
     transactions: { type: 'boolean' },
     sickness: { type: 'boolean' },
+    redis: { type: 'boolean' },
     workers: { type: 'boolean' },
     mixed: { type: 'boolean' },
     'keep-going': { type: 'boolean' },
@@ -28,9 +30,10 @@ const { values } = parseArgs({
 })
 if (values.break !== undefined) breakRule(values.break)
 const { randomRun, sicknessRun, transactionRun } = await import('@orbitkv/simulation')
+const redis = values.redis ? await import('./redis-run.ts') : undefined
 const { drills, runDrill } = await import('./drills.ts')
 
-for (const [name, drill] of Object.entries(values.transactions || values.sickness ? {} : drills)) {
+for (const [name, drill] of Object.entries(values.transactions || values.sickness || values.redis ? {} : drills)) {
   if (!name.includes(values.drills)) continue
   for (const seed of [1, 2]) {
     await runDrill(drill, seed).catch((error: Error) => {
@@ -65,7 +68,7 @@ const totals: Record<string, number> = { operations: 0 }
 for (let seed = first; seed <= last; seed++) {
   const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)
   const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : randomRun
-  const { trace, answered, failure } = await run(seed, options)
+  const { trace, answered, failure } = await (redis?.redisRun ?? run)(seed, options)
   if (values.trace) console.log(trace.join('\n'))
   if (failure !== undefined) {
     console.log(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)

@@ -3,6 +3,7 @@
 import { messageOf, type Random } from '@orbitkv/base'
 import { type CallOptions, type Reply, Router, type SlotMap, slotOf } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
+import { RedisClient } from '../cluster/simulated-redis.ts'
 import { describe, Model, Violation, type Write } from './model.ts'
 import type { Site } from './site.ts'
 import { type Connection, type Holdings, tags, type Workload } from './workloads/workload.ts'
@@ -166,7 +167,10 @@ export class Clients {
   ): Promise<Result> {
     const machine = site.anyNode()
     const clock = machine.running!.process
-    return machine.request((router) => use({ router: new ObservedRouter(router, clock, timeoutMs, saw), clock, saw }))
+    const connectRedis = (): Promise<RedisClient> => RedisClient.connect(site.cluster, machine)
+    return machine.request((router) =>
+      use({ router: new ObservedRouter(router, clock, timeoutMs, saw), clock, connectRedis, saw }),
+    )
   }
 }
 

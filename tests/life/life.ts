@@ -75,6 +75,8 @@ export class Life {
       replicas,
       shards: random.pick([1, 2, 2]),
       missShare: random.pick([0, 0, 0.2]),
+      workers: random.chance(4) ? [1, 2, 2] : [1],
+      servesRedis: this.#workloads.some(({ name }) => name === 'redis'),
     })
     this.sites.push(site)
     this.tell(`cluster ${site.name} has ${nodes} nodes for ${replicas} replicas`)

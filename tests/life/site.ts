@@ -24,6 +24,7 @@ import {
   removeDirectory,
   SimulatedCluster,
 } from '@orbitkv/simulation'
+import { serveRedis } from '../cluster/simulated-redis.ts'
 import type { Bucket } from './bucket.ts'
 
 export const dataPath = '/data'
@@ -48,6 +49,9 @@ export interface SiteOptions {
   readonly shards: number
   readonly replicas: number
   readonly missShare: number
+  /** Each start of a node draws its number of workers from these. */
+  readonly workers: readonly number[]
+  readonly servesRedis: boolean
   /** The site of which this one is a standby. */
   readonly primary?: Site
   /** Whether the machines wait for a restore. */
@@ -90,6 +94,7 @@ export class Site {
       optionsOf: (process) => ({
         backups: shardBackups(async () => this.backupTarget(process), this.restoreMachine(process)),
       }),
+      onWorker: options.servesRedis ? (worker) => serveRedis(this.cluster, worker) : undefined,
       extend: (worker, node) => this.#extend(worker, node),
     })
     // They hold only while no command gives up committed entries.

@@ -13,9 +13,9 @@ export {
   type RunningWorker,
   removeDirectory,
 } from './machine.ts'
-export { randomRun } from './random-run.ts'
+export { type RunResult, randomRun } from './random-run.ts'
 export { recoveryDrills, runRecoveryDrill } from './recovery-drills.ts'
 export { assertLinearizable, type RegisterOperation, RegisterWorkload, registerService } from './registers.ts'
 export { sicknessRun } from './sickness.ts'
 export { electAmong } from './sudden-election.ts'
-export { transactionRun } from './transactions.ts'
+export { splitAtRandom, transactionRun } from './transactions.ts'

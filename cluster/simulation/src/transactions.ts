@@ -68,7 +68,7 @@ function lockCheck(unlocked: string[]): ServiceDefinition {
   }
 }
 
-async function splitAtRandom({ admin, clock, random }: SimulatedCluster): Promise<void> {
+export async function splitAtRandom({ admin, clock, random }: SimulatedCluster): Promise<void> {
   for (let count = 0; count < 4; count++) {
     const { shard, first, last } = random.pick(admin.config.slots.ranges)
     const split = { parent: shard, first: first + Math.ceil(((last - first) * random.between(30, 70)) / 100) }

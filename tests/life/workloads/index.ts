@@ -4,7 +4,8 @@ import { actors } from './actors.ts'
 import { etcd } from './etcd.ts'
 import { keys, transactions } from './keys.ts'
 import { orders } from './orders.ts'
+import { redis } from './redis.ts'
 import type { CreateWorkload } from './workload.ts'
 
 export const constantWorkloads: readonly CreateWorkload[] = [keys]
-export const optionalWorkloads: readonly CreateWorkload[] = [transactions, etcd, actors, orders]
+export const optionalWorkloads: readonly CreateWorkload[] = [transactions, redis, etcd, actors, orders]

@@ -9,6 +9,7 @@ import type { Random } from '@orbitkv/base'
 import type { Router } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import type { ServiceDefinition } from '@orbitkv/shard'
+import type { RedisClient } from '../../cluster/simulated-redis.ts'
 
 /** Hash tags whose slots are spread evenly. They serve as key prefixes, actor ids and instruments. */
 export const tags = ['B', 'C', 'D', 'A'] as const
@@ -17,6 +18,7 @@ export const tags = ['B', 'C', 'D', 'A'] as const
 export interface Connection {
   readonly router: Router
   readonly clock: Clock
+  connectRedis(): Promise<RedisClient>
   /** Records that the write is within this revision of a shard. Each reply of the router is recorded already. */
   saw(shard: number, revision: number): void
 }
