@@ -1,7 +1,7 @@
 /** The key-value service of a shard, and the calls that reach it on all shards. */
 
 export { kvErrors } from './errors.ts'
-export { accessKeyOf } from './keyspaces.ts'
+export { accessKeyOf, describeNamedKeyspaces } from './keyspaces.ts'
 export type * from './messages.ts'
 export { formatPosition, type Position, parsePosition, revisionOfShard } from './position.ts'
 export { type Bounds, commonPrefix, isSingleKey, rangeAfter, toKeyRange } from './ranges.ts'

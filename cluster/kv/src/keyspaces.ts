@@ -1,7 +1,7 @@
 /** Typed keyspaces on a shard. They are the embedded store's keyspaces, and each shard assigns its own numbers. */
 
 import type { Keyspace } from '@orbitkv/engine'
-import { type ShardOwner, storeErrors } from '@orbitkv/store'
+import { directoryEntries, type KeyspaceDescription, type ShardOwner, storeErrors } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import { dataKeyspace, type NamedKeyspace } from './messages.ts'
 
@@ -42,4 +42,19 @@ export function keyspaceToWrite(owner: ShardOwner, named: NamedKeyspace | undefi
 export function accessKeyOf(named: NamedKeyspace | undefined, key: Uint8Array): Uint8Array {
   if (named === undefined) return key
   return Buffer.concat([Buffer.from(`keyspace:${named.name.replace(/[%:]/g, encodeURIComponent)}:`), key])
+}
+
+/** Describes the typed keyspaces and their indexes, by number. */
+export function describeNamedKeyspaces(owner: ShardOwner): Map<Keyspace, KeyspaceDescription> {
+  const entries = directoryEntries(owner)
+  const described = new Map<Keyspace, KeyspaceDescription>()
+  for (const keyspace of entries.filter((entry) => 'keyCodec' in entry)) {
+    const root = Buffer.from(accessKeyOf(keyspace, new Uint8Array(0))).toString('latin1')
+    described.set(keyspace.id, { kind: 'keyspace', root })
+  }
+  for (const index of entries.filter((entry) => 'of' in entry)) {
+    const root = described.get(index.of)?.root ?? 'keyspace:'
+    described.set(index.id, { kind: 'index', nameOf: () => [root, ''] })
+  }
+  return described
 }

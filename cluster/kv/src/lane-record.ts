@@ -7,12 +7,12 @@
 
 import { hash } from 'node:crypto'
 import { minute } from '@orbitkv/base'
-import { type Change, copyValue, engineErrors, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import type { Lane, WriteResult } from './messages.ts'
 
-const laneKeyspace = 294
+const laneKeyspace = keyspaceTable.kv.lanes
 const formatVersion = 1
 const keyBytes = 16
 const headerBytes = 9

@@ -1,12 +1,13 @@
 /** The requests and replies of the key-value service. All are plain data, since they cross threads and nodes. */
 
 import { MiB } from '@orbitkv/base'
+import { keyspaceTable } from '@orbitkv/engine'
 import type { PlainError } from '@orbitkv/routing'
 import type { Position } from './position.ts'
 
 export const serviceName = 'kv'
 /** Shared with Redis database 0 and the embedded API. */
-export const dataKeyspace = 0
+export const dataKeyspace = keyspaceTable.store.data
 /** A reply ends with the entry that takes it past this size. */
 export const replyBytesMax = 4 * MiB
 

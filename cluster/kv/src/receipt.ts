@@ -5,13 +5,13 @@
  */
 
 import { createHash, hash } from 'node:crypto'
-import { type Change, copyValue, engineErrors, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
 import { slotOf } from '@orbitkv/routing'
 import type { Owner } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import type { Idempotency, Write, WriteResult } from './messages.ts'
 
-export const receiptKeyspace = 288
+export const receiptKeyspace = keyspaceTable.kv.receipts
 const formatVersion = 1
 const keyBytes = 18
 const offsets = { fingerprint: 1, revision: 9, deleted: 17, failedCondition: 21, end: 25 } as const

@@ -1,12 +1,12 @@
 /** Stores what each access token grants, under the token's digest. Spec: docs/formats/kv-tokens-v1.md */
 
-import { copyValue, deleteChange, engineErrors, putChange } from '@orbitkv/engine'
+import { copyValue, deleteChange, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
 import { slotCount } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
 import type { TokenRequest } from './messages.ts'
 import { append } from './writes.ts'
 
-export const tokenKeyspace = 295
+export const tokenKeyspace = keyspaceTable.kv.tokens
 const formatVersion = 1
 
 export interface StoredGrant {

@@ -5,7 +5,7 @@
  * that it includes. It is then a state that a crash could have left, and ordinary recovery completes it. No clocks are used.
  */
 
-import { type CommittedBatch, copyKey, copyValue } from '@orbitkv/engine'
+import { type CommittedBatch, copyKey, copyValue, keyspaceTable } from '@orbitkv/engine'
 import { type Ownership, ownershipKeyspace } from '@orbitkv/shard'
 import { dependencyOf } from '@orbitkv/transactions'
 
@@ -25,7 +25,7 @@ export interface ShardTail {
 }
 
 /** Keyspaces below this one hold no transaction records, so their values need not be copied. */
-const systemKeyspaceMin = 288
+const systemKeyspaceMin = keyspaceTable.transactions.prepared
 
 /** Collects the needs of one shard from its batches, in log order. */
 export class NeedScanner {

@@ -5,11 +5,19 @@
  * record has never been part of a split.
  */
 
-import { type Change, copyValue, deleteRangeChange, engineErrors, type Keyspace, putChange } from '@orbitkv/engine'
+import {
+  type Change,
+  copyValue,
+  deleteRangeChange,
+  engineErrors,
+  type Keyspace,
+  keyspaceTable,
+  putChange,
+} from '@orbitkv/engine'
 import type { SlotRange } from '@orbitkv/routing'
 import type { Owner } from '@orbitkv/store'
 
-export const ownershipKeyspace = 292
+export const ownershipKeyspace = keyspaceTable.shard.ownership
 const version = 1
 const noKey = new Uint8Array(0)
 

@@ -1,13 +1,22 @@
 /** The stored records of two-phase commit. Spec: docs/formats/transactions-v1.md */
 
-import { type At, type Change, copyKey, copyValue, deleteChange, engineErrors, putChange } from '@orbitkv/engine'
+import {
+  type At,
+  type Change,
+  copyKey,
+  copyValue,
+  deleteChange,
+  engineErrors,
+  keyspaceTable,
+  putChange,
+} from '@orbitkv/engine'
 import type { ShardOwner, Store } from '@orbitkv/store'
 import { decode, encode } from '@orbitkv/transport'
 import type { Prepare } from './protocol.ts'
 
-export const preparedKeyspace = 289
-const decisionKeyspace = 290
-const dependencyKeyspace = 291
+export const preparedKeyspace = keyspaceTable.transactions.prepared
+const decisionKeyspace = keyspaceTable.transactions.decisions
+const dependencyKeyspace = keyspaceTable.transactions.dependencies
 const version = 1
 const chunkIndexBytes = 4
 

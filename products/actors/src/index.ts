@@ -10,3 +10,4 @@ export { ActorGateway, type GatewayCallOptions, type SenderOptions } from './gat
 export { Registry } from './registry.ts'
 export type { ActorObserver } from './runtime/environment.ts'
 export { type ActorService, type ActorServiceOptions, actorService, type TraceCall } from './runtime/service.ts'
+export { describeKeyspace } from './storage/keys.ts'

@@ -7,6 +7,7 @@ export { type EmbeddedOptions, type EmbeddedOrders, openOrders } from './embedde
 export * from './encoded/index.ts'
 export { ordersErrors } from './errors.ts'
 export { type ArgumentKind, assertFields, assertTypeOf, fieldsOf, isReturned } from './fields.ts'
+export { describeKeyspace } from './instruments.ts'
 export { Orders, type ReadOptions, type StreamOptions } from './orders.ts'
 export type { ConnectOrdersOptions, RemoteOrders } from './remote-types.ts'
 export { type InstrumentRules, parseRuleSet, problemOf, type RuleSet, ruleNames } from './rules.ts'

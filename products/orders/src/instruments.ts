@@ -1,9 +1,10 @@
 /** The instruments of a shard: their stored records and settings, joined with the configured rules. */
 
-import type { HistoryStart } from '@orbitkv/engine'
+import { copyValue, type HistoryStart } from '@orbitkv/engine'
 import { formatUnits, type WriteBatch } from '@orbitkv/records'
 import { slotOf } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
+import type { KeyspaceDescription, Owner } from '@orbitkv/store'
 import { ordersErrors } from './errors.ts'
 import { KeptIndex } from './index/kept-index.ts'
 import { firstSequenceIn } from './numbering.ts'
@@ -293,7 +294,7 @@ export class Instruments {
   }
 
   #create(record: Buffer): Instrument {
-    const name = record.toString('latin1', offsets.name, counterOffsets.sequence).replace(/\0+$/, '')
+    const name = nameIn(record)
     const firstScales = {
       priceScale: record.readUInt16LE(offsets.priceScale),
       quantityScale: record.readUInt16LE(offsets.quantityScale),
@@ -318,4 +319,19 @@ export class Instruments {
   #rulesOf(name: string): InstrumentRules | undefined {
     return this.#rules.has(name) ? this.#rules.get(name) : this.#rules.get('*')
   }
+}
+
+/** Every key starts with the key of its instrument's record. */
+export function describeKeyspace(_keyspace: number, owner: Owner): KeyspaceDescription {
+  return {
+    kind: 'orders',
+    nameOf(key) {
+      const record = owner.get(keyspaces.instruments, key, 0, 4)
+      return [`orders:${record === undefined ? '' : nameIn(Buffer.from(copyValue(record)))}`, '']
+    },
+  }
+}
+
+function nameIn(record: Buffer): string {
+  return record.toString('latin1', offsets.name, counterOffsets.sequence).replace(/\0+$/, '')
 }

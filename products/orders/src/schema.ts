@@ -4,19 +4,11 @@
  * Invariant: every key starts with the instrument's number, big-endian, whose upper half is the instrument's slot.
  */
 
+import { keyspaceTable } from '@orbitkv/engine'
 import type { WriteBatch } from '@orbitkv/records'
 
 export const formatVersion = 2
-export const keyspaces = {
-  instruments: 386,
-  pagesV1: 387,
-  outbox: 388,
-  receipts: 389,
-  events: 390,
-  checkpoints: 391,
-  index: 392,
-  settings: 393,
-}
+export const keyspaces: Record<keyof typeof keyspaceTable.orders, number> = keyspaceTable.orders
 export const u48Max = 2 ** 48 - 1
 
 /** The fields of a store's record that this package reads. */

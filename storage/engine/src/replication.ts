@@ -1,14 +1,15 @@
 /** The part of a log that replication uses: shipping batches, epochs and snapshots. */
 
 import type { Batch, Change } from './contract.ts'
+import { keyspaceTable } from './keyspace-table.ts'
 
 /**
  * The keyspace that records where each epoch (leader term) starts. As ordinary records, these entries are truncated,
  * compacted and copied along with the data. Spec: docs/formats/replica-v1.md
  */
-export const epochKeyspace = 5
+export const epochKeyspace = keyspaceTable.store.epochs
 /** The keyspace that records the revision up to which history has been compacted, and the histories (histories.ts). */
-export const historyKeyspace = 4
+export const historyKeyspace = keyspaceTable.store.history
 
 /**
  * Whether puts in this keyspace may use the disk space reserved for deletes. Elections and history compaction write to

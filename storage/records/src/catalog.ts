@@ -1,13 +1,13 @@
 /** The catalog: the stored definitions of a store's tables. A definition may be extended, but not otherwise changed. */
 
-import { type Change, copyValue, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, keyspaceTable, putChange } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import type { TableDefinition } from './definition.ts'
 import { recordsErrors } from './errors.ts'
 import { EnumField } from './fields.ts'
 
-export const catalogKeyspace = 384
-export const recordKeyspace = 385
+export const catalogKeyspace = keyspaceTable.records.catalog
+export const recordKeyspace = keyspaceTable.records.records
 const formatVersion = 1
 
 interface Entry {

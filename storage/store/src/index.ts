@@ -6,6 +6,7 @@ export { type StoreConfig, storeConfig } from './config.ts'
 export { dataBytesOf } from './data-bytes.ts'
 export { storeErrors } from './errors.ts'
 export type { Holder, PinStats } from './history.ts'
+export { directoryEntries } from './keyspaces/directory.ts'
 export type {
   IndexOptions,
   IndexRange,
@@ -26,7 +27,14 @@ export type {
   TypedKeyspace,
   TypedRange,
 } from './keyspaces/types.ts'
-export { defaultKeyspace, isCollectionKeyspace, namedKeyspaceMin } from './keyspaces.ts'
+export {
+  type DescribeKeyspace,
+  defaultKeyspace,
+  describeKeyspace,
+  isCollectionKeyspace,
+  type KeyspaceDescription,
+  namedKeyspaceMin,
+} from './keyspaces.ts'
 export type * from './leases/types.ts'
 export type * from './replication/types.ts'
 export { EngineStore, type EngineStoreOptions } from './store.ts'

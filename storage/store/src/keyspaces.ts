@@ -1,21 +1,41 @@
-/** The reserved keyspace ids. Services and named keyspaces use higher ones. */
+/** The store's own keyspaces, and the way in which any owner describes a keyspace to `orbit disk`. */
+
+import { type Keyspace, keyspaceTable, type RecordView } from '@orbitkv/engine'
+import type { Owner } from './types.ts'
+
+export { historyKeyspace, namedKeyspaceMin } from '@orbitkv/engine'
 
 /** Raw keys of the embedded API and of the Redis server. */
-export const defaultKeyspace = 0
+export const defaultKeyspace = keyspaceTable.store.data
 /** The expiry index (expiry-index.ts). */
-export const expiryKeyspace = 1
+export const expiryKeyspace = keyspaceTable.store.expiry
 /** Leases, and the keys attached to them (leases/lease-records.ts). */
-export const leaseKeyspace = 2
-export const leasedKeyspace = 3
-/** Holds the revision of the last `compactTo`, under the empty key (history.ts), and the clock skew (clock-skew.ts). */
-export { historyKeyspace } from '@orbitkv/engine'
-// Keyspace 5 holds the history of leadership epochs (`epochKeyspace` in @orbitkv/engine).
+export const leaseKeyspace = keyspaceTable.store.leases
+export const leasedKeyspace = keyspaceTable.store.leased
 /** The directory of named keyspaces and indexes (keyspaces/directory.ts). */
-export const directoryKeyspace = 16
+export const directoryKeyspace = keyspaceTable.store.directory
 /** Whether a keyspace holds the store's own bookkeeping. */
 export const isInternalKeyspace = (id: number): boolean => id >= 1 && id <= 31
 /** Whether a keyspace holds elements of Redis collections. */
 export const isCollectionKeyspace = (id: number): boolean => id >= 32 && id <= 159
-// Ids that services use: etcd 160-163, cluster 288-295, actors 352-366, record tables 384-385, orders 386-393.
-/** The lowest id of a named keyspace or index. */
-export const namedKeyspaceMin = 1024
+
+/**
+ * A record is named as the access rules see it, so one prefix selects every kind of data. Names have one character for
+ * each byte.
+ */
+export interface KeyspaceDescription {
+  readonly kind: string
+  /** Present if the name of a record is this text followed by its key. */
+  readonly root?: string
+  /** Otherwise it returns the name of a record, and the part of it that is never split. Bookkeeping has neither. */
+  readonly nameOf?: (key: Buffer) => readonly [root: string, rest: string]
+  /** Counts the records of another keyspace that belong to this one, and the bytes of their keys and values. */
+  readonly elementsOf?: (record: RecordView) => { readonly count: number; readonly bytes: number } | undefined
+}
+
+/** Returns undefined for a keyspace that holds only bookkeeping. */
+export type DescribeKeyspace = (keyspace: Keyspace, owner: Owner) => KeyspaceDescription | undefined
+
+export function describeKeyspace(keyspace: Keyspace): KeyspaceDescription | undefined {
+  return keyspace === expiryKeyspace ? { kind: 'expiry' } : undefined
+}

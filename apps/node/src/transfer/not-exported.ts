@@ -3,22 +3,16 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { hasCode } from '@orbitkv/base'
-import { decodeText } from '@orbitkv/bytes'
-import { copyValue } from '@orbitkv/engine'
+import { keyspaceTable } from '@orbitkv/engine'
 import { manifestName } from '@orbitkv/log/layout'
+import { directoryEntries } from '@orbitkv/store'
 import { counted } from '../text.ts'
 import { FolderTarget } from './targets/folder.ts'
 import { ShardedTarget } from './targets/sharded.ts'
 import type { Target } from './targets/target.ts'
 
-/**
- * The keyspace that lists the named keyspaces, and those of Redis databases 1 to 15. See docs/formats/keyspaces-v1.md
- * and redis-collections-v2.md.
- */
-const directoryKeyspace = 16
-const otherDatabaseKeyspaces = Array.from({ length: 15 }, (_, i) => 65 + i)
-/** The keyspaces of actor states and of order instruments. See docs/formats/actors-v1.md and orders-v1.md. */
-const serviceKeyspaces = { actors: 352, orders: 386 }
+const { otherKeys: otherDatabaseKeyspaces } = keyspaceTable.redis
+const serviceKeyspaces = { actors: keyspaceTable.actors.states, orders: keyspaceTable.orders.instruments }
 
 export async function notExported(target: Target): Promise<string[]> {
   const shards =
@@ -50,15 +44,13 @@ function inDirectory(path: string, shards: readonly FolderTarget[]): string[] {
   const parts = new Set<string>()
   let otherKeys = 0
   for (const { store } of shards) {
-    for (const keyspace of otherDatabaseKeyspaces) otherKeys += store.owner.count(keyspace)
+    for (let keyspace: number = otherDatabaseKeyspaces.first; keyspace <= otherDatabaseKeyspaces.last; keyspace++) {
+      otherKeys += store.owner.count(keyspace)
+    }
     for (const [name, keyspace] of Object.entries(serviceKeyspaces)) {
       if (store.owner.count(keyspace) > 0) parts.add(`the ${name} data`)
     }
-    for (const record of store.owner.range(directoryKeyspace, {})) {
-      const { name, keyCodec } = JSON.parse(decodeText(copyValue(record))) as { name: string; keyCodec?: string }
-      // Skip the records of secondary indexes, which have no key codec.
-      if (keyCodec !== undefined) parts.add(`the keyspace ${name}`)
-    }
+    for (const entry of directoryEntries(store.owner)) if ('keyCodec' in entry) parts.add(`the keyspace ${entry.name}`)
   }
   if (otherKeys > 0) parts.add(`${counted(otherKeys, 'key')} in other Redis databases`)
   for (const name of readdirSync(path)) {

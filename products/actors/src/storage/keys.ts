@@ -7,28 +7,18 @@
  * copies both whole, and sweep.ts then removes the stale entries. An entry is valid only while its record exists.
  */
 
+import { keyspaceTable } from '@orbitkv/engine'
 import { slotOf } from '@orbitkv/routing'
+import type { KeyspaceDescription } from '@orbitkv/store'
 import type { ActorName } from '../protocol.ts'
 
-export const keyspaces = {
-  states: 352,
-  keys: 353,
-  timers: 354,
-  outbox: 355,
-  inbox: 356,
-  receipts: 357,
-  events: 358,
-  deadLetters: 359,
-  connections: 362,
-  runs: 363,
-  steps: 364,
-  observations: 365,
-  signals: 366,
-} as const
+const { directory, due, ...bySlot } = keyspaceTable.actors
+/** The keyspaces whose keys start with a slot. */
+export const keyspaces = bySlot
 /** The index of actors. It has the key `type 00 id` for every actor that has a stored state. */
-export const directoryKeyspace = 360
+export const directoryKeyspace = directory
 /** The index of timers by due time. It has the key `u64 time | timer key` for every timer. */
-export const dueKeyspace = 361
+export const dueKeyspace = due
 
 /**
  * The first byte of a timer key's suffix, for a reminder, a channel of messages to one receiver, an erasure or a run.
@@ -115,6 +105,17 @@ export function dueKeyOf(dueAt: number, timerKey: Buffer): Buffer {
 
 export function parseDueKey(key: Buffer): { dueAt: number; timerKey: Buffer } {
   return { dueAt: Number(key.readBigUInt64BE(0)), timerKey: key.subarray(u64Bytes) }
+}
+
+export function describeKeyspace(keyspace: number): KeyspaceDescription {
+  const typeStart = keyspace === directoryKeyspace ? 0 : slotBytes + (keyspace === dueKeyspace ? u64Bytes : 0)
+  return {
+    kind: 'actors',
+    nameOf(key) {
+      const [type, id = ''] = key.toString('latin1', typeStart).split('\0')
+      return [`actor:${type}:`, id]
+    },
+  }
 }
 
 function u64(value: number): Buffer {

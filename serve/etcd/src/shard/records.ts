@@ -7,21 +7,22 @@ import {
   type At,
   type Change,
   deleteChange,
+  keyspaceTable,
   putChange,
   type Range,
   type RecordView,
   userKeyBytesMax,
 } from '@orbitkv/engine'
-import type { Owner, ShardOwner } from '@orbitkv/store'
+import type { KeyspaceDescription, Owner, ShardOwner } from '@orbitkv/store'
 import { isUnbounded, type KeyRange, noBytes, prefixRange } from '../key-range.ts'
 import type { KeyValue } from '../wire/kv.ts'
 
 export const formatVersion = 1
-export const kvKeyspace = 160
-const leaseKeyspace = 161
-const leaseIndexKeyspace = 162
-const documentKeyspace = 163
-const tokenKeyspace = 164
+export const kvKeyspace = keyspaceTable.etcd.keys
+const leaseKeyspace = keyspaceTable.etcd.leases
+const leaseIndexKeyspace = keyspaceTable.etcd.leased
+const documentKeyspace = keyspaceTable.etcd.documents
+const tokenKeyspace = keyspaceTable.etcd.tokens
 
 /** Layout of a stored value: 0 f64 create revision | 8 f64 mod revision | 16 f64 version | 24 i64 lease | 32.. value */
 const headerBytes = 32
@@ -138,4 +139,8 @@ function copy({ bytes }: RecordView, start: number, length: number): Buffer {
   const copied = Buffer.allocUnsafe(length)
   copied.set(bytes.subarray(start, start + length))
   return copied
+}
+
+export function describeKeyspace(keyspace: number): KeyspaceDescription | undefined {
+  return keyspace === kvKeyspace ? { kind: 'etcd', root: '' } : undefined
 }

@@ -7,28 +7,28 @@
  */
 
 import { assert } from '@orbitkv/base'
-import type { Keyspace } from '@orbitkv/engine'
+import { type Keyspace, keyspaceTable } from '@orbitkv/engine'
 
 /** Collection elements (fields, members and items), grouped by their collection's generation. */
-export const elementKeyspace = 32
+export const elementKeyspace = keyspaceTable.redis.elements
 /**
  * Holds the GC markers, each of which schedules a collection's elements for deletion at a given time (gc-markers.ts).
  */
-export const markerKeyspace = 33
+export const markerKeyspace = keyspaceTable.redis.markers
 /** Holds the generation high-water mark as decimal text, under the empty key. */
-export const generationKeyspace = 34
+export const generationKeyspace = keyspaceTable.redis.generation
 /** Holds the storage index of each database, one byte each, under the empty key (databases.ts). */
-export const databasesKeyspace = 35
+export const databasesKeyspace = keyspaceTable.redis.databases
 
 /** The number of databases, which is Redis's default. */
 export const databaseCount = 16
 
-/** Maps each keyspace of database 0 to the base number for the other databases. Storage index n uses base + n. */
-const firstOfOthers: ReadonlyMap<Keyspace, Keyspace> = new Map([
-  [0, 64],
-  [elementKeyspace, 80],
-  [markerKeyspace, 96],
-  [generationKeyspace, 112],
+/** Maps each keyspace of database 0 to its counterpart at storage index 1. Those of the other databases follow it. */
+const firstOfOthers: ReadonlyMap<Keyspace, Keyspace> = new Map<Keyspace, Keyspace>([
+  [0, keyspaceTable.redis.otherKeys.first],
+  [elementKeyspace, keyspaceTable.redis.otherElements.first],
+  [markerKeyspace, keyspaceTable.redis.otherMarkers.first],
+  [generationKeyspace, keyspaceTable.redis.otherGenerations.first],
 ])
 
 /** Translates a keyspace of database 0 to its counterpart at storage index `storageIndex`. */
@@ -37,7 +37,7 @@ export function keyspaceAt(storageIndex: number, keyspace: Keyspace): Keyspace {
   const first = firstOfOthers.get(keyspace)
   assert(first !== undefined, 'the keyspace belongs to a database')
   assert(storageIndex < databaseCount, 'the storage index is in range')
-  return first + storageIndex
+  return first + storageIndex - 1
 }
 
 /**
@@ -46,7 +46,7 @@ export function keyspaceAt(storageIndex: number, keyspace: Keyspace): Keyspace {
  */
 export function storageIndexOfKeys(keyspace: Keyspace): number | undefined {
   if (keyspace === 0) return 0
-  const storageIndex = keyspace - (firstOfOthers.get(0) as Keyspace)
+  const storageIndex = keyspace - keyspaceTable.redis.otherKeys.first + 1
   return storageIndex > 0 && storageIndex < databaseCount ? storageIndex : undefined
 }
 
@@ -54,7 +54,7 @@ export function storageIndexOfKeys(keyspace: Keyspace): number | undefined {
 export const placeOfKeys = storageIndexOfKeys
 
 /** The keyspace that Redis keys share with the embedded API. */
-export const redisKeyspace = 0
+export const redisKeyspace = keyspaceTable.store.data
 
 /** The record tag of a string value. collection.ts defines the other tags. */
 export const stringTag = 0

@@ -206,7 +206,7 @@ export class Databases {
   }
 }
 
-function readSwapMap(owner: Owner): number[] {
+export function readSwapMap(owner: Owner): number[] {
   const record = owner.get(databasesKeyspace, swapMapKey, 0, 0)
   return record === undefined
     ? Array.from({ length: databaseCount }, (_, storageIndex) => storageIndex)

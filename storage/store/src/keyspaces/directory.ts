@@ -11,6 +11,7 @@ import { decodeTuple, encodeTuple, jsonOf } from '@orbitkv/codecs'
 import { type At, type Change, type Engine, type Keyspace, putChange, type RecordView } from '@orbitkv/engine'
 import { directoryKeyspace, namedKeyspaceMin } from '../keyspaces.ts'
 import { toBytes } from '../reader.ts'
+import type { Owner } from '../types.ts'
 
 export interface KeyspaceRecord {
   readonly id: Keyspace
@@ -76,6 +77,14 @@ export function readDirectory(engine: Engine, at: At): Directory {
     else if ((stored as IndexRecord).isDropped !== true) indexes.push({ ...(stored as IndexRecord), id })
   }
   return { keyspaces, indexes, nextId, damage }
+}
+
+/** Lists the stored keyspaces and indexes. It includes dropped indexes, whose entries may still await deletion. */
+export function directoryEntries(owner: Owner): (KeyspaceRecord | IndexRecord)[] {
+  return Array.from(owner.range(directoryKeyspace, {}), ({ bytes, keyStart, keyBytes, valueStart, valueBytes }) => ({
+    ...codec.decode(bytes, valueStart, valueBytes),
+    id: decodeTuple(bytes, keyStart, keyBytes)[1] as Keyspace,
+  }))
 }
 
 /** The total number of writes to the directory, for detecting changes. */

@@ -9,11 +9,11 @@
 import { bytesOf, textOf } from '@orbitkv/access'
 import { Random } from '@orbitkv/base'
 import { prefixEnd } from '@orbitkv/bytes'
-import { copyKey, type Range, type RecordView } from '@orbitkv/engine'
+import { copyKey, fixedKeyspaces, type KeyspaceOwner, type Range, type RecordView } from '@orbitkv/engine'
+import { describeNamedKeyspaces } from '@orbitkv/kv'
 import { routingErrors } from '@orbitkv/routing'
 import { loadAndRun, Pacer, type Shard } from '@orbitkv/shard'
-import { namedKeyspaceMin } from '@orbitkv/store'
-import { bytesOfElements, bytesOfRecord, fixedSource, namedSources, type Source } from './sources.ts'
+import { type DescribeKeyspace, defaultKeyspace, type KeyspaceDescription, namedKeyspaceMin } from '@orbitkv/store'
 
 export interface SurveyRequest {
   /** One character per byte, like every name here. */
@@ -38,6 +38,10 @@ export interface SurveyReply {
   readonly diskBytes: number
 }
 
+interface Source extends KeyspaceDescription {
+  readonly keyspace: number
+}
+
 interface Reading {
   readonly key: string
   /** Undefined if the record is outside the requested prefix. */
@@ -46,7 +50,17 @@ interface Reading {
   readonly elementBytes: number
 }
 
+/** The owners that describe their keyspaces. Each is loaded only if it has records, since it may be disabled. */
+const owners: Partial<Record<KeyspaceOwner, () => Promise<{ describeKeyspace: DescribeKeyspace }>>> = {
+  store: () => import('@orbitkv/store'),
+  redis: () => import('@orbitkv/redis'),
+  etcd: () => import('@orbitkv/etcd'),
+  actors: () => import('@orbitkv/actors'),
+  orders: () => import('@orbitkv/orders'),
+}
+
 export const surveyMsMax = 4000
+const recordOverheadBytes = 32
 const pageRecords = 16
 const sliceMs = 1
 /** A smaller difference between the collections' headers and their elements is the error of the estimates. */
@@ -103,17 +117,25 @@ export class Survey {
 
   async #sources(): Promise<{ source: Source; count: number }[]> {
     const { owner } = this.#shard.store
-    const named = await this.#step(() => namedSources(owner))
+    const named = await this.#step(() => describeNamedKeyspaces(owner))
     const found: { source: Source; count: number }[] = []
-    for (let index = 0; index < namedKeyspaceMin + named.length; index++) {
-      const typed: Source | undefined = named[index - namedKeyspaceMin]
-      const count = await this.#step(() => owner.count(typed?.keyspace ?? index))
-      if (count > 0) found.push({ source: typed ?? (await this.#step(() => fixedSource(owner, index))), count })
+    for (const keyspace of new Set([...Array(namedKeyspaceMin).keys(), ...named.keys()])) {
+      const count = await this.#step(() => owner.count(keyspace))
+      if (count === 0) continue
+      const description = named.get(keyspace) ?? (await this.#describe(keyspace))
+      found.push({ source: { keyspace, kind: 'internal', ...description }, count })
     }
     const { prefix } = this.#request
     return found.filter(({ source: { root, nameOf } }) =>
       root === undefined ? nameOf !== undefined || prefix === '' : root.startsWith(prefix) || prefix.startsWith(root),
     )
+  }
+
+  async #describe(keyspace: number): Promise<KeyspaceDescription | undefined> {
+    // Only Redis knows the collections among the raw keys, and which database those keys are after a SWAPDB.
+    const name = keyspace === defaultKeyspace ? 'redis' : fixedKeyspaces.get(keyspace)?.owner
+    const describer = name && (await owners[name]?.())
+    return this.#step(() => describer?.describeKeyspace(keyspace, this.#shard.store.owner))
   }
 
   /** Returns the keys that it has read, or undefined if those were all. */
@@ -163,10 +185,15 @@ export class Survey {
       if (sample && !walked.has(sample.key)) this.#add(source, sample, count / samples.length)
   }
 
-  #read({ root, nameOf }: Source, record: RecordView): Reading {
+  #read({ root, nameOf, elementsOf }: Source, record: RecordView): Reading {
     const key = Buffer.from(copyKey(record))
     // The sizes come first, since `nameOf` may read another record into the same view.
-    const reading = { key: textOf(key), bytes: bytesOfRecord(record), elementBytes: bytesOfElements(record) }
+    const elements = elementsOf?.(record)
+    const reading = {
+      key: textOf(key),
+      bytes: recordOverheadBytes + record.keyBytes + record.valueBytes,
+      elementBytes: elements === undefined ? 0 : recordOverheadBytes * elements.count + elements.bytes,
+    }
     const [head, rest] = nameOf?.(key) ?? (root === undefined ? ['', ''] : [root, reading.key])
     return { ...reading, group: groupOf(head, rest, this.#request.prefix) }
   }
