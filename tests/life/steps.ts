@@ -9,7 +9,7 @@ import {
   drainNode,
   removeNode,
   requestSplit,
-  shardsOn,
+  shardsLeftOn,
   verifyCluster,
 } from '@orbitkv/cluster'
 import type { Machine } from '@orbitkv/simulation'
@@ -73,7 +73,7 @@ async function remove(life: Life): Promise<void> {
     await checkCoordinator(client)
     const drains = client.isLive(name) && client.metadata.get('nodes', name)?.state !== 'removed'
     if (drains) await drainNode(client, name)
-    for (let polls = 0; drains && shardsOn(client, name).length > 0; polls++) {
+    for (let polls = 0; drains && (await shardsLeftOn(client, name)).length > 0; polls++) {
       if (polls === 200) throw new Violation('no way back', `${name} is never drained`)
       await life.clock.sleep(250)
       await client.metadata.refresh()

@@ -4,7 +4,7 @@ export { defaultShardCount, place } from '@orbitkv/placement'
 export { checkCoordinator } from './admin/conditions.ts'
 export type { NewSource } from './admin/copies.ts'
 export type { ForcedPlan, LostShard } from './admin/forced.ts'
-export { drainNode, removeNode, shardsOn, undrainNode } from './admin/nodes.ts'
+export { drainNode, removeNode, shardsLeftOn, shardsOn, undrainNode } from './admin/nodes.ts'
 export { recoverCluster, type ShardRecovery } from './admin/recover.ts'
 export { resetShardTime } from './admin/reset-time.ts'
 export {

@@ -38,6 +38,8 @@ export function isServing(shard: number, { ranges }: SlotMapData): boolean {
 
 /** Applies the splits that have been published. Returns the same map if there are none. */
 export function followSplits({ slots, seed }: ClusterRecord, reports: Reports): SlotMapData {
+  // A promotion may have ended while the caller gathered the reports.
+  if (seed === undefined) return slots
   const { firstSlots } = seed as StandbySeed
   for (const [child, first] of [...firstSlots].sort((a, b) => a[1] - b[1])) {
     const parent = slots.ranges.find((range) => range.first < first && first <= range.last)

@@ -2,7 +2,8 @@
 
 import type { NodeRecord } from '@orbitkv/coordination'
 import { isQuorum, nodeOf, votersOf } from '@orbitkv/replication'
-import { type ClusterClient, voterNodes } from '../client.ts'
+import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
+import type { NodeDescription } from '../description.ts'
 import { clusterErrors } from '../errors.ts'
 
 /** Throws `cluster.too_few_nodes` if its replicas would have nowhere to go. */
@@ -36,6 +37,18 @@ export async function removeNode(client: ClusterClient, node: string): Promise<v
 export function shardsOn(client: ClusterClient, node: string): number[] {
   return [...client.metadata.all('shards')].flatMap(([id, record]) =>
     voterNodes(record).includes(node) ? Number(id) : [],
+  )
+}
+
+/**
+ * The shards for which a drain has yet to wait. A standby's shards have no records, so its node is asked instead. It
+ * deletes each copy once other nodes have the data.
+ */
+export async function shardsLeftOn(client: ClusterClient, node: string): Promise<number[]> {
+  if (!isStandby(client.config) || !client.isLive(node)) return shardsOn(client, node)
+  return client.call<NodeDescription>(node, 'describe').then(
+    ({ replicas }) => [...replicas].flatMap(([shard, { head }]) => (head.epoch > 0 ? shard : [])),
+    () => [...client.plan.keys()],
   )
 }
 

@@ -8,6 +8,7 @@ import {
   clusterStatus,
   drainNode,
   removeNode,
+  shardsLeftOn,
   shardsOn,
   undrainNode,
   verifyCluster,
@@ -170,7 +171,7 @@ async function moveReplicas(
 ): Promise<number> {
   await drainNode(client, node)
   const deadlineMs = clock.monotonic() + (args.number('wait') ?? hour)
-  let left = shardsOn(client, node)
+  let left = await shardsLeftOn(client, node)
   const total = left.length
   const progress = new Progress({ surface, clock, label: `draining ${node}`, unit: 'replicas', total })
   try {
@@ -179,7 +180,7 @@ async function moveReplicas(
         throw nodeErrors.still_moving({ node, shards: left.map(shardName).join(', ') })
       await clock.sleep(pollMs)
       const { shards } = await clusterStatus(client)
-      left = shardsOn(client, node)
+      left = await shardsLeftOn(client, node)
       const copying = shards.filter(({ id }) => left.includes(id)).flatMap(({ replicas }) => replicas)
       const moved = total - left.length
       progress.update(

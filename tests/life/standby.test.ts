@@ -1,0 +1,49 @@
+/** Sequences on a standby region that random lives seldom meet. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { drainNode, shardsLeftOn } from '@orbitkv/cluster'
+import { promoteRegion } from '@orbitkv/regions'
+import { SimulatedCluster } from '@orbitkv/simulation'
+import { Life } from './life.ts'
+import { startStandby } from './regions.ts'
+import { settle } from './settle.ts'
+import type { Site } from './site.ts'
+import { keys } from './workloads/keys.ts'
+
+async function withStandby(scenario: (life: Life, standby: Site) => Promise<void>): Promise<void> {
+  const world = new SimulatedCluster({ seed: 1, services: [], nodes: 0 })
+  const life = new Life(world, [await keys(world)])
+  await world.run(async () => {
+    await settle(life)
+    await life.clients.write(8)
+    await scenario(life, await startStandby(life))
+    life.check()
+  })
+}
+
+test('a drain waits until other nodes have the copies', () =>
+  withStandby(async (life, standby) => {
+    const client = standby.connect()
+    const added = standby.addMachine()!
+    for (const machine of life.primary.machines) standby.cluster.block(machine, added)
+    await life.until(() => client.metadata.refresh().then(() => client.isLive(added.name)))
+    const [{ name }] = standby.machines
+    await drainNode(client, name)
+    await life.clock.sleep(2000)
+    assert.notDeepEqual(await shardsLeftOn(client, name), [])
+    standby.cluster.heal()
+    assert.ok(await life.until(async () => (await shardsLeftOn(client, name)).length === 0))
+  }))
+
+test('a promotion may overtake the round of a node that is cut off', () =>
+  withStandby(async (life, standby) => {
+    for (const machine of life.primary.machines) {
+      machine.crash('keep-all')
+      life.primary.switchOff(machine)
+    }
+    standby.cluster.isolate(standby.machines[0])
+    await life.clock.sleep(100)
+    assert.equal((await promoteRegion(standby.connect())).role, 'primary')
+    await life.clock.sleep(3000)
+  }))
