@@ -47,6 +47,11 @@ export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> =
   'coordinator-takes-no-lock': [['transactions/src/coordinator.ts', 'locks.acquire(part.slots)', 'locks.acquire([])']],
 }
 
+/** Breaks that the Redis workload must catch. */
+export const brokenRedisRules: Readonly<Record<string, readonly Edit[]>> = {
+  'redis-ignores-locks': [['workers/lock-waits.ts', 'locks.isEmpty', 'true']],
+}
+
 /**
  * Breaks of rules 7, 9 and 10 and of the relay, each with the recovery drill that must catch it. Each edit replaces an
  * expression, so that one process can switch between them.
@@ -194,7 +199,7 @@ export function prepareGuards(
 
 /** Call before the cluster's code is imported. */
 export function breakRule(name: string): void {
-  const rules = { ...brokenRules, ...brokenTransactionRules }
+  const rules = { ...brokenRules, ...brokenTransactionRules, ...brokenRedisRules }
   const edits = rules[name]
   assert.ok(edits, `--break must be one of ${Object.keys(rules).join(', ')}`)
   applyOnLoad(edits)

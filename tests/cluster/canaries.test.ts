@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { brokenRules, brokenTransactionRules } from './broken-rules.ts'
+import { brokenRedisRules, brokenRules, brokenTransactionRules } from './broken-rules.ts'
 import { simulate } from './simulate-process.ts'
 
 const lostCommit = /the leader of epoch \d+ lacks committed position/
@@ -25,9 +25,10 @@ const canaries: Readonly<Record<string, readonly [drillOrSeed: string | number, 
   'participant-takes-no-lock': [1, unlockedPart],
   'new-leader-forgets-locks': [1, unlockedPart],
   'coordinator-takes-no-lock': [2, /the accounts do not add up|a scan shows half a transfer/],
+  'redis-ignores-locks': [3, /the history is not serializable/],
 }
 
-for (const rule of Object.keys({ ...brokenRules, ...brokenTransactionRules })) {
+for (const rule of Object.keys({ ...brokenRules, ...brokenTransactionRules, ...brokenRedisRules })) {
   test(`canary: ${rule} is caught`, () => {
     const [where, violated] = canaries[rule]
     const selection =
@@ -35,6 +36,7 @@ for (const rule of Object.keys({ ...brokenRules, ...brokenTransactionRules })) {
     const output = simulate(
       ...selection,
       ...(rule in brokenTransactionRules ? ['--transactions'] : []),
+      ...(rule in brokenRedisRules ? ['--redis'] : []),
       '--break',
       rule,
     )
