@@ -151,7 +151,6 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       return await loadAndRun(shard, () => {
         if (shard.store.owner.mayMiss) this.load(request)
         const result = this.#run(request, call)
-        Loads.beforeEffect()
         unlock()
         return result
       })
@@ -295,8 +294,6 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     const { leases } = this.#shard.store
     const { id, action } = request
     if (action === 'revoke' && this.#shard.store.owner.mayMiss) this.#leasedKeys(id)
-    // The store changes a lease in memory before it writes.
-    if (action !== 'keys') Loads.beforeEffect()
     switch (request.action) {
       case 'grant':
         return leases.ttl(id) === request.ttl ? id : leases.grant(request.ttl, { id })

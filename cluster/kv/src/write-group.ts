@@ -30,8 +30,7 @@ export function applyWriteGroup(
       for (const [index, result] of planned.results) results.set(index, result)
       changes.push(...planned.changes)
     } catch (error) {
-      // If the error was a miss, this rethrows it, so that the request loads and runs again instead of failing.
-      Loads.beforeEffect()
+      Loads.throwIfMissed()
       const failure = failedOutcome(error)
       // A refused batch changes nothing. Retrying the writes one at a time fails only those at fault.
       if (run.length > 1) for (const write of run) apply([write])

@@ -6,7 +6,7 @@
  */
 
 import { assert, hasCode, MiB, type OrbitError } from '@orbitkv/base'
-import { type EncodedBatches, Loads, type LogSnapshot } from '@orbitkv/engine'
+import { type EncodedBatches, Loads, type LogSnapshot, missed } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
 import type { ReplicaLog } from '@orbitkv/store'
 import { markSelfChecked } from '@orbitkv/transport'
@@ -196,19 +196,17 @@ export class Sender {
   #read(session: Session): EncodedBatches | undefined {
     const { loads } = session
     if (session.isLoading) return undefined
-    try {
-      const batches = loads.run(() => this.#source.read(session.sent))
+    const batches = loads.attempt(() => this.#source.read(session.sent))
+    if (batches !== missed) {
       loads.advanced()
       return batches
-    } catch (error) {
-      if (error !== loads.miss) throw error
-      session.isLoading = true
-      void loads.wait().then(() => {
-        session.isLoading = false
-        if (session === this.#session) this.send()
-      })
-      return undefined
     }
+    session.isLoading = true
+    void loads.wait().then(() => {
+      session.isLoading = false
+      if (session === this.#session) this.send()
+    })
+    return undefined
   }
 
   #append(session: Session, batches?: Uint8Array): void {

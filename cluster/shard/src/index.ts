@@ -1,5 +1,6 @@
 /** The shard host and the contract of the services that run on it. */
 
+export { attempts } from '@orbitkv/engine'
 export { StepTimes } from '@orbitkv/routing'
 export { hostStore, ShardHost } from './host.ts'
 export type { ShardHostOptions } from './hosted-shard.ts'
@@ -10,7 +11,7 @@ export { type Freeze, type Ownership, ownershipKeyspace, readOwnership } from '.
 export { Pacer } from './pacer.ts'
 export type * from './service.ts'
 export {
-  attempts,
+  admits,
   type Committer,
   type Hold,
   holdOf,

@@ -7,12 +7,13 @@
  */
 
 import { assert } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
 import { routingErrors } from '@orbitkv/routing'
 import type { Clock, Timer } from '@orbitkv/runtime'
 
 export type LockedSlots = readonly number[] | 'all'
 
-/** Releases the lock. Calling it again does nothing. */
+/** Releases the lock, unless the running attempt misses. Calling it again does nothing. */
 export type Unlock = () => void
 
 /** Outlasts the failover of another shard, which a holder may be waiting for. */
@@ -114,10 +115,11 @@ export class SlotLocks {
 
   #unlockOf(request: Request): Unlock {
     let isHeld = true
-    return () => {
+    const release = (): void => {
       if (isHeld) this.#release(request)
       isHeld = false
     }
+    return () => Loads.stage(release)
   }
 
   /** A request that gave up keeps its place in the queues, and is released when its turn comes. */

@@ -54,7 +54,7 @@ export interface Service<Request = unknown> {
   isRead?(request: Request): boolean
   /**
    * Whether `call` may be abandoned at a miss and repeated after the load. It must then change nothing in memory before
-   * its first write or `Loads.beforeEffect`. If a request is not restartable, its disk reads block the thread unless
+   * its first write or `Loads.forbidRestart`. If a request is not restartable, its disk reads block the thread unless
    * they go through `loadAndRun`.
    */
   isRestartable?(request: Request): boolean

@@ -18,7 +18,7 @@
 
 /// <reference lib="es2024.promise" />
 
-import { coldRetriesMax, Loads, load, retryCold } from '@orbitkv/engine'
+import { attempts, Loads, load, retryCold } from '@orbitkv/engine'
 import { type Call, type Reply, routingErrors, StepTimes } from '@orbitkv/routing'
 import type { AckLevel, CommittedReads, Durability, Owner } from '@orbitkv/store'
 import type { Service, Shard } from './service.ts'
@@ -155,35 +155,24 @@ class Request {
 
 // ---- admit
 
-/** Returns the service of a call that this replica may run. Its errors say that the call has not run. */
+/** Whether this replica may run a request now. Redis asks for each command, and forwards one that is refused. */
+export function admits(shard: Shard, needsLeader: boolean, slots?: readonly number[]): boolean {
+  if (shard.signal.aborted || shard.ownership?.freeze !== undefined) return false
+  if (slots !== undefined) for (const slot of slots) if (!shard.owns(slot)) return false
+  return shard.role === 'leader' || !needsLeader
+}
+
+/** Returns the service of a call that this replica admits. Its errors say that the call has not run. */
 function admit(shard: Shard, call: Call): Service {
   const service = shard.service(call.service)
   const needsLeader = call.consistency === 'strong' || service === undefined
-  if (shard.signal.aborted || shard.ownership?.freeze !== undefined || (needsLeader && shard.role !== 'leader'))
-    throw routingErrors.not_leader({ shard: shard.id })
+  if (!admits(shard, needsLeader)) throw routingErrors.not_leader({ shard: shard.id })
   if (service?.call === undefined) throw routingErrors.no_such_service({ shard: shard.id, service: call.service })
   for (const slot of call.slots ?? []) if (!shard.owns(slot)) throw routingErrors.wrong_shard({ shard: shard.id, slot })
   return service
 }
 
 // ---- load and run. A `step` is synchronous, and must have changed nothing when one of its reads misses.
-
-/**
- * Runs `step` until an attempt has no miss. After each miss, it yields a promise for the loads. Use this form to
- * continue synchronously after the step, or to be able to give up while waiting.
- */
-export function* attempts<Result>(step: () => Result): Generator<Promise<void>, Result, unknown> {
-  for (const loads = new Loads(); ; yield loads.wait()) {
-    try {
-      const result = loads.run(step)
-      if (loads.miss === undefined) return result
-      if (result instanceof Promise) result.catch(() => {})
-    } catch (error) {
-      if (loads.miss === undefined) throw error
-    }
-    if (loads.retries === coldRetriesMax) throw loads.miss
-  }
-}
 
 /**
  * Runs a further step of a call, or of background work. Returns a promise only if the step waits or returns one. Fails with

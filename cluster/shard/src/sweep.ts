@@ -1,10 +1,17 @@
 /** Deletes the keys that a split has left on a shard that no longer owns their slots. */
 
-import { type Change, copyKey, deleteChange, type Keyspace, type RecordView, type ScanStep } from '@orbitkv/engine'
+import {
+  attempts,
+  type Change,
+  copyKey,
+  deleteChange,
+  type Keyspace,
+  type RecordView,
+  type ScanStep,
+} from '@orbitkv/engine'
 import { slotOf } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
 import type { Shard } from './service.ts'
-import { attempts } from './steps.ts'
 
 const keysPerStep = 1024
 

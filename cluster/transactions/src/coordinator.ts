@@ -186,13 +186,11 @@ export class Coordinator {
     const { owner } = this.#shard.store
     const ids = this.#applied
     const changes = [...ids.map(decisionDelete), ...dependencyChanges(owner, this.#appliedRevisions)]
-    try {
-      append(owner, changes)
-    } finally {
-      // If the batch is refused, the records stay for the next leader.
-      Loads.beforeEffect()
+    // If the batch is refused, the records stay for the next leader.
+    Loads.stage(() => {
       this.#applied = []
-    }
+    })
+    append(owner, changes)
     for (const id of ids) this.#known.delete(id)
   }
 }

@@ -7,7 +7,6 @@
 /// <reference lib="es2024.collection" />
 
 import { assert } from '@orbitkv/base'
-import { Loads } from '@orbitkv/engine'
 import { routingErrors } from '@orbitkv/routing'
 import { loadAndRun, type Shard, type Unlock } from '@orbitkv/shard'
 import { type Message, type Participant, type Prepare, type Step, serviceName, type Vote } from './protocol.ts'
@@ -67,8 +66,6 @@ export class PreparedParts {
     assert(!this.#held.has(message.id), 'a part is prepared once')
     const vote = participantOf(this.#shard, message.service).vote(message.work)
     if (!vote.canCommit) {
-      // The service may have mistaken a miss for a refusal. If so, this throws the miss and the vote runs again.
-      Loads.beforeEffect()
       unlock()
       return { value: vote, revision: 0 }
     }

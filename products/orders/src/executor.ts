@@ -6,7 +6,7 @@
  */
 
 import { messageOf, OrbitError, second } from '@orbitkv/base'
-import { coldFetchOf, Loads } from '@orbitkv/engine'
+import { Loads } from '@orbitkv/engine'
 import { toPlainError } from '@orbitkv/routing'
 import type { Transaction } from '@orbitkv/store'
 import { type Amount, add, isMultiple, subtract } from './amounts.ts'
@@ -108,7 +108,7 @@ export class Executor {
       this.#transact(() => this.#runAll(batch, atomic), alongside)
     } catch (error) {
       // The batch will run again.
-      if (coldFetchOf(error) !== undefined) {
+      if (Loads.hasMissed) {
         this.rejectedCount = rejectedCount
         this.#rates.undo(this.#nowMs)
       }
@@ -204,18 +204,16 @@ export class Executor {
   /** After a command has missed, the others still run, so that the whole batch loads at once. It is then rolled back. */
   #runAll(batch: CommandBatch, isAtomic: boolean): void {
     const lookahead = this.#lookahead
-    let miss: unknown
     for (let index = 0, count = lookahead.fill(batch); count > 0; count = lookahead.fill(batch)) {
       for (let i = 0; i < count; i++) {
         try {
           this.#runOne(batch, lookahead.upcoming[i]!, isAtomic, index++)
         } catch (error) {
-          if (!Loads.gathers(error)) throw miss ?? error
-          miss = error
+          if (!Loads.gathers(error)) throw error
         }
       }
     }
-    if (miss !== undefined) throw miss
+    Loads.throwIfMissed()
   }
 
   #runOne(batch: CommandBatch, next: Upcoming, isAtomic: boolean, index: number): void {

@@ -244,7 +244,7 @@ export class OrdersService implements Service<OrdersRequest> {
     if (this.#executor === undefined) return
     this.#archiver?.tick()
     runInBackground(this.#shard, this, () => {
-      if (this.#settings.settle !== undefined) Loads.beforeEffect()
+      if (this.#settings.settle !== undefined) Loads.forbidRestart()
       const failure = this.#executor!.expireDue()
       if (failure !== undefined) this.#shard.reportError(failure)
     })
@@ -425,7 +425,7 @@ export class OrdersService implements Service<OrdersRequest> {
     const { batch, id, side, state, user, clientOrderId } = receipt
     const { archive } = this.#settings
     if (archive === undefined) throw ordersErrors.archive_unavailable({ reason: 'none is configured' })
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     let order: Order | undefined
     try {
       order = await archive.find({ instrument, batch, id }, this.#shard.signal, { side, state })

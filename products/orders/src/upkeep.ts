@@ -8,7 +8,7 @@
  */
 
 import { KiB, minute, OrbitError, second } from '@orbitkv/base'
-import { coldFetchOf } from '@orbitkv/engine'
+import { Loads } from '@orbitkv/engine'
 import { runInBackground, type Shard } from '@orbitkv/shard'
 import type { Book } from './book.ts'
 import { CheckpointWriter } from './checkpoint.ts'
@@ -104,7 +104,7 @@ export class Upkeep {
       this.#creditBytes -= bytes
       if (bytes > 0) this.#queue.add(instrument)
     } catch (error) {
-      if (!(error instanceof OrbitError) || coldFetchOf(error) !== undefined) throw error
+      if (!(error instanceof OrbitError) || Loads.hasMissed) throw error
       job.retryAtMs = this.#nowMs + (isUnreadable(error) ? unreadableRetryMs : retryMs)
       this.#shard.reportError(isUnreadable(error) ? asUnreadable(instrument.name, error) : error)
     }

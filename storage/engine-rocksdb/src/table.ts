@@ -122,7 +122,7 @@ class RocksdbTable implements Table {
       const value = this.#db.getBinaryFastSync(this.#window(key, start, end)) as SharedValue | undefined
       return value === undefined ? undefined : trimmed(value)
     } catch (error) {
-      throw Loads.isMiss(error) ? error : this.#error(error)
+      throw Loads.hasMissed ? error : this.#error(error)
     }
   }
 

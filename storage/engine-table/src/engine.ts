@@ -11,7 +11,6 @@ import {
   type Capabilities,
   type Change,
   type CommittedBatch,
-  coldFetchOf,
   type Engine,
   type EngineStats,
   type EngineTiers,
@@ -22,6 +21,7 @@ import {
   Loads,
   type LogReplication,
   markCopied,
+  missed,
   retryCold,
   type Space,
   type StatePlace,
@@ -147,14 +147,10 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     if (head.position <= this.stored.meta.position) return undefined
     this.#maintenance.noteReplayed(head.batchBytes)
     if (!this.#isOverlayAt(drainAt)) return undefined
-    if (!this.#isReplayCold) {
-      const loads = new Loads()
-      try {
-        while (!loads.run(() => this.#applier.drain()));
-      } catch (error) {
-        if (loads.miss === undefined) throw error
-        this.#isReplayCold = true
-      }
+    while (!this.#isReplayCold) {
+      const isDone = new Loads().attempt(() => this.#applier.drain())
+      if (isDone === missed) this.#isReplayCold = true
+      else if (isDone) break
     }
     const bytes = Math.min(replayed.bytesMax, 2 * this.#options.config.segmentBytes)
     const limit = { bytes, changes: Math.max(replayed.changesMin, bytes / KiB) }
@@ -374,7 +370,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     try {
       return write()
     } catch (error) {
-      if (coldFetchOf(error) !== undefined) throw error
+      Loads.throwIfMissed()
       if (error instanceof OrbitError && error.retry === 'later') this.#refusal = error
       else this.#log.poisonWith(error)
       return undefined

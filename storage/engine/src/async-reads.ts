@@ -3,7 +3,7 @@
 import type { Clock } from '@orbitkv/runtime'
 import { ColdRecord, withFetchedValue } from './cold.ts'
 import type { At, Keyspace, Range, ScanStep, State } from './contract.ts'
-import { Loads, retryCold } from './loads.ts'
+import { Loads, missed, retryCold } from './loads.ts'
 import { copyKey, copyRecord, type RecordView } from './record.ts'
 
 /** A scan yields to the event loop after this many records, since reads from memory never do. */
@@ -46,13 +46,8 @@ export async function* scanAsync(
   }
   try {
     for (;;) {
-      let record: RecordView | undefined
-      try {
-        record = loads.run(step)
-      } catch (error) {
-        if (error !== loads.miss) throw error
-      }
-      if (loads.miss === undefined) {
+      const record = loads.attempt(step)
+      if (record !== missed) {
         if (record === undefined) return
         last = record
         loads.advanced()
@@ -61,7 +56,7 @@ export async function* scanAsync(
       }
       cursor?.return?.()
       cursor = undefined
-      await (loads.miss === undefined ? clock.turn() : loads.wait())
+      await (record === missed ? loads.wait() : clock.turn())
     }
   } finally {
     cursor?.return?.()

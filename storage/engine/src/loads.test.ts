@@ -37,7 +37,7 @@ test('an attempt that has caught its miss can have no effect, and runs again', a
     try {
       read(1)
     } catch {}
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     effects++
   })
   assert.deepEqual({ runs, effects }, { runs: 2, effects: 1 })
@@ -45,17 +45,38 @@ test('an attempt that has caught its miss can have no effect, and runs again', a
 
 test('after an effect, reads block, also in the attempt around it', () => {
   const { read, blocked } = pages()
-  new Loads().run(() => {
-    new Loads().run(() => Loads.beforeEffect())
+  new Loads().attempt(() => {
+    new Loads().attempt(() => Loads.forbidRestart())
     read(1)
   })
   assert.deepEqual(blocked, [1])
 })
 
+test('staged effects apply once, after the outermost attempt that misses nothing', async () => {
+  const { read } = pages()
+  const events: string[] = []
+  await retryCold(() => {
+    Loads.probe(() => Loads.stage(() => events.push('probed')))
+    new Loads().attempt(() => Loads.stage(() => events.push('staged')))
+    read(1)
+    read(2)
+    events.push('ran')
+  })
+  assert.deepEqual(events, ['ran', 'staged'])
+})
+
+test('a value of the cold tier does not restart an attempt that has had an effect', () => {
+  const step = (): never => {
+    Loads.forbidRestart()
+    throw coldMiss(Promise.resolve())
+  }
+  assert.throws(() => retryCold(step), { code: 'engine.cold' })
+})
+
 test('a probe ends at its first effect', () => {
   let effects = 0
   Loads.probe(() => {
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     effects++
   })
   assert.equal(effects, 0)
@@ -71,13 +92,12 @@ test('one round gathers many misses, up to a limit', async () => {
 test('a load neither affects the running attempt nor rejects', async () => {
   const { read } = pages()
   const loads = new Loads()
-  const loaded = loads.run(() =>
+  const loaded = loads.attempt(() =>
     load(1, () => {
       read(1)
       throw new Error('damaged')
     }),
   )
-  assert.equal(loads.miss, undefined)
   assert.ok(loaded instanceof Promise)
   await loaded
 })

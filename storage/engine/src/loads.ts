@@ -4,8 +4,9 @@
  * (`engine.cold`). The request waits for its loads and runs again. Outside an attempt, a read waits for the disk.
  *
  * Invariants:
- * 1. An attempt that has missed changes nothing: a write throws the miss again, even if the caller caught it.
- * 2. An attempt that has changed something cannot be repeated, so its later reads wait for the disk.
+ * 1. An attempt that has missed changes nothing. Its staged effects are dropped, and a write throws the miss again,
+ *    even if the caller caught it.
+ * 2. An attempt is restartable until it writes or calls `forbidRestart`. Its later reads wait for the disk.
  * 3. A request makes progress whatever the caches evict. It keeps its values from the cold tier, for which no read can
  *    wait, and after `diskRetriesMax` attempts its reads wait for the disk.
  * 4. Nothing that a probe computes is stored or sent.
@@ -49,6 +50,9 @@ export const loadCounts: {
 /** Disk misses inherit from one error, because capturing a stack trace would cost more than the rest of a miss. */
 const diskMiss = engineErrors.cold()
 
+/** What `Loads.attempt` returns for an attempt that must be restarted. */
+export const missed: unique symbol = Symbol('missed')
+
 let running: Loads | undefined
 let waitingBytes = 0
 
@@ -58,10 +62,11 @@ export class Loads {
   static attempts = 0
   /** How many times the request has waited. */
   retries = 0
-  /** The first miss of the latest attempt. If there is one, discard the attempt's result, `wait`, and run it again. */
-  miss: Error | undefined
+  /** The first miss of the latest attempt. */
+  #miss: Error | undefined
   #outer: Loads | undefined
-  #isBlocking = false
+  #isRestartable = true
+  #staged: (() => void)[] | undefined
   #isProbing = false
   /** The value of `mappingFaults` when the attempt began. */
   #faults = 0
@@ -69,41 +74,69 @@ export class Loads {
   #started: Promise<void>[] | undefined
   #tier: TierValues | undefined
 
-  /** Starts an attempt, which `end` must end before the caller returns or awaits. Attempts may nest. */
-  begin(): void {
+  /**
+   * Runs one attempt, which may be nested in another. If it returns `missed`, call `wait` and then this again. After
+   * `coldRetriesMax` waits the attempt is not restartable, so a miss becomes an ordinary error.
+   */
+  attempt<Args extends unknown[], Result>(step: (...args: Args) => Result, ...args: Args): Result | typeof missed {
+    this.#begin()
+    try {
+      const result = step(...args)
+      if (!this.#hasMissed()) return result
+      // An asynchronous function turns the miss into a rejection.
+      if (result instanceof Promise) result.catch(() => {})
+    } catch (error) {
+      if (this.#isRestartable) this.restartFor(error)
+      // After a miss, any error may be a result of it.
+      if (!this.#hasMissed()) throw error
+    } finally {
+      this.#end()
+    }
+    return missed
+  }
+
+  /** @deprecated Use `attempt`. */
+  run<Result>(step: () => Result): Result {
+    const result = this.attempt(step)
+    if (result === missed) throw this.#miss
+    return result
+  }
+
+  #begin(): void {
     assert(running !== this, 'a request has one attempt at a time')
     if (this.retries === 0) this.#started = this.#tier = undefined
     Loads.attempts++
-    this.miss = undefined
-    this.#isBlocking = false
+    this.#miss = undefined
+    this.#isRestartable = this.retries < coldRetriesMax
     this.#faults = mappingFaults[0]
     this.#outer = running
     running = this
   }
 
-  end(): void {
-    assert(running === this, 'attempts end in the reverse order of their beginning')
-    this.#missIfFaulted()
+  #end(): void {
+    const staged = this.#staged
     running = this.#outer
-    this.#outer = undefined
+    this.#outer = this.#staged = undefined
+    // The attempt around this one may still miss, so it takes the effects over.
+    if (staged !== undefined && this.#miss === undefined) for (const effect of staged) Loads.stage(effect)
   }
 
-  #missIfFaulted(): void {
-    if (mappingFaults[0] !== this.#faults && !this.#isBlocking) this.miss ??= coldMiss(Promise.resolve())
+  #hasMissed(): boolean {
+    if (mappingFaults[0] !== this.#faults && this.#isRestartable) this.#miss ??= coldMiss(Promise.resolve())
+    return this.#miss !== undefined
   }
 
-  /** Runs one attempt of the request. */
-  run<Result>(attempt: () => Result): Result {
-    this.begin()
-    try {
-      return attempt()
-    } finally {
-      this.end()
-    }
+  /**
+   * No read can wait for the cold tier, so its misses are errors once an attempt is not restartable. A caller that can
+   * start again even then passes the error here. Returns whether the attempt now counts as missed.
+   */
+  restartFor(error: unknown): boolean {
+    if (this.retries < coldRetriesMax && coldFetchOf(error) !== undefined) this.#miss ??= error as Error
+    return this.#miss !== undefined
   }
 
   /** Waits for `fetched` and for all loads that the last attempt started. Never rejects. */
-  async wait(fetched: Promise<void> | undefined = coldFetchOf(this.miss)): Promise<void> {
+  async wait(fetched: Promise<void> | undefined = coldFetchOf(this.#miss)): Promise<void> {
     const bytes = this.#tier?.bytes ?? 0
     const loads = this.#started ?? []
     if (fetched !== undefined && fetched !== loads[0]) loads.push(fetched)
@@ -127,7 +160,7 @@ export class Loads {
 
   /** Whether a read that would wait for the disk must throw a miss instead. */
   static get mayMiss(): boolean {
-    return running !== undefined && !running.#isBlocking && running.retries < diskRetriesMax
+    return running !== undefined && running.retries < diskRetriesMax && running.#isRestartable
   }
 
   /** How many records a scan of unknown length should load when it misses. */
@@ -142,36 +175,47 @@ export class Loads {
    * V8 finds the source position of each `throw`, which is slow in optimized code. It never optimizes a function that only throws.
    */
   static throwMiss(loaded: Promise<void>): never {
-    throw Loads.#missed(loaded)
+    throw Loads.#recordMiss(loaded)
   }
 
-  static #missed(loaded: Promise<void>): Error {
+  static #recordMiss(loaded: Promise<void>): Error {
     assert(running !== undefined, 'only an attempt misses')
     running.#started ??= []
     if (running.#started.at(-1) !== loaded) {
       running.#started.push(loaded)
       loadCounts.misses++
     }
-    if (running.miss === undefined) {
+    if (running.#miss === undefined) {
       const miss: Error & { fetched: Promise<void> } = Object.create(diskMiss)
       miss.fetched = loaded
-      running.miss = miss
+      running.#miss = miss
     }
-    return running.miss
+    return running.#miss
+  }
+
+  /** Applies an effect on memory when the running attempt ends without a miss, or at once if none is running. */
+  static stage(effect: () => void): void {
+    if (running === undefined) effect()
+    else if (!running.#isProbing) {
+      running.#staged ??= []
+      running.#staged.push(effect)
+    }
   }
 
   /**
-   * Declares that the running attempt cannot be repeated from here on, so that its reads wait for the disk. Call it
-   * before any effect. It throws the attempt's miss instead if there was one, and it ends a probe.
+   * Precedes an effect that cannot be staged, and makes the attempt's later reads wait for the disk. It throws the
+   * attempt's miss instead if there was one, and it ends a probe.
    */
-  static beforeEffect(): void {
+  static forbidRestart(): void {
     for (let loads = running; loads !== undefined; loads = loads.#outer) {
-      loads.#missIfFaulted()
-      if (loads.miss !== undefined) throw loads.miss
+      if (loads.#hasMissed()) throw loads.#miss
       if (loads.#isProbing) throw coldMiss(Promise.resolve())
-      loads.#isBlocking = true
+      loads.#isRestartable = false
     }
   }
+
+  /** @deprecated Use `stage` or `forbidRestart`. */
+  static readonly beforeEffect: () => void = Loads.forbidRestart
 
   /** Runs `work` outside any attempt, so that its reads wait for the disk. */
   static outside<Result>(work: () => Result): Result {
@@ -194,7 +238,7 @@ export class Loads {
     loads.#isProbing = true
     try {
       if (loads === running) reads()
-      else loads.run(reads)
+      else loads.attempt(reads)
     } catch {
       // The placeholders may not parse. The next attempt reports any real error.
     } finally {
@@ -202,8 +246,9 @@ export class Loads {
     }
   }
 
-  static get isRunning(): boolean {
-    return running !== undefined
+  /** The request whose attempt is running. */
+  static get running(): Loads | undefined {
+    return running
   }
 
   /** Whether the running attempt is a repeat, which may read what has just come from the disk. */
@@ -211,14 +256,18 @@ export class Loads {
     return running !== undefined && running.retries > 0
   }
 
-  /** Whether `error` is the miss of the running attempt. */
-  static isMiss(error: unknown): boolean {
-    return running !== undefined && error === running.miss
+  /** Whether the running attempt is going to be restarted. Code that catches an error must then not act on it. */
+  static get hasMissed(): boolean {
+    return running === undefined ? false : running.#hasMissed()
+  }
+
+  static throwIfMissed(): void {
+    if (Loads.hasMissed) throw running!.#miss
   }
 
   /** Whether `error` is the miss of the running attempt, which has room to gather more of them. */
   static gathers(error: unknown): boolean {
-    return running !== undefined && error === running.miss && (running.#started?.length ?? 0) < gatheredMissesMax
+    return running !== undefined && error === running.#miss && (running.#started?.length ?? 0) < gatheredMissesMax
   }
 
   static get isProbing(): boolean {
@@ -232,7 +281,7 @@ export class Loads {
     const value = running.#tier.read(pointer, reader)
     if (!(value instanceof Promise)) return value
     const miss = coldMiss(value)
-    if (!running.#isBlocking) running.miss ??= miss
+    if (running.#isRestartable) running.#miss ??= miss
     const chunksMax = probedChunksMax[Math.min(running.retries, probedChunksMax.length - 1)]
     if (running.#isProbing && running.#tier.chunks.size < chunksMax) return new Uint8Array(pointer.bytes)
     throw miss
@@ -321,22 +370,23 @@ export function retryCold<Result>(
 ): Result | Promise<Result> {
   const loads = typeof earlier === 'number' ? new Loads() : earlier
   if (typeof earlier === 'number') loads.retries = earlier
-  let miss: unknown
-  try {
-    const result = loads.run(run)
-    if (loads.miss === undefined) return result
-    // An asynchronous function turns the miss into a rejection.
-    if (result instanceof Promise) result.catch(() => {})
-  } catch (error) {
-    miss = error
-  }
-  miss = loads.miss ?? miss
-  const fetched = coldFetchOf(miss)
-  if (fetched === undefined || loads.retries === coldRetriesMax) throw miss
-  return loads.wait(fetched).then(() => {
+  const result = loads.attempt(run)
+  if (result !== missed) return result
+  return loads.wait().then(() => {
     resume?.()
     return retryCold(run, resume, loads)
   })
+}
+
+/**
+ * Is `retryCold` for generators: yields a promise for the loads after each miss. Use this form to continue
+ * synchronously after the step, or to be able to give up while waiting.
+ */
+export function* attempts<Result>(step: () => Result): Generator<Promise<void>, Result, unknown> {
+  for (const loads = new Loads(); ; yield loads.wait()) {
+    const result = loads.attempt(step)
+    if (result !== missed) return result
+  }
 }
 
 /**
@@ -364,7 +414,7 @@ export function gather(count: number, read: (index: number) => unknown): undefin
       if (!Loads.gathers(error)) break
     }
   }
-  if (running?.miss !== undefined) throw running.miss
+  Loads.throwIfMissed()
 }
 
 /**

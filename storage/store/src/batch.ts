@@ -69,7 +69,7 @@ export class StoreBatch implements BatchBuilder {
         return this.#target.commit(changes, { durability })
       } catch (error) {
         // Nothing has changed, so the batch can be retried, for example once disk space is free.
-        const isWaiting = Loads.isMiss(error) && !isInAttempt
+        const isWaiting = Loads.hasMissed && !isInAttempt
         if (!isWaiting) this.#committed = false
         throw error
       }

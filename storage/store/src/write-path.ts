@@ -283,7 +283,7 @@ export class WritePath {
     const { engine, committer, history } = this.#options
     this.assertWritable()
     if (committer.failure !== undefined) throw committer.failure
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     // Delete expired keys first. Otherwise they would reappear when the time goes back.
     const now = this.now()
     if (this.#expire(expiriesPerResetStep) === 'done' && (this.#expiries.next() ?? Infinity) <= now) return false
@@ -303,7 +303,7 @@ export class WritePath {
     this.gate.assertLeader()
     if (committer.failure !== undefined) throw committer.failure
     if (Loads.mayMiss && engine.mayMiss) this.#readForWrite(changes)
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     const hasJoined =
       how === 'join'
         ? engine.join(changes, time)
@@ -371,7 +371,7 @@ export class WritePath {
     try {
       return this.keyspaces.complete(this.#expiries.complete(changes, now), now)
     } catch (error) {
-      if (Loads.isMiss(error)) this.#loadReplaced(changes)
+      if (Loads.hasMissed) this.#loadReplaced(changes)
       throw error
     }
   }

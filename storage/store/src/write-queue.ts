@@ -7,7 +7,7 @@
  * synchronous transaction, first calls `drain`. Background work, such as expiry, does not wait for the queue.
  */
 
-import { Change, coldRetriesMax, type Engine, Loads } from '@orbitkv/engine'
+import { Change, type Engine, Loads, missed } from '@orbitkv/engine'
 
 /** Beyond either limit the queue drains, so a program that does not await its writes is slowed to the disk's pace. */
 const queuedWritesMax = 1024
@@ -55,9 +55,8 @@ export class WriteQueue {
     const loads = new Loads()
     const isFirst = this.#queued.length === 0
     if (isFirst) {
-      const result = loads.run(() => this.#call(write, changes))
-      if (loads.miss === undefined) return result
-      result.catch(() => {})
+      const result = loads.attempt(() => this.#call(write, changes))
+      if (result !== missed) return result
     }
     const copies = changes.map(copyChange)
     const bytes = copies.reduce((sum, { valueEnd }) => sum + valueEnd, 0)
@@ -91,12 +90,9 @@ export class WriteQueue {
   #advance(): void {
     for (let [first] = this.#queued; first?.isLoading === false; [first] = this.#queued) {
       const { loads, write, changes } = first
-      const result = loads.run(() => this.#call(write, changes))
-      if (loads.miss === undefined || loads.retries === coldRetriesMax) this.#finishFirst(result)
-      else {
-        result.catch(() => {})
-        this.#resumeAfter(loads.wait(), first)
-      }
+      const result = loads.attempt(() => this.#call(write, changes))
+      if (result === missed) this.#resumeAfter(loads.wait(), first)
+      else this.#finishFirst(result)
     }
   }
 

@@ -142,7 +142,7 @@ function valuesOf(environment: Environment, request: QueryRequest, rows: Rows): 
     listKeys: (id, range) => listKeys(records, addressOf(id), range),
   }
   // The view is the user's code, which must not see a miss.
-  Loads.beforeEffect()
+  Loads.forbidRestart()
   const run = async (): Promise<string[]> => {
     // An uncommitted revision cannot be read once later writes follow it, so commit before another process reads it.
     if (registry.isIsolated && !owner.settled) await shard.commit()

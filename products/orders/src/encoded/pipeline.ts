@@ -11,6 +11,7 @@
  */
 
 import { assert, hasCode } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
 import type { Router } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
 
@@ -117,15 +118,11 @@ export class TurnGate {
   admits({ stream, index, after }: Turn): boolean {
     const lastIndexes = this.#lastIndexes
     if (after !== undefined && after !== lastIndexes.get(stream)) return false
-    lastIndexes.delete(stream)
-    lastIndexes.set(stream, index)
-    if (lastIndexes.size > streamsMax) lastIndexes.delete(lastIndexes.keys().next().value!)
+    Loads.stage(() => {
+      lastIndexes.delete(stream)
+      lastIndexes.set(stream, index)
+      if (lastIndexes.size > streamsMax) lastIndexes.delete(lastIndexes.keys().next().value!)
+    })
     return true
-  }
-
-  /** Takes back `admits`, for a batch that has missed and will start again. */
-  undo({ stream, after }: Turn): void {
-    if (after === undefined) this.#lastIndexes.delete(stream)
-    else this.#lastIndexes.set(stream, after)
   }
 }

@@ -1,6 +1,5 @@
 /** Runs a protobuf batch on its shard: decodes each command for the executor, and encodes each result. */
 
-import { coldFetchOf } from '@orbitkv/engine'
 import type { CommandBatch, CommandDraft } from '../draft.ts'
 import { ordersErrors } from '../errors.ts'
 import { commandTypes, type ExecuteOptions, sides } from '../types.ts'
@@ -43,12 +42,7 @@ export function runEncoded(executor: BatchExecutor, request: EncodedRequest): Ui
     if (!gates.get(executor)!.admits(request.turn)) return undefined
   }
   const batch = new EncodedBatch(request)
-  try {
-    executor.run(batch, { atomic: request.atomic })
-  } catch (error) {
-    if (request.turn !== undefined && coldFetchOf(error) !== undefined) gates.get(executor)!.undo(request.turn)
-    throw error
-  }
+  executor.run(batch, { atomic: request.atomic })
   return batch.finish()
 }
 

@@ -10,7 +10,7 @@
 /// <reference lib="es2024.collection" />
 
 import { assert, KiB } from '@orbitkv/base'
-import { coldFetchOf, gather, Loads } from '@orbitkv/engine'
+import { gather, Loads } from '@orbitkv/engine'
 import type { Book } from '../book.ts'
 import { isExecution, orderOf, sequenceOf } from '../chunks.ts'
 import type { Instrument } from '../instruments.ts'
@@ -105,7 +105,7 @@ export class IndexWriter {
     const after = manifest.executionsIndexed ?? 0
     // The entries take memory that a miss would not give back.
     if (book.owner.mayMiss) book.kept.scan(this.#instrument, after, backfillStepBytes, () => {})
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     const entries = new RecentEntries(open.rows.slabs)
     const last = book.kept.scan(this.#instrument, after, backfillStepBytes, (view, event) => {
       const sequence = sequenceOf(view, event)
@@ -131,7 +131,7 @@ export class IndexWriter {
       this.#continue(Math.min(...this.#merges.keys()))
       return 2 * blockEntriesMax * entryBytes
     } catch (error) {
-      if (coldFetchOf(error) !== undefined) throw error
+      if (Loads.hasMissed) throw error
       this.#merges.clear()
       this.#examined = undefined
       throw error
@@ -187,7 +187,7 @@ export class IndexWriter {
     const { manifest } = this.#instrument.index
     // A rollback does not rewind the cursors and the writer.
     if (this.#book.owner.mayMiss) gather(cursors.length, (index) => cursors[index]!.load())
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     this.write(() => {
       if (copyBlock(cursors, writer, manifest.pruned ?? 0)) return undefined
       this.#merges.delete(tier)

@@ -54,8 +54,9 @@ export class Tokens {
     if (this.#clock.monotonic() - this.#sweptMs < sweepMs) return
     const { owner } = this.#state
     const expired = [...readTokens(owner)].filter(({ expiresAt }) => expiresAt <= this.#clock.now())
-    Loads.beforeEffect()
-    this.#sweptMs = this.#clock.monotonic()
+    Loads.stage(() => {
+      this.#sweptMs = this.#clock.monotonic()
+    })
     if (expired.length === 0) return
     this.#state.writeIfPossible(() => owner.writeHousekeeping(expired.map(({ digest }) => tokenChange(digest))))
   }

@@ -6,6 +6,7 @@
  * needs is kept longer (see `hold`).
  */
 
+import { Loads } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import { failures } from '../wire/failures.ts'
 import { isOutOfSpace, type State } from './state.ts'
@@ -41,12 +42,12 @@ export class Compaction {
   hold(revision: number): number {
     // The id is unique across leaders, since a listener may present a hold from an earlier leader.
     const hold = this.#shard.epoch * 2 ** 32 + this.#nextHold++
-    this.#holds.set(hold, { atMs: this.#shard.clock.monotonic(), revision })
+    Loads.stage(() => this.#holds.set(hold, { atMs: this.#shard.clock.monotonic(), revision }))
     return hold
   }
 
   release(hold: number | undefined): void {
-    if (hold !== undefined) this.#holds.delete(hold)
+    if (hold !== undefined) Loads.stage(() => this.#holds.delete(hold))
   }
 
   /**

@@ -3,7 +3,6 @@
  * any leader can continue the read. The current leader also protects the read's revision from compaction until it ends.
  */
 
-import { Loads } from '@orbitkv/engine'
 import { TimeSlice } from '@orbitkv/runtime'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
 import { failures } from '../wire/failures.ts'
@@ -47,8 +46,6 @@ export class PagedReads {
   first(request: RangeRequest, budget: ReadBudget): RangePart {
     const part = readRange(this.#state, request, budget, new TimeSlice(this.#shard.clock))
     if (part.rest === undefined) return part
-    // A transaction that started again would leave this hold behind.
-    Loads.beforeEffect()
     const revision = request.revision > 0 ? request.revision : this.#state.revision
     const scan = { ...part.rest.scan, revision }
     return { ...part, rest: { ...part.rest, scan, hold: this.#compaction?.hold(revision) } }

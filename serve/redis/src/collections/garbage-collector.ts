@@ -8,7 +8,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { prefixEnd } from '@orbitkv/bytes'
-import { type Change, copyKey, deleteChange, deleteRangeChange, Loads } from '@orbitkv/engine'
+import { type Change, copyKey, deleteChange, deleteRangeChange, Loads, missed } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { Owner } from '@orbitkv/store'
 import { headerOf } from './collections.ts'
@@ -66,15 +66,13 @@ export class GarbageCollector {
     this.#dueAt = Number.POSITIVE_INFINITY
     try {
       this.#owner.beginTurn()
-      const next = loads.run(() => this.#collect())
-      if (next !== undefined) this.#schedule(next, sliceGapMs)
-    } catch (error) {
-      if (loads.miss !== undefined) {
+      const next = loads.attempt(() => this.#collect())
+      if (next === missed) {
         // No other run may be scheduled meanwhile.
         this.#dueAt = 0
         void loads.wait().then(() => this.#isStopped || this.#wake(loads))
-        return
-      }
+      } else if (next !== undefined) this.#schedule(next, sliceGapMs)
+    } catch (error) {
       if (!(error instanceof OrbitError)) throw error
       // Retry only if the error may be temporary. A full disk may recover, but a closed or failed store will not.
       if (error.retry !== 'no') this.#schedule(0, sleepMsMax)

@@ -27,7 +27,7 @@ export function chargeElement(bytes: number): void {
     nextCheckBytes = bytesPerCheck
   }
   chargedBytes += bytes + elementBytes
-  if (chargedBytes < nextCheckBytes || !Loads.isRunning) return
+  if (chargedBytes < nextCheckBytes || Loads.running === undefined) return
   nextCheckBytes = chargedBytes + bytesPerCheck
   // Whether the command ends or is refused, the store still has to copy what it has written into its files and table.
   if (headroomBytes() < Math.min(3 * nextCheckBytes, reserveBytes + nextCheckBytes)) {

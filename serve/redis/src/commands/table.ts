@@ -25,7 +25,7 @@ const oneShape: object = Object.fromEntries(
 )
 
 /** Besides reads and writes of keys, the commands whose effects a miss can take back. */
-const otherRepeatable = new Set(
+const otherRestartable = new Set(
   `ping echo time select watch unwatch exec eval evalsha publish spublish info memory|stats
    cluster|countkeysinslot cluster|getkeysinslot`.split(/\s+/),
 )
@@ -42,7 +42,7 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     mayWrite: mayChange({ name: spec.name, isWrite: spec.flags.includes('write') }),
     mayBlock: spec.flags.includes('blocking'),
     isStoreRead: isStoreRead(spec) || connectionCommands.has(fullName),
-    isRepeatable: isRepeatable(spec, fullName),
+    isRestartable: isRestartable(spec, fullName),
     isAudited: auditedCommands.has(fullName),
     isDelete: ['del', 'unlink', 'getdel'].includes(fullName),
     keyRange: spec.keys?.find((keys) => 'first' in keys),
@@ -57,9 +57,9 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
   }
 }
 
-function isRepeatable({ flags }: CommandSpec, fullName: string): boolean {
+function isRestartable({ flags }: CommandSpec, fullName: string): boolean {
   if (fullName === 'orbit.watch' || fullName === 'orbit.unwatch') return false
-  return flags.includes('write') || flags.includes('readonly') || otherRepeatable.has(fullName)
+  return flags.includes('write') || flags.includes('readonly') || otherRestartable.has(fullName)
 }
 
 /** They see no data. Holding them behind a commit would keep new clients out while the disk is full or hangs. */

@@ -92,7 +92,7 @@ export class Blocking {
    * the same client. Throws if too many clients are already blocked.
    */
   add(wait: Wait): () => void {
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     if (this.#bySession.size >= this.#host.blockedClientsMax) throw new CommandError(tooManyBlocked)
     const args = wait.arguments
     const { database } = wait.session

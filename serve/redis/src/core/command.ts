@@ -157,7 +157,7 @@ export interface Command extends CommandSpec {
   /** Whether the command changes nothing, and its reply depends on nothing but the store. */
   readonly isStoreRead: boolean
   /** Whether an attempt of the command that misses can be undone (server/attempts.ts). If not, it waits for the disk. */
-  readonly isRepeatable: boolean
+  readonly isRestartable: boolean
   readonly isAudited: boolean
   /** Whether it deletes the keys that are all of its arguments. */
   readonly isDelete: boolean
@@ -210,8 +210,6 @@ export interface CommandRouter {
 
 /** Runs nested commands on behalf of EXEC and EVAL. */
 export interface CommandRunner {
-  /** `miss` is set once the running command needs data that is not in memory. It must then commit nothing. */
-  readonly attempts: { readonly miss: unknown; stage(effect: () => void): void }
   /** Runs a command whose arity has been checked. A thrown error becomes its reply. */
   runQueued(command: Command, call: Call): void
   /** Validates and runs a command issued by a script. Any error becomes its reply. */

@@ -1,7 +1,7 @@
 /** A shard as commands and routing see it. server/redis-shard.ts builds one for each role and epoch. */
 
 import { slotOf } from '@orbitkv/routing'
-import type { Shard } from '@orbitkv/shard'
+import { admits, type Shard } from '@orbitkv/shard'
 import type { Owner, StoreStats } from '@orbitkv/store'
 import type { Databases } from './databases.ts'
 
@@ -21,6 +21,11 @@ export interface LocalShard {
    * The shard host's view of this shard. Undefined for a server that was started directly on a store (`startRedis`).
    */
   readonly hosted: Shard | undefined
+}
+
+/** The shard's rule of admission. A store without a shard host has no role or slots that could change. */
+export function isAdmitted({ hosted, isLeader }: LocalShard, needsLeader: boolean, slots?: readonly number[]): boolean {
+  return hosted === undefined ? isLeader : admits(hosted, needsLeader, slots)
 }
 
 /** Whether a split has moved the key to another shard, and this copy is only waiting to be deleted. */

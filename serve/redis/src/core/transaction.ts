@@ -5,6 +5,7 @@
  * writes of the previous ones. Watched keys are compared by revision, so WATCH adds no cost to writers.
  */
 
+import { Loads } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { redisKeyspace } from '../collections/keyspaces.ts'
 import { PendingChanges } from '../collections/pending.ts'
@@ -54,14 +55,14 @@ export function nameOf(database: number, key: Uint8Array, start: number, end: nu
 }
 
 /** Watches the keys that are the command's arguments. */
-export function watchKeys({ arguments: args, executor, owner, session }: Call): void {
+export function watchKeys({ arguments: args, owner, session }: Call): void {
   const revisions = Array.from({ length: args.count - 1 }, (_, index) => {
     const start = args.start(index + 1)
     const end = args.end(index + 1)
     return [nameOf(session.database, args.bytes, start, end), revisionOf(owner, args.bytes, start, end)] as const
   })
   owner.endBatch()
-  executor.attempts.stage(() => {
+  Loads.stage(() => {
     session.watched ??= new Map()
     for (const [name, revision] of revisions) if (!session.watched.has(name)) session.watched.set(name, revision)
   })
@@ -91,7 +92,7 @@ export function runAtomically(call: Call, run: () => void, changes = new Pending
   let isDone = false
   try {
     run()
-    if (call.executor.attempts.miss !== undefined) throw call.executor.attempts.miss
+    Loads.throwIfMissed()
     databases.base = base
     changes.commit(false)
     isDone = true

@@ -223,7 +223,7 @@ export class Scripts implements LuaHost {
     const nowMs = run.call.server.clock.monotonic()
     if (--run.ticksLeft <= 0 || nowMs > run.endsAtMs) throw new ScriptStopped()
     if (this.#limits.scriptInstructionsMax - run.ticksLeft * instructionsPerTick > repeatedInstructionsMax)
-      Loads.beforeEffect()
+      Loads.forbidRestart()
     if (nowMs - this.#reportedAtMs < reportMs) return
     this.#reportedAtMs = nowMs
     this.onBusy(run.endsAtMs - nowMs)

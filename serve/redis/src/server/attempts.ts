@@ -3,11 +3,11 @@
  * tier is undone, and the command runs again once the data is in memory.
  *
  * Invariant: an attempt that missed leaves no trace. The store refuses its writes, and `end` takes back its reply, its
- * messages to other clients and its statistics. A command changes what a session holds through `stage`.
+ * messages to other clients and its statistics. A command changes what a session holds through `Loads.stage`.
  */
 
 import { Random } from '@orbitkv/base'
-import { coldFetchOf, coldRetriesMax, Loads } from '@orbitkv/engine'
+import { Loads, missed } from '@orbitkv/engine'
 import { usesOf } from '../access/key-uses.ts'
 import { redisKeyspace } from '../collections/keyspaces.ts'
 import type { Call, Command } from '../core/command.ts'
@@ -18,10 +18,9 @@ import { runsOtherCommands } from '../workers/spread.ts'
 type Counts = Pick<Command, 'calls' | 'failures' | 'rejections'>
 
 export class Attempts {
-  /** The first miss of the running attempt, if the command is going to run again. */
-  miss: unknown
   /** When the running command first missed, in monotonic time. Undefined if it has not waited. */
   firstMissMs: number | undefined
+  /** Whether a value of the cold tier may still restart the command. */
   #mayRetry = false
   #hits = 0
   #misses = 0
@@ -30,7 +29,6 @@ export class Attempts {
   /** The statistics from before the first command that a transaction or script ran, and the counts of those commands. */
   #outerStats: RedisStats | undefined
   readonly #innerCounts = new Map<Command, Counts>()
-  readonly #staged: (() => void)[] = []
   #spareLoads = new Loads()
 
   /**
@@ -47,20 +45,20 @@ export class Attempts {
       // The same random elements must be chosen, or the command would favour cached ones and might never finish.
       call.random = new Random(randomState)
     }
-    let miss: unknown
+    const { calls } = command
+    let hasMissed = false
     this.firstMissMs = retry?.firstMissMs
-    this.begin(call, loads.retries)
-    loads.begin()
+    this.begin(call)
     try {
-      if (!command.isRepeatable) Loads.beforeEffect()
-      attempt(command, call)
+      hasMissed = loads.attempt(attempt, command, call) === missed
     } finally {
-      loads.end()
       call.random = random
       this.firstMissMs = undefined
-      miss = this.end(call)
+      this.end(call, hasMissed)
     }
-    if (miss === undefined) return undefined
+    if (!hasMissed) return undefined
+    command.calls = calls
+    undo(call)
     if (retry === undefined) {
       this.#spareLoads = new Loads()
       call.random = new Random(random.uint32())
@@ -70,25 +68,23 @@ export class Attempts {
     session.watched = watched
     session.database = database
     call.databases.enter(call, session)
-    return loads.wait(coldFetchOf(miss))
+    return loads.wait()
   }
 
   /** Starts an attempt whose `Loads` the caller runs. */
-  begin({ server }: Call, retries: number): void {
-    this.#mayRetry = retries < coldRetriesMax
+  begin({ server }: Call): void {
+    this.#mayRetry = true
     this.#hits = server.stats.keyspaceHits
     this.#misses = server.stats.keyspaceMisses
     this.#writes = server.stats.writes
     this.#laterCount = server.laterCount
   }
 
-  /** Ends an attempt. If it missed, this undoes it and returns the miss. */
-  end({ server }: Call): unknown {
-    const { miss } = this
+  /** Ends an attempt. If it has missed, this takes back its messages and statistics. */
+  end({ server }: Call, hasMissed: boolean): void {
     const outerStats = this.#outerStats
     this.#mayRetry = false
-    if (miss !== undefined) {
-      this.miss = undefined
+    if (hasMissed) {
       server.laterCount = this.#laterCount
       if (outerStats !== undefined) Object.assign(server.stats, outerStats)
       for (const [command, counts] of this.#innerCounts) Object.assign(command, counts)
@@ -100,29 +96,22 @@ export class Attempts {
       this.#outerStats = undefined
       this.#innerCounts.clear()
     }
-    if (this.#staged.length > 0) for (const effect of this.#staged.splice(0)) if (miss === undefined) effect()
-    return miss
-  }
-
-  /** Applies an effect on memory when the attempt ends, unless it has missed. A dry run stages nothing that is applied. */
-  stage(effect: () => void): void {
-    this.#staged.push(effect)
   }
 
   /**
    * Called before a transaction or script runs a command. Returns false if the command must be skipped, because it cannot be
    * undone and the attempt has missed. Running such a command makes the rest of the attempt wait for the disk.
    */
-  admits(command: Command | undefined, { server: { stats } }: Call): boolean {
+  mayRun(command: Command | undefined, { server: { stats } }: Call): boolean {
     this.#outerStats ??= { ...stats, errors: new Map(stats.errors) }
     if (command === undefined) return true
     if (!this.#innerCounts.has(command)) {
       const { calls, failures, rejections } = command
       this.#innerCounts.set(command, { calls, failures, rejections })
     }
-    if (command.isRepeatable && !command.isAudited) return true
-    if (this.miss !== undefined) return false
-    Loads.beforeEffect()
+    if (command.isRestartable && !command.isAudited) return true
+    if (Loads.hasMissed) return false
+    Loads.forbidRestart()
     // No read can wait for the cold tier. Its values become errors only after a command that must not run twice.
     if (command.flags.includes('pubsub') || command.flags.includes('admin')) this.#mayRetry = false
     return true
@@ -130,19 +119,26 @@ export class Attempts {
 
   /** Returns true if the command that threw `error` will run again. After a miss, any error may be a result of it. */
   recordMiss(error: unknown): boolean {
-    if (this.#mayRetry && coldFetchOf(error) !== undefined) this.miss ??= error
-    return this.miss !== undefined
+    if (this.#mayRetry) Loads.running?.restartFor(error)
+    return Loads.hasMissed
   }
 
   /** After a miss, does a dry run of the command to start its other loads too. The caller discards its effects. */
   probe(command: Command, call: Call): void {
-    if (command.complexity === 'O(1)' || command.keys === undefined || !command.isRepeatable) return
+    if (command.complexity === 'O(1)' || command.keys === undefined || !command.isRestartable) return
     const run = (): void => command.run?.(call)
     // A script must not see the placeholders of a dry run, and the commands that it runs get dry runs of their own.
     if (runsOtherCommands(command) || command.name === 'orbit.at') Loads.probe(() => readDeclaredKeys(command, call))
     // `runAtomically` commits nothing after a miss.
     else Loads.probe(command.mayWrite ? () => runAtomically(call, run) : run)
   }
+}
+
+/** Discards the partial reply and pending changes of a command that has failed or missed. */
+export function undo(call: Call): void {
+  call.reply.rewind()
+  call.databases.drop()
+  call.server.notifications.failed(call)
 }
 
 function readDeclaredKeys(command: Command, { arguments: args, owner }: Call): void {

@@ -3,10 +3,10 @@
  * blocking pops.
  */
 
-import { type Change, retryCold } from '@orbitkv/engine'
+import type { Change } from '@orbitkv/engine'
 import { type Acknowledgement, type Call, routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
-import { type Shard, sweepKeys } from '@orbitkv/shard'
+import { loadAndRun, type Shard, sweepKeys } from '@orbitkv/shard'
 import { checkSize, coordinate, type Participant, type Vote } from '@orbitkv/transactions'
 import { collectionEviction } from '../collections/eviction.ts'
 import { databaseCount, keyspaceAt, redisKeyspace, stringTag } from '../collections/keyspaces.ts'
@@ -132,12 +132,9 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
   }
 
   async #execAlone(slots: readonly number[], work: Work): Promise<ExecResult> {
-    const { locks, signal, store } = this.#hosted
-    const unlock = await locks.acquire(slots)
+    const unlock = await this.#hosted.locks.acquire(slots)
     try {
-      return await retryCold(() => {
-        signal.throwIfAborted()
-        store.owner.beginTurn()
+      return await loadAndRun(this.#hosted, () => {
         const { canCommit, value: refusal } = this.vote(work)
         return canCommit ? { replies: this.apply(work, []) } : { refusal }
       })

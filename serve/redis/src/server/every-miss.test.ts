@@ -54,7 +54,7 @@ const refused = /^(cluster\||object\|freq|fcall|function|migrate|pfdebug|pfselft
 
 const commands = [...allCommands().values()]
   .flatMap((command) => [command, ...(command.byName?.values() ?? [])])
-  .filter((command) => command.run !== undefined && command.isRepeatable)
+  .filter((command) => command.run !== undefined && command.isRestartable)
 const readScript = "return redis.call('GET', KEYS[1])"
 const stateScript = `local state = {}
   for i, key in ipairs(KEYS) do state[i] = {redis.call('DUMP', key), redis.call('PTTL', key)} end

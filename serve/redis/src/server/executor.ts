@@ -27,7 +27,7 @@ import { BuffersExhausted } from '../protocol/buffers.ts'
 import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 import { OutputLimitReached } from '../protocol/reply.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
-import { Attempts } from './attempts.ts'
+import { Attempts, undo } from './attempts.ts'
 import { auditDelete, countSample, countTime, follow } from './request-records.ts'
 
 /** Commands that run immediately inside MULTI instead of being queued. */
@@ -98,7 +98,7 @@ export class Executor implements CommandRunner {
     } else {
       if (command.isAudited) server.access.audit(command, call, 'allowed')
       if (command.isDelete) auditDelete(command, call, 'allowed')
-      if (session.followed === undefined && command.isRepeatable) follow(command, call)
+      if (session.followed === undefined && command.isRestartable) follow(command, call)
       if (server.monitors.isOn) this.#dispatchMonitored(command, call)
       else this.#dispatch(command, call)
     }
@@ -199,7 +199,7 @@ export class Executor implements CommandRunner {
   }
 
   runQueued(command: Command, call: Call): void {
-    if (!this.attempts.admits(command, call)) return
+    if (!this.attempts.mayRun(command, call)) return
     call.server.stats.commandsProcessed++
     const { server, session } = call
     // Permissions may have changed since the command was queued.
@@ -216,7 +216,7 @@ export class Executor implements CommandRunner {
   runScripted(call: Call, mayWrite: boolean, mayGrow: boolean): void {
     const { arguments: args, reply, session, server } = call
     const command = this.find(args)
-    const isSkipped = this.attempts.miss !== undefined || !this.attempts.admits(command, call)
+    const isSkipped = Loads.hasMissed || !this.attempts.mayRun(command, call)
     server.stats.commandsProcessed++
     if (isSkipped) reply.error(missText)
     else if (command === undefined) reply.error('ERR Unknown Redis command called from script')
@@ -235,7 +235,7 @@ export class Executor implements CommandRunner {
     } else {
       const denial = session.user.isFree ? undefined : server.access.refusalInScript(command, call)
       // The ACL log has recorded the denial.
-      if (denial !== undefined) Loads.beforeEffect()
+      if (denial !== undefined) Loads.forbidRestart()
       const problem = denial ?? this.router?.refusal(command, call)
       if (server.monitors.isOn) server.monitors.report(command, call, 'lua')
       if (command.isAudited && problem === undefined) server.access.audit(command, call, 'allowed')
@@ -281,8 +281,7 @@ export class Executor implements CommandRunner {
         recordRevision(call)
         isServed = isTaken
       } catch (error) {
-        if (this.attempts.recordMiss(error)) this.#undo(call)
-        else this.#replyError(error, command, call)
+        if (!this.attempts.recordMiss(error)) this.#replyError(error, command, call)
       }
     }
     return this.attempts.run(command, call, attempt) ?? isServed
@@ -329,6 +328,7 @@ export class Executor implements CommandRunner {
 
   readonly #call = (command: Command, call: Call): void => {
     const { server, session } = call
+    if (!command.isRestartable) Loads.forbidRestart()
     session.lastCommand = command
     if (command.isWrite) server.stats.writes++
     const firstMissMs = call.isInTransaction ? undefined : this.attempts.firstMissMs
@@ -347,12 +347,8 @@ export class Executor implements CommandRunner {
       if (notifications.isOn) notifications.ended(command, call)
     } catch (error) {
       this.#replyError(error, command, call)
-      if (this.attempts.miss !== undefined) {
-        command.calls--
-        return
-      }
     }
-    if (!isTimed) return
+    if (!isTimed || Loads.hasMissed) return
     const callsBefore = command.timedCalls
     const ms = server.timings.ended(command, call, startedMs, firstMissMs)
     if (!call.isInTransaction) countTime(command, call, ms * (command.timedCalls - callsBefore))
@@ -362,24 +358,17 @@ export class Executor implements CommandRunner {
 
   /** Converts an error thrown by a command to its reply. */
   #replyError(error: unknown, command: Command, call: Call): void {
-    this.#undo(call)
+    undo(call)
     // Buffer limit errors are handled by the caller, which closes the connection.
     if (error instanceof OutputLimitReached || error instanceof BuffersExhausted) throw error
     if (this.attempts.recordMiss(error)) {
       this.attempts.probe(command, call)
-      this.#undo(call)
+      undo(call)
       if (call.isInTransaction) call.reply.error(missText)
     } else {
       command.failures++
       call.reply.error(this.#textOf(error, command))
     }
-  }
-
-  /** Discards the partial reply and pending changes of a failed command. */
-  #undo(call: Call): void {
-    call.reply.rewind()
-    call.databases.drop()
-    call.server.notifications.failed(call)
   }
 
   #subcommand(args: Arguments, container: Command): Command | undefined {

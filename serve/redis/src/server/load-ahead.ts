@@ -6,7 +6,7 @@
  * miss after the rounds have ended goes over the same commands again.
  */
 
-import { Loads } from '@orbitkv/engine'
+import { Loads, missed } from '@orbitkv/engine'
 import { slotOf } from '@orbitkv/routing'
 import type { Owner } from '@orbitkv/store'
 import { Uses, usesOf } from '../access/key-uses.ts'
@@ -46,8 +46,7 @@ export function loadAhead(client: Client, { executor, shards }: Turns, placement
       }
     }
   }
-  loads.run(() => Loads.probe(touchKeys))
-  if (loads.miss === undefined) return
+  if (loads.attempt(Loads.probe, touchKeys) !== missed) return
   client.loadRounds++
   void loads.wait().then(() => --client.loadRounds === 0 && parser.restartLookAhead())
 }

@@ -8,7 +8,7 @@
 
 import { KiB, MiB, minute } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { copyKey, type Keyspace, load, type Range, type RecordView } from '@orbitkv/engine'
+import { copyKey, type Keyspace, Loads, load, type Range, type RecordView } from '@orbitkv/engine'
 import { TimeSlice } from '@orbitkv/runtime'
 import { release } from '@orbitkv/shard'
 import type { ShardOwner, Snapshot } from '@orbitkv/store'
@@ -62,8 +62,7 @@ export class LongReplyQueue implements LongReplies {
     // A value that must be fetched from the cold tier restarts the command, which is impossible once part of the reply
     // has been sent.
     if (shard.source.snapshot === undefined || shard.owner.hasColdTier === true) return false
-    // This is the dry run after a miss.
-    if (call.executor.attempts.miss !== undefined) throw call.executor.attempts.miss
+    Loads.forbidRestart()
     const reply = new LongReply(turns, command, shard.source.snapshot)
     this.#last.set(client, reply.send(this.#last.get(client)))
     return true

@@ -30,7 +30,6 @@ const recordOverheadBytes = 64
 
 export class PartRunner {
   readonly #turns: Turns
-  readonly #attempts = new WeakMap<Work, number>()
   #reply: ReplyWriter<Session> | undefined
 
   constructor(turns: Turns) {
@@ -53,8 +52,7 @@ export class PartRunner {
     this.#turns.enterShard(shard)
     call.session = sessionOf(work)
     call.isInTransaction = true
-    const attempts = this.#attempts.get(work) ?? 0
-    executor.attempts.begin(call, attempts)
+    executor.attempts.begin(call)
     owner.endBatch()
     try {
       const runAll = (): void => {
@@ -67,10 +65,9 @@ export class PartRunner {
       call.isInTransaction = false
       notifications.failed(call)
       executor.attempts.recordMiss(error)
-      this.#attempts.set(work, attempts + 1)
       throw error
     } finally {
-      executor.attempts.end(call)
+      executor.attempts.end(call, Loads.hasMissed)
       owner.endBatch()
       call.reply = reply
       Loads.outside(() => exchange.runAdded())

@@ -13,7 +13,7 @@ import type { Clock, Connection } from '@orbitkv/runtime'
 import type { Client } from '../connection/client.ts'
 import type { ClientCount } from '../connection/client-count.ts'
 import { type ClusterMap, leaderOf } from '../core/cluster-map.ts'
-import { endsAt, type LocalShard } from '../core/shard.ts'
+import { endsAt, isAdmitted, type LocalShard } from '../core/shard.ts'
 import { latin1 } from '../protocol/text.ts'
 import { type LaneConnection, NotRun } from './lane.ts'
 import { relayLane } from './lane-relay.ts'
@@ -212,7 +212,7 @@ export class ClusterPlacement implements Placement {
   #serves(target: number, lastSlot: number, needsLeader = true): boolean {
     const shard = this.#server().localShard(target)
     if (shard === undefined) return target === wholeServer
-    return (shard.isLeader || !needsLeader) && endsAt(shard, lastSlot)
+    return isAdmitted(shard, needsLeader) && endsAt(shard, lastSlot)
   }
 
   #isStale(node: string, shard: number, epoch: number): boolean {

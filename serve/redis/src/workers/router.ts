@@ -13,7 +13,7 @@ import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import { leaderOf } from '../core/cluster-map.ts'
 import type { Command, CommandRouter } from '../core/command.ts'
-import type { LocalShard } from '../core/shard.ts'
+import { isAdmitted, type LocalShard } from '../core/shard.ts'
 import type { Spread } from '../core/spread.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { CrossShardRequests } from './cross-shard.ts'
@@ -142,8 +142,7 @@ export class Router implements CommandRouter {
     const { shard } = server
     for (const index of indexesOfKeys(command, command.keys ?? [], args) ?? []) {
       const slot = slotOf(args.bytes, args.start(index), args.end(index))
-      const isOwned = shard.hosted?.owns(slot) ?? this.#placement.slots.shardOfSlot(slot) === shard.id
-      if (!isOwned || !shard.isLeader) return 'ERR Script attempted to access a non local key in a cluster node'
+      if (!isAdmitted(shard, true, [slot])) return 'ERR Script attempted to access a non local key in a cluster node'
     }
     // A script that declared no keys was not routed to a shard, so make its reply wait for this shard's commit now.
     if (isOfKeys && !server.isGated) this.#options.use(session, shard, 'quorum')
@@ -258,7 +257,7 @@ export class Router implements CommandRouter {
   /** Selects the shard for the current command if this worker leads it and no earlier command would be overtaken. */
   #useLeader(client: Client, id: number, isWrite: boolean): LocalShard | undefined {
     const shard = this.#options.shards.get(id)
-    if (shard === undefined || !shard.isLeader) return undefined
+    if (shard === undefined || !isAdmitted(shard, true)) return undefined
     const ownership = shard.hosted?.ownership
     // If the shard has split but this node's slot map does not show it yet, the key may have moved, so do not run
     // locally.
@@ -272,7 +271,7 @@ export class Router implements CommandRouter {
   #useReplica(command: Command, client: Client, id: number, slots: readonly number[]): boolean {
     const shard = this.#options.shards.get(id)
     if (shard === undefined || !this.#placement.isCluster || !isReplicaRead(command)) return false
-    if (client.consistency === 'strong' || !slots.every((slot) => shard.hosted?.owns(slot))) return false
+    if (client.consistency === 'strong' || !isAdmitted(shard, false, slots)) return false
     // A read after WATCH must be no older than the watch.
     if (client.watched !== undefined) return false
     const { publishedRevision } = shard

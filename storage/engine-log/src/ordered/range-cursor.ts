@@ -126,7 +126,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     try {
       return this.next()
     } catch (error) {
-      if (Loads.isMiss(error)) this.#loadAhead()
+      if (Loads.hasMissed) this.#loadAhead()
       this.return()
       throw error
     }

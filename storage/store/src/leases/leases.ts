@@ -135,7 +135,7 @@ export class StoreLeases implements Leases {
     const { clock } = this.#options
     this.#options.assertWritable()
     this.#options.queue.drain()
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     checkOptions(options)
     const { id = this.#unusedId() } = options
     // Validate the ttl. It is optional for a put, but required here.
@@ -166,7 +166,7 @@ export class StoreLeases implements Leases {
       this.#options.assertWritable()
       const lease = this.assertHeld(id)
       const { ttlMs } = lease
-      Loads.beforeEffect()
+      Loads.forbidRestart()
       if (lease.loggedMs !== 0) void this.#writeFullTtl(lease)
       lease.endsAtMs = this.#options.clock.monotonic() + ttlMs
       // In a cluster, confirm leadership first. A deposed leader must not renew a lease that its successor is already
@@ -183,7 +183,7 @@ export class StoreLeases implements Leases {
     this.#options.queue.drain()
     const lease = this.#leases.get(id)
     if (lease === undefined) throw storeErrors.no_such_lease({ id })
-    Loads.beforeEffect()
+    Loads.forbidRestart()
     await this.#end(lease, false)
   }
 

@@ -11,7 +11,7 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { type Change, coldFetchOf, coldRetriesMax, Loads, latest, noTiering } from '@orbitkv/engine'
+import { type Change, Loads, latest, missed, noTiering } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkFunction, checkOptions, checkSignal } from '../options.ts'
 import type { Durability } from '../types.ts'
@@ -111,17 +111,17 @@ export class Transactions {
    * anything is written, so this fetches the value and repeats the attempt.
    */
   async #attemptFetching<Result>(run: Run<Result>, options: TransactOptions): Promise<Result> {
-    for (const values = new Loads(); ; ) {
+    const step = (): Promise<Result> => {
+      // The caller's function may have effects, so it runs again only for what no read can wait for.
+      Loads.forbidRestart()
+      return this.#attempt(run, options)
+    }
+    for (const loads = new Loads(); ; await loads.wait()) {
       try {
-        return await values.run(() => {
-          // The caller's function may have effects, so it runs again only for what no read can wait for.
-          Loads.beforeEffect()
-          return this.#attempt(run, options)
-        })
+        const result = loads.attempt(step)
+        if (result !== missed) return await result
       } catch (error) {
-        const fetched = coldFetchOf(error)
-        if (fetched === undefined || values.retries === coldRetriesMax) throw error
-        await values.wait(fetched)
+        if (!loads.restartFor(error)) throw error
       }
     }
   }

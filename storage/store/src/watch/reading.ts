@@ -15,6 +15,7 @@ import {
   type Engine,
   type Keyspace,
   Loads,
+  missed,
   type Range,
   type RecordView,
 } from '@orbitkv/engine'
@@ -35,10 +36,7 @@ export interface Reading {
   readonly meter: { records: number }
 }
 
-/** The reader has met a miss. Its next step repeats the read. */
-export const missed: unique symbol = Symbol('missed')
-
-/** A change, the revision of a batch without a match, or a miss. */
+/** A change, the revision of a batch without a match, or a miss, after which the next step repeats the read. */
 export type ReadStep = WatchChange | number | typeof missed
 
 /** A range delete within a batch. `after` is the number of single-key changes that precede it. */
@@ -161,7 +159,7 @@ function* resumedRange(engine: Engine, keyspace: Keyspace, range: Range): Genera
       }
       return
     } catch (error) {
-      if (!Loads.isMiss(error)) throw error
+      if (!Loads.hasMissed) throw error
     }
   }
 }

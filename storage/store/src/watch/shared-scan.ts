@@ -7,7 +7,7 @@
  * for a long one.
  */
 
-import { type CommittedBatch, type Engine, Loads } from '@orbitkv/engine'
+import { type CommittedBatch, type Engine, Loads, missed } from '@orbitkv/engine'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
 import { intersect, type KeyInterval } from './key-interval.ts'
 import { rangeOf } from './reading.ts'
@@ -56,9 +56,7 @@ export class SharedScan {
     for (let slices = 1; this.#members.size > 0; slices++) {
       const choose = slices % slicesPerFrontSlice === 0 ? Math.max : Math.min
       const from = [...this.#members].map(({ nextRevision }) => nextRevision).reduce((a, b) => choose(a, b))
-      const hasAdvanced = loads.run(() => this.#scanFrom(from))
-      if (hasAdvanced) loads.advanced()
-      if (loads.miss !== undefined) await loads.wait()
+      if (loads.attempt(() => this.#scanFrom(from) && loads.advanced()) === missed) await loads.wait()
       // Wait one event loop turn, so that a watcher that just left the scan can read its match and rejoin before the
       // next slice.
       await this.#clock.turn()
@@ -81,9 +79,9 @@ export class SharedScan {
         isOver = this.#match(batch, from) || isOver
         next = batch.revision + 1
       }
-    } catch (error) {
-      // After any other error the watchers leave the scan below, and each one meets and reports it when it reads the log.
-      isEnd = !Loads.isMiss(error)
+    } catch {
+      // Unless it is a miss, the watchers leave the scan below, and each one meets and reports it when it reads the log.
+      isEnd = !Loads.hasMissed
     }
     for (const member of [...this.#members]) {
       if (member.nextRevision < from || member.nextRevision > next) continue

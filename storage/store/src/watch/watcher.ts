@@ -8,13 +8,13 @@
  * Invariant: every change from `from` on is buffered exactly once and in order, including across a change of mode.
  */
 
-import { type Engine, Loads, type RecordView } from '@orbitkv/engine'
+import { type Engine, Loads, missed, type RecordView } from '@orbitkv/engine'
 import { type Clock, type Timer, TimeSlice } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import type { History, Pin } from '../history.ts'
 import { eventBytes, fetchPrevious, type PendingEvent, previousOf, toPendingEvent } from './changes.ts'
 import type { KeyInterval } from './key-interval.ts'
-import { missed, type ReadStep, readChanges } from './reading.ts'
+import { type ReadStep, readChanges } from './reading.ts'
 import type { ScanMember, SharedScan } from './shared-scan.ts'
 import type { WatchChange, WatchEvent, Watcher } from './types.ts'
 
@@ -357,18 +357,19 @@ export class StoreWatcher implements Watcher, ScanMember {
     if (this.#isInSharedScan || this.#isLoading) return
     const loads = this.#loads
     const [from, queued] = [this.#nextRevision, this.#queue.length]
-    try {
-      loads.run(() => this.#readSome())
-    } catch (error) {
-      if (error !== loads.miss) {
-        this.#end(error as Error)
-        return
+    const failure = loads.attempt(() => {
+      try {
+        this.#readSome()
+      } catch (error) {
+        if (!Loads.hasMissed) return error as Error
+        // The miss has ended the log reader, between two batches.
+        this.#reading = this.#changesFrom(this.#nextRevision)
       }
-      // The miss has ended the log reader, between two batches.
-      this.#reading = this.#changesFrom(this.#nextRevision)
-    }
+      return undefined
+    })
     if (this.#nextRevision > from || this.#queue.length > queued) loads.advanced()
-    if (loads.miss !== undefined) this.#readAfterLoads()
+    if (failure === missed) this.#readAfterLoads()
+    else if (failure !== undefined) this.#end(failure)
     else if (this.#reading !== undefined && this.#head === this.#queue.length) this.#readLater()
   }
 

@@ -6,6 +6,7 @@
  * transaction has written reports revision 0, because it has none yet.
  */
 
+import { Loads } from '@orbitkv/engine'
 import { commonPrefix } from '@orbitkv/kv'
 import { redisKeyspace, stringTag } from '../../collections/keyspaces.ts'
 import { type Call, type Command, type CommandSpec, lookUp } from '../../core/command.ts'
@@ -276,7 +277,7 @@ function readAt(call: Call, find: (name: string) => Command | undefined): void {
     databases.reread()
     databases.enter(call, session)
     executor.runQueued(command, call)
-    if (executor.attempts.miss !== undefined) throw executor.attempts.miss
+    Loads.throwIfMissed()
   } finally {
     snapshot.close()
     databases.base = base
