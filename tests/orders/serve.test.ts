@@ -225,6 +225,13 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     await assert.rejects(grpc('ann', 'submit', bid!), { code: status.FAILED_PRECONDITION, details: /^orders.halted/ })
     assert.match((await cli('ann', 'instruments')).stdout, /^WEI .* halted$/m)
     await grpc('matcher', 'resumeInstrument', wei)
+
+    await cli('matcher', 'configure', '--instrument=OLD', 'tick=0.5', 'lot=1')
+    assert.equal(await refusal('ann', 'instruments/OLD/retire', {}), '403 orders.forbidden')
+    assert.equal(await refusal('matcher', 'instruments/ZZZ/retire', {}), '409 orders.has_open_orders')
+    assert.equal((await cli('matcher', 'retire', '--instrument=OLD')).stdout, 'OLD is retired\n')
+    await grpc('matcher', 'retireInstrument', { instrument: 'OLD' })
+    assert.equal(await refusal('ann', 'orders', { ...order, instrument: 'OLD' }), '409 orders.retired')
   })
 
   await t.test('trades, atomic batches and what a matcher and a gateway read', async () => {

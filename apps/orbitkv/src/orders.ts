@@ -1,6 +1,6 @@
 /** `orbitkv/orders`: the order store. Manual: docs/orders.md */
 
-import type { ConnectOrdersOptions, RemoteOrders } from '@orbitkv/orders'
+import type { ConnectedOrders, ConnectOrdersOptions } from '@orbitkv/orders'
 
 export type {
   Ack,
@@ -10,6 +10,7 @@ export type {
   ArchiveBatch,
   ClickHouseOptions,
   Command,
+  ConnectedOrders,
   ConnectOrdersOptions,
   Depth,
   DepthQuery,
@@ -60,7 +61,7 @@ export { clickHouseArchive, openOrders, parquetArchiveAt as parquetArchive } fro
 export async function connectOrders(
   urls: string | readonly string[],
   options?: ConnectOrdersOptions,
-): Promise<RemoteOrders> {
+): Promise<ConnectedOrders> {
   // Loaded here, so that a program that embeds the order store does not load gRPC.
   return (await import('@orbitkv/orders-api')).connectOrders(urls, options)
 }

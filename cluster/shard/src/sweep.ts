@@ -17,19 +17,21 @@ const keysPerStep = 1024
 
 /**
  * The steps of `Service.sweep` for a keyspace of user keys. `deleteWith` returns the changes that go in the same batch as
- * a key's deletion, or undefined to leave the key to another service.
+ * a key's deletion, or undefined to leave the key to another service. A key without a slot stays.
  */
 export function* sweepKeys(
   shard: Shard,
   keyspace: Keyspace,
   deleteWith: (record: RecordView) => readonly Change[] | undefined,
+  slotOfKey: (key: Uint8Array) => number | undefined = (key) => slotOf(key, 0, key.length),
 ): Generator<Promise<void> | undefined> {
   const { owner } = shard.store
   function sweep(step: ScanStep): ScanStep | undefined {
     const changes: Change[] = []
     const next = step((record) => {
       const key = copyKey(record)
-      const others = shard.owns(slotOf(key, 0, key.length)) ? undefined : deleteWith(record)
+      const slot = slotOfKey(key)
+      const others = slot === undefined || shard.owns(slot) ? undefined : deleteWith(record)
       if (others !== undefined) changes.push(deleteChange(keyspace, key), ...others)
     })
     if (changes.length > 0) owner.write(changes)

@@ -15,6 +15,7 @@ import type { ShardOwner, Transaction } from '@orbitkv/store'
 import { add, subtract } from './amounts.ts'
 import { DeprecatedBook } from './book-deprecated.ts'
 import { endEvent, endOf, finishesOrder, isExecution, orderOf, readEvent, typeOf } from './chunks.ts'
+import { ordersErrors } from './errors.ts'
 import { EventBuffer } from './event-buffer.ts'
 import { type Counters, type Instrument, Instruments, type Settings } from './instruments.ts'
 import { KeptEvents } from './kept.ts'
@@ -43,6 +44,8 @@ export class Book extends DeprecatedBook {
   writesV3: () => boolean = () => true
   /** Called after a transaction is written, for each instrument that has new events in its `pending` list. */
   onEvents: (instrument: Instrument) => void = () => {}
+  /** Called after a transaction is written, for each instrument that it has changed without an event. */
+  onChange: (instrument: Instrument) => void = () => {}
   readonly #touched: Instrument[] = []
   readonly #created: Instrument[] = []
   #isWriting = false
@@ -53,7 +56,7 @@ export class Book extends DeprecatedBook {
     this.owner = owner
     this.revision = owner.revision
     this.histories = readHistories(owner)
-    this.instruments = new Instruments(rules, this.histories.at(-1))
+    this.instruments = new Instruments(owner, rules, this.histories.at(-1))
     loadInstruments(this)
     if (loadsOrders) for (const _ of loadOrders(this));
   }
@@ -75,7 +78,11 @@ export class Book extends DeprecatedBook {
     this.#isWriting = true
     try {
       const result = this.#append(change, alongside)
-      for (const instrument of this.#touched) if (instrument.pending.length > 0) this.onEvents(instrument)
+      for (const instrument of this.#touched) {
+        this.instruments.noteChange(instrument)
+        if (instrument.pending.length > 0) this.onEvents(instrument)
+        else this.onChange(instrument)
+      }
       return result
     } finally {
       for (const instrument of this.#touched) {
@@ -154,6 +161,7 @@ export class Book extends DeprecatedBook {
   /** Stores an instrument's settings, in a transaction of its own. */
   configure(instrument: Instrument, settings: Settings): void {
     if (this.writesV1(instrument)) throw needsUpgrade('changing an instrument')
+    if (instrument.isRetired) throw ordersErrors.retired({ instrument: instrument.name })
     const json = JSON.stringify(settings)
     this.write(() => {
       this.touch(instrument)

@@ -16,7 +16,7 @@ export const ordersErrors = defineErrors('orders', {
   bad_request: { retry: 'no', text: '{field} must be {expected}' },
   forbidden: { retry: 'no', text: 'user {user} is not an operator and cannot {what}' },
   unknown_instrument: { retry: 'no', text: 'no rules are configured for instrument {instrument}' },
-  too_many_instruments: { retry: 'no', text: 'the shard already has {max} instruments' },
+  too_many_instruments: { retry: 'no', text: 'the shard already has {max} instruments; retire those that have ended' },
   not_found: { retry: 'no', text: '{instrument} has no such order' },
   client_id_reused: { retry: 'no', text: 'this client order id already belongs to order {id}, which has other terms' },
   trade_id_reused: {
@@ -28,6 +28,11 @@ export const ordersErrors = defineErrors('orders', {
     text: 'an atomic batch must stay in one shard, but {instrument} and {other} are in different ones',
   },
   halted: { retry: 'later', text: '{instrument} is halted; its orders can only be reduced or cancelled' },
+  retired: { retry: 'no', text: '{instrument} is retired; only its history can be read' },
+  has_open_orders: {
+    retry: 'no',
+    text: '{instrument} cannot be retired with {count} open orders; halt it and cancel them first',
+  },
   upgrade_pending: { retry: 'later', text: '{what} needs cluster version {version}; finish the upgrade of all nodes' },
   indexing: { retry: 'later', text: 'the trades of {instrument} from before the upgrade are still being indexed' },
   not_settled: { retry: 'no', text: 'the settle function refused the change: {reason}' },

@@ -148,11 +148,11 @@ export class Executor {
     const postponed = this.#postponed
     while (postponed.length > 0 && postponed[0]!.retryAtMs <= nowMs) {
       const { instrument, id } = postponed.shift()!
-      const row = instrument.open.byId(id)
+      const row = instrument.isRetired ? 0 : instrument.open.byId(id)
       if (row !== 0) instrument.open.expiries.resume(row)
     }
     const targets: Target[] = []
-    for (const instrument of instruments.stored())
+    for (const instrument of instruments.busy())
       for (const row of instrument.open.expiries.due(nowMs, limits.batchCommandsMax - targets.length))
         targets.push({ instrument, row })
     if (targets.length === 0) return undefined
@@ -482,6 +482,7 @@ export class Executor {
   }
 
   #assertTakesOrders(instrument: Instrument): void {
+    if (instrument.isRetired) throw ordersErrors.retired({ instrument: instrument.name })
     if (instrument.refusal !== undefined) throw instrument.refusal
     assertNotHalted(instrument)
   }

@@ -1,21 +1,39 @@
 /** The instruments of a shard: their stored records and settings, joined with the configured rules. */
 
 import { copyValue, type HistoryStart } from '@orbitkv/engine'
-import { formatUnits, type WriteBatch } from '@orbitkv/records'
-import { slotOf } from '@orbitkv/routing'
+import { formatUnits, type TableMemory, type WriteBatch } from '@orbitkv/records'
 import { realRandomUint32 } from '@orbitkv/runtime'
-import type { KeyspaceDescription, Owner } from '@orbitkv/store'
-import { ordersErrors } from './errors.ts'
+import type { KeyspaceDescription, Owner, ShardOwner } from '@orbitkv/store'
+import { asUnreadable, ordersErrors } from './errors.ts'
 import { KeptIndex } from './index/kept-index.ts'
 import { firstSequenceIn } from './numbering.ts'
 import { OpenOrders } from './open/open-orders.ts'
 import { Rows } from './open/rows.ts'
 import type { Scales } from './record.ts'
+import { retiredKey, retiredKinds } from './retired.ts'
 import { assertInstrumentName, type InstrumentRules, problemOf, Rules, scalesOf } from './rules.ts'
-import { formatVersion, getU48, keyspaces, putValue, type Stored, setU48, viewOfBytes } from './schema.ts'
+import {
+  formatVersion,
+  getU48,
+  jsonOf,
+  type Key,
+  keyOf,
+  keyspaces,
+  mix,
+  putValue,
+  type Stored,
+  setU48,
+  slotOfInstrument,
+  viewOfBytes,
+} from './schema.ts'
 import type { InstrumentInfo } from './types.ts'
 
+export { slotOfInstrument }
+
+/** The limit on the instruments in a shard's memory, and on the numbers of one slot. */
 const instrumentsMax = 65_535
+/** An evicted instrument is read for one call, and then left to the garbage collector. */
+const collectedMemory: TableMemory = { take: (length) => new Int32Array(length), release() {} }
 /**
  * The placeholder number of an instrument that is not stored yet. Its upper half is not a valid slot, so it matches no
  * key.
@@ -63,11 +81,7 @@ export interface Settings {
   /** Rules that replace the configured ones. */
   readonly rules?: InstrumentRules | undefined
   readonly halted?: true | undefined
-}
-
-export function slotOfInstrument(name: string): number {
-  const bytes = Buffer.from(name)
-  return slotOf(bytes, 0, bytes.length)
+  readonly retiredAt?: number | undefined
 }
 
 export class Instrument {
@@ -83,6 +97,8 @@ export class Instrument {
   settings: Settings = {}
   /** No new event gets a lower sequence number (numbering.ts). */
   sequenceMin = 0
+  /** The first event gets a higher sequence number. See `Instruments.sequenceFloor`. */
+  sequenceFloor = 0
   /**
    * The error for new orders and amendments while the rules are missing or invalid. Open orders can still be filled and
    * cancelled.
@@ -102,12 +118,13 @@ export class Instrument {
     origin: Pick<Instrument, 'seed' | 'firstScales'>,
     configured: InstrumentRules | undefined,
     rows: Rows,
+    indexMemory: TableMemory = rows.slabs,
   ) {
     this.name = name
     this.seed = origin.seed
     this.firstScales = origin.firstScales
     this.open = new OpenOrders(rows, origin.seed)
-    this.index = new KeptIndex(origin.seed, rows.slabs)
+    this.index = new KeptIndex(origin.seed, indexMemory)
     this.#configured = configured
     this.open.widen(origin.firstScales.priceScale, origin.firstScales.quantityScale)
     this.adopt({})
@@ -124,7 +141,17 @@ export class Instrument {
   }
 
   get nextSequence(): number {
-    return Math.max(this.counters.sequence + 1, this.sequenceMin)
+    return Math.max((this.counters.sequence || this.sequenceFloor) + 1, this.sequenceMin)
+  }
+
+  get isRetired(): boolean {
+    return this.settings.retiredAt !== undefined
+  }
+
+  /** Whether some finished orders or executions have not been replaced by receipts yet. */
+  get awaitsArchive(): boolean {
+    const { finished, executions, confirmed, archived } = this.counters
+    return finished + executions > 0 || confirmed > archived
   }
 
   /** The rules in force, as they were given. */
@@ -179,7 +206,7 @@ export class Instrument {
   }
 
   /** Adds the instrument's record to a batch. */
-  writeTo(batch: WriteBatch): void {
+  writeTo(batch: WriteBatch, keyspace = keyspaces.instruments, key: Key = [this.number]): void {
     const { name, counters } = this
     const at = batch.reserve(recordBytes[formatVersion]!)
     const { bytes, view } = batch
@@ -190,28 +217,65 @@ export class Instrument {
     for (let i = 0; i < 32; i++) bytes[at + offsets.name + i] = i < name.length ? name.charCodeAt(i) : 0
     view.setUint32(at + offsets.seed, this.seed, true)
     for (const field of counterFields) setU48(view, at + field[1], counters[field[0]])
-    putValue(batch, keyspaces.instruments, [this.number], bytes, at, at + recordBytes[counters.format]!)
+    putValue(batch, keyspace, key, bytes, at, at + recordBytes[counters.format]!)
   }
 }
 
 export class Instruments {
   /** The instruments whose orders could not be loaded, with the error. None of their orders is in memory. */
   readonly unloaded = new Map<Instrument, Error>()
+  /**
+   * The highest sequence number of any purged instrument. New instruments start above it, because one of them may have
+   * the same name, under which the archive still has rows.
+   */
+  sequenceFloor = 0
+  readonly #owner: ShardOwner
   readonly #rules: ReadonlyMap<string, InstrumentRules>
   readonly #history: HistoryStart | undefined
   readonly #rows = new Rows()
   readonly #byName = new Map<string, Instrument>()
   readonly #byNumber = new Map<number, Instrument>()
+  /** Supersets of `busy()` and `withHistory()`. A change adds its instrument, and a search drops those that do not fit. */
+  readonly #busy = new Set<Instrument>()
+  readonly #withHistory = new Set<Instrument>()
 
   /** `history` is the store's current one, unless that is its first. */
-  constructor(rules: ReadonlyMap<string, InstrumentRules>, history?: HistoryStart) {
+  constructor(owner: ShardOwner, rules: ReadonlyMap<string, InstrumentRules>, history?: HistoryStart) {
+    this.#owner = owner
     this.#rules = rules
     this.#history = history
+    const floor = this.#get(keyspaces.retiredIndex, [retiredKinds.sequenceFloor])
+    if (floor === undefined) return
+    const isInherited = history !== undefined && floor.revision < history.revision
+    this.sequenceFloor = isInherited ? firstSequenceIn(history, jsonOf(floor)) - 1 : jsonOf(floor)
   }
 
-  /** The instruments that have had an order or a setting. */
+  /** The instruments that have had an order or a setting, and have not been evicted. */
   stored(): Iterable<Instrument> {
     return this.#byName.values()
+  }
+
+  /** The instruments that have open orders, or something to archive. */
+  busy(): Instrument[] {
+    return retain(this.#busy, (one) => one.counters.open > 0 || one.awaitsArchive)
+  }
+
+  /** The instruments in memory that have finished orders or executions which are not pruned. */
+  withHistory(): Instrument[] {
+    return retain(
+      this.#withHistory,
+      (one) => one.awaitsArchive || one.counters.archived > (one.index.manifest.pruned ?? 0),
+    )
+  }
+
+  noteChange(instrument: Instrument): void {
+    this.#busy.add(instrument)
+    this.#withHistory.add(instrument)
+  }
+
+  /** Returns the instrument if it is stored. An evicted one is read from the store, and is valid only for this turn. */
+  find(name: string): Instrument | undefined {
+    return this.#byName.get(name) ?? this.#readEvicted(name)
   }
 
   /** Returns the instrument if it is stored and its orders are in memory. */
@@ -225,15 +289,15 @@ export class Instruments {
    * caller is about to set. Throws `orders.unknown_instrument` if a new instrument has neither.
    */
   named(name: string, coming?: InstrumentRules): Instrument {
-    const stored = this.#byName.get(name)
+    const stored = this.find(name)
     if (stored !== undefined) return stored
-    assertInstrumentName(name)
     const configured = this.#rulesOf(name)
     const rules = coming ?? configured
     if (rules === undefined) throw ordersErrors.unknown_instrument({ instrument: name })
     const firstScales = problemOf(name, rules) ? { priceScale: 0, quantityScale: 0 } : scalesOf(rules)
     const instrument = new Instrument(name, { seed: realRandomUint32(), firstScales }, configured, this.#rows)
     instrument.sequenceMin = firstSequenceIn(this.#history, 0)
+    instrument.sequenceFloor = this.sequenceFloor
     return instrument
   }
 
@@ -267,33 +331,74 @@ export class Instruments {
   store(instrument: Instrument): boolean {
     if (instrument.number !== unstored) return false
     if (this.#byName.size >= instrumentsMax) throw ordersErrors.too_many_instruments({ max: instrumentsMax })
-    instrument.number = slotOfInstrument(instrument.name) * 0x1_0000
-    while (this.#byNumber.has(instrument.number)) instrument.number++
+    instrument.number = this.#freeNumber(instrument.name)
     this.#remember(instrument)
     return true
   }
 
   /** Undoes `store`. */
-  forget({ name, number }: Instrument): void {
-    this.#byName.delete(name)
-    this.#byNumber.delete(number)
+  forget(instrument: Instrument): void {
+    this.#byName.delete(instrument.name)
+    this.#byNumber.delete(instrument.number)
+    this.#busy.delete(instrument)
+    this.#withHistory.delete(instrument)
+    this.unloaded.delete(instrument)
+  }
+
+  /** Removes a retired instrument from memory. The object must not be used again. */
+  evict(instrument: Instrument): void {
+    this.forget(instrument)
+    instrument.open.release()
+    instrument.index.release()
   }
 
   /** Applies an instrument record that was loaded or replicated. */
-  adopt({ bytes, valueStart, valueBytes }: Stored): void {
-    // Format version 1 omits trailing zeros, so pad the record to its full size.
-    const record = Buffer.alloc(Math.max(valueBytes, recordBytes[formatVersion]!))
-    record.set(bytes.subarray(valueStart, valueStart + valueBytes))
+  adopt(stored: Stored): void {
+    const record = wholeRecord(stored)
     const instrument = this.#byNumber.get(record.readUInt32LE(offsets.number)) ?? this.#create(record)
-    const version = record.readUInt16LE(offsets.format)
-    if (version > formatVersion) throw ordersErrors.newer_format({ instrument: instrument.name, version })
-    const view = viewOfBytes(record)
-    instrument.counters.format = version
-    for (const [name, offset] of counterFields) instrument.counters[name] = getU48(view, offset)
-    if (version === 1) instrument.counters.outboxed = instrument.counters.sequence
+    readCounters(record, instrument)
+    this.#remember(instrument)
+    this.noteChange(instrument)
   }
 
-  #create(record: Buffer): Instrument {
+  /** An evicted instrument keeps its number, and its settings under that number, until it is purged. */
+  #freeNumber(name: string): number {
+    const first = slotOfInstrument(name) * 0x1_0000
+    // Instruments with one hash tag share a slot, so after the first number each searches from a place of its own.
+    const start = Buffer.from(name).reduce(mix, 0) >>> 0
+    for (let attempt = 0; attempt <= instrumentsMax; attempt++) {
+      const number = first + (attempt === 0 ? 0 : (start + attempt) % instrumentsMax)
+      if (!this.#byNumber.has(number) && this.#get(keyspaces.settings, [number]) === undefined) return number
+    }
+    throw ordersErrors.too_many_instruments({ max: instrumentsMax })
+  }
+
+  #readEvicted(name: string): Instrument | undefined {
+    assertInstrumentName(name)
+    try {
+      const stored = this.#get(keyspaces.retired, retiredKey(name))
+      if (stored === undefined) return undefined
+      const record = wholeRecord(stored)
+      const instrument = this.#create(record, collectedMemory)
+      readCounters(record, instrument)
+      const settings = this.#get(keyspaces.settings, [instrument.number])
+      if (settings === undefined)
+        throw ordersErrors.unreadable({ instrument: name, reason: 'its settings are missing' })
+      instrument.adopt(jsonOf(settings))
+      const manifest = this.#get(keyspaces.index, [instrument.number])
+      if (manifest !== undefined) instrument.index.adopt(this.#owner, instrument.number, jsonOf(manifest))
+      return instrument
+    } catch (error) {
+      throw asUnreadable(name, error)
+    }
+  }
+
+  #get(keyspace: number, key: Key): ReturnType<ShardOwner['get']> {
+    const bytes = keyOf(...key)
+    return this.#owner.get(keyspace, bytes, 0, bytes.length)
+  }
+
+  #create(record: Buffer, indexMemory?: TableMemory): Instrument {
     const name = nameIn(record)
     const firstScales = {
       priceScale: record.readUInt16LE(offsets.priceScale),
@@ -304,10 +409,11 @@ export class Instruments {
       { seed: record.readUInt32LE(offsets.seed), firstScales },
       this.#rulesOf(name),
       this.#rows,
+      indexMemory,
     )
     instrument.number = record.readUInt32LE(offsets.number)
     instrument.sequenceMin = firstSequenceIn(this.#history, 0)
-    this.#remember(instrument)
+    instrument.sequenceFloor = this.sequenceFloor
     return instrument
   }
 
@@ -321,13 +427,34 @@ export class Instruments {
   }
 }
 
-/** Every key starts with the key of its instrument's record. */
-export function describeKeyspace(_keyspace: number, owner: Owner): KeyspaceDescription {
+function retain(instruments: Set<Instrument>, fits: (instrument: Instrument) => boolean): Instrument[] {
+  for (const instrument of instruments) if (!fits(instrument)) instruments.delete(instrument)
+  return [...instruments]
+}
+
+/** Format version 1 omits trailing zeros, so this pads a record to its full size. */
+function wholeRecord({ bytes, valueStart, valueBytes }: Stored): Buffer {
+  const record = Buffer.alloc(Math.max(valueBytes, recordBytes[formatVersion]!))
+  record.set(bytes.subarray(valueStart, valueStart + valueBytes))
+  return record
+}
+
+function readCounters(record: Buffer, { name, counters }: Instrument): void {
+  const version = record.readUInt16LE(offsets.format)
+  if (version > formatVersion) throw ordersErrors.newer_format({ instrument: name, version })
+  const view = viewOfBytes(record)
+  counters.format = version
+  for (const [field, offset] of counterFields) counters[field] = getU48(view, offset)
+  if (version === 1) counters.outboxed = counters.sequence
+}
+
+/** Every key starts with the key of its instrument's record, unless that instrument has been evicted. */
+export function describeKeyspace(keyspace: number, owner: Owner): KeyspaceDescription {
   return {
     kind: 'orders',
     nameOf(key) {
-      const record = owner.get(keyspaces.instruments, key, 0, 4)
-      return [`orders:${record === undefined ? '' : nameIn(Buffer.from(copyValue(record)))}`, '']
+      const record = keyspace === keyspaces.retiredIndex ? undefined : owner.get(keyspaces.instruments, key, 0, 4)
+      return [`orders:${record === undefined ? '(retired)' : nameIn(Buffer.from(copyValue(record)))}`, '']
     },
   }
 }

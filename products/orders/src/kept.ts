@@ -127,6 +127,12 @@ export class KeptEvents {
     return this.#page(instrument, { key, before, limit }, matches, (kept) => finishedOrderOf(kept, instrument.name))
   }
 
+  /** Whether `history` or `trades` may find anything for the user. It does not read the store. */
+  mayList({ index, seed }: Instrument, user: TextInput): boolean {
+    const key = userKey(seed, user.view, 0, user.length)
+    return index.manifest.indexed > 0 || index.others.has(key) || index.executions.has(executionsKey(key))
+  }
+
   /** Like `history`, for the user's executions. Throws `orders.indexing` until the index lists them all. */
   trades(instrument: Instrument, user: TextInput, before: number, limit: number): Entries<Execution> {
     const { name, index, seed } = instrument
@@ -217,7 +223,7 @@ export class KeptEvents {
     for (const sequence of sequences) {
       if (sequence > stored) {
         const { view } = this.#book.events
-        const event = instrument.pending[sequence - stored - 1]!
+        const event = instrument.pending.at(sequence - instrument.counters.sequence - 1)!
         const order = orderOf(view, event)
         if (matches(view, order, event)) yield [{ view, event, order, batch: 0 }]
       } else if (sequence < first || sequence > last) {

@@ -5,6 +5,8 @@
  * instrument by binary search, and merges the instruments from there. The caller merges the shards. A cursor is only a
  * position in this order, so it survives failovers and splits.
  *
+ * Retired instruments are listed by user and time (retired.ts), and one is read only when the page reaches it.
+ *
  * The archive is asked for the orders of the page, and for the times of receipts from before storage format 3.
  */
 
@@ -16,6 +18,7 @@ import type { Archived, Timed } from './kept.ts'
 import { recordOf } from './open/rows.ts'
 import { holdingsOf, orderAt, userOf } from './queries.ts'
 import { createdAtOf, idOf } from './record.ts'
+import { hashOfUser, readSpans, retiredKinds, spansPerRead, type UserSpan } from './retired.ts'
 import { u48Max } from './schema.ts'
 import { type Execution, type ListQuery, limits, type Order } from './types.ts'
 
@@ -160,18 +163,36 @@ export function listOpen(book: Book, { user, instrument: name, after, from, coun
 
 /** Lists the finished orders or the trades of one shard. */
 export async function listKept(source: ListSource, request: ListRequest): Promise<Row[]> {
-  const instruments = await source.read(1, ({ instruments }) => {
+  const opened = new Set<string>()
+  const readers: Reader[] = []
+  let isPaused = false
+  async function open(name: string): Promise<void> {
+    if (opened.has(name)) return
+    opened.add(name)
+    const reader = new Reader(source, request, name)
+    await reader.seek()
+    isPaused ||= reader.isPaused
+    if (reader.rows.length > 0) readers.push(reader)
+  }
+
+  const instruments = await source.read(1, ({ instruments, kept }) => {
     if (request.instrument !== undefined) return [instruments.loaded(request.instrument)]
     instruments.assertAllLoaded()
-    return [...instruments.stored()]
+    const user = userOf(request.user)
+    return instruments.withHistory().filter((instrument) => kept.mayList(instrument, user))
   })
-  const all = instruments.map(({ name }) => new Reader(source, request, name))
-  await Promise.all(all.map((reader) => reader.seek()))
-  const readers = all.filter(({ rows }) => rows.length > 0)
+  await Promise.all(instruments.map(({ name }) => open(name)))
+  const spans = retiredSpans(source, request)
+  let span = (await spans.next()).value
   const page: Row<Timed['value']>[] = []
-  let isPaused = all.some((reader) => reader.isPaused)
-  while (readers.length > 0 && !isPaused) {
-    const newest = readers.reduce((a, b) => (compare(a.rows[0]!, b.rows[0]!) <= 0 ? a : b))
+  while (!isPaused) {
+    const newest = readers.reduce((a, b) => (compare(a.rows[0]!, b.rows[0]!) <= 0 ? a : b), readers[0]!)
+    if (span !== undefined && (readers.length === 0 || span.newest >= newest.rows[0]!.time)) {
+      await open(span.instrument)
+      span = (await spans.next()).value
+      continue
+    }
+    if (readers.length === 0) break
     if (page.push(newest.rows.shift()!) === request.count) break
     await newest.fill()
     isPaused = newest.isPaused
@@ -184,6 +205,25 @@ export async function listKept(source: ListSource, request: ListRequest): Promis
     })),
   )
   return isPaused ? [...rows, { ...(page.at(-1) ?? request.after), value: undefined, isPause: true }] : rows
+}
+
+/** Yields the user's spans in retired instruments that overlap the request, the one that ends last first. */
+async function* retiredSpans(source: ListSource, request: ListRequest): AsyncGenerator<UserSpan, undefined> {
+  if (request.instrument !== undefined) return
+  const kind = request.listing === 'trades' ? retiredKinds.trades : retiredKinds.finished
+  const { view, length } = userOf(request.user)
+  const userHash = hashOfUser(view, 0, length)
+  let after: Uint8Array | undefined
+  do {
+    const rowCount = after === undefined ? 1 : spansPerRead
+    const { spans, next } = await source.read(rowCount, ({ owner }) => readSpans(owner, kind, userHash, after))
+    for (const span of spans) {
+      if (span.newest < request.from) return
+      if (span.oldest <= request.after.time) yield span
+    }
+    after = next
+  } while (after !== undefined)
+  return
 }
 
 /** Reads the rows of one instrument, in growing steps, since most instruments add little to a page. */
@@ -257,9 +297,13 @@ class Reader {
   async #read(before: number, count: number, low: number): Promise<{ rows: Reader['rows']; next: number | undefined }> {
     const { listing, user } = this.#request
     const instrument = this.#name
-    const { entries, next } = await this.#source.read(count, ({ kept, instruments }) =>
-      kept[listing === 'trades' ? 'trades' : 'history'](instruments.loaded(instrument), userOf(user), before, count),
-    )
+    const { entries, next } = await this.#source.read(count, ({ kept, instruments }) => {
+      // A retired instrument may have been purged, or have moved to another shard.
+      const found = instruments.find(instrument)
+      if (found === undefined) return { entries: [], next: undefined }
+      if (instruments.unloaded.has(found)) throw instruments.unloaded.get(found)
+      return kept[listing === 'trades' ? 'trades' : 'history'](found, userOf(user), before, count)
+    })
     const rows = entries.map(async ({ sequence, time, value }) => {
       if (time !== undefined) return [{ time, instrument, sequence, value }]
       const order = sequence < low ? undefined : await this.#source.find(instrument, value as Archived)

@@ -297,6 +297,19 @@ export class Orders {
   }
 
   /**
+   * Ends an instrument for good. It takes no more orders, leaves `instruments()` and the shard's memory, and its history
+   * stays readable. Fails with `orders.has_open_orders`.
+   *
+   * @example
+   * await orders.cancelAll({ instrument: 'ACME' })
+   * await orders.retire('ACME')
+   */
+  async retire(instrument: string): Promise<void> {
+    this.#assertUpgraded('retiring an instrument', clusterVersions.fourth)
+    await this.#call(instrument, { kind: 'retire', instrument }, { idempotent: true })
+  }
+
+  /**
    * Returns the rules in force, or undefined if the instrument is stored but no rules are configured for it any more.
    */
   async rules(instrument: string, options?: ReadOptions): Promise<InstrumentRules | undefined> {

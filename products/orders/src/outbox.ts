@@ -67,9 +67,7 @@ export class Outbox {
   }
 
   waiting(): Instrument[] {
-    const waits = (one: Instrument): boolean =>
-      one.counters.finished + one.counters.executions > 0 || this.isRetiring(one)
-    return [...this.#book.instruments.stored()].filter(waits)
+    return this.#book.instruments.busy().filter((one) => one.awaitsArchive)
   }
 
   /**

@@ -31,6 +31,11 @@ export class Pruner {
     this.#keptMs = keptMs
   }
 
+  /** The time until the oldest receipts are due, as far as the last step has found. */
+  get waitMs(): number {
+    return this.#dueAtMs - this.#book.owner.now()
+  }
+
   /** Examines one chunk. Returns the cost in bytes, or 0 if there is nothing to do. */
   step(): number {
     const { owner } = this.#book

@@ -139,7 +139,7 @@ export function holdingsOf(
 ): { instrument: Instrument; rows: () => number[] }[] {
   const text = userOf(user)
   const found = []
-  for (const instrument of name === undefined ? book.instruments.stored() : [book.instruments.loaded(name)]) {
+  for (const instrument of name === undefined ? book.instruments.busy() : [book.instruments.loaded(name)]) {
     const { open, seed } = instrument
     const account =
       open.size && open.accounts.find(userKey(seed, text.view, 0, text.length) | 0, text.view, 0, text.length)

@@ -3,10 +3,13 @@
 import type { Orders } from './orders.ts'
 
 /** The calls that the embedded order store and its remote client share. Give a matcher this type to run it on either. */
-export interface RemoteOrders extends Pick<Orders, keyof Orders>, AsyncDisposable {
+export interface RemoteOrders extends Omit<Orders, 'retire'>, AsyncDisposable {
   /** Waits for calls in progress, and ends the streams. */
   close(): Promise<void>
 }
+
+/** What `connectOrders` returns. `retire` is not in `RemoteOrders`, because programs may implement that type. */
+export interface ConnectedOrders extends RemoteOrders, Pick<Orders, 'retire'> {}
 
 export interface ConnectOrdersOptions {
   /** Default: the server's default user. */

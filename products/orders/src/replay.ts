@@ -14,6 +14,7 @@ import { FinishedIds } from './finished-ids.ts'
 import type { Instrument } from './instruments.ts'
 import { firstSequenceIn } from './numbering.ts'
 import { idOf, lengthOf } from './record.ts'
+import { retiredKinds } from './retired.ts'
 import { instrumentInKey, jsonOf, keyOf, keysFrom, keyspaces, type Stored, u48Max, viewOf } from './schema.ts'
 import { chunkOf, visitPage } from './v1.ts'
 
@@ -170,9 +171,13 @@ function followStep(book: Book): 'current' | 'paused' | 'lost' {
         const { keyspace, kind } = record
         // Some hash slots, and their instruments, have moved to another shard.
         if (kind === 'delete-range' && keyspace === keyspaces.instruments) return 'lost'
+        if (kind === 'delete' && keyspace === keyspaces.instruments)
+          instruments.evict(instruments.numbered(instrumentInKey(record)))
         if (kind !== 'put') continue
         if (startsHistory(record)) return 'lost'
         if (keyspace === keyspaces.instruments) instruments.adopt(record)
+        else if (keyspace === keyspaces.retiredIndex && instrumentInKey(record) === retiredKinds.sequenceFloor)
+          instruments.sequenceFloor = jsonOf(record)
         else if (changesMemory(keyspace, record)) later.push({ keyspace, ...copyRecord(record) })
       }
       for (const record of later) apply(book, record.keyspace, record)

@@ -1,15 +1,24 @@
 /**
  * The keyspaces and keys of the order store. Spec: docs/formats/orders-v2.md
  *
- * Invariant: every key starts with the instrument's number, big-endian, whose upper half is the instrument's slot.
+ * Invariant: every key starts with the instrument's number, big-endian, whose upper half is the instrument's slot. The
+ * exceptions are in retired.ts.
  */
 
 import { keyspaceTable } from '@orbitkv/engine'
 import type { WriteBatch } from '@orbitkv/records'
+import { slotOf } from '@orbitkv/routing'
 
 export const formatVersion = 2
 export const keyspaces: Record<keyof typeof keyspaceTable.orders, number> = keyspaceTable.orders
+/** The keyspaces whose keys start with a slot. */
+export const slotKeyspaces: readonly number[] = Object.values(keyspaces).filter((one) => one !== keyspaces.retiredIndex)
 export const u48Max = 2 ** 48 - 1
+
+export function slotOfInstrument(name: string): number {
+  const bytes = Buffer.from(name)
+  return slotOf(bytes, 0, bytes.length)
+}
 
 /** The fields of a store's record that this package reads. */
 export interface Stored {

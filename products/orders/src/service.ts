@@ -5,7 +5,14 @@
 import { KiB, OrbitError, second } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import { type Call, toPlainError } from '@orbitkv/routing'
-import { loadAndRun, runInBackground, type Service, type ServiceDefinition, type Shard } from '@orbitkv/shard'
+import {
+  loadAndRun,
+  runInBackground,
+  type Service,
+  type ServiceDefinition,
+  type Shard,
+  sweepKeys,
+} from '@orbitkv/shard'
 import type { Store, Transaction } from '@orbitkv/store'
 import type { Archive } from './archive/archive.ts'
 import { Archiver, asArchiveError } from './archive/archiver.ts'
@@ -22,8 +29,9 @@ import type { Archived } from './kept.ts'
 import { type ListRequest, type ListSource, LostRows, listKept, listOpen, type Row } from './listings.ts'
 import { Loader } from './loader.ts'
 import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './queries.ts'
+import { slotOfRetiredKey } from './retired.ts'
 import { checkRules, entriesOf, type InstrumentRules, isInstrumentName, problemOf, type RuleSet } from './rules.ts'
-import { keyspaces } from './schema.ts'
+import { keyspaces, slotKeyspaces } from './schema.ts'
 import type {
   Ack,
   ActiveQuery,
@@ -102,6 +110,8 @@ export type OrdersRequest =
   | { readonly kind: 'halt'; readonly instrument: string; readonly isHalted: boolean }
   // This one needs cluster version 3.
   | ListRequest
+  // This one needs cluster version 4.
+  | { readonly kind: 'retire'; readonly instrument: string }
 
 export interface OrdersStats {
   readonly open: number
@@ -173,12 +183,12 @@ export function ordersService(
   return {
     name: serviceName,
     onFollowers: true,
-    slotKeyspaces: Object.values(keyspaces),
+    slotKeyspaces,
     start: (shard) => new OrdersService(shard, settings),
   }
 }
 
-const restartableKinds = new Set(['encoded', 'cancelAll', 'configure', 'halt'])
+const restartableKinds = new Set(['encoded', 'cancelAll', 'configure', 'halt', 'retire'])
 /** The reads of the store that the shard restarts, so that no later call overtakes them. */
 const restartableReads = new Set(['get', 'orderHistory', 'executions', 'events'])
 
@@ -251,6 +261,10 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#upkeep!.tick()
   }
 
+  sweep(): Iterable<Promise<void> | undefined> {
+    return sweepKeys(this.#shard, keyspaces.retiredIndex, () => [], slotOfRetiredKey)
+  }
+
   drain(): void {
     this.#waiters.close()
   }
@@ -266,7 +280,7 @@ export class OrdersService implements Service<OrdersRequest> {
     const executor = this.#executor
     if (executor === undefined) return undefined
     let [open, backlog] = [0, 0]
-    for (const instrument of this.#book.instruments.stored()) {
+    for (const instrument of this.#book.instruments.busy()) {
       open += instrument.open.size
       backlog += instrument.counters.finished
     }
@@ -284,7 +298,8 @@ export class OrdersService implements Service<OrdersRequest> {
     const shard = this.#shard
     const { archive, archiveIntervalMs, problems, settle } = this.#settings
     if (shard.role === 'follower') return
-    const upkeep = new Upkeep(shard, book, this.#settings)
+    const upkeep = new Upkeep(shard, book, this.#settings, (one) => archive === undefined || !one.awaitsArchive)
+    book.onChange = (instrument) => upkeep.noteChange(instrument)
     book.onEvents = (instrument) => {
       this.#eventCount += instrument.pending.length
       this.#waiters.notify(instrument.name, book.events.view, instrument.pending)
@@ -325,6 +340,8 @@ export class OrdersService implements Service<OrdersRequest> {
         return this.#configure(request.instrument, request.rules)
       case 'halt':
         return this.#halt(request.instrument, request.isHalted)
+      case 'retire':
+        return this.#retire(request.instrument)
       case 'archive':
         return this.#archiver?.run()
       case 'get':
@@ -389,6 +406,14 @@ export class OrdersService implements Service<OrdersRequest> {
   #halt(name: string, isHalted: boolean): void {
     const instrument = this.#book.instruments.loaded(name)
     this.#book.configure(instrument, { ...instrument.settings, halted: isHalted || undefined })
+  }
+
+  #retire(name: string): void {
+    const book = this.#book
+    const instrument = book.instruments.loaded(name)
+    if (instrument.isRetired) return
+    if (instrument.open.size > 0) throw ordersErrors.has_open_orders({ instrument: name, count: instrument.open.size })
+    book.configure(instrument, { rules: instrument.source, retiredAt: book.owner.now() })
   }
 
   async #get(ref: OrderRef): Promise<Order | undefined> {
@@ -468,8 +493,7 @@ export class OrdersService implements Service<OrdersRequest> {
 
   async #nextDepth(name: string, levels: number, after: number): Promise<Depth> {
     if (this.#book.instruments.loaded(name).counters.sequence === after) await this.#waiters.wait(name, undefined)
-    this.#shard.signal.throwIfAborted()
-    return this.#book.depth(name, levels)
+    return this.#read((book) => book.depth(name, levels))
   }
 
   #instruments(): InstrumentInfo[] {
@@ -477,14 +501,14 @@ export class OrdersService implements Service<OrdersRequest> {
     const configured = [...this.#settings.rules.keys()].filter(isInstrumentName)
     const names = new Set(configured.filter((name) => this.#shard.owns(slotOfInstrument(name))))
     for (const { name } of instruments.stored()) names.add(name)
-    return Array.from(names, (name) => instruments.named(name).describe())
+    return Array.from(names, (name) => instruments.named(name)).flatMap((one) => (one.isRetired ? [] : one.describe()))
   }
 }
 
 /** Does one step of indexing old trades, in the named instrument or any. Returns false if none is left. */
 function backfillFor(book: Book, name: string | undefined): boolean {
   const { instruments } = book
-  const all = name === undefined ? [...instruments.stored()] : [instruments.loaded(name)]
+  const all = name === undefined ? instruments.withHistory() : [instruments.loaded(name)]
   const behind = all.find((one) => !one.index.listsExecutions && !instruments.unloaded.has(one))
   try {
     return behind !== undefined && new IndexWriter(book, behind).backfill() > 0

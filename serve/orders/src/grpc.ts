@@ -109,6 +109,7 @@ function routesOf(options: CallOptions): Route[] {
     ),
     serve(methods.haltInstrument, (session, { instrument }) => session.halt(instrument).then(empty)),
     serve(methods.resumeInstrument, (session, { instrument }) => session.resume(instrument).then(empty)),
+    serve(methods.retireInstrument, (session, { instrument }) => session.retire(instrument).then(empty)),
     serve(methods.archiveNow, (session) => session.archiveNow().then(empty)),
   ]
 }

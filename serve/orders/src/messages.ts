@@ -223,6 +223,7 @@ export const ordersMethods = {
   ),
   haltInstrument: method('HaltInstrument', named, empty),
   resumeInstrument: method('ResumeInstrument', named, empty),
+  retireInstrument: method('RetireInstrument', named, empty),
   archiveNow: method('ArchiveNow', empty, empty),
 }
 

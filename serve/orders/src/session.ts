@@ -190,6 +190,10 @@ export class Session {
     return this.#manage('resume', instrument, () => this.#orders.resume(instrument))
   }
 
+  retire(instrument: string): Promise<void> {
+    return this.#manage('retire', instrument, () => this.#orders.retire(instrument))
+  }
+
   archiveNow(): Promise<void> {
     this.#requireOperator('archive orders')
     this.#authorize('write', undefined)

@@ -14,6 +14,8 @@ export const statuses: Statuses = {
     'client_id_reused',
     'trade_id_reused',
     'halted',
+    'retired',
+    'has_open_orders',
     'illegal_transition',
     'overfill',
     'below_filled',

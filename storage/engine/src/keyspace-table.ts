@@ -54,6 +54,8 @@ export const keyspaceTable = {
     checkpoints: 391,
     index: 392,
     settings: 393,
+    retired: 394,
+    retiredIndex: 395,
   },
 } as const
 

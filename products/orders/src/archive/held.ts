@@ -29,6 +29,7 @@ export class Held {
   sentBy(atMs: number): Map<Instrument, number> {
     const sequences = new Map<Instrument, number>()
     for (const [instrument, marks] of this.#marks) {
+      if (!instrument.awaitsArchive) this.#marks.delete(instrument)
       const index = marks.findLastIndex((mark) => mark.atMs <= atMs)
       if (index < 0) continue
       marks.splice(0, index)

@@ -98,6 +98,11 @@ export class KeptIndex {
     this.manifest = manifest
   }
 
+  /** Frees the index's memory. It must not be used again. */
+  release(): void {
+    for (const part of [this.names, this.others, this.executions, ...this.runs]) part.release()
+  }
+
   /** Prefetches what `mayContain` will read. */
   prefetchName(key: number): void {
     const { runs } = this

@@ -31,6 +31,10 @@ export class Accounts {
     this.table = rows.newTable()
   }
 
+  release(): void {
+    this.#rows.slabs.release(this.#words)
+  }
+
   /** The account of the user whose name is in `text`, or 0. */
   find(userHash: number, text: DataView, start: number, bytes: number): number {
     const { slots, mask } = this.table

@@ -57,6 +57,10 @@ export class Levels {
     this.table = rows.newTable()
   }
 
+  release(): void {
+    this.#rows.slabs.release(this.#words)
+  }
+
   /** The level at a price, or 0. */
   at(side: Side, price: Amount): number {
     const { slots, mask } = this.table

@@ -67,6 +67,14 @@ export class OpenOrders implements Scales {
     this.expiries = new Expiries(rows)
   }
 
+  /** Frees the memory of the indexes. They must be empty, and must not be used again. */
+  release(): void {
+    for (const { slots } of [this.idTable, this.clientIdTable, this.levels.table, this.accounts.table])
+      this.rows.slabs.release(slots)
+    this.levels.release()
+    this.accounts.release()
+  }
+
   /** The row of the order with this id, or 0. */
   byId(id: number): number {
     const { slots, mask } = this.idTable

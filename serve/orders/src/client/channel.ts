@@ -106,7 +106,7 @@ export class Channel {
         if (!goesOn || (isInDoubt && effect === 'once') || clock.monotonic() >= deadlineMs) {
           const reason = messageOf(thrown)
           if (isInDoubt) throw routingErrors.outcome_unknown({ reason }, thrown)
-          throw isLost && goesOn ? ordersErrors.unreachable({ reason }, thrown) : toOrbitError(thrown)
+          throw isLost && goesOn ? ordersErrors.unreachable({ reason }, thrown) : toOrbitError(thrown, method.path)
         }
       } finally {
         stream?.cancel()
@@ -196,11 +196,14 @@ function isTransient(error: unknown): boolean {
   )
 }
 
-function toOrbitError(error: unknown): unknown {
+function toOrbitError(error: unknown, path: string): unknown {
   if (!(error instanceof GrpcError)) return error
   const code = codeOf(error)
   if (code === undefined && error.status === status.unimplemented)
-    return ordersErrors.upgrade_pending({ what: 'this call', version: 3 }, error)
+    return ordersErrors.upgrade_pending(
+      { what: 'this call', version: path.endsWith('/RetireInstrument') ? 4 : 3 },
+      error,
+    )
   if (code === undefined)
     return ordersErrors.bad_request({ field: 'the request', expected: `smaller: ${error.message}` })
   const specs: Record<string, { retry: Retry } | undefined> = code.startsWith('orders.') ? ordersErrors.specs : {}

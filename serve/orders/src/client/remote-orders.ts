@@ -8,6 +8,7 @@ import {
   CallBatcher,
   type Command,
   type CommandType,
+  type ConnectedOrders,
   type ConnectOrdersOptions,
   type Depth,
   type DepthQuery,
@@ -23,7 +24,6 @@ import {
   ordersErrors,
   problemOf,
   type ReadOptions,
-  type RemoteOrders,
   type Result,
   type StreamOptions,
 } from '@orbitkv/orders'
@@ -38,18 +38,18 @@ const idempotent = { effect: 'idempotent' } as const
 export async function connectOrders(
   urls: string | readonly string[],
   options: ConnectOrdersOptions = {},
-): Promise<RemoteOrders> {
+): Promise<ConnectedOrders> {
   const channel = new Channel(urls, options)
   await channel.open()
   return remoteOrders(new Calls(channel))
 }
 
-function remoteOrders(calls: Calls): RemoteOrders {
+function remoteOrders(calls: Calls): ConnectedOrders {
   const ordersIn = <Page extends { orders: object[] }>(page: Page) => ({
     ...page,
     orders: page.orders.map(present<Order>),
   })
-  const orders: RemoteOrders = {
+  const orders: ConnectedOrders = {
     place: (placement) => calls.single('place', placement),
     amend: (amendment) => calls.single('amend', amendment),
     reduce: (reduction) => calls.single('reduce', reduction),
@@ -100,6 +100,7 @@ function remoteOrders(calls: Calls): RemoteOrders {
     },
     halt: async (instrument) => void (await calls.send(methods.haltInstrument, named(instrument), idempotent)),
     resume: async (instrument) => void (await calls.send(methods.resumeInstrument, named(instrument), idempotent)),
+    retire: async (instrument) => void (await calls.send(methods.retireInstrument, named(instrument), idempotent)),
     rules: async (instrument) => present<InstrumentRules>(await calls.send(methods.getRules, named(instrument))),
     async instruments(options) {
       const { instruments } = await calls.send(methods.listInstruments, { eventual: isEventual(options) })

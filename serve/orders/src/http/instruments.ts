@@ -80,6 +80,7 @@ export function ruleRoutes(sessionOf: SessionOf): Route[] {
   const summaries = {
     halt: 'Stop placements, amendments and executions in an instrument (operators)',
     resume: 'End the halt of an instrument (operators)',
+    retire: 'End an instrument that has no open orders, and keep its history (operators)',
   }
   return [
     route({
@@ -113,7 +114,7 @@ export function ruleRoutes(sessionOf: SessionOf): Route[] {
         return { json: {} }
       },
     }),
-    ...(['halt', 'resume'] as const).map((action) =>
+    ...(['halt', 'resume', 'retire'] as const).map((action) =>
       route({
         method: 'POST',
         path: `${instrumentPath}/${action}`,

@@ -11,14 +11,25 @@ export const ordersCommand: Command = {
     '`replay` applies the order events of a file in file order. Events for orders that were placed before the file begins, and events out of order, are counted and reported. Rerunning it resumes an interrupted replay, and has no effect after a complete one.',
     '`depth` draws the best price levels of an instrument. It also reads a directory that a server has open.',
     '`repair-archive` finds and rewrites the Parquet files whose columns are shifted, and keeps each original beside it. It takes the values that a file lost from the order store in --data, or from a server with --url, and names the orders that it cannot recover.',
-    'The other actions use the HTTP API of a running server, with the password in ORBIT_REDIS_PASSWORD. `instruments` lists them, and `rules` shows the rules of one. Operators can `configure` an instrument, which adds it or changes the given rules, `reset` it to the rules of the orders file, and `halt` or `resume` it.',
+    'The other actions use the HTTP API of a running server, with the password in ORBIT_REDIS_PASSWORD. `instruments` lists them, and `rules` shows the rules of one. Operators can `configure` an instrument, which adds it or changes the given rules, `reset` it to the rules of the orders file, `halt` or `resume` it, and `retire` it for good.',
   ],
   operands: [
     {
       name: 'ACTION',
       help: 'The action to run.',
       required: true,
-      choices: ['replay', 'depth', 'instruments', 'rules', 'configure', 'reset', 'halt', 'resume', 'repair-archive'],
+      choices: [
+        'replay',
+        'depth',
+        'instruments',
+        'rules',
+        'configure',
+        'reset',
+        'halt',
+        'resume',
+        'retire',
+        'repair-archive',
+      ],
     },
     {
       name: 'ARG',

@@ -57,6 +57,10 @@ async function change(api: Api, action: string, instrument: string, changes: Rul
     const halted = action === 'halt'
     return { document: { instrument, halted }, rows: [[`${instrument} is ${halted ? '' : 'not '}halted`]] }
   }
+  if (action === 'retire') {
+    await api.call({ method: 'POST', path: `${base}/retire` })
+    return { document: { instrument }, rows: [[`${instrument} is retired`]] }
+  }
   const path = `${base}/rules`
   const read = (): Promise<Rules> =>
     api.call<Rules>({ method: 'GET', path }).catch((error: unknown) => {

@@ -58,6 +58,7 @@ export const ordersSchemas = {
       halted: { type: 'boolean', means: 'Whether it is halted now.' },
     },
   },
+  ordersRetire: { name: 'orders retire', where, fields: { instrument: { type: 'text', means: 'Its name.' } } },
   ordersRules: {
     name: 'orders rules, configure, reset',
     where,
