@@ -22,6 +22,13 @@ async function withStandby(scenario: (life: Life, standby: Site) => Promise<void
   })
 }
 
+function stop(site: Site): void {
+  for (const machine of site.machines) {
+    machine.crash('keep-all')
+    site.switchOff(machine)
+  }
+}
+
 test('a drain waits until other nodes have the copies', () =>
   withStandby(async (life, standby) => {
     const client = standby.connect()
@@ -38,12 +45,30 @@ test('a drain waits until other nodes have the copies', () =>
 
 test('a promotion may overtake the round of a node that is cut off', () =>
   withStandby(async (life, standby) => {
-    for (const machine of life.primary.machines) {
-      machine.crash('keep-all')
-      life.primary.switchOff(machine)
-    }
+    stop(life.primary)
     standby.cluster.isolate(standby.machines[0])
     await life.clock.sleep(100)
     assert.equal((await promoteRegion(standby.connect())).role, 'primary')
     await life.clock.sleep(3000)
+  }))
+
+test('a promotion keeps the writes of nodes that restart during its first round', () =>
+  withStandby(async (life, standby) => {
+    await life.clock.sleep(500)
+    stop(life.primary)
+    const client = standby.connect()
+    const call = client.call.bind(client)
+    client.call = async (node, method, cut) => {
+      if (method !== 'region.seal' || cut !== undefined) return call(node, method, cut)
+      const machine = standby.machines.find(({ name }) => name === node)!
+      machine.crash('drop-all')
+      machine.start()
+      await life.clock.sleep(3000)
+      throw new Error('the node has restarted')
+    }
+    await promoteRegion(client)
+    life.primary = standby
+    life.standby = undefined
+    await settle(life)
+    assert.equal(life.clients.model.writes.filter(({ state }) => state === 'kept').length, 8)
   }))

@@ -82,17 +82,21 @@ async function chooseCut(client: ClusterClient, { newHistory = false }: PromoteO
   await change(client, { cut, startsHistory })
 }
 
-/** Publishes the highest consistent cut that half of the replicas have received. Each split needs another round. */
+/**
+ * Publishes the highest consistent cut that half of the replicas have received. Each split needs another round. So does
+ * a node that has missed one: after a restart it has published less than it holds, and the promotion would cut the rest.
+ */
 async function settle(client: ClusterClient): Promise<Reports> {
   let reports = byShard(await callAll(client, 'region.seal', undefined))
   for (let round = 0; round < settleRoundsMax; round++) {
     const { config } = client
-    reports = byShard(await callAll(client, 'region.seal', cutOf(reports, config.slots)))
+    const cut = cutOf(reports, config.slots)
+    reports = byShard(await callAll(client, 'region.seal', cut))
     const slots = followSplits(config, reports)
-    if (slots === config.slots) break
-    await client.metadata.swap('cluster', 'config', config, { ...config, slots })
+    if (slots !== config.slots) await client.metadata.swap('cluster', 'config', config, { ...config, slots })
+    else if ([...cutOf(reports, slots)].every(([shard, revision]) => revision <= (cut.get(shard) ?? 0))) return reports
   }
-  return reports
+  throw regionErrors.interrupted()
 }
 
 async function createShards(client: ClusterClient): Promise<void> {
