@@ -63,6 +63,12 @@ async function transcript(orders: RemoteOrders): Promise<unknown[]> {
     ['rules', 'BTC'],
     ['halt', 'BTC'],
     ['instruments'],
+    ['rules', 'NONE'],
+    ['configure', 'ADDED', { tick: '1', lot: '1' }],
+    ['configure', 'ADDED', undefined],
+    ['rules', 'ADDED'],
+    ['retire', 'ADDED'],
+    ['halt', 'ADDED'],
     ['resume', 'BTC'],
     ['listOpen', { user, limit: 1 }],
     ['expire', target],
@@ -114,6 +120,7 @@ test('a remote client', async (t) => {
     const [own, foreign] = ['bob', 'ann'].map((name) => orders.place(placement('f', { user: name })))
     await assert.rejects(foreign, { code: 'orders.forbidden' })
     assert.equal((await own).state, 'open')
+    assert.equal((await orders.get({ ...BTC, clientOrderId: 'f' }))?.user, 'bob')
     for (const list of ['listOpen', 'listFinished', 'listTrades'] as const)
       await assert.rejects(orders[list]({ user }), { code: 'orders.forbidden' })
     await assert.rejects(orders.archiveNow(), { code: 'orders.forbidden' })

@@ -10,6 +10,13 @@ export { type ArgumentKind, assertFields, assertTypeOf, fieldsOf, isReturned } f
 export { describeKeyspace } from './instruments.ts'
 export { Orders, type ReadOptions, type StreamOptions } from './orders.ts'
 export type { ConnectedOrders, ConnectOrdersOptions, RemoteOrders } from './remote-types.ts'
-export { type InstrumentRules, parseRuleSet, problemOf, type RuleSet, ruleNames } from './rules.ts'
+export {
+  assertInstrumentName,
+  type InstrumentRules,
+  parseRuleSet,
+  problemOf,
+  type RuleSet,
+  ruleNames,
+} from './rules.ts'
 export { type OrdersOptions, type OrdersService, type OrdersStats, ordersService } from './service.ts'
 export * from './types.ts'

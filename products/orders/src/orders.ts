@@ -211,7 +211,7 @@ export class Orders {
 
   /**
    * A page of a user's finished orders in all instruments, archived or not, the last to finish first. `from` and `to`
-   * refer to `updatedAt`. Orders that the archive no longer has are left out.
+   * refer to `updatedAt`. Orders that the archive's retention rule has removed are left out.
    *
    * @example
    * const today = await orders.listFinished({ user: 'ann', from: new Date().setUTCHours(0, 0, 0, 0) })
@@ -326,6 +326,9 @@ export class Orders {
   /** The stored events that follow `after`, a page at a time. */
   async history(query: EventQuery): Promise<EventPage> {
     assertFields(query, 'events')
+    const user: unknown = query?.user
+    if (user !== undefined && (typeof user !== 'string' || /\p{Cs}/u.test(user)))
+      throw badRequest('user', 'well-formed text')
     return this.#call(query?.instrument, { kind: 'events', query: copyOf(query), wait: false }, reading())
   }
 
@@ -506,7 +509,8 @@ function assertBatch(commands: readonly Command[]): void {
     throw badRequest('commands', `an array of at most ${max} commands`)
 }
 
-function reading({ consistency = 'strong' }: ReadOptions = {}): CallOptions {
+function reading(options?: ReadOptions): CallOptions {
+  const { consistency = 'strong' } = options ?? {}
   return { consistency, idempotent: true }
 }
 

@@ -154,7 +154,7 @@ export function activeOrders(book: Book, { user, instrument: name, after, limit 
   if (name === undefined) book.instruments.assertAllLoaded()
   const orders: Order[] = []
   for (const { instrument, rows } of holdingsOf(book, name, user)) {
-    if (after !== undefined && instrument.name < after.instrument) continue
+    if (after && instrument.name < after.instrument) continue
     const afterId = instrument.name === after?.instrument ? after.id : 0
     for (const row of rows()) {
       if (idOf(instrument.open.rows.view, recordOf(row)) > afterId && orders.push(orderAt(instrument, row)) === limit)

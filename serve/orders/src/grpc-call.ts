@@ -3,6 +3,7 @@
 import type { Call, Init, Message, StreamCall } from '@orbitkv/grpc'
 import { Caller, httpErrors, isLoopback, type SharedAccess, type Statuses } from '@orbitkv/http'
 import type { Clock } from '@orbitkv/runtime'
+import { zeroExpiryHeader } from './messages.ts'
 import { type OrdersApi, Session } from './session.ts'
 import { statuses, toStatus } from './statuses.ts'
 
@@ -49,7 +50,7 @@ export class OrdersCall {
     this.#caller = new Caller(options.access, options.clock, sender).forStream()
     this.#traceparent = call.header('traceparent')
     this.#tracestate = call.header('tracestate')
-    this.session = new Session(options, this.#caller)
+    this.session = new Session(options, this.#caller, { meansZeroExpiry: call.header(zeroExpiryHeader) !== undefined })
   }
 
   /** Runs a unary call or one batch of a stream, and records it. */

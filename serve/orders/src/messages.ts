@@ -23,6 +23,9 @@ function choice<const Name extends string>(number: number, names: readonly Name[
   return { ...enumeration(number, [undefined as unknown as Name, ...names]), initial: () => undefined }
 }
 
+/** The metadata with which a client says that it sends an `expires_at` of 0 only on purpose. Older servers ignore it. */
+export const zeroExpiryHeader = 'orbit-zero-expiry'
+
 const command = message({
   type: choice(1, commandTypes),
   instrument: string(2),
@@ -33,7 +36,7 @@ const command = message({
   price: optional(string(7)),
   quantity: optional(string(8)),
   version: optional(uint32(9)),
-  expiresAt: int53(10),
+  expiresAt: optional(int53(10)),
   data: optional(string(11)),
   tradeId: optional(string(12)),
   buyId: optional(int53(13)),

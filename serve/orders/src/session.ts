@@ -59,8 +59,10 @@ export class Session {
   readonly #caller: Caller
   readonly #user: string
   readonly #isOperator: boolean
+  readonly #meansZeroExpiry: boolean
 
-  constructor({ orders, operators }: OrdersApi, caller: Caller) {
+  constructor({ orders, operators }: OrdersApi, caller: Caller, { meansZeroExpiry = false } = {}) {
+    this.#meansZeroExpiry = meansZeroExpiry
     this.#orders = orders
     this.#caller = caller
     this.#user = Buffer.from(caller.user.name, 'latin1').toString()
@@ -78,7 +80,11 @@ export class Session {
 
   /** As `execute`, from an `ExecuteRequest` to an `ExecuteResponse`. It throws a refusal of the whole batch at once. */
   executeEncoded(encoded: EncodedOrders, request: Uint8Array, pipeline?: Pipeline): Promise<Uint8Array> {
-    const commands = new EncodedCommands(request, { user: Buffer.from(this.#user), isOperator: this.#isOperator })
+    const commands = new EncodedCommands(request, {
+      user: Buffer.from(this.#user),
+      isOperator: this.#isOperator,
+      meansZeroExpiry: this.#meansZeroExpiry,
+    })
     for (const type of operatorCommands) if (commands.has(type)) this.#requireOperator(`${type} orders`)
     if (commands.namesOtherUser) this.#requireOperator('act for other users')
     for (const instrument of commands.instruments) this.#authorize('write', instrument)

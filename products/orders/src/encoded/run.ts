@@ -13,6 +13,8 @@ export interface Sender {
   readonly user: Uint8Array
   /** An operator may address any user's order by its id alone. */
   readonly isOperator: boolean
+  /** Whether an `expires_at` of 0 was given on purpose. Some protobuf libraries send it for every command. */
+  readonly meansZeroExpiry?: boolean
 }
 
 /** A batch on its way to a shard. Needs cluster version 2. */
@@ -66,7 +68,8 @@ class EncodedBatch extends ResultWriter implements CommandBatch {
     const side = reader.integer(fields.side) ?? 0
     if (side > sides.length) throw ordersErrors.bad_request({ field: 'side', expected: 'buy or sell' })
     if (side > 0) command.side = sides[side - 1]
-    command.expiresAt = reader.integer(fields.expiresAt) || undefined
+    const expiresAt = reader.integer(fields.expiresAt)
+    command.expiresAt = this.#sender.meansZeroExpiry ? expiresAt : expiresAt || undefined
     reader.copy(fields.clientOrderId, command.clientOrderId)
     reader.copy(fields.price, command.price)
     reader.copy(fields.quantity, command.quantity)

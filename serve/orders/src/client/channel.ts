@@ -9,6 +9,7 @@ import { type ClientStream, GrpcClient, GrpcError, healthCheck, type Init, type 
 import { assertFields, type ConnectOrdersOptions, ordersErrors } from '@orbitkv/orders'
 import { fromPlainError, routingErrors } from '@orbitkv/routing'
 import { awaited, realClock as clock, type Timer } from '@orbitkv/runtime'
+import { zeroExpiryHeader } from '../messages.ts'
 
 /** A node that has sent a call nothing for this long is probed, and has as long again to answer. */
 const silenceMs = 5 * second
@@ -134,6 +135,7 @@ export class Channel {
     }
     if (username !== undefined || password !== undefined)
       connection.metadata.authorization = `Basic ${Buffer.from(`${username ?? ''}:${password ?? ''}`).toString('base64')}`
+    connection.metadata[zeroExpiryHeader] = '1'
     this.#current = connection
     this.#count(connection, 0)
     return connection

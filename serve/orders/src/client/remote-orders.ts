@@ -4,6 +4,7 @@ import { hasCode, OrbitError } from '@orbitkv/base'
 import type { Init, Method } from '@orbitkv/grpc'
 import {
   type ArgumentKind,
+  assertInstrumentName,
   assertTypeOf,
   CallBatcher,
   type Command,
@@ -22,7 +23,6 @@ import {
   type Order,
   type Orders,
   ordersErrors,
-  problemOf,
   type ReadOptions,
   type Result,
   type StreamOptions,
@@ -31,7 +31,7 @@ import { fromPlainError, type PlainError, routingErrors, toPlainError } from '@o
 import { realClock } from '@orbitkv/runtime'
 import { ordersMethods as methods } from '../messages.ts'
 import { Channel, type SendOptions } from './channel.ts'
-import { commandOf, eventOf, present, requestOf, resultOf } from './wire.ts'
+import { assertNamesUser, commandOf, eventOf, present, requestOf, resultOf, rulesOf } from './wire.ts'
 
 const idempotent = { effect: 'idempotent' } as const
 
@@ -41,7 +41,7 @@ export async function connectOrders(
 ): Promise<ConnectedOrders> {
   const channel = new Channel(urls, options)
   await channel.open()
-  return remoteOrders(new Calls(channel))
+  return remoteOrders(new Calls(channel, options.username !== undefined))
 }
 
 function remoteOrders(calls: Calls): ConnectedOrders {
@@ -94,14 +94,25 @@ function remoteOrders(calls: Calls): ConnectedOrders {
     },
     depthChanges: (query, options) => calls.depthChanges(query, options),
     async configure(instrument, rules) {
-      const problem = rules === undefined ? undefined : problemOf(instrument, rules)
-      if (problem !== undefined) throw problem
-      await calls.send(methods.configureInstrument, { ...named(instrument), rules }, idempotent)
+      assertInstrumentName(instrument)
+      await calls.send(
+        methods.configureInstrument,
+        { instrument, rules: rules === undefined ? rules : rulesOf(instrument, rules) },
+        idempotent,
+      )
     },
     halt: async (instrument) => void (await calls.send(methods.haltInstrument, named(instrument), idempotent)),
     resume: async (instrument) => void (await calls.send(methods.resumeInstrument, named(instrument), idempotent)),
     retire: async (instrument) => void (await calls.send(methods.retireInstrument, named(instrument), idempotent)),
-    rules: async (instrument) => present<InstrumentRules>(await calls.send(methods.getRules, named(instrument))),
+    async rules(instrument) {
+      try {
+        return present<InstrumentRules>(await calls.send(methods.getRules, named(instrument)))
+      } catch (error) {
+        if (!hasCode(error, 'orders.unknown_instrument')) throw error
+        // The server says the same of a stored instrument that has lost its rules, but that one still has a book.
+        return void (await orders.top(instrument))
+      }
+    },
     async instruments(options) {
       const { instruments } = await calls.send(methods.listInstruments, { eventual: isEventual(options) })
       return instruments.map((one) => present<InstrumentInfo>({ ...one, halted: one.halted || undefined }))
@@ -128,6 +139,8 @@ const isEventual = (options: ReadOptions | undefined): boolean => options?.consi
 /** Batches single commands, sends calls in the order in which they were made, and keeps track of them for `close`. */
 class Calls {
   readonly #channel: Channel
+  /** A client that has logged in may leave out its own user. Any other would trade as `default` by mistake. */
+  readonly #hasUsername: boolean
   readonly #singles = new CallBatcher(
     (commands) => this.#track(this.#executeSingles(commands)),
     () => realClock.turn(),
@@ -135,7 +148,8 @@ class Calls {
   readonly #running = new Set<Promise<unknown>>()
   #closing: Promise<void> | undefined
 
-  constructor(channel: Channel) {
+  constructor(channel: Channel, hasUsername: boolean) {
+    this.#hasUsername = hasUsername
     this.#channel = channel
   }
 
@@ -164,14 +178,18 @@ class Calls {
     query: unknown,
     options: ReadOptions | undefined,
   ): Promise<Response> {
-    return this.send(method, { ...requestOf(method.request, kind, query), eventual: isEventual(options) })
+    const request = requestOf(method.request, kind, query)
+    if (!this.#hasUsername) assertNamesUser(kind, { ...request })
+    return this.send(method, { ...request, eventual: isEventual(options) })
   }
 
   async execute(commands: readonly Command[], atomic: boolean): Promise<Result[]> {
     const refused = new Map<number, Result>()
     const sent = commands.flatMap((command, index) => {
       try {
-        return commandOf(command)
+        const request = commandOf(command)
+        if (!this.#hasUsername) assertNamesUser('order', request)
+        return request
       } catch (error) {
         const plain = toPlainError(error)
         if (atomic) throw fromPlainError({ ...plain, details: { ...plain.details, index } })

@@ -6,15 +6,26 @@ import {
   assertFields,
   type Command,
   fieldsOf,
+  type InstrumentRules,
   isReturned,
   type OrderEvent,
   ordersErrors,
+  problemOf,
   type Result,
 } from '@orbitkv/orders'
 import { ordersMethods } from '../messages.ts'
 
 type Fields = Record<string, unknown>
 type Submit = typeof ordersMethods.submit
+
+/** The fields in which the embedded store takes null for the default. */
+const nullableFields: Partial<Record<ArgumentKind, readonly string[]>> = {
+  list: ['from', 'to', 'limit'],
+  orderHistory: ['before', 'limit'],
+  executions: ['after', 'limit'],
+  events: ['after'],
+}
+const uint32Max = 2 ** 32 - 1
 
 /**
  * The request for an argument, after the checks of the embedded store. A value that protobuf would change, such as a
@@ -24,7 +35,11 @@ export function requestOf<Request>(type: Message<Request>, kind: ArgumentKind, a
   assertFields(argument, kind)
   const request: Fields = {}
   for (const field of fieldsOf[kind]) request[field] = (argument as Fields | undefined)?.[field]
+  for (const field of nullableFields[kind] ?? []) request[field] ??= undefined
+  if (kind === 'active') request.after = positionOf(request.after as Fields | undefined)
   const changedIn = (fields: Fields): boolean => {
+    // Protobuf would take a number for the member of an enum.
+    if ((kind === 'order' || kind === 'cancelAll') && [fields.type, fields.side].some(Number.isInteger)) return true
     try {
       const sent = type.create(fields as Init<Request>) as Fields
       return Object.keys(fields).some((field) => field in sent && !isSame(fields[field], sent[field]))
@@ -35,6 +50,28 @@ export function requestOf<Request>(type: Message<Request>, kind: ArgumentKind, a
   if (!changedIn(request)) return request as Init<Request>
   const field = Object.keys(request).find((one) => changedIn({ [one]: request[one] }))
   throw ordersErrors.bad_request({ field, expected: 'a valid value of its type; amounts are decimal strings' })
+}
+
+/** The embedded store only compares with a position, so its id may be text, and one without an instrument is the start. */
+function positionOf(after: Fields | undefined): Fields | undefined {
+  if (typeof after?.instrument !== 'string') return undefined
+  const id = Math.max(Math.floor(Number(after.id)), 0)
+  return { instrument: Buffer.from(after.instrument).toString(), id: Number.isSafeInteger(id) ? id : 2 ** 48 }
+}
+
+/** Throws unless a request names its user wherever the embedded store needs one. */
+export function assertNamesUser(kind: ArgumentKind, { user, type, clientOrderId }: Fields): void {
+  const isList = kind === 'active' || kind === 'list' || kind === 'orderHistory'
+  if (user === undefined && (isList || clientOrderId !== undefined || (kind === 'order' && type === 'place')))
+    throw ordersErrors.bad_request({ field: 'user', expected: 'given, unless connectOrders has a username' })
+}
+
+/** A count beyond 32 bits limits nothing, and is sent as the largest that fits. */
+export function rulesOf(instrument: string, rules: InstrumentRules): InstrumentRules {
+  const problem = problemOf(instrument, rules)
+  if (problem !== undefined) throw problem
+  const large = Object.entries(rules).filter(([, value]) => typeof value === 'number' && value > uint32Max)
+  return { ...rules, ...Object.fromEntries(large.map(([name]) => [name, uint32Max])) }
 }
 
 function isSame(given: unknown, sent: unknown): boolean {

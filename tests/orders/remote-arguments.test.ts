@@ -1,0 +1,127 @@
+/** `connectOrders` accepts and refuses what the embedded calls do, whatever value stands in any field of any call. */
+
+import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { type ConnectedOrders, connectOrders } from 'orbitkv/orders'
+import { temporaryFolder } from '../support/files.ts'
+import { startServer } from '../support/orbit.ts'
+import { Embedded, placement } from './harness.ts'
+
+type Call = Exclude<keyof ConnectedOrders, 'close' | symbol>
+
+const expiresAt = 2 ** 44
+const rules = { tick: '1', lot: '1' }
+const values = [undefined, null, 0, 1, -1, 1.5, 2 ** 32, '', '1', '\ud800', true, {}]
+
+/** The valid arguments of every call, in a book with the orders 1 and 2 of one user. */
+function samples(instrument: string, user: string): Record<Call, unknown[]> {
+  const target = { instrument, id: 1, user, clientOrderId: 'buy', version: 1 }
+  const terms = { side: 'buy', price: '100', quantity: '2', expiresAt, data: undefined }
+  const named = { instrument, user, clientOrderId: 'buy' }
+  const read = { consistency: 'strong' }
+  const list = [{ instrument, user, from: 0, to: expiresAt, cursor: undefined, limit: 5 }]
+  const events = [{ instrument, user, after: 0 }]
+  const trade = { instrument, tradeId: 't', buyId: 1, sellId: 2, buyVersion: 1, price: '100', quantity: '1' }
+  return {
+    place: [{ ...named, ...terms, clientOrderId: 'new', id: undefined }],
+    amend: [{ ...target, ...terms }],
+    reduce: [{ ...named, quantity: '1' }],
+    fill: [{ instrument, id: 1, quantity: '1', price: '100' }],
+    trade: [{ ...trade, user: undefined, expiresAt: undefined }],
+    cancel: [{ instrument, id: 1, user: undefined, ...terms }],
+    expire: [named],
+    executeOne: [{ type: 'cancel', instrument, id: 1 }],
+    execute: [[{ type: 'cancel', ...named }], { atomic: true }],
+    cancelAll: [{ instrument, user, side: 'buy' }],
+    configure: [instrument, { ...rules, priceMin: '1', openOrdersMax: 5, priceScale: 0 }],
+    halt: [instrument],
+    resume: [instrument],
+    archiveNow: [],
+    get: [target, read],
+    active: [{ instrument, user, after: { instrument, id: 1 }, limit: 5 }],
+    snapshot: [{ instrument, cursor: undefined, limit: 5 }],
+    orderHistory: [{ instrument, user, before: 9, limit: 5 }],
+    listOpen: list,
+    listFinished: list,
+    listTrades: list,
+    executions: [{ ...named, after: 0, limit: 5 }],
+    depth: [instrument, 5],
+    top: [instrument, read],
+    depthChanges: [{ instrument, levels: 5 }],
+    rules: [instrument],
+    instruments: [],
+    history: events,
+    pages: events,
+    // It would wait for ever where no event matches, and it only flattens `pages`.
+    events: [],
+    retire: [instrument],
+  }
+}
+
+/** Yields copies of `whole` in which one part, at any depth, is replaced by one of `values`. */
+function* variantsOf(whole: unknown): Generator<unknown> {
+  if (typeof whole !== 'object' || whole === null) return
+  for (const [key, part] of Object.entries(whole))
+    for (const other of [...values, ...variantsOf(part)])
+      yield Object.assign(Array.isArray(whole) ? [...whole] : { ...whole }, { [key]: other })
+}
+
+/** Copies a value, with `name` in place of each `@`. */
+function withName(value: unknown, name: string): unknown {
+  if (typeof value !== 'object' || value === null) return value === '@' ? name : value
+  if (Array.isArray(value)) return value.map((part) => withName(part, name))
+  return Object.fromEntries(Object.entries(value).map(([key, part]) => [key, withName(part, name)]))
+}
+
+/** The result without its times, or the error's code. */
+async function outcomeOf(orders: ConnectedOrders, call: Call, args: unknown[]): Promise<unknown> {
+  try {
+    const result = await Reflect.apply(orders[call], orders, args)
+    const value = result?.[Symbol.asyncIterator] ? await result.next().finally(() => result.return()) : result
+    return JSON.stringify(value, (field, inner) => {
+      if (/^(created|updated|executed)At$|^next$/.test(field)) return typeof inner
+      if (field === 'error') return inner?.code
+      return inner?.constructor === Object ? Object.fromEntries(Object.entries(inner).sort()) : inner
+    })
+  } catch (error) {
+    return `refused: ${(error as { code?: string }).code}`
+  }
+}
+
+test('every call has the same outcome embedded and remote', async (t) => {
+  const folder = temporaryFolder(t).path
+  writeFileSync(join(folder, 'orders.toml'), '[instruments."*"]\ntick = "1"\nlot = "1"\n')
+  const server = await startServer(['--orders=orders.toml', '--orders-port=0', '--data=data'], { folder })
+  const { port } = JSON.parse((await server.run.says(/^.*\n/))[0]).orders
+  const remote = await connectOrders(`http://127.0.0.1:${port}`)
+  t.after(() => remote.close())
+  t.after(() => server.run.kill())
+  const { orders: embedded } = await Embedded.open(t, { instruments: { '*': rules } })
+  const differences: string[] = []
+  for (const [call, sample] of Object.entries(samples('@', '@')) as [Call, unknown[]][]) {
+    // Each trial has an instrument and a user of its own.
+    const variants = [sample, ...variantsOf(sample)]
+    const names = variants.map((_, index) => `${call}-${index}`)
+    const trials = variants.map((args, index) => withName(args, names[index]!) as unknown[])
+    const run = async (orders: ConnectedOrders) => {
+      const sides = ['buy', 'sell'] as const
+      await orders.execute(
+        names.flatMap((name) =>
+          sides.map((side) => placement(side, { instrument: name, user: name, side, expiresAt })),
+        ),
+      )
+      return Promise.all(trials.map((args) => outcomeOf(orders, call, args)))
+    }
+    const [expected, actual] = await Promise.all([run(embedded), run(remote)])
+    if (call !== 'events' && call !== 'retire') assert.doesNotMatch(String(expected[0]), /^refused/, call)
+    for (const [index, args] of trials.entries()) {
+      if (actual[index] === expected[index]) continue
+      differences.push(
+        `${call} ${JSON.stringify(args)}: ${String(actual[index]).slice(0, 40)}, not ${String(expected[index]).slice(0, 40)}`,
+      )
+    }
+  }
+  assert.ok(differences.length === 0, differences.join('\n'))
+})
