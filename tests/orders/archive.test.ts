@@ -110,6 +110,26 @@ test('a restored store continues its Parquet archive', async (t) => {
   await continueAfterRestores(t, at('archive'), at('empty'))
 })
 
+test('a restored store continues a Parquet archive whose files are merged', async (t) => {
+  const { path } = temporaryFolder(t)
+  const open = async (): Promise<Archive> => {
+    const real = await parquetArchive(`${path}/archive`)
+    const store: Archive['store'] = async (batches, signal) => {
+      for (const batch of batches) {
+        // Copies of the batch make its block worth merging.
+        const ids = [0, 1, 2, 3].map((low) => batch.id - (batch.id % 10_000) + low)
+        await real.store(
+          ids.map((id) => ({ ...batch, id })),
+          signal,
+        )
+        await real.mergeBatches!({ instrument: batch.instrument, after: 0, last: ids[3]! }, signal)
+      }
+    }
+    return { ...real, store }
+  }
+  await continueAfterRestores(t, open, () => parquetArchive(`${path}/empty`))
+})
+
 test('a Parquet file is replaced by a longer batch of the same events', async (t) => {
   const archive = await parquetArchive(temporaryFolder(t).path)
   t.after(() => archive.close())

@@ -60,11 +60,11 @@ export const ordersErrors = defineErrors('orders', {
   },
   archive_missing: {
     retry: 'no',
-    text: 'the archive lacks order {id} of {instrument}; give a restored store the archive of its original, or a copy of it, and record a retention rule as archive.kept (archiveKeptMs)',
+    text: 'the archive lacks order {id} of {instrument}; put its file or row back (a restored store needs the archive of its original), or set archive.kept (archiveKeptMs) to less than its age, which leaves it out',
   },
   archive_mismatch: {
     retry: 'no',
-    text: 'the archive lacks order {id} of {instrument} or holds a different one; give each store an archive of its own',
+    text: 'the archive lacks order {id} of {instrument} or holds a different one; unless it was deleted there, give each store an archive of its own',
   },
 })
 

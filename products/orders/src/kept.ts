@@ -79,6 +79,8 @@ export function finishedOrderOf({ view, event, order, batch }: KeptEvent, instru
 
 type Match = (view: DataView, order: number, event: number) => boolean
 
+const oldestChunksMax = 8
+
 export class KeptEvents {
   readonly #book: Book
 
@@ -125,6 +127,18 @@ export class KeptEvents {
     const key = userKey(instrument.seed, user.view, 0, user.length)
     const matches: Match = (view, order) => hasUser(view, order, user) && isFinished(view, order)
     return this.#page(instrument, { key, before, limit }, matches, (kept) => finishedOrderOf(kept, instrument.name))
+  }
+
+  /** The oldest archived order that the store remembers, unless a long run of executions precedes it. */
+  oldestArchived(instrument: Instrument): Archived | undefined {
+    let after = instrument.index.manifest.pruned ?? 0
+    for (let chunks = 0; chunks < oldestChunksMax && after < instrument.counters.archived; chunks++) {
+      const { view, key } = this.#chunkAt(instrument, after + 1)
+      const [oldest] = matchesIn(view, isFinished)
+      if (oldest !== undefined) return finishedOrderOf(oldest, instrument.name) as Archived
+      after = key
+    }
+    return undefined
   }
 
   /** Whether `history` or `trades` may find anything for the user. It does not read the store. */

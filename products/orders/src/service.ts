@@ -15,7 +15,9 @@ import {
 } from '@orbitkv/shard'
 import type { Store, Transaction } from '@orbitkv/store'
 import type { Archive } from './archive/archive.ts'
-import { Archiver, asArchiveError } from './archive/archiver.ts'
+import { ArchivedOrders } from './archive/archived-orders.ts'
+import { Archiver } from './archive/archiver.ts'
+import { Merger } from './archive/merger.ts'
 import type { Book } from './book.ts'
 import { ObjectBatch } from './commands.ts'
 import { type EncodedRequest, runEncoded } from './encoded/run.ts'
@@ -24,8 +26,7 @@ import { EventWaiters } from './event-waiters.ts'
 import { readEvents } from './events.ts'
 import { Executor, type Settle } from './executor.ts'
 import { IndexWriter } from './index/index-writer.ts'
-import { slotOfInstrument } from './instruments.ts'
-import type { Archived } from './kept.ts'
+import { type Instrument, slotOfInstrument } from './instruments.ts'
 import { type ListRequest, type ListSource, LostRows, listKept, listOpen, type Row } from './listings.ts'
 import { Loader } from './loader.ts'
 import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './queries.ts'
@@ -76,9 +77,11 @@ export interface OrdersOptions {
   /**
    * The archive's retention rule: how long after an order has finished its row or file may be deleted. Histories leave
    * out a missing order that is older, and fail with `orders.archive_missing` for a younger one. By default they fail
-   * only for an order from before a restore.
+   * unless the oldest orders of the instrument are the ones that are gone.
    */
   readonly archiveKeptMs?: number | undefined
+  /** How often the small files of a Parquet archive are merged. Default: never. */
+  readonly archiveMergeIntervalMs?: number | undefined
 }
 
 /** A callback that runs inside an atomic batch's transaction. Only a caller on the shard's thread can pass one. */
@@ -132,6 +135,7 @@ interface Settings extends Retention {
   readonly archive: Archive | undefined
   readonly archiveIntervalMs: number
   readonly archiveKeptMs: number | undefined
+  readonly archiveMergeIntervalMs: number | undefined
   readonly settle: Settle | undefined
   /**
    * Books saved across a change between leader and follower, so that a failover need not reload them. Only a book
@@ -161,25 +165,19 @@ export function ordersService(
     eventsKept = 10_000_000,
     receiptsKeptMs,
     archiveKeptMs,
+    archiveMergeIntervalMs,
   } = options ?? {}
-  for (const [name, value] of Object.entries({ archiveIntervalMs, archiveKeptMs, eventsKept, receiptsKeptMs })) {
+  if (archiveMergeIntervalMs !== undefined && archive?.mergeBatches === undefined)
+    throw ordersErrors.bad_config({ problem: 'archiveMergeIntervalMs needs a Parquet archive' })
+  const numbers = { archiveIntervalMs, archiveKeptMs, archiveMergeIntervalMs, eventsKept, receiptsKeptMs }
+  for (const [name, value] of Object.entries(numbers)) {
     if (value === undefined || (Number.isSafeInteger(value) && value > 0)) continue
     throw ordersErrors.bad_config({ problem: `${name} must be a positive integer` })
   }
   const rules = new Map(entriesOf(instruments))
   const problems = [...rules].flatMap(([name, given]) => problemOf(name, given) ?? [])
   if (problems.length === rules.size) throw problems[0]
-  const settings = {
-    rules,
-    problems,
-    archive,
-    archiveIntervalMs,
-    archiveKeptMs,
-    eventsKept,
-    receiptsKeptMs,
-    settle,
-    books: new WeakMap(),
-  }
+  const settings = { ...numbers, rules, problems, archive, settle, books: new WeakMap() }
   return {
     name: serviceName,
     onFollowers: true,
@@ -198,10 +196,12 @@ export class OrdersService implements Service<OrdersRequest> {
   readonly #waiters: EventWaiters
   readonly #loader: Loader
   readonly #lost: LostRows
+  readonly #archived: ArchivedOrders
   /** The executor, background jobs and archiver exist only on a leader, once its book has loaded. */
   #executor: Executor | undefined
   #upkeep: Upkeep | undefined
   #archiver: Archiver | undefined
+  #merger: Merger | undefined
   #eventCount = 0
 
   constructor(shard: Shard, settings: Settings) {
@@ -209,6 +209,7 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#shard = shard
     this.#settings = settings
     this.#lost = new LostRows(shard.clock)
+    this.#archived = new ArchivedOrders(shard, settings, (step) => this.#read(step))
     this.#waiters = new EventWaiters(shard.clock)
     const kept = settings.books.get(store)
     settings.books.delete(store)
@@ -253,6 +254,7 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#follow()
     if (this.#executor === undefined) return
     this.#archiver?.tick()
+    this.#merger?.tick()
     runInBackground(this.#shard, this, () => {
       if (this.#settings.settle !== undefined) Loads.forbidRestart()
       const failure = this.#executor!.expireDue()
@@ -296,9 +298,12 @@ export class OrdersService implements Service<OrdersRequest> {
 
   #onCurrent(book: Book): void {
     const shard = this.#shard
-    const { archive, archiveIntervalMs, problems, settle } = this.#settings
+    const { archive, archiveIntervalMs, archiveMergeIntervalMs, problems, settle } = this.#settings
     if (shard.role === 'follower') return
-    const upkeep = new Upkeep(shard, book, this.#settings, (one) => archive === undefined || !one.awaitsArchive)
+    if (archiveMergeIntervalMs !== undefined) this.#merger = new Merger(shard, book, archive!, archiveMergeIntervalMs)
+    const mayEvict = (one: Instrument): boolean =>
+      archive === undefined || !(one.awaitsArchive || this.#merger?.isBehind(one))
+    const upkeep = new Upkeep(shard, book, this.#settings, mayEvict)
     book.onChange = (instrument) => upkeep.noteChange(instrument)
     book.onEvents = (instrument) => {
       this.#eventCount += instrument.pending.length
@@ -419,47 +424,15 @@ export class OrdersService implements Service<OrdersRequest> {
   async #get(ref: OrderRef): Promise<Order | undefined> {
     const found = getOrder(this.#book, ref)
     if (found === undefined || !('batch' in found)) return found
-    const order = await this.#findArchived(ref.instrument, found)
+    const order = await this.#archived.find(ref.instrument, found)
     if (order === undefined) throw ordersErrors.archive_mismatch({ instrument: ref.instrument, id: found.id })
     return order
   }
 
   async #orderHistory(query: OrderHistoryQuery): Promise<OrderHistoryPage> {
     const { orders, next } = orderHistoryOf(this.#book, query)
-    const found = orders.map((one) => ('batch' in one ? this.#findListed(query.instrument, one) : one))
+    const found = orders.map((one) => ('batch' in one ? this.#archived.findListed(query.instrument, one) : one))
     return { orders: (await Promise.all(found)).filter((order) => order !== undefined), next }
-  }
-
-  /** Resolves to undefined if a retention rule may have removed the order. Throws `orders.archive_missing`. */
-  async #findListed(instrument: string, receipt: Archived): Promise<Order | undefined> {
-    const order = await this.#findArchived(instrument, receipt)
-    if (order !== undefined) return order
-    const { archiveKeptMs } = this.#settings
-    const { id, time = 0 } = receipt
-    // A restored store may have been given an archive that never had its orders.
-    const isExpected =
-      archiveKeptMs === undefined
-        ? this.#book.histories.some((history) => history.cause === 'restore' && time <= history.time)
-        : time > this.#shard.clock.now() - archiveKeptMs
-    if (isExpected) throw ordersErrors.archive_missing({ instrument, id })
-    return undefined
-  }
-
-  /** Resolves to undefined if the archive no longer has the order. */
-  async #findArchived(instrument: string, receipt: Archived): Promise<Order | undefined> {
-    const { batch, id, side, state, user, clientOrderId } = receipt
-    const { archive } = this.#settings
-    if (archive === undefined) throw ordersErrors.archive_unavailable({ reason: 'none is configured' })
-    Loads.forbidRestart()
-    let order: Order | undefined
-    try {
-      order = await archive.find({ instrument, batch, id }, this.#shard.signal, { side, state })
-    } catch (error) {
-      throw asArchiveError(error)
-    }
-    if (!order) return undefined
-    if (order.user === user && order.clientOrderId === clientOrderId) return order
-    throw ordersErrors.archive_mismatch({ instrument, id })
   }
 
   async #listKept(request: ListRequest): Promise<Row[]> {
@@ -476,7 +449,7 @@ export class OrdersService implements Service<OrdersRequest> {
     for (let step = 0; request.listing === 'trades' && this.#executor !== undefined && step < backfillStepsMax; step++)
       if (!(await read(rowsPerTurn, (book) => backfillFor(book, request.instrument)))) break
     return listKept(
-      { read, lost: this.#lost, find: (instrument, receipt) => this.#findListed(instrument, receipt) },
+      { read, lost: this.#lost, find: (instrument, receipt) => this.#archived.findListed(instrument, receipt) },
       request,
     )
   }

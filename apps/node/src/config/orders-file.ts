@@ -20,13 +20,25 @@ export interface OrdersFile {
   readonly receiptsKeptMs: number | undefined
   readonly archiveIntervalMs: number | undefined
   readonly archiveKeptMs: number | undefined
+  readonly archiveMergeIntervalMs: number | undefined
   readonly clickHouse: ClickHouseOptions | undefined
   readonly parquet: string | undefined
 }
 
 type Table = Readonly<Record<string, unknown>>
 
-const archiveKeys = ['clickhouse', 'database', 'table', 'user', 'password_file', 'hold', 'parquet', 'interval', 'kept']
+const archiveKeys = [
+  'clickhouse',
+  'database',
+  'table',
+  'user',
+  'password_file',
+  'hold',
+  'parquet',
+  'interval',
+  'kept',
+  'merge_interval',
+]
 const ruleByKey = new Map(ruleNames.map((name) => [snakeCase(name), name]))
 
 /**
@@ -88,7 +100,7 @@ function interpret(document: unknown): OrdersFile {
 
 function archiveOf(
   section: unknown,
-): Pick<OrdersFile, 'archiveIntervalMs' | 'archiveKeptMs' | 'clickHouse' | 'parquet'> {
+): Pick<OrdersFile, 'archiveIntervalMs' | 'archiveKeptMs' | 'archiveMergeIntervalMs' | 'clickHouse' | 'parquet'> {
   const archive = tableOf(section ?? {}, 'archive', archiveKeys)
   const notText = Object.keys(archive).find((key) => typeof archive[key] !== 'string')
   if (notText !== undefined) throw new Error(`archive.${notText} must be a quoted string`)
@@ -100,22 +112,26 @@ function archiveOf(
     password_file,
     hold,
     parquet,
-    interval,
-    kept,
   } = archive as Partial<Record<string, string>>
   if (section !== undefined && (url === undefined) === (parquet === undefined)) {
     throw new Error('archive needs either clickhouse or parquet')
   }
-  const archiveIntervalMs = interval === undefined ? undefined : parseDuration(interval) || 0
-  if (archiveIntervalMs === 0) throw new Error('archive.interval must be a duration such as "5s"')
-  const archiveKeptMs = kept === undefined ? undefined : parseDuration(kept) || 0
-  if (archiveKeptMs === 0) throw new Error('archive.kept must be a duration such as "365d"')
+  const durationOf = (key: string, example: string): number | undefined => {
+    const ms = archive[key] === undefined ? undefined : parseDuration(archive[key] as string) || 0
+    if (ms === 0) throw new Error(`archive.${key} must be a duration such as "${example}"`)
+    return ms
+  }
+  const archiveIntervalMs = durationOf('interval', '5s')
+  const archiveKeptMs = durationOf('kept', '365d')
+  const archiveMergeIntervalMs = durationOf('merge_interval', '10m')
+  if (archiveMergeIntervalMs !== undefined && parquet === undefined)
+    throw new Error('archive.merge_interval needs parquet')
   const holdMs = hold === undefined ? undefined : (parseDuration(hold) ?? Number.NaN)
   if (Number.isNaN(holdMs)) throw new Error('archive.hold must be a duration such as "8m"')
   const password = password_file && readOperatorFile(password_file).toString().trimEnd()
   const clickHouse = url === undefined ? undefined : { url, database, table, username: user, password, holdMs }
   if (clickHouse !== undefined) assertClickHouseOptions(clickHouse)
-  return { archiveIntervalMs, archiveKeptMs, clickHouse, parquet }
+  return { archiveIntervalMs, archiveKeptMs, archiveMergeIntervalMs, clickHouse, parquet }
 }
 
 function tableOf(value: unknown, name: string, keys?: readonly string[]): Table {

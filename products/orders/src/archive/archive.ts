@@ -24,6 +24,13 @@ export interface ArchiveLocation {
   readonly id: number
 }
 
+/** An instrument's batches that end after the sequence number `after`, and at or before `last`. */
+export interface ArchiveRange {
+  readonly instrument: string
+  readonly after: number
+  readonly last: number
+}
+
 export interface Archive {
   /**
    * Stores the rows that the archive lacks. Resolves only after all the batches have been read back unchanged. After a
@@ -33,11 +40,13 @@ export interface Archive {
   /**
    * Resolves to undefined if the archive does not have the order, for example because a retention rule removed it.
    * `known` is what the store remembers of the order. The Parquet archive completes a damaged row with it.
+   * `finishedAt` is the order's `updatedAt`, which selects among the rows that several histories have left.
    */
   find(
     location: ArchiveLocation,
     signal: AbortSignal,
     known?: Pick<Order, 'side' | 'state'>,
+    finishedAt?: number,
   ): Promise<Order | undefined>
   /** Releases the archive's connections and files. The order store calls it when it closes. */
   close(): void | Promise<void>
@@ -49,6 +58,8 @@ export interface Archive {
   holdMs?(signal: AbortSignal): Promise<number>
   /** Resolves to whether the archive holds all rows of these batches; see `holdMs`. */
   contains?(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<boolean>
+  /** Combines the small files of batches that are stored for good. It is called only with `archiveMergeIntervalMs`. */
+  mergeBatches?(range: ArchiveRange, signal: AbortSignal): Promise<void>
   /**
    * The maximum number of orders and executions in one call of `store` (`round`) and in one batch. An archive that sets
    * it may get a batch that has only executions. Otherwise the limits are 5,000 each, and executions wait until an order
@@ -58,7 +69,7 @@ export interface Archive {
 }
 
 /** The interface that the archive's worker thread calls. */
-export interface Backend extends Pick<Archive, 'store' | 'close' | 'holdMs' | 'contains'> {
+export interface Backend extends Pick<Archive, 'store' | 'close' | 'holdMs' | 'contains' | 'mergeBatches'> {
   /** Looks up several orders. Returns the ones that the archive has, in any order. */
   findAll(locations: readonly ArchiveLocation[], signal: AbortSignal): Promise<Order[]>
 }

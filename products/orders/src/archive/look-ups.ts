@@ -3,27 +3,26 @@
 import type { Clock } from '@orbitkv/runtime'
 import { ordersErrors } from '../errors.ts'
 import type { Order } from '../types.ts'
-import type { Archive, ArchiveLocation, Backend } from './archive.ts'
+import { type Archive, type ArchiveLocation, type Backend, groupBy } from './archive.ts'
 import { isIncomplete, textOfKey } from './columns.ts'
 
 interface Group {
   readonly locations: ArchiveLocation[]
-  readonly found: Promise<Map<string, Order>>
+  readonly found: Promise<Map<string, Order[]>>
 }
 
 export function joinedLookUps(findAll: Backend['findAll'], clock: Clock): Archive['find'] {
   /** Look-ups are grouped by signal, so that one shard's role change aborts no look-up of another shard. */
   const groups = new Map<AbortSignal, Group>()
 
-  async function run(locations: readonly ArchiveLocation[], signal: AbortSignal): Promise<Map<string, Order>> {
+  async function run(locations: readonly ArchiveLocation[], signal: AbortSignal): Promise<Map<string, Order[]>> {
     await clock.turn()
     groups.delete(signal)
-    // Until ClickHouse merges them, an order that finished again after a restore has two rows. The later one counts.
-    const found = (await findAll(locations, signal)).sort((a, b) => a.updatedAt - b.updatedAt)
-    return new Map(found.map((order) => [textOfKey(order), order]))
+    const found = (await findAll(locations, signal)).sort((a, b) => b.updatedAt - a.updatedAt)
+    return groupBy(found, textOfKey)
   }
 
-  return async (location, signal, known) => {
+  return async (location, signal, known, finishedAt) => {
     let group = groups.get(signal)
     if (group === undefined) {
       const locations: ArchiveLocation[] = []
@@ -31,7 +30,9 @@ export function joinedLookUps(findAll: Backend['findAll'], clock: Clock): Archiv
       groups.set(signal, group)
     }
     group.locations.push(location)
-    const order = (await group.found).get(textOfKey(location))
+    // An order that finished again after a restore has several rows. Without a time to go by, the latest counts.
+    const rows = (await group.found).get(textOfKey(location)) ?? []
+    const order = rows.find(({ updatedAt }) => updatedAt === finishedAt) ?? rows[0]
     if (order === undefined || !isIncomplete(order)) return order
     if (known !== undefined) return { ...order, side: known.side, state: known.state }
     throw ordersErrors.archive_damaged({ problem: `order ${order.id} of ${order.instrument} lacks its side or state` })

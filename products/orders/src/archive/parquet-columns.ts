@@ -12,15 +12,20 @@ export type ParquetColumn = IntegerColumn | TextColumn | DictionaryColumn
 const [zero, point] = [0x30, 0x2e]
 const lengthBytes = 4
 const int32Max = 2 ** 31 - 1
+/** A look-up decompresses one page of each column. */
+export const pageRows = 256
 
-class Page {
+class Pages {
   count = 0
   protected bytes = Buffer.allocUnsafeSlow(4 * KiB)
   protected view = viewOfBytes(this.bytes)
   protected end = 0
+  readonly #starts: number[] = []
 
-  page(): Uint8Array {
-    return this.bytes.subarray(0, this.end)
+  /** Returns pages of `pageRows` values, or one page with all. */
+  pages(isPaged: boolean): Uint8Array[] {
+    if (!isPaged) return [this.bytes.subarray(0, this.end)]
+    return this.#starts.map((start, index) => this.bytes.subarray(start, this.#starts[index + 1] ?? this.end))
   }
 
   /** Makes room for one more value, and returns the offset at which to write it. */
@@ -31,13 +36,13 @@ class Page {
       this.bytes = larger
       this.view = viewOfBytes(larger)
     }
-    this.count++
+    if (this.count++ % pageRows === 0) this.#starts.push(this.end)
     return this.end
   }
 }
 
 /** `INT64` in the encoding `PLAIN`. */
-export class IntegerColumn extends Page {
+export class IntegerColumn extends Pages {
   min = Number.POSITIVE_INFINITY
   max = Number.NEGATIVE_INFINITY
 
@@ -52,7 +57,7 @@ export class IntegerColumn extends Page {
 }
 
 /** `STRING` in the encoding `PLAIN`: a u32 length before each text. */
-export class TextColumn extends Page {
+export class TextColumn extends Pages {
   add(text = ''): void {
     const at = this.begin(lengthBytes + 3 * text.length)
     this.#finish(at, this.bytes.write(text, at + lengthBytes))
@@ -93,7 +98,7 @@ export class TextColumn extends Page {
 }
 
 /** `STRING` with few different values, in the encoding `RLE_DICTIONARY`. */
-export class DictionaryColumn extends Page {
+export class DictionaryColumn extends Pages {
   readonly values: string[] = []
 
   add(value: string): void {
@@ -109,19 +114,24 @@ export class DictionaryColumn extends Page {
   dictionaryPage(): Uint8Array {
     const texts = new TextColumn()
     for (const value of this.values) texts.add(value)
-    return texts.page()
+    return texts.pages(false)[0]!
   }
 
-  /**
-   * Encodes the dictionary indexes in Parquet's RLE/bit-packed format: one byte for the bit width (always 8), a varint
-   * with the number of groups, then the indexes in groups of eight.
-   */
-  override page(): Uint8Array {
-    const groups = Math.ceil(this.count / 8)
-    const header = [8]
-    let varint = 2 * groups + 1
-    for (; varint > 0x7f; varint >>>= 7) header.push((varint & 0x7f) | 0x80)
-    header.push(varint)
-    return Buffer.concat([Uint8Array.from(header), super.page()], header.length + 8 * groups)
+  override pages(isPaged: boolean): Uint8Array[] {
+    return super.pages(isPaged).map((indexes) => {
+      const header = Uint8Array.from(indexPageHeader(indexes.length))
+      return Buffer.concat([header, indexes], header.length + 8 * Math.ceil(indexes.length / 8))
+    })
   }
+}
+
+/**
+ * Starts a page of dictionary indexes in Parquet's RLE/bit-packed format: one byte for the bit width (always 8), and a
+ * varint with the number of groups. The indexes follow in groups of eight.
+ */
+export function indexPageHeader(rowCount: number): number[] {
+  const header = [8]
+  let varint = 2 * Math.ceil(rowCount / 8) + 1
+  for (; varint > 0x7f; varint >>>= 7) header.push((varint & 0x7f) | 0x80)
+  return [...header, varint]
 }

@@ -1,5 +1,5 @@
 /**
- * Writes a table as a Parquet file with one row group and one data page per column.
+ * Writes a table as a Parquet file with one row group.
  *
  * hyparquet-writer provides the headers, the footer and Snappy compression. Its column writer is not used, because it
  * takes each value as an object, which costs more than all the rest of archiving.
@@ -8,7 +8,7 @@
 import type { ColumnChunk, PageHeader, SchemaElement } from 'hyparquet'
 import type { ParquetWriter } from 'hyparquet-writer'
 import { loadPackage } from './archive.ts'
-import { DictionaryColumn, IntegerColumn, type ParquetColumn } from './parquet-columns.ts'
+import { DictionaryColumn, IntegerColumn, type ParquetColumn, pageRows } from './parquet-columns.ts'
 import type { ParquetTable } from './parquet-tables.ts'
 
 /** Encodes a table as a Parquet file. Returns undefined if the table has no rows. */
@@ -19,7 +19,12 @@ export async function loadEncoder(): Promise<Encode> {
   const library = await loadPackage('hyparquet-writer', () => import('hyparquet-writer'))
   const { writePageHeader } = await import('hyparquet-writer/src/datapage.js')
 
-  function writeColumn({ writer, compressors }: ParquetWriter, name: string, column: ParquetColumn): ColumnChunk {
+  function writeColumn(
+    { writer, compressors }: ParquetWriter,
+    name: string,
+    column: ParquetColumn,
+    isPaged: boolean,
+  ): ColumnChunk {
     const start = BigInt(writer.offset)
     let savedBytes = 0
     const writePage = (page: Uint8Array, header: Omit<PageHeader, `${string}_page_size`>): void => {
@@ -40,7 +45,10 @@ export async function loadEncoder(): Promise<Encode> {
     const dataStart = BigInt(writer.offset)
     const encoding = hasDictionary ? 'RLE_DICTIONARY' : 'PLAIN'
     const levels = { definition_level_encoding: 'RLE', repetition_level_encoding: 'RLE' } as const
-    writePage(column.page(), { type: 'DATA_PAGE', data_page_header: { num_values: column.count, encoding, ...levels } })
+    for (const [index, page] of column.pages(isPaged).entries()) {
+      const num_values = isPaged ? Math.min(pageRows, column.count - index * pageRows) : column.count
+      writePage(page, { type: 'DATA_PAGE', data_page_header: { num_values, encoding, ...levels } })
+    }
     const bytes = BigInt(writer.offset) - start
     return {
       file_offset: start,
@@ -68,7 +76,9 @@ export async function loadEncoder(): Promise<Encode> {
       writer,
       schema: [{ name: 'root', num_children: table.size }, ...elements],
     })
-    const columns = Array.from(table, ([name, column]) => writeColumn(file, name, column))
+    // Only orders are looked up.
+    const isPaged = table.has('id')
+    const columns = Array.from(table, ([name, column]) => writeColumn(file, name, column, isPaged))
     const bytes = columns.reduce((sum, { meta_data }) => sum + meta_data!.total_uncompressed_size, 0n)
     file.num_rows = BigInt(count)
     file.row_groups.push({ columns, num_rows: file.num_rows, total_byte_size: bytes })

@@ -11,7 +11,7 @@ import type { Book } from '../book.ts'
 import { clientOrderIdOf, sideOf, stateOf, userOf } from '../record.ts'
 import type { Execution, Order } from '../types.ts'
 import { agreesWith, executionRelation, isIncomplete, orderRelation, type Relation } from './columns.ts'
-import { openFiles, putChecked } from './directory.ts'
+import { getIfPresent, openFiles, putChecked } from './directory.ts'
 import { loadEncoder } from './parquet-file.ts'
 import { assertDecodesTo, loadDecoder } from './parquet-reader.ts'
 import { tableOfRows } from './parquet-tables.ts'
@@ -34,7 +34,7 @@ export interface ArchiveRepairReport {
   readonly lost: { file: string; instrument: string; orderId: number; sequence?: number }[]
 }
 
-const fileKey = /^(executions\/)?[^/]+\/\d{15}\.parquet$/
+const fileKey = /^(executions\/)?[^/]+\/\d{11}(\d{4}|xxxx-\w+)\.parquet$/
 
 /** Repairs the archive in a directory or under `s3://BUCKET/PREFIX`. */
 export async function repairParquetArchive(
@@ -46,7 +46,8 @@ export async function repairParquetArchive(
   const report: ArchiveRepairReport = { files: 0, repaired: [], unreadable: [], lost: [] }
 
   async function repair<Row extends Order | Execution>(relation: Relation<Row>, file: string): Promise<void> {
-    const stored = await files.get(file)
+    const stored = await getIfPresent(files, file)
+    if (stored === undefined) return
     const decoded = await decode(relation, file, stored).catch((error: unknown) => {
       report.unreadable.push({ file, reason: messageOf(error) })
     })

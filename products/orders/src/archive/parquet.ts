@@ -3,10 +3,10 @@
  * adds nothing.
  */
 
-import { hasCode } from '@orbitkv/base'
 import { realClock } from '@orbitkv/runtime'
+import { ordersErrors } from '../errors.ts'
 import type { Execution, Order } from '../types.ts'
-import { type Archive, type ArchiveBatch, type Backend, groupBy } from './archive.ts'
+import { type Archive, type ArchiveBatch, type ArchiveLocation, type Backend, groupBy } from './archive.ts'
 import {
   agreesWith,
   executionRelation,
@@ -16,27 +16,33 @@ import {
   orderRelation,
   type Relation,
 } from './columns.ts'
-import { type ArchiveFiles, putChecked } from './directory.ts'
+import { type ArchiveFiles, allOf, getIfPresent, inGroups, putChecked } from './directory.ts'
 import { joinedLookUps } from './look-ups.ts'
 import { loadEncoder } from './parquet-file.ts'
+import { batchKey, blockOf, isMerged, listBlocks } from './parquet-keys.ts'
+import { mergeFiles } from './parquet-merge.ts'
+import { loadPicker } from './parquet-picker.ts'
 import { assertDecodesTo, loadDecoder } from './parquet-reader.ts'
 import { type ParquetTable, tablesOf } from './parquet-tables.ts'
 
-/** The maximum number of batches that are read or written concurrently. */
-const concurrencyMax = 8
+/** A look-up gives up after merges have changed its files this many times. */
+const listingsMax = 20
+
+const keyOfLocation = ({ instrument, batch }: ArchiveLocation): string => batchKey(instrument, batch)
 
 /**
  * Opens a Parquet archive that runs on the caller's thread. Closing the archive closes `objects`. Fails with
  * `orders.package_missing`.
  */
 export async function parquetArchive(objects: ArchiveFiles): Promise<Archive> {
-  const { store, findAll, close } = await openParquet(objects)
-  return { store, find: joinedLookUps(findAll, realClock), close, sizesMax: { round: 5000, batch: 5000 } }
+  const { findAll, ...backend } = await openParquet(objects)
+  return { ...backend, find: joinedLookUps(findAll, realClock), sizesMax: { round: 5000, batch: 5000 } }
 }
 
 export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
   const encode = await loadEncoder()
   const decode = await loadDecoder()
+  const pick = await loadPicker()
 
   async function storeFile<Row extends Order | Execution>(
     relation: Relation<Row>,
@@ -64,7 +70,7 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
   }
 
   function storeBatch(batch: ArchiveBatch, signal: AbortSignal): Promise<unknown> {
-    const key = objectKey(batch.instrument, batch.id)
+    const key = batchKey(batch.instrument, batch.id)
     const { orders, executions } = tablesOf(batch)
     return allOf([
       storeFile(orderRelation, key, orders, batch.orders, signal),
@@ -72,47 +78,67 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     ])
   }
 
+  /** Resolves to undefined if the file is gone. */
+  async function read(
+    key: string,
+    wanted: readonly ArchiveLocation[],
+    signal: AbortSignal,
+  ): Promise<Order[] | undefined> {
+    const file = await getIfPresent(objects, key, signal)
+    const ids = new Set(wanted.map(({ id }) => id))
+    return file && (pick(file, ids) ?? (await decode(orderRelation, key, file)).rows(ids))
+  }
+
+  /** Finds orders of one instrument in the files of their batches and, once one of those is gone, by listing. */
+  async function findIn(locations: readonly ArchiveLocation[], signal: AbortSignal): Promise<Order[]> {
+    let needsListing = false
+    const direct = await inGroups([...groupBy(locations, keyOfLocation)], async ([key, wanted]) => {
+      const rows = needsListing ? undefined : await read(key, wanted, signal)
+      needsListing ||= rows === undefined && objects.list !== undefined
+      return rows ?? []
+    })
+    let found = direct.flat()
+    // A merge may replace files during a listing or after it. So an order is absent only if two listings agree.
+    let previous: string | undefined
+    for (let listings = 0; listings < listingsMax; listings++) {
+      const ids = new Set(found.map(({ id }) => id))
+      const left = locations.filter(({ id }) => !ids.has(id))
+      const files = left.length === 0 ? undefined : await filesWith(left, signal)
+      const names = files?.map(({ key }) => key).join()
+      if (files === undefined || names === previous) return found
+      previous = names
+      const contents = await inGroups(files, ({ key, wanted }) => read(key, wanted, signal))
+      found = found.concat(contents.flatMap((rows) => rows ?? []))
+    }
+    throw ordersErrors.archive_unavailable({ reason: 'its files keep changing' })
+  }
+
+  /** Lists the files that may have these orders of one instrument. */
+  async function filesWith(
+    locations: readonly ArchiveLocation[],
+    signal: AbortSignal,
+  ): Promise<{ key: string; wanted: ArchiveLocation[] }[]> {
+    const byKey = groupBy(locations, keyOfLocation)
+    const byBlock = groupBy(locations, (location) => blockOf(keyOfLocation(location)))
+    const keys = [...byKey.keys()].sort()
+    const blocks = await listBlocks(objects, { first: keys[0]!, last: keys.at(-1)! }, signal)
+    return [...blocks.values()].flat().flatMap((key) => {
+      const wanted = isMerged(key) ? byBlock.get(blockOf(key)) : byKey.get(key)
+      return wanted === undefined ? [] : { key, wanted }
+    })
+  }
+
+  const mergeBatches: Archive['mergeBatches'] = (range, signal) =>
+    mergeFiles({ files: objects, encode, decode }, range, signal)
   return {
     async store(batches, signal) {
       await inGroups(batches, (batch) => storeBatch(batch, signal))
     },
     async findAll(locations, signal) {
-      const byKey = groupBy(locations, ({ instrument, batch }) => objectKey(instrument, batch))
-      const found = await inGroups([...byKey], async ([key, wanted]) => {
-        const file = await objects.get(key, { signal }).catch((error: unknown) => {
-          // A retention rule may have removed the file.
-          if (!hasCode(error, 'objects.not_found')) throw error
-        })
-        const ids = new Set(wanted.map(({ id }) => id))
-        return file === undefined ? [] : (await decode(orderRelation, key, file)).rows(ids)
-      })
-      return found.flat()
+      const byInstrument = groupBy(locations, ({ instrument }) => instrument)
+      return (await inGroups([...byInstrument.values()], (some) => findIn(some, signal))).flat()
     },
+    ...(objects.list && objects.delete && { mergeBatches }),
     close: () => objects.close(),
   }
-}
-
-async function inGroups<Item, Value>(items: readonly Item[], run: (item: Item) => Promise<Value>): Promise<Value[]> {
-  const values: Value[] = []
-  for (let start = 0; start < items.length; start += concurrencyMax)
-    values.push(...(await allOf(items.slice(start, start + concurrencyMax).map(async (item) => run(item)))))
-  return values
-}
-
-/**
- * Like `Promise.all`, but waits for every promise even after a failure, so that a retry cannot overlap an earlier
- * write.
- */
-async function allOf<Value>(pending: readonly (Value | Promise<Value>)[]): Promise<Value[]> {
-  await Promise.allSettled(pending)
-  return Promise.all(pending)
-}
-
-/**
- * The object key of a batch's orders. Lower-case letters are among the escaped characters, so no instrument's folder
- * can be named `executions`.
- */
-function objectKey(instrument: string, batch: number): string {
-  const folder = instrument.replace(/[^A-Z0-9-]/g, (char) => `_${char.charCodeAt(0).toString(16)}`)
-  return `${folder}/${String(batch).padStart(15, '0')}.parquet`
 }

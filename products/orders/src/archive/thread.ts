@@ -10,7 +10,7 @@ import type { S3Config } from '@orbitkv/objects'
 import { Channel, type ChannelMessage } from '@orbitkv/routing'
 import { realClock, realDisk, resolvePath } from '@orbitkv/runtime'
 import { ordersErrors } from '../errors.ts'
-import type { Archive, ArchiveBatch, ArchiveLocation } from './archive.ts'
+import type { Archive, ArchiveBatch, ArchiveLocation, ArchiveRange } from './archive.ts'
 import type { ClickHouseOptions } from './clickhouse.ts'
 import { joinedLookUps } from './look-ups.ts'
 import { consumer, type PackedBatch, packedOf } from './stored-batch.ts'
@@ -22,6 +22,7 @@ export type ArchiveTarget =
 export type ThreadRequest =
   | { readonly kind: 'store' | 'contains'; readonly batches: readonly (PackedBatch | ArchiveBatch)[] }
   | { readonly kind: 'findAll'; readonly locations: readonly ArchiveLocation[] }
+  | { readonly kind: 'merge'; readonly range: ArchiveRange }
   | { readonly kind: 'open' | 'holdMs' | 'abort' }
 
 /** An `abort` request carries the number of the call to abort. */
@@ -59,6 +60,9 @@ async function openInThread(target: ArchiveTarget): Promise<Archive> {
     contains: consumer((batches, signal) => thread.call({ kind: 'contains', batches: batches.map(packedOf) }, signal)),
     holdMs: (signal) => thread.call({ kind: 'holdMs' }, signal),
     find: joinedLookUps((locations, signal) => thread.call({ kind: 'findAll', locations }, signal), realClock),
+    ...(target.kind === 'parquet' && {
+      mergeBatches: (range, signal) => thread.call({ kind: 'merge', range }, signal),
+    }),
     sizesMax: sizesMax[target.kind],
     close: () => thread.close(),
   }

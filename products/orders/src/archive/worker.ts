@@ -54,6 +54,8 @@ function run(archive: Backend, request: NumberedRequest, signal: AbortSignal): u
       return archive.contains?.(request.batches.map(unpacked), signal)
     case 'findAll':
       return archive.findAll(request.locations, signal)
+    case 'merge':
+      return archive.mergeBatches?.(request.range, signal)
     case 'holdMs':
       return archive.holdMs?.(signal) ?? 0
     default:

@@ -179,7 +179,7 @@ class Calls {
     options: ReadOptions | undefined,
   ): Promise<Response> {
     const request = requestOf(method.request, kind, query)
-    if (!this.#hasUsername) assertNamesUser(kind, { ...request })
+    if (!this.#hasUsername) assertNamesUser(kind, request as Record<string, unknown>)
     return this.send(method, { ...request, eventual: isEventual(options) })
   }
 

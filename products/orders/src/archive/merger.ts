@@ -1,0 +1,61 @@
+/**
+ * Asks the archive to merge what each instrument has archived since its last merge. It runs on a shard's leader.
+ *
+ * Nothing is stored. A new leader starts with the whole archive, and so finishes any merge that was interrupted.
+ */
+
+import { clusterVersions } from '@orbitkv/routing'
+import type { Shard } from '@orbitkv/shard'
+import type { Book } from '../book.ts'
+import type { Instrument } from '../instruments.ts'
+import type { Archive } from './archive.ts'
+import { asArchiveError } from './archiver.ts'
+
+export class Merger {
+  readonly #shard: Shard
+  readonly #book: Book
+  readonly #archive: Archive
+  readonly #intervalMs: number
+  /** The sequence number up to which each instrument is merged. */
+  readonly #merged = new WeakMap<Instrument, number>()
+  #dueAtMs = 0
+
+  constructor(shard: Shard, book: Book, archive: Archive, intervalMs: number) {
+    this.#shard = shard
+    this.#book = book
+    this.#archive = archive
+    this.#intervalMs = intervalMs
+  }
+
+  isBehind(instrument: Instrument): boolean {
+    return (this.#merged.get(instrument) ?? 0) < instrument.counters.archived
+  }
+
+  tick(): void {
+    const { clock, router } = this.#shard
+    // Older nodes cannot find a merged file.
+    if (clock.monotonic() < this.#dueAtMs || router.clusterVersion < clusterVersions.fourth) return
+    this.#dueAtMs = Number.POSITIVE_INFINITY
+    void this.#mergeAll().finally(() => {
+      this.#dueAtMs = clock.monotonic() + this.#intervalMs
+    })
+  }
+
+  /** An instrument that fails delays no other, and is tried again in the next pass. */
+  async #mergeAll(): Promise<void> {
+    const { signal } = this.#shard
+    let failure: unknown
+    for (const instrument of [...this.#book.instruments.stored()].filter((one) => this.isBehind(one))) {
+      const after = this.#merged.get(instrument) ?? 0
+      const last = instrument.counters.archived
+      try {
+        await this.#archive.mergeBatches!({ instrument: instrument.name, after, last }, signal)
+        this.#merged.set(instrument, last)
+      } catch (error) {
+        failure ??= error
+      }
+      if (signal.aborted) return
+    }
+    if (failure !== undefined) this.#shard.reportError(asArchiveError(failure))
+  }
+}
