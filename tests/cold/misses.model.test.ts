@@ -4,12 +4,13 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
 import { Random, seedsFor } from '@orbitkv/base'
-import { injectMisses } from '@orbitkv/engine/suite'
+import { compareEveryMiss, injectMisses, smallSegments } from '@orbitkv/engine/suite'
 import { allKeys, rpc } from '@orbitkv/etcd'
 import { startHarness, watch } from '@orbitkv/etcd/suite'
 import { openShards } from '@orbitkv/http/suite'
 import { KvSession } from '@orbitkv/kv'
-import { Orders, ordersService } from '@orbitkv/orders'
+import { EncodedCommands, EncodedOrders, Orders, ordersService } from '@orbitkv/orders'
+import { ordersMethods } from '@orbitkv/orders-api'
 import { realClock as clock } from '@orbitkv/runtime'
 import { defineActor } from 'orbitkv/actors'
 import { Generator, leaseIds } from '../etcd/generator.ts'
@@ -112,3 +113,22 @@ for (const seed of seedsFor('misses', { kept: [1], fresh: 1 })) {
     assert.ok(injected.count > 0)
   })
 }
+
+test('the encoded batches of a stream are sent once and run in order, whichever of their reads misses', async (t) => {
+  const terms = { type: 'place', instrument: 'BTC', user: 'ann', side: 'buy', price: '1', quantity: '1' } as const
+  const sender = { user: Buffer.from('ann'), isOperator: true }
+  const misses = await compareEveryMiss(async () => {
+    const { host, router, stores } = await openShards(t, 1, { log: smallSegments })
+    host.register(ordersService({ instruments: { BTC: { tick: '1', lot: '1' } } }))
+    const orders = new EncodedOrders(router)
+    const pipeline = orders.pipeline()
+    const place = (clientOrderId: string): Promise<Uint8Array> => {
+      const bytes = ordersMethods.execute.request.encode({ commands: [{ ...terms, clientOrderId }] })
+      return orders.execute(new EncodedCommands(bytes, sender), pipeline)
+    }
+    await place('a')
+    const { mock: calls } = t.mock.method(host, 'call')
+    return { stores, act: () => Promise.all([...'bcad'].map(place)), observe: async () => calls.callCount() }
+  })
+  assert.ok(misses > 2)
+})

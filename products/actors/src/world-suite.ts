@@ -1,7 +1,7 @@
 /** A test harness: embedded actors on a simulated clock and an in-memory disk. They can be closed and reopened. */
 
 import type { TestContext } from 'node:test'
-import { openLogEngine } from '@orbitkv/engine-log'
+import { type LogConfig, openLogEngine } from '@orbitkv/engine-log'
 import type { Router } from '@orbitkv/routing'
 import { type Disk, MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
@@ -28,7 +28,7 @@ export const Counter = defineActor({
 })
 
 type OpenActors = Actors & Pick<Embedded<Store>, 'store' | 'close'>
-type Options = Partial<ActorsConfig> & { readonly store?: { readonly valueBytesMax?: number } }
+type Options = Partial<ActorsConfig> & { readonly store?: Partial<LogConfig> }
 
 interface Hosted {
   readonly actors: OpenActors & Pick<ActorGateway, 'cancel' | 'events'>
@@ -60,8 +60,8 @@ export class World {
   }
 
   /** Hosts the actors as a server does: with a router, a replaceable module and leader changes. */
-  async host(types: readonly ActorType[]): Promise<Hosted> {
-    const store = await this.#openStore({})
+  async host(types: readonly ActorType[], log: Options['store'] = {}): Promise<Hosted> {
+    const store = await this.#openStore(log)
     const host = hostStore(store, this.clock, (error) => void this.errors.push(error as Error))
     const code = new Registry(types)
     const onFailure = (_: unknown, method: string, error: Error) => method === 'onDisconnect' && this.errors.push(error)

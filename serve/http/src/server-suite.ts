@@ -6,7 +6,7 @@ import { type IncomingHttpHeaders, type IncomingMessage, request } from 'node:ht
 import { buffer } from 'node:stream/consumers'
 import type { TestContext } from 'node:test'
 import { AccessRegistry, type AccessSettings, Catalogue } from '@orbitkv/access'
-import { logConfig, openLogEngine } from '@orbitkv/engine-log'
+import { type LogConfig, logConfig, openLogEngine } from '@orbitkv/engine-log'
 import { kvService } from '@orbitkv/kv'
 import { Router, SlotMap } from '@orbitkv/routing'
 import { realClock as clock, MemoryDisk, type Network, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
@@ -21,14 +21,14 @@ export interface Shards {
   readonly stores: readonly Store[]
 }
 
-type StoreOptions = Partial<StoreConfig> & { readonly replica?: boolean }
+type StoreOptions = Partial<StoreConfig> & { readonly replica?: boolean; readonly log?: Partial<LogConfig> }
 
 export async function openShards(t: TestContext, count = 1, options: StoreOptions = {}): Promise<Shards> {
   return hostShards(t, await Promise.all(Array.from({ length: count }, () => openInMemory(options))))
 }
 
-async function openInMemory({ replica = false, ...settings }: StoreOptions): Promise<Store> {
-  const config = { ...logConfig.parse({}), zeroAhead: false, reserveBytes: 0, checkpointBytes: 0 }
+async function openInMemory({ replica = false, log, ...settings }: StoreOptions): Promise<Store> {
+  const config = { ...logConfig.parse({ ...log }), zeroAhead: false, reserveBytes: 0, checkpointBytes: 0 }
   const engine = await openLogEngine('/data', { disk: new MemoryDisk(), clock, config, replica })
   return new EngineStore(engine, { path: '/data', clock, config: storeConfig.parse(settings) })
 }

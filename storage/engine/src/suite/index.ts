@@ -1,6 +1,7 @@
 /** The suite that every engine passes: see engine-suite.ts and model.ts. */
 
 export { engineSuite } from './engine-suite.ts'
+export { compareEveryMiss, smallSegments } from './every-miss.ts'
 export type { EngineHarness } from './harness.ts'
 export { type InjectedMisses, injectMisses, type MissOptions } from './misses.ts'
 export { compareEngines, type ModelOptions, runModel } from './model.ts'
