@@ -18,6 +18,7 @@ preferThisProcess()
 interface SlowRequestJson {
   readonly protocol: string
   readonly user?: string
+  readonly method?: string
   readonly key?: string
   readonly isKeyHidden?: boolean
   readonly committingMs: number
@@ -39,6 +40,12 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
   const disk = sickDisk(folder)
   writeFileSync(join(folder, 'orders.toml'), '[instruments."*"]\ntick = "1"\nlot = "1"\n')
   writeFileSync(join(folder, 'users.acl'), users.join('\n'))
+  const methods = '{ nap: () => new Promise((resolve) => setTimeout(resolve, 110)) }'
+  writeFileSync(
+    join(folder, 'actors.mjs'),
+    `import { defineActor } from '${import.meta.resolve('orbitkv/actors')}'
+    export const Cat = defineActor({ name: 'cat', state: () => ({}), methods: ${methods} })`,
+  )
   const env = {
     ...disk.env,
     ORBIT_REDIS_ACL_FILE: 'users.acl',
@@ -46,7 +53,7 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
     ORBIT_ACCESS_AUDIT_FILE: 'audit.log',
     ORBIT_ACCESS_AUDIT_DELETES: 'true',
   }
-  const ports = ['--orders-port=0', '--http-port=0', '--etcd-port=0']
+  const ports = ['--orders-port=0', '--http-port=0', '--etcd-port=0', '--actors=actors.mjs']
   const server = await startServer(['--orders=orders.toml', ...ports, '--workers=2', '--data=data'], { folder, env })
   t.after(() => server.stop('SIGKILL'))
   const { http } = server.listeners
@@ -102,6 +109,19 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
     assert.equal(names('keys')[0], 'app:hot:1')
   })
 
+  await t.test(
+    'a slow actor call names its method in both views, and its actor only to those who may read it',
+    async () => {
+      assert.equal((await request('app', 'POST', '/v1/actors/cat/tom/nap?timeout=60s', '{"args":[]}')).status, 200)
+      assert.deepEqual(
+        (await slow('')).flatMap(({ method }) => method ?? []),
+        ['nap'],
+      )
+      assert.match(JSON.stringify(await redis.slowlog('GET', -1)), /\["POST","\/v1\/actors\/cat\/tom\/nap"]/)
+      assert.match(await (await request('viewer', 'GET', '/v1/slow')).text(), /\["POST","\(hidden\)"]/)
+    },
+  )
+
   await t.test('a viewer needs the right, and sees only keys that it may read', async () => {
     for (const path of ['slow', 'busiest'])
       assert.equal((await request('reader', 'GET', `/v1/requests/${path}`)).status, 403)
@@ -125,7 +145,9 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
 
   await t.test('the audit log names who deleted what', async () => {
     await redis.del('app:a', 'app:b')
+    await redis.select(3)
     await redis.multi().unlink('app:c').exec()
+    await redis.select(0)
     for (const key of keys) await redis.eval("return redis.call('del', KEYS[1])", 1, key)
     await request('app', 'DELETE', '/v1/kv/web:a')
     await db.delete('socket:a')
@@ -138,6 +160,10 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
       .split('\n')
       .map((line) => JSON.parse(line))
     const deletes = entries.filter(({ event }) => event === 'delete')
+    assert.deepEqual(
+      deletes.slice(0, 3).map(({ database }) => database),
+      [0, 3, 0],
+    )
     assert.deepEqual(
       deletes.map(({ protocol, user, action, keys, outcome }) => [protocol, user, action, keys, outcome]),
       [

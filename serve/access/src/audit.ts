@@ -24,6 +24,8 @@ export interface AuditEvent extends AuditSubject {
   /** The object of the action, such as a user, a path or a setting. */
   readonly target?: string
   readonly detail?: string
+  /** Of a Redis `delete` event and of FLUSHDB. */
+  readonly database?: number
   /** Of a `delete` event: its keys, prefixes and ranges, or the lease whose keys go. */
   readonly keys?: readonly (string | { prefix: string } | { from: string; to: string } | { lease: string })[]
 }
@@ -47,7 +49,7 @@ export class AuditLog {
     if (this.write === undefined) return
     const repeats = event.event === 'login' || event.outcome === 'denied' ? this.#countRepeat(event, nowMs) : 0
     if (repeats === undefined) return
-    const fields = Object.entries(event).map(([name, text]) => [name, text?.slice(0, textCharsMax)])
+    const fields = Object.entries(event).map(([name, text]) => [name, text?.slice?.(0, textCharsMax) ?? text])
     this.write({ ...Object.fromEntries(fields), ...(repeats > 0 ? { repeats } : {}) }, nowMs)
   }
 

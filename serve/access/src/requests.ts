@@ -11,11 +11,11 @@ import type { AuditEvent, AuditLog } from './audit.ts'
 import { Busiest } from './busiest.ts'
 import type { ClientProtocol } from './clients.ts'
 import type { AccessLimits } from './config.ts'
+import { SlowLog, type SlowRequest } from './slow-log.ts'
 import { textOf } from './text.ts'
 
 /** Longer keys are recorded by their start. */
 export const recordedKeyBytesMax = 256
-const slowEntriesMax = 256
 const keysPerAuditEntryMax = 1000
 
 /** One key, every key that starts with `key`, or the keys from `key` up to `rangeEnd`. */
@@ -38,6 +38,9 @@ export class RequestRecord extends CallOrigin {
   durationMs = 0
   /** The first keys that the request names. */
   keys: RecordedKeys | undefined
+  /** The method of an actor that it calls. */
+  method: string | undefined
+  http: { readonly method: string; readonly path: string } | undefined
   /** Filled only while deletes are audited. */
   deletes: Deleted[] | undefined
   outcome: AuditEvent['outcome'] = 'ok'
@@ -88,19 +91,11 @@ function recorded<Keys>(keys: Uint8Array | Keys): RecordedKeys | Keys {
   return keys instanceof Uint8Array ? { key: recordedKey(keys) } : keys
 }
 
-/** `time` is when the request ended, in milliseconds since the epoch. */
-export type SlowRequest = Omit<
-  RequestRecord,
-  'deletes' | 'traceparent' | 'tracestate' | 'error' | 'statuses' | 'add' | 'touch' | 'noteDelete'
-> & {
-  readonly time: number
-}
-
 export class RequestLog {
   readonly clock: Clock
   readonly busiest: Busiest
-  /** Oldest first. */
-  readonly slow: SlowRequest[] = []
+  readonly slowLog: SlowLog = new SlowLog()
+  readonly slow: readonly SlowRequest[] = this.slowLog.requests
   /** Gets each record when it has ended. It is set while the server exports traces. */
   onEnd: ((record: RequestRecord) => void) | undefined
   readonly #audit: AuditLog
@@ -165,23 +160,14 @@ export class RequestLog {
     this.onEnd?.(record)
     this.busiest.advance(nowMs)
     if (record.deletes !== undefined) this.auditDeletes(record)
-    if (record.durationMs < this.slowMs) return
-    const {
-      deletes: _deletes,
-      traceparent: _traceparent,
-      tracestate: _tracestate,
-      error: _error,
-      statuses: _statuses,
-      ...fields
-    } = record
-    if (this.slow.push({ ...fields, time: this.clock.now() }) > slowEntriesMax) this.slow.shift()
+    this.slowLog.add(record, this.slowMs, this.clock)
   }
 
-  auditDeletes({ protocol, user, address, operation, outcome, deletes = [] }: RequestRecord): void {
+  auditDeletes({ protocol, user, address, operation, outcome, deletes = [] }: RequestRecord, database?: number): void {
     for (let first = 0; first < deletes.length; first += keysPerAuditEntryMax) {
       const keys = deletes.slice(first, first + keysPerAuditEntryMax).map(auditedKeys)
       const event = { event: 'delete', protocol, user, address, action: operation, keys, outcome } as const
-      this.#audit.record(event, this.clock.now())
+      this.#audit.record(database === undefined ? event : { ...event, database }, this.clock.now())
     }
   }
 }

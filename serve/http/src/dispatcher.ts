@@ -15,7 +15,7 @@ import { type ErrorBody, errorBody, httpErrors } from './errors.ts'
 import { type EncodedEvent, EventStreams } from './event-streams.ts'
 import { parseJson, parseQuery, percentDecode, validate } from './input.ts'
 import type { Login } from './login.ts'
-import { type ApiRequest, type Route, rawBody } from './route.ts'
+import { type ApiRequest, type EventSource, type Route, rawBody } from './route.ts'
 import { hasLongList, stringifyInSlices } from './slices.ts'
 
 export interface Incoming {
@@ -44,8 +44,6 @@ export interface DispatcherOptions {
   readonly onError: (error: unknown) => void
   /** Called when the status of a reply is known. */
   readonly onReply?: (route: string, status: number, durationMs: number) => void
-  /** Called for an authenticated request that took long, with its method and the start of its path. */
-  readonly onSlow?: (words: readonly string[], durationMs: number, address: string) => void
 }
 
 interface Target {
@@ -56,9 +54,6 @@ interface Target {
   lastQuery?: { readonly text: string; readonly value: unknown }
 }
 
-/** Far above the threshold for Redis commands, because this time includes the wait for a commit. */
-const slowMsMin = 100
-const slowPathCharsMax = 128
 const methods = ['GET', 'PUT', 'POST', 'DELETE']
 
 export class Dispatcher {
@@ -86,20 +81,12 @@ export class Dispatcher {
     const request = new RouteRequest(target.template, path, incoming, new TimeSlice(clock, incoming.login))
     let outgoing: Outgoing
     try {
-      outgoing = await this.#run(target, request, incoming, incoming.url.slice(path.length + 1))
+      outgoing = await this.#run(target, request, incoming, path, startedMs)
     } catch (error) {
       outgoing = refusal(this.describe(error, route), request.replyHeaders)
     }
     if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
-    const durationMs = clock.monotonic() - startedMs
-    onReply?.(route.name, outgoing.status, durationMs)
-    if (durationMs >= slowMsMin && request.authenticated !== undefined) {
-      this.#options.onSlow?.(
-        [incoming.method, path.slice(0, slowPathCharsMax)],
-        durationMs,
-        request.authenticated.address,
-      )
-    }
+    onReply?.(route.name, outgoing.status, clock.monotonic() - startedMs)
     return outgoing
   }
 
@@ -119,7 +106,13 @@ export class Dispatcher {
     return errorBody(httpErrors.internal())
   }
 
-  async #run(target: Target, request: RouteRequest, incoming: Incoming, queryText: string): Promise<Outgoing> {
+  async #run(
+    target: Target,
+    request: RouteRequest,
+    incoming: Incoming,
+    path: string,
+    startedMs: number,
+  ): Promise<Outgoing> {
     const { route } = target
     this.assertOpen()
     const found = route.isPublic === true ? undefined : incoming.login.caller()
@@ -128,28 +121,26 @@ export class Dispatcher {
     // Keys are in the URL, so it counts against the byte limit.
     caller?.countBytes(incoming.url.length)
     request.authenticated = route.reply === 'events' ? caller?.forStream() : caller
-    request.query = queryOf(target, queryText)
+    request.query = queryOf(target, incoming.url.slice(path.length + 1))
     if (route.body !== undefined) {
       const body = await incoming.readBody()
       caller?.countBytes(body.length)
       request.body = route.body === rawBody ? body : validate(route.body, parseJson(body), 'body')
     }
-    const reply = await (caller === undefined
-      ? route.handle(request)
-      : caller.serve(
-          route.name,
-          incoming.headers.traceparent,
-          (record) => handle(route, request, record),
-          incoming.headers.tracestate,
-        ))
+    const serve = (record?: RequestRecord): ReturnType<typeof handle> => {
+      if (record !== undefined) {
+        record.http = { method: incoming.method, path }
+        // The login and the body's arrival are part of the request.
+        record.startedMs -= this.#options.clock.monotonic() - startedMs
+      }
+      return handle(route, request, record)
+    }
+    const { traceparent, tracestate } = incoming.headers
+    const reply = await (caller?.serve(route.name, traceparent, serve, tracestate) ?? serve())
     const headers = request.replyHeaders
     if (!('events' in reply)) {
-      let body: Outgoing['body']
-      if (!('json' in reply)) body = reply.bytes
-      else if (hasLongList(reply.json)) body = `${await stringifyInSlices(reply.json, request.slice)}\n`
-      else body = `${JSON.stringify(reply.json)}\n`
-      caller?.countBytes(body?.length ?? 0)
-      return { status: reply.status ?? 200, headers, body }
+      caller?.countBytes(reply.body?.length ?? 0)
+      return { status: reply.status, headers, body: reply.body }
     }
     const events = await this.#streams.open(reply.events, {
       onClose: (end) => incoming.onClose(end),
@@ -176,15 +167,26 @@ export class Dispatcher {
   }
 }
 
-function handle(route: Route, request: ApiRequest, record: RequestRecord | undefined): ReturnType<Route['handle']> {
-  if (record === undefined) return route.handle(request)
-  record.statuses = route.statuses
-  // Each operation of a batch has its own result, which the record does not see.
-  if (route.method === 'POST') record.outcome = 'allowed'
-  const reply = route.handle(request)
+/** Runs the handler and encodes its reply, which may take many slices. */
+async function handle(
+  route: Route,
+  request: ApiRequest,
+  record: RequestRecord | undefined,
+): Promise<Pick<Outgoing, 'status' | 'body'> | { readonly events: EventSource }> {
+  if (record !== undefined) {
+    record.statuses = route.statuses
+    // Each operation of a batch has its own result, which the record does not see.
+    if (route.method === 'POST') record.outcome = 'allowed'
+  }
+  const handled = route.handle(request)
   // An administrative route has its own audit entry, and may need the right to delete a key without deleting it.
-  if (route.isAudited === true) record.deletes = undefined
-  return reply
+  if (record !== undefined && route.isAudited === true) record.deletes = undefined
+  const reply = await handled
+  if ('events' in reply) return reply
+  const { status = 200 } = reply
+  if (!('json' in reply)) return { status, body: reply.bytes }
+  const text = hasLongList(reply.json) ? await stringifyInSlices(reply.json, request.slice) : JSON.stringify(reply.json)
+  return { status, body: `${text}\n` }
 }
 
 function outcomeOf(status: number): 'ok' | 'denied' | 'failed' {

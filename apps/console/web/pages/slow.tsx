@@ -19,6 +19,7 @@ interface SlowRequest extends Readonly<Record<keyof typeof steps | 'time' | 'dur
   readonly node: string
   readonly protocol: string
   readonly operation: string
+  readonly method?: string
   readonly user?: string
   readonly address?: string
   readonly key?: JsonBytes
@@ -73,7 +74,7 @@ export function Slow() {
 }
 
 function cellsOf(request: SlowRequest) {
-  const { time, node, protocol, operation, user, address, key, rangeEnd, isPrefix, isKeyHidden } = request
+  const { time, node, protocol, operation, method, user, address, key, rangeEnd, isPrefix, isKeyHidden } = request
   const end = rangeEnd === undefined ? '' : ` to ${escapeBytes(rangeEnd)}`
   const target = isKeyHidden ? '(hidden)' : `${escapeBytes(key ?? '')}${isPrefix ? '*' : end}`
   const stepsMs = Object.keys(steps).map((step) => request[step as keyof typeof steps])
@@ -86,7 +87,7 @@ function cellsOf(request: SlowRequest) {
   return [
     twoLines(dateTime(time), node),
     twoLines(escapeBytes(user ?? '–'), address),
-    twoLines(<Clipped text={`${escapeBytes(operation)} ${target}`} />, protocol),
+    twoLines(<Clipped text={`${escapeBytes(method ? `${operation}:${method}` : operation)} ${target}`} />, protocol),
     seconds(request.durationMs / 1000),
     ...stepsMs.map((ms) => (ms === Math.max(...stepsMs) ? <strong>{seconds(ms / 1000)}</strong> : seconds(ms / 1000))),
   ]

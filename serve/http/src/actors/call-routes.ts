@@ -3,6 +3,7 @@
  * guards each of them.
  */
 
+import { currentRequest, recordedKeyBytesMax } from '@orbitkv/access'
 import { type ActorGateway, actorErrors, type EventStep, packBytes, unpackBytes } from '@orbitkv/actors'
 import * as v from 'valibot'
 import * as fields from '../fields.ts'
@@ -63,7 +64,7 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       reply: v.object({ result: v.optional(v.unknown()), bytes }),
       async handle(request) {
         const { type, id } = authorized(request, 'orbit.actor', 'write')
-        const method = textOf(request, 'method')
+        const method = methodOf(request)
         const result = await gateway.call(type, id, method, unpackBytes(request.body).args, callOptionsOf(request))
         return { json: packBytes({ result }) }
       },
@@ -76,13 +77,7 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       reply: 'events',
       handle(request) {
         const { type, id } = authorized(request, 'orbit.actor', 'write')
-        const call = gateway.stream(
-          type,
-          id,
-          textOf(request, 'method'),
-          unpackBytes(request.body).args,
-          callOptionsOf(request),
-        )
+        const call = gateway.stream(type, id, methodOf(request), unpackBytes(request.body).args, callOptionsOf(request))
         return { events: () => callEvents(call) }
       },
     }),
@@ -101,6 +96,14 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       },
     }),
   ]
+}
+
+/** Also names the method in the request's record. */
+function methodOf(request: ApiRequest): string {
+  const method = textOf(request, 'method')
+  const record = currentRequest()
+  if (record !== undefined) record.method = method.slice(0, recordedKeyBytesMax)
+  return method
 }
 
 export function followRoutes(gateway: ActorGateway): Route[] {

@@ -23,7 +23,7 @@ import {
   type Users,
 } from '@orbitkv/access'
 import type { Clock, Log } from '@orbitkv/runtime'
-import { auditedArguments } from '../core/audited.ts'
+import { auditedArguments, databaseOf } from '../core/audited.ts'
 import type { Call, Command } from '../core/command.ts'
 import { categoriesOf } from '../core/command.ts'
 import { describeClient } from '../core/describe-client.ts'
@@ -151,7 +151,8 @@ export class Access {
     const target = session.isLane ? undefined : auditedArguments(fullName, args)
     if (target === undefined) return
     const event = { event: 'admin', ...subjectOf(session), action: fullName, outcome, target } as const
-    this.registry.audit.record(event, this.#clock.now())
+    const database = fullName === 'flushdb' && { database: databaseOf(session) }
+    this.registry.audit.record({ ...event, ...database }, this.#clock.now())
   }
 
   auditUsers(session: Session, changes: readonly UserChange[]): void {

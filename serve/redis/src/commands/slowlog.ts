@@ -1,4 +1,4 @@
-/** SLOWLOG: reports the most recent slow commands (core/slow-log.ts). */
+/** SLOWLOG: a view of the worker's slow log (serve/access). */
 
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
@@ -28,7 +28,7 @@ const subcommands: readonly CommandSpec[] = [
     since: '2.2.12',
     summary: 'Counts the entries.',
     syntax: '',
-    run: ({ reply, server }) => reply.integer(server.timings.slowLog.entries.length),
+    run: ({ reply, server }) => reply.integer(server.timings.slowLog.commands.length),
   },
   {
     ...slowlog,
@@ -40,7 +40,7 @@ const subcommands: readonly CommandSpec[] = [
     summary: 'Clears the slow log.',
     syntax: '',
     run: ({ reply, server }) => {
-      server.timings.slowLog.reset()
+      server.timings.slowLog.commands.length = 0
       reply.ok()
     },
   },
@@ -78,18 +78,18 @@ export function requestedSlowLogCount(call: Call): number {
 
 function get(call: Call): void {
   const { reply, server } = call
-  const shown = server.timings.slowLog.entries.slice(0, requestedSlowLogCount(call))
+  const shown = server.timings.slowLog.commands.slice(0, requestedSlowLogCount(call))
   const mayReadAll = server.access.mayReadAll(call.session.user)
   reply.array(shown.length)
-  for (const entry of shown) {
+  for (const [index, entry] of shown.entries()) {
     reply.array(6)
-    reply.integer(entry.id)
-    reply.integer(Math.floor(entry.timeMs / 1000))
-    reply.integer(Math.round(entry.microseconds))
-    const words = mayReadAll || entry.arguments.length < 2 ? entry.arguments : [entry.arguments[0], hiddenArguments]
+    reply.integer(server.timings.slowLogId(index))
+    reply.integer(Math.floor(entry.time / 1000))
+    reply.integer(Math.round(1000 * entry.durationMs))
+    const words = mayReadAll || entry.words.length < 2 ? entry.words : [entry.words[0], hiddenArguments]
     reply.array(words.length)
     for (const argument of words) reply.bulkText(argument)
     reply.bulkText(entry.address)
-    reply.bulkText(entry.connectionName)
+    reply.bulkText(entry.connectionName ?? '')
   }
 }

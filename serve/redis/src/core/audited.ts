@@ -1,6 +1,7 @@
 /** Defines which commands are written to the audit log, and which of their arguments are safe to record. */
 
 import type { Arguments } from '../protocol/arguments.ts'
+import type { Session } from './session.ts'
 
 /**
  * The full names of the audited commands. A command that changes users is recorded a second time, with its result
@@ -24,4 +25,9 @@ export function auditedArguments(fullName: string, args: Arguments): string | un
   if (fullName === 'config|set')
     return words.filter((word, i) => i % 2 === 0 && /^[a-z]+(-[a-z]+)*$/i.test(word)).join(' ')
   return words.join(' ')
+}
+
+/** The database in which the session's next command will run, which a queued SELECT changes. */
+export function databaseOf({ database, transaction }: Session): number {
+  return transaction?.selected ?? database
 }

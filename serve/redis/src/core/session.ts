@@ -1,6 +1,6 @@
 /** The per-connection state that commands can access. */
 
-import type { ClientEntry, User } from '@orbitkv/access'
+import type { ClientEntry, RequestRecord, User } from '@orbitkv/access'
 import type { Loads } from '@orbitkv/engine'
 import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
@@ -25,6 +25,8 @@ export interface Followed {
   /** The connection's replies of this turn wait for a commit. */
   held(turn: number): void
   delivered(turn: number): void
+  /** Stops following, and returns the record so far for the caller to end. */
+  handOver(): RequestRecord
   end(): void
 }
 

@@ -8,11 +8,13 @@
  * All structures here are bounded. The slow log copies a command's arguments when it adds an entry.
  */
 
+import type { SlowLog } from '@orbitkv/access'
+import { decodeText } from '@orbitkv/bytes'
 import { Durations, LoopLag, SlowTurns } from '@orbitkv/metrics'
 import type { Clock, Log } from '@orbitkv/runtime'
+import type { Arguments } from '../protocol/arguments.ts'
 import type { Call, Command } from './command.ts'
 import { LatencyMonitor } from './latency-monitor.ts'
-import { SlowLog } from './slow-log.ts'
 
 /** A call with more arguments than this is always timed. */
 export const argumentsUntimedMax = 16
@@ -24,11 +26,14 @@ const sampledSlowerThanMicroseconds = 1000
 /** After a slow event-loop turn, every call is timed for this long, so that the next slow turn can be attributed to a command. */
 const timeAllMs = 10_000
 const shownKeyCharsMax = 64
+/** The slow log truncates a command as Redis does. */
+const shownArgumentsMax = 32
+const shownArgumentBytesMax = 128
 
 export class Timings {
-  /** The slow log threshold. A negative value disables the slow log. */
-  slowerThanMicroseconds = 10_000
   readonly slowLog: SlowLog
+  /** The ID of the command at this index of the slow log. IDs are interleaved by shard, so a node's are unique. */
+  readonly slowLogId: (index: number) => number
   readonly monitor = new LatencyMonitor()
   /** Write latency: from the start of an event-loop turn until its writes are durable and their replies are released. */
   readonly writes = new Durations()
@@ -39,9 +44,10 @@ export class Timings {
   #timedTurnMs = 0
   #timedWrites = 0
 
-  constructor(clock: Clock, log: Log, shard: number, shardCount: number) {
+  constructor(clock: Clock, log: Log, slowLog: SlowLog, shard: number, shardCount: number) {
     this.#clock = clock
-    this.slowLog = new SlowLog(shard, shardCount)
+    this.slowLog = slowLog
+    this.slowLogId = (index) => shard + shardCount * (slowLog.commandCount - 1 - index)
     this.lag = new LoopLag(clock)
     this.lag.onMeasured = (microseconds) => {
       this.monitor.record('event-loop', microseconds, clock.now())
@@ -90,33 +96,47 @@ export class Timings {
    */
   ended(command: Command, call: Call, startedMs: number, firstMissMs?: number): number {
     const nowMs = this.#clock.monotonic()
-    const microseconds = Math.max(0, (nowMs - (firstMissMs ?? startedMs)) * 1000)
     const ms = Math.max(0, nowMs - startedMs)
     if (ms > this.slowTurns.slowestMs) this.slowTurns.noteRequest(ms, describe(command, call))
-    command.durations ??= new Durations()
-    if (command.calls >= command.nextTimedCall && firstMissMs === undefined) {
-      command.durations.add(microseconds, command.calls - command.timedCalls)
-      command.timedCalls = command.calls
-      command.nextTimedCall = command.calls + (startedMs < this.#timeAllUntilMs ? 1 : this.#stride(command))
-    } else {
-      // This call was timed because it has many arguments or has missed, not as a sample, so give it a weight of 1.
-      command.durations.add(microseconds, 1)
-      command.timedCalls++
-    }
-    const { slowerThanMicroseconds, monitor } = this
-    const isSlow = slowerThanMicroseconds >= 0 && microseconds >= slowerThanMicroseconds
-    if (isSlow && !command.flags.includes('skip_slowlog'))
-      this.slowLog.add(command, call, microseconds, this.#clock.now())
-    if (monitor.thresholdMs > 0) {
-      monitor.record(command.flags.includes('fast') ? 'fast-command' : 'command', microseconds, this.#clock.now())
-    }
+    // A call that was timed because it has many arguments or has missed is no sample, and stands only for itself.
+    const isSample = command.calls >= command.nextTimedCall && firstMissMs === undefined
+    const calls = isSample ? command.calls - command.timedCalls : 1
+    command.timedCalls += calls
+    if (isSample) command.nextTimedCall = command.calls + (startedMs < this.#timeAllUntilMs ? 1 : this.#stride(command))
+    this.record(command, call, Math.max(0, nowMs - (firstMissMs ?? startedMs)), calls)
     return ms
   }
 
+  /** Adds the loading and running time of a call that stands for this many. */
+  record(
+    command: Command,
+    { arguments: args, session }: Pick<Call, 'arguments' | 'session'>,
+    durationMs: number,
+    calls: number,
+  ): void {
+    const { slowLog, monitor } = this
+    command.durations ??= new Durations()
+    command.durations.add(1000 * durationMs, calls)
+    if (slowLog.isSlowCommand(durationMs) && !command.flags.includes('skip_slowlog')) {
+      const { remote, connectionName } = session
+      const address = `${remote.host}:${remote.port}`
+      slowLog.addCommand({
+        time: this.#clock.now(),
+        durationMs,
+        words: wordsOf(command, args),
+        address,
+        connectionName,
+      })
+    }
+    if (monitor.thresholdMs > 0) {
+      monitor.record(command.flags.includes('fast') ? 'fast-command' : 'command', 1000 * durationMs, this.#clock.now())
+    }
+  }
+
   #stride({ calls, complexity, scalesWithArguments }: Command): number {
-    const { slowerThanMicroseconds, monitor } = this
+    const { slowerThanMicroseconds } = this.slowLog
     const isSmall = complexity === 'O(1)' || scalesWithArguments === true
-    if (calls < initialTimedCalls || !isSmall || monitor.thresholdMs > 0) return 1
+    if (calls < initialTimedCalls || !isSmall || this.monitor.thresholdMs > 0) return 1
     return slowerThanMicroseconds >= 0 && slowerThanMicroseconds < sampledSlowerThanMicroseconds ? 1 : sampledOneIn
   }
 }
@@ -126,6 +146,17 @@ function describe({ fullName, keyRange }: Command, { arguments: args, session }:
   const index = keyRange?.first ?? args.count
   const key = index < args.count ? ` ${JSON.stringify(args.text(index).slice(0, shownKeyCharsMax))}` : ''
   return `${fullName.toUpperCase()}${key} from ${session.remote.host}:${session.remote.port}`
+}
+
+function wordsOf({ secretsFrom = Number.POSITIVE_INFINITY }: Command, args: Arguments): string[] {
+  const length = args.count > shownArgumentsMax ? shownArgumentsMax - 1 : args.count
+  const words = Array.from({ length }, (_, index) => {
+    if (index >= secretsFrom) return '(redacted)'
+    const more = Math.max(0, args.length(index) - shownArgumentBytesMax)
+    const text = decodeText(args.bytes.subarray(args.start(index), args.end(index) - more))
+    return more > 0 ? `${text}... (${more} more bytes)` : text
+  })
+  return length < args.count ? [...words, `... (${args.count - length} more arguments)`] : words
 }
 
 /** A write latency sample for one event-loop turn. */

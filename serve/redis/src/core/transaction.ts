@@ -7,7 +7,7 @@
 
 import { Loads } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
-import { redisKeyspace } from '../collections/keyspaces.ts'
+import { databaseCount, redisKeyspace } from '../collections/keyspaces.ts'
 import { PendingChanges } from '../collections/pending.ts'
 import { Arguments } from '../protocol/arguments.ts'
 import { latin1 } from '../protocol/text.ts'
@@ -29,11 +29,15 @@ export class Transaction {
   /** Whether a command was rejected while queuing, in which case EXEC aborts. */
   isBroken = false
   mayWrite = false
+  /** The database of the last valid SELECT that was queued. */
+  selected: number | undefined
 
   queue(command: Command, args: Arguments): void {
     const kept = keepArguments(args)
     this.bytes += kept.bytes.length + queuedBytes
     this.mayWrite ||= command.mayWrite
+    const database = command.name === 'select' ? /^(0|[1-9]\d*)$/.exec(args.text(1))?.[0] : undefined
+    if (Number(database) < databaseCount) this.selected = Number(database)
     this.commands.push({ command, arguments: kept })
   }
 }

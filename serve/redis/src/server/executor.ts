@@ -337,6 +337,7 @@ export class Executor implements CommandRunner {
       call.arguments.count > argumentsUntimedMax ||
       firstMissMs !== undefined
     const startedMs = isTimed ? server.timings.now() : 0
+    const callsBefore = command.timedCalls
     const { notifications } = server
     if (notifications.isOn) notifications.began(call)
     const isTracking = session.tracking !== undefined
@@ -348,8 +349,8 @@ export class Executor implements CommandRunner {
     } catch (error) {
       this.#replyError(error, command, call)
     }
-    if (!isTimed || Loads.hasMissed) return
-    const callsBefore = command.timedCalls
+    // A command that goes on in slices has counted itself as timed (`followSlices`).
+    if (!isTimed || Loads.hasMissed || command.timedCalls > callsBefore) return
     const ms = server.timings.ended(command, call, startedMs, firstMissMs)
     if (!call.isInTransaction) countTime(command, call, ms * (command.timedCalls - callsBefore))
     const isUnnoticed = session.followed?.isRunning !== true && !call.isInTransaction

@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { KiB, MiB, minute } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
 import { startTestWorkers } from '../workers/workers-suite.ts'
+import type { Server } from './server.ts'
 import { encode, startTestServer } from './server-suite.ts'
 
 const count = 3000
@@ -103,4 +105,27 @@ test("a reply from another worker is complete or an error, and other clients' co
     assert.ok(received === `${reply}+PONG\r\n`, `${received.length} bytes: ${received.slice(0, 80)}`)
     assert.equal(other.received, ':40\r\n')
   }
+})
+
+test('the slices of a reply are charged to one record, which the histogram and both views of the slow log show', async (t) => {
+  const { server, client } = await start(t)
+  await client.call('MSET', ...numbers.flatMap((i) => [`k${i}`, i]))
+  const { clock, store } = server
+  const monotonic = clock.monotonic.bind(clock)
+  const get = store.owner.get.bind(store.owner)
+  let spentMs = 0
+  clock.monotonic = () => monotonic() + spentMs
+  store.owner.get = (keyspace, bytes, start, end, at) => {
+    const isSlice = Loads.running === undefined
+    if (isSlice && /^k2[59]00$/.test(String(Buffer.from(bytes.subarray(start, end))))) spentMs += 100
+    return get(keyspace, bytes, start, end, at)
+  }
+  await client.say(encode(['MGET', ...numbers.map((i) => `k${i}`)]), 1000)
+  assert.match(await client.call('SLOWLOG', 'GET'), /^\*1\r\n.*:2\d{5}\r\n\*32\r\n\$4\r\nMGET/s)
+  assert.match(await client.call('LATENCY', 'HISTOGRAM', 'mget'), /\*2\r\n:2\d{5}\r\n:1\r\n$/)
+  const { slow } = (server.server as Server).access.registry.requests
+  assert.deepEqual(
+    slow.map((one) => [one.operation, one.keys?.key, Math.round(one.runningMs)]),
+    [['mget', 'k0', 200]],
+  )
 })

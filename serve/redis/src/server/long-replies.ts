@@ -9,6 +9,7 @@
 import { KiB, MiB, minute } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import { copyKey, type Keyspace, Loads, load, type Range, type RecordView } from '@orbitkv/engine'
+import type { StepTimes } from '@orbitkv/routing'
 import { TimeSlice } from '@orbitkv/runtime'
 import { release } from '@orbitkv/shard'
 import type { ShardOwner, Snapshot } from '@orbitkv/store'
@@ -27,6 +28,7 @@ import { Scratch } from '../protocol/scratch.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
 import { placeholderSession } from './placeholder-session.ts'
 import type { RedisShard } from './redis-shard.ts'
+import { followSlices } from './request-records.ts'
 import type { Turns } from './turns.ts'
 
 const sliceBytesMax = 512 * KiB
@@ -81,6 +83,7 @@ class LongReply {
   readonly #call: Call
   readonly #slice: TimeSlice
   readonly #steps: Steps
+  readonly #followed: ReturnType<typeof followSlices>
   /** Whether the steps are the arguments, as in MGET, rather than the records of a range. */
   readonly #readsKeys: boolean
   #stepCount = 0
@@ -119,6 +122,7 @@ class LongReply {
     this.#client.order ??= new ReplyOrder(this.#client, turns.inbox)
     this.#slot = this.#client.order.newSlot()
     turns.reply.attach(this.#slot)
+    this.#followed = followSlices({ ...call, arguments: own.arguments })
   }
 
   /**
@@ -127,8 +131,8 @@ class LongReply {
    */
   async send(previous: Promise<void> | undefined): Promise<void> {
     try {
-      const failure = await this.#commit()
-      await previous
+      const failure = await this.#charge('committingMs', () => this.#commit())
+      await this.#charge('queuedMs', () => previous)
       if (failure !== undefined) this.#end(unavailableReply(failure))
       else await this.#build()
     } catch (error) {
@@ -139,7 +143,17 @@ class LongReply {
       this.#steps.return()
       this.#writer.close()
       this.#pin.close()
+      this.#followed.end()
     }
+  }
+
+  async #charge<Result>(step: keyof StepTimes, work: () => Result | Promise<Result>): Promise<Result> {
+    const { clock } = this.#turns
+    const startedMs = clock.monotonic()
+    const started = work()
+    const result = started instanceof Promise ? await started : started
+    this.#followed.record[step] += clock.monotonic() - startedMs
+    return result
   }
 
   /** Waits until the state that the reply shows has committed. Resolves to the error if the commit fails. */
@@ -155,9 +169,9 @@ class LongReply {
   async #build(): Promise<void> {
     const client = this.#client
     for (let isDone = false; !isDone && !client.isClosed; ) {
-      if (this.#stepCount >= this.#loadedStepCount) await this.#loadAhead()
+      if (this.#stepCount >= this.#loadedStepCount) await this.#charge('loadingMs', () => this.#loadAhead())
       await this.#slice.next()
-      isDone = this.#runSlice()
+      isDone = await this.#charge('runningMs', () => this.#runSlice())
       // A connection from another worker also carries other clients' commands, so a partial reply must never be sent on
       // it.
       if (isDone || !client.isLane) await this.#flush()

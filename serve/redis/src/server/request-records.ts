@@ -9,6 +9,7 @@
 import { type RequestLog, type RequestRecord, recordedKeyBytesMax, type Sender } from '@orbitkv/access'
 import type { StepTimes } from '@orbitkv/routing'
 import { unauthenticatedUser } from '../access/built-in-users.ts'
+import { databaseOf } from '../core/audited.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { Followed, Session } from '../core/session.ts'
 import type { Arguments } from '../protocol/arguments.ts'
@@ -91,6 +92,12 @@ class FollowedCommand implements Followed {
     if (this.#turn >= 0 && turn >= this.#turn) this.end()
   }
 
+  handOver(): RequestRecord {
+    this.#session.followed = undefined
+    this.#enter(this.#step)
+    return this.#record()
+  }
+
   end(): void {
     if (this.#session.followed !== this) return
     this.#session.followed = undefined
@@ -139,6 +146,22 @@ export function follow(command: Command, call: Call, ranMs = 0): void {
   session.followed = followed
 }
 
+/** Measures a command that goes on in slices. The caller adds their times to `record`, and then calls `end`. */
+export function followSlices(call: Call): { readonly record: RequestRecord; end(): void } {
+  const { session, server } = call
+  const log = server.access.registry.requests
+  const command = session.lastCommand as Command
+  if (session.followed?.isRunning !== true) follow(command, call)
+  const record = session.followed?.handOver() ?? log.begin('redis', command.fullName, '', '')
+  command.timedCalls++
+  const end = (): void => {
+    server.timings.record(command, call, record.loadingMs + record.runningMs, 1)
+    countTime(command, call, record.runningMs)
+    log.end(record)
+  }
+  return { record, end }
+}
+
 /** Counts a command that `Busiest.isSampled` has chosen. */
 export function countSample(command: Command, call: Call): void {
   call.server.access.registry.requests.busiest.count(senderOf(call), firstKeyOf(command, call))
@@ -169,9 +192,10 @@ export function auditDelete(command: Command, call: Call, outcome: 'allowed' | '
   const record = log.begin('redis', command.fullName, session.user.name, addressOf(session))
   record.outcome = outcome
   for (let index = 1; index < args.count; index++) record.noteDelete({ key: keyAt(args, index) })
+  const database = databaseOf(session)
   // A script may run again after a miss, which takes back what `later` was given.
-  if (isScripted) server.later(() => log.auditDeletes(record))
-  else log.auditDeletes(record)
+  if (isScripted) server.later(() => log.auditDeletes(record, database))
+  else log.auditDeletes(record, database)
 }
 
 /** A lane does not know the address of a command's client. */

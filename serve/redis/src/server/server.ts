@@ -116,7 +116,7 @@ export class Server implements RedisServer, ServerView {
       options.registry ?? new AccessRegistry(catalogueOf(this.commands()), { clients: { clock }, ...options.access })
     this.access = new Access({ registry, commands: this.commands(), clock, log })
     this.saves = new Saves(this.startedMs)
-    this.timings = new Timings(clock, log, shard, shardCount)
+    this.timings = new Timings(clock, log, registry.requests.slowLog, shard, shardCount)
     this.scripts = new Scripts(lua, limits, log)
     const turns = new Turns({
       server: this,
@@ -168,13 +168,6 @@ export class Server implements RedisServer, ServerView {
 
   call(args: readonly LocalArgument[]): Promise<LocalReply> {
     return callLocally((connection) => this.#connections.acceptClient(connection, systemUser), args)
-  }
-
-  noteSlow(words: readonly string[], durationMs: number, address: string): void {
-    const { slowLog, slowerThanMicroseconds } = this.timings
-    const microseconds = Math.round(1000 * durationMs)
-    if (slowerThanMicroseconds < 0 || microseconds < slowerThanMicroseconds) return
-    slowLog.addEntry({ timeMs: this.clock.now(), microseconds, arguments: words, address, connectionName: '' })
   }
 
   // ---- shards

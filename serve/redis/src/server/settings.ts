@@ -36,15 +36,16 @@ export function settingsOf(server: ServerView, limits: RedisLimits, shards: Shar
   // `lua-time-limit` is an alias of `busy-reply-threshold`. Neither stops a script, here or in Redis; `script-ms` does.
   settings.set('lua-time-limit', settings.get('busy-reply-threshold') as Setting)
   settings.set('slowlog-log-slower-than', {
-    get: () => timings.slowerThanMicroseconds,
+    get: () => slowLog.slowerThanMicroseconds,
     change: integer(-1, Number.MAX_SAFE_INTEGER, (microseconds) => {
-      timings.slowerThanMicroseconds = microseconds
+      slowLog.slowerThanMicroseconds = microseconds
     }),
   })
   settings.set('slowlog-max-len', {
-    get: () => slowLog.entriesMax,
+    get: () => slowLog.commandsMax,
     change: integer(0, slowLogEntriesMax, (entries) => {
-      slowLog.entriesMax = entries
+      slowLog.commandsMax = entries
+      slowLog.commands.splice(entries)
     }),
   })
   settings.set('notify-keyspace-events', {

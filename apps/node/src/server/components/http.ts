@@ -23,7 +23,6 @@ import { HttpMetrics } from '../http-metrics.ts'
 import { listenerAt } from '../listener.ts'
 import { readiness } from '../readiness.ts'
 import { sharedTls } from '../tls.ts'
-import { redisHandle } from './redis.ts'
 
 export function start(worker: WorkerContext): Component {
   const { config, clock, logger } = worker
@@ -38,7 +37,6 @@ export function start(worker: WorkerContext): Component {
     limits: httpLimits(config.get),
     isProtected: config.get('redis.protected_mode'),
     onError: (error) => logger.log('error', 'an HTTP request failed', error),
-    onSlow: (words, durationMs, address) => worker.shared(redisHandle).server?.noteSlow(words, durationMs, address),
     onReply: (route, status, durationMs) => metrics.record(route, status, durationMs),
   })
   worker.onStop(() => api.close())

@@ -22,7 +22,7 @@ const filterFields = {
 }
 const slowRequest = v.object({
   ...v.entriesFromList(['node', 'protocol', 'operation'], v.string()),
-  ...v.entriesFromList(['user', 'address'], v.optional(v.string())),
+  ...v.entriesFromList(['user', 'address', 'method'], v.optional(v.string())),
   ...v.entriesFromList(['key', 'rangeEnd'], v.optional(bytes)),
   ...v.entriesFromList(['isPrefix', 'isKeyHidden'], v.optional(v.boolean())),
   ...v.entriesFromList(
@@ -93,6 +93,7 @@ function describe(row: SlowRow, caller: Caller): SlowRequestJson {
     time,
     protocol,
     operation,
+    method: row.method,
     user: Buffer.from(user, 'latin1').toString() || undefined,
     address: address || undefined,
     ...describeKeys(row, caller),

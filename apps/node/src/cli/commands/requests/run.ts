@@ -40,7 +40,13 @@ function slowLines({ requests }: { requests: SlowRequestJson[] }): string[] {
   if (requests.length === 0) return ['no slow requests']
   const rows = requests.map((one) => [
     new Date(one.time).toISOString(),
-    ...[one.node, one.protocol, one.user, one.address, one.operation].map(shown),
+    ...[
+      one.node,
+      one.protocol,
+      one.user,
+      one.address,
+      one.method ? `${one.operation}:${one.method}` : one.operation,
+    ].map(shown),
     ...[one.durationMs, one.queuedMs, one.loadingMs, one.runningMs, one.committingMs, one.otherMs].map((ms) =>
       ms.toFixed(1),
     ),
