@@ -49,6 +49,7 @@ const samples: Samples = {
   configure: ['BTC', { ...instruments.BTC, ordersPerSecondMax: 9 }],
   halt: ['BTC'],
   resume: ['ETH'],
+  retire: ['ETH'],
   rules: ['BTC'],
   instruments: [],
   history: [{ ...btc, after: 0 }],
@@ -74,6 +75,7 @@ async function setUp(t: TestContext, name: keyof Samples) {
   await orders.archiveNow()
   await finish('finished')
   await orders.execute([placement('open'), placement('ask', { side: 'sell' })])
+  await orders.execute([placement('open', { instrument: 'ETH' }), { type: 'cancel', ...open, instrument: 'ETH' }])
   await orders.halt('ETH')
   const woken = orders.events({ ...btc, after: 6 }).next()
 
