@@ -8,6 +8,7 @@ import {
   dataDirectoryNames,
   type EngineOptions,
   ensureCommitMark,
+  findLostEnd,
   Log,
   type LogSettings,
   lockPath,
@@ -172,10 +173,12 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   const unapplied = new BatchDirectory()
   let unappliedBytes = 0
   let lastPosition = tail?.position ?? base.position
+  let lastRevision = engine.appendedRevision
   const recovering = { disk, log, storeId, tail, segmentBytes: config.segmentBytes, done: () => {} }
   const positionMax = mayWrite ? undefined : Number.POSITIVE_INFINITY
   const { faults, gaps, cut, orphans, unsynced } = recoverLog({ ...recovering, positionMax }, (segment, head) => {
     lastPosition = head.position
+    lastRevision = head.revision
     if (head.position <= meta.position) void engine.recover(segment, head, true)
     else {
       unapplied.add(segment.number, head)
@@ -189,10 +192,15 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
     faults.push({ file: segmentManifestPath(shardDirectoryOf(path)), offset: 0, problem })
   }
   const committedPosition = readCommitMark(disk, log.directory)
-  lastPosition = Math.max(lastPosition, meta.position)
-  if (faults.length === 0 && lastPosition < (committedPosition ?? 0)) {
-    const problem = `the log ends at position ${lastPosition}, but was committed up to ${committedPosition}`
-    gap = { file: log.newestLog?.file.path ?? log.directory, offset: log.newestLog?.end ?? 0, problem }
+  const lostEnd = findLostEnd(log, {
+    position: Math.max(lastPosition, meta.position),
+    revision: lastRevision,
+    committedPosition,
+    // If the table is ahead of the log, history restarts at the table's state.
+    oldestRevision: lastPosition < meta.position ? 0 : log.contents.oldestRevision,
+  })
+  if (faults.length === 0 && lostEnd !== undefined) {
+    gap = lostEnd
     faults.push(gap)
   }
   if (faults.length === 0 && mayWrite) {

@@ -7,6 +7,7 @@ import { align8 } from '@orbitkv/bytes'
 import type { Fault } from '@orbitkv/engine'
 import {
   BatchDirectory,
+  findLostEnd,
   findSegmentManifest,
   type Gap,
   type Log,
@@ -127,6 +128,10 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   )
   index.prefetch.beforeRecords = undefined
   index.newKeys?.flush()
+  const { oldestRevision } = engine
+  const hasReadAll = reader === undefined || reader.positionMax === Number.POSITIVE_INFINITY
+  // Without all of the log, the state may be older than the oldest that was retained.
+  if (hasReadAll) engine.oldestRevision = Math.min(oldestRevision, engine.publishedRevision)
   // Replay may have restored versions that were dropped before the restart. Dropping them again needs their keys.
   while (reader === undefined && !engine.retain(engine.oldestRevision)) yield
   index.newKeys = index.replay = index.records.copies = undefined
@@ -136,11 +141,15 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   if (reader === undefined && newestLog !== undefined && newestLog.capacity > align8(segmentBytes)) log.seal(newestLog)
   faults.push(...recovered.faults)
   gaps.push(...recovered.gaps)
-  const { committedPosition = 0 } = options
-  if (faults.length === 0 && engine.appendedPosition < committedPosition) {
-    const problem = `the log ends at position ${engine.appendedPosition}, but was committed up to ${committedPosition}`
-    faults.push({ file: log.newestLog?.file.path ?? log.directory, offset: log.newestLog?.end ?? 0, problem })
-    gaps.push(unboundedGap(faults[0]!))
+  const lostEnd = findLostEnd(log, {
+    position: engine.appendedPosition,
+    revision: engine.appendedRevision,
+    committedPosition: options.committedPosition,
+    oldestRevision: hasReadAll ? oldestRevision : 0,
+  })
+  if (faults.length === 0 && lostEnd !== undefined) {
+    faults.push(lostEnd)
+    gaps.push(unboundedGap(lostEnd))
   }
   const opening = (): Opening => ({
     checkpoint: loaded?.known,

@@ -19,6 +19,7 @@ import { type Engine, engineErrors, type Fault } from '@orbitkv/engine'
 import {
   commitSegmentManifest,
   entriesOf,
+  findLostEnd,
   findManifest,
   findSegmentManifest,
   Log,
@@ -78,6 +79,11 @@ export async function repairStore(
     // The first pass only reads, so a healthy store is left alone.
     const found = await salvage(survey, path, log, config)
     faults.push(...found.faults)
+    const lostEnd = findLostEnd(log, { ...found, oldestRevision: contents.oldestRevision })
+    if (faults.length === 0 && lostEnd !== undefined) {
+      faults.push(lostEnd)
+      lost.push({ file: lostEnd.file, offset: lostEnd.offset, bytes: 0 })
+    }
     findLeftovers({ disk, log, storeId, directory: shardDirectoryOf(path) }, faults)
     const report = { faults, lost, batchesKept: found.batchesKept, recordsKept: found.recordsKept }
     if (faults.length === 0 || dryRun) return { ...report, isWritten: false }
@@ -109,6 +115,7 @@ interface Salvaged {
   readonly faults: Fault[]
   readonly sorted: SortedEntry[]
   readonly base: Log['contents']['base']
+  readonly position: number
   readonly revision: number
   readonly batchesKept: number
   readonly recordsKept: number
