@@ -100,9 +100,9 @@ async function startScene() {
       events: subscriber.received,
       woken: blocked.received,
       data: await send(other, [['MULTI'], ['EXEC'], ['EVAL', stateScript, keys.length, ...keys], ['DBSIZE']]),
-      // The connection's database, and whether it still watches `a`, which now changes.
+      // The connection's database, and whether it watches `a` and `b` as keys that exist.
       session:
-        (await send(other, [['DEL', 'a']])) +
+        (await send(other, [['DEL', 'a', 'b']])) +
         (await send(client, ['MULTI', 'DBSIZE', 'EXEC', 'SELECT 0'].map(wordsOf))),
     }
     await send(other, [['CLIENT', 'UNBLOCK', blockedId]])
