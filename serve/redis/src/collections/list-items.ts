@@ -10,10 +10,11 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { copyValue, type RecordView } from '@orbitkv/engine'
+import type { RecordView } from '@orbitkv/engine'
 import { type Collection, flagGaps, memberOf } from './collection.ts'
 import type { Context } from './context.ts'
 import { assertFitsKey, elementOrder } from './element-keys.ts'
+import { keepValue } from './memory-guard.ts'
 import { absent } from './sizes.ts'
 
 /** The position of a new list's first item, mid-range so that the list can grow in both directions. */
@@ -53,7 +54,7 @@ export function popItem(list: Collection, atHead: boolean): Uint8Array {
   const position = integerPosition(atHead ? list.head : list.tail)
   const record = list.get(position, 0, integerBytes)
   assert(record !== undefined, 'the item exists at the position in the header')
-  const value = copyValue(record)
+  const value = keepValue(record)
   list.delete(position, 0, integerBytes, value.length)
   if (atHead) list.head++
   else list.tail--
@@ -68,7 +69,7 @@ export function popMany(list: Collection, atHead: boolean, count: number): Uint8
   const items: Uint8Array[] = []
   const positions: Uint8Array[] = []
   for (const record of list.records(elementOrder, { reverse: !atHead, limit: count })) {
-    items.push(copyValue(record))
+    items.push(keepValue(record))
     positions.push(memberOf(record))
   }
   for (const position of positions) removeItem(list, position)

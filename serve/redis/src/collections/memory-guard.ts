@@ -6,7 +6,7 @@
  */
 
 import { MiB } from '@orbitkv/base'
-import { Loads } from '@orbitkv/engine'
+import { copyValue, Loads, type RecordView } from '@orbitkv/engine'
 import { headroomBytes } from '@orbitkv/runtime'
 import { CommandError } from '../protocol/command-error.ts'
 
@@ -33,4 +33,10 @@ export function chargeElement(bytes: number): void {
   if (headroomBytes() < Math.min(3 * nextCheckBytes, reserveBytes + nextCheckBytes)) {
     throw new CommandError('OOM the result does not fit in the memory of this server; nothing was changed')
   }
+}
+
+/** Copies a value of which the running command may keep any number. */
+export function keepValue(record: RecordView): Uint8Array {
+  chargeElement(record.valueBytes)
+  return copyValue(record)
 }

@@ -6,10 +6,10 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { copyValue } from '@orbitkv/engine'
 import { type Collection, memberOf } from './collection.ts'
 import { elementOrder, generationBytes, groupOrder } from './element-keys.ts'
 import { streamStateBytes } from './header.ts'
+import { keepValue } from './memory-guard.ts'
 import { readState, Stream, unpackFields } from './stream.ts'
 import { join, splitName, withLength } from './stream-group-names.ts'
 import {
@@ -29,9 +29,9 @@ export function streamParts(collection: Collection): Uint8Array[] {
   for (const record of streamRecords(collection)) {
     const part = memberOf(record, generationBytes)
     const order = part[0]
-    if (order < groupOrder) parts.push(part, copyValue(record))
-    else if (order === groupOrder) parts.push(part, copyValue(record).slice(0, groupValueBytes))
-    else if (order !== ownedOrder) parts.push(withoutNumber(part), copyValue(record))
+    if (order < groupOrder) parts.push(part, keepValue(record))
+    else if (order === groupOrder) parts.push(part, keepValue(record).slice(0, groupValueBytes))
+    else if (order !== ownedOrder) parts.push(withoutNumber(part), keepValue(record))
   }
   return parts
 }

@@ -2,6 +2,7 @@
 
 import { copyValue } from '@orbitkv/engine'
 import { noteProgress } from '@orbitkv/runtime'
+import { keepValue } from '../../collections/memory-guard.ts'
 import { type Call, lookUpString, readString } from '../../core/command.ts'
 import { eitherAt, numberAt } from '../../core/read-arguments.ts'
 import { assertValueFits, deleteKey, writeOne } from '../../core/writes.ts'
@@ -163,7 +164,7 @@ export function bitop(call: Call): void {
   const values: Uint8Array[] = []
   for (let index = 3; index < args.count; index++) {
     const record = lookUpString(call, index)
-    values.push(record === undefined ? noBytes : copyValue(record))
+    values.push(record === undefined ? noBytes : keepValue(record))
   }
   const result = combined(operation, values)
   if (result.length > 0) writeOne(call, 2, result, 0, result.length, 0)

@@ -9,7 +9,7 @@
  */
 
 import { crc32c } from '@orbitkv/bytes'
-import { copyValue, type RecordView } from '@orbitkv/engine'
+import type { RecordView } from '@orbitkv/engine'
 import {
   type Collection,
   collectionIn,
@@ -24,6 +24,7 @@ import {
 } from '../../collections/collection.ts'
 import { redisKeyspace, stringTag } from '../../collections/keyspaces.ts'
 import { pushItem } from '../../collections/list-items.ts'
+import { keepValue } from '../../collections/memory-guard.ts'
 import { putScore, scoreOf } from '../../collections/sorted-set.ts'
 import { fillStream, streamParts } from '../../collections/stream-dump.ts'
 import { type Call, lookUp } from '../../core/command.ts'
@@ -51,7 +52,7 @@ export function dump(call: Call): void {
 /** Serializes the value of a key in the call's database. Equal values have equal payloads, however they were built. */
 export function payloadOf(call: Call, record: RecordView, key: Uint8Array): Uint8Array {
   const { tag } = record
-  return encode(tag, tag === stringTag ? [copyValue(record)] : partsOf(call, record, key))
+  return encode(tag, tag === stringTag ? [keepValue(record)] : partsOf(call, record, key))
 }
 
 function partsOf(call: Call, record: RecordView, key: Uint8Array): Uint8Array[] {
@@ -61,7 +62,7 @@ function partsOf(call: Call, record: RecordView, key: Uint8Array): Uint8Array[] 
   const parts: Uint8Array[] = []
   for (const element of collection.records()) {
     if (tag !== listTag) parts.push(memberOf(element))
-    if (tag !== setTag) parts.push(copyValue(element))
+    if (tag !== setTag) parts.push(keepValue(element))
   }
   return parts
 }

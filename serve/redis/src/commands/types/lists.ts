@@ -1,6 +1,6 @@
 /** The list commands. */
 
-import { copyValue, type RecordView } from '@orbitkv/engine'
+import type { RecordView } from '@orbitkv/engine'
 import {
   type Collection,
   checkLength,
@@ -25,6 +25,7 @@ import {
   pushItem,
   removeItem,
 } from '../../collections/list-items.ts'
+import { keepValue } from '../../collections/memory-guard.ts'
 import type { Call, CommandSpec } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
 import { type Pace, type Steps, sliced } from '../../core/sliced.ts'
@@ -242,7 +243,7 @@ function ltrim(call: Call): void {
   const fromHead = kept === 0 ? list.length : first
   const fromTail = list.length - fromHead - kept
   if (list.prefersRebuild(list.length - kept)) {
-    const items = kept === 0 ? [] : Array.from(itemsFrom(list, first, kept), (record) => copyValue(record))
+    const items = kept === 0 ? [] : Array.from(itemsFrom(list, first, kept), (record) => keepValue(record))
     list.clear()
     for (const item of items) pushItem(list, false, item, 0, item.length)
   } else {

@@ -1,7 +1,7 @@
 /** SORT and SORT_RO: sort the elements of a list, set or sorted set, by their own values or by those of other keys. */
 
 import { compareKeys } from '@orbitkv/bytes'
-import { copyValue, type RecordView } from '@orbitkv/engine'
+import type { RecordView } from '@orbitkv/engine'
 import { noteProgress } from '@orbitkv/runtime'
 import {
   type Collection,
@@ -17,6 +17,7 @@ import {
 import { scoreOrder } from '../../collections/element-keys.ts'
 import { redisKeyspace, stringTag } from '../../collections/keyspaces.ts'
 import { pushItem } from '../../collections/list-items.ts'
+import { keepValue } from '../../collections/memory-guard.ts'
 import { scoredIn } from '../../collections/sorted-set.ts'
 import { type Call, lookUp } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
@@ -123,7 +124,7 @@ function elementsOf(collection: Collection | undefined, isReverse: boolean): Uin
   const isScored = collection.tag === sortedSetTag
   for (const record of collection.records(isScored ? scoreOrder : 0, { reverse: isReverse })) {
     if (isScored) elements.push(scoredIn(record).member)
-    else elements.push(collection.tag === listTag ? copyValue(record) : memberOf(record))
+    else elements.push(collection.tag === listTag ? keepValue(record) : memberOf(record))
   }
   return elements
 }
@@ -184,14 +185,14 @@ function valueAt(call: Call, pattern: Uint8Array, element: Uint8Array): Uint8Arr
   const key = Buffer.concat([pattern.subarray(0, starAt), element, pattern.subarray(starAt + 1, keyEnd)])
   const record = call.owner.get(redisKeyspace, key, 0, key.length)
   if (record === undefined) return undefined
-  if (!hasField) return record.tag === stringTag ? copyValue(record) : undefined
+  if (!hasField) return record.tag === stringTag ? keepValue(record) : undefined
   const field = pattern.subarray(arrowAt + 2)
   return record.tag === hashTag ? fieldIn(call, record, key, field) : undefined
 }
 
 function fieldIn(call: Call, record: RecordView, key: Uint8Array, field: Uint8Array): Uint8Array | undefined {
   const found = collectionIn(call, record, key).get(field, 0, field.length)
-  return found === undefined ? undefined : copyValue(found)
+  return found === undefined ? undefined : keepValue(found)
 }
 
 function reply({ reply: to }: Call, results: readonly (Uint8Array | undefined)[]): void {
