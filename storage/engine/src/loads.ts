@@ -215,7 +215,9 @@ export class Loads {
   }
 
   /** @deprecated Use `stage` or `forbidRestart`. */
-  static readonly beforeEffect: () => void = Loads.forbidRestart
+  static beforeEffect(): void {
+    Loads.forbidRestart()
+  }
 
   /** Runs `work` outside any attempt, so that its reads wait for the disk. */
   static outside<Result>(work: () => Result): Result {
