@@ -36,6 +36,7 @@ export class Acknowledgements {
   #collected = new Map<string, Collected>()
   #count = 0
   #sinceMs = 0
+  #isDraining = false
 
   constructor(environment: Environment) {
     this.#environment = environment
@@ -55,6 +56,12 @@ export class Acknowledgements {
     if (this.#count > 0 && this.#environment.shard.clock.monotonic() - this.#sinceMs >= collectMs) this.#send()
   }
 
+  /** Stops collecting before a planned change of leader, since the next leader would not know what to acknowledge. */
+  drain(): void {
+    this.#isDraining = true
+    if (this.#count > 0) this.#send()
+  }
+
   #add({ type, id }: ActorName, add: (collected: Collected) => unknown): void {
     const { shard } = this.#environment
     if (!hasFormat4(shard)) return
@@ -63,7 +70,7 @@ export class Acknowledgements {
     this.#collected.set(labelOf(receiver), collected)
     add(collected)
     if (this.#count++ === 0) this.#sinceMs = shard.clock.monotonic()
-    if (this.#count === collectedMax) this.#send()
+    if (this.#count === collectedMax || this.#isDraining) this.#send()
   }
 
   #send(): void {

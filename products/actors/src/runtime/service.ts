@@ -286,6 +286,7 @@ export class ActorService implements Service<ActorRequest> {
     this.#scheduler.stop()
     this.#connections.stop()
     this.#polls.wakeAll()
+    this.#acknowledgements.drain()
     // A method in progress may wait for a run, which would not continue here.
     this.#runs.stop()
     await this.#activations.drain()
