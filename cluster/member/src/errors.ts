@@ -31,6 +31,10 @@ export const clusterErrors = defineErrors('cluster', {
     retry: 'no',
     text: 'without {node}, {remaining} nodes would remain for {replicas} replicas; add a node first',
   },
+  too_many_shards: {
+    retry: 'no',
+    text: 'with {shards} shards this node would hold {held} replicas, but its {limit} allows at most {max}; raise that, or create the cluster with fewer cluster.shards or a larger cluster.size',
+  },
   majority_lost: {
     retry: 'later',
     text: 'shard {shard} has no reachable majority among {nodes}; start the missing nodes, or run orbit cluster recover --accept-data-loss',

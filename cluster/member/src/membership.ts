@@ -25,6 +25,7 @@ import {
 import { readStateFile, writeStateFile } from '@orbitkv/replication'
 import { clusterVersionMax, clusterVersions, SlotMap } from '@orbitkv/routing'
 import type { Peer } from '@orbitkv/transport'
+import { assertCanHold } from './capacity.ts'
 import type { ClusterClient } from './client.ts'
 import { clusterErrors } from './errors.ts'
 import { nextRun } from './health/crashes.ts'
@@ -263,6 +264,7 @@ export class Membership {
     const { seed, path } = this.#options
     const { metadata } = this.#client
     await metadata.watch()
+    this.#checkResources()
     if (metadata.cluster === undefined) await this.#createCluster()
     const { config } = this.#client
     if (seed !== undefined && config.seed?.directory !== this.state.directory) throw clusterErrors.cannot_seed({ path })
@@ -276,6 +278,16 @@ export class Membership {
     await this.#save()
     this.#workers.state.clusterVersion = this.#options.host.router.clusterVersion
     this.isConnected = true
+  }
+
+  /** Only the first nodes of a cluster are checked. A later one may be one of many, and one with data must always start. */
+  #checkResources(): void {
+    const { resources, initial } = this.#options
+    const { metadata } = this.#client
+    const { cluster } = metadata
+    const shape = cluster === undefined ? initial : { ...cluster, shards: cluster.slots.ranges.length }
+    const isFounder = this.state.cluster === undefined && metadata.all('nodes').size < shape.size
+    if (resources !== undefined && isFounder) assertCanHold(resources, shape)
   }
 
   async #tryFollow(): Promise<void> {

@@ -50,6 +50,7 @@ import { type CopyHeadRequest, copyHeadMethod } from './split/copy.ts'
 import { measure } from './split/plan.ts'
 import { type SourceRequest, sourceMethod } from './split/source.ts'
 import { Splitter } from './split/splitter.ts'
+import { StepLimit } from './step-limit.ts'
 import { Supervisor } from './supervisor.ts'
 import type { ReplicaState } from './worker-state.ts'
 import { NodeThrottle, Workers } from './workers.ts'
@@ -96,6 +97,7 @@ export class ClusterNode implements Locator {
   readonly #throttle: NodeThrottle
   readonly #tickMs: number
   readonly #supervisors = new Map<number, Supervisor>()
+  readonly #stepLimit = new StepLimit()
   readonly #warnings = new Set<string>()
   /** The shards whose records have changed since the last tick. */
   readonly #changedShards = new Set<number>()
@@ -390,6 +392,12 @@ export class ClusterNode implements Locator {
     return supervisor.replica
   }
 
+  /** This worker's replica of a shard, if it is healthy and an established leader. */
+  leadingReplica(shard: number): Replica | undefined {
+    const replica = this.#supervisors.get(shard)?.replica
+    return replica?.leader?.isEstablished && replica.isHealthy ? replica : undefined
+  }
+
   /** Publishes the ports of this node's listeners, by name, under its advertised host. For worker 0. */
   async advertise(listeners: Readonly<Record<string, NodeEndpoint>>): Promise<void> {
     const endpoints = Object.entries(listeners).map(([name, { port, urls }]) => [
@@ -457,6 +465,7 @@ export class ClusterNode implements Locator {
     this.#throttle.charge(0)
     this.health.tick(wasBusy)
     this.#membership.isLost = this.health.isLost
+    this.#stepLimit.tick()
     for (const [shard, supervisor] of this.#supervisors) {
       supervisor.tick()
       this.workers.state.setReplica(shard, this.replicaState(shard))
@@ -534,6 +543,7 @@ export class ClusterNode implements Locator {
     }
     const supervisor = new Supervisor(this.client, context, {
       seed,
+      limit: this.#stepLimit,
       health: this.health,
       splitter: new Splitter(this.client, host, context, this.#options.split ?? { operationsPerSecond: 0, bytes: 0 }),
       hasReplica: (other) => this.replicaState(other).isHealthy,

@@ -5,6 +5,7 @@ import type { ReplicaStorage, Report } from '@orbitkv/replication'
 import type { SlotMap } from '@orbitkv/routing'
 import type { Address, Clock, DiskMonitor, Network, RandomUint32 } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
+import type { Resources } from './capacity.ts'
 import type { GuardedClock } from './guarded-clock.ts'
 import type { SplitThresholds } from './split/plan.ts'
 import type { WorkerState } from './worker-state.ts'
@@ -54,6 +55,8 @@ export interface NodeOptions extends ClientOptions {
   readonly peers: readonly Address[]
   /** Used only by the node that creates the cluster. */
   readonly initial: { readonly size: number; readonly shards: number; readonly replicas: number }
+  /** Default: unlimited. */
+  readonly resources?: Resources | undefined
   readonly serviceShards: readonly number[]
   readonly seed?: Seed | undefined
   readonly path: string

@@ -37,6 +37,7 @@ import { maySeed } from './seed-order.ts'
 import { SplitCopy } from './split/copy.ts'
 import { SplitSource } from './split/source.ts'
 import type { Splitter } from './split/splitter.ts'
+import type { StepLimit } from './step-limit.ts'
 
 /** Replicas start elections this far apart, so that they seldom collide. */
 const staggerTicks = 2
@@ -61,6 +62,7 @@ const restTicks = electionTicks / 4
 export interface SupervisorOptions {
   readonly seed: Seed | undefined
   readonly splitter: Splitter
+  readonly limit: StepLimit
   readonly health: Pick<NodeHealth, 'verdict' | 'noteLostQuorum'>
   /** Whether this node's replica of another shard is open and healthy. */
   readonly hasReplica: (shard: number) => boolean
@@ -151,6 +153,7 @@ export class Supervisor implements ShardScope {
       .catch(this.#context.onError)
       .finally(() => {
         this.#step = undefined
+        this.#options.limit.release(this.shard)
       })
     this.#watchObstacle()
   }
@@ -176,6 +179,10 @@ export class Supervisor implements ShardScope {
   #open(): Promise<void> {
     this.#hasFiles = true
     return this.replica.open()
+  }
+
+  #admit(): boolean {
+    return this.#options.limit.admit(this.shard)
   }
 
   /** Whether this tick may skip its checks because nothing has changed. Each call uses up one tick of the rest. */
@@ -245,7 +252,7 @@ export class Supervisor implements ShardScope {
     if (record === undefined) return this.client.config.split?.child === this.shard ? this.#fork() : this.#create()
     if (!isNamedIn(record, this.#context.node)) return this.#retire()
     if (replica.isDamaged) return this.#repair(record)
-    if (!replica.isHealthy) return this.#open()
+    if (!replica.isHealthy) return this.#admit() ? this.#open() : undefined
     await replica.settleLoss()
     if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
     if (this.lostElection !== undefined) throw this.lostElection
@@ -262,6 +269,7 @@ export class Supervisor implements ShardScope {
       this.#unneededAtTicks = 0
       return
     }
+    if (!this.#admit()) return
     // Slow disks must not make elections interrupt each other forever.
     const hasTimedOut = ticks >= electionTicks * Math.min(Math.max(1, this.#leaderlessEpochs), backoffFactorMax)
     const isNeeded = (poll: Poll): boolean => needsElection(record, poll, hasTimedOut)
@@ -299,6 +307,8 @@ export class Supervisor implements ShardScope {
     const isCreator = isSeeded ? this.#options.seed !== undefined : this.#planned[0] === this.#context.node
     if (!isCreator || client.metadata.all('nodes').size < size) return
     if (isSeeded && !maySeed(client, this.#context.node, shard)) return
+    // A new shard takes no place in the queue, so the shards that exist are completed first.
+    if (!this.#options.limit.hasRoom || !this.#admit()) return
     await client.metadata.refresh()
     if (this.#record !== undefined || client.config.split?.child === shard) return
     await this.#open()
@@ -382,6 +392,7 @@ export class Supervisor implements ShardScope {
     const factor = this.#transfer?.to === planned[0] ? (this.#transfer?.factor ?? 1) : 1
     // A new leader would have to start a learner's snapshot again.
     if (!needsEpoch && (this.#preferredReadyTicks <= factor * transferTicks || record.learners.length > 0)) return
+    if (!this.#admit()) return
     this.#preferredReadyTicks = 0
     const isPreferredReady = isPreferredInSync && (await this.#soundSuccessors(record, leader))[0] === planned[0]
     if (leader !== this.replica.leader || !(needsEpoch || isPreferredReady)) return

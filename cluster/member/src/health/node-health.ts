@@ -56,6 +56,8 @@ export interface HealthSources {
 }
 
 const diskTestTicks = electionTicks / 2
+/** A worker with more replicas than this checks their space less often than it tests the disk. */
+const spaceChecksPerTest = 128
 /** These problems result from earlier trouble, so they do not count as new trouble. */
 const probationKinds: readonly NodeProblem['kind'][] = ['unstable', 'crash-loop']
 /** A worker that is short of CPU is late for its own syncs and its peers' probes, and would find these problems. */
@@ -139,7 +141,8 @@ export class NodeHealth implements Health {
       this.#diskTest.start()
     }
     if (this.#tickTimesMs.push(this.#options.clock.monotonic()) > electionTicks + 1) this.#tickTimesMs.shift()
-    const findings = this.findings({ checksSpace: isDiskDue })
+    const spaceTicks = diskTestTicks * Math.ceil((this.#sources.replicas.size + 1) / spaceChecksPerTest)
+    const findings = this.findings({ checksSpace: (this.#ticks - 1) % spaceTicks === 0 })
     this.#noteTrouble(findings, wasBusy)
     const before = this.verdict
     this.verdict = this.#combine(findings)

@@ -10,7 +10,7 @@ import { installSnapshot } from '@orbitkv/log'
 import { Region } from '@orbitkv/regions'
 import { shardBackups } from '@orbitkv/restore'
 import { endpointName, shardCountMax } from '@orbitkv/routing'
-import { onProgress, realRandomUint32 } from '@orbitkv/runtime'
+import { memoryBytes, onProgress, realRandomUint32 } from '@orbitkv/runtime'
 import { open, removeWarmFiles, repairStore } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
 import { Repository } from '../../directory/backup/repository.ts'
@@ -86,6 +86,12 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     advertisedHost: config.get('cluster.advertise') || config.get('cluster.host'),
     peers: configuredPeers(config),
     initial: { size, shards, replicas },
+    resources: {
+      descriptors: worker.disk.openFilesLeft(),
+      memoryBytes: memoryBytes(),
+      // Its directory, lock and log, and on mmap the watermark for readers.
+      descriptorsPerReplica: config.get('persistence.backend') === 'mmap' ? 4 : 3,
+    },
     serviceShards: worker.serviceShards.map(({ id }) => id),
     seed,
     path: clusterPath(root),
