@@ -474,3 +474,11 @@ test('every quorum of a promoted shard has a replica at the cut', () => {
   assert.deepEqual(revisionsOf(0, 10, 9), [9])
   assert.deepEqual(revisionsOf(7, 8), [])
 })
+
+test('a replica of an abandoned history is not a first member of a promoted shard', () => {
+  const reports = [
+    { revisionMax: 109, epoch: 2, history: 100 },
+    { revisionMax: 8, epoch: 1, history: 0 },
+  ] as ReplicaReport[]
+  assert.deepEqual(membersAt(109, reports, 3), [reports[0]])
+})

@@ -93,9 +93,10 @@ export function mayLoseWrites(cut: number, replicas: readonly ReplicaReport[]): 
 export function membersAt(cut: number, replicas: readonly ReplicaReport[], count: number): ReplicaReport[] {
   const filled = replicas.filter(({ epoch }) => epoch > 0).sort((a, b) => b.revisionMax - a.revisionMax)
   const level = filled.filter(({ revisionMax }) => revisionMax === cut)
-  const behind = filled.filter(
-    ({ revisionMax, epoch }) => revisionMax < cut && level.every((one) => epoch <= one.epoch),
-  )
+  // A replica of an earlier history may have diverged. It would then be rebuilt, and its vote would be missing for good.
+  const canFollow = ({ epoch, history }: ReplicaReport): boolean =>
+    level.every((one) => epoch <= one.epoch && (history ?? Number.POSITIVE_INFINITY) >= (one.history ?? 0))
+  const behind = filled.filter((replica) => replica.revisionMax < cut && canFollow(replica))
   return [...level, ...behind.slice(0, level.length)].slice(0, count)
 }
 

@@ -68,11 +68,19 @@ export type ReadReply =
   | { readonly kind: 'log'; readonly batches: Uint8Array | undefined; readonly isCaughtUp: boolean }
   | { readonly kind: 'snapshot'; readonly reason: string; readonly node: string; readonly transfer: string }
 
+/** The last entry of a replica whose log has just been found equal to the primary's. */
+export type LogEnd = readonly [shard: number, head: number, epoch: number]
+
+/** A shard that is not known to be unchanged. Without a reply, its replica must call `region.read`. */
+export type PolledChange = readonly [shard: number, reply: ReadReply | undefined]
+
 /** The state of a standby replica. `revisionMin` is the revision that it has published. */
 export interface ReplicaReport extends ShardTail {
   readonly shard: number
   readonly replica: string
   readonly epoch: number
+  /** The revision at which its newest history starts, or 0. Older nodes omit it. */
+  readonly history?: number | undefined
   readonly forkedAt: number | undefined
   /** The slots that the shard owns in the published state, or undefined if it has never been part of a split. */
   readonly owned: (SlotRange & { readonly isFrozen: boolean }) | undefined
@@ -91,13 +99,17 @@ export interface Publication {
 }
 
 export interface Methods {
-  /** Any node of the primary answers this call and the next three. */
+  /** Any node of the primary answers this call and the next four. */
   'region.describe'(): PrimaryDescription
   'region.read'(request: ReadRequest & { readonly isForwarded?: boolean }): ReadReply
+  /** Cluster version 4. */
+  'region.poll'(request: { readonly origin: string; readonly ends: readonly LogEnd[] }): PolledChange[]
   'region.chunk'(request: { readonly node: string; readonly transfer: string }): Uint8Array | undefined
   'region.depose'(request: { readonly cluster: string; readonly successor: string }): undefined
   /** The nodes of a standby answer this call and those below. */
   'region.report'(): ReplicaReport[]
+  /** The shards that wait for a round. Cluster version 4. */
+  'region.pending'(): number[]
   'region.publish'(publication: Publication): undefined
   /** Checks whether the primary answers. Returns undefined if the node has no addresses for it. */
   'region.probe'(): { readonly signOfLife: SignOfLife | undefined } | undefined

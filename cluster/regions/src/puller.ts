@@ -5,7 +5,8 @@
  * Publishing may run between any two steps; pulling, cutting and stopping never overlap.
  */
 
-import { MiB } from '@orbitkv/base'
+import { MiB, type Mutex } from '@orbitkv/base'
+import { readHistories } from '@orbitkv/engine'
 import { decodeShipped } from '@orbitkv/log'
 import type { Replica } from '@orbitkv/replication'
 import { routingErrors } from '@orbitkv/routing'
@@ -14,6 +15,7 @@ import { readOwnership, type ShardHost } from '@orbitkv/shard'
 import { dependenciesOf } from '@orbitkv/transactions'
 import { NeedScanner } from './cut.ts'
 import { holdsUserData } from './failback.ts'
+import { type Answer, type IdlePoll, pollMs } from './idle-poll.ts'
 import { hasFallenSilent } from './primary-link.ts'
 import type { Call, ReadReply, ReplicaReport } from './protocol.ts'
 
@@ -24,6 +26,9 @@ export interface PullerOptions {
   readonly host: ShardHost
   readonly clock: Clock
   readonly callPrimary: Call
+  readonly idlePoll: IdlePoll
+  /** A worker opens one store at a time, so that its event loop keeps turning. */
+  readonly opening: Mutex
   readonly onResync: (reason: string) => void
   readonly onError: (error: unknown) => void
 }
@@ -34,7 +39,6 @@ interface Unpublished {
   readonly time: number
 }
 
-const pollMs = 50
 const retryMs = 500
 const readBytesMax = 4 * MiB
 /** Pulling pauses while this many batches wait for other shards. */
@@ -48,6 +52,8 @@ export class Puller {
   /** The log contains everything that the primary had committed by this time. */
   #caughtUpAt = 0
   #mayLackWrites = true
+  /** Whether the last read of this store found nothing new. */
+  #isIdle = false
   #isLoaded = false
   #isHosted = false
   #isPaused = true
@@ -60,6 +66,11 @@ export class Puller {
 
   get isHosted(): boolean {
     return this.#isHosted
+  }
+
+  /** Whether a round could change what this replica shows. */
+  get isPending(): boolean {
+    return !this.#isHosted || this.#unpublished.length > 0
   }
 
   resume(): void {
@@ -81,7 +92,8 @@ export class Puller {
     if (this.#isLoaded && replica.isHealthy) return
     this.unhost()
     this.#isLoaded = false
-    await replica.open()
+    this.#isIdle = false
+    await this.#options.opening.run(() => replica.open())
     // A standby has no leader to rebuild a damaged store. Anything dropped here is pulled from the primary again.
     await replica.repair(replica.status().fence)
     await replica.abandonDamaged()
@@ -110,6 +122,7 @@ export class Puller {
       shard,
       replica: replica.id,
       epoch: store.log.epochs().at(-1)?.epoch ?? 0,
+      history: readHistories(store.owner).at(-1)?.revision ?? 0,
       revisionMin: store.publishedRevision,
       revisionMax: this.#unpublished.at(-1)?.revision ?? store.publishedRevision,
       needs: this.#scanner.needs,
@@ -161,10 +174,11 @@ export class Puller {
     while (!this.#isPaused) {
       try {
         await this.load()
-        const hasMore = this.#unpublished.length < unpublishedMax && (await this.#pull())
-        if (!hasMore) await clock.sleep(pollMs)
+        const mayContinue = this.#unpublished.length < unpublishedMax && (await this.#pull())
+        if (!mayContinue) await clock.sleep(pollMs)
       } catch (error) {
         this.#state = 'disconnected'
+        this.#isIdle = false
         this.#mayLackWrites ||= hasFallenSilent(error)
         onError(error)
         await clock.sleep(retryMs)
@@ -172,13 +186,23 @@ export class Puller {
     }
   }
 
-  /** Resolves to whether the primary has more. */
-  async #pull(): Promise<boolean> {
-    const { replica, shard, origin, clock, callPrimary } = this.#options
+  async #read(): Promise<Answer> {
+    const { replica, shard, origin, clock, callPrimary, idlePoll } = this.#options
     const { log } = replica.store
+    const { head } = log
+    const epochs = log.epochs()
+    const polled = this.#isIdle ? await idlePoll.ask(origin, [shard, head, epochs.at(-1)?.epoch ?? 0]) : undefined
+    if (polled !== undefined) return polled
     const askedAt = clock.now()
-    const request = { replica: replica.id, origin, shard, head: log.head, epochs: log.epochs() }
-    const reply = await callPrimary('region.read', request)
+    return { reply: await callPrimary('region.read', { replica: replica.id, origin, shard, head, epochs }), askedAt }
+  }
+
+  /** Resolves to whether the next pull may start at once, because the primary has more or the idle poll sets the pace. */
+  async #pull(): Promise<boolean> {
+    const { replica } = this.#options
+    const { log } = replica.store
+    const { reply, askedAt } = await this.#read()
+    this.#isIdle = reply.kind === 'log' && reply.isCaughtUp && reply.batches === undefined
     this.#mayLackWrites = reply.kind !== 'log' || !reply.isCaughtUp
     if (reply.kind === 'log' && reply.batches !== undefined) await log.load?.(reply.batches)
     if (this.#isPaused) return true
@@ -192,7 +216,7 @@ export class Puller {
     if (!reply.isCaughtUp) return true
     this.#caughtUpAt = askedAt
     await replica.forgetLoss()
-    return false
+    return this.#isIdle
   }
 
   #scan(batches: Uint8Array): void {

@@ -4,17 +4,20 @@
  * Invariant: only committed entries leave the region, so a standby never has to undo one.
  */
 
-import { hasCode, MiB, minute } from '@orbitkv/base'
-import type { ClusterNode } from '@orbitkv/cluster'
+import { AssertionError, hasCode, KiB, MiB, minute } from '@orbitkv/base'
+import { type ClusterNode, waitFor } from '@orbitkv/cluster'
+import { versionOfCluster } from '@orbitkv/coordination'
 import { type LogSnapshot, readHistories, retryCold } from '@orbitkv/engine'
 import { commonPosition, nodeOf } from '@orbitkv/replication'
-import { routingErrors, serviceShardMin } from '@orbitkv/routing'
+import { clusterVersions, routingErrors, serviceShardMin } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { regionErrors } from './errors.ts'
 import {
   callsTo,
   type Handlers,
+  type LogEnd,
+  type PolledChange,
   type PrimaryDescription,
   type ReadReply,
   type ReadRequest,
@@ -23,6 +26,11 @@ import {
 } from './protocol.ts'
 
 const replyBytesMax = 4 * MiB
+/** A poll carries this much of each shard's log, so that the first write after a pause takes no extra round trip. */
+const polledBytesMax = 16 * KiB
+/** A poll waits this long for the leaders, so that a silent one does not hold up the shards of the others. */
+const pollWaitMs = 200
+const pollLeadersMethod = 'region.pollLeaders'
 const transfersMax = 64
 /** A snapshot keeps the log after it from being compacted until this long after its last chunk was read. */
 const transferIdleMsMax = 1 * minute
@@ -39,24 +47,36 @@ export class Source {
   readonly #node: ClusterNode
   readonly #onError: (error: unknown) => void
   readonly #transfers = new Map<string, Transfer>()
+  /** The results of `#routeOf`, until the coordinator's records change. */
+  readonly #routes = new Map<number, string>()
 
   constructor(node: ClusterNode, onError: (error: unknown) => void) {
     this.#node = node
     this.#onError = onError
   }
 
-  readonly #handlers: Pick<Handlers, 'region.describe' | 'region.read' | 'region.chunk' | 'region.depose'> = {
+  readonly #handlers: Pick<
+    Handlers,
+    'region.describe' | 'region.read' | 'region.poll' | 'region.chunk' | 'region.depose'
+  > = {
     'region.describe': () => this.#describe(),
     'region.read': (request) => {
       const { client, nodeId } = this.#node
       const { shard } = request
       if (readRegion(client).origin !== request.origin) throw regionErrors.wrong_primary({ problem: 'has other data' })
-      const replica = this.#node.replicas.get(shard)
-      if (replica?.leader?.isEstablished) return this.#read(replica.store, request)
+      const replica = this.#node.leadingReplica(shard)
+      if (replica !== undefined) return this.#read(replica.store, request)
       const leader = client.metadata.get('shards', shard)?.leader
       if (leader === undefined || nodeOf(leader) === nodeId || request.isForwarded)
         throw routingErrors.not_leader({ shard })
       return client.callShard(nodeOf(leader), shard, 'region.read', { ...request, isForwarded: true })
+    },
+    'region.poll': ({ origin, ends }) => {
+      const { client } = this.#node
+      if (readRegion(client).origin !== origin) throw regionErrors.wrong_primary({ problem: 'has other data' })
+      if (versionOfCluster(client.config) < clusterVersions.fourth)
+        throw routingErrors.unavailable({ shard: ends[0][0] })
+      return this.#poll(ends)
     },
     'region.chunk': (request) => {
       const { client, nodeId } = this.#node
@@ -77,9 +97,15 @@ export class Source {
   serve(): void {
     const handlers = this.#handlers
     const { workers } = this.#node
-    for (const method of ['region.describe', 'region.depose'] as const)
+    this.#node.onChange(() => this.#routes.clear())
+    for (const method of ['region.describe', 'region.poll', 'region.depose'] as const)
       this.#node.handle<never>(method, handlers[method])
     workers.handleShard('region.read', ({ shard }) => shard, handlers['region.read'])
+    workers.handleShard<LogEnd[]>(
+      pollLeadersMethod,
+      ([[shard]]) => shard,
+      (ends) => this.#pollLeaders(ends),
+    )
     // A transfer id from cluster version 1 names no shard. Such a call is only forwarded, which any worker can do.
     workers.handleShard(
       'region.chunk',
@@ -102,6 +128,39 @@ export class Source {
       shared: [...client.metadata.all('shared')].filter(([name]) => name === 'users'),
       readLeases: client.config.readLeases,
     }
+  }
+
+  /** Asks each worker that leads some of the shards once. */
+  async #poll(ends: readonly LogEnd[]): Promise<PolledChange[]> {
+    const { client } = this.#node
+    const groups = [...Map.groupBy(ends, ([shard]) => this.#routeOf(shard))]
+    const replies: PolledChange[][] = []
+    const calls = groups.map(async ([route, group], index) => {
+      if (route !== '') replies[index] = await client.callShard(nodeOf(route), group[0][0], pollLeadersMethod, group)
+    })
+    await waitFor(client.clock, calls, pollWaitMs)
+    return groups.flatMap(([, group], index) => replies[index] ?? group.map(([shard]) => [shard, undefined]))
+  }
+
+  /** The worker that leads a shard, as `NODE/WORKER`. It is empty if there is none. */
+  #routeOf(shard: number): string {
+    const { client } = this.#node
+    if (!this.#routes.has(shard)) {
+      const leader = client.metadata.get('shards', shard)?.leader
+      this.#routes.set(shard, leader === undefined ? '' : `${nodeOf(leader)}/${client.workerOf(nodeOf(leader), shard)}`)
+    }
+    return this.#routes.get(shard)!
+  }
+
+  #pollLeaders(ends: readonly LogEnd[]): Promise<PolledChange[]> {
+    const changes: (PolledChange | Promise<PolledChange>)[] = []
+    for (const [shard, head, epoch] of ends) {
+      const replica = this.#node.leadingReplica(shard)
+      // A log that ends in the leader's own epoch is a prefix of the leader's.
+      if (replica?.epoch !== epoch || head > replica.store.log.head) changes.push([shard, undefined])
+      else if (head < replica.store.log.head) changes.push(readPolled(shard, replica.store, head))
+    }
+    return Promise.all(changes)
   }
 
   async #read(store: Store, request: ReadRequest): Promise<ReadReply> {
@@ -152,6 +211,21 @@ export class Source {
     this.#transfers.delete(id)
     transfer?.timer?.cancel()
     await transfer?.snapshot.release().catch(this.#onError)
+  }
+}
+
+async function readPolled(shard: number, store: Store, head: number): Promise<PolledChange> {
+  try {
+    const { bytes, last } = store.log.read(head, polledBytesMax)!
+    // A single batch can be larger.
+    if (bytes.length > polledBytesMax) return [shard, { kind: 'log', batches: undefined, isCaughtUp: false }]
+    const isCaughtUp = last === store.log.head
+    await confirm(store)
+    return [shard, { kind: 'log', batches: bytes, isCaughtUp }]
+  } catch (error) {
+    // The replica's own read loads cold data, is offered a snapshot, or reports the error.
+    if (error instanceof AssertionError) throw error
+    return [shard, undefined]
   }
 }
 

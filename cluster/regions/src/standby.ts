@@ -4,10 +4,12 @@
  * if two nodes do so at once, since every cut is consistent and replicas only move forward.
  */
 
+import { Mutex, second } from '@orbitkv/base'
 import type { ClusterNode, NodeOptions } from '@orbitkv/cluster'
 import { nodeOf } from '@orbitkv/replication'
-import { type Call, type Endpoint, type Locator, routingErrors, type SlotMap } from '@orbitkv/routing'
+import { type Call, clusterVersions, type Endpoint, type Locator, routingErrors, type SlotMap } from '@orbitkv/routing'
 import { regionErrors } from './errors.ts'
+import { IdlePoll } from './idle-poll.ts'
 import type { PrimaryLink } from './primary-link.ts'
 import { byShard, cutOf, followSplits, type Reports } from './progress.ts'
 import {
@@ -23,7 +25,10 @@ import {
 } from './protocol.ts'
 import { Puller } from './puller.ts'
 
-type StandbyMethod = 'region.report' | 'region.publish' | 'region.seal' | 'region.cut'
+type StandbyMethod = 'region.report' | 'region.pending' | 'region.publish' | 'region.seal' | 'region.cut'
+
+/** While nothing waits to be published, rounds only follow splits and moves, and run this seldom. */
+const idleRoundMs = 1 * second
 
 export class Standby implements Locator {
   readonly #node: ClusterNode
@@ -34,6 +39,9 @@ export class Standby implements Locator {
   readonly #retiring = new Set<number>()
   /** What each replica had received when it was first due to leave this node. */
   readonly #leavingAt = new WeakMap<Puller, number>()
+  readonly #idlePoll: IdlePoll
+  readonly #opening = new Mutex()
+  #idleUntilMs = 0
   #rotation = 0
 
   constructor(
@@ -45,11 +53,13 @@ export class Standby implements Locator {
     this.#node = node
     this.#options = options
     this.#link = link
+    this.#idlePoll = new IdlePoll(options.clock, link.call)
     this.#onError = onError
   }
 
   readonly #handlers: Pick<Handlers, StandbyMethod> = {
     'region.report': () => this.reports(),
+    'region.pending': () => [...this.#pullers.keys()].filter((shard) => this.#pullers.get(shard)!.isPending),
     'region.publish': (publication) => void this.#publish(publication),
     'region.seal': async (cut) => {
       await this.#seal()
@@ -67,7 +77,7 @@ export class Standby implements Locator {
   /** Each call runs in all workers. */
   serve(): void {
     for (const [method, handler] of Object.entries(this.#handlers)) {
-      const inEveryWorker = this.#node.workers.gather<never, ReplicaReport[] | undefined>(method, handler)
+      const inEveryWorker = this.#node.workers.gather<never, unknown[] | undefined>(method, handler)
       this.#node.handle(method, async (body: never) => (await inEveryWorker(body)).flatMap((reports) => reports ?? []))
     }
   }
@@ -99,9 +109,10 @@ export class Standby implements Locator {
   /** Starts a puller for each replica that this node has or should have, and stops those of promoted shards. */
   reconcile(): void {
     const { client, nodeId, replicas, workers } = this.#node
-    const shards = client.config.seed?.shards.filter((shard) => workers.owns(shard)) ?? []
+    const shards = new Set(client.config.seed?.shards.filter((shard) => workers.owns(shard)))
+    const isStandby = this.#role === 'standby'
     for (const [shard, puller] of this.#pullers) {
-      if (shards.includes(shard) && client.metadata.get('shards', shard) === undefined) continue
+      if (shards.has(shard) && client.metadata.get('shards', shard) === undefined) continue
       this.#pullers.delete(shard)
       puller.unhost()
       void puller.pause()
@@ -110,7 +121,7 @@ export class Standby implements Locator {
       if (client.metadata.get('shards', shard) !== undefined || this.#retiring.has(shard)) continue
       const isHere = replicas.has(shard) || client.plan.get(shard)?.includes(nodeId)
       if (isHere && !this.#pullers.has(shard)) this.#addPuller(shard)
-      if (this.#role === 'standby') this.#pullers.get(shard)?.resume()
+      if (isStandby) this.#pullers.get(shard)?.resume()
       else void this.#pullers.get(shard)?.pause()
     }
   }
@@ -118,6 +129,7 @@ export class Standby implements Locator {
   /** Publishes what a majority of each shard's replicas has received, so that a promotion survives the loss of the others. */
   async runRound(): Promise<void> {
     const { client } = this.#node
+    if (!(await this.#isRoundDue())) return
     const reports = byShard(await callAll(client, 'region.report'))
     await this.#followSplits(reports)
     const { slots, replicas } = client.config
@@ -160,6 +172,17 @@ export class Standby implements Locator {
     return readRegion(this.#node.client).role
   }
 
+  /** One more round follows the last that published something, since only then do the reports show a finished split. */
+  async #isRoundDue(): Promise<boolean> {
+    const { host, clock } = this.#options
+    if (host.router.clusterVersion < clusterVersions.fourth) return true
+    const pending = await callAll(this.#node.client, 'region.pending')
+    const isIdle = [...pending.values()].every((shards) => shards.length === 0)
+    if (isIdle && clock.monotonic() < this.#idleUntilMs) return false
+    this.#idleUntilMs = isIdle ? clock.monotonic() + idleRoundMs : 0
+    return true
+  }
+
   #addPuller(shard: number): void {
     const { host, clock, report } = this.#options
     const puller = new Puller({
@@ -169,6 +192,8 @@ export class Standby implements Locator {
       host,
       clock,
       callPrimary: this.#link.call,
+      idlePoll: this.#idlePoll,
+      opening: this.#opening,
       onResync: (reason) => report('warn', 'resynchronizing a standby replica from a snapshot', { shard, reason }),
       onError: this.#onError,
     })
