@@ -2,7 +2,7 @@
  * Generates docs/errors.md from the error tables of all packages: `npm run docs:errors`. A tidy test checks the page.
  *
  * Tables are found by their defineErrors calls and read by importing the file, so the page documents the running code. Every
- * table must be exported, and each error area belongs to one package.
+ * table must be exported, and each error area belongs to one package, whose table may include those of others.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -32,7 +32,13 @@ export async function collectTables(): Promise<DocumentedTable[]> {
     const depth = layers.length - layers.findIndex((layer) => folder.startsWith(`${layer}/`))
     return `${depth} ${folder} ${area}`
   }
-  return tables.sort((one, other) => (sortKey(one) < sortKey(other) ? -1 : 1))
+  const includes = (whole: DocumentedTable, part: DocumentedTable) =>
+    whole !== part &&
+    whole.area === part.area &&
+    Object.entries(part.specs).every(([name, { text }]) => whole.specs[name]?.text === text)
+  return tables
+    .filter((part) => !tables.some((whole) => includes(whole, part)))
+    .sort((one, other) => (sortKey(one) < sortKey(other) ? -1 : 1))
 }
 
 /** The tables that a module exports; fails if its source declares one that it does not export. */

@@ -143,6 +143,20 @@ test('the directory comes from the configuration and the server from ORBIT_URL, 
   )
 })
 
+test('commands of both protocols find their server in ORBIT_URL', async (context) => {
+  const folder = temporaryFolder(context).path
+  const server = await startServer(['--http-port=0', '--data=served'], { folder })
+  context.after(() => server.stop())
+  const http = server.listeners.http.url
+  const options = { folder, env: { ORBIT_URL: `${http},${server.url}` } }
+  await orbitOk(['put', 'found:1', 'x'], options)
+  assert.match((await orbitOk(['disk'], options)).stdout, /found:/)
+  for (const command of [['top'], ['slow'], ['clients', 'list']]) await orbitOk(command, options)
+  assert.match((await orbit(['orders', 'instruments'], options)).stderr, /not_served/)
+  assert.match((await orbit(['actors', 'list'], options)).stderr, /not_hosted/)
+  assert.match((await orbit(['put', 'a', 'b'], { folder, env: { ORBIT_URL: http } })).stderr, /cli.bad_url/)
+})
+
 test('help, version, and the overview', async () => {
   const help = await orbitOk(['help'])
   assert.match(help.stdout, /Commands\n {2}serve /)

@@ -24,17 +24,7 @@ const orders: Readonly<Record<string, readonly string[]>> = {
     'errors.ts',
     'protocol',
   ],
-  'apps/node/src': [
-    'main.ts',
-    'index.ts',
-    'in-process.ts',
-    'cli/',
-    'transfer/',
-    'server/',
-    'directory/',
-    'config/',
-    '.',
-  ],
+  'apps/node/src': ['main.ts', 'index.ts', 'in-process.ts', 'cli/', 'server/', 'directory/', 'config/', '.'],
 }
 
 function rankOf(source: string, path: string): number {

@@ -18,7 +18,7 @@ import {
 /** Prefixes of the paths whose waits need not hold the process, each with its reason. */
 const exceptions: Readonly<Record<string, string>> = {
   'apps/node/src/server/': 'listeners hold a server',
-  'apps/node/src/transfer/targets/resp.ts': 'the socket holds the process',
+  'apps/transfer/src/targets/resp.ts': 'the socket holds the process',
   'apps/orbitkv/src/actors.ts': 'open actors hold the process, so that reminders fire',
   'cluster/member/src/election.ts': 'listeners hold a server',
   'cluster/member/src/relay.ts': 'listeners hold a server',

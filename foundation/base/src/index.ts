@@ -33,6 +33,7 @@ export { MinHeap } from './min-heap.ts'
 export { Mutex } from './mutex.ts'
 export { Random, seedsFor } from './random.ts'
 export { isBytes, isDate, isError, isPromise, messageOf } from './realms.ts'
+export { urlWithoutSecrets, valueWithoutSecrets, withoutSecrets } from './secrets.ts'
 export { TokenBucket } from './token-bucket.ts'
 export { total } from './total.ts'
 export {

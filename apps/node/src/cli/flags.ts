@@ -40,6 +40,15 @@ export const urlFlag: Flag = {
   help: 'Use a running server instead of a directory: redis://[USER@]HOST:PORT, or rediss:// for TLS. The password is read from ORBIT_REDIS_PASSWORD.',
 }
 
+/** The HTTP API of the first node that `orbit cluster dev` starts. */
+export const defaultUrl = 'http://127.0.0.1:7479'
+
+export const apiUrlFlag: Flag = {
+  ...urlFlag,
+  default: defaultUrl,
+  help: 'The HTTP API of any node: http://[USER@]HOST:PORT, or https://.',
+}
+
 /** The flags of every command that reads or writes a store. */
 export const targetFlags: readonly Flag[] = [dataFlag, urlFlag]
 

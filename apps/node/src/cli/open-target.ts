@@ -3,17 +3,15 @@
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
+import { FolderTarget, ServerTarget, type Target } from '@orbitkv/transfer/targets'
 import type { OpenOptions, Store } from 'orbitkv'
 import { etcdDirectory } from '../config/etcd-keys.ts'
 import { storeOptions } from '../config/store-options.ts'
 import type { DataDirectory, StoreLocation } from '../directory/stores.ts'
 import { cliErrors } from '../errors.ts'
-import { credentialsOf } from '../transfer/targets/credentials.ts'
-import { FolderTarget } from '../transfer/targets/folder.ts'
-import { ServerTarget } from '../transfer/targets/server.ts'
-import type { Target } from '../transfer/targets/target.ts'
 import type { Arguments } from './args/parse.ts'
 import type { Context } from './context.ts'
+import { credentialsOf } from './credentials.ts'
 
 /**
  * How a command uses a store. `read` works while another process has it open. `change` needs exclusive access, and
@@ -35,11 +33,17 @@ export async function withTarget<Result>(
   }
 }
 
+/** Finds a command's server: --url, or else the URL of the command's protocol among those in ORBIT_URL. */
+export function urlOf(args: Arguments, scheme: 'redis' | 'http'): string | undefined {
+  const given = args.text('url')
+  return args.typed('url') ? given : given?.split(/,\s*(?=\w+:\/\/)/).find((url) => url.startsWith(scheme))
+}
+
 /** The URL of the target server; undefined if the target is a directory. */
 export function serverOf({ args }: Pick<Context, 'args'>): string | undefined {
   if (args.typed('data') && args.typed('url')) throw cliErrors.flags_conflict({ first: '--data', second: '--url' })
-  // An explicit --data overrides ORBIT_URL.
-  return args.typed('data') ? undefined : args.text('url')
+  // An explicit --data overrides ORBIT_URL. A wrong ORBIT_URL must fail, and not select the directory.
+  return args.typed('data') ? undefined : (urlOf(args, 'redis') ?? args.text('url'))
 }
 
 async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
@@ -49,7 +53,7 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   const valueBytesMax = config.get('store.value_bytes_max')
   const { path, stores, sharded } = await (await import('../directory/stores.ts')).readDirectory(config)
   if (sharded === undefined) return new FolderTarget(await openFolder(context, purpose), valueBytesMax)
-  const { ShardedTarget } = await import('../transfer/targets/sharded.ts')
+  const { ShardedTarget } = await import('@orbitkv/transfer')
   const { preparedKeyspace } = await import('@orbitkv/transactions')
   const open = async (shard: number): Promise<FolderTarget> => {
     const location = stores.find((store) => store.shard === shard)

@@ -1,8 +1,8 @@
 /** Parses the range and encoding flags shared by scan and export. */
 
+import { bytesFromText, type Encoding } from '@orbitkv/transfer/basics'
+import type { ScanRange } from '@orbitkv/transfer/targets'
 import { cliErrors } from '../errors.ts'
-import { bytesFromText, type Encoding } from '../transfer/formats/encoding.ts'
-import type { ScanRange } from '../transfer/targets/target.ts'
 import type { Arguments } from './args/parse.ts'
 
 const bounds = ['gt', 'gte', 'lt', 'lte'] as const

@@ -3,11 +3,11 @@
  * becomes one line on standard error and an exit code. Called by main.ts; all process state comes from `Host`.
  */
 
+import { withoutSecrets } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { envOfKey } from '../config/keys.ts'
 import { type Env, faultsLine, loadConfig } from '../config/load.ts'
 import { cliErrors } from '../errors.ts'
-import { withoutSecrets } from '../secrets.ts'
 import { escapeText } from '../text.ts'
 import { version } from '../version.ts'
 import type { Command } from './args/command.ts'

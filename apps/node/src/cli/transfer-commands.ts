@@ -1,6 +1,6 @@
 /** The definitions of `orbit import` and `orbit export`, listed in catalogue.ts. */
 
-import { exportFormats, importFormats } from '../transfer/format.ts'
+import { exportFormats, importFormats } from '@orbitkv/transfer/basics'
 import type { Command, Flag } from './args/command.ts'
 import { commonFlags, durabilityFlag, encodingFlags, rangeFlags, targetFlags } from './flags.ts'
 

@@ -7,9 +7,8 @@
 
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { assert, nearest } from '@orbitkv/base'
+import { assert, nearest, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
-import { valueWithoutSecrets, withoutSecrets } from '../secrets.ts'
 import { escapeText } from '../text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
 import { readDocument } from './document.ts'

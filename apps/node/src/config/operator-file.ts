@@ -2,7 +2,7 @@
 
 import { closeSync, openSync, readSync } from 'node:fs'
 import { formatBytes, KiB, MiB, messageOf } from '@orbitkv/base'
-import { binaryKind, isGzip, utf16Of } from '../charset.ts'
+import { binaryKind, isGzip, utf16Of } from '@orbitkv/transfer/basics'
 
 /**
  * Returns the file's text with LF line endings and without a byte order mark. UTF-16 becomes UTF-8, and all other bytes

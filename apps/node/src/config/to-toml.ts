@@ -1,7 +1,7 @@
 /** Prints a configuration without its secrets. */
 
+import { valueWithoutSecrets } from '@orbitkv/base'
 import { stringify } from 'smol-toml'
-import { valueWithoutSecrets } from '../secrets.ts'
 import type { ConfigKey } from './key.ts'
 import type { Configuration, EffectiveValue } from './load.ts'
 

@@ -1,8 +1,7 @@
 /** The server's log on standard error: text, or one JSON document per line with --log-format json. */
 
-import { OrbitError } from '@orbitkv/base'
+import { OrbitError, withoutSecrets } from '@orbitkv/base'
 import type { Clock, Log, LogLevel } from '@orbitkv/runtime'
-import { withoutSecrets } from '../secrets.ts'
 import type { Styles } from '../styles.ts'
 import { escapeText } from '../text.ts'
 

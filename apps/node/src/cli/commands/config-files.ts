@@ -7,7 +7,7 @@ import { X509Certificate } from 'node:crypto'
 import { accessSync, closeSync, constants, existsSync, openSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { parseKey } from '@orbitkv/backup'
-import { messageOf } from '@orbitkv/base'
+import { messageOf, valueWithoutSecrets, withoutSecrets } from '@orbitkv/base'
 import { isLoopback } from '@orbitkv/http'
 import { openObjects, s3Config } from '@orbitkv/objects'
 import { createAccessRegistry } from '@orbitkv/redis'
@@ -17,7 +17,6 @@ import { type ConfigFault, type ConfigNote, Configuration } from '../../config/l
 import { readOperatorFile } from '../../config/operator-file.ts'
 import { checkOrdersFile } from '../../config/orders-file.ts'
 import { readPem } from '../../config/pem.ts'
-import { valueWithoutSecrets, withoutSecrets } from '../../secrets.ts'
 import { accessOf, passwordWarning } from '../../server/access.ts'
 
 type FileKey = ConfigPath & `${string}${'_file' | '.file' | '.module' | '.target'}`

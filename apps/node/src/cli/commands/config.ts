@@ -1,9 +1,8 @@
 /** `orbit config check` and `orbit config show`. */
 
-import { formatBytes, formatDuration } from '@orbitkv/base'
+import { formatBytes, formatDuration, valueWithoutSecrets } from '@orbitkv/base'
 import { type Configuration, type EffectiveValue, faultLine } from '../../config/load.ts'
 import { configToml } from '../../config/to-toml.ts'
-import { valueWithoutSecrets } from '../../secrets.ts'
 import { escapeText, table } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'

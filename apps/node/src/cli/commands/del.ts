@@ -1,7 +1,7 @@
 /** `orbit del`: deletes keys. */
 
+import { bytesFromText, jsonFromBytes } from '@orbitkv/transfer/basics'
 import { thousands } from '../../text.ts'
-import { bytesFromText, jsonFromBytes } from '../../transfer/formats/encoding.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'

@@ -1,17 +1,23 @@
-/** `orbit export`: writes entries to a CSV, NDJSON or Parquet file, using transfer/export.ts. */
+/** `orbit export`: writes entries to a CSV, NDJSON or Parquet file, using `@orbitkv/transfer`. */
 
 import { access } from 'node:fs/promises'
 import { basename, resolve } from 'node:path'
 import { prefixEnd } from '@orbitkv/bytes'
+import {
+  type ExportSink,
+  type Format,
+  fileSource,
+  findEnd,
+  type Kept,
+  notExported,
+  openLines,
+  openParquet,
+} from '@orbitkv/transfer'
+import { exportFormatOf } from '@orbitkv/transfer/basics'
+import type { ScanRange, Target } from '@orbitkv/transfer/targets'
 import { cliErrors } from '../../errors.ts'
 import { counted, escapeText } from '../../text.ts'
-import { findEnd, type Kept } from '../../transfer/export.ts'
-import { type ExportSink, openLines, openParquet } from '../../transfer/export-sink.ts'
-import { exportFormatOf } from '../../transfer/format.ts'
-import { notExported } from '../../transfer/not-exported.ts'
-import type { Format } from '../../transfer/records.ts'
-import { fileSource } from '../../transfer/source.ts'
-import type { ScanRange, Target } from '../../transfer/targets/target.ts'
+import { version } from '../../version.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { stoppedError } from '../interrupts.ts'
@@ -40,7 +46,7 @@ export async function exportFile(context: Context): Promise<number> {
   const kept = args.on('resume') && format !== 'parquet' ? await keptOf(file, path, format) : undefined
   const plan = { file, path, output, replaces: args.on('force') }
   const summary = await withTarget(context, 'read', async (target) => {
-    const sink = format === 'parquet' ? await openParquet(plan) : await openLines(plan, format, kept)
+    const sink = format === 'parquet' ? await openParquet(plan, version) : await openLines(plan, format, kept)
     try {
       const { records, finished } = await exportInto(context, { file, range, kept: kept ?? nothingKept }, target, sink)
       await sink.finish(finished)

@@ -1,8 +1,8 @@
 /** `orbit get`: prints the value of a key. */
 
+import { bytesFromText, jsonFromBytes, textFromBytes } from '@orbitkv/transfer/basics'
 import { cliErrors } from '../../errors.ts'
 import { shortText } from '../../text.ts'
-import { bytesFromText, jsonFromBytes, textFromBytes } from '../../transfer/formats/encoding.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'

@@ -1,9 +1,9 @@
 /** `orbit put`: stores a value from the command line or from standard input. */
 
 import { valueBytesMaxMax } from '@orbitkv/engine'
+import { bytesFromText, jsonFromBytes } from '@orbitkv/transfer/basics'
 import { cliErrors } from '../../errors.ts'
 import { shortText } from '../../text.ts'
-import { bytesFromText, jsonFromBytes } from '../../transfer/formats/encoding.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'

@@ -1,6 +1,6 @@
 /** `orbit scan`: prints entries in key order, one per line. */
 
-import { jsonFromBytes, textFromBytes } from '../../transfer/formats/encoding.ts'
+import { jsonFromBytes, textFromBytes } from '@orbitkv/transfer/basics'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'

@@ -1,18 +1,7 @@
 /** The definition of `orbit actors`; run.ts implements it. */
 
-import type { Command, Flag } from '../../args/command.ts'
-import { commonFlags } from '../../flags.ts'
-
-/** The default server URL: the HTTP API of the first node that `orbit cluster dev` starts. */
-export const defaultUrl = 'http://127.0.0.1:7479'
-
-export const urlFlag: Flag = {
-  name: 'url',
-  kind: 'text',
-  value: 'URL',
-  default: defaultUrl,
-  help: 'The HTTP API of any node: http://[USER@]HOST:PORT, or https://.',
-}
+import type { Command } from '../../args/command.ts'
+import { apiUrlFlag, commonFlags } from '../../flags.ts'
 
 export const actorsCommand: Command = {
   name: 'actors',
@@ -50,7 +39,7 @@ export const actorsCommand: Command = {
     { name: 'ARG', help: 'Method arguments, as JSON or plain text.', required: false, many: true },
   ],
   flags: [
-    urlFlag,
+    apiUrlFlag,
     {
       name: 'limit',
       kind: 'count',

@@ -2,11 +2,10 @@
 
 import { type Actors, actorErrors, type StoredDeadLetter, type TypeInfo } from '@orbitkv/actors/api'
 import { minute } from '@orbitkv/base'
-import { type Client, connect } from 'orbitkv/client'
-import { connectOptions } from '../../connect-options.ts'
+import type { Client } from 'orbitkv/client'
+import { apiUrlOf, callNode } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { type Action, type Outcome, printable, required, tableOf } from './action.ts'
-import { defaultUrl } from './command.ts'
 
 const lettersPerPageMax = 1000
 /** The timeout for a reload. Loading a module runs its code, which may be slow. */
@@ -69,25 +68,21 @@ async function allLetters(
 
 export async function reload(context: Context, _remote: Actors, client: Client): Promise<Outcome> {
   const { args, output } = context
-  const given = new URL(args.text('url') ?? defaultUrl)
+  const given = new URL(apiUrlOf(context))
   type Cluster = { nodes: { id: string; url: string }[]; self?: string }
   const { nodes, self = given.host } = await client.api.call<Cluster>({ method: 'GET', path: '/v1/cluster' })
   const others = args.on('local') ? [] : nodes.filter(({ id }) => id !== self && nodes.length > 1)
   const reloaded: { id: string; types: TypeInfo[] }[] = []
   for (const { id, url } of [{ id: self, url: given.href }, ...others]) {
     const { username, password } = given
-    const types = await reloadNode(context, Object.assign(new URL(url), { username, password }))
+    const { href } = Object.assign(new URL(url), { username, password })
+    const call = { method: 'POST', path: '/v1/actor-module/reload' } as const
+    const { types } = await callNode<{ types: TypeInfo[] }>(context, call, reloadMs, href)
     reloaded.push({ id, types })
     // Print immediately, so that the output shows which nodes were reloaded if a later one fails.
     if (!context.json) await output.lines([printable(`${id}: reloaded ${types.map(({ name }) => name).join(', ')}`)])
   }
   return { document: { nodes: reloaded }, lines: [] }
-}
-
-async function reloadNode(context: Context, url: URL): Promise<TypeInfo[]> {
-  const node = await connect(url.href, { ...connectOptions(context), discover: false, attemptTimeout: reloadMs })
-  const call = { method: 'POST', path: '/v1/actor-module/reload' } as const
-  return (await node.api.call<{ types: TypeInfo[] }>(call, { timeout: reloadMs }).finally(() => node.close())).types
 }
 
 export async function purge(context: Context, remote: Actors): Promise<Outcome> {

@@ -2,13 +2,12 @@
 
 import { type ActorInfo, type Actors, actorErrors } from '@orbitkv/actors/api'
 import { hasCode } from '@orbitkv/base'
-import { actorsOf, connect } from 'orbitkv/client'
+import { actorsOf } from 'orbitkv/client'
 import { counted } from '../../../text.ts'
-import { connectOptions } from '../../connect-options.ts'
+import { connectApi } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { type Action, type Outcome, parseArgument, printable, required, tableOf } from './action.ts'
-import { defaultUrl } from './command.ts'
 import { deadLetters, purge, reload, settle } from './repair.ts'
 import { changeRun, showRun, summaryOf } from './runs.ts'
 
@@ -29,8 +28,7 @@ const actions: Readonly<Record<string, Action>> = {
 
 export async function actors(context: Context): Promise<number> {
   const { args, output } = context
-  const url = args.text('url') ?? defaultUrl
-  const client = await connect(url, connectOptions(context))
+  const client = await connectApi(context)
   try {
     const remote = actorsOf(client, { credentials: context.env.ORBIT_CLIENT_CREDENTIALS })
     const { document, lines } = await actions[args.operand(0)!](context, remote, client)

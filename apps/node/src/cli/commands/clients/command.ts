@@ -1,9 +1,8 @@
 /** The definition of `orbit clients` and its --json schema; run.ts implements it. */
 
 import type { Command } from '../../args/command.ts'
-import { commonFlags } from '../../flags.ts'
+import { apiUrlFlag, commonFlags } from '../../flags.ts'
 import type { Schema } from '../../schemas.ts'
-import { urlFlag } from '../actors/command.ts'
 
 export const clientsCommand: Command = {
   name: 'clients',
@@ -16,7 +15,7 @@ export const clientsCommand: Command = {
     { name: 'ACTION', help: 'The action to run; `list` by default.', required: false, choices: ['list', 'kill'] },
   ],
   flags: [
-    urlFlag,
+    apiUrlFlag,
     { name: 'user', kind: 'text', value: 'NAME', help: 'Only the connections of this user.' },
     { name: 'address', kind: 'text', value: 'HOST', help: 'Only those from this IP address, with or without a port.' },
     {

@@ -1,15 +1,13 @@
 /** `orbit clients`: a client of the HTTP API. */
 
 import { formatBytes, formatDuration, second } from '@orbitkv/base'
-import { connect } from 'orbitkv/client'
 import { cliErrors } from '../../../errors.ts'
 import type { ClientRow } from '../../../server/components/clients.ts'
 import { counted } from '../../../text.ts'
-import { connectOptions } from '../../connect-options.ts'
+import { callNode } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { tableOf } from '../actors/action.ts'
-import { defaultUrl } from '../actors/command.ts'
 
 interface Reply {
   readonly count: number
@@ -21,14 +19,12 @@ export async function clients(context: Context): Promise<number> {
   const { args, output } = context
   const texts = ['user', 'address', 'protocol', 'node'].map((name) => [name, args.text(name)])
   const filter = { ...Object.fromEntries(texts), id: args.number('id') }
-  const client = await connect(args.text('url') ?? defaultUrl, { ...connectOptions(context), discover: false })
-  const reply = await client.api
-    .call<Reply>(
-      args.operand(0) === 'kill'
-        ? { method: 'POST', path: '/v1/clients/kill', body: filter }
-        : { method: 'GET', path: '/v1/clients', query: { ...filter, limit: args.number('limit') } },
-    )
-    .finally(() => client.close())
+  const reply = await callNode<Reply>(
+    context,
+    args.operand(0) === 'kill'
+      ? { method: 'POST', path: '/v1/clients/kill', body: filter }
+      : { method: 'GET', path: '/v1/clients', query: { ...filter, limit: args.number('limit') } },
+  )
   await (context.json ? output.json(reply) : output.lines(linesOf(reply)))
   if (reply.unreachableNodes.length > 0) throw cliErrors.nodes_silent({ nodes: reply.unreachableNodes.join(', ') })
   return exitCodes.ok.code

@@ -1,9 +1,8 @@
 /** The definition of `orbit debug` and its --json schema; run.ts implements it. */
 
 import type { Command } from '../../args/command.ts'
-import { commonFlags } from '../../flags.ts'
+import { apiUrlFlag, commonFlags } from '../../flags.ts'
 import type { Schema } from '../../schemas.ts'
-import { urlFlag } from '../actors/command.ts'
 
 export const debugCommand: Command = {
   name: 'debug',
@@ -14,7 +13,7 @@ export const debugCommand: Command = {
   ],
   operands: [{ name: 'ACTION', help: 'The action to run.', required: true, choices: ['bundle'] }],
   flags: [
-    urlFlag,
+    apiUrlFlag,
     { name: 'to', kind: 'text', value: 'DIR', default: 'orbit-debug', help: 'The directory to create.' },
     { name: 'seconds', kind: 'count', value: 'N', min: 0, max: 60, default: '5', help: 'How long to profile.' },
     ...commonFlags,

@@ -3,12 +3,10 @@
 import { basename, join, resolve } from 'node:path'
 import { second } from '@orbitkv/base'
 import { realDisk } from '@orbitkv/runtime'
-import { connect } from 'orbitkv/client'
 import { cliErrors } from '../../../errors.ts'
-import { connectOptions } from '../../connect-options.ts'
+import { callNode } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { defaultUrl } from '../actors/command.ts'
 
 export async function debug(context: Context): Promise<number> {
   const { args, output } = context
@@ -31,14 +29,8 @@ export async function debug(context: Context): Promise<number> {
 
 async function fetchFiles(context: Context, seconds: number): Promise<Record<string, string>> {
   const timeout = (seconds + 30) * second
-  const options = { ...connectOptions(context), discover: false, timeout, attemptTimeout: timeout }
-  const client = await connect(context.args.text('url') ?? defaultUrl, options)
-  try {
-    const status = await client.api.call({ method: 'GET', path: '/v1/status' })
-    const call = { method: 'POST', path: '/v1/debug/bundle', body: { seconds } } as const
-    const { files } = await client.api.call<{ files: Record<string, string> }>(call)
-    return { ...files, 'status.json': JSON.stringify(status, undefined, 2) }
-  } finally {
-    await client.close()
-  }
+  const status = await callNode(context, { method: 'GET', path: '/v1/status' }, timeout)
+  const call = { method: 'POST', path: '/v1/debug/bundle', body: { seconds } } as const
+  const { files } = await callNode<{ files: Record<string, string> }>(context, call, timeout)
+  return { ...files, 'status.json': JSON.stringify(status, undefined, 2) }
 }

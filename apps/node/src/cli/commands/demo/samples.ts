@@ -2,7 +2,7 @@
 
 import { second } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
-import { ServerLink } from '../../../transfer/targets/server-link.ts'
+import { ServerLink } from '@orbitkv/transfer/targets'
 
 const commands = [
   'HSET account:ada name Ada city London plan team',

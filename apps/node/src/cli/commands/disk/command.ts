@@ -1,9 +1,8 @@
 /** The definition of `orbit disk` and its --json schema; run.ts implements it. */
 
 import type { Command } from '../../args/command.ts'
-import { commonFlags } from '../../flags.ts'
+import { apiUrlFlag, commonFlags } from '../../flags.ts'
 import type { Schema } from '../../schemas.ts'
-import { urlFlag } from '../actors/command.ts'
 
 export const diskCommand: Command = {
   name: 'disk',
@@ -13,7 +12,7 @@ export const diskCommand: Command = {
   ],
   operands: [{ name: 'PREFIX', help: 'Only the names that start with this text.', required: false }],
   flags: [
-    urlFlag,
+    apiUrlFlag,
     { name: 'limit', kind: 'count', value: 'N', min: 1, max: 1000, default: '20', help: 'Maximum number listed.' },
     ...commonFlags,
   ],

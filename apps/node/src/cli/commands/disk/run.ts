@@ -1,14 +1,12 @@
 /** `orbit disk`: a client of the HTTP API. */
 
 import { formatBytes } from '@orbitkv/base'
-import { connect } from 'orbitkv/client'
 import { cliErrors } from '../../../errors.ts'
 import type { DiskUse } from '../../../server/console/disk-route.ts'
 import { escapeBytes, table, thousands } from '../../../text.ts'
-import { connectOptions } from '../../connect-options.ts'
+import { callNode } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { defaultUrl } from '../actors/command.ts'
 
 /** Longer than the server's own wait for a shard. */
 const timeout = 15_000
@@ -16,9 +14,7 @@ const timeout = 15_000
 export async function disk(context: Context): Promise<number> {
   const { args, output } = context
   const body = { prefix: args.operand(0), limit: args.number('limit') }
-  const options = { ...connectOptions(context), discover: false, timeout, attemptTimeout: timeout }
-  const client = await connect(args.text('url') ?? defaultUrl, options)
-  const reply = await client.api.call<DiskUse>({ method: 'POST', path: '/v1/disk', body }).finally(() => client.close())
+  const reply = await callNode<DiskUse>(context, { method: 'POST', path: '/v1/disk', body }, timeout)
   await (context.json ? output.json(reply) : output.lines(linesOf(reply)))
   const silent = reply.unavailableShards.map((shard) => `shard ${shard}`)
   if (silent.length > 0) throw cliErrors.nodes_silent({ nodes: silent.join(', ') })

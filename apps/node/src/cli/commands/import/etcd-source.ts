@@ -11,8 +11,8 @@ import { etcdDirectory } from '../../../config/etcd-keys.ts'
 import { clusterPath } from '../../../directory/cluster.ts'
 import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
-import { identityOf } from '../../../transfer/targets/credentials.ts'
 import type { Context } from '../../context.ts'
+import { identityOf } from '../../credentials.ts'
 import { folderOptions } from '../../open-target.ts'
 
 export interface EtcdSource {

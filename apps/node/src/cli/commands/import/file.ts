@@ -1,24 +1,32 @@
-/** `orbit import` of a CSV, TSV, NDJSON or JSON file, using the readers in transfer/. */
+/** `orbit import` of a CSV, TSV, NDJSON or JSON file, using `@orbitkv/transfer`. */
 
 import { basename, resolve } from 'node:path'
 import { KiB } from '@orbitkv/base'
-import { cliErrors } from '../../../errors.ts'
-import { counted, escapeBytes, exactText, thousands } from '../../../text.ts'
-import { decodedSource } from '../../../transfer/decoded-source.ts'
-import type { MappingFlags } from '../../../transfer/formats/mapping.ts'
-import { type ImportResult, runImport, untilAborted } from '../../../transfer/import.ts'
-import { decodeProgress, encodeProgress, type FileProgress, progressKey } from '../../../transfer/progress-record.ts'
 import {
+  decodedSource,
+  decodeProgress,
+  encodeProgress,
+  type FileProgress,
   type Format,
+  fileSource,
+  hashPrefix,
+  type ImportResult,
+  inputSource,
+  type MappingFlags,
   type Position,
+  progressKey,
   type RecordFault,
   RecordReader,
+  Rejects,
   type Resumption,
   recordError,
-} from '../../../transfer/records.ts'
-import { Rejects } from '../../../transfer/rejects.ts'
-import { fileSource, hashPrefix, inputSource, type Source } from '../../../transfer/source.ts'
-import type { Target } from '../../../transfer/targets/target.ts'
+  runImport,
+  type Source,
+  untilAborted,
+} from '@orbitkv/transfer'
+import type { Target } from '@orbitkv/transfer/targets'
+import { cliErrors } from '../../../errors.ts'
+import { counted, escapeBytes, exactText, thousands } from '../../../text.ts'
 import type { Arguments } from '../../args/parse.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'

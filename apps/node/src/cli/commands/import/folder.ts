@@ -1,24 +1,26 @@
-/** `orbit import` of a LevelDB or LMDB directory, using the readers in transfer/. */
+/** `orbit import` of a LevelDB or LMDB directory, using `@orbitkv/transfer`. */
 
 import { basename } from 'node:path'
-import { cliErrors } from '../../../errors.ts'
-import { counted, shortText, thousands } from '../../../text.ts'
-import { type FolderPosition, FolderRecords, type KeyFault } from '../../../transfer/folder-records.ts'
-import type { FolderSource } from '../../../transfer/folder-source.ts'
-import { jsonFromBytes } from '../../../transfer/formats/encoding.ts'
-import { runImport } from '../../../transfer/import.ts'
-import { openLevel } from '../../../transfer/level-source.ts'
-import { openLmdb } from '../../../transfer/lmdb-source.ts'
-import { pathExists } from '../../../transfer/path-exists.ts'
 import {
   decodeProgress,
   encodeProgress,
+  type FolderPosition,
+  FolderRecords,
+  type FolderSource,
   type ImportCounts,
+  type KeyFault,
+  openLevel,
+  openLmdb,
   type ProgressRecord,
+  pathExists,
   progressKey,
-} from '../../../transfer/progress-record.ts'
-import { Rejects } from '../../../transfer/rejects.ts'
-import type { Target } from '../../../transfer/targets/target.ts'
+  Rejects,
+  runImport,
+} from '@orbitkv/transfer'
+import { jsonFromBytes } from '@orbitkv/transfer/basics'
+import type { Target } from '@orbitkv/transfer/targets'
+import { cliErrors } from '../../../errors.ts'
+import { counted, shortText, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { stoppedError } from '../../interrupts.ts'

@@ -4,12 +4,12 @@
  */
 
 import { randomUUID } from 'node:crypto'
+import { RedisConnection } from '@orbitkv/transfer'
+import { RespClient } from '@orbitkv/transfer/targets'
 import type { Store } from 'orbitkv'
 import { readDirectory } from '../../../directory/stores.ts'
-import { RedisConnection } from '../../../transfer/redis/connection.ts'
-import { credentialsOf } from '../../../transfer/targets/credentials.ts'
-import { RespClient } from '../../../transfer/targets/resp.ts'
 import type { Context } from '../../context.ts'
+import { credentialsOf } from '../../credentials.ts'
 import { openFolder, serverOf } from '../../open-target.ts'
 import { withLocalServer } from './redis-local-server.ts'
 

@@ -1,16 +1,25 @@
-/** `orbit import` from a running Redis server, using transfer/redis. */
+/** `orbit import` from a running Redis server, using `@orbitkv/transfer`. */
 
+import {
+  decodeProgress,
+  encodeProgress,
+  type KeyFault,
+  Mirror,
+  type MirrorProgress,
+  type MirrorResult,
+  type MirrorView,
+  type ProgressRecord,
+  parseSourceAddress,
+  progressKey,
+  Rejects,
+  type SourceAddress,
+} from '@orbitkv/transfer'
+import { jsonFromBytes } from '@orbitkv/transfer/basics'
+import { isOwnKey } from '@orbitkv/transfer/targets'
 import { cliErrors } from '../../../errors.ts'
 import { counted, shortText, thousands } from '../../../text.ts'
-import type { KeyFault } from '../../../transfer/folder-records.ts'
-import { jsonFromBytes } from '../../../transfer/formats/encoding.ts'
-import { decodeProgress, encodeProgress, type ProgressRecord, progressKey } from '../../../transfer/progress-record.ts'
-import { parseSourceAddress, type SourceAddress } from '../../../transfer/redis/address.ts'
-import { Mirror, type MirrorProgress, type MirrorResult, type MirrorView } from '../../../transfer/redis/mirror.ts'
-import { Rejects } from '../../../transfer/rejects.ts'
-import { identityOf } from '../../../transfer/targets/credentials.ts'
-import { isOwnKey } from '../../../transfer/targets/target.ts'
 import type { Context } from '../../context.ts'
+import { identityOf } from '../../credentials.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { stoppedError } from '../../interrupts.ts'
 import { Progress } from '../../terminal/progress.ts'

@@ -1,8 +1,8 @@
 /** `orbit import`: detects the source format and dispatches to file.ts, folder.ts, redis.ts or etcd.ts. */
 
 import { resolve } from 'node:path'
+import { type ImportFormat, importFormatOf } from '@orbitkv/transfer/basics'
 import { cliErrors } from '../../../errors.ts'
-import { type ImportFormat, importFormatOf } from '../../../transfer/format.ts'
 import type { Context } from '../../context.ts'
 
 const files: readonly ImportFormat[] = ['csv', 'tsv', 'ndjson', 'json']

@@ -1,9 +1,9 @@
 /** The summary and the rejects path common to all imports. */
 
 import { resolve } from 'node:path'
+import type { ImportCounts } from '@orbitkv/transfer'
 import { cliErrors } from '../../../errors.ts'
 import { counted, escapeText, thousands } from '../../../text.ts'
-import type { ImportCounts } from '../../../transfer/progress-record.ts'
 import type { Context } from '../../context.ts'
 
 export const noCounts: ImportCounts = { stored: 0, replaced: 0, rejected: 0, expired: 0 }

@@ -1,8 +1,7 @@
 /** The definition of `orbit orders`; run.ts implements it. */
 
 import type { Command } from '../../args/command.ts'
-import { commonFlags, dataFlag } from '../../flags.ts'
-import { defaultUrl } from '../actors/command.ts'
+import { apiUrlFlag, commonFlags, dataFlag } from '../../flags.ts'
 
 export const ordersCommand: Command = {
   name: 'orders',
@@ -41,13 +40,7 @@ export const ordersCommand: Command = {
   ],
   flags: [
     dataFlag,
-    {
-      name: 'url',
-      kind: 'text',
-      value: 'URL',
-      default: defaultUrl,
-      help: 'The HTTP API of any node: http://[USER@]HOST:PORT, or https://.',
-    },
+    apiUrlFlag,
     {
       name: 'format',
       kind: 'choice',

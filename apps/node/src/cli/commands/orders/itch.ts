@@ -4,9 +4,8 @@
  * the file.
  */
 
-import { binaryKind } from '../../../charset.ts'
-import { uncompressed } from '../../../transfer/decoded-source.ts'
-import type { Source } from '../../../transfer/source.ts'
+import { type Source, uncompressed } from '@orbitkv/transfer'
+import { binaryKind } from '@orbitkv/transfer/basics'
 import { replayErrors } from './errors.ts'
 import { type Feed, type FeedEvent, other } from './feed.ts'
 

@@ -2,13 +2,12 @@
 
 import { hasCode, snakeCase } from '@orbitkv/base'
 import { type InstrumentInfo, ordersErrors, ruleNames } from '@orbitkv/orders'
-import { type Api, connect, encodePathSegment } from 'orbitkv/client'
+import { type Api, encodePathSegment } from 'orbitkv/client'
 import { cliErrors } from '../../../errors.ts'
 import { escapeBytes, table } from '../../../text.ts'
-import { connectOptions } from '../../connect-options.ts'
+import { connectApi } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { defaultUrl } from '../actors/command.ts'
 import { replayErrors } from './errors.ts'
 
 type Rules = Record<string, string | number | undefined>
@@ -27,7 +26,7 @@ export async function manage(context: Context, action: string, operands: readonl
     throw cliErrors.missing_argument({ command: 'orders', argument: '--instrument' })
   const steps = ['tick', 'lot'].flatMap((name) => (args.text(name) === undefined ? [] : `${name}=${args.text(name)}`))
   const changes = action === 'configure' ? parseRules([...steps, ...operands]) : {}
-  const client = await connect(args.text('url') ?? defaultUrl, connectOptions(context))
+  const client = await connectApi(context)
   try {
     const { document, rows } = await (action === 'instruments'
       ? list(client.api)

@@ -7,12 +7,12 @@ import { hasCode } from '@orbitkv/base'
 import { s3Config } from '@orbitkv/objects'
 import { Book, type Execution, type Order, type Recall, recallFrom, repairParquetArchive } from '@orbitkv/orders'
 import { realDisk } from '@orbitkv/runtime'
-import { connect, encodePathSegment } from 'orbitkv/client'
+import { encodePathSegment } from 'orbitkv/client'
 import { s3Settings } from '../../../config/keys.ts'
 import { assertNotClusterNode } from '../../../directory/cluster.ts'
 import { readDirectory } from '../../../directory/stores.ts'
 import { escapeBytes } from '../../../text.ts'
-import { connectOptions } from '../../connect-options.ts'
+import { connectApi } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { openFolder, serverOf } from '../../open-target.ts'
@@ -25,8 +25,8 @@ export async function repairArchive(context: Context, target: string): Promise<n
   const dryRun = args.on('dry-run')
   const opened: Closable[] = []
   try {
-    const url = serverOf(context)
-    const recall = await (url === undefined ? fromDirectory(context, opened) : fromServer(context, url, opened))
+    const url = args.typed('url') ? serverOf(context) : undefined
+    const recall = await (url === undefined ? fromDirectory(context, opened) : fromServer(context, opened))
     const s3 = s3Config.parse(s3Settings(config.get))
     const report = await repairParquetArchive(target, { s3, recall, dryRun })
     const { files, repaired, unreadable, lost } = report
@@ -66,8 +66,8 @@ async function fromDirectory(context: Context, opened: Closable[]): Promise<Reca
   return recallFrom(books)
 }
 
-async function fromServer(context: Context, url: string, opened: Closable[]): Promise<Recall> {
-  const client = await connect(url, connectOptions(context))
+async function fromServer(context: Context, opened: Closable[]): Promise<Recall> {
+  const client = await connectApi(context)
   opened.push(client)
   return async (row) => {
     const path = `/v1/instruments/${encodePathSegment(row.instrument)}/orders`

@@ -3,11 +3,17 @@
 import { KiB } from '@orbitkv/base'
 import type { Side } from '@orbitkv/orders'
 import { formatUnits, parseUnits, tooLarge, tooPrecise } from '@orbitkv/records'
+import {
+  CsvParser,
+  csvDialect,
+  findColumn,
+  isBlankRow,
+  isProblem,
+  type Source,
+  skipByteOrderMark,
+  Window,
+} from '@orbitkv/transfer'
 import { shortText } from '../../../text.ts'
-import { CsvParser } from '../../../transfer/formats/csv.ts'
-import { csvDialect, findColumn, isBlankRow } from '../../../transfer/formats/dialect.ts'
-import { isProblem, skipByteOrderMark, Window } from '../../../transfer/formats/window.ts'
-import type { Source } from '../../../transfer/source.ts'
 import { replayErrors } from './errors.ts'
 import { type Feed, type FeedEvent, other } from './feed.ts'
 

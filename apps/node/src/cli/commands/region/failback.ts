@@ -7,11 +7,11 @@ import { type LostWrite, lostWrites, readRegion, regionErrors } from '@orbitkv/r
 import { readStateFile } from '@orbitkv/replication'
 import { clusterVersionMax, serviceShardMin } from '@orbitkv/routing'
 import { realDisk } from '@orbitkv/runtime'
+import { jsonFromBytes } from '@orbitkv/transfer/basics'
 import { open } from 'orbitkv'
 import { storeOptions } from '../../../config/store-options.ts'
 import { clusterPath } from '../../../directory/cluster.ts'
 import { counted, shortText } from '../../../text.ts'
-import { jsonFromBytes } from '../../../transfer/formats/encoding.ts'
 import type { Context } from '../../context.ts'
 import { lockDirectory } from '../../open-target.ts'
 

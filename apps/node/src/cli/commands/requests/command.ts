@@ -1,9 +1,8 @@
 /** The definitions of `orbit slow` and `orbit top`, and their --json schemas; run.ts implements them. */
 
 import type { Command } from '../../args/command.ts'
-import { commonFlags } from '../../flags.ts'
+import { apiUrlFlag, commonFlags } from '../../flags.ts'
 import type { Schema } from '../../schemas.ts'
-import { urlFlag } from '../actors/command.ts'
 
 const source =
   'Covers every protocol, worker and node, through the HTTP API of a server started with --http-port. The password is read from ORBIT_REDIS_PASSWORD. Only keys that the user may read are shown.'
@@ -31,7 +30,7 @@ export const slowCommand: Command = {
   ],
   operands: [],
   flags: [
-    urlFlag,
+    apiUrlFlag,
     { name: 'user', kind: 'text', value: 'NAME', help: 'Only the requests of this user.' },
     protocolFlag,
     { ...limitFlag, default: '20' },
@@ -49,7 +48,7 @@ export const topCommand: Command = {
     'They are ranked by operations, and then by milliseconds of running time. The rates are estimates for the last 15 to 30 seconds. The command needs the right to CLIENT LIST.',
   ],
   operands: [],
-  flags: [urlFlag, protocolFlag, { ...limitFlag, default: '10' }, ...commonFlags],
+  flags: [apiUrlFlag, protocolFlag, { ...limitFlag, default: '10' }, ...commonFlags],
   examples: [{ line: 'orbit top --url http://127.0.0.1:8080', does: 'show who causes the load' }],
   exits: ['store', 'network'],
 }

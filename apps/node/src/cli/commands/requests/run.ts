@@ -1,13 +1,11 @@
 /** `orbit slow` and `orbit top`: clients of the HTTP API. */
 
-import { connect } from 'orbitkv/client'
 import { cliErrors } from '../../../errors.ts'
 import type { BusiestJson, SlowRequestJson } from '../../../server/console/request-routes.ts'
 import { escapeBytes, table } from '../../../text.ts'
-import { connectOptions } from '../../connect-options.ts'
+import { callNode } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { defaultUrl } from '../actors/command.ts'
 
 const headings = { users: 'USER', addresses: 'ADDRESS', prefixes: 'PREFIX', keys: 'KEY' } as const
 
@@ -27,10 +25,7 @@ async function show<Reply extends object>(
 ): Promise<number> {
   const { args, output } = context
   const query = { ...filter, protocol: args.text('protocol'), limit: args.number('limit') }
-  const client = await connect(args.text('url') ?? defaultUrl, { ...connectOptions(context), discover: false })
-  const reply = await client.api
-    .call<Reply & { unreachableNodes: string[] }>({ method: 'GET', path, query })
-    .finally(() => client.close())
+  const reply = await callNode<Reply & { unreachableNodes: string[] }>(context, { method: 'GET', path, query })
   await (context.json ? output.json(reply) : output.lines(linesOf(reply)))
   if (reply.unreachableNodes.length > 0) throw cliErrors.nodes_silent({ nodes: reply.unreachableNodes.join(', ') })
   return exitCodes.ok.code

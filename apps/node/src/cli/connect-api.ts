@@ -1,0 +1,28 @@
+/** Connects a command to a server's HTTP API. The credentials come from the environment, never from arguments. */
+
+import { passwordVariable } from '@orbitkv/transfer/targets'
+import { type Client, type ConnectOptions, connect } from 'orbitkv/client'
+import { readPem } from '../config/pem.ts'
+import type { Context } from './context.ts'
+import { defaultUrl } from './flags.ts'
+import { urlOf } from './open-target.ts'
+
+type Call = Parameters<Client['api']['call']>[0]
+
+export const apiUrlOf = ({ args }: Context): string => urlOf(args, 'http') ?? defaultUrl
+
+export function connectApi(context: Context, options?: ConnectOptions, url = apiUrlOf(context)): Promise<Client> {
+  const { ORBIT_CLIENT_CERT_FILE: certFile, ORBIT_CLIENT_KEY_FILE: keyFile, [passwordVariable]: password } = context.env
+  const tls = certFile && { cert: readPem(certFile), key: readPem(keyFile || certFile) }
+  return connect(url, { ...(password && { password }), ...(tls && { tls }), ...options })
+}
+
+/** Makes one call on the node that the command names, and on no other. */
+export async function callNode<Reply>(context: Context, call: Call, timeout?: number, url?: string): Promise<Reply> {
+  const client = await connectApi(
+    context,
+    { discover: false, ...(timeout && { timeout, attemptTimeout: timeout }) },
+    url,
+  )
+  return client.api.call<Reply>(call).finally(() => client.close())
+}

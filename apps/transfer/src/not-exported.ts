@@ -1,0 +1,60 @@
+/** Lists the data that an export omits, because it covers only plain values of the default keyspace. */
+
+import { existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { hasCode } from '@orbitkv/base'
+import { counted } from '@orbitkv/base/text'
+import { keyspaceTable } from '@orbitkv/engine'
+import { manifestName } from '@orbitkv/log/layout'
+import { directoryEntries } from '@orbitkv/store'
+import { FolderTarget } from './targets/folder.ts'
+import { ShardedTarget } from './targets/sharded.ts'
+import type { Target } from './targets/target.ts'
+
+const { otherKeys: otherDatabaseKeyspaces } = keyspaceTable.redis
+const serviceKeyspaces = { actors: keyspaceTable.actors.states, orders: keyspaceTable.orders.instruments }
+
+export async function notExported(target: Target): Promise<string[]> {
+  const shards =
+    target instanceof ShardedTarget ? await target.all() : target instanceof FolderTarget ? [target] : undefined
+  const parts = shards === undefined ? await onServer(target) : inDirectory(target.label, shards)
+  return parts.map((part) => `not exported: ${part}; \`orbit backup\` copies everything`)
+}
+
+/** Describes the key count of each non-empty database other than `own`, given the text of `INFO keyspace`. */
+export function otherDatabases(info: string, own: number): string[] {
+  return [...info.matchAll(/^db(\d+):keys=(\d+)/gm)]
+    .filter(([, database, keys]) => Number(database) !== own && keys !== '0')
+    .map(([, database, keys]) => `${counted(Number(keys), 'key')} in database ${database}`)
+}
+
+async function onServer(target: Target): Promise<string[]> {
+  try {
+    const { keyspace = {}, server = {} } = await target.stats()
+    const lines = Object.entries(keyspace as object).map(([name, value]) => `${name}:${value}`)
+    const services = (server as Record<string, string>).orbitkv_services?.match(/\w+/g) ?? []
+    return [...otherDatabases(lines.join('\n'), 0), ...services.map((name) => `the ${name} data`)]
+  } catch (error) {
+    if (!hasCode(error, 'cli.server_error') && !hasCode(error, 'cli.server_password')) throw error
+    return ['any databases other than 0, and etcd, actors or orders data (this user may not run INFO)']
+  }
+}
+
+function inDirectory(path: string, shards: readonly FolderTarget[]): string[] {
+  const parts = new Set<string>()
+  let otherKeys = 0
+  for (const { store } of shards) {
+    for (let keyspace: number = otherDatabaseKeyspaces.first; keyspace <= otherDatabaseKeyspaces.last; keyspace++) {
+      otherKeys += store.owner.count(keyspace)
+    }
+    for (const [name, keyspace] of Object.entries(serviceKeyspaces)) {
+      if (store.owner.count(keyspace) > 0) parts.add(`the ${name} data`)
+    }
+    for (const entry of directoryEntries(store.owner)) if ('keyCodec' in entry) parts.add(`the keyspace ${entry.name}`)
+  }
+  if (otherKeys > 0) parts.add(`${counted(otherKeys, 'key')} in other Redis databases`)
+  for (const name of readdirSync(path)) {
+    if (!name.startsWith('shard-') && existsSync(join(path, name, manifestName))) parts.add(`the ${name} data`)
+  }
+  return [...parts]
+}

@@ -1,0 +1,299 @@
+/**
+ * Reads the records of a file as store entries by combining a parser with a mapping.
+ *
+ * Each step yields an entry or a rejected record, with its line number. The caller may stop after any step, and a new
+ * reader can resume from that position.
+ */
+
+import type { Hash } from 'node:crypto'
+import { KiB } from '@orbitkv/base'
+import { counted } from '@orbitkv/base/text'
+import { cliErrors } from './errors.ts'
+import { CsvParser } from './formats/csv.ts'
+import { csvDialect, type DialectFlags, isBlankRow, jsonLayout, newlineOf } from './formats/dialect.ts'
+import { JsonStreamParser } from './formats/json-stream.ts'
+import {
+  csvMapping,
+  type Entry,
+  extraColumn,
+  type Mapping,
+  type MappingFlags,
+  ndjsonMapping,
+  wantedColumns,
+} from './formats/mapping.ts'
+import { jsonValuesMax, NdjsonParser } from './formats/ndjson.ts'
+import {
+  countBytes,
+  isProblem,
+  lineFeed,
+  type Parser,
+  type Problem,
+  recordBytesMax,
+  skipByteOrderMark,
+  Window,
+} from './formats/window.ts'
+import { entryProblem } from './limits.ts'
+
+export type Format = 'csv' | 'ndjson'
+
+/** The dialect is detected from this many bytes or lines, whichever limit is reached first. */
+const sampleBytes = 64 * KiB
+const sampleLines = 50
+
+export type RecordFault = Problem
+
+export type Step = { readonly entry: Entry } | RecordFault
+
+/** A reader's position, always between two records. */
+export interface Position {
+  /** Bytes from the start of the file. */
+  readonly offset: number
+  readonly line: number
+  /** Records read so far, including rejected ones. */
+  readonly records: number
+}
+
+/** The state needed to resume from an earlier reader's position. */
+export interface Resumption {
+  readonly position: Position
+  /** The running SHA-256 of the file up to that position. */
+  readonly hash: Hash
+}
+
+export interface RecordReaderOptions extends DialectFlags {
+  readonly file: string
+  readonly format: Format
+  readonly mapping: MappingFlags
+  readonly valueBytesMax: number | undefined
+}
+
+export class RecordReader {
+  readonly #options: RecordReaderOptions
+  readonly #lines: BoundParser
+  readonly #window: Window
+  readonly #blocks: AsyncIterator<Uint8Array>
+  #records: number
+
+  private constructor(
+    options: RecordReaderOptions,
+    lines: BoundParser,
+    window: Window,
+    blocks: AsyncIterator<Uint8Array>,
+    records: number,
+  ) {
+    this.#options = options
+    this.#lines = lines
+    this.#window = window
+    this.#blocks = blocks
+    this.#records = records
+  }
+
+  /**
+   * Reads the header, if the format has one, and positions the reader at the first record, or at `from` if given.
+   * Errors: `cli.bad_record` in the header, `cli.key_needed`, `cli.no_key_column`.
+   */
+  static async open(
+    options: RecordReaderOptions,
+    blocksFrom: (offset: number) => AsyncIterable<Uint8Array>,
+    from?: Resumption,
+  ): Promise<RecordReader> {
+    const blocks = blocksFrom(0)[Symbol.asyncIterator]()
+    const window = new Window()
+    while (
+      window.end < sampleBytes &&
+      countBytes(window.bytes, lineFeed) < sampleLines &&
+      (await fill(window, blocks))
+    );
+    skipByteOrderMark(window)
+    const lines = options.format === 'csv' ? await openCsv(options, window, blocks) : openJson(options, window)
+    if (from === undefined) return new RecordReader(options, lines, window, blocks, 0)
+    await blocks.return?.()
+    const rest = blocksFrom(from.position.offset)[Symbol.asyncIterator]()
+    return new RecordReader(
+      options,
+      lines.at(from.position.line),
+      new Window(from.position.offset, from.hash),
+      rest,
+      from.position.records,
+    )
+  }
+
+  /** Notes for the user about the detected dialect and omitted columns. */
+  get notes(): string[] {
+    const { notes, unused } = this.#lines
+    return unused.size === 0 ? [...notes] : [...notes, `--value leaves out ${[...unused].join(', ').slice(0, 1000)}`]
+  }
+
+  /** Where the next record begins. */
+  get position(): Position {
+    return { offset: this.#window.offset, line: this.#lines.line, records: this.#records }
+  }
+
+  /** The SHA-256 of the file up to `position`, which is the current position or the one before it. */
+  digest(position: Position): string {
+    return this.#window.digest(position.offset)
+  }
+
+  /** Returns the next entry or rejected record, or undefined if the caller must first read input with `more`. */
+  next(): Step | undefined {
+    const step = this.#lines.next(this.#window, this.#records + 1)
+    if (step === undefined) return undefined
+    this.#records++
+    if ('problem' in step) return step
+    const { entry, line, raw } = step
+    const problem = entryProblem(entry, this.#options.valueBytesMax)
+    return problem === undefined ? step : { problem, line, column: 1, raw }
+  }
+
+  /** Reads a block; false at the end of the file. */
+  async more(): Promise<boolean> {
+    if (this.#window.final) return false
+    await fill(this.#window, this.#blocks)
+    return true
+  }
+
+  async close(): Promise<void> {
+    await this.#blocks.return?.()
+  }
+}
+
+export function recordError(file: string, { line, column, problem, advice }: Omit<Problem, 'raw'>): Error {
+  return cliErrors.bad_record({
+    file,
+    line,
+    column,
+    problem,
+    advice: advice ?? 'correct it, or skip such records with --on-error skip',
+  })
+}
+
+/**
+ * Reads more blocks into the window, and returns false at the end of the file. For a long record it doubles the
+ * buffered bytes each time, so that the record is copied and rescanned only a few times.
+ */
+async function fill(window: Window, blocks: AsyncIterator<Uint8Array>): Promise<boolean> {
+  const pending = window.end - window.start
+  const wanted = pending < sampleBytes ? 1 : Math.min(pending, recordBytesMax + 1 - pending)
+  const parts: Uint8Array[] = []
+  let isEnd = false
+  for (let bytes = 0; bytes < Math.max(wanted, 1); ) {
+    const { done, value } = await blocks.next()
+    isEnd = done === true
+    if (isEnd) break
+    parts.push(value)
+    bytes += value.length
+  }
+  if (parts.length > 0) window.add(...parts)
+  window.final = isEnd
+  return !isEnd
+}
+
+type Mapped = { readonly entry: Entry; readonly line: number; readonly raw: Uint8Array } | Problem
+
+interface Findings {
+  readonly notes: readonly string[]
+  readonly unused: ReadonlySet<string>
+}
+
+/** A parser with its mapping. */
+interface BoundParser extends Findings {
+  readonly line: number
+  next(window: Window, number: number): Mapped | undefined
+  /** Returns a parser with the same settings that resumes at `line`. Its input must start at a record boundary. */
+  at(line: number): BoundParser
+}
+
+function bind<Record>(
+  parser: Parser<Record>,
+  again: (line: number) => Parser<Record>,
+  mapping: Mapping<Record>,
+  findings: Findings,
+): BoundParser {
+  return {
+    ...findings,
+    get line() {
+      return parser.line
+    },
+    next(window, number) {
+      for (;;) {
+        const parsed = parser.next(window)
+        if (parsed === undefined || isProblem(parsed)) return parsed
+        const { record, line, raw } = parsed
+        if (Array.isArray(record) && isBlankRow(record)) continue
+        const mapped = mapping(record, number)
+        if (!('fault' in mapped)) return { entry: mapped, line, raw }
+        return { problem: mapped.fault, line, column: columnOf(record, mapped.field), raw }
+      }
+    },
+    at: (line) => bind(again(line), again, mapping, findings),
+  }
+}
+
+/** The column at which a field starts. Exact only for an unquoted, single-line CSV record. */
+function columnOf(record: unknown, field: number): number {
+  if (!Array.isArray(record)) return 1
+  return record.slice(0, Math.max(field, 0)).reduce((column: number, text: string) => column + text.length + 1, 1)
+}
+
+function sampleOf({ bytes, start }: Window): Buffer {
+  return bytes.subarray(start, start + sampleBytes)
+}
+
+function openJson({ mapping, valueBytesMax = 0 }: RecordReaderOptions, window: Window): BoundParser {
+  const sample = sampleOf(window)
+  const newline = newlineOf(sample)
+  const layout = jsonLayout(sample)
+  // Each JSON value takes at least two bytes, so this limit admits every record that is small enough to store.
+  const valuesMax = Math.max(jsonValuesMax, valueBytesMax / 2)
+  const parser = (line: number, isResumed: boolean) =>
+    layout === 'lines'
+      ? new NdjsonParser(line, newline, valuesMax)
+      : new JsonStreamParser({ line, newline, valuesMax, isArray: layout === 'array', isResumed })
+  const unused = new Set<string>()
+  return bind(parser(1, false), (line) => parser(line, true), ndjsonMapping(mapping, unused), { notes: [], unused })
+}
+
+async function openCsv(
+  options: RecordReaderOptions,
+  window: Window,
+  blocks: AsyncIterator<Uint8Array>,
+): Promise<BoundParser> {
+  const { file, mapping } = options
+  const isWhole = window.final && window.end - window.start <= sampleBytes
+  const { delimiter, newline, headerLine } = csvDialect(sampleOf(window), isWhole, wantedColumns(mapping), options)
+  for (let line = 1; line < headerLine && (window.start < window.end || !window.final); ) {
+    const end = window.find(newline, window.start)
+    const isFound = end < window.end
+    window.consume(isFound ? end + 1 : end)
+    if (isFound) line++
+    else if (!window.final) await fill(window, blocks)
+  }
+  const parser = new CsvParser(delimiter, headerLine, newline)
+  let header = parser.next(window)
+  while (header === undefined && !window.final) {
+    await fill(window, blocks)
+    header = parser.next(window)
+  }
+  const refuse = (problem: string, advice: string) =>
+    recordError(file, { line: header?.line ?? 1, column: 1, problem, advice })
+  const otherHeader = 'correct the header, or name its line with --header-line'
+  if (header === undefined) throw refuse('there is no header line', 'add one that names the columns')
+  if (isProblem(header)) throw recordError(file, { advice: otherHeader, ...header })
+  const seen = new Set<string>()
+  for (const name of header.record.map((column) => column.trim())) {
+    if (name !== '' && seen.has(name))
+      throw refuse(`the header names ${JSON.stringify(name.slice(0, 60))} twice`, otherHeader)
+    seen.add(name)
+  }
+  const unused = new Set<string>()
+  const mapRow = csvMapping(file, header.record, mapping, unused)
+  const extra = extraColumn(header.record, mapping)
+  if (extra !== undefined)
+    throw refuse(`the column ${JSON.stringify(extra.slice(0, 60))} would be lost`, 'keep whole records with --key key')
+  const notes: string[] = []
+  if (options.headerLine === undefined && headerLine > 1)
+    notes.push(`skipped ${counted(headerLine - 1, 'line')} above the header; --header-line overrides this`)
+  if (options.delimiter === undefined && delimiter !== ',')
+    notes.push(`the delimiter is ${JSON.stringify(delimiter)}; --delimiter overrides this`)
+  return bind(parser, (line) => new CsvParser(delimiter, line, newline), mapRow, { notes, unused })
+}

@@ -1,0 +1,148 @@
+/**
+ * A data directory opened in this process. The process has exclusive access, so it uses the store's low-level `owner`
+ * interface, which exposes expiry times. No other writer can run between two pages of a scan.
+ */
+
+import { assert } from '@orbitkv/base'
+import { shortText } from '@orbitkv/base/text'
+import { prefixEnd } from '@orbitkv/bytes'
+import { type Change, ColdRecord, copyKey, copyValue, deleteChange, putChange, type Range } from '@orbitkv/engine'
+import type { Store } from '@orbitkv/store'
+import { countUserKeys } from '@orbitkv/store'
+import { cliErrors } from '../errors.ts'
+import type { Entry } from '../formats/mapping.ts'
+import { isOwnKey, pageBytesMax, pageEntriesMax, type ScanRange, type Target, type WriteReport } from './target.ts'
+
+/** The keyspace that holds both the keys of the embedded API and those of Redis database 0. */
+const defaultKeyspace = 0
+/** The record tag of a plain value. Other tags mark the header record of a Redis collection. */
+const plainTag = 0
+const noBytes = new Uint8Array(0)
+
+export class FolderTarget implements Target {
+  readonly label: string
+  readonly valueBytesMax: number
+  readonly store: Store
+  keysLeftOut = 0
+
+  constructor(store: Store, valueBytesMax: number) {
+    this.store = store
+    this.label = store.path
+    this.valueBytesMax = valueBytesMax
+  }
+
+  async get(key: Uint8Array): Promise<Uint8Array | undefined> {
+    this.store.owner.beginTurn()
+    return this.#hasValue(key) ? this.store.getAsync(key) : undefined
+  }
+
+  async put(key: Uint8Array, value: Uint8Array, ttlMs?: number): Promise<number> {
+    return this.store.put(key, value, ttlMs === undefined ? {} : { ttl: ttlMs })
+  }
+
+  async delete(keys: readonly Uint8Array[]): Promise<boolean[]> {
+    const { owner } = this.store
+    owner.beginTurn()
+    const seen = new Set<string>()
+    const existed = keys.map((key) => {
+      const name = Buffer.from(key).toString('latin1')
+      const first = !seen.has(name)
+      seen.add(name)
+      return first && this.#hasValue(key)
+    })
+    const changes = keys.filter((_, index) => existed[index]).map((key) => deleteChange(defaultKeyspace, key))
+    if (changes.length > 0) await this.#commit(changes)
+    return existed
+  }
+
+  async *pages(range: ScanRange): AsyncGenerator<readonly Entry[]> {
+    const { limit = Number.POSITIVE_INFINITY, keysOnly = false } = range
+    let page: Entry[] = []
+    let pageBytes = 0
+    let entries = 0
+    if (limit === 0) return
+    this.store.owner.beginTurn()
+    for (const record of this.store.owner.range(defaultKeyspace, engineRange(range))) {
+      const key = copyKey(record)
+      if (isOwnKey(key)) continue
+      if (record.tag !== plainTag && !keysOnly) {
+        this.keysLeftOut++
+        continue
+      }
+      if (!keysOnly && record instanceof ColdRecord) await record.fetch()
+      const value = keysOnly ? noBytes : copyValue(record)
+      page.push({ key, value, expiresAt: record.expiresAt, revision: record.revision })
+      pageBytes += key.length + value.length
+      entries++
+      if (entries >= limit) break
+      if (page.length < pageEntriesMax && pageBytes < pageBytesMax) continue
+      yield page
+      page = []
+      pageBytes = 0
+    }
+    if (page.length > 0) yield page
+  }
+
+  async count(): Promise<number> {
+    return countUserKeys(this.store)
+  }
+
+  async write(entries: readonly Entry[]): Promise<WriteReport> {
+    const { owner } = this.store
+    owner.beginTurn()
+    const keys = new Set<string>()
+    let replaced = 0
+    const changes = entries.map(({ key, value, expiresAt }) => {
+      if (!isOwnKey(key)) {
+        const name = Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1')
+        if (keys.has(name) || this.#hasValue(key)) replaced++
+        keys.add(name)
+      }
+      return putChange(defaultKeyspace, key, value, { expiresAt })
+    })
+    await this.#commit(changes)
+    return { replaced }
+  }
+
+  async stats(): Promise<Readonly<Record<string, unknown>>> {
+    const stats = this.store.stats()
+    return { ...stats, keysLive: countUserKeys(this.store), recordsLive: stats.keysLive }
+  }
+
+  async close(): Promise<void> {
+    await this.store.close()
+  }
+
+  /**
+   * Whether the key holds a plain value. Throws `cli.collection` if it holds a collection: that record is only a
+   * header, and deleting or replacing it through the `owner` interface would orphan the elements permanently.
+   */
+  #hasValue(key: Uint8Array): boolean {
+    const record = this.store.owner.get(defaultKeyspace, key, 0, key.length)
+    if (record !== undefined && record.tag !== plainTag) throw cliErrors.collection({ key: shortText(key) })
+    return record !== undefined
+  }
+
+  #commit(changes: readonly Change[]): Promise<void> {
+    assert(changes.length > 0, 'a batch has changes')
+    this.store.owner.write(changes)
+    return new Promise((resolve, reject) => {
+      this.store.owner.settle((error) => (error === undefined ? resolve() : reject(error)))
+    })
+  }
+}
+
+function engineRange({ prefix, gt, gte, lt, lte, reverse }: ScanRange): Range {
+  const range: { -readonly [Name in keyof Range]: Range[Name] } = {}
+  if (prefix !== undefined) {
+    range.gte = prefix
+    const end = prefixEnd(prefix)
+    if (end !== undefined) range.lt = end
+  }
+  if (gt !== undefined) range.gt = gt
+  if (gte !== undefined) range.gte = gte
+  if (lt !== undefined) range.lt = lt
+  if (lte !== undefined) range.lte = lte
+  if (reverse === true) range.reverse = true
+  return range
+}
