@@ -9,7 +9,7 @@ import { RawClient } from './resp.ts'
 
 const members = 500_000
 
-test('a union that would fill the heap changes nothing, and a smaller one succeeds', async (t) => {
+test('a union or sort that would fill the heap changes nothing, and a smaller one succeeds', async (t) => {
   const server = await startServer(['--data', temporaryFolder(t).path, '--workers=1'], {
     nodeFlags: [...nodeFlags, '--max-old-space-size=100', '--max-semi-space-size=16'],
   })
@@ -22,6 +22,9 @@ test('a union that would fill the heap changes nothing, and a smaller one succee
   await client.call('SADD', 'small', 'a', 'b')
   await client.call('SET', 'target', 'kept')
   assert.match(JSON.stringify(await client.call('ZUNIONSTORE', 'target', 2, 'large', 'small')), /OOM the result/)
+  await client.call('RPUSH', 'list', ...Array(2000).fill('target'))
+  const gets = Array(2000).fill(['GET', '*']).flat()
+  assert.match(JSON.stringify(await client.call('SORT', 'list', 'ALPHA', ...gets, 'STORE', 'target')), /OOM the result/)
   assert.deepEqual(await client.call('GET', 'target'), { bulk: 'kept' })
   await client.call('ZUNIONSTORE', 'target', 1, 'small')
   assert.deepEqual(await client.call('ZSCORE', 'target', 'b'), { bulk: '1' })

@@ -268,7 +268,6 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     let bytes = 0
     let isFetching = false
     const values = new ValueSlab(requests.length)
-    let miss: unknown
     const outcomes = requests.map((request): Outcome | Promise<Outcome> | undefined => {
       try {
         if (request.kind === 'write') return { value: this.#write(request) }
@@ -280,12 +279,10 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         isFetching = true
         return entry.then((value) => ({ value }), failedOutcome)
       } catch (error) {
-        if (!Loads.gathers(error)) return failedOutcome(error)
-        miss = error
-        return undefined
+        return Loads.hasMissed ? undefined : failedOutcome(error)
       }
     })
-    if (miss !== undefined) throw miss
+    Loads.throwIfMissed()
     return (isFetching ? Promise.all(outcomes) : outcomes) as Outcome[] | Promise<Outcome[]>
   }
 

@@ -4,7 +4,7 @@
  * Invariant: a call that may have run is sent again only if it is idempotent.
  */
 
-import { hasCode, type OrbitError } from '@orbitkv/base'
+import { backoffMs, hasCode, type OrbitError } from '@orbitkv/base'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Acknowledgement, Call, Consistency, Locator, Reply } from './call.ts'
 import { clusterVersionMax, clusterVersions } from './cluster-version.ts'
@@ -112,7 +112,7 @@ export class Router {
         return await attempt(map, leftMs)
       } catch (error) {
         if (!hasCode(error, 'routing.wrong_shard')) throw error
-        if (map.version === this.slots.version) await this.#clock.sleep(backoffMs(failures))
+        if (map.version === this.slots.version) await this.#clock.sleep(backoffMs(failures, backoffMsMin, backoffMsMax))
         leftMs = Math.floor(deadlineMs - this.#clock.monotonic())
         if (leftMs <= 0) throw routingErrors.unavailable({ shard: (error as OrbitError).details.shard })
       }
@@ -135,14 +135,10 @@ export class Router {
           else if (!idempotent || !hasCode(error, 'routing.outcome_unknown')) throw error
         }
       }
-      if (replica === 'leader') await this.#clock.sleep(backoffMs(attempt))
+      if (replica === 'leader') await this.#clock.sleep(backoffMs(attempt, backoffMsMin, backoffMsMax))
     }
     return undefined
   }
-}
-
-function backoffMs(failures: number): number {
-  return Math.min(backoffMsMin * 2 ** failures, backoffMsMax)
 }
 
 function isRefusal(error: unknown): error is OrbitError {

@@ -1,6 +1,7 @@
 /** Assertions, coded errors, config tables, units and seeded randomness. Any package may depend on this one. */
 
 export { AssertionError, assert, unreachable } from './assert.ts'
+export { backoffMs } from './backoff.ts'
 export {
   bytes,
   type ConfigFault,

@@ -1,6 +1,6 @@
 /** What a shard knows of an actor type: its definition without the functions. */
 
-import { day, minute, second } from '@orbitkv/base'
+import { backoffMs, day, minute, second } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
 import { actorLimits } from './api/limits.ts'
 import type { ActorDefinition, TypeInfo } from './api/types.ts'
@@ -119,7 +119,7 @@ export class HostedType {
   /** The delay before the next attempt, given the number of failures so far. */
   retryMs(failures: number, method = ''): number {
     const delayMs = this.manifest.retry[method]?.retryDelay ?? this.manifest.retryDelay
-    return Math.min(delayMs * 2 ** (failures - 1), Math.max(delayMs, retryMsMax))
+    return backoffMs(failures - 1, delayMs, Math.max(delayMs, retryMsMax))
   }
 
   /** An upper bound on the time from the first attempt of a message or reminder to its last, including downtime. */

@@ -3,7 +3,7 @@
  * never accept a WebSocket.
  */
 
-import { second } from '@orbitkv/base'
+import { backoffMs, second } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import type { Channel } from './channel.ts'
 import { Connection } from './connection.ts'
@@ -70,7 +70,7 @@ export class Link {
     this.#connections = [...this.#connections.filter(({ state }) => state !== 'closed'), connection]
     const ended = connection.opened.then((isOpen) => {
       this.#failedUpgrades = isOpen ? 0 : this.#failedUpgrades + 1
-      const delayMs = Math.min(upgradeDelayMsMin * 2 ** this.#failedUpgrades, upgradeDelayMsMax)
+      const delayMs = backoffMs(this.#failedUpgrades, upgradeDelayMsMin, upgradeDelayMsMax)
       this.#nextUpgradeMs = isOpen ? 0 : clock.monotonic() + delayMs
     })
     // After a failure, calls go over HTTP while the next upgrade is tried.

@@ -5,7 +5,7 @@
  * on, the call never fails with an error that says that the request was not executed.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { backoffMs as ceilingMs, hasCode } from '@orbitkv/base'
 import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
 import { clientErrors, ServerError } from './errors.ts'
 
@@ -60,7 +60,7 @@ export function mayPass(error: unknown): boolean {
 
 /** The delay before the next retry: exponential backoff with full jitter. */
 export function backoffMs(failures: number, msMax = backoffMsMax): number {
-  return Math.min(backoffMsMin * 2 ** failures, msMax) * (realRandomUint32() / 2 ** 32)
+  return ceilingMs(failures, backoffMsMin, msMax) * (realRandomUint32() / 2 ** 32)
 }
 
 export function retry<Result>(send: (attempt: Attempt) => Promise<Result>, options: RetryOptions): Promise<Result> {

@@ -3,7 +3,7 @@
  * recovering service do not all return at once (M. Brooker, "Exponential Backoff And Jitter", AWS, 2015).
  */
 
-import { second } from '@orbitkv/base'
+import { backoffMs, second } from '@orbitkv/base'
 import { type Clock, pause, type RandomUint32 } from '@orbitkv/runtime'
 
 const initialPauseMs = 100
@@ -41,7 +41,7 @@ export async function retrying<Result>(
       if (!isRetryable || number > options.retryCount || isStopped) throw toError(number)
       floorMs = Math.min(pauseMsMax, retryAfterMs)
     }
-    const ceilingMs = Math.min(pauseMsMax, initialPauseMs * 2 ** (number - 1))
+    const ceilingMs = backoffMs(number - 1, initialPauseMs, pauseMsMax)
     await pause(options.clock, Math.max(floorMs, (options.randomUint32() / 2 ** 32) * ceilingMs), options.signal)
   }
 }

@@ -4,7 +4,7 @@
  * Invariant: a request that may have run is sent again only if running it twice does no harm.
  */
 
-import { hasCode, messageOf, type Retry, second } from '@orbitkv/base'
+import { backoffMs, hasCode, messageOf, type Retry, second } from '@orbitkv/base'
 import { type ClientStream, GrpcClient, GrpcError, healthCheck, type Init, type Method, status } from '@orbitkv/grpc'
 import { assertFields, type ConnectOrdersOptions, ordersErrors } from '@orbitkv/orders'
 import { fromPlainError, routingErrors } from '@orbitkv/routing'
@@ -113,7 +113,7 @@ export class Channel {
         stream?.cancel()
         if (connection !== undefined) this.#count(connection, -1)
       }
-      await clock.sleep(Math.min(backoffMsMax, 5 * 2 ** failures++))
+      await clock.sleep(backoffMs(failures++, 5, backoffMsMax))
     }
   }
 

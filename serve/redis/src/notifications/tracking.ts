@@ -17,10 +17,10 @@ import type { RedisLimits } from '../config.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { Databases } from '../core/databases.ts'
 import type { Session, TrackingMode, TrackingState } from '../core/session.ts'
+import { nameOf } from '../core/transaction.ts'
 import type { ServerView } from '../core/view.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import type { Reply } from '../protocol/reply.ts'
-import { latin1 } from '../protocol/text.ts'
 import { DatabaseWatches, type OpenWatcher } from './database-watches.ts'
 import { TrackedKeys } from './tracked-keys.ts'
 
@@ -255,14 +255,6 @@ export class Tracking {
       else replyKeys(reply, keys)
     })
   }
-}
-
-/**
- * Builds a table key: one character for the database, then the key as latin1. Equal keys in different databases stay
- * distinct.
- */
-function nameOf(database: number, bytes: Uint8Array, start: number, end: number): string {
-  return String.fromCharCode(database) + latin1(bytes, start, end)
 }
 
 function keyOf(name: string): string {

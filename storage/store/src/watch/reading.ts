@@ -74,7 +74,6 @@ function changesOf(reading: Reading, batch: CommittedBatch): Iterable<PendingEve
   const { engine, interval, previous, meter } = reading
   const events: PendingEvent[] = []
   const deletes: RangeDelete[] = []
-  let miss: unknown
   for (const record of batch.records) {
     const { kind, keyspace, bytes, keyStart, keyBytes } = record
     meter.records++
@@ -86,11 +85,10 @@ function changesOf(reading: Reading, batch: CommittedBatch): Iterable<PendingEve
       } catch (error) {
         // Go on, so that the batch's previous entries load together.
         if (!Loads.gathers(error)) throw error
-        miss = error
       }
     }
   }
-  if (miss !== undefined) throw miss
+  Loads.throwIfMissed()
   return deletes.length === 0 ? events : withDeletes(reading, batch, events, deletes)
 }
 
