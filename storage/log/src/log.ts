@@ -540,6 +540,10 @@ export class Log {
     return this.images.areKept || !this.#maps
   }
 
+  get isReplica(): boolean {
+    return this.#options.isReplica === true
+  }
+
   get #maps(): boolean {
     return this.#options.disk.kind !== 'javascript'
   }

@@ -13,6 +13,11 @@ import { updateMode, WatermarkWriter } from './published-watermark.ts'
 import { countReaders } from './registration.ts'
 
 export const readerPollMs = 100
+/**
+ * An idle replica skips this many polls in a row, since a node may have thousands and each lists a directory. A reader
+ * waits for ten.
+ */
+const skippedPollsMax = 5
 
 export interface WatermarkPublisherOptions {
   readonly disk: Disk
@@ -36,6 +41,7 @@ export class WatermarkPublisher {
   #published: PublishedEnd = { position: 0, segment: 0, end: 0 }
   #written: PublishedEnd | undefined
   #writtenGeneration = 0
+  #skippedPolls = 0
   #updateMode: number = updateMode.opening
   #timer: Timer | undefined
   readers = 0
@@ -75,12 +81,14 @@ export class WatermarkPublisher {
   }
 
   #poll(): void {
+    const { log } = this.#options
+    const isWritten = this.#written === this.#published && this.#writtenGeneration === log.contents.generation
+    if (isWritten && log.isReplica && this.#skippedPolls++ < skippedPollsMax) return
+    this.#skippedPolls = 0
     this.#countReaders()
     const before = this.#updateMode
     this.#updateMode = this.readers > 0 ? updateMode.immediate : updateMode.periodic
-    const { generation } = this.#options.log.contents
-    if (this.#written === this.#published && this.#updateMode === before && this.#writtenGeneration === generation)
-      return
+    if (isWritten && this.#updateMode === before) return
     this.#write()
     if (this.#updateMode === before || this.readers > 0) return
     // A reader that registered after the count may have read the previous watermark, which promised immediate updates.
