@@ -31,6 +31,7 @@ import { serveCopies } from './admin/copies.ts'
 import { serveTimeReset } from './admin/reset-time.ts'
 import { serveVerification } from './admin/verify.ts'
 import { BusySignal } from './busy-signal.ts'
+import { quotaSharesOf } from './capacity.ts'
 import { ClusterClient, isNamedIn, shardOfKey, voterNodes } from './client.ts'
 import { conditionMethod, mergeConditions, type NodeCondition, replicaConditions } from './condition.ts'
 import { mergeDescriptions, type NodeDescription } from './description.ts'
@@ -103,6 +104,7 @@ export class ClusterNode implements Locator {
   readonly #changedShards = new Set<number>()
   /** The plan as of the last tick. Undefined if any record may have changed since. */
   #supervisedPlan: ClusterClient['plan'] | undefined
+  #quotaShares = new Map<number, number>()
   #slots: SlotMap | undefined
   #ticks = 0
   #rotation = 0
@@ -460,6 +462,7 @@ export class ClusterNode implements Locator {
     if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
     this.#balancer.tick().catch((error: unknown) => this.#warn(error))
     this.#topology = undefined
+    if (this.client.plan !== this.#supervisedPlan) this.#quotaShares = quotaSharesOf(this.client.plan)
     this.#addSupervisors()
     this.#membership.followVersion()
     this.#throttle.charge(0)
@@ -468,6 +471,7 @@ export class ClusterNode implements Locator {
     this.#stepLimit.tick()
     for (const [shard, supervisor] of this.#supervisors) {
       supervisor.tick()
+      supervisor.shareQuota(this.#quotaShares.get(shard) ?? 1)
       this.workers.state.setReplica(shard, this.replicaState(shard))
     }
     this.#heartbeats.tick()

@@ -158,6 +158,16 @@ export class Supervisor implements ShardScope {
     this.#watchObstacle()
   }
 
+  /**
+   * A follower takes whatever its leader has accepted. Otherwise a part that has just shrunk could keep a put from
+   * committing, and every delete behind it. A standby's replica has no leader, and so enforces its own part.
+   */
+  shareQuota(parts: number): void {
+    const { replica } = this
+    if (replica.isHealthy)
+      replica.store.log.shareQuota?.({ parts, isEnforced: replica.leader !== undefined || replica.epoch === 0 })
+  }
+
   /** Takes no further steps, and passes leadership on if another replica can take it. */
   async handOver(): Promise<void> {
     this.#isStopping = true

@@ -384,7 +384,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
       throw this.#refusal
     if (config.storedBytesMax === 0 || mayUseReserve(changes)) return
     const bytes = this.#maintenance.tableBytes + this.storedBytes
-    if (bytes > config.storedBytesMax) throw engineErrors.store_full({ bytes, max: config.storedBytesMax })
+    const { quotaBytes } = this.#options.log.space
+    if (bytes > quotaBytes) throw engineErrors.store_full({ bytes, max: quotaBytes })
   }
 
   // ---- maintenance

@@ -214,8 +214,8 @@ export class Maintenance {
 
   /** Every sealed segment and undo entry becomes garbage once history is dropped, as do the old versions in the overlay. */
   space(): Space {
-    const { log, config, stored } = this.#options
-    const quotaBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - this.tableBytes
+    const { log, stored } = this.#options
+    const quotaBytes = log.space.quotaBytes - this.tableBytes
     return {
       freeBytes: Math.max(0, Math.min(log.space.budget().freeBytes, quotaBytes - log.storedBytes)),
       deadBytes: log.storedBytes - (log.newestLog?.end ?? 0) + stored.meta.undoBytes + this.#parts.engine.overlay.bytes,

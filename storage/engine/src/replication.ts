@@ -12,11 +12,19 @@ export const epochKeyspace = keyspaceTable.store.epochs
 export const historyKeyspace = keyspaceTable.store.history
 
 /**
- * Whether puts in this keyspace may use the disk space reserved for deletes. Elections and history compaction write to
- * these keyspaces, and a full store may need either before it can free space.
+ * Whether puts in this keyspace may use the disk space reserved for deletes. Elections, history compaction and splits
+ * write to these keyspaces, and a full store may need any of them before it can free space.
  */
 export function isReserveKeyspace(keyspace: number): boolean {
-  return keyspace === epochKeyspace || keyspace === historyKeyspace
+  return keyspace === epochKeyspace || keyspace === historyKeyspace || keyspace === keyspaceTable.shard.ownership
+}
+
+/** A replica's part of its node's disk quota. */
+export interface QuotaShare {
+  /** The number of equal parts. */
+  readonly parts: number
+  /** False if the store only compacts towards its part, and refuses nothing. */
+  readonly isEnforced: boolean
 }
 
 export interface EpochStart {
@@ -73,5 +81,6 @@ export interface LogReplication {
    * log can be out of date.
    */
   markCommitted(): void
+  shareQuota?(share: QuotaShare): void
   exportSnapshot(): Promise<LogSnapshot>
 }

@@ -5,7 +5,7 @@
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
-import { engineErrors } from '@orbitkv/engine'
+import { engineErrors, type QuotaShare } from '@orbitkv/engine'
 import { blocking, type Disk, directBlockBytes } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { type DiskBudget, diskBudget } from './disk-budget.ts'
@@ -32,6 +32,7 @@ export class LogSpace {
   stateHeadroomBytes: (availableBytes: number) => number = () => 0
   /** Whether the last attempt to allocate disk space succeeded. */
   didAllocate = true
+  quotaShare: QuotaShare = { parts: 1, isEnforced: true }
   readonly #options: LogSpaceOptions
   readonly #log: StoredSegments
 
@@ -40,6 +41,11 @@ export class LogSpace {
     this.#log = log
     const { reserveBytes, reserveDirectory } = options.config
     this.reserveFile = new ReserveFile(options.disk, options.directory, reserveBytes, reserveDirectory)
+  }
+
+  /** This store's part of `storedBytesMax`. It is infinite if there is no quota. */
+  get quotaBytes(): number {
+    return Math.ceil(this.#options.config.storedBytesMax / this.quotaShare.parts) || Number.POSITIVE_INFINITY
   }
 
   /** Whether the last disk allocation failed or the reserve file has been released. */
@@ -61,11 +67,16 @@ export class LogSpace {
   }
 
   budget(): DiskBudget {
+    const { segmentBytes, reserveBytes } = this.#options.config
     let availableBytes = this.#freeBytes
     // Puts may resume only after the reserve file has been recreated, so leave space for it.
-    if (!this.reserveFile.isHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
+    if (!this.reserveFile.isHeld) availableBytes = Math.max(0, availableBytes - 2 * reserveBytes)
     availableBytes = Math.max(0, availableBytes - this.stateHeadroomBytes(availableBytes))
-    return diskBudget(availableBytes, this.#log.inOrder(), this.#options.config)
+    return diskBudget(availableBytes, this.#log.inOrder(), {
+      segmentBytes,
+      reserveBytes,
+      storedBytesMax: this.quotaBytes,
+    })
   }
 
   /** Whether puts have no room for another segment. */
@@ -76,17 +87,16 @@ export class LogSpace {
 
   /** `stateBytes` is the size of a backend's own files. `quotaUsed` is a share, and 0 if there is no quota. */
   stats(stateBytes = 0): { diskFull: boolean; quotaUsed: number } {
-    const quotaBytes = this.#options.config.storedBytesMax || Number.POSITIVE_INFINITY
-    return { diskFull: this.isDiskFull, quotaUsed: (this.#log.storedBytes + stateBytes) / quotaBytes }
+    return { diskFull: this.isDiskFull, quotaUsed: (this.#log.storedBytes + stateBytes) / this.quotaBytes }
   }
 
   /** Throws if `bytes` exceeds the free space or the quota. Preallocated space is used without this check. */
   assertFits(bytes: number, diskFreeBytes: number): void {
     if (bytes > diskFreeBytes) throw engineErrors.full({ path: this.#options.directory })
-    const { storedBytesMax } = this.#options.config
-    if (storedBytesMax === 0) return
+    if (!this.quotaShare.isEnforced) return
     const { storedBytes } = this.#log
-    if (storedBytes + bytes > storedBytesMax) throw engineErrors.store_full({ bytes: storedBytes, max: storedBytesMax })
+    if (storedBytes + bytes > this.quotaBytes)
+      throw engineErrors.store_full({ bytes: storedBytes, max: this.quotaBytes })
   }
 
   /** Has `extend` grow a segment's file at least to offset `needed`. Returns the number of bytes added. */

@@ -352,9 +352,9 @@ export class Maintenance {
    * space is short, they are kept only until they outweigh the checkpoint that commits them.
    */
   #hasRoomToDefer(bytes: number): boolean {
-    const { path, disk, config, log, index } = this.#options
+    const { path, disk, log, index } = this.#options
     if (log.space.lacksRoom || (this.#pending.bytes > index.bytes && this.#isShortOfSpace)) return false
-    const leftBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - log.storedBytes
+    const leftBytes = log.space.quotaBytes - log.storedBytes
     return Math.min(leftBytes, disk.freeBytes(path)) >= freeSpaceFactor * (this.#pending.bytes + bytes + index.bytes)
   }
 

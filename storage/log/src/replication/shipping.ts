@@ -17,6 +17,7 @@ import {
   isReserveKeyspace,
   type LogReplication,
   type LogSnapshot,
+  type QuotaShare,
 } from '@orbitkv/engine'
 import type { Disk } from '@orbitkv/runtime'
 import type { BatchLog } from '../batch-log.ts'
@@ -139,6 +140,10 @@ export class Shipping implements LogReplication {
       })
     }
     return changes
+  }
+
+  shareQuota(share: QuotaShare): void {
+    this.#options.log.space.quotaShare = share
   }
 
   markCommitted(): void {

@@ -9,6 +9,7 @@ import {
   type LogReplication,
   type LogSnapshot,
   load,
+  type QuotaShare,
 } from '@orbitkv/engine'
 import type { CommitGate } from '../commit-gate.ts'
 import type { Committer } from '../committer.ts'
@@ -111,6 +112,10 @@ export class StoreReplicaLog implements ReplicaLog {
     assertOpen()
     committer.publish(position)
     history.reload()
+  }
+
+  shareQuota(share: QuotaShare): void {
+    this.#replication.shareQuota?.(share)
   }
 
   markCommitted(): void {

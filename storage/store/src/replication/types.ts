@@ -1,6 +1,6 @@
 /** The interfaces between a store and a replication protocol. See docs/decisions/replication.md. */
 
-import type { EncodedBatches, EpochStart, LogSnapshot } from '@orbitkv/engine'
+import type { EncodedBatches, EpochStart, LogSnapshot, QuotaShare } from '@orbitkv/engine'
 
 /** A store's role in replication. A standalone store is always a leader. */
 export type Role = 'leader' | 'follower'
@@ -73,6 +73,8 @@ export interface ReplicaLog {
   commit(position: number): void
   /** Persists the commit position, so that recovery cannot mistake corruption before it for a torn tail. Call it periodically. */
   markCommitted(): void
+  /** Limits the store to a part of `storedBytesMax` from now on. */
+  shareQuota?(share: QuotaShare): void
   /**
    * Follower only: durably removes the batches after `position`. Await the result before using the log again. Throws
    * `engine.published` if one of those batches is committed.

@@ -118,7 +118,9 @@ function replicaStorage(
   clock: GuardedClock,
   replicasPerNode: number,
 ): NodeOptions['storage'] {
-  const options = shareOfMachine(storeOptions(config), replicasPerNode)
+  // The node divides the quota itself, as shards come and go.
+  const { storedBytesMax = 0, ...others } = storeOptions(config)
+  const options = { ...shareOfMachine(others, replicasPerNode), storedBytesMax }
   const reserveDirectory = options.reserveDirectory || clusterPath(config.get('persistence.mmap.data_dir'))
   const warmDirectory = config.get('data_tiering.warm_directory')
   return {
