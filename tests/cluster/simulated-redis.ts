@@ -1,13 +1,12 @@
 /** The Redis servers of a simulated cluster, wired as `orbit serve` wires them, and a client on the simulated network. */
 
 import assert from 'node:assert/strict'
-import { ClientCount, hostRedis } from '@orbitkv/redis'
+import { ClientCount, hostRedis, redisCluster } from '@orbitkv/redis'
 import { endpointName, Router, SlotMap } from '@orbitkv/routing'
 import type { Clock, Connection } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import { ShardHost } from '@orbitkv/shard'
 import type { Machine, RunningWorker, SimulatedCluster } from '@orbitkv/simulation'
-import { redisCluster } from '../../apps/node/src/server/redis-cluster.ts'
 
 export type Command = readonly (string | number)[]
 export type Reply = string | number | null | ErrorReply | Reply[]

@@ -25,4 +25,5 @@ export type { HostedRedisOptions, RedisOptions, RedisServer } from './server/opt
 export { createAccessRegistry } from './server/registry.ts'
 export { hostRedis, notifyKeyEvents, startRedis } from './server/start.ts'
 export type { RedisCluster } from './workers/cluster-placement.ts'
+export { redisCluster } from './workers/node-cluster.ts'
 export type { WorkerOptions } from './workers/placement.ts'

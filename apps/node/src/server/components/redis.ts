@@ -10,6 +10,7 @@ import {
   newRings,
   type RedisServer,
   type Rings,
+  redisCluster,
   redisConfig,
   type Topology,
 } from '@orbitkv/redis'
@@ -19,9 +20,9 @@ import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
 import { backupRequests } from '../backup/requests.ts'
 import { clusterOf } from '../cluster/handle.ts'
+import { shareInCluster } from '../cluster/users.ts'
 import type { Component, Listeners, WorkerContext, WorkerShare } from '../component.ts'
 import { listenerAt } from '../listener.ts'
-import { redisCluster, shareInCluster } from '../redis-cluster.ts'
 import { shareAmongWorkers } from '../shared-users.ts'
 import { requestStop } from '../stop-request.ts'
 import { sharedTls } from '../tls.ts'

@@ -1,13 +1,12 @@
-/** Connects the Redis server and the user registry to a cluster node. */
+/** Presents a cluster node to its Redis server: the map that clients see, and the streams to other servers. */
 
-import type { AccessRegistry, SharedUsers } from '@orbitkv/access'
 import type { ClusterNode, Topology } from '@orbitkv/cluster'
-import type { ClientCount, ClusterMap, RedisCluster } from '@orbitkv/redis'
 import { endpointName, workerCountOf, workerOfShard } from '@orbitkv/routing'
-import type { WorkerContext } from './component.ts'
+import type { ClientCount } from '../connection/client-count.ts'
+import type { ClusterMap } from '../core/cluster-map.ts'
+import type { RedisCluster } from './cluster-placement.ts'
 
 const stream = 'redis'
-const usersDocument = 'users'
 
 export function redisCluster(node: ClusterNode, clientCount?: ClientCount): RedisCluster {
   const { index, count } = node.workers
@@ -71,44 +70,5 @@ function mapOf(node: ClusterNode): ClusterMap {
         leader: leader && serverOf(leader, id),
         replicas: replicas.map((replica) => serverOf(replica, id)),
       })),
-  }
-}
-
-/**
- * Shares the ACL users across the cluster through the coordinator. Each node uses its configured users until a user is
- * first changed. From then on, the coordinator's copy replaces them.
- */
-export function shareInCluster(registry: AccessRegistry, node: ClusterNode, worker: WorkerContext): SharedUsers {
-  const configured = registry.users.default.hashes.join()
-  const receive = (): void => {
-    const users = node.shared.read(usersDocument)
-    if (users !== undefined) registry.receive(users)
-  }
-  receive()
-  if (configured !== '' && configured !== registry.users.default.hashes.join()) {
-    worker.logger.log(
-      'warn',
-      'the configured password is ignored because the cluster stores its users; use CONFIG SET requirepass or ACL LOAD',
-    )
-  }
-  const unsubscribe = node.onChange(() => {
-    try {
-      receive()
-    } catch (error) {
-      // Stop the server, which is safer than serving with outdated permissions.
-      worker.fail(error as Error)
-    }
-  })
-  worker.onStop(unsubscribe)
-  const refreshWorkers = node.workers.gather<void, void>('users', () => node.client.metadata.refresh())
-  return {
-    read: async () => node.shared.read(usersDocument),
-    async swap(text, version) {
-      const isSwapped = await node.shared.swap(usersDocument, text, version)
-      // Refresh all workers now, since the client's next connection may reach any of them. One that does not respond
-      // catches up later, as other nodes do.
-      if (isSwapped && node.workers.count > 1) await refreshWorkers().catch(() => {})
-      return isSwapped
-    },
   }
 }
