@@ -149,6 +149,27 @@ test('files that another program cuts short give errors, and no signal', { skip:
   await store.close()
 })
 
+test('a cut at any byte of a record that was read before gives an error', { skip: lacksMappings }, async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'orbit-cut-'))
+  t.after(() => rmSync(folder, { recursive: true }))
+  const model: Model = new Map([
+    ['before', 'ends with zeros\0\0'],
+    ['victim', 'value'],
+    ['after', 'v'],
+  ])
+  for (let lostBytes = 1; lostBytes <= 37; lostBytes += 3) {
+    const path = join(folder, String(lostBytes))
+    const store = await open(path, { ...smallSegments, imageBytesMax: 0, durability: 'none' })
+    for (const [key, value] of model) await store.put(key, value!)
+    await store.put('starts the next segment', new Uint8Array(smallSegments.segmentBytes))
+    assert.deepEqual(failedReads(store, model), [])
+    const file = `${path}/log-00/0000000001.log`
+    truncateSync(file, readFileSync(file).indexOf('victimvalue') + 'victimvalue'.length - lostBytes)
+    assert.deepEqual(failedReads(store, model), ['victim', 'after'], `${lostBytes} bytes`)
+    await store.close()
+  }
+})
+
 describe('a block that becomes unreadable', () => {
   const valueOf = (index: number): string => `value-${index}-`.padEnd(1000, '.')
 

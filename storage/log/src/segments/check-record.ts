@@ -6,7 +6,7 @@
 import { crc32c } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
 import type { Log } from '../log.ts'
-import { batchHeader } from './format.ts'
+import { batchHeader, batchHeaderBytes } from './format.ts'
 import { LogRecord } from './record.ts'
 import { newBatchHead, readBatchHead } from './scan.ts'
 import { type Segment, unreadableProblem } from './segment.ts'
@@ -27,7 +27,8 @@ export function verifyRecord(segment: Segment, offset8: number): void {
 
 /** Verifies a whole batch, for callers that walk the log. */
 export function verifyBatch(segment: Segment, offset: number): void {
-  const batchBytes = segment.words[(offset + batchHeader.batchBytes) >>> 2]
+  // The length is zero if the file was cut before it.
+  const batchBytes = Math.max(batchHeaderBytes, segment.words[(offset + batchHeader.batchBytes) >>> 2])
   if (segment.isVerified(offset >>> 3) && segment.isReadable(offset, batchBytes)) return
   if (!readBatchHead(segment.bytes, segment.words, segment.seed, offset, segment.end, head)) {
     throw corrupt(segment, offset, 'the checksum of the batch does not match')

@@ -18,12 +18,12 @@ import {
   bytesBeforeKey,
   coldFormatVersion,
   formatVersion,
+  knownFlags,
   segmentHeader,
   segmentHeaderBytes,
   segmentKind,
   segmentMagic,
 } from './format.ts'
-import { recordBytesAt } from './record.ts'
 
 export interface SegmentHeader {
   readonly kind: SegmentKind
@@ -44,7 +44,6 @@ let verifiedBytes = 0
 
 /** The smallest page of any system. */
 const pageBytes = 4096
-const bytesBeforeKeyMax = Math.max(...bytesBeforeKey)
 
 export const unreadableProblem = 'the disk cannot read this block, or the file has been cut short'
 
@@ -122,29 +121,35 @@ export class Segment {
     return this.#damage
   }
 
-  /** Whether the record at `offset8` can be used without another check. Most records lie within the page of their header. */
+  /** Whether the record at `offset8` can be used without another check. */
   isStillVerified(offset8: number): boolean {
     const start = offset8 << 3
     if (start >= this.unverifiedEnd) return true
     if (!this.isVerified(offset8)) return false
     const { words } = this
     const word = offset8 << 1
-    const endMax = (start & (pageBytes - 1)) + bytesBeforeKeyMax + words[word + 1] + (words[word + 2] & 0xffff)
-    return (
-      (endMax <= pageBytes && mappingFaults[0] === this.#faultsSeen) ||
-      this.isReadable(start, recordBytesAt(words, offset8))
-    )
+    const lengths = words[word + 2]
+    const length = bytesBeforeKey[(lengths >>> 16) & knownFlags] + (lengths & 0xffff) + words[word + 1]
+    return this.isReadable(start, length)
   }
 
   /**
    * Verified pages may have been evicted and lost since, and would then turn into zeros while a caller reads them. So this
-   * touches those after the first, which the caller has read. Returns false if any page of the mapping was lost.
+   * touches those after the first, which the caller has read. Returns false if the bytes must be verified again.
    */
   isReadable(start: number, length: number): boolean {
     const { bytes } = this
     const end = Math.min(start + length, this.unverifiedEnd)
     for (let page = (start | (pageBytes - 1)) + 1; page < end; page += pageBytes) this.touched = bytes[page]
+    if (end > start && bytes[end - 1] === 0 && this.#mayBeCutBefore(end)) return false
     return mappingFaults[0] === this.#faultsSeen || this.#checkMapping()
+  }
+
+  /** A cut within a page zeroes the rest of that page, and raises no signal. Any other byte there rules it out. */
+  #mayBeCutBefore(end: number): boolean {
+    const pageEnd = Math.min(((end - 1) | (pageBytes - 1)) + 1, this.unverifiedEnd)
+    for (let at = end; at < pageEnd; at++) if (this.bytes[at] !== 0) return false
+    return true
   }
 
   /** Marks the segment as damaged if a page of its mapping was unreadable. Returns whether all were readable. */
