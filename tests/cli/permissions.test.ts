@@ -5,7 +5,9 @@ import { chownSync, globSync, lstatSync, mkdirSync, readFileSync, statSync, writ
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { temporaryFolder } from '../support/files.ts'
-import { orbit, orbitOk } from '../support/orbit.ts'
+import { orbit, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
+
+preferThisProcess()
 
 const owner = 4321
 const skip = process.getuid?.() !== 0 && 'it needs root'
@@ -19,6 +21,27 @@ test('an audit log that cannot be written is an error of its setting', async (t)
   })
   assert.match(stderr, /access\.audit_file names .*audit\.log, which cannot be written \(ENOENT\)/)
   assert.equal(code, 3)
+})
+
+test('a directory that cannot be written names its setting, and keeps its error code', async (t) => {
+  const folder = temporaryFolder(t).path
+  writeFileSync(join(folder, 'file'), '')
+  await orbitOk(['put', '--data', 'data', 'key', 'value'], { folder })
+  for (const [command, variable, setting] of [
+    ['put key value', 'ORBIT_DATA_DIR', 'persistence.mmap.data_dir'],
+    ['serve --redis-port 0 --metrics-port 0', 'ORBIT_STORE_RESERVE_DIRECTORY', 'store.reserve_directory'],
+    ['backup now', 'ORBIT_BACKUP_TARGET', 'backup.target'],
+  ]) {
+    const { code, stderr } = await orbit(command.split(' '), {
+      folder,
+      env: { ORBIT_DATA_DIR: 'data', [variable]: 'file/below' },
+    })
+    assert.ok(stderr.includes(`correct ${setting} (disk.not_a_directory)`), stderr)
+    assert.equal(code, 4)
+  }
+  const env = { ORBIT_DATA_TIERING_WARM_DIRECTORY: 'file/below' }
+  const { stderr } = await (await startServer(['--data', 'data'], { folder, env })).stop()
+  assert.match(stderr, /data_tiering\.warm_directory names .*below, which cannot be written \(ENOTDIR\)/)
 })
 
 for (const backend of ['mmap', 'btree']) {

@@ -81,7 +81,11 @@ async function runCommand(command: Command, args: Arguments, host: Host, report:
     throw cliErrors.config_faults({ faults: faultsLine(config.faults) })
   const run = await runners[command.name]()
   const { interrupts } = host
-  const work = run({ ...host, args, config, json, progress: json ? silentNotes : host.notes })
+  const work = run({ ...host, args, config, json, progress: json ? silentNotes : host.notes }).catch(
+    async (error: unknown) => {
+      throw (await import('../config/written-paths.ts')).withSetting(error, config)
+    },
+  )
   if (command.drains === true) return work
   // If the command cannot stop gracefully, stop waiting for it on interrupt. Its acknowledged writes are already
   // stored.

@@ -2,6 +2,7 @@
 
 import { formatDuration } from '@orbitkv/base'
 import { DiskMonitor, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
+import { unwritableSettings } from '../../../config/written-paths.ts'
 import type { NodeOptions } from '../../../server/component.ts'
 import { openDataDirectory } from '../../../server/data-directory.ts'
 import { makeLogger } from '../../../server/log.ts'
@@ -56,6 +57,7 @@ async function run(
   const { logger } = options
   const disk = diskMonitor.watch(realDisk(), config.get('persistence.mmap.data_dir'))
   const server = await startServer(options, await openDataDirectory(options, disk), diskMonitor)
+  for (const error of unwritableSettings(config)) logger.log('error', 'a directory is unusable', error)
   await announce(context, server)
   logger.tell('info', 'ready', {
     url: server.listenersByWorker[0]?.redis?.url ?? '',

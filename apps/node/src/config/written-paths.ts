@@ -1,0 +1,56 @@
+/** The settings that name a place where OrbitKV writes, so that a failure there can say which setting to correct. */
+
+import { accessSync, constants, existsSync } from 'node:fs'
+import { dirname, resolve, sep } from 'node:path'
+import { type ErrorDetails, OrbitError } from '@orbitkv/base'
+import { realDisk, resolvePath } from '@orbitkv/runtime'
+import { cliErrors } from '../errors.ts'
+import type { Configuration } from './load.ts'
+import { whyUnreadable } from './operator-file.ts'
+
+/** A server first writes to these long after it has started. */
+const writtenLater = ['backup.target', 'data_tiering.warm_directory'] as const
+const written = ['persistence.mmap.data_dir', 'store.reserve_directory', ...writtenLater] as const
+const unwritableCodes = ['disk.read_only', 'disk.not_a_directory']
+
+interface Place {
+  readonly setting: string
+  readonly path: string
+}
+
+/** Adds the setting to the message of an error about its directory. The code stays, because scripts compare it. */
+export function withSetting(error: unknown, config: Configuration): unknown {
+  const { code, message, details } = Object(error) as { code: string; message: string; details?: ErrorDetails }
+  if (!unwritableCodes.includes(code) || typeof details?.path !== 'string') return error
+  const placeOf = (path: string): string => resolvePath(realDisk({ native: false }), path) + sep
+  const failed = placeOf(details.path)
+  const places = placesOf(config, written).sort((a, b) => b.path.length - a.path.length)
+  // Creating a directory may fail at one of its parents.
+  const place =
+    places.find(({ path }) => failed.startsWith(placeOf(path))) ??
+    places.find(({ path }) => !existsSync(path) && placeOf(path).startsWith(failed))
+  if (place === undefined) return error
+  const text = '{message}, or correct {setting}'
+  return new OrbitError(code, { retry: 'no', text }, { ...details, message, setting: place.setting }, error)
+}
+
+/** The errors that backups and tiering will meet. They do not keep a server from starting. */
+export function unwritableSettings(config: Configuration): Error[] {
+  return placesOf(config, writtenLater).flatMap(({ setting, path }) => {
+    let existing = path
+    while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
+    try {
+      accessSync(existing + sep, constants.W_OK)
+      return []
+    } catch (error) {
+      return [cliErrors.unwritable_setting({ setting, path, reason: whyUnreadable(error) }, error)]
+    }
+  })
+}
+
+function placesOf(config: Configuration, settings: readonly (typeof written)[number][]): Place[] {
+  return settings.flatMap((setting) => {
+    const value = String(config.effective(setting).value)
+    return value === '' || value.includes('://') ? [] : [{ setting, path: resolve(value) }]
+  })
+}
