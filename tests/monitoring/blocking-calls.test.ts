@@ -1,4 +1,7 @@
-/** Counts the system calls by which a server's event loop changes its data directory. Each would hang on a frozen disk. */
+/**
+ * Counts the calls by which a server's event loop changes its files, or waits for the thread that does. Each would hang on a
+ * frozen disk.
+ */
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
@@ -7,8 +10,10 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { KiB } from '@orbitkv/base'
 import { Redis } from 'ioredis'
+import { missingEtcd, TestCluster } from '../cluster/harness.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
+import { nodeFlags } from '../support/process.ts'
 import { eventually } from '../support/wait.ts'
 
 const skip =
@@ -22,39 +27,87 @@ const sizes = {
   ORBIT_STORE_HISTORY_REVISIONS_MAX: '1',
 }
 
-for (const [backend, directCommits] of [
-  ['mmap', 'on'],
-  ['lsm_tree', 'off'],
-]) {
-  test(`${backend} with direct commits ${directCommits}: commits and upkeep make none`, { skip }, async (t) => {
+const value = Buffer.alloc(32 * KiB, 'v')
+
+/** Records the changes of a server that is started with `options`. */
+class Trace {
+  readonly options: { readonly wrapper: string[]; readonly nodeFlags: string[] }
+  readonly #path: string
+  #startupBytes = 0
+  #startupOutput = ''
+
+  constructor(folder: string) {
+    this.#path = join(folder, 'trace')
+    this.options = {
+      wrapper: ['strace', '-D', '-f', '-y', '--seccomp-bpf', '-s', '0', '-o', this.#path, '-e', `trace=${changes}`],
+      nodeFlags: [...nodeFlags, '--stack-trace-limit=20', '--import', join(import.meta.dirname, 'note-waits.ts')],
+    }
+  }
+
+  skipStartup(output: string): void {
+    this.#startupBytes = readFileSync(this.#path).length
+    this.#startupOutput = output
+  }
+
+  calls(pattern: RegExp): string[] {
+    return readFileSync(this.#path, 'latin1')
+      .slice(this.#startupBytes)
+      .split('\n')
+      .filter((call) => /io_submit\(|\/data\/|audit\.log/.test(call))
+      .filter((call) => !/ open(at)?\((?!.*O_CREAT)|resumed>/.test(call) && pattern.test(call))
+  }
+
+  assertLoopIsFree(pid: number, output: string): void {
+    const waits = output.slice(this.#startupOutput.length).match(/the loop waits.*/g) ?? []
+    assert.deepEqual([...this.calls(new RegExp(`^${pid} `)), ...new Set(waits)], [])
+  }
+}
+
+for (const [backend, syncMode, directCommits, upkeep] of [
+  ['mmap', 'always', 'on', /O_CREAT.*\.sorted/],
+  ['mmap', 'none', 'on', /O_CREAT.*\.sorted/],
+  ['lsm_tree', 'always', 'off', /O_CREAT.*\.sst/],
+  ['btree', 'interval', 'on', /write.*data\.mdb/],
+  ['rocksdb', 'always', 'on', /O_CREAT.*\.sst/],
+] as const) {
+  test(`${backend}, sync mode ${syncMode}: commits, upkeep and the audit log make none`, { skip }, async (t) => {
     const folder = temporaryFolder(t).path
-    const tracePath = join(folder, 'trace')
-    const wrapper = ['strace', '-D', '-f', '-y', '--seccomp-bpf', '-s', '0', '-o', tracePath, '-e', `trace=${changes}`]
-    const env = { ...sizes, ORBIT_PERSISTENCE_BACKEND: backend, ORBIT_STORE_DIRECT_COMMITS: directCommits }
-    const server = await startServer(['--data', 'data'], { folder, env, wrapper })
+    const trace = new Trace(folder)
+    const env = {
+      ...sizes,
+      ORBIT_PERSISTENCE_BACKEND: backend,
+      ORBIT_PERSISTENCE_MMAP_SYNC_MODE: syncMode,
+      ORBIT_STORE_DIRECT_COMMITS: directCommits,
+      ORBIT_ACCESS_AUDIT_FILE: 'audit.log',
+    }
+    const server = await startServer(['--data', 'data'], { folder, env, ...trace.options })
     t.after(() => server.stop('SIGKILL'))
     const redis = new Redis(server.url, { retryStrategy: null }).on('error', () => undefined)
     await redis.set('first', 'v')
-    const startupBytes = readFileSync(tracePath).length
+    trace.skipStartup(server.run.output)
 
-    const value = Buffer.alloc(32 * KiB, 'v')
+    await redis.acl('SETUSER', 'ada')
     await eventually(async () => {
       for (let write = 0; write < 200; write++) await redis.set(`key-${write % 20}`, value)
-      return /unlink.*\.log"/.test(readFileSync(tracePath, 'latin1')) || undefined
+      return (
+        [/unlink.*log-00.*\.log"/, upkeep, /audit/].every((pattern) => trace.calls(pattern).length > 0) || undefined
+      )
     })
-
-    const calls = readFileSync(tracePath, 'latin1').slice(startupBytes).split('\n')
-    const changing = calls.filter(
-      (call) => /io_submit\(|\/data\//.test(call) && !/ open(at)?\((?!.*O_CREAT)|resumed>/.test(call),
-    )
-    const count = (pattern: RegExp): number => changing.filter((call) => pattern.test(call)).length
-    assert.ok(
-      count(/O_CREAT.*\.log/) >= 5 && count(/O_CREAT.*\.(sorted|sst)/) >= 1,
-      'segments were started and compacted',
-    )
-    assert.deepEqual(
-      changing.filter((call) => call.startsWith(`${server.run.child.pid} `)),
-      [],
-    )
+    assert.ok(trace.calls(/O_CREAT.*\.log/).length >= 5, 'segments were started')
+    trace.assertLoopIsFree(server.pid, server.run.output)
   })
 }
+
+test('a node that opens the store of a new shard makes none', { skip: skip || missingEtcd }, async (t) => {
+  const cluster = new TestCluster(t, { size: 1, env: sizes })
+  const trace = new Trace(cluster.directory)
+  const {
+    nodes: [node],
+  } = await cluster.start(() => ({ data: join(cluster.directory, 'data'), ...trace.options }))
+  trace.skipStartup(node.output)
+  const { code, stderr } = await cluster.command('split', '0')
+  assert.equal(code, 0, stderr)
+  await eventually(() => trace.calls(/O_CREAT.*\/lock/).length > 0)
+  await cluster.untilHealthy()
+  trace.assertLoopIsFree(node.pid, node.output)
+})

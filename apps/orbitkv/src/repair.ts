@@ -4,7 +4,7 @@ import { engineErrors, type OpenTable } from '@orbitkv/engine'
 import { type RepairOptions as LogRepairOptions, repairStore as repairLogStore } from '@orbitkv/engine-log'
 import type { RepairReport } from '@orbitkv/log'
 import { entriesOf, lockPath } from '@orbitkv/log/layout'
-import { handOver, realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
+import { handOver, lockOffLoop, realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
 import { openConfig } from './config.ts'
 import { tableOf } from './engines.ts'
 import { identifyStore, verifyStore } from './verify.ts'
@@ -39,7 +39,8 @@ async function salvage(path: string, options: RepairOptions): Promise<RepairRepo
   const [found] = entriesOf(disk, target)
   if (found !== undefined) throw engineErrors.not_a_store({ path: target, found })
   // Fail with `disk.locked` on every backend if the store is in use.
-  disk.lock(lockPath(path)).release()
+  const lock = await lockOffLoop(disk, lockPath(path))
+  lock.release()
   const openTable = options.table ?? ((await tableOf(openConfig.parse({ backend }))) as OpenTable)
   // No tiering options are passed, so this checks the list of objects in cold storage but not their contents. A repair
   // could not restore those anyway.

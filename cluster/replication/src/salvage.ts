@@ -1,6 +1,7 @@
 /** A node's part in a forced recovery: finds the best of its copies of a shard, and starts again from it (rule 10). */
 
 import { formatBytes, messageOf } from '@orbitkv/base'
+import { renameOffLoop } from '@orbitkv/runtime'
 import { compareEntries, type Entry } from './core/epochs.ts'
 import { survey } from './damaged-store.ts'
 import type { ReplicaDirectory } from './directory.ts'
@@ -44,7 +45,7 @@ export async function bestCopy(context: ReplicaContext, directory: ReplicaDirect
 export function restartFrom({ storage }: ReplicaContext, directory: ReplicaDirectory, path: string): Promise<void> {
   return directory.restartFrom(async (target) => {
     const report = await storage.salvage?.(path, { target, dryRun: false })
-    if (!report?.isWritten) storage.disk.rename(path, target)
+    if (!report?.isWritten) await renameOffLoop(storage.disk, path, target)
   })
 }
 

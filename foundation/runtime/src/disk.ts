@@ -35,6 +35,8 @@ export interface Disk {
   list(directory: string): string[]
   /** Creates a directory and its parents. An existing directory is not an error. */
   makeDirectory(path: string): void
+  /** Creates a directory whose parent exists, off the event loop. Only a disk that queues writes provides it. */
+  makeDirectoryAsync?(path: string): Promise<void>
   remove(path: string): void
   /** Like `remove`, but off the event loop, because freeing the blocks of a large file is slow. */
   discard(path: string): Promise<void>
@@ -95,6 +97,11 @@ export interface DiskFile {
    * Where supported this is cheaper than writing zeros, but a later sync costs more than on blocks already written.
    */
   allocate(offset: number, length: number): void
+  /**
+   * On a disk that queues writes, resolves once the operating system has the earlier changes. It resolves to false if one
+   * may have failed, which a sync reports.
+   */
+  written?(): Promise<boolean>
   /** Makes every earlier write durable. After a failure the caller must treat unsynced bytes as lost. */
   sync(): Promise<void>
   /**

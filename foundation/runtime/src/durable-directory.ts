@@ -4,6 +4,7 @@ import { dirname } from 'node:path'
 import { hasCode } from '@orbitkv/base'
 import type { Disk } from './disk.ts'
 import { isErrno } from './disk-failure.ts'
+import { makeDirectoryOffLoop } from './off-loop.ts'
 
 /**
  * Creates a directory and any missing parents. It is durable once this resolves, even if an earlier call created it and
@@ -14,7 +15,7 @@ export async function makeDurableDirectory(disk: Disk, path: string): Promise<vo
   if (!disk.exists(path)) {
     // Levels are created one at a time, so only the deepest that exists can be unsynced.
     if (parent !== path) await makeDurableDirectory(disk, parent)
-    disk.makeDirectory(path)
+    await makeDirectoryOffLoop(disk, path)
     return disk.syncDirectory(parent)
   }
   try {

@@ -36,6 +36,7 @@ export {
 } from './memory-info.ts'
 export { MemoryShare, memoryBytesPerStore, shareOfBudget } from './memory-share.ts'
 export type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
+export { lockOffLoop, makeDirectoryOffLoop, removeOffLoop, renameOffLoop } from './off-loop.ts'
 export { openFilesLeft } from './open-files.ts'
 export { isRealDisk, OwnedDirectory, resolvePath } from './owned-directory.ts'
 export { handOver } from './ownership.ts'

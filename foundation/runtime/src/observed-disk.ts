@@ -89,6 +89,10 @@ class ObservedFile implements DiskFile {
     }
   }
 
+  written(): Promise<boolean> {
+    return this.#file.written?.() ?? Promise.resolve(true)
+  }
+
   sync(): Promise<void> {
     return observeSync(this.#observer, () => this.#file.sync())
   }

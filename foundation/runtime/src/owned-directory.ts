@@ -119,6 +119,7 @@ export class OwnedDirectory {
         await syncing.finally(() => this.#directorySyncs.delete(syncing))
       },
       makeDirectory: changing(disk.makeDirectory),
+      ...(disk.makeDirectoryAsync !== undefined && { makeDirectoryAsync: changing(disk.makeDirectoryAsync) }),
       remove: changing(disk.remove),
       rename: changing(disk.rename),
       discard: async (path) => changing(disk.discard)(path),

@@ -16,7 +16,7 @@ import type { DiskFile, Mapping, OpenMode } from './disk.ts'
 import { diskFailure } from './disk-failure.ts'
 import { comfortBytes } from './memory-info.ts'
 import { NativeDisk, NativeFile } from './native-disk.ts'
-import { ownerToInherit } from './ownership.ts'
+import { inheritOwner, ownerToInherit } from './ownership.ts'
 import { openDescriptor } from './real-folders.ts'
 
 /** Once the queue holds this much, or an eighth of the memory, the next write waits for it. */
@@ -116,6 +116,14 @@ export class QueuedDisk extends NativeDisk {
     if (!this.exists(path) || !fs.statSync(path).isDirectory()) super.makeDirectory(path)
   }
 
+  async makeDirectoryAsync(path: string): Promise<void> {
+    // After a failure, the ordinary call accepts a directory that exists, or says what is wrong.
+    await fs.promises.mkdir(path).then(
+      () => inheritOwner(path),
+      () => this.makeDirectory(path),
+    )
+  }
+
   override remove(path: string): void {
     waitFor(lastJob)
     super.remove(path)
@@ -154,6 +162,7 @@ class QueuedFile extends NativeFile {
   #exists: boolean
   /** The first failure since the last sync. */
   #failure: Error | undefined
+  #didSyncFail = false
 
   constructor(native: NativeBinding, path: string, fd: number, exists: boolean) {
     super(native, path, 'write', fd)
@@ -184,6 +193,15 @@ class QueuedFile extends NativeFile {
   protected override mapFrom(fd: number, offset: number, length: number): Mapping {
     this.#mappedEnd = Math.max(this.#mappedEnd, offset + length)
     return super.mapFrom(fd, offset, length)
+  }
+
+  written(): Promise<boolean> {
+    // The descriptor must stay this file's until its error is taken.
+    return this.whilePending('write', async () => {
+      await after(this.#jobs.last)
+      this.#failure = this.#firstFailure()
+      return this.#failure === undefined && !this.#didSyncFail
+    })
   }
 
   protected override async syncData(fd: number): Promise<void> {
@@ -280,6 +298,7 @@ class QueuedFile extends NativeFile {
   #throwFailure(): void {
     const failure = this.#firstFailure()
     this.#failure = undefined
+    this.#didSyncFail = failure !== undefined
     if (failure !== undefined) throw failure
   }
 

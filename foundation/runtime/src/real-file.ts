@@ -201,6 +201,7 @@ export abstract class RealFile implements DiskFile {
 
   /** Keeps the descriptor open until `run` has settled. */
   protected async whilePending<Result>(operation: string, run: () => Promise<Result>): Promise<Result> {
+    if (!this.#open) throw diskErrors.closed({ path: this.path })
     this.#pending++
     try {
       return await run()

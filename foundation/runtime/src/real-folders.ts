@@ -163,7 +163,8 @@ export function openDescriptor(path: string, mode: OpenMode): number {
 
 /** Opens a lock file, creating it if needed and leaving its contents unchanged. */
 export function openOrCreateDescriptor(path: string): number {
-  const flags = fs.constants.O_RDWR | fs.constants.O_CREAT
+  // With O_CREAT, even a file that exists may wait for a frozen file system.
+  const flags = fs.constants.O_RDWR | (fs.existsSync(path) ? 0 : fs.constants.O_CREAT)
   const fd = attempt('opening', path, () => fs.openSync(path, flags, fileMode))
   inheritOwner(path)
   return fd

@@ -13,7 +13,7 @@ import { defaultLayout, type Layout, legacyLayout, pageBytes, u16, u32, u64 } fr
 const metaBytes = 2 * pageBytes
 /** Offsets from the end of the page's header. */
 const metaField = { magic: 0, freeTree: 24, tree: 72, lastPage: 120, transaction: 128, end: 136 } as const
-const treeField = { depth: 6, root: 40 } as const
+const treeField = { depth: 6, pageCounts: [8, 16, 24], root: 40 } as const
 const metaMagic = 0xbeefc0de
 /** The offset of the checksum, which follows the meta pages and the size of the data file. */
 const checksumOffset = metaBytes + 8
@@ -28,6 +28,8 @@ export const dataName = 'data.mdb'
 export interface Tree {
   readonly root: number
   readonly depth: number
+  /** Its branch, leaf and overflow pages. */
+  readonly pages: number
 }
 
 /** One committed state of the file. */
@@ -51,6 +53,7 @@ function metaIn(layout: Layout, bytes: Uint8Array): Meta | undefined {
   const treeAt = (at: number): Tree => ({
     root: u64(bytes, at + treeField.root),
     depth: u16(bytes, at + treeField.depth),
+    pages: treeField.pageCounts.reduce((sum, field) => sum + u64(bytes, at + field), 0),
   })
   const [start] = [layout.headerBytes, pageBytes + layout.headerBytes]
     .filter((at) => u32(bytes, at + metaField.magic) === metaMagic)

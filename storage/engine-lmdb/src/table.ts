@@ -14,7 +14,7 @@ import {
   type OpenTable,
   type Pace,
   readEach,
-  type Table,
+  retryCold,
   type TableBatch,
   type TableCheckpoint,
   type TableContext,
@@ -24,7 +24,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { loadLibrary, tableError, withLongKeys } from '@orbitkv/engine-table'
-import { assertPeerVersion, type DiskFile, mappingsSeeWrites } from '@orbitkv/runtime'
+import { assertPeerVersion, type DiskFile, mappingsSeeWrites, removeOffLoop, renameOffLoop } from '@orbitkv/runtime'
 import type { RootDatabase, Transaction } from 'lmdb'
 import { defaultLayout, type Layout, legacyLayout, pageBytes } from './pages.ts'
 import { flushedMeta, openReadOnly, requireLayout } from './read-only-table.ts'
@@ -44,20 +44,25 @@ import {
 } from './root-file.ts'
 import { checksumBytes } from './tree-cursor.ts'
 import { TreeReader, verifyTree } from './tree-reader.ts'
+import { type OffLoopTable, writingBehind } from './write-behind.ts'
 
 type Binding = typeof import('lmdb')
-type TreeStats = Record<'treeDepth' | 'treeBranchPageCount' | 'treeLeafPageCount' | 'overflowPages', number>
 
 /** Each unflushed operation can keep a page from being reused, so flushes bound the growth of the file. */
 const unflushedOperations = { flush: 2048, wait: 8192, max: 32_768 }
 const checkpointPrefix = 'checkpoint-'
-const emptyMeta = { transaction: 0, lastPage: 1, tree: { root: 0, depth: 0 }, freeTree: { root: 0, depth: 0 } }
+/** With less free space, commits run on the event loop, where a full disk refuses a batch before it is accepted. */
+const ampleFreeBytes = unflushedOperations.max * pageBytes
+const emptyTree = { root: 0, depth: 0, pages: 0 }
+const emptyMeta = { transaction: 0, lastPage: 1, tree: emptyTree, freeTree: emptyTree }
 
 export function lmdbTable(): OpenTable {
   return async (context) => {
     const binding = await loadLmdb()
     try {
-      return withLongKeys(await (context.readOnly ? openReadOnly(context) : LmdbTable.open(binding, context)))
+      if (context.readOnly) return withLongKeys(await openReadOnly(context))
+      const table = await LmdbTable.open(binding, context)
+      return withLongKeys(context.disk.queuesWrites === true ? writingBehind(table) : table)
     } catch (error) {
       throw tableError('btree', context.directory, error)
     }
@@ -82,7 +87,7 @@ interface Files {
   readonly reader: TreeReader
 }
 
-class LmdbTable implements Table {
+class LmdbTable implements OffLoopTable {
   readonly #context: TableContext
   readonly #db: RootDatabase<Uint8Array, Uint8Array>
   readonly #data: DiskFile
@@ -97,6 +102,10 @@ class LmdbTable implements Table {
   #flushed: Transaction
   readonly #held = new Set<Transaction>()
   #flushing: Promise<void> | undefined
+  /** The last commit that has ended. */
+  #meta: Meta
+  /** A commit on LMDB's thread, during which the file's meta pages may change. Never rejects. */
+  #committing: Promise<boolean> | undefined
   /** Set by a failed sync, after which the contents of the disk are unknown. */
   #failure: Error | undefined
   #operations = 0
@@ -109,7 +118,8 @@ class LmdbTable implements Table {
     const [rootPath, stagedPath, dataPath] = [rootName, stagedRootName, dataName].map((name) => `${directory}/${name}`)
     const isNew = !isCreated(disk, directory)
     for (const name of disk.list(directory)) {
-      if (isNew ? name !== stagedRootName : name.startsWith(checkpointPrefix)) disk.remove(`${directory}/${name}`)
+      if (isNew ? name !== stagedRootName : name.startsWith(checkpointPrefix))
+        await removeOffLoop(disk, `${directory}/${name}`)
     }
     const root = isNew
       ? disk.open(stagedPath, disk.exists(stagedPath) ? 'write' : 'create')
@@ -120,6 +130,7 @@ class LmdbTable implements Table {
     try {
       if (isNew) await disk.syncDirectory(directory)
       data = isNew ? disk.open(dataPath, 'create') : openExisting(disk, dataPath, 'write')
+      await data.written?.()
       const layout = layoutOf(binding)
       const meta = isNew ? { ...emptyMeta, layout } : flushedMeta(context, data)
       if (meta.layout !== layout) {
@@ -134,13 +145,15 @@ class LmdbTable implements Table {
       const gate = isMapped ? new MissGate(disk, isLarge) : undefined
       const reader: TreeReader = new TreeReader(data, meta, { isMapped, gate })
       if (!isNew) restoreRoot(readRoot(disk, directory), data)
+      // LMDB reads the file by itself, and would miss a queued rollback.
+      if (disk.queuesWrites === true) await data.sync()
       dataForBlockingSyncs = disk.open(dataPath, 'write')
       table = new LmdbTable(binding, context, { data, dataForBlockingSyncs, root, reader })
       reader.moveTo(table.#meta)
       // This also updates a second copy of the root that a crash left stale.
       await table.#saveRoot()
       if (isNew) {
-        disk.rename(stagedPath, rootPath)
+        await renameOffLoop(disk, stagedPath, rootPath)
         await disk.syncDirectory(directory)
       }
       return table
@@ -162,13 +175,16 @@ class LmdbTable implements Table {
       noSubdir: false,
       noSync: true,
       overlappingSync: false,
-      // LMDB reads only single pages, for its writes. The package's types omit this option.
-      ...{ noReadAhead: true },
+      eventTurnBatching: false,
+      // LMDB reads only single pages, for its writes. A commit starts once its batch is complete. The package's types
+      // omit these options.
+      ...{ noReadAhead: true, batchStartThreshold: Number.POSITIVE_INFINITY },
       pageSize: pageBytes,
       encoding: 'binary',
       keyEncoding: 'binary',
     })
     this.#flushed = this.#db.useReadTransaction()
+    this.#meta = this.#readMeta()
   }
 
   get mayMiss(): boolean {
@@ -186,20 +202,63 @@ class LmdbTable implements Table {
   write(batch: TableBatch): void {
     if (this.#failure !== undefined) throw this.#failure
     if (this.#unflushed >= unflushedOperations.max) this.#saveRootNow()
-    // Check the path first: LMDB would follow a damaged page and copy it, and would wait for one that is on the disk.
-    const { bytes, spans } = batch
-    readEach(batch.count, (i) => this.#reader.checkPath(bytes, spans[3 * i]!, spans[3 * i + 1]!))
+    this.#checkPaths(batch)
     try {
       this.#db.transactionSync(() => {
         for (let i = 0; i < batch.count; i++) {
           const value = batch.value(i)
           if (value === undefined) this.#db.removeSync(batch.key(i))
-          else this.#put(batch.key(i), value)
+          else this.#db.putSync(batch.key(i), this.#withChecksum(batch.key(i), value))
         }
       })
     } catch (error) {
       throw this.#error(error)
     }
+    this.#onCommitted(batch)
+  }
+
+  get mayWriteOffLoop(): boolean {
+    return this.#failure === undefined && this.#context.disk.freeBytes(this.#context.directory) >= ampleFreeBytes
+  }
+
+  async writeOffLoop(batch: TableBatch): Promise<boolean> {
+    try {
+      await this.ready()
+      await retryCold(() => this.#checkPaths(batch))
+    } catch {
+      return false
+    }
+    this.#committing = this.#commitOffLoop(batch).finally(() => {
+      this.#committing = undefined
+    })
+    return this.#committing
+  }
+
+  async #commitOffLoop(batch: TableBatch): Promise<boolean> {
+    const { transaction } = this.#meta
+    try {
+      await this.#db.batch(() => {
+        for (let i = 0; i < batch.count; i++) {
+          const value = batch.value(i)
+          if (value === undefined) void this.#db.remove(batch.key(i))
+          else void this.#db.put(batch.key(i), Buffer.from(this.#withChecksum(batch.key(i), value)))
+        }
+      })
+      this.#onCommitted(batch)
+    } catch (error) {
+      // The binding rejects a second promise with the cause.
+      void (error as { commitError?: Promise<never> }).commitError?.catch(() => {})
+    }
+    return this.#meta.transaction > transaction
+  }
+
+  /** LMDB would follow a damaged page and copy it, and would wait for one that is on the disk. */
+  #checkPaths({ bytes, spans, count }: TableBatch): void {
+    readEach(count, (i) => this.#reader.checkPath(bytes, spans[3 * i]!, spans[3 * i + 1]!))
+  }
+
+  #onCommitted(batch: TableBatch): void {
+    this.#meta = this.#readMeta()
     this.#reader.moveTo(this.#meta)
     this.#operations += batch.count + Math.floor(batch.usedBytes / pageBytes)
     // A failure is recorded, and the next write reports it.
@@ -227,6 +286,8 @@ class LmdbTable implements Table {
     const path = `${directory}/${checkpointPrefix}${++this.#checkpoints}`
     const file = disk.open(path, 'create')
     try {
+      await file.written?.()
+      while (this.#committing !== undefined) await this.#committing
       file.write(captureRoot(this.#data), 0, rootBytes, 0)
     } finally {
       file.close()
@@ -243,8 +304,10 @@ class LmdbTable implements Table {
     const release = async (): Promise<void> => {
       if (!this.#held.delete(reader)) return
       reader.done()
-      disk.remove(path)
+      await removeOffLoop(disk, path)
     }
+    // The file's reader may not know of a queued write.
+    await file.closed
     return { files, release, verify: async (_names, pace) => (await this.#verifyTree(() => meta, pace)).faults }
   }
 
@@ -253,7 +316,7 @@ class LmdbTable implements Table {
     // Check the files that the next open needs. Open descriptors would not reveal that they are gone.
     openExisting(disk, this.#data.path, 'read').close()
     assertHolds(this.#data, readRoot(disk, directory))
-    return this.#verifyTree(() => this.#meta, pace)
+    return this.#verifyTree(() => (this.#committing === undefined ? this.#readMeta() : this.#meta), pace)
   }
 
   #verifyTree(meta: () => Meta, pace: Pace): Promise<VerifyReport> {
@@ -267,16 +330,16 @@ class LmdbTable implements Table {
   }
 
   stats(): TableStats {
-    const { treeDepth, treeBranchPageCount, treeLeafPageCount, overflowPages } = this.#db.getStats() as TreeStats
+    const { depth, pages } = this.#meta.tree
     const diskBytes = this.#data.size()
-    const treeBytes = (treeBranchPageCount + treeLeafPageCount + overflowPages) * pageBytes
+    const treeBytes = pages * pageBytes
     // Changed pages are copied, first into the free pages of the file.
     const copiedBytes = Math.min(treeBytes, unflushedOperations.max * pageBytes)
     return {
       diskBytes,
       headroomBytes: Math.max(0, treeBytes + copiedBytes - diskBytes),
       memoryBytes: this.#scratch.length,
-      details: { btreeDepth: treeDepth },
+      details: { btreeDepth: depth },
     }
   }
 
@@ -289,8 +352,7 @@ class LmdbTable implements Table {
     for (const file of [this.#data, this.#dataForBlockingSyncs, this.#root]) file.close()
   }
 
-  /** The last commit. */
-  get #meta(): Meta {
+  #readMeta(): Meta {
     return requireLayout(readMeta(this.#data), this.#context.directory)
   }
 
@@ -300,6 +362,7 @@ class LmdbTable implements Table {
 
   /** Makes the current tree the one that recovery returns to. */
   async #saveRoot(): Promise<void> {
+    while (this.#committing !== undefined) await this.#committing
     if (this.#failure !== undefined) throw this.#failure
     const root = captureRoot(this.#data)
     const operations = this.#operations
@@ -341,12 +404,13 @@ class LmdbTable implements Table {
     this.#flushedOperations = this.#operations
   }
 
-  #put(key: Uint8Array, value: Uint8Array): void {
+  /** The result is valid until the next call. */
+  #withChecksum(key: Uint8Array, value: Uint8Array): Buffer {
     const storedBytes = value.length + checksumBytes
     if (this.#scratch.length < storedBytes) this.#scratch = Buffer.alloc(storedBytes)
     this.#scratch.set(value)
     this.#scratch.writeUInt32LE(crc32c(crc32c(0, key, 0, key.length), value, 0, value.length), value.length)
-    this.#db.putSync(key, this.#scratch.subarray(0, storedBytes))
+    return this.#scratch.subarray(0, storedBytes)
   }
 
   #fail(error: unknown): Error {

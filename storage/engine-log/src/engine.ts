@@ -180,6 +180,11 @@ export class LogEngine extends LogState implements Engine {
     return this.#batches.write()
   }
 
+  writeOffLoop(): Promise<number> | undefined {
+    this.assertWritable()
+    return this.#batches.writeOffLoop()
+  }
+
   async sync(): Promise<number> {
     this.assertWritable()
     return this.#batches.sync()

@@ -16,7 +16,7 @@ import {
   syncStoreDirectories,
   WatermarkPublisher,
 } from '@orbitkv/log'
-import { realClock, realRandomUint32 } from '@orbitkv/runtime'
+import { lockOffLoop, makeDirectoryOffLoop, realClock, realRandomUint32, removeOffLoop } from '@orbitkv/runtime'
 import { keepCheckpoint } from './checkpoint/read-checkpoint.ts'
 import { type LogConfig, logConfig } from './config.ts'
 import { configureBuffers, segmentIndexOf } from './memory/memory.ts'
@@ -43,15 +43,15 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     return openReader(path, { ...options, clock, config, randomUint32 })
   }
   await prepareFolder(disk, path, options.createIfMissing ?? true)
-  const lock = disk.lock(lockPath(path))
+  const lock = await lockOffLoop(disk, lockPath(path))
   let log: Log | undefined
   try {
     const { storeId } = await openManifest(disk, path, { randomUint32, now: clock.now() })
     const directory = logDirectoryOf(path)
-    disk.makeDirectory(directory)
+    await makeDirectoryOffLoop(disk, directory)
     log = new Log({ disk, clock, directory, config, storeId, randomUint32, isReplica: options.replica })
     // Tell readers in other processes how far they may read the log. An in-memory store has no such readers.
-    if (disk.kind !== 'memory') log.publisher = new WatermarkPublisher({ disk, clock, path, log })
+    if (disk.kind !== 'memory') log.publisher = await WatermarkPublisher.open({ disk, clock, path, log })
     const { replica = false, progress, memory } = options
     const committedPosition = readCommitMark(disk, directory)
     // A replica's directory opens read-only outside its cluster: a local write would take a log position that the
@@ -66,10 +66,8 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const shard = shardDirectoryOf(path)
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
-      // Otherwise the first checkpoint would create it, and block a server's event loop.
-      if (disk.queuesWrites === true) disk.makeDirectory(shard)
       await syncStoreDirectories(disk, path)
-      for (const orphan of [...leftovers, ...orphans]) disk.remove(orphan)
+      for (const orphan of [...leftovers, ...orphans]) await removeOffLoop(disk, orphan)
       await keepCheckpoint(disk, shard, checkpointFile)
       await log.start(cut, unsynced, segmentIndexOf(index, memory))
       await log.finish()

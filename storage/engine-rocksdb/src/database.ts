@@ -5,7 +5,7 @@ import { hasCode, messageOf } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import { engineErrors, type TableContext, type TableRange } from '@orbitkv/engine'
 import { loadLibrary, tableError } from '@orbitkv/engine-table'
-import { assertPeerVersion, type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
+import { assertPeerVersion, type Disk, type DiskFile, readOrZeros, removeOffLoop } from '@orbitkv/runtime'
 import type { Entries } from './cursor.ts'
 import { findRecyclableRecord } from './manifest.ts'
 
@@ -60,8 +60,8 @@ export function assertManifestReadable({ disk, directory }: DatabaseFiles): void
 }
 
 /** Only the binding can remove a directory. */
-export function removeDatabase(binding: Binding, { disk, directory }: DatabaseFiles): void {
-  for (const name of disk.list(directory)) disk.remove(`${directory}/${name}`)
+export async function removeDatabase(binding: Binding, { disk, directory }: DatabaseFiles): Promise<void> {
+  for (const name of disk.list(directory)) await removeOffLoop(disk, `${directory}/${name}`)
   binding.RocksDatabase.open(directory).destroy()
 }
 

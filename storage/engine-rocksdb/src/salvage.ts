@@ -33,12 +33,12 @@ export async function openForSalvage(binding: Binding, context: TableContext, on
     const entriesOf = (range: TableRange): Entries => iterate(db, range, (error) => rocksdbError(directory, error))
     const close = async (): Promise<void> => {
       db.close()
-      removeDatabase(binding, scratch)
+      await removeDatabase(binding, scratch)
     }
     const reads = readsOf((range) => pastDamage(entriesOf, range, (loss) => onLoss({ ...loss, ...inSource(loss) })))
     return readOnlyTable({ ...reads, close })
   } catch (error) {
-    removeDatabase(binding, scratch)
+    await removeDatabase(binding, scratch)
     throw error
   }
 }

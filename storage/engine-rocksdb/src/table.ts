@@ -19,6 +19,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { withLongKeys } from '@orbitkv/engine-table'
+import { removeOffLoop } from '@orbitkv/runtime'
 import { type RocksdbConfig, rocksdbConfig } from './config.ts'
 import { type Entries, SkippingCursor } from './cursor.ts'
 import {
@@ -56,9 +57,9 @@ export function rocksdbTable(settings: Partial<RocksdbConfig> = {}): OpenTable {
     const binding = await loadRocksdb()
     try {
       if (context.onLoss !== undefined) return withLongKeys(await openForSalvage(binding, context, context.onLoss))
-      return withLongKeys(
-        context.readOnly ? openReadOnly(binding, context) : new RocksdbTable(binding, context, config),
-      )
+      if (context.readOnly) return withLongKeys(openReadOnly(binding, context))
+      await removeLeftovers(binding, context)
+      return withLongKeys(new RocksdbTable(binding, context, config))
     } catch (error) {
       if (/previous (close|destroy cleanup) failed/.test(messageOf(error))) {
         const reason =
@@ -67,6 +68,20 @@ export function rocksdbTable(settings: Partial<RocksdbConfig> = {}): OpenTable {
       }
       throw rocksdbError(context.directory, error)
     }
+  }
+}
+
+/** Removes what a killed process has left. */
+async function removeLeftovers(binding: Binding, context: TableContext): Promise<void> {
+  const { disk, directory } = context
+  const names = disk.list(directory)
+  if (!hasDatabase(context)) {
+    for (const name of names)
+      if (/^(CURRENT|MANIFEST-\d+|\d+\.log)$/.test(name)) await removeOffLoop(disk, `${directory}/${name}`)
+  }
+  assertManifestReadable(context)
+  for (const name of names) {
+    if (name.startsWith(checkpointPrefix)) await removeDatabase(binding, { disk, directory: `${directory}/${name}` })
   }
 }
 
@@ -85,15 +100,6 @@ class RocksdbTable implements Table {
     this.#binding = binding
     this.#context = context
     this.#config = config
-    const { disk, directory } = context
-    const names = disk.list(directory)
-    if (!hasDatabase(context)) {
-      for (const name of names) if (/^(CURRENT|MANIFEST-\d+|\d+\.log)$/.test(name)) disk.remove(`${directory}/${name}`)
-    }
-    assertManifestReadable(context)
-    for (const name of names) {
-      if (name.startsWith(checkpointPrefix)) removeDatabase(binding, { disk, directory: `${directory}/${name}` })
-    }
     binding.RocksDatabase.config({ blockCacheSize: config.rocksdbBlockCacheBytes })
     const options = {
       compression: config.rocksdbCompression,
@@ -107,7 +113,7 @@ class RocksdbTable implements Table {
       enableStats: config.rocksdbStatistics,
       noBlockCache: config.rocksdbBlockCacheBytes === 0,
     }
-    this.#db = openDatabase(binding, directory, options)
+    this.#db = openDatabase(binding, context.directory, options)
     this.#loader = new Loader(context, options, () => this.#diskBytes)
   }
 
@@ -179,7 +185,8 @@ class RocksdbTable implements Table {
     return {
       files,
       verify: async (_names, pace) => (await verifyFiles(this.#binding, { disk, directory: path }, pace)).faults,
-      release: async () => this.#attempt(() => removeDatabase(this.#binding, { disk, directory: path })),
+      release: () =>
+        removeDatabase(this.#binding, { disk, directory: path }).catch((error) => Promise.reject(this.#error(error))),
     }
   }
 

@@ -232,9 +232,16 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     return this.#batches.write()
   }
 
+  writeOffLoop(): Promise<number> | undefined {
+    this.assertWritable()
+    return this.#batches.writeOffLoop()
+  }
+
   async sync(): Promise<number> {
     this.assertWritable()
     const position = await this.#batches.sync()
+    // A drain may have waited for the log.
+    if (this.#log.queuesWrites) this.#drainIfReady()
     const { backlog } = this
     if (backlog !== undefined) await backlog
     return position
@@ -255,11 +262,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
       this.#updateCommitMark()
     }
     if (this.#applier.range !== undefined) this.#maintenance.flushSoon()
-    if (this.#refusal !== undefined || !this.#isOverlayAt(drainAt)) return
-    if (!this.#isOverlayAt(this.#overlayMax)) {
-      if (this.#loading === undefined && this.#isTableReady) this.#startDrain()
-      return
-    }
+    if (!this.#isOverlayAt(this.#overlayMax)) this.#drainIfReady()
     for (
       let step = 0;
       step < stepsPerWrite && this.#isOverlayAt(this.#overlayMax) && this.#refusal === undefined;
@@ -306,7 +309,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     if (this.closed || this.#readOnly !== undefined) return true
     const first = this.overlay.queue[0]
     const isDue = first !== undefined && first.revision <= this.oldestRevision
-    if (isDue && this.#drain() === false && this.#applier.range === undefined) return false
+    if (isDue && !this.#batches.isDiskBehind && this.#drain() === false && this.#applier.range === undefined)
+      return false
     return this.#writeTable(() => this.#applier.retire()) ?? true
   }
 
@@ -334,9 +338,15 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     return isLarge && !this.closed ? (this.stored.table.ready?.() ?? this.#loading) : undefined
   }
 
+  #drainIfReady(): void {
+    if (this.#refusal !== undefined || this.#loading !== undefined || this.closed) return
+    if (this.#isOverlayAt(drainAt) && this.#isTableReady) this.#startDrain()
+  }
+
   /** Drains one step without waiting for the disk. After a miss, the step and those that remain run in the background. */
   #startDrain(): void {
-    const isDone = retryCold(() => (this.#isWritable && !this.closed ? this.#drain() : undefined))
+    const mayDrain = (): boolean => this.#isWritable && !this.closed && !this.#batches.isDiskBehind
+    const isDone = retryCold(() => (mayDrain() ? this.#drain() : undefined))
     if (isDone instanceof Promise) this.#loading = isDone.then((isDone) => this.#continueDrain(isDone))
     else this.#continueDrain(isDone)
   }

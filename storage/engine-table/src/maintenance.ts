@@ -359,8 +359,8 @@ export class Maintenance {
     const { applier, batches } = this.#parts
     const { stored } = this.#options
     for (;;) {
-      if (applier.needsSync) await batches.sync()
       await stored.table.ready?.()
+      if (applier.needsSync || batches.isDiskBehind) await batches.sync()
       const isDone = retryCold(() => {
         batches.writePublished()
         return applier.drain()

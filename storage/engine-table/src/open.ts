@@ -29,7 +29,16 @@ import {
   tableDirectoryOf,
   walkBatches,
 } from '@orbitkv/log'
-import { type Disk, type DiskLock, handOver, realClock, realRandomUint32 } from '@orbitkv/runtime'
+import {
+  type Disk,
+  type DiskLock,
+  handOver,
+  lockOffLoop,
+  makeDirectoryOffLoop,
+  realClock,
+  realRandomUint32,
+  removeOffLoop,
+} from '@orbitkv/runtime'
 import { TableEngine, type TableEngineOptions } from './engine.ts'
 import { readOnlyTable } from './read-only.ts'
 import { SegmentSummaries } from './segments.ts'
@@ -63,7 +72,7 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
   const isReader = options.readOnly === true || inspect
   const config = tableLogSettings({ ...options.config, ...(isReader && { scrubBytesPerSecond: 0 }) })
   await prepareFolder(disk, path, !isReader && (options.createIfMissing ?? true))
-  const { lock, isWritable } = takeLock(disk, path, { backend, isReader })
+  const { lock, isWritable } = await takeLock(disk, path, { backend, isReader })
   const mayWrite = isWritable && !inspect
   let table: Table | undefined
   let log: Log | undefined
@@ -78,7 +87,7 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     if (mayWrite) {
       await table?.close()
       table = undefined
-      for (const name of dataDirectoryNames) disk.makeDirectory(`${path}/${name}`)
+      for (const name of dataDirectoryNames) await makeDirectoryOffLoop(disk, `${path}/${name}`)
       await syncStoreDirectories(disk, path)
     }
     table ??= await new ReserveFile(disk, logDirectoryOf(path), config.reserveBytes, config.reserveDirectory).spendOn(
@@ -137,14 +146,14 @@ function assertReaches({ meta }: StoredVersions, directory: string, position: nu
   throw engineErrors.corrupt({ file: directory, offset: 0, problem })
 }
 
-function takeLock(
+async function takeLock(
   disk: Disk,
   path: string,
   { backend, isReader }: { backend: string; isReader: boolean },
-): { lock: DiskLock; isWritable: boolean } {
+): Promise<{ lock: DiskLock; isWritable: boolean }> {
   try {
     try {
-      return { lock: disk.lock(lockPath(path)), isWritable: true }
+      return { lock: await lockOffLoop(disk, lockPath(path)), isWritable: true }
     } catch (error) {
       // A snapshot may be mounted read-only, or belong to another user.
       if (!isReader || !hasCode(error, 'disk.read_only')) throw error
@@ -206,7 +215,8 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   if (faults.length === 0 && mayWrite) {
     if (engine.appendedPosition < meta.position) return restartLog(options)
     const stale = disk.list(log.directory).filter((name) => (segmentNumberOf(name) ?? logStart) < logStart)
-    for (const orphan of [...stale.map((name) => `${log.directory}/${name}`), ...orphans]) disk.remove(orphan)
+    for (const orphan of [...stale.map((name) => `${log.directory}/${name}`), ...orphans])
+      await removeOffLoop(disk, orphan)
     await log.start(cut, unsynced)
     await log.finish()
   } else if (engine.appendedPosition < meta.position) engine.recoverBase(meta)

@@ -1,10 +1,7 @@
-/**
- * A table for a reader that may not write to the store's directory. It reads the files, and keeps in memory the batches
- * that recovery replays from the log. Those are the batches since the table's last flush, so their size is bounded.
- */
+/** Changes that a table's files lack, kept in memory and merged into its reads. */
 
 import { compareKeys, ownBytes } from '@orbitkv/bytes'
-import type { Table, TableCursor, TableRange } from '@orbitkv/engine'
+import { type Table, TableBatch, type TableCursor, type TableRange } from '@orbitkv/engine'
 import { readOnlyTable } from './read-only.ts'
 
 interface Written {
@@ -15,45 +12,83 @@ interface Written {
 
 const idOf = (key: Uint8Array): string => Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')
 
+/**
+ * A table for a reader that may not write to the store's directory. It keeps the batches that recovery replays from the log.
+ * Those are the batches since the table's last flush, so their size is bounded.
+ */
 export function unwrittenTable(files: Table): Table {
-  const written = new Map<string, Written>()
-  /** In the order of the keys, except for those added since the last cursor. */
-  const keys: Uint8Array[] = []
-  let isSorted = true
+  const changes = new UnwrittenChanges(files)
   const reads = {
-    get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
-      const found = written.size === 0 ? undefined : written.get(idOf(key.subarray(start, end)))
-      return found === undefined ? files.get(key, start, end) : found.value
-    },
-    cursor(range: TableRange): TableCursor {
-      if (!isSorted) keys.sort(compareKeys)
-      isSorted = true
-      return mergedCursor(files.cursor(range), entriesIn(range), range.reverse)
-    },
+    get: changes.get.bind(changes),
+    cursor: changes.cursor.bind(changes),
     ...(files.verify !== undefined && { verify: files.verify.bind(files) }),
     close: (): Promise<void> => files.close(),
   }
+  return { ...readOnlyTable(reads, files.stats().diskBytes), write: (batch) => changes.add(batch), async flush() {} }
+}
 
-  function* entriesIn({ start, end, reverse }: TableRange): Generator<Written, undefined> {
-    const first = countBelow(keys, start)
-    const count = countBelow(keys, end) - first
-    for (let i = 0; i < count; i++) yield written.get(idOf(keys[first + (reverse ? count - 1 - i : i)])) as Written
+export class UnwrittenChanges {
+  readonly #files: Table
+  readonly #written = new Map<string, Written>()
+  /** In the order of the keys, except for those added since the last cursor. */
+  #keys: Uint8Array[] = []
+  #isSorted = true
+
+  constructor(files: Table) {
+    this.#files = files
   }
 
-  return {
-    ...readOnlyTable(reads, files.stats().diskBytes),
-    write(batch) {
-      for (let index = 0; index < batch.count; index++) {
-        const key = ownBytes(batch.key(index))
-        const value = batch.value(index)
-        if (!written.has(idOf(key))) {
-          keys.push(key)
-          isSorted = false
-        }
-        written.set(idOf(key), { key, value: value && ownBytes(value) })
+  get isEmpty(): boolean {
+    return this.#written.size === 0
+  }
+
+  get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
+    const found = this.isEmpty ? undefined : this.#written.get(idOf(key.subarray(start, end)))
+    return found === undefined ? this.#files.get(key, start, end) : found.value
+  }
+
+  cursor(range: TableRange): TableCursor {
+    if (this.isEmpty) return this.#files.cursor(range)
+    if (!this.#isSorted) this.#keys.sort(compareKeys)
+    this.#isSorted = true
+    return mergedCursor(this.#files.cursor(range), this.#entriesIn(range), range.reverse)
+  }
+
+  add(batch: TableBatch): void {
+    for (let index = 0; index < batch.count; index++) {
+      const key = ownBytes(batch.key(index))
+      const value = batch.value(index)
+      const id = idOf(key)
+      if (!this.#written.has(id)) {
+        this.#keys.push(key)
+        this.#isSorted = false
       }
-    },
-    async flush() {},
+      this.#written.set(id, { key, value: value && ownBytes(value) })
+    }
+  }
+
+  /** Returns the present changes as one batch. Call `forget` once the files have it. */
+  collect(): { batch: TableBatch; forget(): void } {
+    const batch = new TableBatch()
+    const collected = [...this.#written]
+    for (const [, { key, value }] of collected) {
+      if (value === undefined) batch.delete(key)
+      else batch.put(key, value)
+    }
+    const forget = (): void => {
+      for (const [id, change] of collected) if (this.#written.get(id) === change) this.#written.delete(id)
+      this.#keys = Array.from(this.#written.values(), ({ key }) => key)
+      this.#isSorted = false
+    }
+    return { batch, forget }
+  }
+
+  *#entriesIn({ start, end, reverse }: TableRange): Generator<Written, undefined> {
+    const keys = this.#keys
+    const first = countBelow(keys, start)
+    const count = countBelow(keys, end) - first
+    for (let i = 0; i < count; i++)
+      yield this.#written.get(idOf(keys[first + (reverse ? count - 1 - i : i)])) as Written
   }
 }
 

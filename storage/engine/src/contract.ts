@@ -272,6 +272,8 @@ export interface Log {
   join(changes: readonly Change[], time: number): boolean
   /** Writes all appended bytes to the operating system, and returns the highest written position. */
   write(): number
+  /** Like `write`, on another thread. Returns undefined if the disk has no such thread, in which case use `write`. */
+  writeOffLoop?(): Promise<number> | undefined
   /** Makes what was appended before the call durable; resolves to the highest durable position. Fails with `engine.poisoned`. */
   sync(): Promise<number>
   /**

@@ -194,6 +194,19 @@ export class BatchLog {
     return this.#state.appendedPosition
   }
 
+  /** See `Log.writeOffLoop` of @orbitkv/engine. */
+  writeOffLoop(): Promise<number> | undefined {
+    if (!this.#log.queuesWrites) return undefined
+    const position = this.#state.appendedPosition
+    this.seal()
+    return this.#log.writeOffLoop().then((isWritten) => (isWritten ? position : this.sync()))
+  }
+
+  /** Whether `writePublished` would make a server wait for the disk. A sync ends that. */
+  get isDiskBehind(): boolean {
+    return this.#unannounced !== undefined && this.#log.queuesWrites
+  }
+
   /** Ensures that the published batches are in the file. Unlike `write`, it rarely has to wait for a direct commit. */
   writePublished(): void {
     if (this.#unannounced !== undefined) this.write()
@@ -257,9 +270,8 @@ export class BatchLog {
     if (count === 0) return
     const last = unpublished[count - 1]
     if (count === unpublished.length) this.seal()
-    // A majority may commit batches that this replica has not written. A registered reader must see them at once, and
-    // compaction and the scrub read the file of a full segment as soon as all of it is published.
-    if ((this.#log.publisher?.readers || this.#log.hasFullSegments) && !this.#isWritten(last)) this.write()
+    // A majority may commit batches that this replica has not written. A registered reader must see them at once.
+    if (this.#log.publisher?.readers && !this.#isWritten(last)) this.write()
     // Unlike splice, pop keeps the array's storage allocated. One batch is the usual case.
     if (unpublished.length === 1) unpublished.pop()
     else unpublished.splice(0, count)

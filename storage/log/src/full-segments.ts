@@ -30,15 +30,11 @@ export class FullSegments {
     this.#writer = writer
   }
 
-  get hasUnwritten(): boolean {
-    return this.#unwritten.length > 0
-  }
-
   add(segment: Segment): void {
     this.#unwritten.push(segment)
   }
 
-  /** Forgets the segments from `first` on, after a truncation. */
+  /** Forgets the segments from `first` on, after a truncation or at the close. */
   forgetFrom(first: number): void {
     this.#unwritten = this.#unwritten.filter(({ number }) => number < first)
     this.#unsealed = this.#unsealed.filter(({ number }) => number < first)
@@ -56,19 +52,34 @@ export class FullSegments {
     this.seal()
   }
 
-  /** Seals the written segments. On a disk that queues writes, only a sync shows that they are written. */
+  /** Writes all segments, the active one included. Resolves to false if a sync must do or confirm that instead. */
+  async writeOffLoop(): Promise<boolean> {
+    if (this.#writer.isWritingDirectly) return false
+    this.write()
+    this.#writer.write()
+    return this.#writer.written([...this.#unsealed.filter((segment) => this.#isInLog(segment)), this.#log.active])
+  }
+
+  /** Seals the written segments. On a disk that queues writes, that happens once they are known to be in their files. */
   seal(): void {
     if (this.#unsealed.length === 0) return
-    for (const segment of this.#unsealed.splice(0).filter((one) => this.#isInLog(one))) {
-      try {
-        truncateZeros(segment)
-        if (this.#disk.queuesWrites === true && segment.durableEnd < segment.end) this.#unsealed.push(segment)
-        else this.#log.seal(segment)
-      } catch (error) {
-        // The segment keeps its zeros and its image, which must not fail a commit.
-        if (!(error instanceof OrbitError)) throw error
+    this.#unsealed = this.#unsealed.filter((segment) => this.#isInLog(segment))
+    for (const segment of this.#unsealed) void this.#seal(segment)
+  }
+
+  async #seal(segment: Segment): Promise<void> {
+    try {
+      truncateZeros(segment)
+      if (this.#disk.queuesWrites === true) {
+        const isWritten = (await this.#writer.written([segment])) || segment.durableEnd >= segment.end
+        if (!isWritten || !this.#unsealed.includes(segment) || !this.#isInLog(segment)) return
       }
+      this.#log.seal(segment)
+    } catch (error) {
+      // The segment keeps its zeros and its image, which must not fail a commit.
+      if (!(error instanceof OrbitError)) throw error
     }
+    this.#unsealed = this.#unsealed.filter((other) => other !== segment)
   }
 
   #isInLog(segment: Segment): boolean {

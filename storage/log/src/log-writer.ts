@@ -142,7 +142,9 @@ export class LogWriter {
     const { uncertain } = this
     if (uncertain === undefined) return
     try {
-      blocking(() => rewriteTail(this.#log, uncertain))
+      // A disk that has just refused must accept the bytes before appends resume.
+      if (this.isBehind) blocking(() => rewriteTail(this.#log, uncertain))
+      else rewriteTail(this.#log, uncertain)
     } catch (error) {
       const failure = this.#refuseOrPoison(error)
       throw this.poison === undefined ? failure : error
@@ -150,6 +152,12 @@ export class LogWriter {
     this.#rewritten = this.uncertain
     this.uncertain = undefined
     this.#unsyncedBytes++
+  }
+
+  /** Resolves to whether the queued writes have all reached the operating system. If not, a sync says why. */
+  async written(segments: readonly Segment[]): Promise<boolean> {
+    const outcomes = await Promise.all(segments.map(({ file }) => file.written?.()))
+    return !outcomes.includes(false) && !this.isBehind && this.poison === undefined
   }
 
   /** Makes every byte appended before the call durable. Calls must not overlap. */

@@ -379,9 +379,13 @@ export class Log {
     return this.space.reserveFile.isHeld && !this.#writer.isBehind && this.active.end + bytes <= this.active.zeroedEnd
   }
 
-  /** Whether a segment before the active one awaits its last write. */
-  get hasFullSegments(): boolean {
-    return this.#full.hasUnwritten
+  /** Like `write`, on a disk that queues writes. Resolves to false if the caller must sync instead. */
+  writeOffLoop(): Promise<boolean> {
+    return this.#full.writeOffLoop()
+  }
+
+  get queuesWrites(): boolean {
+    return this.#options.disk.queuesWrites === true
   }
 
   /** Writes all appended bytes to the file, without syncing. Blocks while a direct write is running. */
@@ -498,6 +502,7 @@ export class Log {
 
   close(): void {
     this.#isFreed = !this.isReadAfterClose
+    this.#full.forgetFrom(0)
     this.#writer.close()
     this.#sealed.close()
     this.publisher?.close()

@@ -14,10 +14,13 @@ import {
   type Disk,
   type DiskFile,
   type DiskLock,
+  lockOffLoop,
   makeDurableDirectory,
   type RandomUint32,
   readOrZeros,
   readOrZerosAsync,
+  removeOffLoop,
+  renameOffLoop,
 } from '@orbitkv/runtime'
 import { blockBytes, blockCount, findDamage, makeChecksums, objectBytesMax } from './checksums.ts'
 import { objectsErrors } from './errors.ts'
@@ -98,17 +101,17 @@ export class FolderObjects implements ObjectStore {
       await file.dropCached(0, body.length)
     } catch (error) {
       file.close()
-      if (disk.exists(staged)) disk.remove(staged)
+      if (disk.exists(staged)) await removeOffLoop(disk, staged)
       throw error
     }
     file.close()
     const isNew = !disk.exists(path)
-    disk.rename(staged, path)
+    await renameOffLoop(disk, staged, path)
     try {
       await disk.syncDirectory(dirname(path))
     } catch (error) {
       // The name may not survive a power loss, so a later backup must not find the object and build on it.
-      if (isNew) disk.remove(path)
+      if (isNew) await removeOffLoop(disk, path)
       throw error
     }
   }
@@ -262,7 +265,7 @@ export class FolderObjects implements ObjectStore {
     const stopped = (): Error => objectsErrors.stopped({ operation: 'creating', key, where: this.where })
     return retrying(
       { ...this.#options, retryCount: lockRetries, signal },
-      async () => disk.lock(`${this.#path}/lock`),
+      async () => lockOffLoop(disk, `${this.#path}/lock`),
       (error) => ({
         isRetryable: hasCode(error, 'disk.locked'),
         error: () => (signal?.aborted === true ? stopped() : (error as Error)),

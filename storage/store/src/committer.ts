@@ -69,6 +69,7 @@ export class Committer {
   #queue: Waiter[] = []
   #scheduled = false
   #syncing: Promise<void> | undefined
+  #isWriting = false
   #written = 0
   #durable = 0
   #unsyncedWrites = 0
@@ -200,14 +201,15 @@ export class Committer {
     const needsWrite = this.#queue[0]?.onDisk === false
     if (this.#syncing !== undefined && !needsWrite) return
     try {
-      if (needsWrite) this.#write()
+      if (needsWrite) this.#startWrite()
       if (mayWait) this.#syncInline()
     } catch (error) {
       this.#fail(error)
       return
     }
     this.#advance()
-    if (this.#queue.length > 0 || this.#unsyncedWrites >= this.#config.syncIntervalWrites) {
+    const awaitsSync = this.#isWriting ? this.#queue[0]?.onDisk === true : this.#queue.length > 0
+    if (awaitsSync || this.#unsyncedWrites >= this.#config.syncIntervalWrites) {
       if (!mayWait && this.#maySyncInline) this.#syncAtEndOfTurn()
       else this.#startSync()
     } else if (this.#unsyncedWrites > 0) this.#startTimer()
@@ -215,6 +217,28 @@ export class Committer {
 
   #write(): void {
     if (this.#log.appendedPosition > this.#written) this.#written = this.#log.write()
+  }
+
+  /** A server writes on another thread. The batches that arrive meanwhile share the next write. */
+  #startWrite(): void {
+    if (this.#isWriting || this.#log.appendedPosition <= this.#written) return
+    const writing = this.#log.writeOffLoop?.()
+    this.#isWriting = writing !== undefined
+    if (writing === undefined) this.#write()
+    void writing?.then(
+      (written) => {
+        this.#isWriting = false
+        // After `suspend` nobody waits, and the log may have been truncated.
+        if (this.#queue.length === 0) return
+        this.#written = Math.max(this.#written, written)
+        this.#advance()
+        this.#run(false)
+      },
+      (error: unknown) => {
+        this.#isWriting = false
+        this.#fail(error)
+      },
+    )
   }
 
   /** Whether a write is waiting for a sync and the disk is fast enough to sync on the event loop. */

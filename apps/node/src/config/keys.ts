@@ -137,6 +137,13 @@ const ownKeys = [
     flag({ default: false, why: 'SIGHUP reads the certificates and users again, instead of ending the server' }),
   ),
   configKey(
+    'server.write_thread',
+    flag({
+      default: true,
+      why: 'write files on a thread, so that a hung disk stops only writes; false saves CPU per commit',
+    }),
+  ),
+  configKey(
     'server.buffers_bytes_max',
     bytes({
       default: 0,

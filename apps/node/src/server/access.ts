@@ -25,7 +25,7 @@ export function accessRegistry(worker: WorkerContext): AccessRegistry {
   const { config, logger, index } = worker
   const registry = createAccessRegistry({ ...accessOf(config, { marks: true }), clients: clientTableOptions(worker) })
   const auditPath = config.get('access.audit_file')
-  if (auditPath !== '') registry.audit.write = auditFile(auditPath, logger.log)
+  if (auditPath !== '') registry.audit.write = auditFile(auditPath, worker)
   const warn = (): void => {
     const warning = passwordWarning(config, registry)
     if (warning !== undefined) logger.log('warn', warning)

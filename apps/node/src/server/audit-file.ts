@@ -1,37 +1,62 @@
 /**
  * Appends audit entries to a file as JSON lines. The file is opened for each line, so workers share it and rotation
  * needs no signal.
+ *
+ * A thread writes the lines, and the worker waits for each, so that an action is on record before it runs. If the disk hangs,
+ * the worker gives up waiting, and later lines queue until the thread has caught up.
  */
 
 import { appendFileSync } from 'node:fs'
+import { Worker } from 'node:worker_threads'
 import type { AuditEntry } from '@orbitkv/access'
-import type { Log } from '@orbitkv/runtime'
 import { whyUnreadable } from '../config/operator-file.ts'
 import { cliErrors } from '../errors.ts'
+import type { WorkerContext } from './component.ts'
 
 const ownerOnly = { mode: 0o600 }
+const waitMsMax = 100
+const stopWaitMsMax = 5000
+/** Entries beyond this many are lost, and counted. */
+const pendingMax = 10_000
 
 /**
  * Returns a function that appends one audit entry. Throws if the file is not writable at startup. Later write failures
  * are logged, and do not fail requests.
  */
-export function auditFile(path: string, log: Log): (entry: AuditEntry, nowMs: number) => void {
+export function auditFile(path: string, { logger, onStop }: WorkerContext): (entry: AuditEntry, nowMs: number) => void {
   try {
     appendFileSync(path, '', ownerOnly)
   } catch (error) {
     throw cliErrors.unwritable_setting({ setting: 'access.audit_file', path, reason: whyUnreadable(error) }, error)
   }
-  let lost = 0
-  return (entry, nowMs) => {
-    const line = JSON.stringify({ time: new Date(nowMs).toISOString(), ...entry, ...(lost > 0 ? { lost } : {}) })
-    try {
-      // JSON leaves the C1 controls unescaped, and a terminal would interpret them.
-      const text = line.replace(/[\x7f-\x9f]/g, (control) => `\\u00${control.charCodeAt(0).toString(16)}`)
-      appendFileSync(path, `${text}\n`, ownerOnly)
-      lost = 0
-    } catch (error) {
-      if (lost++ === 0)
-        log('error', `cannot write the audit log ${path}; entries are lost until it is writable again`, error)
+  const report = (error: unknown): void =>
+    logger.log(
+      'error',
+      `cannot write the audit log ${path}; entries are lost until it is writable again (access.audit_file)`,
+      error,
+    )
+  const pending = new Int32Array(new SharedArrayBuffer(4))
+  const file = new URL(import.meta.url.endsWith('.ts') ? './audit-thread.ts' : './audit-thread.js', import.meta.url)
+  const thread = new Worker(file, { workerData: { path, pending, ...ownerOnly } })
+  thread.on('message', report).on('error', report).unref()
+  const catchUp = (patienceMs: number): void => {
+    for (let count = Atomics.load(pending, 0); count > 0; count = Atomics.load(pending, 0)) {
+      if (Atomics.wait(pending, 0, count, patienceMs) === 'timed-out') return
     }
+  }
+  onStop(() => {
+    catchUp(stopWaitMsMax)
+    void thread.terminate()
+  })
+  let dropped = 0
+  return (entry, nowMs) => {
+    if (Atomics.load(pending, 0) >= pendingMax) {
+      if (dropped++ === 0) report(new Error('its disk does not respond'))
+      return
+    }
+    const isBehind = Atomics.add(pending, 0, 1) > 0
+    thread.postMessage({ entry: { time: new Date(nowMs).toISOString(), ...entry }, dropped })
+    dropped = 0
+    if (!isBehind) catchUp(waitMsMax)
   }
 }

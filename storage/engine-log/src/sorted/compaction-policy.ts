@@ -67,7 +67,13 @@ export function candidates(log: Log, horizon: Horizon): Segment[] {
   let isLogEligible = true
   for (const segment of log.inOrder()) {
     if (segment.kind === 'sorted') found.push(segment)
-    else if (isLogEligible && segment !== newest && isBeforeHorizon(segment, horizon)) found.push(segment)
+    else if (
+      isLogEligible &&
+      segment !== newest &&
+      segment.writtenEnd >= segment.end &&
+      isBeforeHorizon(segment, horizon)
+    )
+      found.push(segment)
     else isLogEligible = false
   }
   return found

@@ -67,10 +67,11 @@ export class WatermarkWriter {
   constructor(disk: Disk, folder: string) {
     const path = `${folder}/${fileName}`
     disk.makeDirectory(`${folder}/${readersFolder}`)
-    this.#file = disk.open(path, disk.exists(path) ? 'write' : 'create')
+    const exists = disk.exists(path)
+    this.#file = disk.open(path, exists ? 'write' : 'create')
     try {
       // Emptying the file frees an unreadable block, which could not be written either.
-      readOrZeros(this.#file, this.#bytes, 0, fileBytes, 0, () => this.#file.truncate(0))
+      if (exists) readOrZeros(this.#file, this.#bytes, 0, fileBytes, 0, () => this.#file.truncate(0))
     } catch (error) {
       this.#file.close()
       throw error

@@ -8,6 +8,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { blocking, type Clock, type Disk, every, type Timer } from '@orbitkv/runtime'
+import { readersFolder } from '../layout.ts'
 import type { Log, LogAddress } from '../log.ts'
 import { updateMode, WatermarkWriter } from './published-watermark.ts'
 import { countReaders } from './registration.ts'
@@ -45,6 +46,13 @@ export class WatermarkPublisher {
   #updateMode: number = updateMode.opening
   #timer: Timer | undefined
   readers = 0
+
+  /** Like the constructor, but a server creates the readers' directory off its event loop. */
+  static async open(options: WatermarkPublisherOptions): Promise<WatermarkPublisher> {
+    // Each write of the watermark tries again.
+    await options.disk.makeDirectoryAsync?.(`${options.path}/${readersFolder}`).catch(() => {})
+    return new WatermarkPublisher(options)
+  }
 
   /**
    * Writes a watermark in `opening` mode, which tells readers not to trust the uncommitted end of the log. Construct
@@ -128,7 +136,7 @@ export class WatermarkPublisher {
       }
       const file = this.#file
       // A registered reader must see a batch before its writer is acknowledged.
-      if (this.#updateMode === updateMode.periodic) file.write(watermark)
+      if (this.#updateMode !== updateMode.immediate) file.write(watermark)
       else blocking(() => file.write(watermark))
       this.#written = this.#published
       this.#writtenGeneration = generation

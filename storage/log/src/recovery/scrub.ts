@@ -93,6 +93,8 @@ export class Scrub {
     const newest = log.newestLog
     for (const segment of log.inOrder()) {
       if (segment === newest || (segment.kind === 'log' && segment.lastBatch.position > position)) continue
+      // A majority may commit batches that this replica has not written.
+      if (segment.writtenEnd < segment.end) continue
       if (segment.checkedAt === 0) segment.checkedAt = clock.now()
       found.push(segment)
     }

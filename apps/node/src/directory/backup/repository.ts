@@ -3,7 +3,7 @@
 import { type BackupConfig, backupConfig, parseKey } from '@orbitkv/backup'
 import { openObjects, s3Config } from '@orbitkv/objects'
 import { BackupTarget } from '@orbitkv/restore'
-import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { type Clock, type Disk, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { backupSettings, s3Settings } from '../../config/keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
 import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
@@ -13,12 +13,13 @@ export interface RepositoryOptions {
   readonly config: Configuration
   readonly env: Env
   readonly clock: Clock
+  readonly disk?: Disk
 }
 
 export class Repository extends BackupTarget {
   /** Opens the configured backup target. If none is set, the error suggests the command-line flag named by `flag`. */
   static async open(
-    { config, env, clock }: RepositoryOptions,
+    { config, env, clock, disk = realDisk() }: RepositoryOptions,
     flag: string,
     { isPatient = false } = {},
   ): Promise<Repository> {
@@ -26,7 +27,7 @@ export class Repository extends BackupTarget {
     if (target === '') throw cliErrors.no_backup_target({ flag })
     const s3 = s3Config.parse(s3Settings(config.get))
     const key = readKey(config, env)
-    const parts = { disk: realDisk(), clock, randomUint32: realRandomUint32, isPatient, ...(key && { key }) }
+    const parts = { disk, clock, randomUint32: realRandomUint32, isPatient, ...(key && { key }) }
     return new Repository(target, await openObjects(target, { ...parts, s3 }), parts)
   }
 }

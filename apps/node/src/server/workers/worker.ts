@@ -64,8 +64,7 @@ export class LocalWorker implements WorkerControl {
     const host = new ShardHost({ clock, router, onError })
     this.#releases.push(() => host.stop())
     const diskMonitor = new DiskMonitor({ clock, worker: index, memory: diskMemory })
-    // Under a weaker durability, a reply waits for the write itself, which another thread would only delay.
-    const queuesWrites = layout.kind === 'cluster' || config.get('persistence.mmap.sync_mode') === 'always'
+    const queuesWrites = config.get('server.write_thread')
     this.context = {
       ...options,
       index,
