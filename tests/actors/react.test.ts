@@ -7,7 +7,7 @@ import { launch, noChromium } from '../console/browser.ts'
 import { root } from '../support/files.ts'
 
 const contents = `
-import { act, createElement, StrictMode } from 'react'
+import { act, createElement, StrictMode, useState } from 'react'
 import { createRoot } from 'react-dom/client'
 import { useActor, useWatch } from 'orbitkv/react'
 
@@ -37,6 +37,15 @@ function Room({ id, label }) {
   if (actor !== undefined && actor !== id) log.push('stale actor')
   return [actor, status, error?.code].join(' ').trim()
 }
+const slowReply = Promise.withResolvers()
+const posting = {
+  connect: (_, id, options) => ({ ...open(id, options), actor: { posts: async () => (id === 'slow' ? slowReply.promise : id) } }),
+}
+function Posts({ id }) {
+  const [posts, setPosts] = useState('none')
+  useActor(posting, 'room', id, { onOpen: async (room) => setPosts(await room.posts().finally(() => log.push('settled ' + id))) })
+  return posts
+}
 const root = createRoot(document.body.appendChild(document.createElement('main')))
 const show = (id, label) => root.render(createElement(Room, { id, label }))
 globalThis.run = async () => {
@@ -54,6 +63,9 @@ globalThis.run = async () => {
     () => [loadFailures.push({ code: 'actors.busy', retry: 'later' }, { code: 'client.bad_reply' }), show('c', '')],
     () => timers.splice(0).forEach((run) => run()),
     () => root.render(createElement(StrictMode, null, createElement(Room, { id: 'd' }))),
+    () => root.render(createElement(Posts, { id: 'slow' })),
+    () => root.render(createElement(Posts, { id: 'quick' })),
+    () => slowReply.resolve('slow'),
     () => root.unmount(),
   ]) {
     await act(async () => step())
@@ -81,6 +93,9 @@ test('the hooks follow their props, use the latest callbacks and reopen after mi
     'c reconnecting client.bad_reply, close b, open c, load c, close c, open c, load c, close c',
     'c connected, open c, load c',
     'd connected, close c, close watch, open d, open watch, close d, close watch, open d, open watch, load d',
-    ', close d, close watch',
+    'none, close d, close watch, open slow',
+    'quick, close slow, open quick, settled quick',
+    'quick, settled slow, settled quick',
+    ', close quick',
   ])
 })

@@ -18,8 +18,8 @@ export interface UseActorOptions<Type extends ActorType, Data = unknown> {
   readonly enabled?: boolean | undefined
   /**
    * Loads what the component shows. It runs when the connection opens, and again if events were missed because they are
-   * no longer kept. Events wait until it has finished, and may repeat what it loaded. Its result becomes `data`. Once
-   * the component has moved on to another actor, the calls on its argument no longer settle.
+   * no longer kept. Events wait until it has finished, and may repeat what it loaded. Its result becomes `data`. One
+   * that sets state instead also runs again if it ends late for an earlier id, which may have replaced that state.
    */
   readonly onOpen?: (actor: PublicReference<Type>) => Data | PromiseLike<Data>
   /** Returns `data` as it is after an event. */
@@ -50,7 +50,7 @@ type OnStatus = (status: StreamStatus, error?: unknown) => void
 interface Handlers<Stream, Item> {
   open(onStatus: OnStatus, isCurrent: () => boolean): Stream
   /** These return the stream's data. */
-  onOpen(stream: Stream, isCurrent: () => boolean): unknown
+  onOpen(stream: Stream): unknown
   onItem(item: Item, data: unknown): unknown
 }
 
@@ -80,7 +80,7 @@ export function useActor<Type extends ActorType, Data = unknown>(
         onOutput: wantsOutput ? (data, info) => isCurrent() && latest.current.onOutput?.(data, info) : undefined,
         outputFrom,
       }),
-    onOpen: ({ actor }, isCurrent) => onOpen?.(whileCurrent(actor, isCurrent)),
+    onOpen: ({ actor }) => onOpen?.(actor),
     onItem(event: EventOf<Type>, loaded) {
       onEvent?.(event)
       return reduce === undefined ? loaded : reduce(loaded as Data, event)
@@ -112,6 +112,8 @@ function useStream<Stream extends Watch<Item>, Item>(
   const identity = [...inputs, isEnabled]
   const latest = useLatest(handlers)
   const [state, setState] = useState<Shown<Stream> & { identity: readonly unknown[] }>()
+  /** Runs `onOpen` again for the current stream. It is unset until that has loaded. */
+  const reload = useRef<(() => void) | undefined>(undefined)
   useEffect(() => {
     if (!isEnabled) return undefined
     let isMounted = true
@@ -120,6 +122,7 @@ function useStream<Stream extends Watch<Item>, Item>(
     let stream: Stream | undefined
     let opened: Stream | undefined
     let failures = 0
+    let reloading: Promise<void> | undefined
     let timer: ReturnType<typeof setTimeout> | undefined
     const show = (change: Partial<Shown<Stream>>): void => {
       shown = { ...shown, ...change }
@@ -130,13 +133,27 @@ function useStream<Stream extends Watch<Item>, Item>(
       if (status === 'connected') opened = stream
       show({ status, error, stream: opened })
     }
+    async function load(from: Stream): Promise<void> {
+      reload.current = undefined as (() => void) | undefined
+      const data = await latest.current.onOpen(from)
+      showData(data)
+      if (isMounted) {
+        reload.current = () => {
+          if (from === stream && shown.status !== 'closed')
+            reloading = load(from).catch((error: unknown) => show({ error }))
+        }
+      } else if (data === undefined) reload.current?.()
+    }
     async function follow(): Promise<void> {
       // `follow` reports the end itself, since it may open another stream.
       stream = latest.current.open((status, error) => status !== 'closed' && onStatus(status, error), isCurrent)
       await stream.ready
-      if (isMounted) showData(await latest.current.onOpen(stream, isCurrent))
+      if (isMounted) await load(stream)
       failures = 0
-      for await (const item of stream) if (isMounted) showData(latest.current.onItem(item, shown.data))
+      for await (const item of stream) {
+        await reloading
+        if (isMounted) showData(latest.current.onItem(item, shown.data))
+      }
       onStatus('closed')
     }
     function onFailure(error: unknown): void {
@@ -151,6 +168,7 @@ function useStream<Stream extends Watch<Item>, Item>(
     start()
     return () => {
       isMounted = false
+      reload.current = undefined
       clearTimeout(timer)
       stream?.close()
       setState(undefined)
@@ -159,19 +177,6 @@ function useStream<Stream extends Watch<Item>, Item>(
   if (!isEnabled) return disabled
   // The first render with another identity must not return the previous stream.
   return state?.identity.every((part, index) => part === identity[index]) ? state : connecting
-}
-
-/** Returns a reference whose calls settle only while `isCurrent` holds, so that a late reply is not shown elsewhere. */
-function whileCurrent<Reference>(actor: Reference, isCurrent: () => boolean): Reference {
-  if (typeof actor !== 'object' || actor === null) return actor
-  const hold = (): unknown => isCurrent() || new Promise(() => {})
-  return new Proxy(actor, {
-    get(target, name) {
-      const member: unknown = Reflect.get(target, name)
-      if (typeof member !== 'function' || name in Object.prototype) return member
-      return (...args: unknown[]) => Promise.resolve(member(...args)).finally(hold)
-    },
-  })
 }
 
 /** A stream that has been open starts afresh after it has missed events, or if an outage has interrupted its `onOpen`. */
