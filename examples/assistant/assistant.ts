@@ -1,6 +1,6 @@
 /** A shopping assistant. Its method `order` streams an offer, waits for an approval, and then pays and ships. */
 
-import { type ActorContext, defineActor, hasCode, PublicError, TerminalError } from 'orbitkv/actors'
+import { type ActorContext, defineActor, hasCode, PublicError, type RunContext, TerminalError } from 'orbitkv/actors'
 import * as v from 'valibot'
 
 export interface Chat {
@@ -9,7 +9,7 @@ export interface Chat {
 }
 
 type Types = { events: { changed: Chat }; output: string }
-type Context = ActorContext<Chat, unknown, Types>
+type Context = ActorContext<Chat, unknown, Types> & RunContext
 
 const provider = process.env.PROVIDER_URL ?? 'http://127.0.0.1:3001'
 const approvalMs = 3 * 24 * 60 * 60 * 1000

@@ -126,7 +126,9 @@ test('a handler offers only calls to the listed types, from the allowed origins'
 })
 
 test('onRequest answers a webhook, and commits only if it returns', async (t) => {
-  const { url } = await mount(t)
+  const { url, client } = await mount(t)
+  const forged = { method: 'POST', url, headers: [['authorization', 'signed']], body: [] }
+  await assert.rejects(actorsOf(client).call('desk', 'a', 'onRequest()', [forged]), { code: 'actors.unknown_method' })
   const send = (authorization: string) =>
     fetch(`${url}/v1/webhooks/desk/a/paid?at=1`, { method: 'POST', headers: { authorization }, body: 'é=1' })
   assert.equal((await send('forged')).status, 422)

@@ -2,14 +2,14 @@
 
 import assert from 'node:assert/strict'
 import { OrbitError, type Random } from '@orbitkv/base'
-import type { Actors } from 'orbitkv/actors'
+import type { ActorsWithRuns } from 'orbitkv/actors'
 import { Account, Ledger, Tally, Transfer } from './bank.ts'
 
 export interface Surroundings {
   readonly random: Random
   sleep(ms: number): Promise<void>
   /** Runs against any node. It may fail with a coded error, whatever became of the request. */
-  attempt<Result>(run: (actors: Actors) => Promise<Result>): Promise<Result>
+  attempt<Result>(run: (actors: ActorsWithRuns) => Promise<Result>): Promise<Result>
 }
 
 const accounts = ['ann', 'bob', 'cyd', 'dee', 'frozen']
@@ -88,7 +88,7 @@ export class Workload {
   }
 
   /** Resumes the first tally's events until so many have been seen. */
-  async #follow(actors: Actors, count: number): Promise<void> {
+  async #follow(actors: ActorsWithRuns, count: number): Promise<void> {
     if (this.#followed.length >= count) return
     let position = this.#position
     for await (const { id, data } of actors.subscribe(Tally, tallies[0], { from: position })) {
@@ -102,7 +102,7 @@ export class Workload {
     }
   }
 
-  async #isQuiet(actors: Actors): Promise<boolean> {
+  async #isQuiet(actors: ActorsWithRuns): Promise<boolean> {
     for (const id of tallies) {
       const { reminders, outbox } = await actors.inspect(Tally, id)
       if (reminders.length + outbox > 0) return false
@@ -121,13 +121,16 @@ export class Workload {
     assert.deepEqual(new Map(balances.map(({ id, value }) => [id, value])), expected, 'balances follow the transfers')
   }
 
-  #retry<Result>(run: (actors: Actors) => Promise<Result>): Promise<Result> {
+  #retry<Result>(run: (actors: ActorsWithRuns) => Promise<Result>): Promise<Result> {
     return retried(this.#world, run)
   }
 }
 
 /** Repeats a request until it has an outcome. */
-export async function retried<Result>(world: Surroundings, run: (actors: Actors) => Promise<Result>): Promise<Result> {
+export async function retried<Result>(
+  world: Surroundings,
+  run: (actors: ActorsWithRuns) => Promise<Result>,
+): Promise<Result> {
   for (let attempts = 1; ; attempts++) {
     try {
       return await world.attempt(run)

@@ -8,12 +8,14 @@ const noPriority =
 const largerBundle = 'No result changes: the actor client is up to 2 KB larger, and the plain client 100 bytes.'
 const slightlyLargerBundle = 'No result changes: the client is less than 100 bytes over the limit of the release.'
 
+const contextOfRuns =
+  'Only inside `defineActor` does a context also have the members of runs. Its result still takes the released context.'
+const subtypeWithRuns = 'The result is a subtype of the released one, with `runs`.'
+
 const mergeRunsAtOnce = '`merge` ran its function after it had returned, so that it need not block on a cold record.'
 
 const dataOfHook =
   'A second type parameter names what `onOpen` loads. Its default, `unknown`, gives the released types.'
-const methodOfRuns =
-  'This is the type parameter of a new method. The runtime makes contexts, and programs only use them.'
 
 const anyBuffer =
   'Bytes that are read leave their kind of buffer open, so they take and give the types of every release.'
@@ -57,10 +59,12 @@ export const changedDeclarations: Reasons = {
     'It is a new method of a class with private fields, which no program can implement.',
   'removed UseActorOptions.onOpen()': dataOfHook,
   'removed orbitkv/react useActor(': dataOfHook,
-  'required ActorContext.step<': methodOfRuns,
-  'required ActorContext.waitFor<': methodOfRuns,
-  'required ConnectionContext.step<': methodOfRuns,
-  'required ConnectionContext.waitFor<': methodOfRuns,
+  'removed ActorDefinition.on': contextOfRuns,
+  'removed Methods:': contextOfRuns,
+  'removed orbitkv/actors defineActor': contextOfRuns,
+  'removed orbitkv/actors openActors()': subtypeWithRuns,
+  'removed orbitkv/actors/testing testActors()': subtypeWithRuns,
+  'removed orbitkv/client actorsOf()': subtypeWithRuns,
   'removed ReadBytes': anyBuffer,
   'removed Client.get': anyBuffer,
   'removed Client.history': anyBuffer,

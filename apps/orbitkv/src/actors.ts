@@ -2,7 +2,14 @@
 
 import './node-version.ts'
 
-import { type Actors, type ActorsConfig, type ActorType, actorErrors, embedActors } from '@orbitkv/actors'
+import {
+  type Actors,
+  type ActorsConfig,
+  type ActorsWithRuns,
+  type ActorType,
+  actorErrors,
+  embedActors,
+} from '@orbitkv/actors'
 import { hour } from '@orbitkv/base'
 import { realClock } from '@orbitkv/runtime'
 import { type OpenOptions, open } from './open.ts'
@@ -38,7 +45,7 @@ export interface EmbeddedActors extends Actors, AsyncDisposable {
  * console.log(await actors.get(Counter, 'visits').add(1))
  * await actors.close()
  */
-export async function openActors(path: string, options: OpenActorsOptions): Promise<EmbeddedActors> {
+export async function openActors(path: string, options: OpenActorsOptions): Promise<EmbeddedActors & ActorsWithRuns> {
   const { store: storeOptions = {}, onError = warn, ...settings } = options ?? {}
   if (storeOptions.readOnly || storeOptions.replica) {
     throw actorErrors.bad_argument({ name: 'the store', expected: 'writable, and not a replica' })

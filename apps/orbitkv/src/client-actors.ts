@@ -9,7 +9,7 @@ import {
   type ActorPage,
   type ActorSubscription,
   type ActorSummary,
-  type Actors,
+  type ActorsWithRuns,
   type ActorType,
   argumentErrors,
   type Credentials,
@@ -90,11 +90,11 @@ const callerOfFunction = new WeakMap<object, string>()
  *
  * await actorsOf(client).get<typeof Counter>('counter', 'visits').add(1)
  */
-export function actorsOf(client: Client, { credentials }: RemoteActorsOptions = {}): Actors {
+export function actorsOf(client: Client, { credentials }: RemoteActorsOptions = {}): ActorsWithRuns {
   return new RemoteActors(client.api, credentials)
 }
 
-class RemoteActors implements Actors {
+class RemoteActors implements ActorsWithRuns {
   readonly deadLetters: DeadLetters
   readonly runs: Runs
   readonly #api: Api

@@ -9,6 +9,7 @@ export type {
   ActorEvent,
   ActorSubscription,
   Actors,
+  ActorsWithRuns,
   ConnectionStatus,
   EventOf,
   OutputInfo,

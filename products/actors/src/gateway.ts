@@ -33,7 +33,7 @@ import type {
   ActorReference,
   ActorSubscription,
   ActorSummary,
-  Actors,
+  ActorsWithRuns,
   ActorType,
   Credentials,
   DeadLetters,
@@ -102,7 +102,7 @@ const { pageActorsMax, receiptMs, receiptMsMax } = actorLimits
 const routingMs = 10 * second
 const idempotencyKeyCharsMax = 1024
 
-export class ActorGateway implements Actors {
+export class ActorGateway implements ActorsWithRuns {
   readonly deadLetters: DeadLetters
   readonly runs: Runs
   readonly #router: Router
@@ -171,7 +171,8 @@ export class ActorGateway implements Actors {
 
   /** Runs the actor's `onRequest`. */
   async request(type: TypeArgument, id: string, request: PlainRequest): Promise<PlainResponse> {
-    return (await this.call(type, id, requestMethod, [request])) as PlainResponse
+    const call = { ...this.#request(type, id, '', [request], {}), method: requestMethod }
+    return decodeValue(await this.#send(call, {})) as PlainResponse
   }
 
   get<Type extends ActorType>(type: Type['name'], id: string, options?: GatewayCallOptions): PublicReference<Type>
@@ -344,6 +345,9 @@ export class ActorGateway implements Actors {
     args: readonly unknown[],
     options: GatewayCallOptions,
   ): CallRequest {
+    // That name skips `authenticate` and `authorize`, so only `request` may use it.
+    if (method === requestMethod)
+      throw actorErrors.unknown_method({ type: this.#hostedName(type), kind: 'method', name: method })
     const { credentials, user, connection } = senderOf(options)
     return {
       kind: 'call',

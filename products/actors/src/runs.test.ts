@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { day } from '@orbitkv/base'
-import { type ActorContext, type OutputInfo, TerminalError } from './api/index.ts'
+import { type ActorContext, type OutputInfo, type RunContext, TerminalError } from './api/index.ts'
 import { keyspaces } from './storage/keys.ts'
 import { Counter, gate, outcomeOf, type Script, type State, scripted, take, World } from './world-suite.ts'
 
@@ -115,7 +115,7 @@ test('a cancellation reaches a step, a wait, a caller and a plain reminder, and 
   const world = new World(t)
   const actors = await world.open([type])
   const log: string[] = []
-  const hanging = (ctx: ActorContext<State>) => {
+  const hanging = (ctx: ActorContext<State> & RunContext) => {
     ctx.signal.addEventListener('abort', () => log.push(`${ctx.id} aborted`))
     return ctx.wait(hang())
   }
@@ -151,12 +151,12 @@ test('code with other steps stops a waiting run, which goes on with its old vers
   const { type } = scripted()
   const world = new World(t)
   const done: string[] = []
-  const withSteps = (names: (ctx: ActorContext<State>) => string[], more = {}) => {
-    async function run(ctx: ActorContext<State>) {
+  const withSteps = (names: (ctx: ActorContext<State> & RunContext) => string[], more = {}) => {
+    async function run(ctx: ActorContext<State> & RunContext) {
       for (const name of names(ctx)) await ctx.step(name, () => done.push(name))
       ctx.state.value = await ctx.waitFor('go')
     }
-    return { ...type, methods: { run, other: starting(0) }, ...more } as typeof type
+    return { ...type, methods: { run, other: starting(0) }, ...more } as never as typeof type
   }
   const second = { version: 2, migrations: { 2: (old: State) => ({ n: old.n + 5 }) } }
   const { actors, deploy } = await world.host([withSteps(() => ['pay'])])
@@ -175,7 +175,7 @@ test('code with other steps stops a waiting run, which goes on with its old vers
 test('parts of the state that a run holds stay current, or refuse a change', async (t) => {
   type Part = { id?: number; n: number }
   const { type, script } = scripted({ state: () => ({ n: 0, value: { list: [{ id: 1, n: 0 }, { n: 0 }] } }) })
-  const listOf = (ctx: ActorContext<State>) => (ctx.state.value as { list: Part[] }).list
+  const listOf = (ctx: ActorContext<State> & RunContext) => (ctx.state.value as { list: Part[] }).list
   const world = new World(t)
   const actors = await world.open([type])
   const result = actors.get(type, 'a').run(

@@ -7,7 +7,7 @@ import { type Disk, MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
-import { type ActorContext, type Actors, type ActorType, defineActor } from './api/index.ts'
+import { type ActorContext, type ActorsWithRuns, type ActorType, defineActor, type RunContext } from './api/index.ts'
 import type { ActorsConfig } from './config.ts'
 import { type Embedded, embedActors } from './embedded.ts'
 import { ActorGateway } from './gateway.ts'
@@ -27,7 +27,7 @@ export const Counter = defineActor({
   views: { above: ({ state }, floor: number) => (state.n > floor ? state.n : undefined) },
 })
 
-type OpenActors = Actors & Pick<Embedded<Store>, 'store' | 'close'>
+type OpenActors = ActorsWithRuns & Pick<Embedded<Store>, 'store' | 'close'>
 type Options = Partial<ActorsConfig> & { readonly store?: Partial<LogConfig> }
 
 interface Hosted {
@@ -135,12 +135,12 @@ export async function take<Item>(items: AsyncIterable<Item>, count: number): Pro
 }
 
 export type State = { n: number; value?: unknown }
-export type Script = (ctx: ActorContext<State>) => unknown
+export type Script = (ctx: ActorContext<State> & RunContext) => unknown
 
 /** An actor whose methods run functions that the test supplies. */
 export function scripted(options: object = {}) {
   const scripts: Script[] = []
-  const run = (ctx: ActorContext<State>, index: number): unknown => scripts[index](ctx)
+  const run = (ctx: ActorContext<State> & RunContext, index: number): unknown => scripts[index](ctx)
   const type = defineActor({ name: 's', state: (): State => ({ n: 0 }), methods: { run, other: run }, ...options })
   return { type, script: (script: Script) => scripts.push(script) - 1 }
 }

@@ -2,7 +2,14 @@
 
 import '../node-version.ts'
 
-import { type Actors, type ActorsConfig, type ActorType, actorErrors, embedActors } from '@orbitkv/actors'
+import {
+  type Actors,
+  type ActorsConfig,
+  type ActorsWithRuns,
+  type ActorType,
+  actorErrors,
+  embedActors,
+} from '@orbitkv/actors'
 import { isDate, second } from '@orbitkv/base'
 import { realClock } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
@@ -51,7 +58,7 @@ const busyTurnsMax = 100
  * await actors.advance(60_000)
  * await actors.close()
  */
-export async function testActors(given: TestActorsOptions): Promise<TestActors> {
+export async function testActors(given: TestActorsOptions): Promise<TestActors & ActorsWithRuns> {
   // If the options are missing, let `embedActors` report which one is required.
   const { now = new Date('2024-01-01'), ...options } = { ...given }
   if (!isDate(now) || !(now.getTime() >= 0)) throw actorErrors.bad_argument({ name: 'now', expected: 'a valid Date' })

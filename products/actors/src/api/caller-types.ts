@@ -311,7 +311,6 @@ export interface Actors {
   /** Describes the actor types that are hosted. */
   types(): Promise<TypeInfo[]>
   readonly deadLetters: DeadLetters
-  readonly runs: Runs
   /** The types that have stored actors. */
   storedTypes(): Promise<StoredType[]>
   /** Deletes the actors of a type that is no longer hosted, and the messages that wait for them. */
@@ -321,4 +320,9 @@ export interface Actors {
 export interface ViewQueryOptions extends QueryOptions {
   readonly view?: PropertyKey | undefined
   readonly args?: readonly unknown[] | undefined
+}
+
+/** What `openActors`, `testActors` and `actorsOf` return. */
+export interface ActorsWithRuns extends Actors {
+  readonly runs: Runs
 }

@@ -6,11 +6,14 @@ import { day, hour } from '@orbitkv/base'
 import { actorErrors } from './errors.ts'
 import type {
   ActorCodec,
+  ActorContext,
   ActorDefinition,
   DeclaredTypes,
   DefinitionCheck,
+  DirectMethods,
   Literals,
   Methods,
+  RunContext,
   StateCheck,
   Views,
 } from './types.ts'
@@ -79,7 +82,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
  */
 export function defineActor<
   State,
-  M extends Methods<State, Caller, Types>,
+  M extends Methods<State, Caller, Types, RunContext>,
   V extends Views<State> = Views<State>,
   Caller = unknown,
   Types extends DeclaredTypes = DeclaredTypes,
@@ -89,10 +92,12 @@ export function defineActor<
   // This is inferred only from where the result goes, so a new definition fits a list of those with another name.
   ExpectedName extends string = Name,
 >(
-  definition: ActorDefinition<State, M, V, Caller, Types> &
+  definition: ActorDefinition<State, M, V, Caller, Types, RunContext> &
     Literals<Name, Internal, Codec> &
     NoInfer<DefinitionCheck<State, M, Types, Codec>>,
-): ActorDefinition<State, M, V, Caller, Types> & Literals<ExpectedName, Internal, Codec> & StateCheck<State, Codec> {
+): ActorDefinition<State, M & DirectMethods<M, ActorContext<State, Caller, Types>>, V, Caller, Types> &
+  Literals<ExpectedName, Internal, Codec> &
+  StateCheck<State, Codec> {
   const problem = problemOf(definition)
   if (problem !== undefined) throw actorErrors.bad_definition({ type: String(definition?.name), problem })
   // The symbol is global, so that definitions are recognised across copies of the package.

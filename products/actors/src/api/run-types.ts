@@ -1,5 +1,7 @@
 /** The public types of runs: methods that take steps, sleep or wait for signals, and so outlast their process. */
 
+import type { KeyListOptions } from './types.ts'
+
 export interface StepOptions {
   /**
    * Starts the function at most once. If it is interrupted, the step fails with `details.isInDoubt`. Use it for a
@@ -22,8 +24,15 @@ export interface StartOptions {
   readonly args?: readonly unknown[]
 }
 
-/** The members of a method's context that concern runs. The first step, sleep or wait makes the method a stored run. */
+/**
+ * What a method's context has beside `ActorContext`. Annotate a helper's context as `ActorContext<State> & RunContext`. The
+ * first step, sleep or wait makes the method a stored run.
+ */
 export interface RunContext {
+  readonly keys: {
+    /** Brings these keys, or those of a listing, into memory, so that reading them does not stop other actors. */
+    load(keys: readonly string[] | KeyListOptions): Promise<void>
+  }
   /** This run. `version` is that of the definition which began it, so that newer code can keep its steps. */
   readonly run: { readonly id: string; readonly version: number }
   /**

@@ -5,7 +5,6 @@
 
 import type { StandardSchema } from '@orbitkv/store/typed-codec'
 import type { ReminderInfo } from './caller-types.ts'
-import type { RunContext } from './run-types.ts'
 import type { Arguments, MaybeUnstorable, Refusal, Result, SurelyUnstorable, Unusable } from './storable.ts'
 
 export type * from './caller-types.ts'
@@ -36,8 +35,6 @@ export interface ActorKeys extends KeyReader {
   set(key: string, value: unknown): void
   /** Removes a key when the call commits. */
   delete(key: string): void
-  /** Brings these keys, or those of a listing, into memory, so that reading them does not stop other actors. */
-  load(keys: readonly string[] | KeyListOptions): Promise<void>
 }
 
 /**
@@ -128,7 +125,7 @@ export interface ConnectionInfo<Caller = unknown> {
 }
 
 /** The context of a method. All changes commit together when the method returns, and none if it throws. */
-export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> extends RunContext {
+export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
   readonly id: string
   /** What `authenticate` returned. Undefined in messages, reminders and calls from other actors. */
   readonly caller: Caller | undefined
@@ -222,13 +219,26 @@ export interface RetryPolicy {
 
 export type ActorCodec = 'json' | 'superjson'
 
-export type Methods<State, Caller = unknown, Types = DeclaredTypes> = Record<
+export type Methods<State, Caller = unknown, Types = DeclaredTypes, More = unknown> = Record<
   string,
-  (ctx: ActorContext<State, Caller, Types>, ...args: never[]) => unknown
+  (ctx: ActorContext<State, Caller, Types> & More, ...args: never[]) => unknown
 >
+/** A test may call a definition's methods itself, with a context that has only the members of `ActorContext`. */
+export type DirectMethods<M, Context> = {
+  [Name in keyof M]: M[Name] extends (ctx: never, ...args: infer Args) => infer Value
+    ? (ctx: Context, ...args: Args) => Value
+    : never
+}
 export type Views<State> = Record<string, (ctx: ViewContext<State>, ...args: never[]) => unknown>
 
-export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Caller = unknown, Types = DeclaredTypes> {
+export interface ActorDefinition<
+  State,
+  M = Methods<State>,
+  V = Views<State>,
+  Caller = unknown,
+  Types = DeclaredTypes,
+  More = unknown,
+> {
   readonly name: string
   /** Returns the initial state of an actor that has no stored state. */
   readonly state: (id: string) => State
@@ -286,23 +296,23 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
    */
   readonly authorize?: (ctx: NoInfer<AuthorizationContext<State, Caller>>, request: AccessRequest) => boolean
   /** Runs when the actor is loaded into memory, before its first call. */
-  readonly onActivate?: (ctx: NoInfer<ActorContext<State, Caller, Types>>) => unknown
+  readonly onActivate?: (ctx: NoInfer<ActorContext<State, Caller, Types> & More>) => unknown
   /** Runs before the actor leaves memory, except after a crash or an unplanned leader change. */
-  readonly onDeactivate?: (ctx: NoInfer<ActorContext<State, Caller, Types>>) => unknown
+  readonly onDeactivate?: (ctx: NoInfer<ActorContext<State, Caller, Types> & More>) => unknown
   /** Runs when a client connects or subscribes. Throw to refuse it. */
-  readonly onConnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
+  readonly onConnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types> & More>) => unknown
   /** Called once for each connection that `onConnect` accepted. */
-  readonly onDisconnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
+  readonly onDisconnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types> & More>) => unknown
   /**
    * Answers a plain HTTP request, such as a webhook, and commits like a method. `authenticate` and `authorize` do not
    * run, so it must check the sender itself.
    */
   readonly onRequest?: (
-    ctx: NoInfer<ActorContext<State, Caller, Types>>,
+    ctx: NoInfer<ActorContext<State, Caller, Types> & More>,
     request: Request,
   ) => Response | PromiseLike<Response>
   /** Runs when a message, reminder or run has failed permanently. */
-  readonly onDeadLetter?: (ctx: NoInfer<ActorContext<State, Caller, Types>>, letter: DeadLetter) => unknown
+  readonly onDeadLetter?: (ctx: NoInfer<ActorContext<State, Caller, Types> & More>, letter: DeadLetter) => unknown
   /**
    * Receives each failure of a method or hook, for an error tracker. `error.cause` is what the code threw. Nothing
    * waits for it, and it cannot change the outcome.

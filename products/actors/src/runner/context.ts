@@ -18,6 +18,7 @@ import type {
   MessageReference,
   ReminderInfo,
   ReminderOptions,
+  RunContext,
   RunSummary,
   StartOptions,
   StepContext,
@@ -29,7 +30,7 @@ import { describeReminder, isSameReminder, reminderOf } from '../schedule.ts'
 import { Keys, keyRangeOf } from './keys.ts'
 import type { Turn } from './turn.ts'
 
-export class Context implements ActorContext<unknown> {
+export class Context implements ActorContext<unknown>, RunContext {
   readonly id: string
   readonly caller: unknown
   readonly connection: string | undefined
@@ -47,7 +48,7 @@ export class Context implements ActorContext<unknown> {
     return this.#turn.start.access === 'subscribe'
   }
 
-  get keys(): ActorKeys {
+  get keys(): ActorKeys & RunContext['keys'] {
     const turn = this.#turn
     const reader = (): Keys => new Keys(turn.host, this.id, turn.effects.keys)
     const set = (key: string, value: unknown): void => {

@@ -1,11 +1,11 @@
 /** Types and helpers shared by the actions of `orbit actors`. */
 
-import { type Actors, actorErrors } from '@orbitkv/actors/api'
+import { type ActorsWithRuns, actorErrors } from '@orbitkv/actors/api'
 import type { Client } from 'orbitkv/client'
 import { escapeBytes, table } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 
-export type Action = (context: Context, remote: Actors, client: Client) => Promise<Outcome>
+export type Action = (context: Context, remote: ActorsWithRuns, client: Client) => Promise<Outcome>
 
 export interface Outcome {
   readonly document: object

@@ -1,10 +1,10 @@
 /** The actions of `orbit actors` on one run. */
 
-import { type Actors, actorErrors, type RunName, type RunSummary, type StepInfo } from '@orbitkv/actors/api'
+import { type ActorsWithRuns, actorErrors, type RunName, type RunSummary, type StepInfo } from '@orbitkv/actors/api'
 import type { Context } from '../../context.ts'
 import { type Action, type Outcome, parseArgument, required, tableOf } from './action.ts'
 
-export async function showRun(context: Context, remote: Actors): Promise<Outcome> {
+export async function showRun(context: Context, remote: ActorsWithRuns): Promise<Outcome> {
   const run = await remote.runs.get(nameOf(context))
   if (run === undefined) throw actorErrors.bad_argument({ name: 'RUN', expected: 'an id listed by inspect' })
   const rows = run.steps.map((step) => [
