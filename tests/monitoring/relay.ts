@@ -11,6 +11,17 @@ export const Relay = defineActor({
       ctx.state.calls++
       if (next !== undefined) await ctx.call(Relay, next).pass(others)
     },
+    post(ctx): void {
+      ctx.send(Relay, 'receiver').plan()
+    },
+    plan: (ctx) => ctx.remind('begin', { after: 0, every: 50 }),
+    begin(ctx) {
+      if (++ctx.state.calls === 1) ctx.start('loop', { args: [30] })
+      else ctx.cancelReminder('begin')
+    },
+    loop(ctx, left: number) {
+      if (left > 0) ctx.remind('loop', { after: 0, args: [left - 1] })
+    },
     fail() {
       throw new Error('secret')
     },

@@ -91,6 +91,17 @@ test("requests join their callers' traces", async (t) => {
     })
   }
 
+  await t.test('a trace continues through messages, reminders and runs, but not forever', async (t) => {
+    const actors = actorsOf(await clientOf(t, http.url))
+    const trace = await traced(() => actors.get(Relay, 'sender').post())
+    await collector.trace(trace, 18)
+    await eventually(async () => (await actors.inspect(Relay, 'receiver')).reminders.length === 0)
+    // The receiver's worker exports its spans in order.
+    await collector.trace(await traced(() => actors.get(Relay, 'receiver').pass([])), 2)
+    const names = chainOf(await collector.trace(trace, 18)).map(({ name }) => name)
+    assert.deepEqual(names.slice(1), ['relay.post', 'relay.plan', 'relay.begin', ...Array(14).fill('relay.loop')])
+  })
+
   await t.test('a failed actor call marks its spans', async (t) => {
     const actors = actorsOf(await clientOf(t, http.url))
     const trace = await traced(() => assert.rejects(actors.get(Relay, 'a').fail()))

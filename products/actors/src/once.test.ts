@@ -1,9 +1,10 @@
 /** Nothing is lost or repeated silently: long retries, replaced reminders, deploys, renewed logins and refusals. */
 
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { day, hour, minute } from '@orbitkv/base'
 import { type HistoryStart, historyChange, Loads } from '@orbitkv/engine'
+import type { ShardOwner } from '@orbitkv/store'
 import { type ActorCallOptions, type ActorContext, defineActor } from './api/index.ts'
 import type { GatewayCallOptions } from './gateway.ts'
 import { callActor } from './runtime/environment.ts'
@@ -254,13 +255,8 @@ test('event ids are not issued again in a new history, and the kept events go on
   await assert.rejects(take(actors.subscribe(type, 'all lost', { from: last }), 1), { code: 'actors.events_expired' })
 })
 
-test('the keys that a method reads are loaded before it runs in another actor, or on request', async (t) => {
-  const { type, script } = scripted()
-  const world = new World(t)
-  const actors = await world.open([type])
-  const fill = script((ctx) => Array.from({ length: 50 }, (_, key) => ctx.keys.set(`${key}`, key)).length)
-  for (const id of 'abc') await actors.get(type, id).other(fill)
-  const { owner } = actors.store
+/** Makes the first read of each of the actors' keys a miss. `blocked` lists those that could not wait. */
+function evictKeys(t: TestContext, owner: ShardOwner): { blocked: string[]; loaded: Set<string> } {
   const get = owner.get.bind(owner)
   const loaded = new Set<string>()
   const blocked: string[] = []
@@ -273,6 +269,43 @@ test('the keys that a method reads are loaded before it runs in another actor, o
     blocked.push(name)
     return get(...args)
   })
+  return { blocked, loaded }
+}
+
+test('keys that are built from the arguments or the state are loaded first, and the method runs once', async (t) => {
+  let runs = 0
+  const keyOf = (index: number): string => `message:${String(index).padStart(4, '0')}`
+  const Chat = defineActor({
+    name: 'chat',
+    state: () => ({ cursor: 100 }),
+    methods: {
+      fill(ctx) {
+        for (let index = 0; index < 200; index++) ctx.keys.set(keyOf(index), index)
+      },
+      read(ctx, { user }: { user: string }, indexes: number[]) {
+        runs++
+        ctx.keys.get(`seen/${ctx.id}/${user}`)
+        return [...indexes, ctx.state.cursor++].map((index) => ctx.keys.get<number>(keyOf(index)))
+      },
+    },
+  })
+  const actors = await new World(t).open([Chat])
+  for (const id of 'ab') await actors.get(Chat, id).fill()
+  const { blocked, loaded } = evictKeys(t, actors.store.owner)
+  await actors.get(Chat, 'a').read({ user: 'ann' }, [7])
+  assert.equal(blocked.splice(0).length, 3)
+  assert.deepEqual(await actors.get(Chat, 'a').read({ user: 'bob' }, [0, 12, 150]), [0, 12, 150, 101])
+  assert.deepEqual(await actors.get(Chat, 'b').read({ user: 'e' }, [10]), [10, 100])
+  assert.deepEqual([blocked, loaded.size, runs], [[], 11, 3])
+})
+
+test('the keys that a method reads are loaded before it runs in another actor, or on request', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  const actors = await world.open([type])
+  const fill = script((ctx) => Array.from({ length: 50 }, (_, key) => ctx.keys.set(`${key}`, key)).length)
+  for (const id of 'abc') await actors.get(type, id).other(fill)
+  const { blocked, loaded } = evictKeys(t, actors.store.owner)
   for (const id of 'ab') await actors.get(type, id).run(script((ctx) => ctx.keys.get('7')))
   await actors.get(type, 'c').other(script((ctx) => ctx.keys.load(['9']).then(() => ctx.keys.get('9'))))
   assert.deepEqual([blocked, loaded.size], [['s a 7'], 3])

@@ -47,6 +47,8 @@ export interface CallRequest extends ActorName, Sender {
   readonly origin?: Origin
   /** The W3C trace context of the caller's span, if the call is traced. Only at cluster version 3. */
   readonly traceparent?: string | undefined
+  /** How many messages, reminders and runs the trace has passed through. */
+  readonly traceHops?: number | undefined
 }
 
 export interface Origin {
@@ -68,6 +70,7 @@ export interface CancelRequest extends ActorName, Sender {
 }
 
 export interface Message {
+  readonly trace?: Trace | undefined
   readonly sequence: number
   readonly method: string
   readonly args: string
@@ -224,3 +227,6 @@ export function resultOf(outcome: Outcome): string {
 export function labelOf({ type, id }: ActorName): string {
   return `${type}/${id}`
 }
+
+/** The context that a message, reminder or run keeps of the traced job that made it. */
+export type Trace = Pick<CallRequest, 'traceparent' | 'traceHops'>

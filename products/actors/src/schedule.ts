@@ -42,7 +42,7 @@ export function describeReminder([name, { reminder, args }]: readonly [string, R
 /** The reminder's next occurrence, or undefined if it does not repeat. */
 export function following(reminder: Reminder, now: number): Reminder | undefined {
   const at = timeAfter(reminder, reminder.late === 'all' ? reminder.at : Math.max(reminder.at, now))
-  return at === undefined ? undefined : { ...reminder, at, attempts: 0 }
+  return at === undefined ? undefined : { ...reminder, at, attempts: 0, trace: undefined }
 }
 
 /** Whether this occurrence is too late to fire under `late: 'skip'`. Retries of a failed attempt are never skipped. */

@@ -67,7 +67,11 @@ export class Activations implements ActivationOwner {
   submit(actor: ActorName, jobFor: (activation: Activation) => Job): string | Promise<string> {
     const activation = this.find(actor) ?? this.#create(actor)
     this.#unlink(activation)
-    return activation.submit(jobFor(activation))
+    const job = jobFor(activation)
+    const { trace } = this.environment
+    // The span of a call has begun before its admission.
+    if (job.traceparent === undefined || job.mark === undefined || trace === undefined) return activation.submit(job)
+    return trace({ ...job, type: actor.type }, (traced) => activation.submit(traced))
   }
 
   permitsOf({ name, manifest }: HostedType): Permits {

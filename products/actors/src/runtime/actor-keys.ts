@@ -1,51 +1,12 @@
-/** Reads the stored keys and reminders of one actor, and loads keys from disk before a method needs them. */
+/** Reads the stored keys and reminders of one actor. */
 
-import { load } from '@orbitkv/engine'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { KeyEntry, KeyRange, ReminderChange } from '../code.ts'
 import { type ActorAddress, reminderTag } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
-import type { Activation } from './activation.ts'
 
 const listedBytesMax = 4 * actorLimits.effectBytesMax
-/** An actor with at most this many keys has them all loaded in advance. */
-const preloadedKeysMax = 16
-const rememberedReadsMax = 8
-
-/**
- * `ctx.keys` is synchronous, so a read from disk stops all code in its process. To avoid that, this remembers the
- * latest reads of each method, and loads the same keys before the method first runs in another actor.
- */
-export class KeyReads {
-  readonly #byMethod = new Map<string, Map<string, string | KeyRange>>()
-
-  note(type: string, method: string, read: string | KeyRange): void {
-    const reads = this.#byMethod.get(`${type} ${method}`) ?? new Map()
-    if (reads.size === 0) this.#byMethod.set(`${type} ${method}`, reads)
-    const name = JSON.stringify(read)
-    reads.delete(name)
-    reads.set(name, read)
-    if (reads.size > rememberedReadsMax) reads.delete(reads.keys().next().value)
-  }
-
-  /** Returns a promise if the keys are not in memory yet. */
-  preload(activation: Activation, method: string): Promise<void> | undefined {
-    const { address, environment } = activation
-    const { owner, records } = environment
-    if (this.#byMethod.size === 0 || !owner.mayMiss || activation.preloaded?.has(method)) return undefined
-    const known = this.#byMethod.get(`${address.type} ${method}`)
-    if (known === undefined) return undefined
-    activation.preloaded = (activation.preloaded ?? new Set()).add(method)
-    const reads = [...known.values()]
-    const first = { ...address.range(), limit: preloadedKeysMax + 1 }
-    return load(reads.length + 1, (index) => {
-      const read = reads.at(index)
-      if (read !== undefined) return readKeys(records, address, read)
-      return records.count('keys', first) <= preloadedKeysMax && [...records.range('keys', first)]
-    })
-  }
-}
 
 export function readKeys(records: Records, address: ActorAddress, read: string | KeyRange): unknown {
   return typeof read === 'string' ? getKey(records, address, read) : listKeys(records, address, read)

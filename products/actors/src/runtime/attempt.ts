@@ -396,9 +396,12 @@ export class Attempt {
     const { activation } = this
     if (activation.mayHaveOldKeys) yield* activation.eraseOldKeys()
     const turn = new Turn(this, instance.type, job)
-    const loading = this.#environment.keyReads.preload(activation, job.method)
-    if (loading !== undefined) yield loading
-    const stored = yield* attempts(() => turn.readState())
+    let stored = yield* attempts(() => turn.readState())
+    const loading = turn.preloadKeys(stored)
+    if (loading !== undefined) {
+      yield loading
+      stored = yield* attempts(() => turn.readState())
+    }
     if (job.run !== undefined) yield* attempts(() => turn.readJournal())
     // A job that runs beside others does not hold the lock, so the actor may have been deleted while it waited.
     if (activation.instance !== instance && activation.mailbox.holder !== this) throw new TurnLost()

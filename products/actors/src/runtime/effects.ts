@@ -114,7 +114,8 @@ function addReminders(batch: Batch, records: Records, address: ActorAddress, cha
   for (const [name, change] of changes) {
     const key = address.key(reminderTag + name)
     added += Number(change !== null) - Number(records.has('timers', key))
-    const reminder = change === null ? undefined : { ...change.reminder, sequence: batch.nextSequence() }
+    const reminder =
+      change === null ? undefined : { ...change.reminder, sequence: batch.nextSequence(), trace: batch.trace }
     const timer = reminder && { dueAt: Math.max(reminder.at, batch.now), delays: 0, reminder }
     batch.setTimer(key, timer, change?.args)
   }

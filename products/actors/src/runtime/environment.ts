@@ -12,11 +12,12 @@ import type { OutputChunk } from '../protocol-clients.ts'
 import type { BatchTarget } from '../storage/batch.ts'
 import { type ActorAddress, slotOfActor } from '../storage/keys.ts'
 import type { Acknowledgements } from './acknowledgements.ts'
-import type { KeyReads } from './actor-keys.ts'
 import type { CallOrder } from './call-order.ts'
 import type { Job } from './job.ts'
+import type { KeyReads } from './key-reads.ts'
 import type { RecentCalls } from './recent-calls.ts'
 import type { Runs } from './runs.ts'
+import type { TraceCall } from './service.ts'
 
 export interface ActorObserver {
   onActivation(type: string): void
@@ -34,6 +35,7 @@ export interface Environment extends BatchTarget {
   readonly observer: ActorObserver | undefined
   /** Lower event numbers may have been issued in a history that a restore or forced recovery has discarded. */
   readonly eventSequenceMin: number
+  readonly trace: TraceCall | undefined
   readonly order: CallOrder
   readonly acknowledgements: Acknowledgements
   readonly keyReads: KeyReads

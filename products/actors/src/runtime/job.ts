@@ -2,7 +2,7 @@
 
 import type { OrbitError } from '@orbitkv/base'
 import type { Access } from '../code.ts'
-import type { Origin, Outcome } from '../protocol.ts'
+import type { Origin, Outcome, Trace } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { RunReceipt } from '../storage/records.ts'
 
@@ -49,7 +49,7 @@ export interface AttemptMark {
   setMark(batch: Batch, isMarked: boolean): void
 }
 
-export interface Job {
+export interface Job extends Trace {
   readonly kind: 'method' | 'hook' | 'delete'
   readonly method: string
   readonly args: string
@@ -68,6 +68,4 @@ export interface Job {
   /** The identity of the call that must have run before this one. */
   readonly predecessor?: string | undefined
   readonly streamId?: string | undefined
-  /** The trace context that its nested calls carry. */
-  readonly traceparent?: string | undefined
 }

@@ -115,7 +115,7 @@ function oldestMessages(
     const isExpired = owner.now() - header.time > messageMs
     areExpired ??= isExpired
     if (isExpired !== areExpired || bytes >= pageBytesMax) break
-    messages.push({ sequence: sequenceOf(key), method: header.method, args: text, time: header.time })
+    messages.push({ ...header, sequence: sequenceOf(key), args: text })
     bytes += text.length
   }
   return { messages, areExpired: areExpired ?? false }
@@ -206,7 +206,7 @@ class Delivery implements Guard, AttemptMark {
     this.#key = address.key(peerSuffix(sender))
     this.identity = `${this.#source} ${message.sequence}`
     this.dueAt = message.time ?? 0
-    this.job = { ...this.#work(), guard: this, mark: this }
+    this.job = { ...this.#work(), guard: this, mark: this, ...message.trace }
   }
 
   /** The delay between a failed attempt and the next. */

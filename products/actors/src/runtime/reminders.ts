@@ -50,7 +50,7 @@ export class Firing implements Guard, AttemptMark {
       return this.#write((batch) => this.#advance(batch, afterSkipping(reminder, now)))
     }
     try {
-      const job: Job = { kind: 'method', method, args: this.#stored.text, guard: this, mark: this }
+      const job: Job = { kind: 'method', method, args: this.#stored.text, guard: this, mark: this, ...reminder.trace }
       await activations.submit(this.#address, () => job)
       if (attempts === 0) environment.observer?.onReminder(type, Math.max(0, now - at))
       return 'done'

@@ -228,7 +228,17 @@ class NextTurn implements Guard, AttemptMark {
     this.identity = `run ${sequence}`
     this.dueAt = dueAt
     const run = { id, version }
-    this.job = { kind: 'method', method, args: stored.text, caller, connection, run, guard: this, mark: this }
+    this.job = {
+      kind: 'method',
+      method,
+      args: stored.text,
+      caller,
+      connection,
+      run,
+      guard: this,
+      mark: this,
+      ...stored.header.trace,
+    }
   }
 
   find(): Outcome | undefined {

@@ -23,7 +23,6 @@ import { Records } from '../storage/records.ts'
 import { sweepIndexes } from '../storage/sweep.ts'
 import { Acknowledgements, acknowledge } from './acknowledgements.ts'
 import { Activations } from './activations.ts'
-import { KeyReads } from './actor-keys.ts'
 import { Admission } from './admission.ts'
 import { CallOrder } from './call-order.ts'
 import { Connections, listConnections } from './connections.ts'
@@ -31,6 +30,7 @@ import { listDeadLetters, settleDeadLetter } from './dead-letters.ts'
 import { type ActorObserver, type Environment, resume } from './environment.ts'
 import { EventPolls } from './events.ts'
 import { type Job, runMarker } from './job.ts'
+import { KeyReads } from './key-reads.ts'
 import { deliverChannel, isPending, receive } from './messages.ts'
 import { inspect, query } from './reads.ts'
 import { digest, Receipt } from './receipt.ts'
@@ -41,7 +41,10 @@ import { Runs } from './runs.ts'
 import { Scheduler } from './scheduler.ts'
 
 /** Runs a call within a span. `run` gets the request with that span's context as its `traceparent`. */
-export type TraceCall = (request: CallRequest, run: (request: CallRequest) => unknown) => unknown
+export type TraceCall = <Call extends Pick<CallRequest, 'type' | 'method' | 'traceparent'>, Result>(
+  request: Call,
+  run: (request: Call) => Result,
+) => Result
 
 export interface ActorServiceOptions extends Partial<ActorsConfig> {
   readonly registry: ActorCode
@@ -126,6 +129,7 @@ export class ActorService implements Service<ActorRequest> {
     const runs = (): Runs => this.#runs
     const environment: Environment = {
       ...options,
+      trace,
       shard,
       owner,
       records: new Records(owner),
@@ -322,7 +326,7 @@ export class ActorService implements Service<ActorRequest> {
   }
 
   #callMethod(request: CallRequest, caller: string | undefined): string | Promise<string> {
-    const { method, args, origin, streamId, traceparent } = request
+    const { method, args, origin, streamId, traceparent, traceHops } = request
     const isConnected = request.connection !== undefined && this.#connections.has(request, request.connection)
     const connection = isConnected ? request.connection : undefined
     const access = origin === undefined && method !== requestMethod ? 'call' : undefined
@@ -339,6 +343,7 @@ export class ActorService implements Service<ActorRequest> {
       access,
       predecessor,
       traceparent,
+      traceHops,
     }
     if (predecessor === undefined) return this.#submit(request, job)
     return this.#order.after(request, predecessor, () => this.#submit(request, job))

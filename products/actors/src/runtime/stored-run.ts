@@ -70,6 +70,7 @@ export class StoredRun {
     }
     const header = {
       ...run,
+      trace: batch.trace,
       sequence: batch.nextSequence(),
       startedAt: batch.now,
       stepCount: 0,

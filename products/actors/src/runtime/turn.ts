@@ -33,6 +33,7 @@ import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
 import { assertSendable, type Environment, hasFormat4, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
+import { CallInputs } from './key-patterns.ts'
 import { digest } from './receipt.ts'
 import { describeRuns } from './run-reads.ts'
 import { readJournal } from './stored-run.ts'
@@ -62,6 +63,8 @@ export class Turn implements TurnHost {
   readonly #job: Job
   #instance: Instance | undefined
   #running: RunningTurn | undefined
+  /** Present if the store may have to read from disk. */
+  #inputs: CallInputs | undefined
   #isEnded = false
   #runningMs = 0
   #checkedAtMs = 0
@@ -95,6 +98,15 @@ export class Turn implements TurnHost {
 
   get isReentrant(): boolean {
     return this.#job.kind === 'method' && this.type.isReentrant(this.method)
+  }
+
+  /** Returns a promise if keys that the method is likely to read are on disk. */
+  preloadKeys(stored: StoredState | undefined): Promise<void> | undefined {
+    const { owner, keyReads } = this.#environment
+    if (!owner.mayMiss) return undefined
+    const { args, caller } = this.#job
+    this.#inputs = new CallInputs([args, JSON.stringify(this.#activation.address.id), caller, stored?.text])
+    return keyReads.preload(this.#activation, this.method, this.#inputs)
   }
 
   run(instance: Instance, stored: StoredState | undefined): TurnResult | RunningTurn {
@@ -143,13 +155,13 @@ export class Turn implements TurnHost {
 
   getKey(_: string, key: string): string {
     this.#enter()
-    this.#environment.keyReads.note(this.type.name, this.method, key)
+    this.#environment.keyReads.note(this.type.name, this.method, key, this.#inputs)
     return getKey(this.#environment.records, this.#activation.address, key)
   }
 
   listKeys(_: string, range: KeyRange): KeyEntry[] {
     this.#enter()
-    this.#environment.keyReads.note(this.type.name, this.method, range)
+    this.#environment.keyReads.note(this.type.name, this.method, range, this.#inputs)
     return listKeys(this.#environment.records, this.#activation.address, range)
   }
 
@@ -215,8 +227,8 @@ export class Turn implements TurnHost {
     }
     const idempotency = this.#idempotencyOf(`${labelOf(target)} ${method} ${args}`)
     const origin = { chain: this.isReentrant ? chain : [...chain, { type, id }], depth: depth + 1 }
-    const { traceparent } = this.#job
-    const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, traceparent }
+    const { traceparent, traceHops } = this.#job
+    const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, traceparent, traceHops }
     this.hasCalled = true
     this.callees.push(target)
     this.#attempt.releasePermit()

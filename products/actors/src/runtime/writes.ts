@@ -9,10 +9,13 @@ import { resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Attempt } from './attempt.ts'
 import { addChanges } from './effects.ts'
-import { assertSendable } from './environment.ts'
+import { assertSendable, type Environment, hasFormat4 } from './environment.ts'
 import { type Job, runMarker } from './job.ts'
 import { outcomeOf, StoredRun } from './stored-run.ts'
 import type { Turn } from './turn.ts'
+
+/** Without a limit, a reminder that sets itself again would be traced forever. */
+const traceHopsMax = 16
 
 /** Ends an attempt whose method goes on later, as a stored run. */
 export class Parked extends Error {
@@ -25,15 +28,16 @@ export class Parked extends Error {
 }
 
 /** Writes the outcome of the attempt's job, or of a hook that runs before it. */
-export function writeOutcome(attempt: Attempt, { guard }: Job, turn: Turn | undefined, outcome: TurnResult): string {
+export function writeOutcome(attempt: Attempt, job: Job, turn: Turn | undefined, outcome: TurnResult): string {
   const { environment } = attempt.activation
+  const { guard } = job
   const { result, state, effects, deletesActor } = outcome
   assertSendable(environment.shard.router, result)
   // While the turn was suspended, a duplicate of the job may have finished.
   const recorded = turn?.wasSuspended && !guard?.isOwnWork ? guard?.find() : undefined
   if (recorded !== undefined) return resultOf(recorded)
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
-  const batch = new Batch(environment)
+  const batch = batchOf(environment, job)
   if (!(isRead && attempt.isOnlyCopy)) guard?.recordResult(batch, result)
   else if (guard !== undefined) environment.order.onUnrecorded(guard.identity)
   write(attempt, batch, turn, outcome)
@@ -54,7 +58,7 @@ export function writeCheckpoint(
   const { guard, method, args, caller, connection } = job
   const recorded = guard?.isOwnWork && job.run === undefined ? undefined : guard?.find()
   if (recorded !== undefined) return new Parked(resultOf(recorded))
-  const batch = new Batch(environment)
+  const batch = batchOf(environment, job)
   let run: StoredRun
   if (job.run !== undefined) run = StoredRun.find(environment, batch, address, runId)!
   else {
@@ -70,6 +74,14 @@ export function writeCheckpoint(
   const continuation = { outcome: outcomeOf(run.last!), key: run.stepKey }
   write(attempt, batch, turn, changes)
   return goesOn ? continuation : new Parked(runMarker + runId)
+}
+
+function batchOf(environment: Environment, { traceparent, traceHops = 0 }: Job): Batch {
+  const batch = new Batch(environment)
+  if (traceparent !== undefined && traceHops < traceHopsMax && hasFormat4(environment.shard)) {
+    batch.trace = { traceparent, traceHops: traceHops + 1 }
+  }
+  return batch
 }
 
 function write(attempt: Attempt, batch: Batch, turn: Turn | undefined, changes: TurnResult): void {

@@ -10,6 +10,7 @@ import { clusterVersions } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
 import { actorErrors } from '../api/errors.ts'
+import type { Trace } from '../protocol.ts'
 import { type ActorAddress, dueKeyOf, dueKeyspace, keyspaces, sequencesPerRevision } from './keys.ts'
 import { encodeRecord, formatOf, type Headers, type Records, type Table, type Timer } from './records.ts'
 
@@ -36,6 +37,8 @@ const formats: Readonly<Record<number, { readonly clusterVersion: number; readon
 const empty = new Uint8Array(0)
 
 export class Batch {
+  /** Stored with each message, reminder and run that the batch adds. */
+  trace: Trace | undefined
   readonly #target: BatchTarget
   readonly #changes: Change[] = []
   /** Pending timer changes by key. If a timer is set twice, the last change wins. */

@@ -8,7 +8,7 @@ import type { Records } from './records.ts'
 export function addMessage(batch: Batch, records: Records, sender: ActorAddress, message: OutgoingMessage): void {
   const { target, method, args } = message
   const peer = peerSuffix(target)
-  batch.put('outbox', sender.key(peer, batch.nextSequence()), { method, time: batch.now }, args)
+  batch.put('outbox', sender.key(peer, batch.nextSequence()), { method, time: batch.now, trace: batch.trace }, args)
   const timerKey = sender.key(channelTag + peer)
   if (!records.has('timers', timerKey)) batch.setTimer(timerKey, { dueAt: batch.now, delays: 0 })
 }

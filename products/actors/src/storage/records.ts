@@ -11,6 +11,7 @@ import type { ShardOwner } from '@orbitkv/store'
 import { bytesMarker } from '../api/bytes.ts'
 import type { StepInfo } from '../api/types.ts'
 import { disconnectEvent, type Observations } from '../code.ts'
+import type { Trace } from '../protocol.ts'
 import { keyspaces } from './keys.ts'
 
 /**
@@ -44,6 +45,7 @@ export interface Reminder {
   readonly late: 'once' | 'all' | 'skip'
   readonly grace?: number | undefined
   readonly attempts: number
+  readonly trace?: Trace | undefined
 }
 
 export interface Run {
@@ -56,6 +58,7 @@ export interface Run {
   readonly connection?: string | undefined
   /** The receipt that gets the outcome, if the run began as a call with an idempotency key. */
   readonly receipt?: RunReceipt | undefined
+  readonly trace?: Trace | undefined
   readonly stepCount: number
   readonly journalBytes: number
   /** How often it was interrupted outside a step, since its last checkpoint. */
@@ -85,7 +88,7 @@ export interface Headers {
   readonly states: number
   readonly keys: null
   readonly timers: Timer
-  readonly outbox: { readonly method: string; readonly time: number }
+  readonly outbox: { readonly method: string; readonly time: number; readonly trace?: Trace | undefined }
   /**
    * For one sender: the sequence number of the last processed message, the number of failed attempts of the next one,
    * and whether an attempt is in progress.
