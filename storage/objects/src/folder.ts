@@ -93,6 +93,8 @@ export class FolderObjects implements ObjectStore {
       for (let at = 0; at < body.length; at += stepBytes) {
         if (signal?.aborted === true) throw objectsErrors.stopped({ operation: 'writing', key, where: this.where })
         file.write(body, at, Math.min(stepBytes, body.length - at), at)
+        // A server's commits share the queue of writes, and must not wait behind a whole object.
+        if (disk.queuesWrites === true) await file.written?.()
         await clock.turn()
       }
       file.write(tail, 0, tail.length, body.length)
