@@ -21,9 +21,10 @@ import {
 } from './repository.ts'
 
 const systemFolders = ['foundation/runtime/', 'foundation/native/']
-/** Files that may bypass the runtime, each with its reason. */
+/** Files and folders that may bypass the runtime, each with its reason. */
 const exceptions: Readonly<Record<string, string>> = {
   'foundation/base/src/random.ts': 'seedsFor draws the seeds of long test runs from the time',
+  'products/isolation/src/child/': 'it is the program of a real child process, which no simulation starts',
 }
 /** These use Node's HTTP stack, which the simulated network does not cover. */
 const httpPackages = ['serve/http/', 'serve/client/', 'serve/grpc/', 'serve/etcd/', 'serve/metrics/']
@@ -45,7 +46,7 @@ export function checkRuntimeAccess(files: readonly SourceFile[]): string[] {
       ![undefined, 'apps'].includes(layerOf(path)) &&
       !isTest(path) &&
       !isReal &&
-      !(path in exceptions)
+      !Object.keys(exceptions).some((prefix) => path.startsWith(prefix))
     )
   })
   return bound.flatMap((file) => [

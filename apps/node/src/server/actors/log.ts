@@ -5,9 +5,9 @@
 
 import { type ActorName, causesOf, labelOf, traceOf } from '@orbitkv/actors/runner'
 import { minute, type OrbitError } from '@orbitkv/base'
+import type { CodeLocation } from '@orbitkv/isolation'
 import type { Clock } from '@orbitkv/runtime'
 import type { LogFields, Logger } from '../log.ts'
-import type { CodeLocation } from './isolation/messages.ts'
 
 const quietMs = minute
 const distinctLinesMax = 200

@@ -4,8 +4,8 @@ import { type FSWatcher, watch } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { TypeInfo } from '@orbitkv/actors/types'
+import { IsolatedCode } from '@orbitkv/isolation'
 import { type Clock, realClock, type Timer } from '@orbitkv/runtime'
-import { IsolatedCode } from './isolation/isolated-code.ts'
 
 /** The debounce delay: an editor or a checkout writes several files in a row. */
 const settleMs = 100
@@ -15,7 +15,7 @@ const settleMs = 100
  */
 export async function checkActorModule(path: string): Promise<TypeInfo[]> {
   const options = { path: resolve(path), heapBytesMax: 0, processesMax: 1, clock: realClock, onIncident: () => {} }
-  const code = new IsolatedCode(options)
+  const code = new IsolatedCode({ ...options, serverUrl: import.meta.url })
   try {
     await code.load()
     return code.describe()

@@ -3,8 +3,8 @@
 import { hostname } from 'node:os'
 import { resolve } from 'node:path'
 import { ActorGateway, actorService, type TypeInfo } from '@orbitkv/actors'
+import { IsolatedCode } from '@orbitkv/isolation'
 import { actorSettings } from '../../config/actor-keys.ts'
-import { IsolatedCode } from '../actors/isolation/isolated-code.ts'
 import { ActorLog } from '../actors/log.ts'
 import { ActorMetrics } from '../actors/metrics.ts'
 import { watchModule } from '../actors/module.ts'
@@ -22,6 +22,7 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
   const inspectPort = config.get('actors.inspect_port')
   const code = new IsolatedCode({
     path: resolve(config.get('actors.module')),
+    serverUrl: import.meta.url,
     heapBytesMax: config.get('actors.heap_max'),
     processesMax: config.get('actors.processes_max'),
     inspectPort: inspectPort === 0 ? undefined : inspectPort + worker.index,

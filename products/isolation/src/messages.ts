@@ -88,6 +88,7 @@ export type Command =
   | {
       readonly kind: 'load'
       readonly path: string
+      readonly serverUrl: string
       readonly sources: Sources | undefined
       readonly traceMs: number
       readonly inspectPort: number | undefined

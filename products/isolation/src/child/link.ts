@@ -5,7 +5,7 @@
 
 import { readSync, writeSync } from 'node:fs'
 import { KiB } from '@orbitkv/base'
-import { type Answer, batchCharsMax, cells, lineOf, pipes, type Report } from './messages.ts'
+import { type Answer, batchCharsMax, cells, lineOf, pipes, type Report } from '../messages.ts'
 
 const newline = 0x0a
 

@@ -9,10 +9,10 @@ import { createServer, Socket } from 'node:net'
 import { Worker } from 'node:worker_threads'
 import { actorErrors, Registry, reasonOf, traceOf } from '@orbitkv/actors/runner'
 import { hasCode } from '@orbitkv/base'
+import { type CodeLocation, type Command, cells, closed, locatorName, pipes, readLines, watchMs } from '../messages.ts'
+import { toRemoteError } from '../remote-error.ts'
 import { Link } from './link.ts'
 import { importModule } from './loader.ts'
-import { type CodeLocation, type Command, cells, closed, locatorName, pipes, readLines, watchMs } from './messages.ts'
-import { toRemoteError } from './remote-error.ts'
 import { currentOrigin, failCurrentTask, Tasks } from './tasks.ts'
 
 const exit = process.exit.bind(process)
@@ -54,7 +54,7 @@ async function load(command: Command & { kind: 'load' }): Promise<void> {
   if (inspectPort === undefined) startWatchdog()
   else acceptDebugger(inspectPort)
   try {
-    const registry = Registry.fromExports(await importModule(path, sources))
+    const registry = Registry.fromExports(await importModule(path, sources, command.serverUrl))
     const types = registry.describe().map(({ name }) => registry.get(name).manifest)
     if (types.length === 0) throw new Error('it exports no result of defineActor')
     if (traceMs > 0) traceFor(traceMs)

@@ -17,7 +17,7 @@ import {
   pipes,
   stallMs,
   watchMs,
-} from './messages.ts'
+} from '../messages.ts'
 
 const shared = workerData as Int32Array
 let heartbeat = 0

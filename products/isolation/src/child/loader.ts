@@ -9,7 +9,7 @@
 import { readFileSync } from 'node:fs'
 import { createRequire, type LoadHookSync, type ResolveHookSync, registerHooks } from 'node:module'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import type { Sources } from './messages.ts'
+import type { Sources } from '../messages.ts'
 import { aliasedPaths } from './path-aliases.ts'
 
 const ownPackage = /^@?orbitkv($|\/)/
@@ -20,7 +20,7 @@ const textFormats = ['module', 'commonjs', 'json']
  * Imports the actor module. The user's files are taken from the cache `sources` if they are there. Otherwise they are
  * read from disk and added to it.
  */
-export function importModule(path: string, sources: Sources): Promise<object> {
+export function importModule(path: string, sources: Sources, serverUrl: string): Promise<object> {
   const entry = pathToFileURL(path).href
   const userUrls = new Set(Object.values(sources.urls))
 
@@ -28,7 +28,7 @@ export function importModule(path: string, sources: Sources): Promise<object> {
     const parent = specifier === entry ? '' : (context.parentURL ?? '')
     if (specifier !== entry && !userUrls.has(parent)) return next(specifier, context)
     if (ownPackage.test(specifier)) {
-      return firstOf([context, { ...context, parentURL: import.meta.url }], (from) => next(specifier, from))
+      return firstOf([context, { ...context, parentURL: serverUrl }], (from) => next(specifier, from))
     }
     const name = `${parent} ${specifier}`
     const known = sources.urls[name]

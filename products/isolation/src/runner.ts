@@ -7,7 +7,7 @@
  */
 
 import { type ChildProcess, spawn } from 'node:child_process'
-import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { actorErrors, labelOf, type TurnHost, TurnLost, type TypeManifest } from '@orbitkv/actors/runner'
 import { GiB, MiB, minute, second } from '@orbitkv/base'
@@ -33,6 +33,8 @@ import { answerOf, fromRemoteError, withTrace } from './remote-error.ts'
 
 export interface RunnerOptions {
   readonly path: string
+  /** The URL from which `orbitkv` is resolved if the module's own project lacks it. */
+  readonly serverUrl: string
   /** The runner's heap limit. 0 selects the default: a quarter of the memory, and at most 4 GiB. */
   readonly heapBytesMax: number
   /** The port on which the runner accepts a debugger. A breakpoint may pause it, so its tasks have no deadlines. */
@@ -98,9 +100,9 @@ export class Runner {
 
   /** Starts the process. If `sources` is given, the runner loads those cached files instead of the files on disk. */
   constructor(options: RunnerOptions, sources: Sources | undefined, traceMs: number) {
-    const { path, clock } = options
+    const { path, serverUrl, inspectPort, clock } = options
     const heapBytesMax = options.heapBytesMax || Math.min(memoryBytes() / 4, 4 * GiB)
-    const main = new URL(import.meta.url.endsWith('.ts') ? './main.ts' : './main.js', import.meta.url)
+    const main = new URL(import.meta.url.endsWith('.ts') ? './child/main.ts' : './child/main.js', import.meta.url)
     const flags = process.execArgv.filter((flag) => !serverOnlyFlag.test(flag))
     const args = [...flags, `--max-old-space-size=${Math.ceil(heapBytesMax / MiB)}`, fileURLToPath(main)]
     this.#options = options
@@ -121,7 +123,7 @@ export class Runner {
     this.#listen<Alarm>(pipes.alarms, (alarm) => this.#onAlarm(alarm))
     this.#pipe(pipes.commands)
       ?.on('error', () => {})
-      .write(lineOf({ kind: 'load', path, sources, traceMs, inspectPort: options.inspectPort }))
+      .write(lineOf({ kind: 'load', path, serverUrl, sources, traceMs, inspectPort }))
   }
 
   get isWornOut(): boolean {
@@ -326,6 +328,7 @@ export class Runner {
     if (this.#batch.length >= batchCharsMax) this.#flush()
     if (this.#isFlushScheduled) return
     this.#isFlushScheduled = true
+    // The commands of one turn of the event loop share a write.
     setImmediate(() => {
       this.#isFlushScheduled = false
       this.#flush()
@@ -359,8 +362,8 @@ export class Runner {
   }
 
   /** Returns a pipe to the process, or undefined if the process could not be created. */
-  #pipe(descriptor: number): Socket | undefined {
-    return this.#child.stdio?.[descriptor] as Socket | undefined
+  #pipe(descriptor: number): Duplex | undefined {
+    return this.#child.stdio?.[descriptor] as Duplex | undefined
   }
 }
 

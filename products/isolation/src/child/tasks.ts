@@ -19,7 +19,6 @@ import {
   type TurnHost,
 } from '@orbitkv/actors/runner'
 import { assert } from '@orbitkv/base'
-import type { Link } from './link.ts'
 import {
   type Answer,
   type Command,
@@ -30,8 +29,9 @@ import {
   type Read,
   type Report,
   type Work,
-} from './messages.ts'
-import { fromRemoteError, toRemoteError, valueOf } from './remote-error.ts'
+} from '../messages.ts'
+import { fromRemoteError, toRemoteError, valueOf } from '../remote-error.ts'
+import type { Link } from './link.ts'
 
 /** Tracks the current task across timers and promises. */
 const currentTask = new AsyncLocalStorage<Task>()
