@@ -35,8 +35,10 @@ export interface Disk {
   list(directory: string): string[]
   /** Creates a directory and its parents. An existing directory is not an error. */
   makeDirectory(path: string): void
-  /** Creates a directory whose parent exists, off the event loop. Only a disk that queues writes provides it. */
+  /** These three run off the event loop, and only a disk that queues writes provides them. The parent must exist. */
   makeDirectoryAsync?(path: string): Promise<void>
+  removeDirectoryAsync?(emptyDirectory: string): Promise<void>
+  linkAsync?(target: string, path: string): Promise<void>
   remove(path: string): void
   /** Like `remove`, but off the event loop, because freeing the blocks of a large file is slow. */
   discard(path: string): Promise<void>

@@ -120,6 +120,8 @@ export class OwnedDirectory {
       },
       makeDirectory: changing(disk.makeDirectory),
       ...(disk.makeDirectoryAsync !== undefined && { makeDirectoryAsync: changing(disk.makeDirectoryAsync) }),
+      ...(disk.removeDirectoryAsync !== undefined && { removeDirectoryAsync: changing(disk.removeDirectoryAsync) }),
+      ...(disk.linkAsync !== undefined && { linkAsync: changing(disk.linkAsync) }),
       remove: changing(disk.remove),
       rename: changing(disk.rename),
       discard: async (path) => changing(disk.discard)(path),

@@ -124,6 +124,16 @@ export class QueuedDisk extends NativeDisk {
     )
   }
 
+  removeDirectoryAsync(path: string): Promise<void> {
+    return fs.promises.rmdir(path).catch((error: unknown) => Promise.reject(diskFailure(error, 'removal', path)))
+  }
+
+  linkAsync(target: string, path: string): Promise<void> {
+    return fs.promises
+      .symlink(target, path)
+      .catch((error: unknown) => Promise.reject(diskFailure(error, 'linking', path)))
+  }
+
   override remove(path: string): void {
     waitFor(lastJob)
     super.remove(path)

@@ -27,6 +27,8 @@ export interface UsersFile {
   read(options?: { readonly isStart?: boolean }): string
   /** Replaces the file atomically. */
   write(text: string): void
+  /** Like `write`, but off the event loop. */
+  writeAsync?(text: string): Promise<void>
 }
 
 export interface AccessSettings {

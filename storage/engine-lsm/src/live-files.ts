@@ -93,6 +93,14 @@ export class LiveFiles implements TableFiles {
     file.close()
   }
 
+  async replaceAsync(path: string, swap: () => Promise<void>): Promise<void> {
+    const name = path.slice(this.#context.directory.length + 1)
+    if (!this.#byName.has(name)) return
+    const release = this.#hold([name])
+    await swap().finally(release)
+    this.#byName.get(name)?.close()
+  }
+
   async checkpoint(): Promise<TableCheckpoint> {
     const { disk, directory } = this.#context
     const { manifest } = this

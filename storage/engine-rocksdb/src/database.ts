@@ -59,10 +59,10 @@ export function assertManifestReadable({ disk, directory }: DatabaseFiles): void
   if (offset !== undefined) throw engineErrors.corrupt({ file, offset, problem: 'a record has an invalid type' })
 }
 
-/** Only the binding can remove a directory. */
+/** Outside a server, only the binding can remove a directory. */
 export async function removeDatabase(binding: Binding, { disk, directory }: DatabaseFiles): Promise<void> {
   for (const name of disk.list(directory)) await removeOffLoop(disk, `${directory}/${name}`)
-  binding.RocksDatabase.open(directory).destroy()
+  await (disk.removeDirectoryAsync?.(directory) ?? binding.RocksDatabase.open(directory).destroy())
 }
 
 /** The range must not be empty. `code` translates the binding's errors into ours. */

@@ -51,8 +51,9 @@ export class TableTiers implements EngineTiers {
     return this.#options.files.writtenUpTo(time)
   }
 
-  async replaceFile(path: string, swap: () => void): Promise<void> {
-    this.#options.files.replace(path, swap)
+  async replaceFile(path: string, swap: () => void, swapAsync?: () => Promise<void>): Promise<void> {
+    const { files } = this.#options
+    await ((swapAsync && files.replaceAsync?.(path, swapAsync)) ?? files.replace(path, swap))
   }
 
   async offload({ revision }: Cutoff, writer: ColdWriter, pause: Pause): Promise<void> {

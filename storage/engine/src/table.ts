@@ -153,6 +153,8 @@ export interface TableFiles {
   writtenUpTo(time: number): TierFile[]
   /** Replaces a file with an identical copy by calling `swap`. See `EngineTiers.replaceFile`. */
   replace(path: string, swap: () => void): void
+  /** Like `replace`. The file is not removed before `swap` has ended. */
+  replaceAsync?(path: string, swap: () => Promise<void>): Promise<void>
 }
 
 export interface Table {

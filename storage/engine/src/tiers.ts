@@ -79,8 +79,8 @@ export type Pause = () => Promise<void>
 export interface EngineTiers {
   /** The files that hold nothing newer than the cutoff. It may first move such data out of the log. */
   filesUpTo(cutoff: Cutoff, pause: Pause): Promise<TierFile[]>
-  /** If the file is still in use, calls `swap` to put an identical file at its path, and then reopens it. */
-  replaceFile(path: string, swap: () => void): Promise<void>
+  /** If the file is still in use, calls either function to put an identical file at its path, and then reopens it. */
+  replaceFile(path: string, swap: () => void, swapAsync?: () => Promise<void>): Promise<void>
   /** Moves the values written up to the cutoff to cold storage, leaving pointers in their place. */
   offload(cutoff: Cutoff, writer: ColdWriter, pause: Pause): Promise<void>
   /** Brings cold values back to local storage, replacing their pointers. */

@@ -9,7 +9,7 @@ import { basename, dirname, resolve } from 'node:path'
 import { assert, hasCode, MiB } from '@orbitkv/base'
 import { type EngineTiers, engineErrors, type Pause } from '@orbitkv/engine'
 import { dataDirectoryNames } from '@orbitkv/log/layout'
-import { type Disk, makeDurableDirectory, readOrZerosAsync } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory, readOrZerosAsync, removeOffLoop, renameOffLoop } from '@orbitkv/runtime'
 import { isCopied, readCatalog } from './catalog.ts'
 import { tierErrors } from './errors.ts'
 
@@ -69,14 +69,15 @@ export class WarmTier {
     await makeDurableDirectory(disk, directory)
     if (!(await this.#copy(file, target, pause))) return
     await disk.syncDirectory(directory)
-    disk.link(target, this.#freshStagedPath())
+    const staged = await this.#freshStagedPath()
+    await (disk.linkAsync?.(target, staged) ?? disk.link(target, staged))
     await this.#swap(file)
   }
 
   async moveAllBack(pause: Pause): Promise<void> {
     for (const file of storeFiles(this.#disk, this.#path)) {
       const isWarm = this.#disk.readLink?.(file) !== undefined
-      if (isWarm && (await this.#copy(file, this.#freshStagedPath(), pause))) await this.#swap(file)
+      if (isWarm && (await this.#copy(file, await this.#freshStagedPath(), pause))) await this.#swap(file)
     }
   }
 
@@ -96,14 +97,19 @@ export class WarmTier {
   }
 
   async #swap(file: string): Promise<void> {
-    await this.#tiers.replaceFile(file, () => this.#disk.rename(`${this.#path}/${stagedName}`, file))
+    const staged = `${this.#path}/${stagedName}`
+    await this.#tiers.replaceFile(
+      file,
+      () => this.#disk.rename(staged, file),
+      () => renameOffLoop(this.#disk, staged, file),
+    )
     await this.#disk.syncDirectory(dirname(file))
-    this.#freshStagedPath()
+    await this.#freshStagedPath()
   }
 
-  #freshStagedPath(): string {
+  async #freshStagedPath(): Promise<string> {
     // `exists` would follow a link, so list the directory instead.
-    if (this.#disk.list(this.#path).includes(stagedName)) this.#disk.remove(`${this.#path}/${stagedName}`)
+    if (this.#disk.list(this.#path).includes(stagedName)) await removeOffLoop(this.#disk, `${this.#path}/${stagedName}`)
     return `${this.#path}/${stagedName}`
   }
 

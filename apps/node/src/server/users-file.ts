@@ -6,8 +6,12 @@
  */
 
 import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { threadId } from 'node:worker_threads'
+import { Mutex } from '@orbitkv/base'
 import type { UsersFile } from '@orbitkv/redis'
+import { commitFile, realDisk } from '@orbitkv/runtime'
 import { readOperatorFile, whyUnreadable } from '../config/operator-file.ts'
 import { cliErrors } from '../errors.ts'
 
@@ -29,6 +33,8 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
     writeFileSync(marker, '')
     syncDirectory(dirname(marker))
   }
+  const saves = new Mutex()
+  let newestText = ''
   return {
     path,
     read({ isStart = false } = {}) {
@@ -43,7 +49,19 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
       if (marker !== undefined && existsSync(marker)) throw cliErrors.users_file_lost({ path, problem, marker })
       return ''
     },
+    writeAsync(text) {
+      newestText = text
+      return saves.run(async () => {
+        // A `write` may have overtaken this one, and its text must be the one that stays.
+        do {
+          text = newestText
+          await replaceOffLoop(path, text)
+        } while (text !== newestText)
+        if (marks && marker !== undefined && !existsSync(marker)) await replaceOffLoop(marker, '')
+      })
+    },
     write(text) {
+      newestText = text
       const temporary = `${path}.tmp`
       // Remove any leftover temporary file, which may have looser permissions or be a symbolic link.
       rmSync(temporary, { force: true })
@@ -59,6 +77,13 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
       mark()
     },
   }
+}
+
+async function replaceOffLoop(path: string, text: string): Promise<void> {
+  const temporary = `${path}.${threadId}.tmp`
+  await rm(temporary, { force: true })
+  await writeFile(temporary, text, { encoding, flag: 'wx', mode: ownerOnly, flush: true })
+  await commitFile(realDisk(), path, temporary)
 }
 
 function readIfPresent(path: string): string | undefined {

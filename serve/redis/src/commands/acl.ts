@@ -11,6 +11,7 @@ import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import type { Reply } from '../protocol/reply.ts'
 import { changeUsers } from './change-users.ts'
+import { answerLater } from './later.ts'
 import { type CommandTable, commandAt } from './table.ts'
 
 const anybody = { group: 'server', categories: [], flags: ['noscript', 'loading', 'stale'] } as const
@@ -279,17 +280,27 @@ function load(call: Call): void {
   changeUsers(call, (users) => users.load(file.read()))
 }
 
-function save({ reply, server }: Call): void {
-  const { access } = server
+function save(call: Call): void {
+  const { access } = call.server
   const file = fileOf(access)
-  try {
-    file.write(`${access.users.lines.join('\n')}\n`)
-  } catch (error) {
-    throw new CommandError(
-      `ERR There was an error trying to save the ACLs to ${file.path}: ${(error as Error).message}`,
-    )
+  const text = `${access.users.lines.join('\n')}\n`
+  const problemOf = (error: unknown): string =>
+    `ERR There was an error trying to save the ACLs to ${file.path}: ${(error as Error).message}`
+  // A transaction cannot wait.
+  if (file.writeAsync !== undefined && !call.isInTransaction) {
+    const answer = answerLater(call, 'ERR the ACL file has not been saved yet')
+    void file
+      .writeAsync(text)
+      .then(() => undefined, problemOf)
+      .then(answer)
+    return
   }
-  reply.ok()
+  try {
+    file.write(text)
+  } catch (error) {
+    throw new CommandError(problemOf(error))
+  }
+  call.reply.ok()
 }
 
 function fileOf({ file }: AccessControl): UsersFile {

@@ -49,12 +49,12 @@ export class LogTiers implements EngineTiers {
     return this.#sorted(cutoff.revision).map(({ file, end }) => ({ path: file.path, bytes: end + sortedFooterBytes }))
   }
 
-  replaceFile(path: string, swap: () => void): Promise<void> {
+  replaceFile(path: string, swap: () => void, swapAsync?: () => Promise<void>): Promise<void> {
     const { disk, log, index, maintenance } = this.#options
     return maintenance.exclusive(async () => {
       const segment = this.#sorted().find(({ file }) => file.path === path)
       if (segment === undefined) return
-      swap()
+      await (swapAsync ?? swap)()
       log.reopen(segment, disk.open(path, 'read'), index.cursors.areNone)
     })
   }
