@@ -4,7 +4,6 @@ import { dirname } from 'node:path'
 import { hasCode } from '@orbitkv/base'
 import type { Disk } from './disk.ts'
 import { isErrno } from './disk-failure.ts'
-import { makeDirectoryOffLoop } from './off-loop.ts'
 
 /**
  * Creates a directory and any missing parents. It is durable once this resolves, even if an earlier call created it and
@@ -15,7 +14,8 @@ export async function makeDurableDirectory(disk: Disk, path: string): Promise<vo
   if (!disk.exists(path)) {
     // Levels are created one at a time, so only the deepest that exists can be unsynced.
     if (parent !== path) await makeDurableDirectory(disk, parent)
-    await makeDirectoryOffLoop(disk, path)
+    if (disk.makeDirectoryAsync === undefined) disk.makeDirectory(path)
+    else await disk.makeDirectoryAsync(path)
     return disk.syncDirectory(parent)
   }
   try {

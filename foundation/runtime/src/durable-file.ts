@@ -2,7 +2,6 @@
 
 import { dirname } from 'node:path'
 import type { Disk } from './disk.ts'
-import { renameOffLoop } from './off-loop.ts'
 
 /**
  * The temporary path to which a file's new contents are written before the rename. A crash may leave this file behind.
@@ -32,6 +31,8 @@ export async function commitFile(disk: Disk, path: string, staged: string = stag
 /** Creates or replaces a file atomically; it is durable once this resolves. Calls for one path must not overlap. */
 export async function replaceFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   await writeFileSynced(disk, stagedPathOf(path), bytes)
-  await renameOffLoop(disk, stagedPathOf(path), path)
+  if (disk.queuesWrites === true) return commitFile(disk, path)
+  // Renaming a small file is quick, so only a server moves it off the event loop.
+  disk.rename(stagedPathOf(path), path)
   await disk.syncDirectory(dirname(path))
 }
