@@ -113,7 +113,7 @@ async function loseMajority(life: Life): Promise<void> {
   await life.untilFaultEnds()
   const holders = await holdersOfAShard(life, site)
   const survivor = random.pick(holders)
-  if (holders.length > 2 && !random.chance(4)) {
+  if (holders.length > 2 && site.cluster.initial.replicas > 2 && !random.chance(4)) {
     life.tell(`  ${survivor.name} is cut off`)
     site.switchOff(survivor)
     await clients.write(random.pick([4, 40]))

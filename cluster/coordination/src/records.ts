@@ -86,7 +86,7 @@ export interface ShardRecord {
   readonly forming: boolean
   /** The epoch of the last forced recovery. */
   readonly forcedAt?: number | undefined
-  /** The first revision of the history that it starts. */
+  /** The revision at which the shard began after its last recovery, restore or promotion. */
   readonly forcedRevision?: number | undefined
 }
 

@@ -113,7 +113,8 @@ async function createShards(client: ClusterClient): Promise<void> {
     await client.metadata.swap('shards', shard, undefined, {
       epoch: lastEpoch + gap,
       // A history is dated to the last epoch of the log, so that another standby in that epoch needs no snapshot.
-      ...(startsHistory && { forcedAt: lastEpoch, forcedRevision: revision + revisionStep }),
+      ...(startsHistory && { forcedAt: lastEpoch }),
+      forcedRevision: startsHistory ? revision + revisionStep : revision,
       election: client.newId(),
       members: replicas.map(({ replica }) => replica),
       learners: [],

@@ -180,13 +180,13 @@ async function force(
 ): Promise<ShardRecovery> {
   const { id, stored, fence, replicas } = decision
   const { head, revision } = await prepare()
-  // If nothing is left of the shard, the other shards are the only evidence of how far it had come.
+  // If nothing is left of the shard, the other shards also show how far it had come.
   const isEmpty = revision === 0
   const known = plan.source === 'replica' && !isEmpty ? replicas : nodes.flatMap((node) => [...node.replicas.values()])
   const epoch = known.reduce((max, one) => Math.max(max, one.fence.epoch), Math.max(fence.epoch, head.epoch)) + epochGap
   const issued = known.reduce(
     (max, one) => Math.max(max, one.revision, one.fence.forcedRevision ?? 0),
-    Math.max(revision, stored?.forcedRevision ?? 0),
+    Math.max(revision, stored?.forcedRevision ?? 0, plan.backup?.revision ?? 0),
   )
   const forcedRevision = issued + (isEmpty ? emptyRevisionStep : revisionStep)
   await writeRecord(client, decision, {

@@ -251,6 +251,7 @@ export class ClusterRestore {
     const store = await one.storeAt(cut.revisions.get(one.shard)!)
     if (one.shard < serviceShardMin) await abortUndecided(store, cut.decided)
     const logEpoch = readEpochs(store.owner).at(-1)?.epoch ?? 0
+    const forcedRevision = store.owner.revision
     // The replica that this one replaces may have voted, so its identity is not used again.
     const replica = `${this.#options.node.id}/${randomId(this.#options.randomUint32)}`
     await one.install(replica)
@@ -259,7 +260,7 @@ export class ClusterRestore {
       await this.#metadata.update('shards', one.shard, (stored) => {
         if (!this.#isPending(one.shard, id)) return stored!
         const epoch = Math.max(logEpoch, stored?.epoch ?? 0) + 1
-        return { epoch, election: id, members: [replica], learners, forming: replicas > 1 }
+        return { epoch, election: id, members: [replica], learners, forming: replicas > 1, forcedRevision }
       })
     })
   }

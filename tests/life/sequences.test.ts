@@ -1,25 +1,30 @@
-/** Sequences on a standby region that random lives seldom meet. */
+/** Sequences that random lives seldom meet. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { drainNode, shardsLeftOn } from '@orbitkv/cluster'
+import { drainNode, recoverCluster, shardsLeftOn } from '@orbitkv/cluster'
 import { promoteRegion } from '@orbitkv/regions'
 import { SimulatedCluster } from '@orbitkv/simulation'
 import { Life } from './life.ts'
 import { startStandby } from './regions.ts'
+import { restore } from './restore.ts'
 import { settle } from './settle.ts'
 import type { Site } from './site.ts'
 import { keys } from './workloads/keys.ts'
 
-async function withStandby(scenario: (life: Life, standby: Site) => Promise<void>): Promise<void> {
+async function withLife(scenario: (life: Life) => Promise<void>): Promise<void> {
   const world = new SimulatedCluster({ seed: 1, services: [], nodes: 0 })
   const life = new Life(world, [await keys(world)])
   await world.run(async () => {
     await settle(life)
     await life.clients.write(8)
-    await scenario(life, await startStandby(life))
+    await scenario(life)
     life.check()
   })
+}
+
+function withStandby(scenario: (life: Life, standby: Site) => Promise<void>): Promise<void> {
+  return withLife(async (life) => scenario(life, await startStandby(life)))
 }
 
 function stop(site: Site): void {
@@ -71,4 +76,18 @@ test('a promotion keeps the writes of nodes that restart during its first round'
     life.standby = undefined
     await settle(life)
     assert.equal(life.clients.model.writes.filter(({ state }) => state === 'kept').length, 8)
+  }))
+
+test('a shard that starts empty skips the revisions that a restore has brought', () =>
+  withLife(async (life) => {
+    await restore(life)
+    await settle(life)
+    const site = life.primary
+    for (const machine of site.machines) machine.wipe()
+    site.cluster.heal()
+    await life.clock.sleep(5000)
+    const client = site.connect()
+    const sources = new Map(site.slots.shards.map((shard) => [shard, 'nothing'] as const))
+    await recoverCluster(client, { peers: site.addresses, acceptDataLoss: true, sources })
+    assert.ok(client.metadata.get('shards', 0)!.forcedRevision! > 1e11 + 1e9)
   }))
