@@ -43,7 +43,7 @@ const posting = {
 }
 function Posts({ id }) {
   const [posts, setPosts] = useState('none')
-  useActor(posting, 'room', id, { onOpen: async (room) => setPosts(await room.posts().finally(() => log.push('settled ' + id))) })
+  useActor(posting, 'room', id, { onOpen: async (room) => setPosts(await room.posts().finally(() => log.push('settled ' + id))) ?? 'a result' })
   return posts
 }
 const root = createRoot(document.body.appendChild(document.createElement('main')))

@@ -18,8 +18,8 @@ export interface UseActorOptions<Type extends ActorType, Data = unknown> {
   readonly enabled?: boolean | undefined
   /**
    * Loads what the component shows. It runs when the connection opens, and again if events were missed because they are
-   * no longer kept. Events wait until it has finished, and may repeat what it loaded. Its result becomes `data`. One
-   * that sets state instead also runs again if it ends late for an earlier id, which may have replaced that state.
+   * no longer kept. Events wait until it has finished, and may repeat what it loaded. Its result becomes `data`. It
+   * also runs again if it ends late for an earlier id, since it may then have set state to that actor's values.
    */
   readonly onOpen?: (actor: PublicReference<Type>) => Data | PromiseLike<Data>
   /** Returns `data` as it is after an event. */
@@ -135,14 +135,13 @@ function useStream<Stream extends Watch<Item>, Item>(
     }
     async function load(from: Stream): Promise<void> {
       reload.current = undefined as (() => void) | undefined
-      const data = await latest.current.onOpen(from)
-      showData(data)
+      showData(await latest.current.onOpen(from))
       if (isMounted) {
         reload.current = () => {
           if (from === stream && shown.status !== 'closed')
             reloading = load(from).catch((error: unknown) => show({ error }))
         }
-      } else if (data === undefined) reload.current?.()
+      } else reload.current?.()
     }
     async function follow(): Promise<void> {
       // `follow` reports the end itself, since it may open another stream.
