@@ -145,7 +145,10 @@ test('the directory comes from the configuration and the server from ORBIT_URL, 
 
 test('commands of both protocols find their server in ORBIT_URL', async (context) => {
   const folder = temporaryFolder(context).path
-  const server = await startServer(['--http-port=0', '--data=served'], { folder })
+  const server = await startServer(['--http-port=0', '--data=served'], {
+    folder,
+    env: { ORBIT_BACKUP_TARGET: 'backups' },
+  })
   context.after(() => server.stop())
   const http = server.listeners.http.url
   const options = { folder, env: { ORBIT_URL: `${http},${server.url}` } }
@@ -155,6 +158,13 @@ test('commands of both protocols find their server in ORBIT_URL', async (context
   assert.match((await orbit(['orders', 'instruments'], options)).stderr, /not_served/)
   assert.match((await orbit(['actors', 'list'], options)).stderr, /not_hosted/)
   assert.match((await orbit(['put', 'a', 'b'], { folder, env: { ORBIT_URL: http } })).stderr, /cli.bad_url/)
+
+  // These prefer a directory that is configured or present.
+  for (const command of ['verify', 'backup']) assert.match((await orbitOk([command], options)).stdout, /served/)
+  const unmounted = { folder, env: { ...options.env, ORBIT_DATA_DIR: 'unmounted' } }
+  assert.match((await orbit(['verify'], unmounted)).stderr, /cli.no_store/)
+  await orbitOk(['put', 'a', 'b'], { folder })
+  assert.doesNotMatch((await orbitOk(['verify'], options)).stdout, /served/)
 })
 
 test('help, version, and the overview', async () => {

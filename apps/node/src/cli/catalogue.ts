@@ -153,21 +153,15 @@ const stats: Command = {
   exits: ['store', 'network'],
 }
 
-/**
- * The --url flag without its environment variable. `verify` ignores ORBIT_URL, so that it still checks the local
- * directory in a script that sets the variable for other commands.
- */
-const { env: _env, ...serverFlag } = urlFlag
-
 const verify: Command = {
   name: 'verify',
   summary: 'check every byte of a store',
   description: [
     'Reads every file that the store needs, reports the file and offset of each corruption, and lists what it could not check. Changes nothing.',
-    'With --url a running server checks its own stores while it serves.',
+    'With --url a running server checks its own stores while it serves. ORBIT_URL counts only if no data directory is configured or present.',
   ],
   operands: [],
-  flags: [dataFlag, serverFlag, ...commonFlags],
+  flags: [dataFlag, urlFlag, ...commonFlags],
   examples: [
     { line: 'orbit verify', does: 'verify ./data' },
     { line: 'orbit verify --data /backup/orbit --json', does: 'verify from a nightly job' },

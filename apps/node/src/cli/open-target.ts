@@ -46,6 +46,17 @@ export function serverOf({ args }: Pick<Context, 'args'>): string | undefined {
   return args.typed('data') ? undefined : (urlOf(args, 'redis') ?? args.text('url'))
 }
 
+/**
+ * The server of a command that prefers a data directory. A script may set ORBIT_URL for its other commands, so the
+ * variable counts only if no directory is configured and the default one does not exist.
+ */
+export function serverUnlessLocal({ args, config }: Context, scheme: 'redis' | 'http'): string | undefined {
+  if (args.typed('url')) return serverOf({ args })
+  const key = 'persistence.mmap.data_dir'
+  const isLocal = config.effective(key).origin.kind !== 'default' || realDisk().exists(config.get(key))
+  return isLocal ? undefined : urlOf(args, scheme)
+}
+
 async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   const { config, clock, env } = context
   const url = serverOf(context)

@@ -245,7 +245,7 @@ export const otherVariables: Readonly<Record<string, string>> = {
   ORBIT_CLIENT_CREDENTIALS: 'the credentials that `orbit actors call` passes to an authenticate hook',
   ORBIT_BACKUP_KEY: 'the backup encryption key, if backup.key_file is not set',
   ORBIT_URL:
-    'the server that client commands talk to, as --url: its redis:// URL, its http:// URL, or both with a comma',
+    'the server that client commands talk to, as --url: its redis:// URL, its http:// URL, or both with a comma; `verify`, `backup` and `orders repair-archive` prefer a data directory that is configured or present',
   ORBIT_REDIS_PASSWORD: 'the password for the server of --url, or of ORBIT_URL',
   ORBIT_CLIENT_CERT_FILE: 'client certificate (PEM) for rediss:// URLs',
   ORBIT_CLIENT_KEY_FILE: 'its private key (PEM), if in a separate file',

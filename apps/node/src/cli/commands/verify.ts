@@ -14,14 +14,14 @@ import type { Context } from '../context.ts'
 import { credentialsOf } from '../credentials.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { stoppedError } from '../interrupts.ts'
-import { folderError, folderOptions, serverOf } from '../open-target.ts'
+import { folderError, folderOptions, serverUnlessLocal } from '../open-target.ts'
 import { Progress } from '../terminal/progress.ts'
 
 const pollMs = 100
 
 export async function verify(context: Context): Promise<number> {
   const { output, json } = context
-  const url = serverOf(context)
+  const url = serverUnlessLocal(context, 'redis')
   const { path, reports } = await (url === undefined ? verifyDirectory(context) : verifyServer(context, url))
   const faults = reports.flatMap((report) => report.faults)
   const unchecked = [...new Set(reports.flatMap((report) => report.unchecked ?? []))]

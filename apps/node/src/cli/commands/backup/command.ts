@@ -1,7 +1,7 @@
 /** The definitions of `orbit backup` and `orbit restore`; run.ts and ../restore.ts implement them. */
 
 import type { Command, Flag } from '../../args/command.ts'
-import { commonFlags, dataFlag } from '../../flags.ts'
+import { commonFlags, dataFlag, urlFlag } from '../../flags.ts'
 import { clusterServeFlags } from '../cluster/flags.ts'
 
 const targetFlag = (name: string): Flag => ({
@@ -41,10 +41,8 @@ export const backupCommand: Command = {
   flags: [
     dataFlag,
     {
-      name: 'url',
-      kind: 'text',
-      value: 'URL',
-      help: 'A running server or any node of a cluster, as redis://[USER@]HOST:PORT or rediss://. The password is read from ORBIT_REDIS_PASSWORD.',
+      ...urlFlag,
+      help: 'A running server or any node of a cluster, as redis://[USER@]HOST:PORT or rediss://. The password is read from ORBIT_REDIS_PASSWORD. ORBIT_URL counts only if no data directory is configured or present.',
     },
     targetFlag('to'),
     { name: 'full', kind: 'switch', help: 'Create a full backup, independent of earlier ones.' },

@@ -9,7 +9,7 @@ import { cliErrors } from '../../../errors.ts'
 import { counted, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { serverOf } from '../../open-target.ts'
+import { serverUnlessLocal } from '../../open-target.ts'
 import { backUpDirectory, backUpServer, printResult } from './now.ts'
 import { backupDocument, timeText } from './output.ts'
 import { verify } from './verify.ts'
@@ -22,8 +22,8 @@ export async function backup(context: Context): Promise<number> {
   const { args } = context
   const action = args.operand(0) ?? 'now'
   if (action !== 'now' && args.typed('url')) throw cliErrors.flags_conflict({ first: action, second: '--url' })
-  // An ORBIT_URL that is set for other commands must not redirect a backup of the local directory.
-  const url = args.typed('url') ? serverOf(context) : undefined
+  const url =
+    action === 'now' && (args.typed('url') || !args.typed('to')) ? serverUnlessLocal(context, 'redis') : undefined
   if (url !== undefined) {
     await printResult(context, await backUpServer(context, url))
     return exitCodes.ok.code

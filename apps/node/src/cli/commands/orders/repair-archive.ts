@@ -15,7 +15,7 @@ import { escapeBytes } from '../../../text.ts'
 import { connectApi } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { openFolder, serverOf } from '../../open-target.ts'
+import { openFolder, serverUnlessLocal } from '../../open-target.ts'
 import { replayErrors } from './errors.ts'
 
 type Closable = { close(): Promise<void> }
@@ -25,7 +25,7 @@ export async function repairArchive(context: Context, target: string): Promise<n
   const dryRun = args.on('dry-run')
   const opened: Closable[] = []
   try {
-    const url = args.typed('url') ? serverOf(context) : undefined
+    const url = serverUnlessLocal(context, 'http')
     const recall = await (url === undefined ? fromDirectory(context, opened) : fromServer(context, opened))
     const s3 = s3Config.parse(s3Settings(config.get))
     const report = await repairParquetArchive(target, { s3, recall, dryRun })
