@@ -134,6 +134,17 @@ test('a remote client', async (t) => {
     assert.equal((await http(`trades?user=ann&cursor=${next}`)).json.executions.length, 1)
   })
 
+  await t.test('the default user may leave out its name after a login, and beside a client order id', async () => {
+    const unnamed = { ...placement('own'), user: undefined as never }
+    await using anonymous = await connectOrders(url)
+    await using loggedIn = await connectOrders(url, { password: 'any' })
+    await assert.rejects(anonymous.place(unnamed), { code: 'orders.bad_request' })
+    await loggedIn.place(unnamed)
+    const ref = { ...BTC, clientOrderId: 'own' }
+    assert.equal((await anonymous.get(ref))?.user, 'default')
+    assert.equal((await anonymous.cancel(ref)).state, 'cancelled')
+  })
+
   await t.test('names a wrong address or password', async () => {
     for (const wrong of [dead, listeners.http.url])
       await assert.rejects(connectOrders(wrong), { code: 'orders.unreachable', message: new RegExp(wrong) })

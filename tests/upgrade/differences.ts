@@ -54,7 +54,6 @@ export const correctedTests: Readonly<Record<string, Reasons>> = { '91957502': s
 export const changedDeclarations: Reasons = {
   'removed ActorDetails.running:': 'Each entry has one more optional member, the id of its run.',
   'removed Store.lead(0):': 'It has a third, optional parameter.',
-  'removed orbitkv/orders connectOrders()': 'It returns a subtype of `RemoteOrders`, which adds `retire`.',
   'required ShardHost.narrowOwnership':
     'It is a new method of a class with private fields, which no program can implement.',
   'removed UseActorOptions.onOpen()': dataOfHook,

@@ -1,6 +1,6 @@
 /** `orbitkv/orders`: the order store. Manual: docs/orders.md */
 
-import type { ConnectedOrders, ConnectOrdersOptions } from '@orbitkv/orders'
+import type { ConnectOrdersOptions, RemoteOrders } from '@orbitkv/orders'
 
 export type {
   Ack,
@@ -51,7 +51,7 @@ export { clickHouseArchive, openOrders, parquetArchiveAt as parquetArchive } fro
 
 /**
  * Connects to the gRPC port of a server, or of any nodes of a cluster. The result has the calls of the embedded order
- * store, except `transact`.
+ * store, except `transact`. To call `retire`, cast it to `ConnectedOrders`.
  *
  * @example
  * import { connectOrders } from 'orbitkv/orders'
@@ -61,7 +61,7 @@ export { clickHouseArchive, openOrders, parquetArchiveAt as parquetArchive } fro
 export async function connectOrders(
   urls: string | readonly string[],
   options?: ConnectOrdersOptions,
-): Promise<ConnectedOrders> {
+): Promise<RemoteOrders> {
   // Loaded here, so that a program that embeds the order store does not load gRPC.
   return (await import('@orbitkv/orders-api')).connectOrders(urls, options)
 }

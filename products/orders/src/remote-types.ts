@@ -8,7 +8,7 @@ export interface RemoteOrders extends Omit<Orders, 'retire'>, AsyncDisposable {
   close(): Promise<void>
 }
 
-/** What `connectOrders` returns. `retire` is not in `RemoteOrders`, because programs may implement that type. */
+/** Cast the result of `connectOrders` to this type to call `retire`, which implementations of `RemoteOrders` may lack. */
 export interface ConnectedOrders extends RemoteOrders, Pick<Orders, 'retire'> {}
 
 export interface ConnectOrdersOptions {

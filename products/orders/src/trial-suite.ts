@@ -7,7 +7,7 @@ import { inText, isOpen, type Model, names, randomRules, remainingOf, rulesOf, u
 
 export { inText, Model, names, rulesOf, users } from './model-suite.ts'
 
-type Calls = Pick<Orders, keyof Orders>
+type Calls = Omit<Orders, 'retire'>
 type List = 'listOpen' | 'listFinished' | 'listTrades'
 
 export interface Trial {

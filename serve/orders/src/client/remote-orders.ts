@@ -24,6 +24,7 @@ import {
   type Orders,
   ordersErrors,
   type ReadOptions,
+  type RemoteOrders,
   type Result,
   type StreamOptions,
 } from '@orbitkv/orders'
@@ -38,10 +39,11 @@ const idempotent = { effect: 'idempotent' } as const
 export async function connectOrders(
   urls: string | readonly string[],
   options: ConnectOrdersOptions = {},
-): Promise<ConnectedOrders> {
+): Promise<RemoteOrders> {
   const channel = new Channel(urls, options)
   await channel.open()
-  return remoteOrders(new Calls(channel, options.username !== undefined))
+  const hasCredentials = (options.username ?? options.password ?? options.tls?.cert) !== undefined
+  return remoteOrders(new Calls(channel, hasCredentials))
 }
 
 function remoteOrders(calls: Calls): ConnectedOrders {
@@ -140,7 +142,7 @@ const isEventual = (options: ReadOptions | undefined): boolean => options?.consi
 class Calls {
   readonly #channel: Channel
   /** A client that has logged in may leave out its own user. Any other would trade as `default` by mistake. */
-  readonly #hasUsername: boolean
+  readonly #hasCredentials: boolean
   readonly #singles = new CallBatcher(
     (commands) => this.#track(this.#executeSingles(commands)),
     () => realClock.turn(),
@@ -148,8 +150,8 @@ class Calls {
   readonly #running = new Set<Promise<unknown>>()
   #closing: Promise<void> | undefined
 
-  constructor(channel: Channel, hasUsername: boolean) {
-    this.#hasUsername = hasUsername
+  constructor(channel: Channel, hasCredentials: boolean) {
+    this.#hasCredentials = hasCredentials
     this.#channel = channel
   }
 
@@ -179,7 +181,7 @@ class Calls {
     options: ReadOptions | undefined,
   ): Promise<Response> {
     const request = requestOf(method.request, kind, query)
-    if (!this.#hasUsername) assertNamesUser(kind, request as Record<string, unknown>)
+    if (!this.#hasCredentials) assertNamesUser(kind, request as Record<string, unknown>)
     return this.send(method, { ...request, eventual: isEventual(options) })
   }
 
@@ -188,7 +190,7 @@ class Calls {
     const sent = commands.flatMap((command, index) => {
       try {
         const request = commandOf(command)
-        if (!this.#hasUsername) assertNamesUser('order', request)
+        if (!this.#hasCredentials) assertNamesUser('order', request)
         return request
       } catch (error) {
         const plain = toPlainError(error)
