@@ -2,9 +2,10 @@
  * Fetches the orders of receipts from the archive, and decides whether one that is missing is an error.
  *
  * Invariant: a history leaves an order out only if a retention rule can have removed it. A rule need not be recorded,
- * since released programs rely on that. An unrecorded rule is assumed to delete the oldest orders first.
+ * since released programs rely on that. An unrecorded rule may delete any row, but deletes files by their age.
  */
 
+import { day } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
@@ -13,6 +14,10 @@ import type { Archived } from '../kept.ts'
 import type { Order } from '../types.ts'
 import type { Archive } from './archive.ts'
 import { asArchiveError } from './archiver.ts'
+
+/** A bucket's lifecycle rule takes days to delete the files that are due, and does so in any order. */
+const lifecycleLagMs = 7 * day
+const lifecycleAgeMsMin = day
 
 interface Settings {
   readonly archive: Archive | undefined
@@ -69,23 +74,24 @@ export class ArchivedOrders {
   }
 
   /** A receipt without a time counts as older than any other. */
-  async #isExpected(instrument: string, { id, time = 0 }: Archived): Promise<boolean> {
-    const { archiveKeptMs, archiveMergeIntervalMs } = this.#settings
-    if (archiveKeptMs !== undefined) return time > this.#shard.clock.now() - archiveKeptMs
+  async #isExpected(instrument: string, { time = 0 }: Archived): Promise<boolean> {
+    const { archive, archiveKeptMs, archiveMergeIntervalMs } = this.#settings
+    const ageMs = this.#shard.clock.now() - time
+    if (archiveKeptMs !== undefined) return ageMs < archiveKeptMs
     // Merged files are not as old as their rows, so nothing follows from which of them are left.
     if (archiveMergeIntervalMs !== undefined) return true
     // A restored store may have been given an archive that never had its orders.
     const histories = await this.#read((book) => book.histories)
     if (histories.some((history) => history.cause === 'restore' && time <= history.time)) return true
-    if (time === 0) return false
+    const hasFiles = archive?.mergeBatches !== undefined
+    if (time === 0 || !hasFiles) return false
     if (!this.#oldest.has(instrument))
       this.#oldest.set(
         instrument,
         this.#findOldest(instrument).finally(() => this.#oldest.delete(instrument)),
       )
-    // A rule may go by the time of the placement, so the oldest order must also have been placed first.
     const oldest = await this.#oldest.get(instrument)
-    return oldest !== undefined && oldest.id < id
+    return oldest !== undefined && (ageMs < lifecycleAgeMsMin || time - oldest.updatedAt > lifecycleLagMs)
   }
 
   async #findOldest(name: string): Promise<Order | undefined> {

@@ -4,9 +4,10 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { type OrbitError, Random } from '@orbitkv/base'
+import { day, type OrbitError, Random } from '@orbitkv/base'
 import { MemoryDisk, realDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { memoryArchive } from '../churn-suite.ts'
 import type { Archive, Order, Orders } from '../index.ts'
 import { Embedded, placement } from '../orders-suite.ts'
 import { orderRelation } from './columns.ts'
@@ -134,8 +135,8 @@ test('a look-up decompresses the ids, and one page of each other column', async 
   assert.ok(bytes > 8 * 2560 && bytes < 8 * 2560 + 256 * 256, `${bytes} bytes`)
 })
 
-async function archiveSingly(orders: Orders, count: number) {
-  for (let index = 0; index < count; index++) {
+async function archiveSingly(orders: Orders, count: number, first = 0) {
+  for (let index = first; index < first + count; index++) {
     const { id } = await orders.place(placement(`${index}`))
     await orders.fill({ instrument: 'BTC', id, quantity: '2' })
     await orders.archiveNow()
@@ -188,4 +189,30 @@ test('without a recorded rule, a gap in the archive is an error, and a missing s
     warnings.mock.calls.map((call) => (call.arguments[0] as OrbitError).code),
     [missing.code],
   )
+})
+
+test('without a recorded rule, any row may be deleted, and the files of one week in any order', async (t) => {
+  t.mock.method(process, 'emitWarning', () => {})
+  const countOf = async (orders: Orders) => (await orders.listFinished({ user: 'ann' })).orders.length
+  const clock = new SimulatedClock()
+  const open = (archive: Archive) => Embedded.open(t, { archive, clock }, { clock, disk: new MemoryDisk() })
+  const rows = memoryArchive()
+  const withRows = await open(rows)
+  await archiveSingly(withRows.orders, 3)
+  rows.batches.delete('BTC 4')
+  assert.equal(await countOf(withRows.orders), 2)
+
+  const files = directoryFiles(new MemoryDisk(), '/archive')
+  const { orders } = await open(await parquetArchive(files))
+  let nowMs = clock.now()
+  t.mock.method(clock, 'now', () => nowMs)
+  for (const first of [0, 2]) {
+    await archiveSingly(orders, 2, first)
+    nowMs += 8 * day
+  }
+  const keys = keysOf(files).sort()
+  await files.delete(keys[1]!)
+  assert.equal(await countOf(orders), 3)
+  await files.delete(keys[2]!)
+  await assert.rejects(countOf(orders), { code: 'orders.archive_missing' })
 })
