@@ -17,7 +17,7 @@ import { DeprecatedBook } from './book-deprecated.ts'
 import { endEvent, endOf, finishesOrder, isExecution, orderOf, readEvent, typeOf } from './chunks.ts'
 import { ordersErrors } from './errors.ts'
 import { EventBuffer } from './event-buffer.ts'
-import { type Counters, type Instrument, Instruments, type Settings } from './instruments.ts'
+import { type Counters, type Instrument, Instruments, putFormatMarker, type Settings } from './instruments.ts'
 import { KeptEvents } from './kept.ts'
 import { recordOf } from './open/rows.ts'
 import { Outbox } from './outbox.ts'
@@ -166,6 +166,7 @@ export class Book extends DeprecatedBook {
     this.write(() => {
       this.touch(instrument)
       putValue(this.batch, keyspaces.settings, [instrument.number], Buffer.from(json))
+      if (settings.retiredAt !== undefined) putFormatMarker(this.batch)
     })
     instrument.adopt(JSON.parse(json))
   }

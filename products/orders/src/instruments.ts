@@ -28,8 +28,6 @@ import {
 } from './schema.ts'
 import type { InstrumentInfo } from './types.ts'
 
-export { slotOfInstrument }
-
 /** The limit on the instruments in a shard's memory, and on the numbers of one slot. */
 const instrumentsMax = 65_535
 /** An evicted instrument is read for one call, and then left to the garbage collector. */
@@ -39,6 +37,8 @@ const collectedMemory: TableMemory = { take: (length) => new Int32Array(length),
  * key.
  */
 const unstored = 0xffff_0000
+/** A record that stands for no instrument, and gives the format version of the whole shard. */
+const marker = { number: 0xffff_ffff, name: 'this store', version: 4 }
 
 /** The offsets of the counters in the record. A record of version 1 ends after the seed. */
 const counterOffsets = {
@@ -355,7 +355,9 @@ export class Instruments {
   /** Applies an instrument record that was loaded or replicated. */
   adopt(stored: Stored): void {
     const record = wholeRecord(stored)
-    const instrument = this.#byNumber.get(record.readUInt32LE(offsets.number)) ?? this.#create(record)
+    const number = record.readUInt32LE(offsets.number)
+    if (number === marker.number && record.readUInt16LE(offsets.format) <= marker.version) return
+    const instrument = this.#byNumber.get(number) ?? this.#create(record)
     readCounters(record, instrument)
     this.#remember(instrument)
     this.noteChange(instrument)
@@ -425,6 +427,15 @@ export class Instruments {
   #rulesOf(name: string): InstrumentRules | undefined {
     return this.#rules.has(name) ? this.#rules.get(name) : this.#rules.get('*')
   }
+}
+
+/** Makes older readers refuse the store. They would reuse the numbers of retired instruments, and miss merged files. */
+export function putFormatMarker(batch: WriteBatch): void {
+  const record = Buffer.alloc(recordBytes[formatVersion]!)
+  record.writeUInt32LE(marker.number, offsets.number)
+  record.writeUInt16LE(marker.version, offsets.format)
+  record.write(marker.name, offsets.name)
+  putValue(batch, keyspaces.instruments, [marker.number], record)
 }
 
 function retain(instruments: Set<Instrument>, fits: (instrument: Instrument) => boolean): Instrument[] {

@@ -8,9 +8,9 @@ import { badRequest } from './checks.ts'
 import { depthChanges } from './depth-changes.ts'
 import { ordersErrors, withIndex } from './errors.ts'
 import { assertFields, assertTypeOf } from './fields.ts'
-import { slotOfInstrument } from './instruments.ts'
 import { type Listing, listPage } from './listings.ts'
 import { assertInstrumentName, type InstrumentRules } from './rules.ts'
+import { slotOfInstrument } from './schema.ts'
 import { type OrdersRequest, type Settlement, serviceName } from './service.ts'
 import {
   type Ack,

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { cpSync, readFileSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { requestSplit } from '@orbitkv/cluster'
+import { copyValue, putChange } from '@orbitkv/engine'
 import { MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
@@ -13,10 +14,13 @@ import { anyInstrument as instruments, memoryArchive } from './churn-suite.ts'
 import { IndexWriter } from './index/index-writer.ts'
 import { type Command, Orders, type OrdersOptions, openOrders, ordersService, type ReadOptions } from './index.ts'
 import { openStore, placement, type StoreOptions, temporaryFolder } from './orders-suite.ts'
-import { keyspaces } from './schema.ts'
+import { keyOf, keyspaces } from './schema.ts'
 import { readList } from './trial-suite.ts'
 
 const keyCount = ({ owner }: Store) => Object.values(keyspaces).reduce((sum, one) => sum + owner.count(one), 0)
+
+const markerKey = keyOf(0xffff_ffff)
+const markerOf = ({ owner }: Store) => Buffer.from(copyValue(owner.get(keyspaces.instruments, markerKey, 0, 4)!))
 
 async function open(t: TestContext, options: Partial<OrdersOptions> = {}, storeOptions: StoreOptions = {}) {
   const clock = new SimulatedClock()
@@ -104,7 +108,7 @@ for (const [name, options, storeOptions] of variants) {
       await venue.pass(ms)
       venue.restart()
     }
-    assert.equal(venue.store.owner.count(keyspaces.instruments), 1)
+    assert.equal(venue.store.owner.count(keyspaces.instruments), 2, 'LIVE and the format marker')
     await finish(venue.orders, '{X}C', 'in the same slot', 'bob')
     assert.deepEqual(await historyOf(venue.orders, '{X}A'), before)
   })
@@ -134,7 +138,7 @@ for (const isRetired of [true, false]) {
   })
 }
 
-test('a purge leaves one key in all, and a name that is used again gets new ids', async (t) => {
+test('a purge leaves only the floor and the format marker, and a name that is used again gets new ids', async (t) => {
   const venue = await open(t, { receiptsKeptMs: 3000 })
   const ids = []
   for (let round = 0; round < 3; round++) {
@@ -146,7 +150,7 @@ test('a purge leaves one key in all, and a name that is used again gets new ids'
     await venue.pass(2500)
     assert.equal((await venue.orders.listFinished({ user: 'ann' })).orders.length, 1)
     await venue.pass(2500)
-    assert.equal(keyCount(venue.store), 1)
+    assert.equal(keyCount(venue.store), 2)
     if (round === 1) venue.restart()
   }
   assert.deepEqual(ids, [1, 901, 1801])
@@ -186,6 +190,27 @@ test('retired instruments follow a split and a failover, and followers read them
   })
 })
 
+test('a retirement or a merge marks the store with version 4 at once, and a later version is refused', async (t) => {
+  const { orders, store, host } = await open(t)
+  await orders.retire('A')
+  const marker = markerOf(store)
+  assert.equal(marker.readUInt16LE(4), 4)
+
+  const seenByMerges: Buffer[] = []
+  const mergeBatches = async (): Promise<void> => void seenByMerges.push(markerOf(merging.store))
+  const merging = await open(t, { archive: { ...memoryArchive(), mergeBatches }, archiveMergeIntervalMs: 100 })
+  await finish(merging.orders, 'A', '0')
+  assert.equal(merging.store.owner.count(keyspaces.instruments), 1)
+  await merging.pass(2000)
+  assert.deepEqual(seenByMerges, [marker])
+
+  host.stop()
+  marker.writeUInt16LE(5, 4)
+  store.owner.beginTurn()
+  store.owner.write([putChange(keyspaces.instruments, markerKey, marker)])
+  await assert.rejects(openOrders(store, { instruments }), { code: 'orders.newer_format' })
+})
+
 test('the golden store of version 4 has its retired instrument and its sequence floor', async (t) => {
   const path = temporaryFolder(t)
   cpSync(new URL('../../../fixtures/orders-v4', import.meta.url), path, { recursive: true })
@@ -194,6 +219,7 @@ test('the golden store of version 4 has its retired instrument and its sequence 
   await archive.store(archived, AbortSignal.abort())
   const store = await openStore(`${path}/store`, {})
   const orders = await openOrders(store, { instruments, archive })
+  assert.equal(markerOf(store).readUInt16LE(4), 4)
   assert.deepEqual(await orders.instruments(), [])
   assert.deepEqual((await orders.listFinished({ user: 'ann' })).orders, finished)
   assert.deepEqual((await orders.listTrades({ user: 'ann' })).executions, trades)

@@ -26,13 +26,13 @@ import { EventWaiters } from './event-waiters.ts'
 import { readEvents } from './events.ts'
 import { Executor, type Settle } from './executor.ts'
 import { IndexWriter } from './index/index-writer.ts'
-import { type Instrument, slotOfInstrument } from './instruments.ts'
+import type { Instrument } from './instruments.ts'
 import { type ListRequest, type ListSource, LostRows, listKept, listOpen, type Row } from './listings.ts'
 import { Loader } from './loader.ts'
 import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './queries.ts'
 import { slotOfRetiredKey } from './retired.ts'
 import { checkRules, entriesOf, type InstrumentRules, isInstrumentName, problemOf, type RuleSet } from './rules.ts'
-import { keyspaces, slotKeyspaces } from './schema.ts'
+import { keyspaces, slotKeyspaces, slotOfInstrument } from './schema.ts'
 import type {
   Ack,
   ActiveQuery,
@@ -77,7 +77,7 @@ export interface OrdersOptions {
   /**
    * The archive's retention rule: how long after an order has finished its row or file may be deleted. Histories leave
    * out a missing order that is older, and fail with `orders.archive_missing` for a younger one. By default they fail
-   * unless the oldest orders of the instrument are the ones that are gone.
+   * only for a gap among Parquet files, for an order from before a restore, or if files are merged.
    */
   readonly archiveKeptMs?: number | undefined
   /** How often the small files of a Parquet archive are merged. Default: never. */

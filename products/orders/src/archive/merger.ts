@@ -1,13 +1,13 @@
 /**
  * Asks the archive to merge what each instrument has archived since its last merge. It runs on a shard's leader.
  *
- * Nothing is stored. A new leader starts with the whole archive, and so finishes any merge that was interrupted.
+ * No progress is stored. A new leader starts with the whole archive, and so finishes any merge that was interrupted.
  */
 
 import { clusterVersions } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
-import type { Instrument } from '../instruments.ts'
+import { type Instrument, putFormatMarker } from '../instruments.ts'
 import type { Archive } from './archive.ts'
 import { asArchiveError } from './archiver.ts'
 
@@ -19,6 +19,7 @@ export class Merger {
   /** The sequence number up to which each instrument is merged. */
   readonly #merged = new WeakMap<Instrument, number>()
   #dueAtMs = 0
+  #isMarked = false
 
   constructor(shard: Shard, book: Book, archive: Archive, intervalMs: number) {
     this.#shard = shard
@@ -49,6 +50,7 @@ export class Merger {
       const after = this.#merged.get(instrument) ?? 0
       const last = instrument.counters.archived
       try {
+        if (!this.#isMarked) await this.#mark()
         await this.#archive.mergeBatches!({ instrument: instrument.name, after, last }, signal)
         this.#merged.set(instrument, last)
       } catch (error) {
@@ -57,5 +59,13 @@ export class Merger {
       if (signal.aborted) return
     }
     if (failure !== undefined) this.#shard.reportError(asArchiveError(failure))
+  }
+
+  async #mark(): Promise<void> {
+    const book = this.#book
+    book.owner.beginTurn()
+    book.write(() => putFormatMarker(book.batch))
+    await this.#shard.commit()
+    this.#isMarked = true
   }
 }
