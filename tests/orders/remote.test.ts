@@ -136,8 +136,9 @@ test('a remote client', async (t) => {
 
   await t.test('the default user may leave out its name after a login, and beside a client order id', async () => {
     const unnamed = { ...placement('own'), user: undefined as never }
-    await using anonymous = await connectOrders(url)
-    await using loggedIn = await connectOrders(url, { password: 'any' })
+    const anonymous = await connectOrders(url)
+    const loggedIn = await connectOrders(url, { password: 'any' })
+    t.after(() => Promise.all([anonymous.close(), loggedIn.close()]))
     await assert.rejects(anonymous.place(unnamed), { code: 'orders.bad_request' })
     await loggedIn.place(unnamed)
     const ref = { ...BTC, clientOrderId: 'own' }
