@@ -10,6 +10,8 @@ import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
 import { SimulatedCluster } from '@orbitkv/simulation'
 import type { Store } from '@orbitkv/store'
+import { recallFrom } from './archive/parquet-repair.ts'
+import { Book } from './book.ts'
 import { anyInstrument as instruments, memoryArchive } from './churn-suite.ts'
 import { IndexWriter } from './index/index-writer.ts'
 import { type Command, Orders, type OrdersOptions, openOrders, ordersService, type ReadOptions } from './index.ts'
@@ -209,6 +211,16 @@ test('a retirement or a merge marks the store with version 4 at once, and a late
   store.owner.beginTurn()
   store.owner.write([putChange(keyspaces.instruments, markerKey, marker)])
   await assert.rejects(openOrders(store, { instruments }), { code: 'orders.newer_format' })
+})
+
+test('a repair of the archive finds the receipts of a retired instrument', async (t) => {
+  const { orders, store, pass } = await open(t)
+  const order = await orders.get({ instrument: 'A', id: await finish(orders, 'A', '0') })
+  await orders.retire('A')
+  await pass(3000)
+  assert.equal(store.owner.count(keyspaces.retired), 1)
+  const recall = recallFrom([new Book(store.owner, new Map())])
+  assert.deepEqual(await recall(order!), { user: 'ann', clientOrderId: '0', side: 'buy', state: 'cancelled' })
 })
 
 test('the golden store of version 4 has its retired instrument and its sequence floor', async (t) => {

@@ -91,9 +91,9 @@ export async function repairParquetArchive(
 /** Recalls rows from the receipts in the books of a store's shards. */
 export function recallFrom(books: readonly Book[]): Recall {
   return async (row) => {
-    const book = books.find(({ instruments }) => [...instruments.stored()].some(({ name }) => name === row.instrument))
+    for (const { owner } of books) owner.beginTurn()
+    const book = books.find(({ instruments }) => instruments.find(row.instrument) !== undefined)
     if (book === undefined) return undefined
-    book.owner.beginTurn()
     const instrument = book.instruments.loaded(row.instrument)
     if ('orderId' in row) return book.kept.executions(instrument, row.orderId, row.sequence - 1, 1)[0]
     const receipt = book.kept.byId(instrument, row.id)
