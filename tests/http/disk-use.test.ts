@@ -54,5 +54,6 @@ test('the data of every kind is added up by prefix', async (t) => {
   assert.equal((await post({ limit: 0 })).status, 400)
 
   const { stdout } = await orbitOk(['disk', '\x1b', '--url', http.url])
+  assert.match(stdout, /^files: .*\b\d log \([\d.]+ MiB\)/m)
   assert.match(stdout, /^138 B +1 +db5 +\\x1b\[2J:$/m)
 })

@@ -46,6 +46,16 @@ export function segmentNumberOf(fileName: string, kind: SegmentKind = 'log'): nu
   return match === null || match[2] !== kind ? undefined : Number(match[1])
 }
 
+/** The kinds of file whose size or number follows the writes. docs/operating/disk-use.md says what removes each. */
+export type FileKind = SegmentKind | 'checkpoint' | 'table' | 'other'
+
+export function fileKindOf(directoryName: string, fileName: string): FileKind {
+  if (directoryName === tableDirectoryName) return 'table'
+  if (segmentNumberOf(fileName, 'log') !== undefined) return 'log'
+  if (segmentNumberOf(fileName, 'sorted') !== undefined) return 'sorted'
+  return `${directoryName}/${fileName}` === checkpointPath(shardName) ? 'checkpoint' : 'other'
+}
+
 export function hasStore(disk: Disk, path: string): boolean {
   return disk.exists(manifestPath(path))
 }

@@ -6,6 +6,7 @@ import { etcdShard } from '@orbitkv/routing'
 import * as v from 'valibot'
 import type { WorkerContext } from '../component.ts'
 import { serviceOf } from '../components/disk-use.ts'
+import { mergeFiles } from '../disk-use/files.ts'
 import { type Group, type SurveyReply, surveyMsMax } from '../disk-use/survey.ts'
 
 /** The shards share this budget of records, but each gets the minimum. */
@@ -23,6 +24,7 @@ const reply = v.object({
     }),
   ),
   ...v.entriesFromList(['otherBytes', 'hiddenBytes', 'liveBytes', 'diskBytes'], fields.integer()),
+  files: v.optional(v.array(v.object({ kind: v.string(), count: fields.integer(), bytes: fields.integer() }))),
   isEstimate: v.boolean(),
   unavailableShards: v.array(fields.integer()),
 })
@@ -78,6 +80,7 @@ function summarize(
     hiddenBytes: liveBytes - visibleBytes,
     liveBytes,
     diskBytes: surveys.reduce((sum, { diskBytes }) => sum + diskBytes, 0),
+    files: surveys.every(({ files }) => files) ? mergeFiles(surveys.flatMap(({ files = [] }) => files)) : [],
     isEstimate: surveys.some(({ isEstimate }) => isEstimate),
   }
 }

@@ -14,6 +14,7 @@ import { describeNamedKeyspaces } from '@orbitkv/kv'
 import { routingErrors } from '@orbitkv/routing'
 import { loadAndRun, Pacer, type Shard } from '@orbitkv/shard'
 import { type DescribeKeyspace, defaultKeyspace, type KeyspaceDescription, namedKeyspaceMin } from '@orbitkv/store'
+import { type FileGroup, surveyFiles } from './files.ts'
 
 export interface SurveyRequest {
   /** One character per byte, like every name here. */
@@ -36,6 +37,8 @@ export interface SurveyReply {
   readonly groups: Group[]
   readonly isEstimate: boolean
   readonly diskBytes: number
+  /** Nodes below cluster version 4 omit it. */
+  readonly files?: readonly FileGroup[]
 }
 
 interface Source extends KeyspaceDescription {
@@ -89,6 +92,7 @@ export class Survey {
 
   async run(): Promise<SurveyReply> {
     const { clock, store } = this.#shard
+    const files = await surveyFiles(store.path)
     const sources = await this.#sources()
     const endMs = clock.monotonic() + surveyMsMax
     let recordsLeft = this.#request.recordsMax
@@ -102,7 +106,7 @@ export class Survey {
     }
     this.#subtractClaimedElements()
     const groups = [...this.#groups.values()]
-    return { groups, isEstimate: this.#isEstimate, diskBytes: store.stats().diskBytes }
+    return { groups, files, isEstimate: this.#isEstimate, diskBytes: store.stats().diskBytes }
   }
 
   /** Leaves the elements of collections that were deleted, or that the survey did not meet. */

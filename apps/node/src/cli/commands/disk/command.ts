@@ -33,6 +33,10 @@ export const diskSchemas = {
       hiddenBytes: { type: 'number', means: 'Size of the prefixes that the user may not read.' },
       liveBytes: { type: 'number', means: 'Size of all three.' },
       diskBytes: { type: 'number', means: "Size of the leaders' files, whatever the prefix." },
+      files: {
+        type: 'any',
+        means: 'The kind, count and bytes of the files in their data directories. Empty during an upgrade.',
+      },
       isEstimate: { type: 'boolean', means: 'Whether any size comes from a sample.' },
       unavailableShards: { type: 'any', means: 'The shards that did not answer. Their data is not counted.' },
     },

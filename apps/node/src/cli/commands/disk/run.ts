@@ -21,7 +21,16 @@ export async function disk(context: Context): Promise<number> {
   return exitCodes.ok.code
 }
 
-function linesOf({ prefixes, otherBytes, hiddenBytes, liveBytes, diskBytes, isEstimate }: DiskUse): string[] {
+function linesOf({
+  prefixes,
+  otherBytes,
+  hiddenBytes,
+  liveBytes,
+  diskBytes,
+  files = [],
+  isEstimate,
+}: DiskUse): string[] {
+  const kinds = files.map(({ kind, count, bytes }) => `${thousands(count)} ${kind} (${formatBytes(bytes)})`)
   const rows = prefixes.map(({ kind, prefix, bytes, records }) => {
     const name = typeof prefix === 'string' ? Buffer.from(prefix) : Buffer.from(prefix.base64, 'base64')
     return [formatBytes(bytes), thousands(records), kind, escapeBytes(name)]
@@ -30,6 +39,7 @@ function linesOf({ prefixes, otherBytes, hiddenBytes, liveBytes, diskBytes, isEs
   const head = ['SIZE', 'RECORDS', 'KIND', 'PREFIX']
   return [
     ...table([head, ...rows, ...rest.map(([kind, bytes]) => [formatBytes(bytes), '', kind, ''])], [0, 1]),
+    ...(kinds.length > 0 ? [`files: ${kinds.join(', ')}`] : []),
     `${isEstimate ? 'about ' : ''}${formatBytes(liveBytes)} of live data; all files take ${formatBytes(diskBytes)}`,
   ]
 }
