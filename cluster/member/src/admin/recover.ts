@@ -93,10 +93,12 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
     for (const decision of decisions) {
       const { id, action, stored, fence } = decision
       const start = accepted.get(decision)
+      // The first record of a split's new shard comes from the split, so that its copies can still return.
+      const needsRecord = stored === undefined && !(id === config.split?.child && fence.epoch === 0)
       if (action === 'rebuilt') await writeRecord(client, decision, { ...fence, epoch: fence.epoch + epochGap })
       if (action !== 'forced') report({ id, action, nodes: voterNodes(fence) })
       else if (start?.plan.source === 'replica') report(await force(survey, decision, start))
-      else if (stored === undefined) await metadata.swap('shards', id, undefined, vacant)
+      else if (needsRecord) await metadata.swap('shards', id, undefined, vacant)
     }
     await restoreConfig(client, config)
     // A download may take long, so the other shards serve first.
@@ -117,9 +119,12 @@ function shardsOf({ config, nodes }: Survey): number[] {
     ...config.slots.ranges.map(({ shard }) => shard),
     ...nodes.flatMap(({ replicas, record }) => [...replicas.keys(), ...record.serviceShards]),
   ])
-  // The copies that a split makes do not count as a shard until their first election.
+  // The copies that a split makes do not count as a shard until their first election, unless it cannot take place.
   const child = config.split?.child ?? new SlotMap(config.slots).shards.length
-  if (!nodes.some(({ replicas }) => replicas.get(child)?.fence.epoch)) shards.delete(child)
+  const copies = nodes.flatMap(({ replicas }) => replicas.get(child) ?? [])
+  const ids = copies.map(({ head }) => head.replica)
+  const isLost = config.split?.origin !== undefined && !isQuorum(config.split.origin, ids)
+  if (!isLost && copies.every(({ fence }) => fence.epoch === 0)) shards.delete(child)
   return [...shards]
 }
 
@@ -204,10 +209,11 @@ async function forceFromNew(survey: Survey, decision: Decision, start: ForcedSta
   const { metadata } = survey.client
   const { id, stored = vacant } = decision
   const current = metadata.get('shards', id)
+  const record = current ?? vacant
   const learners = [...new Set([...stored.learners, start.plan.node])]
   // An election since the survey would show that the shard is not lost.
   const named =
-    current?.election === stored.election && (await metadata.swap('shards', id, current, { ...current, learners }))
+    record.election === stored.election && (await metadata.swap('shards', id, current, { ...record, learners }))
   if (!named) throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
   return force(survey, { ...decision, stored: named }, start)
 }
