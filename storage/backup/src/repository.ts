@@ -118,7 +118,12 @@ export class BackupRepository {
       read,
     )
     const members = [...records.values, ...copies.values]
-    const unreadable = [...records.unreadable, ...copies.unreadable]
+    const unreadable: Unreadable[] = []
+    for (const record of [...records.unreadable, ...copies.unreadable]) {
+      // Pruning may have deleted it since it was listed.
+      const folder = record.key.slice(0, record.key.lastIndexOf('/') + 1)
+      if ((await this.#keys(folder)).includes(record.key)) unreadable.push(record)
+    }
     const locked = unreadable.find(({ error }) => isKeyError(error))
     if (locked !== undefined && members.length === 0) throw locked.error
     return { members, unreadable }
