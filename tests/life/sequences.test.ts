@@ -2,9 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { drainNode, recoverCluster, shardsLeftOn } from '@orbitkv/cluster'
+import { removeSuperseded } from '@orbitkv/backup'
+import { drainNode, recoverCluster, requestSplit, shardsLeftOn } from '@orbitkv/cluster'
 import { promoteRegion } from '@orbitkv/regions'
+import { pickSet, verifySet } from '@orbitkv/restore'
 import { SimulatedCluster } from '@orbitkv/simulation'
+import { backUp } from './backups.ts'
 import { Life } from './life.ts'
 import { startStandby } from './regions.ts'
 import { restore } from './restore.ts'
@@ -91,3 +94,43 @@ test('a shard that starts empty skips the revisions that a restore has brought',
     await recoverCluster(client, { peers: site.addresses, acceptDataLoss: true, sources })
     assert.ok(client.metadata.get('shards', 0)!.forcedRevision! > 1e11 + 1e9)
   }))
+
+for (const survivors of [0, 1]) {
+  test(`a shard is recovered if ${survivors} of its copies outlive the publication of its split`, () =>
+    withLife(async (life) => {
+      const site = life.primary
+      const { client } = site.cluster.leaderOf(0)!.running!.node
+      await requestSplit(site.connect(), { parent: 0, first: 4096 })
+      while (client.config.slots.version === 1) await life.clock.sleep(0.5)
+      const { members } = client.config.split!.origin!
+      for (const id of members.slice(survivors)) site.machines.find(({ name }) => id.startsWith(name))!.wipe()
+      site.cluster.heal()
+      await life.clock.sleep(3000)
+      await settle(life, { isFinal: true })
+      assert.equal(life.primary, site)
+    }))
+}
+
+for (const read of ['sets/', '/data/']) {
+  test(`backups verify although those of a former leader are pruned before a read of ${read}`, () =>
+    withLife(async (life) => {
+      const site = life.primary
+      const pruned = site.backupTarget(life.clock)
+      const [former] = (await pickSet(pruned, site.id)).members
+      site.switchOff(site.cluster.leaderOf(0)!)
+      await life.clock.sleep(4000)
+      await backUp(life)
+      const { members } = await pickSet(pruned, site.id)
+      const target = site.backupTarget(life.clock)
+      const { objects } = target.top
+      const get = objects.get.bind(objects)
+      objects.get = async (key) => {
+        if (key.includes(read) && key.includes(former.storeId)) {
+          await removeSuperseded({ top: pruned.top, vault: pruned.at(former.directory) }, members, life.clock.now())
+        }
+        return get(key)
+      }
+      assert.deepEqual((await verifySet(target, await pickSet(target, site.id))).faults, [])
+      assert.equal((await pickSet(pruned, site.id)).members.length, members.length - 1)
+    }))
+}

@@ -12,6 +12,7 @@ import {
   shardsLeftOn,
   verifyCluster,
 } from '@orbitkv/cluster'
+import { nodeErrors } from '@orbitkv/cluster/directory'
 import type { Machine } from '@orbitkv/simulation'
 import { backUp, backUpAndVerify, prune } from './backups.ts'
 import type { Life } from './life.ts'
@@ -74,15 +75,18 @@ async function remove(life: Life): Promise<void> {
     const drains = client.isLive(name) && client.metadata.get('nodes', name)?.state !== 'removed'
     if (drains) await drainNode(client, name)
     for (let polls = 0; drains && (await shardsLeftOn(client, name)).length > 0; polls++) {
-      if (polls === 200) throw new Violation('no way back', `${name} is never drained`)
+      if (polls === 100) throw nodeErrors.still_moving({ node: name, shards: 'some' })
       await life.clock.sleep(250)
       await client.metadata.refresh()
     }
     await removeNode(client, name)
     return true
   }
-  if (await command(life, site, `cluster remove ${name}`, run, [[/has no node|no reachable majority/, () => 'done']]))
-    site.switchOff(machine)
+  const isRemoved = await command(life, site, `cluster remove ${name}`, run, [
+    [/has no node|no reachable majority/, () => 'done'],
+    [/see orbit cluster status/, () => mend(life, site).then(() => 'again')],
+  ])
+  if (isRemoved) site.switchOff(machine)
 }
 
 /** Damages the replicas of one node, and verifies the cluster until their peers have repaired them. */
