@@ -46,7 +46,7 @@ export function randomRows(
   }
 }
 
-/** A row's values as text, in the column order of docs/formats/orders-archive-v2.md. */
+/** A row's values as text, in the column order of docs/formats/orders-archive-v3.md. */
 export function valuesOf(row: Order | Execution): string[] {
   const { instrument, user, side, price, quantity } = row
   if ('sequence' in row)

@@ -1,6 +1,6 @@
 /**
  * Writes an instrument's checkpoint: its open orders in priority order, split into parts. Spec:
- * docs/formats/orders-v2.md
+ * docs/formats/orders-v4.md
  *
  * Trading continues between parts, so a checkpoint is a fuzzy snapshot. That is safe because recovery replays every
  * event since the checkpoint began, and each event holds the whole order.

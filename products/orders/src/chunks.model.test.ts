@@ -1,5 +1,5 @@
 /**
- * Chunks, receipts and the index against a reader written from docs/formats/orders-v2.md. The history is long enough to
+ * Chunks, receipts and the index against a reader written from docs/formats/orders-v4.md. The history is long enough to
  * grow the event buffer, fill chunks and blocks, merge runs, and give a filter a second page.
  */
 

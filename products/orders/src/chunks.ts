@@ -1,6 +1,6 @@
 /**
  * The binary encoding of events, and of chunks: stored values that hold a series of events. Commands are stored only as
- * events. Spec: docs/formats/orders-v2.md
+ * events. Spec: docs/formats/orders-v4.md
  *
  * Each event holds the order's complete new state, so replaying events rebuilds the book. The event history, the queue
  * for the archive (outbox) and the stubs of archived events (receipts) are all stored as chunks. The functions here

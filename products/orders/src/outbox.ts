@@ -1,6 +1,6 @@
 /**
  * Tracks the events that await archiving (executions and order-finishing events), and replaces them with short stubs,
- * called receipts, once they are archived. Spec: docs/formats/orders-v2.md
+ * called receipts, once they are archived. Spec: docs/formats/orders-v4.md
  *
  * Waiting events normally stay in the event history. The `outbox` keyspace holds only those that were trimmed from the
  * history or written in format version 1.

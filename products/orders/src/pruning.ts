@@ -1,5 +1,5 @@
 /**
- * Deletes an instrument's old receipts, on the leader. Spec: docs/formats/orders-v3.md
+ * Deletes an instrument's old receipts, on the leader. Spec: docs/formats/orders-v4.md
  *
  * Receipts are deleted a chunk at a time, oldest first. An empty chunk takes the key of the last deleted one, so every
  * archived sequence number still leads to a chunk. The index drops their entries when it merges runs.

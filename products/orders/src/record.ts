@@ -1,5 +1,5 @@
 /**
- * The binary order record, which is identical in memory, in events and in checkpoints. Spec: docs/formats/orders-v2.md
+ * The binary order record, which is identical in memory, in events and in checkpoints. Spec: docs/formats/orders-v4.md
  *
  * A record stores its own scales (numbers of decimals), so it stays valid when the tick size gets smaller. Once an
  * order is archived, the store keeps only a receipt: the record without its first `liveBytes` bytes. The accessors of

@@ -1,5 +1,5 @@
 /**
- * The keyspaces and keys of the order store. Spec: docs/formats/orders-v2.md
+ * The keyspaces and keys of the order store. Spec: docs/formats/orders-v4.md
  *
  * Invariant: every key starts with the instrument's number, big-endian, whose upper half is the instrument's slot. The
  * exceptions are in retired.ts.

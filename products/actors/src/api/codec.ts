@@ -1,5 +1,5 @@
 /**
- * Encodes an actor's state and its keys' values as text for storage. Spec: docs/formats/actors-v2.md
+ * Encodes an actor's state and its keys' values as text for storage. Spec: docs/formats/actors-v4.md
  *
  * Plain JSON is stored unchanged, whatever the codec. A value that contains a Date, Map, Set, bigint or bytes is stored
  * as `~` followed by the output of superjson. No JSON text starts with `~`, so decoding does not need the actor's

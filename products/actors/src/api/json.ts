@@ -29,7 +29,7 @@ export function encodeJson(value: unknown, what: string): string {
   return checkSize(JSON.stringify(value), what)
 }
 
-/** Like `encodeJson`, but the value may also hold bytes. Spec: docs/formats/actors-v3.md */
+/** Like `encodeJson`, but the value may also hold bytes. Spec: docs/formats/actors-v4.md */
 export function encodeValue(value: unknown, what: string): string {
   if (value === undefined) return ''
   let hasBytes = false

@@ -1,5 +1,5 @@
 /**
- * Erases the keys of a large deleted actor in steps, so that its shard keeps serving. Spec: docs/formats/actors-v3.md
+ * Erases the keys of a large deleted actor in steps, so that its shard keeps serving. Spec: docs/formats/actors-v4.md
  *
  * Invariant: while an actor has an erasure timer, all of its keys belong to the deleted actor. A turn therefore finishes
  * the erasure before it reads or writes.

@@ -1,5 +1,5 @@
 /**
- * The keys of actor records. Spec: docs/formats/actors-v1.md
+ * The keys of actor records. Spec: docs/formats/actors-v4.md
  *
  *   u16 slot | type 00 | id 00 | suffix
  *

@@ -1,5 +1,5 @@
 /**
- * Encodes and reads the values of actor records. Spec: docs/formats/actors-v1.md to actors-v4.md
+ * Encodes and reads the values of actor records. Spec: docs/formats/actors-v4.md
  *
  *   u8 format | header as JSON | 0a | the user's value as JSON, or nothing
  */

@@ -1,6 +1,6 @@
 /**
  * Creates or migrates an archive table in ClickHouse, if the database user has the rights, and determines how durable
- * its inserts are. It reads only system tables that need no grant. Spec: docs/formats/orders-archive-v2.md
+ * its inserts are. It reads only system tables that need no grant. Spec: docs/formats/orders-archive-v3.md
  */
 
 import { messageOf } from '@orbitkv/base'

@@ -1,6 +1,6 @@
 /**
  * The columns of the archive's two tables, orders and executions. ClickHouse and Parquet use the same definitions.
- * Spec: docs/formats/orders-archive-v2.md
+ * Spec: docs/formats/orders-archive-v3.md
  */
 
 import { ordersErrors } from '../errors.ts'

@@ -1,4 +1,4 @@
-/** Turns a batch into the columns of its two Parquet files. Spec: docs/formats/orders-archive-v2.md */
+/** Turns a batch into the columns of its two Parquet files. Spec: docs/formats/orders-archive-v3.md */
 
 import { add } from '../amounts.ts'
 import {

@@ -1,5 +1,5 @@
 /**
- * A sorted run of the index in the store, ordered by key and then newest first. Spec: docs/formats/orders-v2.md
+ * A sorted run of the index in the store, ordered by key and then newest first. Spec: docs/formats/orders-v4.md
  *
  * Each block is keyed by its last entry, so a range seek in the store finds the block for any entry. Client order ids
  * and trade ids also have a Bloom filter, whose pages are loaded on demand. Only the filter stays in memory, at under 2
