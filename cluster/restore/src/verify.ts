@@ -50,8 +50,11 @@ export async function verifySet(
     // A leader that was replaced during its first backup leaves a store with no backups.
     if ((await vault.manifestKeys(storeId)).length === 0) continue
     const progress = startProgress?.(vault.where)
-    reports.push({ ...(await verifyBackups(vault, storeId, progress?.update)), directory })
+    const report = await verifyBackups(vault, storeId, progress?.update)
     progress?.finish()
+    // Pruning may have deleted all backups of a former leader meanwhile.
+    if (report.faults.length > 0 && (await vault.manifestKeys(storeId)).length === 0) continue
+    reports.push({ ...report, directory })
   }
   const faults = faultsOf(set, reports)
   if (faults.length > 0) return { reports, faults, points: [] }
