@@ -4,7 +4,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { GiB, MiB } from '@orbitkv/base'
 import { openLogStore, SimulatedCluster } from '@orbitkv/simulation'
-import { stepsMax } from '../../cluster/member/src/step-limit.ts'
+
+/** As docs/scale.md states. */
+const stepsMax = 16
 
 test('a node starts a limited number of openings and elections in one tick', async () => {
   const shards = 3 * stepsMax
