@@ -61,3 +61,19 @@ test('the slower an inline sync was, the more of the following syncs use the thr
   assert.equal(committer.longestInlineMs, 1000, 'reported in the statistics of the store')
   assert.equal(engine.inline + engine.threaded, 1500, 'one sync per commit')
 })
+
+test('a blocking write does not acknowledge a batch whose queued write has failed', async () => {
+  const queued = Promise.withResolvers<number>()
+  const engine = Object.assign(new PacedEngine(), { writeOffLoop: () => queued.promise, async truncateAfter() {} })
+  const committer = new Committer(engine as unknown as Engine, engine.clock, {} as StoreConfig)
+  const commit = (): Promise<Error | undefined> => {
+    engine.appendedPosition++
+    return new Promise((resolve) => committer.settle('none', resolve, true))
+  }
+  const first = commit()
+  committer.write()
+  const second = commit()
+  queued.reject(new Error('EIO'))
+  for (const outcome of [first, second]) assert.match(String(await outcome), /EIO/)
+  assert.equal(engine.publishedPosition, 0)
+})

@@ -141,7 +141,8 @@ export class Committer {
   /** Writes everything appended so far to the operating system, without syncing or publishing it. */
   write(): void {
     try {
-      if (this.#failure === undefined) this.#write()
+      // This must not advance `#written`: the log does not report here that an earlier, queued write has failed.
+      if (this.#failure === undefined && this.#log.appendedPosition > this.#written) this.#log.write()
     } catch (error) {
       this.#fail(error)
       if (isRefusal(error)) throw storeErrors.stalled({ path: this.#log.name }, error)
@@ -215,16 +216,12 @@ export class Committer {
     } else if (this.#unsyncedWrites > 0) this.#startTimer()
   }
 
-  #write(): void {
-    if (this.#log.appendedPosition > this.#written) this.#written = this.#log.write()
-  }
-
   /** A server writes on another thread. The batches that arrive meanwhile share the next write. */
   #startWrite(): void {
     if (this.#isWriting || this.#log.appendedPosition <= this.#written) return
     const writing = this.#log.writeOffLoop?.()
     this.#isWriting = writing !== undefined
-    if (writing === undefined) this.#write()
+    if (writing === undefined) this.#written = this.#log.write()
     void writing?.then(
       (written) => {
         this.#isWriting = false
