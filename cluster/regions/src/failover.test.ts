@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { seedsFor } from '@orbitkv/base'
 import { ClusterClient, clusterStatus, recoverCluster, requestSplit, verifyCluster } from '@orbitkv/cluster'
 import type { Coordinator } from '@orbitkv/coordination'
-import { type Change, putChange } from '@orbitkv/engine'
+import { type Change, engineErrors, putChange } from '@orbitkv/engine'
 import { SlotMap } from '@orbitkv/routing'
 import type { ServiceDefinition } from '@orbitkv/shard'
 import { type Machine, peerPort, SimulatedCluster, SimulatedCoordinator, storedBatches } from '@orbitkv/simulation'
@@ -287,10 +287,11 @@ const switchovers = [
   { how: 'a planned switchover', isCut: false, newHistory: false, jumps: false },
   { how: 'a promotion across a silent link', isCut: true, newHistory: false, jumps: true },
   { how: 'a promotion that asks for a new history', isCut: false, newHistory: true, jumps: true },
+  { how: 'a promotion of a standby that had no room', isCut: false, isFull: true, newHistory: false, jumps: true },
 ]
 
-for (const { how, isCut, newHistory, jumps } of switchovers) {
-  test(`${how} ${jumps ? 'skips revisions and ends watches' : 'continues revisions and watches'}`, async () => {
+for (const { how, isCut, isFull, newHistory, jumps } of switchovers) {
+  test(`${how} ${jumps ? 'skips revisions and ends watches' : 'continues revisions and watches'}`, async (t) => {
     const regions = new Regions(3)
     const { world, primary, standby } = regions
     await world.run(async () => {
@@ -304,7 +305,18 @@ for (const { how, isCut, newHistory, jumps } of switchovers) {
         await regions.mark(3)
         await world.clock.sleep(3000)
       }
+      if (isFull) {
+        const refuse = (): never => {
+          throw engineErrors.store_full({ bytes: 1, max: 1 })
+        }
+        for (const { running } of standby) {
+          for (const { store } of running!.node.replicas.values()) t.mock.method(store.log, 'append', refuse)
+        }
+        await regions.mark(3)
+        await world.clock.sleep(1000)
+      }
       for (const machine of primary) await machine.stop()
+      t.mock.restoreAll()
       const cut = new Map((await promoteRegion(regions.admin(), { newHistory })).cut).get(0)!
       const { revision } = await standby[0].call(0, 'marks', '100', { timeoutMs: 60_000 })
       assert.ok(jumps ? revision > cut + 1e9 : revision < cut + 10, `revision ${revision} follows ${cut}`)

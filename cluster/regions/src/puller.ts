@@ -203,7 +203,8 @@ export class Puller {
     const { log } = replica.store
     const { reply, askedAt } = await this.#read()
     this.#isIdle = reply.kind === 'log' && reply.isCaughtUp && reply.batches === undefined
-    this.#mayLackWrites = reply.kind !== 'log' || !reply.isCaughtUp
+    // The replica lacks the reply's batches until it has stored them, which may fail.
+    this.#mayLackWrites = !this.#isIdle
     if (reply.kind === 'log' && reply.batches !== undefined) await log.load?.(reply.batches)
     if (this.#isPaused) return true
     if (reply.kind === 'snapshot') return this.#resync(reply).then(() => true)
@@ -211,6 +212,7 @@ export class Puller {
     if (reply.batches !== undefined) {
       log.append(reply.batches)
       await log.sync()
+      this.#mayLackWrites = !reply.isCaughtUp
       this.#scan(reply.batches)
     }
     if (!reply.isCaughtUp) return true
