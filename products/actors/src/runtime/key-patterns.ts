@@ -5,6 +5,7 @@
 
 import { KiB } from '@orbitkv/base'
 import { decodeStored } from '../api/codec.ts'
+import { actorLimits } from '../api/limits.ts'
 
 /** Literal text, and inputs that are padded with zeros to `width`. */
 export type KeyPattern = readonly (string | { readonly path: string; readonly width: number })[]
@@ -44,7 +45,9 @@ export class CallInputs {
     )
     const lengths = columns.map(({ length }) => length)
     const length = lengths.includes(0) ? 0 : Math.max(...lengths)
-    return Array.from({ length }, (_, row) => columns.map((column) => column[row] ?? column[0]).join(''))
+    return Array.from({ length }, (_, row) => columns.map((column) => column[row] ?? column[0]))
+      .filter((parts) => parts.reduce((sum, part) => sum + part.length, 0) <= actorLimits.nameBytesMax)
+      .map((parts) => parts.join(''))
   }
 
   /** Splits the text around the longest input that it contains. */
@@ -97,9 +100,10 @@ function decode(text: string): unknown {
 function spanOf(value: string, text: string): { start: number; end: number } | undefined {
   const isWithin = (at: number): boolean => at > 0 && /\d\d|[a-z]{2}/.test(text.slice(at - 1, at + 1))
   for (let at = text.indexOf(value); at >= 0; at = text.indexOf(value, at + 1)) {
+    if (isWithin(at + value.length)) continue
     let start = at
     while (text[start - 1] === '0' && isWithin(start)) start--
-    if (!isWithin(start) && !isWithin(at + value.length)) return { start, end: at + value.length }
+    if (!isWithin(start)) return { start, end: at + value.length }
   }
   return undefined
 }
