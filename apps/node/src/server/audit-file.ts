@@ -15,6 +15,7 @@ import type { WorkerContext } from './component.ts'
 
 const ownerOnly = { mode: 0o600 }
 const waitMsMax = 100
+const startWaitMsMax = 5000
 const stopWaitMsMax = 5000
 /** Entries beyond this many are lost, and counted. */
 const pendingMax = 10_000
@@ -36,6 +37,8 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): (ent
       error,
     )
   const pending = new Int32Array(new SharedArrayBuffer(4))
+  // The start of the thread counts as an entry. Otherwise the first actions would run before they are on record.
+  pending[0] = 1
   const file = new URL(import.meta.url.endsWith('.ts') ? './audit-thread.ts' : './audit-thread.js', import.meta.url)
   const thread = new Worker(file, { workerData: { path, pending, ...ownerOnly } })
   thread.on('message', report).on('error', report).unref()
@@ -44,8 +47,12 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): (ent
       if (Atomics.wait(pending, 0, count, patienceMs) === 'timed-out') return
     }
   }
+  catchUp(startWaitMsMax)
+  const finish = (): void => catchUp(stopWaitMsMax)
+  process.once('exit', finish)
   onStop(() => {
-    catchUp(stopWaitMsMax)
+    process.off('exit', finish)
+    finish()
     void thread.terminate()
   })
   let dropped = 0

@@ -17,6 +17,11 @@ parentPort!.on('message', ({ entry, dropped }: { entry: object; dropped: number 
   } catch (error) {
     if (lost++ === 0) parentPort!.postMessage(error)
   }
+  countDown()
+})
+countDown()
+
+function countDown(): void {
   Atomics.sub(pending, 0, 1)
   Atomics.notify(pending, 0)
-})
+}
