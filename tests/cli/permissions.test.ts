@@ -39,9 +39,16 @@ test('a directory that cannot be written names its setting, and keeps its error 
     assert.ok(stderr.includes(`correct ${setting} (disk.not_a_directory)`), stderr)
     assert.equal(code, 4)
   }
-  const env = { ORBIT_DATA_TIERING_WARM_DIRECTORY: 'file/below' }
+  const orders = '[instruments.X]\ntick = "1"\nlot = "1"\n[archive]\nparquet = "file/below"'
+  writeFileSync(join(folder, 'orders.toml'), orders)
+  const env = {
+    ORBIT_DATA_TIERING_WARM_DIRECTORY: 'file/below',
+    ORBIT_ORDERS_FILE: 'orders.toml',
+    ORBIT_ORDERS_PORT: '0',
+  }
   const { stderr } = await (await startServer(['--data', 'data'], { folder, env })).stop()
   assert.match(stderr, /data_tiering\.warm_directory names .*below, which cannot be written \(ENOTDIR\)/)
+  assert.match(stderr, /archive\.parquet in .*orders\.toml names .*below, which cannot be written/)
 })
 
 for (const backend of ['mmap', 'btree']) {

@@ -24,7 +24,7 @@ export function withSetting(error: unknown, config: Configuration): unknown {
   if (!unwritableCodes.includes(code) || typeof details?.path !== 'string') return error
   const placeOf = (path: string): string => resolvePath(realDisk({ native: false }), path) + sep
   const failed = placeOf(details.path)
-  const places = placesOf(config, written).sort((a, b) => b.path.length - a.path.length)
+  const places = placesOf(config).sort((a, b) => b.path.length - a.path.length)
   // Creating a directory may fail at one of its parents.
   const place =
     places.find(({ path }) => failed.startsWith(placeOf(path))) ??
@@ -36,7 +36,12 @@ export function withSetting(error: unknown, config: Configuration): unknown {
 
 /** The errors that backups and tiering will meet. They do not keep a server from starting. */
 export function unwritableSettings(config: Configuration): Error[] {
-  return placesOf(config, writtenLater).flatMap(({ setting, path }) => {
+  return writtenLater.flatMap((setting) => unwritableSetting(setting, String(config.effective(setting).value)))
+}
+
+/** Returns one error if the value names a directory that cannot be written or created. */
+export function unwritableSetting(setting: string, value: string): Error[] {
+  return directoryIn(value).flatMap((path) => {
     let existing = path
     while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
     try {
@@ -48,9 +53,12 @@ export function unwritableSettings(config: Configuration): Error[] {
   })
 }
 
-function placesOf(config: Configuration, settings: readonly (typeof written)[number][]): Place[] {
-  return settings.flatMap((setting) => {
-    const value = String(config.effective(setting).value)
-    return value === '' || value.includes('://') ? [] : [{ setting, path: resolve(value) }]
-  })
+function placesOf(config: Configuration): Place[] {
+  return written.flatMap((setting) =>
+    directoryIn(String(config.effective(setting).value)).map((path) => ({ setting, path })),
+  )
+}
+
+function directoryIn(value: string): string[] {
+  return value === '' || value.includes('://') ? [] : [resolve(value)]
 }

@@ -10,6 +10,7 @@ import { s3Settings } from '../../config/keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { type OrdersFile, readOrdersFile } from '../../config/orders-file.ts'
 import { readPem } from '../../config/pem.ts'
+import { unwritableSetting } from '../../config/written-paths.ts'
 import { accessRegistry } from '../access.ts'
 import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
 import type { Component, WorkerContext } from '../component.ts'
@@ -24,6 +25,10 @@ const tlsKeys = ['redis.tls_cert_file', 'redis.tls_key_file', 'redis.tls_ca_cert
 export async function start(worker: WorkerContext): Promise<Component> {
   const { config, clock, logger } = worker
   const file = readOrdersFile(config.get('orders.file'))
+  if (worker.index === 0 && file.parquet !== undefined) {
+    const setting = `archive.parquet in ${config.get('orders.file')}`
+    for (const error of unwritableSetting(setting, file.parquet)) logger.log('error', 'a directory is unusable', error)
+  }
   const archive = await openArchive(file, config)
   worker.onStop(() => archive?.close())
   const definition = ordersService({ ...file, archive }, config.get('store.value_bytes_max'))
