@@ -23,7 +23,7 @@ export interface LocalShard {
   readonly hosted: Shard | undefined
 }
 
-/** The shard's rule of admission. A store without a shard host has no role or slots that could change. */
+/** The shard's rule of admission. A store without a shard host does not know its slots, so they are not checked. */
 export function isAdmitted({ hosted, isLeader }: LocalShard, needsLeader: boolean, slots?: readonly number[]): boolean {
   return hosted === undefined ? isLeader : admits(hosted, needsLeader, slots)
 }

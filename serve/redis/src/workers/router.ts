@@ -142,7 +142,9 @@ export class Router implements CommandRouter {
     const { shard } = server
     for (const index of indexesOfKeys(command, command.keys ?? [], args) ?? []) {
       const slot = slotOf(args.bytes, args.start(index), args.end(index))
-      if (!isAdmitted(shard, true, [slot])) return 'ERR Script attempted to access a non local key in a cluster node'
+      const isOwned = shard.hosted?.owns(slot) ?? this.#placement.slots.shardOfSlot(slot) === shard.id
+      if (!isOwned || !isAdmitted(shard, true))
+        return 'ERR Script attempted to access a non local key in a cluster node'
     }
     // A script that declared no keys was not routed to a shard, so make its reply wait for this shard's commit now.
     if (isOfKeys && !server.isGated) this.#options.use(session, shard, 'quorum')

@@ -343,6 +343,12 @@ test('key events reach subscribers on every worker', () =>
     }
   }))
 
+test('with a server for each shard, a script cannot write to a key of another one', () =>
+  withWorkers({ isServerPerShard: true }, async (workers, client) => {
+    const script = "return redis.call('SET', ARGV[1], 'x')"
+    assert.match(await client.call('EVAL', script, '1', workers.keyOf(0), workers.keyOf(1)), /non local key/)
+  }))
+
 test('a script cannot access a key of another shard', () =>
   withWorkers({}, async (workers, client) => {
     const [here, there] = [workers.keyOf(0), workers.keyOf(1)]
