@@ -35,7 +35,7 @@ import {
 } from './header.ts'
 import { elementKeyspace, redisKeyspace } from './keyspaces.ts'
 import { longMark, withFullMembers } from './long-members.ts'
-import { chargeElement } from './memory-guard.ts'
+import { chargeElement, requireRoomToStage } from './memory-guard.ts'
 import { PendingChanges } from './pending.ts'
 import { absent, elementSize, estimateSize } from './sizes.ts'
 
@@ -207,10 +207,11 @@ export class Collection implements Header {
   }
 
   #stageIfLarge(addedBytes: number): void {
-    if (this.#mayStage) chargeElement(addedBytes)
-    if (this.#mayStage && this.#collections.pending.batchBytes > stagedBatchBytes) {
-      this.#mayStage = this.#collections.stage(this.generation)
-    }
+    if (!this.#mayStage) return
+    chargeElement(addedBytes)
+    if (this.#collections.pending.batchBytes <= stagedBatchBytes) return
+    requireRoomToStage()
+    this.#mayStage = this.#collections.stage(this.generation)
   }
 
   /**

@@ -14,6 +14,8 @@ import { CommandError } from '../protocol/command-error.ts'
 const elementBytes = 256
 const bytesPerCheck = 4 * MiB
 const reserveBytes = 64 * MiB
+/** A staged batch is copied to the log and the table, and grows their buffers and caches by several times its size. */
+const staging = { growthFactor: 10, reserveBytes: 80 * MiB }
 
 let attempt = -1
 let chargedBytes = 0
@@ -30,7 +32,17 @@ export function chargeElement(bytes: number): void {
   if (chargedBytes < nextCheckBytes || Loads.running === undefined) return
   nextCheckBytes = chargedBytes + bytesPerCheck
   // Whether the command ends or is refused, the store still has to copy what it has written into its files and table.
-  if (headroomBytes() < Math.min(3 * nextCheckBytes, reserveBytes + nextCheckBytes)) {
+  requireHeadroom(Math.min(3 * nextCheckBytes, reserveBytes + nextCheckBytes))
+}
+
+/** Precedes a write of part of a result, whose memory a later refusal would not give back. */
+export function requireRoomToStage(): void {
+  if (Loads.running === undefined) return
+  requireHeadroom(Math.min(staging.growthFactor * chargedBytes, staging.reserveBytes + chargedBytes))
+}
+
+function requireHeadroom(bytes: number): void {
+  if (headroomBytes() < bytes) {
     throw new CommandError('OOM the result does not fit in the memory of this server; nothing was changed')
   }
 }
