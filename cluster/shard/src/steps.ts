@@ -155,9 +155,9 @@ class Request {
 
 // ---- admit
 
-/** Whether this replica may run a request now. Redis asks for each command, and forwards one that is refused. */
+/** Whether a running replica may run a request now. Redis asks for each command, and forwards one that is refused. */
 export function admits(shard: Shard, needsLeader: boolean, slots?: readonly number[]): boolean {
-  if (shard.signal.aborted || shard.ownership?.freeze !== undefined) return false
+  if (shard.ownership?.freeze !== undefined) return false
   if (slots !== undefined) for (const slot of slots) if (!shard.owns(slot)) return false
   return shard.role === 'leader' || !needsLeader
 }
@@ -166,7 +166,7 @@ export function admits(shard: Shard, needsLeader: boolean, slots?: readonly numb
 function admit(shard: Shard, call: Call): Service {
   const service = shard.service(call.service)
   const needsLeader = call.consistency === 'strong' || service === undefined
-  if (!admits(shard, needsLeader)) throw routingErrors.not_leader({ shard: shard.id })
+  if (shard.signal.aborted || !admits(shard, needsLeader)) throw routingErrors.not_leader({ shard: shard.id })
   if (service?.call === undefined) throw routingErrors.no_such_service({ shard: shard.id, service: call.service })
   for (const slot of call.slots ?? []) if (!shard.owns(slot)) throw routingErrors.wrong_shard({ shard: shard.id, slot })
   return service
