@@ -26,7 +26,7 @@ export {
   recordedKeyBytesMax,
 } from './requests.ts'
 export type { ChannelUse, KeyUse } from './selector.ts'
-export type { SlowLog, SlowRequest } from './slow-log.ts'
+export { type SlowLog, type SlowRequest, slowHttpWords } from './slow-log.ts'
 export { bytesOf, textOf } from './text.ts'
 export type { TlsListener } from './tls-listener.ts'
 export { type Denial, type Use, User } from './user.ts'

@@ -95,7 +95,7 @@ export class RequestLog {
   readonly clock: Clock
   readonly busiest: Busiest
   readonly slowLog: SlowLog = new SlowLog()
-  readonly slow: readonly SlowRequest[] = this.slowLog.requests
+  readonly slow: SlowRequest[] = this.slowLog.requests
   /** Gets each record when it has ended. It is set while the server exports traces. */
   onEnd: ((record: RequestRecord) => void) | undefined
   readonly #audit: AuditLog

@@ -42,8 +42,8 @@ export class SlowLog {
     const { deletes, traceparent, tracestate, error, statuses, http, ...fields } = record
     const time = clock.now()
     if (durationMs >= slowMs && this.requests.push({ ...fields, time }) > requestsMax) this.requests.shift()
-    if (http === undefined || durationMs < httpMsMin || !this.isSlowCommand(durationMs)) return
-    this.addCommand({ time, durationMs, words: [http.method, http.path.slice(0, pathCharsMax)], address })
+    const words = http && slowHttpWords(http, durationMs)
+    if (words !== undefined && this.isSlowCommand(durationMs)) this.addCommand({ time, durationMs, words, address })
   }
 
   isSlowCommand(durationMs: number): boolean {
@@ -55,4 +55,9 @@ export class SlowLog {
     this.commandCount++
     if (this.commands.unshift(command) > this.commandsMax) this.commands.pop()
   }
+}
+
+/** How an HTTP request is listed among commands. Undefined if it was too quick to be listed. */
+export function slowHttpWords(http: NonNullable<RequestRecord['http']>, durationMs: number): string[] | undefined {
+  return durationMs < httpMsMin ? undefined : [http.method, http.path.slice(0, pathCharsMax)]
 }

@@ -4,7 +4,7 @@
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
-import type { RequestRecord } from '@orbitkv/access'
+import { type RequestRecord, slowHttpWords } from '@orbitkv/access'
 import { assert, OrbitError, second } from '@orbitkv/base'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
 import { RegExpRouter } from 'hono/router/reg-exp-router'
@@ -44,6 +44,8 @@ export interface DispatcherOptions {
   readonly onError: (error: unknown) => void
   /** Called when the status of a reply is known. */
   readonly onReply?: (route: string, status: number, durationMs: number) => void
+  /** @deprecated Read the access registry's slow log. */
+  readonly onSlow?: (words: readonly string[], durationMs: number, address: string) => void
 }
 
 interface Target {
@@ -72,7 +74,7 @@ export class Dispatcher {
 
   /** Never rejects. */
   async dispatch(incoming: Incoming): Promise<Outgoing> {
-    const { clock, onReply } = this.#options
+    const { clock, onReply, onSlow } = this.#options
     const path = pathOf(incoming.url)
     const target = this.#find(incoming.method === 'HEAD' ? 'GET' : incoming.method, path)
     if (target === undefined) return this.#notFound(path)
@@ -86,7 +88,10 @@ export class Dispatcher {
       outgoing = refusal(this.describe(error, route), request.replyHeaders)
     }
     if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
-    onReply?.(route.name, outgoing.status, clock.monotonic() - startedMs)
+    const durationMs = clock.monotonic() - startedMs
+    onReply?.(route.name, outgoing.status, durationMs)
+    const words = onSlow && slowHttpWords({ method: incoming.method, path }, durationMs)
+    if (words && request.authenticated) onSlow(words, durationMs, request.authenticated.address)
     return outgoing
   }
 

@@ -76,12 +76,15 @@ export class Loads {
 
   /**
    * Runs one attempt, which may be nested in another. If it returns `missed`, call `wait` and then this again. After
-   * `coldRetriesMax` waits the attempt is not restartable, so a miss becomes an ordinary error.
+   * `coldRetriesMax` waits the attempt is not restartable, so a miss becomes an ordinary error. The form with arguments
+   * spares a hot path the allocation of a closure.
    */
-  attempt<Args extends unknown[], Result>(step: (...args: Args) => Result, ...args: Args): Result | typeof missed {
+  attempt<Result>(step: () => Result): Result | typeof missed
+  attempt<A, B, Result>(step: (first: A, second: B) => Result, first: A, second: B): Result | typeof missed
+  attempt(step: (first: unknown, second: unknown) => unknown, first?: unknown, second?: unknown): unknown {
     this.#begin()
     try {
-      const result = step(...args)
+      const result = step(first, second)
       if (!this.#hasMissed()) return result
       // An asynchronous function turns the miss into a rejection.
       if (result instanceof Promise) result.catch(() => {})
@@ -93,13 +96,6 @@ export class Loads {
       this.#end()
     }
     return missed
-  }
-
-  /** @deprecated Use `attempt`. */
-  run<Result>(step: () => Result): Result {
-    const result = this.attempt(step)
-    if (result === missed) throw this.#miss
-    return result
   }
 
   #begin(): void {
@@ -214,11 +210,6 @@ export class Loads {
     }
   }
 
-  /** @deprecated Use `stage` or `forbidRestart`. */
-  static beforeEffect(): void {
-    Loads.forbidRestart()
-  }
-
   /** Runs `work` outside any attempt, so that its reads wait for the disk. */
   static outside<Result>(work: () => Result): Result {
     const outer = running
@@ -287,6 +278,46 @@ export class Loads {
     const chunksMax = probedChunksMax[Math.min(running.retries, probedChunksMax.length - 1)]
     if (running.#isProbing && running.#tier.chunks.size < chunksMax) return new Uint8Array(pointer.bytes)
     throw miss
+  }
+
+  /** @deprecated Use `attempt`. */
+  run<Result>(step: () => Result): Result {
+    this.#begin()
+    try {
+      return step()
+    } finally {
+      this.#end()
+    }
+  }
+
+  /** @deprecated Use `attempt`. */
+  begin(): void {
+    this.#begin()
+  }
+
+  /** @deprecated Use `attempt`. */
+  end(): void {
+    assert(running === this, 'attempts end in the reverse order of their beginning')
+    this.#end()
+  }
+
+  /** @deprecated Use the result of `attempt`. */
+  get miss(): Error | undefined {
+    return this.#miss
+  }
+
+  set miss(miss: Error | undefined) {
+    this.#miss = miss
+  }
+
+  /** @deprecated Use `hasMissed`. */
+  static isMiss(error: unknown): boolean {
+    return running !== undefined && error === running.#miss
+  }
+
+  /** @deprecated Use `stage` or `forbidRestart`. */
+  static beforeEffect(): void {
+    Loads.forbidRestart()
   }
 }
 

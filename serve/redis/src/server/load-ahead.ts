@@ -46,7 +46,7 @@ export function loadAhead(client: Client, { executor, shards }: Turns, placement
       }
     }
   }
-  if (loads.attempt(Loads.probe, touchKeys) !== missed) return
+  if (loads.attempt(() => Loads.probe(touchKeys)) !== missed) return
   client.loadRounds++
   void loads.wait().then(() => --client.loadRounds === 0 && parser.restartLookAhead())
 }
