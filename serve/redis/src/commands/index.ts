@@ -19,10 +19,9 @@ import { memoryCommands } from './memory.ts'
 import { moduleCommands } from './module.ts'
 import { monitorCommands } from './monitor.ts'
 import { objectCommands } from './object.ts'
-import { backupCommand } from './orbit/backup.ts'
 import { orbitCommands } from './orbit/commands.ts'
 import { consistencyCommands } from './orbit/consistency.ts'
-import { verifyCommand } from './orbit/verify.ts'
+import { jobCommands } from './orbit/jobs.ts'
 import { orbitWatchCommands } from './orbit/watch-commands.ts'
 import { pubsubCommands } from './pubsub.ts'
 import { renameCommands } from './rename.ts'
@@ -93,8 +92,7 @@ export function allCommands(): CommandTable {
     ...orbitCommands((name) => find(name)),
     ...orbitWatchCommands,
     ...consistencyCommands,
-    backupCommand,
-    verifyCommand,
+    ...jobCommands,
     ...introspectionCommands(() => table),
   ]
   const table = commandTable(rows)

@@ -9,47 +9,39 @@
 
 import type { Random } from '@orbitkv/base'
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
-import type { Durability, Owner } from '@orbitkv/store'
+import type { Owner } from '@orbitkv/store'
 import { keyspaceAt } from '../collections/keyspaces.ts'
+import { OwnerWrapper } from './owner-wrapper.ts'
 
-export class DatabaseOwner implements Owner {
-  base: Owner
+export class DatabaseOwner extends OwnerWrapper {
   readonly #storageIndex: number
 
   constructor(base: Owner, storageIndex: number) {
-    this.base = base
+    super(base)
     this.#storageIndex = storageIndex
   }
 
-  beginTurn(): void {
-    this.base.beginTurn()
-  }
-
-  now(): number {
-    return this.base.now()
-  }
-
-  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
+  override get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
     return this.base.get(keyspaceAt(this.#storageIndex, keyspace), key, start, end)
   }
 
-  prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
+  override prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
     this.base.prefetch(keyspaceAt(this.#storageIndex, keyspace), bytes, spans, count)
   }
 
-  range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
+  override range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
     return this.base.range(keyspaceAt(this.#storageIndex, keyspace), range)
   }
 
-  count(keyspace: Keyspace, range?: Range): number {
+  override count(keyspace: Keyspace, range?: Range): number {
     return this.base.count(keyspaceAt(this.#storageIndex, keyspace), range)
   }
 
-  random(keyspace: Keyspace, source?: Pick<Random, 'uint32'>): RecordView | undefined {
+  override random(keyspace: Keyspace, source?: Pick<Random, 'uint32'>): RecordView | undefined {
     return this.base.random(keyspaceAt(this.#storageIndex, keyspace), source)
   }
 
-  write(changes: readonly Change[], mayJoin?: boolean): void {
+  override write(changes: readonly Change[], mayJoin?: boolean): void {
     const asked = changes.map(({ keyspace }) => keyspace)
     for (const change of changes) change.keyspace = keyspaceAt(this.#storageIndex, change.keyspace)
     try {
@@ -59,21 +51,5 @@ export class DatabaseOwner implements Owner {
         change.keyspace = asked[i]
       })
     }
-  }
-
-  get revision(): number {
-    return this.base.revision
-  }
-
-  endBatch(): void {
-    this.base.endBatch()
-  }
-
-  get settled(): boolean {
-    return this.base.settled
-  }
-
-  settle(done: (error?: Error) => void, durability?: Durability): void {
-    this.base.settle(done, durability)
   }
 }

@@ -5,10 +5,10 @@
  * A change is recorded only after the write succeeds. Keys are copied, because arguments do not outlive their command.
  */
 
-import type { Random } from '@orbitkv/base'
-import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
-import type { Durability, Owner } from '@orbitkv/store'
+import type { Change } from '@orbitkv/engine'
+import type { Owner } from '@orbitkv/store'
 import { storageIndexOfKeys } from '../collections/keyspaces.ts'
+import { OwnerWrapper } from '../core/owner-wrapper.ts'
 
 export interface RecordedChange {
   /** The storage index of the database (databases.ts). */
@@ -20,44 +20,15 @@ export interface RecordedChange {
   readonly isNew: boolean
 }
 
-export class RecordingOwner implements Owner {
-  readonly base: Owner
+export class RecordingOwner extends OwnerWrapper {
   readonly #record: (change: RecordedChange) => void
 
   constructor(base: Owner, record: (change: RecordedChange) => void) {
-    this.base = base
+    super(base)
     this.#record = record
   }
 
-  beginTurn(): void {
-    this.base.beginTurn()
-  }
-
-  now(): number {
-    return this.base.now()
-  }
-
-  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
-    return this.base.get(keyspace, key, start, end)
-  }
-
-  prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
-    this.base.prefetch(keyspace, bytes, spans, count)
-  }
-
-  range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
-    return this.base.range(keyspace, range)
-  }
-
-  count(keyspace: Keyspace, range?: Range): number {
-    return this.base.count(keyspace, range)
-  }
-
-  random(keyspace: Keyspace, source?: Pick<Random, 'uint32'>): RecordView | undefined {
-    return this.base.random(keyspace, source)
-  }
-
-  write(changes: readonly Change[], mayJoin?: boolean): void {
+  override write(changes: readonly Change[], mayJoin?: boolean): void {
     const recorded: RecordedChange[] = []
     for (const { kind, keyspace, key, keyStart, keyEnd, expiresAt } of changes) {
       const storageIndex = storageIndexOfKeys(keyspace)
@@ -70,21 +41,5 @@ export class RecordingOwner implements Owner {
     }
     this.base.write(changes, mayJoin)
     for (const change of recorded) this.#record(change)
-  }
-
-  get revision(): number {
-    return this.base.revision
-  }
-
-  endBatch(): void {
-    this.base.endBatch()
-  }
-
-  get settled(): boolean {
-    return this.base.settled
-  }
-
-  settle(done: (error?: Error) => void, durability?: Durability): void {
-    this.base.settle(done, durability)
   }
 }

@@ -3,72 +3,60 @@
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { elementKeyspace } from '../../collections/keyspaces.ts'
+import { OwnerWrapper } from '../../core/owner-wrapper.ts'
 import { CommandError } from '../../protocol/command-error.ts'
 
-export class PastOwner implements Owner {
-  readonly #base: Owner
+export class PastOwner extends OwnerWrapper {
   readonly #revision: number
   readonly #timeMs: number
 
   /** The caller must keep the revision pinned while this object is in use. */
   constructor(base: Owner, { revision, time }: { readonly revision: number; readonly time: number }) {
-    this.#base = base
+    super(base)
     this.#revision = revision
     this.#timeMs = time
   }
 
-  beginTurn(): void {
-    this.#base.beginTurn()
-  }
-
-  now(): number {
+  override now(): number {
     return this.#timeMs
   }
 
-  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
+  override get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
     const bound = key.slice(start, end)
     for (const record of this.range(keyspace, { gte: bound, lte: bound, limit: 1 })) return record
     return undefined
   }
 
   /** Does nothing, because prefetching applies only to the latest state. */
-  prefetch(): void {}
+  override prefetch(): void {}
 
-  range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
-    return this.#base.range(keyspace, { ...range, at: this.#revision })
+  override range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
+    return this.base.range(keyspace, { ...range, at: this.#revision })
   }
 
-  count(keyspace: Keyspace, range: Range = {}): number {
+  override count(keyspace: Keyspace, range: Range = {}): number {
     // Collection elements never expire, so the store can count them directly. Other keys are iterated, to leave out
     // expired ones.
-    if (keyspace === elementKeyspace) return this.#base.count(keyspace, { ...range, at: this.#revision })
+    if (keyspace === elementKeyspace) return this.base.count(keyspace, { ...range, at: this.#revision })
     let count = 0
     for (const _ of this.range(keyspace, range)) count++
     return count
   }
 
   /** Returns the first key. Random sampling is not supported for a past state. */
-  random(keyspace: Keyspace): RecordView | undefined {
+  override random(keyspace: Keyspace): RecordView | undefined {
     for (const record of this.range(keyspace, { limit: 1 })) return record
     return undefined
   }
 
-  write(_changes: readonly Change[]): void {
+  override write(_changes: readonly Change[]): void {
     throw new CommandError('ERR a past state is read-only')
   }
 
-  get revision(): number {
+  override get revision(): number {
     return this.#revision
   }
 
   /** Does nothing, because a past state has no open batch. */
-  endBatch(): void {}
-
-  get settled(): boolean {
-    return this.#base.settled
-  }
-
-  settle(done: (error?: Error) => void): void {
-    this.#base.settle(done)
-  }
+  override endBatch(): void {}
 }
