@@ -16,14 +16,16 @@ import { type ChangesOf, TypedTransaction } from '../transactions/typed-transact
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, DeleteOptions, Durability, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
 import type { Write } from '../write-queue.ts'
+import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
-import { decodedValue, isExpired, type State, stateNow } from './reading.ts'
+import { declaredIndex, decodedValue, isExpired, type State, stateNow } from './reading.ts'
 import { shown, validated } from './schema.ts'
-import { StateReader } from './state-reader.ts'
 import type { IndexSettings } from './store-index.ts'
 import { checkKeyspace, encodedValue, merged, sumOf } from './typed-codec.ts'
+import { TypedReader } from './typed-reader.ts'
 import type {
   IndexOptions,
+  IndexReader,
   KeyspaceBatch,
   KeyspaceOptions,
   KeyspacePutOptions,
@@ -32,6 +34,16 @@ import type {
   MergeOptions,
   TypedKeyspace,
 } from './types.ts'
+
+/** Reads a keyspace and its indexes in the current state or at a snapshot. */
+class StateReader<Key, Value, IndexName extends string>
+  extends TypedReader<Key, Value>
+  implements KeyspaceReader<Key, Value, IndexName>
+{
+  index(name: IndexName): IndexReader<Key, Value> {
+    return new StoreIndexReader(this.reading, declaredIndex(this.reading, name))
+  }
+}
 
 interface Merging<Value> {
   readonly deletion: Change
