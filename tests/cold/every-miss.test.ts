@@ -1,6 +1,7 @@
 /**
  * Every standard HTTP route has the same reply and effects whichever of its reads misses, on two shards and beside a
- * watch. The routes of actors and orders only send requests that those products test in the same way.
+ * watch. The routes of actors and orders only send requests that those products test in the same way. Those
+ * of the console read data only through Redis commands.
  */
 
 import assert from 'node:assert/strict'
