@@ -64,8 +64,13 @@ export class LongReplyQueue implements LongReplies {
     // A value that must be fetched from the cold tier restarts the command, which is impossible once part of the reply
     // has been sent.
     if (shard.source.snapshot === undefined || shard.owner.hasColdTier === true) return false
+    // The snapshot keeps the state from being compacted. The command may have seen uncommitted writes, which no
+    // snapshot can show yet, but a snapshot of the newest committed state also retains every later one.
+    // Taking it may read the disk, so the attempt must still be restartable.
+    const pin = shard.source.snapshot(endOfTime)
+    if (Loads.hasMissed) pin.close()
     Loads.forbidRestart()
-    const reply = new LongReply(turns, command, shard.source.snapshot)
+    const reply = new LongReply(turns, command, pin)
     this.#last.set(client, reply.send(this.#last.get(client)))
     return true
   }
@@ -94,7 +99,7 @@ class LongReply {
    * Takes over the running command: discards its partial reply, reserves a reply slot, and holds the current state for
    * reading.
    */
-  constructor(turns: Turns, command: SlicedCommand, snapshot: (at: Date) => Snapshot) {
+  constructor(turns: Turns, command: SlicedCommand, pin: Snapshot) {
     const { call, shard } = turns
     const { protocol, database } = call.session
     const session: Session = { ...placeholderSession, protocol, database }
@@ -114,9 +119,7 @@ class LongReply {
       this.#slice.isOver(bytes) ||
       (!this.#client.isLane && session.outputBytes >= sliceBytesMax)
     this.#steps = lazily(() => command(this.#call, { isOver }))
-    // The snapshot keeps the state from being compacted. The command may have seen uncommitted writes, which no
-    // snapshot can show yet, but a snapshot of the newest committed state also retains every later one.
-    this.#pin = snapshot(endOfTime)
+    this.#pin = pin
     shard.owner.endBatch()
     turns.reply.rewind()
     this.#client.order ??= new ReplyOrder(this.#client, turns.inbox)
