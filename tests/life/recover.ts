@@ -77,7 +77,9 @@ export async function recover(life: Life, site: Site): Promise<void> {
   ])
 }
 
-function announce(life: Life, { slots, backups }: Site, plans: Plans): void {
+function announce(life: Life, site: Site, plans: Plans): void {
+  const { slots, backups } = site
+  if (plans.length > 0) site.recoveredAt = life.clock.now()
   for (const { id: shard, revision, source } of plans) {
     const coveredAt = source === 'backup' ? backups?.lastAt : undefined
     life.clients.model.loseAfter({ shard, revision, slots, isAlone: true, coveredAt })

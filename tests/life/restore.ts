@@ -11,6 +11,8 @@ import { Violation } from './model.ts'
 import { backupSettings, dataPath, type Site } from './site.ts'
 
 const restoreAttemptsMax = 10
+/** A new history starts with the shard's first election after its recovery. */
+const outageMsMax = 5 * second
 
 /** Gives up the primary and its standby, and restores the backup onto new machines, perhaps to an earlier time. */
 export async function restore(life: Life): Promise<void> {
@@ -23,8 +25,13 @@ export async function restore(life: Life): Promise<void> {
   for (const fault of await verify(life)) life.tell(`    ${fault}`)
   const oldestAt = Math.max(firstAt, clock.now() - backupSettings.keep)
   const time = oldestAt < lastAt && random.chance(3) ? oldestAt + random.below(lastAt - oldestAt) : undefined
-  if (time !== undefined && (await restoreOntoNewSite(life, source, { time }))) clients.model.restore(time, time)
-  else if (await restoreOntoNewSite(life, source, undefined)) clients.model.restore(lastAt, Number.POSITIVE_INFINITY)
+  if (time !== undefined && (await restoreOntoNewSite(life, source, { time }))) {
+    // The end of an abandoned history may never have been archived, and the restore must then say what that costs.
+    clients.model.restore(
+      time < source.recoveredAt + outageMsMax ? Math.min(time, life.primary.droppedFrom) : time,
+      time,
+    )
+  } else if (await restoreOntoNewSite(life, source, undefined)) clients.model.restore(lastAt, Number.POSITIVE_INFINITY)
 }
 
 /** Resolves to false if the backups do not cover the moment, as when it falls into the outage of a shard. */
@@ -121,6 +128,9 @@ function runRestore(site: Site, machine: Machine, source: Site, moment: Moment):
       node: { id: machine.name, zone: '', endpoints: { peer }, serviceShards: site.serviceShards },
       open: ({ path }) => openLogStore(path, { ...parts, createIfMissing: false, replica: false }),
       warn: () => {},
+      onDropped(_shard, since) {
+        site.droppedFrom = Math.min(site.droppedFrom, since)
+      },
       report: () => {},
     }).run()
   })

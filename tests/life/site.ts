@@ -68,6 +68,10 @@ export class Site {
   backups: { readonly firstAt: number; readonly lastAt: number } | undefined
   /** The coordinator's revision when the cluster first served. No backup of the coordinator is older. */
   servingRevision: number | undefined
+  /** When a forced recovery last announced a loss. */
+  recoveredAt = 0
+  /** The earliest time from which its restore has announced that it leaves writes out. */
+  droppedFrom: number = Number.POSITIVE_INFINITY
   /** The id of the cluster, once a node has joined it. */
   id = ''
   /** The newest slot map that a node has known. */

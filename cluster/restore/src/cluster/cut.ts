@@ -29,6 +29,7 @@ export interface CutOptions {
   /** The slot map from before any split. */
   readonly base: SlotMap
   readonly where: string
+  readonly onDropped: ((shard: number, since: number) => void) | undefined
   /** Pauses until the records may have changed, and refreshes them. */
   readonly waitFor: (shards: readonly number[]) => Promise<void>
 }
@@ -119,7 +120,7 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
 
 /** Lowers this node's proposals as far as those of the others require. */
 async function lower(
-  { records, where }: CutOptions,
+  { records, where, onDropped }: CutOptions,
   own: readonly RestoredShard[],
   cut: ReadonlyMap<number, number>,
 ): Promise<void> {
@@ -133,7 +134,10 @@ async function lower(
   })
   const lowered = highestCut(tails)
   const accepts = fingerprintOf(lowered)
-  for (const { shard } of own) {
+  for (const one of own) {
+    const { shard } = one
+    const { droppedFrom } = (await one.tail()).pointAt(lowered.get(shard)!)
+    if (droppedFrom !== undefined && lowered.get(shard) !== cut.get(shard)) onDropped?.(shard, droppedFrom)
     await records.put(`restore/shards/${shard}`, { revision: lowered.get(shard)!, accepts, suspect: suspectEnd(shard) })
   }
 }

@@ -51,6 +51,8 @@ export interface ClusterRestoreOptions extends RestoreMachine {
   readonly open: (store: Parameters<RestoredShardOptions['open']>[0], count: number) => Promise<Store>
   /** Called when a request to the coordinator fails for the first time, and will be repeated. */
   readonly warn: (error: Error) => void
+  /** Called when a shard's writes from this time on are left out, because they follow an incomplete transaction. */
+  readonly onDropped?: (shard: number, since: number) => void
   readonly report: (progress: ClusterProgress) => void
 }
 
@@ -197,7 +199,15 @@ export class ClusterRestore {
     await this.#keepReplicas(own.map(({ shard }) => shard))
     const waitFor = (shards: readonly number[]): Promise<void> =>
       this.#wait([...new Set(shards.map((shard) => plan.get(shard)![0]))].sort().join(', '))
-    const cut = await agreeOnCut({ records: this.#records, agreement, own, base, where: repository.where, waitFor })
+    const cut = await agreeOnCut({
+      records: this.#records,
+      agreement,
+      own,
+      base,
+      where: repository.where,
+      onDropped: this.#options.onDropped,
+      waitFor,
+    })
     await this.#createCluster(agreement, cut)
     const restored = own.filter(({ shard }) => cut.revisions.has(shard))
     for (const one of restored) await this.#createShard(one, agreement, cut, plan.get(one.shard)!.slice(1))

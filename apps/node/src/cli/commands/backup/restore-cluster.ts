@@ -57,6 +57,10 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     },
     open: (store, count) => openRestored(context, store, count, unchecked),
     warn: (error) => progress.write(`${error.message}; trying again\n`),
+    onDropped(shard, since) {
+      const loss = `shard ${shard} is restored without its writes since ${new Date(since).toISOString()}`
+      progress.write(`${loss}, because they follow a transaction or split that another shard's backup lacks\n`)
+    },
     report: (state) => progress.write(`${progressLine(state)}\n`),
   })
   const { cluster, shards } = await restore.run().finally(() => {
