@@ -15,7 +15,7 @@ import { rpc } from '@orbitkv/etcd'
 import { GrpcClient } from '@orbitkv/grpc'
 import { Redis } from 'ioredis'
 import { actorsOf, connect } from 'orbitkv/client'
-import { connectOrders } from 'orbitkv/orders'
+import { type ConnectedOrders, connectOrders } from 'orbitkv/orders'
 import { makeMemoryGroup } from '../../bench/harness/memory-group.ts'
 import { sourceFlags } from '../../tools/toolchain.mjs'
 import { type Listeners, type Server, startServer } from '../support/orbit.ts'
@@ -106,7 +106,7 @@ async function connectAll(listeners: Listeners): Promise<Clients & { close(): Pr
   const redis = new Redis(listeners.redis.url, { retryStrategy: () => null })
   const etcd = new GrpcClient(listeners.etcd.url)
   const client = await connect(listeners.http.url)
-  const orders = await connectOrders(listeners.orders.url)
+  const orders = (await connectOrders(listeners.orders.url)) as ConnectedOrders
   return {
     orders,
     redis: (...pipeline) => Promise.all(pipeline.map(([name, ...rest]) => redis.call(String(name), ...rest))),
