@@ -15,7 +15,7 @@ const config = { segmentBytes: 32 * KiB, zeroAheadBytes: 8 * KiB, reserveBytes: 
 const value = 'x'.repeat(8 * KiB)
 
 for (const backend of ['mmap', 'lsm_tree']) {
-  test(`a split lowers the quota of a full shard, and new nodes raise it, on ${backend}`, async () => {
+  test(`a split keeps the quota of a full shard, and new nodes raise it, on ${backend}`, async () => {
     const cluster = new SimulatedCluster({
       seed: 1,
       services: [registerService],
@@ -39,7 +39,7 @@ for (const backend of ['mmap', 'lsm_tree']) {
     await cluster.run(async () => {
       await assertFillsAt(3)
       await requestSplit(cluster.admin, { parent: 0, first: 4000 })
-      await assertFillsAt(4)
+      await assertFillsAt(3)
       cluster.addMachine()
       cluster.addMachine()
       await cluster.clock.sleep(2000)

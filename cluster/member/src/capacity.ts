@@ -36,11 +36,18 @@ export function assertCanHold(resources: Resources, { size, shards, replicas }: 
 /**
  * For each shard, the number of parts into which the quota is divided: the shards on the fullest of its nodes. All its
  * replicas thus have one limit, whichever leads. A service's shard gets a part on top, as on a single server.
+ *
+ * There are never more parts than the configured shape gives, so that a split or a lost node does not stop a shard's
+ * writes.
  */
-export function quotaSharesOf(plan: ReadonlyMap<number, readonly string[]>): Map<number, number> {
+export function quotaSharesOf(
+  plan: ReadonlyMap<number, readonly string[]>,
+  { size, shards, replicas }: ClusterShape,
+): Map<number, number> {
+  const partsMax = Math.ceil((shards * Math.min(replicas, size)) / size)
   const held = new Map<string, number>()
   for (const [shard, nodes] of plan) {
-    if (shard < serviceShardMin) for (const node of nodes) held.set(node, (held.get(node) ?? 0) + 1)
+    if (shard < serviceShardMin) for (const node of nodes) held.set(node, Math.min(partsMax, (held.get(node) ?? 0) + 1))
   }
   return new Map(
     Array.from(plan, ([shard, nodes]) => [shard, Math.max(1, ...nodes.map((node) => held.get(node) ?? 0))]),

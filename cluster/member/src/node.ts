@@ -462,7 +462,8 @@ export class ClusterNode implements Locator {
     if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
     this.#balancer.tick().catch((error: unknown) => this.#warn(error))
     this.#topology = undefined
-    if (this.client.plan !== this.#supervisedPlan) this.#quotaShares = quotaSharesOf(this.client.plan)
+    if (this.client.plan !== this.#supervisedPlan)
+      this.#quotaShares = quotaSharesOf(this.client.plan, this.#options.initial)
     this.#addSupervisors()
     this.#membership.followVersion()
     this.#throttle.charge(0)
