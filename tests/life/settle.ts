@@ -44,6 +44,8 @@ export async function settle(life: Life, { isFinal = false } = {}): Promise<void
 export async function mend(life: Life, site: Site, isFinal = false): Promise<void> {
   for (let remedies = 0; site === life.primary || site === life.standby; remedies++) {
     await life.untilFaultEnds()
+    // A node notices a recovery only once its pending request to the coordinator has timed out.
+    if (remedies === remediesMax) await life.clock.sleep(outageMs)
     const status = await watch(life, site, isFinal)
     if (status !== undefined && isSettled(status, isFinal)) {
       site.servingRevision ??= site.cluster.coordinator.revision
