@@ -111,7 +111,7 @@ for (const survivors of [0, 1]) {
     }))
 }
 
-for (const read of ['sets/', '/data/']) {
+for (const read of ['sets/', '/manifests/', '/data/']) {
   test(`backups verify although those of a former leader are pruned before a read of ${read}`, () =>
     withLife(async (life) => {
       const site = life.primary

@@ -1,7 +1,7 @@
 /** Checks that every listed restore point of a backup set can be restored, and finds the state that a restore would give. */
 
 import { type BackupFault, type BackupVerifyReport, readLog, verifyBackups } from '@orbitkv/backup'
-import { OrbitError } from '@orbitkv/base'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import { serviceShardMin } from '@orbitkv/routing'
 import { type BackupSet, expectedDirectories } from './catalog.ts'
 import { cutOfTails, type PlannedStore, planStore, slotMapOf } from './plan.ts'
@@ -50,10 +50,12 @@ export async function verifySet(
     // A leader that was replaced during its first backup leaves a store with no backups.
     if ((await vault.manifestKeys(storeId)).length === 0) continue
     const progress = startProgress?.(vault.where)
-    const report = await verifyBackups(vault, storeId, progress?.update)
+    const report = await verifyBackups(vault, storeId, progress?.update).catch((error: unknown) => {
+      if (!hasCode(error, 'backup.none')) throw error
+    })
     progress?.finish()
     // Pruning may have deleted all backups of a former leader meanwhile.
-    if (report.faults.length > 0 && (await vault.manifestKeys(storeId)).length === 0) continue
+    if (report === undefined || (report.faults.length > 0 && (await vault.manifestKeys(storeId)).length === 0)) continue
     reports.push({ ...report, directory })
   }
   const faults = faultsOf(set, reports)

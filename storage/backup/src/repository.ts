@@ -93,7 +93,7 @@ export class BackupRepository {
     const { values, unreadable } = await readEach(keys ?? (await this.manifestKeys(storeId)), read)
     const locked = unreadable.find(({ error }) => isKeyError(error))
     if (locked !== undefined && values.length === 0 && !(await this.#hasKeyOf(storeId))) throw locked.error
-    return { manifests: values, unreadable }
+    return { manifests: values, unreadable: keys === undefined ? await this.#stillListed(unreadable) : unreadable }
   }
 
   /**
@@ -118,12 +118,7 @@ export class BackupRepository {
       read,
     )
     const members = [...records.values, ...copies.values]
-    const unreadable: Unreadable[] = []
-    for (const record of [...records.unreadable, ...copies.unreadable]) {
-      // Pruning may have deleted it since it was listed.
-      const folder = record.key.slice(0, record.key.lastIndexOf('/') + 1)
-      if ((await this.#keys(folder)).includes(record.key)) unreadable.push(record)
-    }
+    const unreadable = await this.#stillListed([...records.unreadable, ...copies.unreadable])
     const locked = unreadable.find(({ error }) => isKeyError(error))
     if (locked !== undefined && members.length === 0) throw locked.error
     return { members, unreadable }
@@ -208,6 +203,15 @@ export class BackupRepository {
     const keys: string[] = []
     for await (const key of this.#reads.list(prefix, { shallow })) keys.push(key)
     return keys
+  }
+
+  /** Leaves out the objects that pruning has deleted between their listing and their read. */
+  async #stillListed(unreadable: readonly Unreadable[]): Promise<Unreadable[]> {
+    const listed = new Set<string>()
+    for (const folder of new Set(unreadable.map(({ key }) => key.slice(0, key.lastIndexOf('/') + 1)))) {
+      for (const key of await this.#keys(folder)) listed.add(key)
+    }
+    return unreadable.filter(({ key }) => listed.has(key))
   }
 
   async #folders(): Promise<Set<string>> {
