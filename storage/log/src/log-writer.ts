@@ -142,9 +142,10 @@ export class LogWriter {
     const { uncertain } = this
     if (uncertain === undefined) return
     try {
+      const rewrite = (): void => rewriteTail(this.#log, uncertain)
       // A disk that has just refused must accept the bytes before appends resume.
-      if (this.isBehind) blocking(() => rewriteTail(this.#log, uncertain))
-      else rewriteTail(this.#log, uncertain)
+      if (this.isBehind) blocking(rewrite)
+      else rewrite()
     } catch (error) {
       const failure = this.#refuseOrPoison(error)
       throw this.poison === undefined ? failure : error
