@@ -47,6 +47,8 @@ test(`orders on a cluster agree with a plain model, seed ${seed}`, { skip: missi
   const urls = [...ports.slice(first), ...ports.slice(0, first)].map((port) => `http://127.0.0.1:${port}`)
   const orders = await connectOrders(urls, { timeout: 120_000 })
   t.after(() => orders.close())
+  // A new cluster may be healthy a moment before it has raised its version, which this list needs too.
+  await eventually(() => orders.listFinished({ user: users[0] }))
   const [model, random] = [new Model(), new Random(seed!)]
   const trial = { orders, model, random }
 
