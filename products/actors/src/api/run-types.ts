@@ -41,9 +41,9 @@ export interface RunContext {
    * this rejects with `actors.step_failed`.
    *
    * @example
-   * import type { ActorContext } from 'orbitkv/actors'
+   * import type { RunContext } from 'orbitkv/actors'
    *
-   * const pay = (ctx: ActorContext<unknown>, charge: (key: string) => Promise<string>) =>
+   * const pay = (ctx: RunContext, charge: (key: string) => Promise<string>) =>
    *   ctx.step('pay', ({ key }) => charge(key))
    */
   step<Value>(
