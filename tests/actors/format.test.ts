@@ -1,5 +1,5 @@
 /**
- * The golden stores of docs/formats/actors-v1.md to actors-v4.md: every kind of record in them still means what it did.
+ * The golden stores of formats 1 to 4 (docs/formats/actors-v4.md): every kind of record still means what it did.
  */
 
 import assert from 'node:assert/strict'

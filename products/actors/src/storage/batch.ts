@@ -58,7 +58,7 @@ export class Batch {
     return this.#target.shard.router.clusterVersion
   }
 
-  /** Whether every node can read the records of docs/formats/actors-v2.md. */
+  /** Whether every node can read the records of actors-v2 (docs/formats/actors-v4.md). */
   get isUpgraded(): boolean {
     return this.clusterVersion >= clusterVersions.second
   }
