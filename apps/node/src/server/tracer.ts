@@ -1,5 +1,5 @@
 /**
- * Turns a worker's request records and actor calls into OpenTelemetry spans. See docs/operating/traces.md.
+ * Turns a worker's request records and actor calls into OpenTelemetry spans. See docs/operating/monitoring.md.
  *
  * Invariant: a span holds no key, value, actor id or argument, because those who read traces have passed no ACL.
  */
