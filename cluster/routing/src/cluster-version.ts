@@ -15,7 +15,7 @@ export const clusterVersions = {
   second: 2,
   /** The formats and peer messages that docs/formats marks "cluster version 3". */
   third: 3,
-  /** The formats and peer messages that docs/formats/cluster-v4.md lists. */
+  /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 4. */
   fourth: 4,
 } as const
 

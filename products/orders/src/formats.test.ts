@@ -1,5 +1,5 @@
 /**
- * Tests the golden stores of docs/formats/orders-v2.md and orders-v3.md, and the migration from format version 1.
+ * Tests the golden stores of versions 2 and 3 (docs/formats/orders-v4.md), and the migration from format version 1.
  *
  * `orders-v1-aged` is in format 1. Each fixture has stubs of archived orders (receipts) and finished orders. The
  * first two have a checkpoint, and a batch that the archive stored but did not confirm. `expected.json.gz` holds the results that the

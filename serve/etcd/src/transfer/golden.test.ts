@@ -1,4 +1,4 @@
-/** The golden files of docs/formats/etcd-v1.md and etcd-v2.md. */
+/** The golden files of versions 1 and 2 in docs/formats/etcd-v2.md. */
 
 import assert from 'node:assert/strict'
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
