@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { total } from '@orbitkv/base'
 import { Redis } from 'ioredis'
 import { connect, utf8 } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
@@ -10,6 +11,8 @@ import { orbitOk, startServer } from '../support/orbit.ts'
 interface DiskUse {
   readonly prefixes: readonly { kind: string; prefix: string; bytes: number }[]
   readonly hiddenBytes: number
+  readonly diskBytes: number
+  readonly files: readonly { bytes: number }[]
 }
 
 test('the data of every kind is added up by prefix', async (t) => {
@@ -38,6 +41,9 @@ test('the data of every kind is added up by prefix', async (t) => {
   assert.equal(small['db5 \x1b[2J:'], 32 + 6 + 100)
   assert.equal(small['keyspace keyspace:a%3Ab:'], 32 + 1 + 100)
   assert.equal(small['etcd /registry/'], 32 + 16 + 32 + 100)
+
+  const { diskBytes, files } = await use({})
+  assert.equal(diskBytes, total(files, 'bytes'), 'the total counts every file, including the reserve')
 
   assert.deepEqual(sizes(await use({ prefix: 'app:' })), { 'keys app:user:': 32 + 10 + 100 })
 

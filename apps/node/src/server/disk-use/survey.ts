@@ -7,7 +7,7 @@
  */
 
 import { bytesOf, textOf } from '@orbitkv/access'
-import { Random } from '@orbitkv/base'
+import { Random, total } from '@orbitkv/base'
 import { prefixEnd } from '@orbitkv/bytes'
 import { copyKey, fixedKeyspaces, type KeyspaceOwner, type Range, type RecordView } from '@orbitkv/engine'
 import { describeNamedKeyspaces } from '@orbitkv/kv'
@@ -106,7 +106,9 @@ export class Survey {
     }
     this.#subtractClaimedElements()
     const groups = [...this.#groups.values()]
-    return { groups, files, isEstimate: this.#isEstimate, diskBytes: store.stats().diskBytes }
+    // The store's own figure leaves out some files, such as the reserve. A store in memory has no other.
+    const diskBytes = files.length > 0 ? total(files, 'bytes') : store.stats().diskBytes
+    return { groups, files, isEstimate: this.#isEstimate, diskBytes }
   }
 
   /** Leaves the elements of collections that were deleted, or that the survey did not meet. */
