@@ -1,5 +1,5 @@
 /**
- * Tidy rule: in the layers below apps, the clock, timers, randomness, files and sockets are accessed through
+ * Tidy rule: in the layers below apps and in apps/transfer, the clock, timers, randomness, files and sockets are accessed through
  * foundation/runtime, so that a whole cluster can run in one process from a seed. Only that package (except its simulation)
  * and the native addon access them directly. Tests are exempt.
  *
@@ -26,9 +26,27 @@ const exceptions: Readonly<Record<string, string>> = {
   'foundation/base/src/random.ts': 'seedsFor draws the seeds of long test runs from the time',
   'products/isolation/src/child/': 'it is the program of a real child process, which no simulation starts',
 }
+const transfer = 'apps/transfer/src/'
+/**
+ * The files of import and export that may import Node's modules for files and sockets, but not its clock or randomness.
+ * They handle pipes, other programs' directories and TLS contexts, for which the runtime has no interface.
+ */
+const transferSystemFiles = [
+  'export-sink.ts',
+  'export.ts',
+  'level-files.ts',
+  'level-source.ts',
+  'lmdb-source.ts',
+  'lmdb-v1.ts',
+  'not-exported.ts',
+  'path-exists.ts',
+  'rejects.ts',
+  'source.ts',
+  'targets/resp.ts',
+].map((name) => transfer + name)
 /** These use Node's HTTP stack, which the simulated network does not cover. */
 const httpPackages = ['serve/http/', 'serve/client/', 'serve/grpc/', 'serve/etcd/', 'serve/metrics/']
-const mayOrderTurns = ['serve/', 'products/', 'cluster/', 'storage/', 'foundation/runtime/']
+const mayOrderTurns = ['serve/', 'products/', 'cluster/', 'storage/', 'foundation/runtime/', transfer]
 const modules = /^(node:)?(fs|fs\/promises|net|tls|dgram|http|https|http2|dns|timers|timers\/promises)$/
 const globals: readonly (readonly [RegExp, string])[] = [
   [/\bDate\.now\b|\bnew Date\(\)|\bperformance\.now\b|\bprocess\.hrtime\b/, 'reads the time'],
@@ -43,7 +61,7 @@ export function checkRuntimeAccess(files: readonly SourceFile[]): string[] {
     const isReal = systemFolders.some((folder) => path.startsWith(folder)) && !path.includes('/simulated/')
     return (
       path.endsWith('.ts') &&
-      ![undefined, 'apps'].includes(layerOf(path)) &&
+      (![undefined, 'apps'].includes(layerOf(path)) || path.startsWith(transfer)) &&
       !isTest(path) &&
       !isReal &&
       !Object.keys(exceptions).some((prefix) => path.startsWith(prefix))
@@ -52,6 +70,7 @@ export function checkRuntimeAccess(files: readonly SourceFile[]): string[] {
   return bound.flatMap((file) => [
     ...importsOf(file.text)
       .filter((specifier) => modules.test(specifier) && !httpPackages.some((folder) => file.path.startsWith(folder)))
+      .filter((specifier) => specifier.includes('timers') || !transferSystemFiles.includes(file.path))
       .map((specifier) => `${file.path}: imports ${specifier}, ${remedy}`),
     ...globals.flatMap(([pattern, what]) => linesMatching(file, pattern, `${what}, ${remedy}`)),
     ...turnsWithoutReason(file),
@@ -84,6 +103,8 @@ test('canary: code that bypasses the runtime is found', () => {
   }
   assert.equal(checkRuntimeAccess([fileNamed('foundation/base/src/a.ts', '// why\nsetImmediate(f)')]).length, 1)
   assert.equal(checkRuntimeAccess([fileNamed('foundation/runtime/src/simulated/a.ts', 'Date.now()')]).length, 1)
+  assert.equal(checkRuntimeAccess([fileNamed(`${transfer}a.ts`, `import 'node:fs'`)]).length, 1)
+  assert.equal(checkRuntimeAccess([fileNamed(`${transfer}export.ts`, 'Date.now()')]).length, 1)
   assert.deepEqual(checkRuntimeAccess([fileNamed('foundation/runtime/src/clock.ts', 'Date.now()')]), [])
   assert.deepEqual(checkRuntimeAccess([fileNamed('storage/a/src/a.test.ts', 'Date.now()')]), [])
   assert.deepEqual(

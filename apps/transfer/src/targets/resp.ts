@@ -150,8 +150,9 @@ export class RespClient {
     })
   }
 
-  /** Coalesces the writes of one event loop turn. A system call per command would cost more than the command. */
+  /** Coalesces the writes of one event loop turn. */
   #write(bytes: Uint8Array): void {
+    // A system call per command would cost more than the command.
     if (this.#socket.writableCorked === 0) {
       this.#socket.cork()
       setImmediate(() => this.#socket.uncork())
