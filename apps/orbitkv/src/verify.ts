@@ -1,7 +1,6 @@
 /** Checking a store's directory without opening the store. Manual: docs/operating/damage.md */
 
-import { hasCode } from '@orbitkv/base'
-import { type Engine, type Fault, faultOf, type VerifyReport } from '@orbitkv/engine'
+import { type Engine, type Fault, faultOf, unlessCorrupt, type VerifyReport } from '@orbitkv/engine'
 import { backendOf, findManifest, type Manifest } from '@orbitkv/log'
 import { entriesOf, tableDirectoryOf } from '@orbitkv/log/layout'
 import { type Disk, realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
@@ -58,12 +57,7 @@ async function verifyAt(disk: Disk, path: string, options: VerifyOptions): Promi
 
 /** The backend and manifest of a store. If the manifest is damaged, they are inferred from the other files. */
 export function identifyStore(disk: Disk, path: string): { backend: Backend; manifest: Manifest; faults: Fault[] } {
-  let named: string | undefined
-  try {
-    named = backendOf(disk, path)
-  } catch (error) {
-    if (!hasCode(error, 'engine.corrupt')) throw error
-  }
+  const named = unlessCorrupt(() => backendOf(disk, path))
   const names = entriesOf(disk, tableDirectoryOf(path))
   const found = Object.keys(tableFiles).find((backend) => names.some((name) => tableFiles[backend]!.test(name)))
   const backend = backends.find((name) => name === named) ?? checkBackend(found ?? named ?? 'mmap')

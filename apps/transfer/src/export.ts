@@ -126,7 +126,7 @@ export class ExportFile {
       return new ExportFile(name, await open(path, keep === undefined ? 'wx' : 'w'))
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EEXIST') throw cliErrors.file_exists({ file: name }, error)
-      throw failed(name, error)
+      throw fileFailed(name, error)
     }
   }
 
@@ -134,7 +134,7 @@ export class ExportFile {
     try {
       await this.#handle.appendFile(data)
     } catch (error) {
-      throw failed(this.#name, error)
+      throw fileFailed(this.#name, error)
     }
   }
 
@@ -143,7 +143,7 @@ export class ExportFile {
     try {
       if ((await this.#handle.stat()).isFile()) await this.#handle.datasync()
     } catch (error) {
-      throw failed(this.#name, error)
+      throw fileFailed(this.#name, error)
     }
   }
 
@@ -152,7 +152,7 @@ export class ExportFile {
   }
 }
 
-function failed(file: string, error: unknown): Error {
+export function fileFailed(file: string, error: unknown): Error {
   const { code, message } = error as NodeJS.ErrnoException
   return cliErrors.file_failed({ file, reason: code ?? message }, error)
 }

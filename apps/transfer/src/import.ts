@@ -7,7 +7,7 @@
  * progress record is correct even if later batches were lost.
  */
 
-import { MiB } from '@orbitkv/base'
+import { MiB, raceAbort } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import type { Entry } from './formats/mapping.ts'
 import type { ImportCounts } from './progress-record.ts'
@@ -142,16 +142,6 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
 }
 
 /** Awaits `work`, or resolves to undefined on abort. Needed because a read from a pipe can block forever. */
-export async function untilAborted<Result>(work: Promise<Result>, signal: AbortSignal): Promise<Result | undefined> {
-  if (signal.aborted) return undefined
-  let stop = () => {}
-  const stopped = new Promise<undefined>((resolve) => {
-    stop = () => resolve(undefined)
-    signal.addEventListener('abort', stop, { once: true })
-  })
-  try {
-    return await Promise.race([work, stopped])
-  } finally {
-    signal.removeEventListener('abort', stop)
-  }
+export function untilAborted<Result>(work: Promise<Result>, signal: AbortSignal): Promise<Result | undefined> {
+  return raceAbort<Result | undefined>(work, signal, () => undefined)
 }

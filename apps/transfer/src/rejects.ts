@@ -6,7 +6,7 @@
  */
 
 import { type FileHandle, open } from 'node:fs/promises'
-import { cliErrors } from './errors.ts'
+import { fileFailed } from './export.ts'
 
 export class Rejects<Fault> {
   readonly path: string
@@ -56,7 +56,7 @@ export class Rejects<Fault> {
       }
       await handle.datasync()
     } catch (error) {
-      throw this.#failed(error)
+      throw fileFailed(this.path, error)
     }
     this.#bytes += block.length
   }
@@ -73,12 +73,7 @@ export class Rejects<Fault> {
       this.#bytes = bytes
       return handle
     } catch (error) {
-      throw this.#failed(error)
+      throw fileFailed(this.path, error)
     }
-  }
-
-  #failed(error: unknown): Error {
-    const { code, message } = error as NodeJS.ErrnoException
-    return cliErrors.file_failed({ file: this.path, reason: code ?? message }, error)
   }
 }

@@ -60,3 +60,13 @@ function fill(text: string, details: ErrorDetails): string {
     Object.hasOwn(details, name) ? String(details[name]) : whole,
   )
 }
+
+/** Returns the result of the synchronous `run`, or undefined if it throws an error with this code. */
+export function unlessCode<Result>(code: string, run: () => Result): Result | undefined {
+  try {
+    return run()
+  } catch (error) {
+    if (hasCode(error, code)) return undefined
+    throw error
+  }
+}

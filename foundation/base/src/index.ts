@@ -27,13 +27,16 @@ export {
   hasCode,
   OrbitError,
   type Retry,
+  unlessCode,
 } from './errors.ts'
 export { InFlightMap } from './in-flight-map.ts'
 export { exceededJsonLimit, type JsonLimits } from './json-limits.ts'
 export { MinHeap } from './min-heap.ts'
 export { Mutex } from './mutex.ts'
+export { forEachConcurrently, raceAbort } from './promises.ts'
 export { Random, seedsFor } from './random.ts'
 export { isBytes, isDate, isError, isPromise, messageOf } from './realms.ts'
+export { countWhile } from './search.ts'
 export { urlWithoutSecrets, valueWithoutSecrets, withoutSecrets } from './secrets.ts'
 export { TokenBucket } from './token-bucket.ts'
 export { total } from './total.ts'

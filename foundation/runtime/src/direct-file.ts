@@ -3,17 +3,12 @@
 import fs from 'node:fs'
 import type { NativeBinding } from '@orbitkv/native'
 import type { DirectFile } from './disk.ts'
-import { diskFailure } from './disk-failure.ts'
+import { diskFailure, systemCall } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 
 export function openDirectFile(native: NativeBinding, path: string): DirectFile | undefined {
   if (process.platform !== 'linux') return undefined
-  let fd: number
-  try {
-    fd = fs.openSync(path, fs.constants.O_WRONLY | fs.constants.O_DSYNC)
-  } catch (error) {
-    throw diskFailure(error, 'opening', path)
-  }
+  const fd = systemCall('opening', path, () => fs.openSync(path, fs.constants.O_WRONLY | fs.constants.O_DSYNC))
   const slot = allocates(native, fd) ? native.directOpen(fd) : -1
   if (slot >= 0) return new NativeDirectFile(native, path, fd, slot)
   fs.closeSync(fd)
@@ -80,11 +75,7 @@ class NativeDirectFile implements DirectFile {
 
   #attempt(operation: string, run: () => void): void {
     this.#assertOpen()
-    try {
-      run()
-    } catch (error) {
-      throw diskFailure(error, operation, this.#path)
-    }
+    systemCall(operation, this.#path, run)
   }
 
   /** Once the file is closed, its slot and descriptor may belong to another. */

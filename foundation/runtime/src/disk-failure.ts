@@ -40,6 +40,15 @@ export function diskFailure(error: unknown, operation: string, path: string): un
   return diskErrors[name]({ path, reason: error.code }, error)
 }
 
+/** Runs synchronous system calls, and throws the coded error if one fails. Reads and writes avoid its closure. */
+export function systemCall<Result>(operation: string, path: string, call: () => Result): Result {
+  try {
+    return call()
+  } catch (error) {
+    throw diskFailure(error, operation, path)
+  }
+}
+
 /** Whether a read failed because of the bytes that it asked for. */
 export function isUnreadable(error: unknown): boolean {
   return hasCode(error, 'disk.failed') && unreadableErrnos.some((code) => isErrno((error as Error).cause, code))

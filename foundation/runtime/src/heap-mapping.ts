@@ -1,8 +1,12 @@
 /** A mapping backed by JavaScript heap memory, for disks that do not use mmap. */
 
-import { detach } from './detach.ts'
 import type { Mapping } from './disk.ts'
 import { diskErrors } from './errors.ts'
+
+/** Detaches `buffer`, so that it and all its views have length 0. */
+export function detach(buffer: ArrayBuffer): void {
+  buffer.transfer(0)
+}
 
 export class HeapMapping implements Mapping {
   readonly bytes: Uint8Array<ArrayBuffer>

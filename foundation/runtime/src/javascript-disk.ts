@@ -6,9 +6,8 @@
 import fs from 'node:fs'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
-import { detach } from './detach.ts'
 import type { DiskFile, DiskLock, Mapping, OpenMode } from './disk.ts'
-import { diskFailure } from './disk-failure.ts'
+import { systemCall } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 import { HeapMapping } from './heap-mapping.ts'
 import { hasHolder, isLockedByKernel, takeEntry } from './lock-entries.ts'
@@ -30,19 +29,15 @@ export class JavaScriptDisk extends RealFolders {
       return { release() {} }
     }
     fs.closeSync(openOrCreateDescriptor(path))
-    try {
-      return takeEntry(path)
-    } catch (error) {
-      throw diskFailure(error, 'locking', path)
-    }
+    return systemCall('locking', path, () => takeEntry(path))
   }
 
   override isLocked(path: string): boolean {
-    try {
-      return fs.existsSync(dirname(path)) && (hasHolder(path) || isLockedByKernel(path))
-    } catch (error) {
-      throw diskFailure(error, 'look-up', path)
-    }
+    return systemCall(
+      'look-up',
+      path,
+      () => fs.existsSync(dirname(path)) && (hasHolder(path) || isLockedByKernel(path)),
+    )
   }
 }
 
@@ -90,6 +85,6 @@ class JavaScriptFile extends RealFile {
         reason: 'the file was truncated during the read',
       })
     }
-    return new HeapMapping(this.path, bytes, () => detach(bytes.buffer))
+    return new HeapMapping(this.path, bytes)
   }
 }

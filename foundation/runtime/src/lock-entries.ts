@@ -17,7 +17,7 @@ import { basename, dirname, join } from 'node:path'
 import { threadId } from 'node:worker_threads'
 import { OrbitError } from '@orbitkv/base'
 import type { DiskLock } from './disk.ts'
-import { diskFailure, isErrno } from './disk-failure.ts'
+import { isErrno, systemCall } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 
 interface Holder {
@@ -91,7 +91,7 @@ export function hasHolder(path: string): boolean {
  * entries' paths. Throws `disk.locked`, with nothing removed, if any holder is known to be running.
  */
 export function removeUnverifiedLocks(paths: readonly string[]): string[] {
-  try {
+  return systemCall('unlocking', paths[0] ?? '', () => {
     const files = paths.flatMap((path) => {
       const entries = entriesOf(path)
       const isRunning = isLockedByKernel(path) || entries.some(({ holder }) => stateOf(holder) === 'running')
@@ -100,9 +100,7 @@ export function removeUnverifiedLocks(paths: readonly string[]): string[] {
     })
     for (const file of files) fs.rmSync(file, { force: true })
     return files
-  } catch (error) {
-    throw diskFailure(error, 'unlocking', paths[0] ?? '')
-  }
+  })
 }
 
 /** Returns the directory that is locked along with this file, if any (see `Disk.lock`). */

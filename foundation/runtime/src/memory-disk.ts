@@ -9,10 +9,9 @@ import { totalmem } from 'node:os'
 import { assert, KiB, MiB } from '@orbitkv/base'
 import { largeBuffer } from '@orbitkv/bytes'
 import { checkSpan } from './check-span.ts'
-import { detach } from './detach.ts'
 import { type Disk, type DiskFile, type DiskLock, type Mapping, mapAlignmentBytes, type OpenMode } from './disk.ts'
 import { diskErrors } from './errors.ts'
-import { HeapMapping } from './heap-mapping.ts'
+import { detach, HeapMapping } from './heap-mapping.ts'
 import { comfortBytes } from './memory-info.ts'
 
 const contentBytesMin = 4096

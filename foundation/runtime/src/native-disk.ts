@@ -13,7 +13,7 @@ import {
   mapAlignmentBytes,
   type OpenMode,
 } from './disk.ts'
-import { diskFailure } from './disk-failure.ts'
+import { diskFailure, systemCall } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 import { hasHolder, lockedDirectory, refuseIfHeld } from './lock-entries.ts'
 import { RealFile } from './real-file.ts'
@@ -96,11 +96,11 @@ export class NativeDisk extends RealFolders {
     if (!fs.existsSync(dirname(path))) return false
     // Check the directory only on Linux. Elsewhere the check briefly takes the lock, which could make a writer fail.
     const directory = process.platform === 'linux' ? lockedDirectory(path) : undefined
-    try {
-      return this.#hasKernelLock(path) || hasHolder(path) || (directory !== undefined && this.#hasKernelLock(directory))
-    } catch (error) {
-      throw diskFailure(error, 'look-up', path)
-    }
+    return systemCall(
+      'look-up',
+      path,
+      () => this.#hasKernelLock(path) || hasHolder(path) || (directory !== undefined && this.#hasKernelLock(directory)),
+    )
   }
 
   #hasKernelLock(path: string): boolean {
@@ -236,12 +236,10 @@ class NativeMapping implements Mapping {
 
   advise(advice: MapAdvice, start = 0, length: number = this.bytes.length - start): void {
     this.#check()
-    try {
+    systemCall('advising', this.#path, () => {
       if (advice === 'prefault') this.#native.takePages(this.#buffer, start, length)
       else this.#native.advise(this.#buffer, start, length, advice)
-    } catch (error) {
-      throw diskFailure(error, 'advising', this.#path)
-    }
+    })
   }
 
   release(): void {

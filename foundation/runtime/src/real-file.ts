@@ -10,7 +10,7 @@ import fs from 'node:fs'
 import { assert, hasCode } from '@orbitkv/base'
 import { checkSpan } from './check-span.ts'
 import { type DiskFile, type Mapping, mapAlignmentBytes, type OpenMode } from './disk.ts'
-import { diskFailure } from './disk-failure.ts'
+import { diskFailure, systemCall } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 import { writeZeros } from './zeros.ts'
 
@@ -50,11 +50,7 @@ export abstract class RealFile implements DiskFile {
 
   size(): number {
     const fd = this.#descriptor()
-    try {
-      return fs.fstatSync(fd).size
-    } catch (error) {
-      throw diskFailure(error, 'look-up', this.path)
-    }
+    return systemCall('look-up', this.path, () => fs.fstatSync(fd).size)
   }
 
   write(source: Uint8Array, start: number, length: number, offset: number): void {
@@ -127,12 +123,7 @@ export abstract class RealFile implements DiskFile {
   allocate(offset: number, length: number): void {
     const fd = this.#descriptor()
     this.#assertWritable()
-    let isDone: boolean
-    try {
-      isDone = this.allocateIn(fd, offset, length)
-    } catch (error) {
-      throw diskFailure(error, 'allocating', this.path)
-    }
+    const isDone = systemCall('allocating', this.path, () => this.allocateIn(fd, offset, length))
     if (!isDone) writeZeros(this, offset, length)
   }
 
@@ -143,11 +134,7 @@ export abstract class RealFile implements DiskFile {
 
   trySync(): boolean {
     const fd = this.#descriptor()
-    try {
-      this.syncDataNow(fd)
-    } catch (error) {
-      throw diskFailure(error, 'sync', this.path)
-    }
+    systemCall('sync', this.path, () => this.syncDataNow(fd))
     return true
   }
 
@@ -159,11 +146,7 @@ export abstract class RealFile implements DiskFile {
   truncate(size: number): void {
     const fd = this.#descriptor()
     this.#assertWritable()
-    try {
-      this.resizeTo(fd, size)
-    } catch (error) {
-      throw diskFailure(error, 'resizing', this.path)
-    }
+    systemCall('resizing', this.path, () => this.resizeTo(fd, size))
   }
 
   protected resizeTo(fd: number, size: number): void {
@@ -177,11 +160,7 @@ export abstract class RealFile implements DiskFile {
     if (offset + length > this.size()) {
       throw diskErrors.failed({ operation: 'mapping', path: this.path, reason: 'the range ends after the file' })
     }
-    try {
-      return this.mapFrom(fd, offset, length)
-    } catch (error) {
-      throw diskFailure(error, 'mapping', this.path)
-    }
+    return systemCall('mapping', this.path, () => this.mapFrom(fd, offset, length))
   }
 
   close(): void {
@@ -219,11 +198,7 @@ export abstract class RealFile implements DiskFile {
 
   #closeDescriptor(): void {
     this.#closing.resolve()
-    try {
-      fs.closeSync(this.#fd)
-    } catch (error) {
-      throw diskFailure(error, 'closing', this.path)
-    }
+    systemCall('closing', this.path, () => fs.closeSync(this.#fd))
   }
 }
 

@@ -120,12 +120,7 @@ function connect(address: Address, isTuned: boolean): Promise<Connection> {
           onread: { buffer: readBuffer, callback: (length) => deliver(connection, length) },
         })
       : loadNet().connect(target)
-    const failed = (error: NodeJS.ErrnoException): void => {
-      const details = { host: address.host, port: address.port, reason: error.code ?? error.message }
-      reject(
-        error.code === 'ECONNREFUSED' ? networkErrors.refused(details, error) : networkErrors.failed(details, error),
-      )
-    }
+    const failed = (error: Error): void => reject(connectError(error, address))
     socket.once('error', failed)
     socket.once('connect', () => {
       socket.off('error', failed)
@@ -134,6 +129,11 @@ function connect(address: Address, isTuned: boolean): Promise<Connection> {
       resolve(connection)
     })
   })
+}
+
+export function connectError(error: NodeJS.ErrnoException, { host, port }: Address): Error {
+  const details = { host, port, reason: error.code ?? error.message }
+  return error.code === 'ECONNREFUSED' ? networkErrors.refused(details, error) : networkErrors.failed(details, error)
 }
 
 /** The connection lifecycle shared by the tuned and public paths. */

@@ -16,6 +16,7 @@ import {
   acceptOptions,
   backlogConnections,
   closeServer,
+  connectError,
   keepAliveDelayMs,
   listenError,
   loadNet,
@@ -195,11 +196,7 @@ function connect({ host, port }: Address, options: TlsOptions): Promise<Connecti
   return new Promise((resolve, reject) => {
     const target = { host, port, allowHalfOpen: true }
     const socket = loadTls().connect({ ...contextOf(options), ...target })
-    const failed = (error: NodeJS.ErrnoException): void => {
-      const details = { host, port, reason: error.code ?? error.message }
-      const isRefused = error.code === 'ECONNREFUSED'
-      reject(isRefused ? networkErrors.refused(details, error) : networkErrors.failed(details, error))
-    }
+    const failed = (error: Error): void => reject(connectError(error, { host, port }))
     socket.once('error', failed)
     socket.once('secureConnect', () => {
       socket.off('error', failed)

@@ -2,7 +2,7 @@
 
 import { crc32c } from '@orbitkv/bytes'
 import type { FilesHold } from '@orbitkv/engine'
-import { type Disk, readOrZeros } from '@orbitkv/runtime'
+import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
 import { isComplete, type LogEnd, type Manifest, manifestKey, rangePrefix, sequenceOf } from './manifest.ts'
 import { PieceIndex } from './pieces.ts'
 import type { BackupRepository } from './repository.ts'
@@ -115,12 +115,9 @@ export function logEndOf(disk: Disk, { files, position, revision, time }: FilesH
 }
 
 function tailChecksum(disk: Disk, path: string, end: number): number {
-  const file = disk.open(path, 'read')
-  try {
+  return withFile(disk, path, (file) => {
     const bytes = new Uint8Array(Math.min(tailBytes, end))
     const read = readOrZeros(file, bytes, 0, bytes.length, end - bytes.length)
     return crc32c(0, bytes, 0, read)
-  } finally {
-    file.close()
-  }
+  })
 }

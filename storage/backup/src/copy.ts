@@ -5,7 +5,7 @@
  * because batches and records span piece boundaries.
  */
 
-import { MiB } from '@orbitkv/base'
+import { forEachConcurrently, MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { HeldFile } from '@orbitkv/engine'
 import { dropsCopied, FileCheck, type FileFault } from '@orbitkv/log'
@@ -100,33 +100,20 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
   const tableChecks = new Map<HeldFile, Promise<void>>()
   const bufferBytes = wanted.reduce((most, { from, to }) => Math.max(most, to - from), 0)
   const pieces: Piece[] = []
-  let next = 0
-  let hasFailed = false
-  const work = async (): Promise<void> => {
-    // Reuse one buffer per worker, because faulting in fresh memory takes longer than reading from the disk.
-    const buffer = Buffer.allocUnsafeSlow(bufferBytes)
-    for (let i = next++; i < wanted.length && !hasFailed; i = next++) {
-      const range = wanted[i]
-      const length = range.to - range.from
-      try {
-        if (range.file.kind === 'table') {
-          if (!tableChecks.has(range.file)) tableChecks.set(range.file, options.checkTable(range.file))
-          await tableChecks.get(range.file)
-        }
-        pieces[i] = await copyPiece(range, buffer.subarray(0, length), options)
-        const left = (piecesLeft.get(range.file) as number) - 1
-        piecesLeft.set(range.file, left)
-        if (left === 0) await options.copied(range.file)
-      } catch (error) {
-        hasFailed = true
-        throw error
-      }
-    }
-  }
+  // Reuse one buffer per worker, because faulting in fresh memory takes longer than reading from the disk.
+  const buffers: Buffer[] = []
   const piecesThatFit = Math.max(1, Math.floor((memoryShareMax * memoryBytes()) / pieceBytesMax))
-  const workers = Math.min(concurrentPiecesMax, piecesThatFit, wanted.length)
-  const ended = await Promise.allSettled(Array.from({ length: workers }, work))
-  for (const result of ended) if (result.status === 'rejected') throw result.reason
+  await forEachConcurrently(wanted, Math.min(concurrentPiecesMax, piecesThatFit), async (range, index, worker) => {
+    buffers[worker] ??= Buffer.allocUnsafeSlow(bufferBytes)
+    if (range.file.kind === 'table') {
+      if (!tableChecks.has(range.file)) tableChecks.set(range.file, options.checkTable(range.file))
+      await tableChecks.get(range.file)
+    }
+    pieces[index] = await copyPiece(range, buffers[worker].subarray(0, range.to - range.from), options)
+    const left = (piecesLeft.get(range.file) as number) - 1
+    piecesLeft.set(range.file, left)
+    if (left === 0) await options.copied(range.file)
+  })
   return pieces
 }
 

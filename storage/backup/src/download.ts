@@ -1,10 +1,17 @@
 /** Downloads the files of a restore plan into a directory, reusing what an interrupted restore wrote correctly. */
 
 import { dirname } from 'node:path'
-import { MiB } from '@orbitkv/base'
+import { forEachConcurrently, MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import { dataDirectoryNames, decodeHeader, entriesOf, storeFilePath } from '@orbitkv/log'
-import { type Clock, type Disk, type DiskFile, makeDurableDirectory, readOrZerosAsync } from '@orbitkv/runtime'
+import {
+  type Clock,
+  type Disk,
+  type DiskFile,
+  fileBytes,
+  makeDurableDirectory,
+  readOrZerosAsync,
+} from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
 import type { PlannedFile, RestorePlan } from './plan.ts'
@@ -46,11 +53,8 @@ async function prepareDirectory(plan: RestorePlan, { disk, path }: DownloadOptio
   let needBytes = plan.bytes
   for (const directory of dataDirectoryNames.map((name) => `${path}/${name}`)) {
     for (const found of entriesOf(disk, directory).map((name) => `${directory}/${name}`)) {
-      if (wanted.has(found)) {
-        const file = disk.open(found, 'read')
-        needBytes -= file.size()
-        file.close()
-      } else disk.remove(found)
+      if (wanted.has(found)) needBytes -= fileBytes(disk, found)
+      else disk.remove(found)
     }
   }
   const freeBytes = disk.freeBytes(path)
@@ -73,18 +77,14 @@ class Download {
 
   /** Writes all files of the plan. Resolves to false if a piece is missing or damaged. */
   async run(): Promise<boolean> {
-    const { files } = this.#plan
-    let next = 0
-    const work = async (): Promise<void> => {
+    await forEachConcurrently(this.#plan.files, concurrentFilesMax, async (file) => {
       try {
-        while (next < files.length && !this.#hasFailed) await this.#writeFile(files[next++])
+        if (!this.#hasFailed) await this.#writeFile(file)
       } catch (error) {
         this.#hasFailed = true
         throw error
       }
-    }
-    const ended = await Promise.allSettled(Array.from({ length: concurrentFilesMax }, work))
-    for (const result of ended) if (result.status === 'rejected') throw result.reason
+    })
     return !this.#hasFailed
   }
 

@@ -2,7 +2,7 @@
 
 /// <reference lib="es2024.collection" />
 
-import { messageOf } from '@orbitkv/base'
+import { forEachConcurrently, messageOf } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
 import { backupErrors } from './errors.ts'
 import { fileId, fileName, type History, isComplete, type Manifest, manifestKey, type Piece } from './manifest.ts'
@@ -109,24 +109,16 @@ async function readPieces(
   const runs = [
     ...Map.groupBy(pieces, (piece) => (piece.kind === 'log' ? `${piece.sequence}-${fileId(piece)}` : piece)).values(),
   ]
-  const work = async (): Promise<void> => {
-    for (let run = runs.pop(); run !== undefined; run = runs.pop()) {
-      for (const piece of run) {
-        await repository.readPiece(storeId, piece).then(
-          (bytes) => results.addBytes(piece, bytes),
-          (error: unknown) => results.addLoss(piece, error),
-        )
-        done += piece.to - piece.from
-        progress(done, total)
-      }
+  await forEachConcurrently(runs.reverse(), concurrentReadsMax, async (run) => {
+    for (const piece of run) {
+      await repository.readPiece(storeId, piece).then(
+        (bytes) => results.addBytes(piece, bytes),
+        (error: unknown) => results.addLoss(piece, error),
+      )
+      done += piece.to - piece.from
+      progress(done, total)
     }
-  }
-  const stop = (error: unknown): never => {
-    runs.length = 0
-    throw error
-  }
-  const ended = await Promise.allSettled(Array.from({ length: concurrentReadsMax }, () => work().catch(stop)))
-  for (const result of ended) if (result.status === 'rejected') throw result.reason
+  })
   return results
 }
 

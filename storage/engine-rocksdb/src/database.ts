@@ -1,11 +1,19 @@
 /** Opens RocksDB through its binding, which is loaded on first use, and reads ranges from it. */
 
 import type { RocksDatabase, RocksDatabaseOptions } from '@harperfast/rocksdb-js'
-import { hasCode, messageOf } from '@orbitkv/base'
+import { hasCode, messageOf, unlessCode } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import { engineErrors, type TableContext, type TableRange } from '@orbitkv/engine'
 import { loadLibrary, tableError } from '@orbitkv/engine-table'
-import { assertPeerVersion, type Disk, type DiskFile, readOrZeros, removeOffLoop } from '@orbitkv/runtime'
+import {
+  assertPeerVersion,
+  type Disk,
+  type DiskFile,
+  fileBytes,
+  readOrZeros,
+  removeOffLoop,
+  withFile,
+} from '@orbitkv/runtime'
 import type { Entries } from './cursor.ts'
 import { findRecyclableRecord } from './manifest.ts'
 
@@ -111,7 +119,7 @@ export function rocksdbError(directory: string, error: unknown): Error {
 
 /** Returns 0 for a missing file. */
 export function sizeOf(disk: Disk, path: string): number {
-  return withFile(disk, path, (file) => file.size()) ?? 0
+  return unlessCode('disk.not_found', () => fileBytes(disk, path)) ?? 0
 }
 
 /** Empty for a missing file. */
@@ -121,20 +129,7 @@ function contentsOf(disk: Disk, path: string): Buffer {
     readOrZeros(file, bytes, 0, bytes.length, 0)
     return bytes
   }
-  return withFile(disk, path, read) ?? Buffer.alloc(0)
-}
-
-function withFile<Result>(disk: Disk, path: string, use: (file: DiskFile) => Result): Result | undefined {
-  let file: DiskFile | undefined
-  try {
-    file = disk.open(path, 'read')
-    return use(file)
-  } catch (error) {
-    if (hasCode(error, 'disk.not_found')) return undefined
-    throw error
-  } finally {
-    file?.close()
-  }
+  return unlessCode('disk.not_found', () => withFile(disk, path, read)) ?? Buffer.alloc(0)
 }
 
 export function trimmed(value: SharedValue): Uint8Array {

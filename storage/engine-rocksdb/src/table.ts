@@ -19,7 +19,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { withLongKeys } from '@orbitkv/engine-table'
-import { removeOffLoop } from '@orbitkv/runtime'
+import { fileBytes, removeOffLoop } from '@orbitkv/runtime'
 import { type RocksdbConfig, rocksdbConfig } from './config.ts'
 import { type Entries, SkippingCursor } from './cursor.ts'
 import {
@@ -175,12 +175,11 @@ class RocksdbTable implements Table {
     this.#assertMayFlush()
     await this.#db.createCheckpoint(path).catch((error) => Promise.reject(this.#error(error)))
     const files = disk.list(path).map((name) => {
-      const file = disk.open(`${path}/${name}`, 'read')
-      const bytes = file.size()
-      file.close()
+      const file = `${path}/${name}`
+      const bytes = fileBytes(disk, file)
       // RocksDB numbers its files, so after a rollback the same names can have different contents.
-      const version = String(disk.modifiedAt?.(file.path))
-      return { name, path: file.path, bytes, immutable: /\.(sst|blob)$/.test(name), version }
+      const version = String(disk.modifiedAt?.(file))
+      return { name, path: file, bytes, immutable: /\.(sst|blob)$/.test(name), version }
     })
     return {
       files,

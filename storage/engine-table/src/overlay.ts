@@ -4,6 +4,7 @@
  * Only published changes move to the table, so truncating the log never has to undo a table write.
  */
 
+import { countWhile } from '@orbitkv/base'
 import type { IdRange } from './keys.ts'
 import type { Version } from './version.ts'
 
@@ -175,14 +176,7 @@ export class Overlay {
 
   /** The number of changes up to a position. */
   countUpTo(position: number): number {
-    const { queue } = this
-    let [low, high] = [0, queue.length]
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (queue[middle].position <= position) low = middle + 1
-      else high = middle
-    }
-    return low
+    return countWhile(this.queue.length, (index) => this.queue[index].position <= position)
   }
 
   /** Removes the oldest changes, which the table now holds. */
@@ -262,11 +256,5 @@ function bytesOf({ version, previous }: PendingVersion): number {
 }
 
 function lowerBound(sorted: readonly string[], id: string): number {
-  let [low, high] = [0, sorted.length]
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (sorted[middle] < id) low = middle + 1
-    else high = middle
-  }
-  return low
+  return countWhile(sorted.length, (index) => sorted[index] < id)
 }

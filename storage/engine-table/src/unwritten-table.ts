@@ -1,5 +1,6 @@
 /** Changes that a table's files lack, kept in memory and merged into its reads. */
 
+import { countWhile } from '@orbitkv/base'
 import { compareKeys, ownBytes } from '@orbitkv/bytes'
 import { type Table, TableBatch, type TableCursor, type TableRange } from '@orbitkv/engine'
 import { readOnlyTable } from './read-only.ts'
@@ -93,14 +94,7 @@ export class UnwrittenChanges {
 }
 
 function countBelow(keys: readonly Uint8Array[], bound: Uint8Array): number {
-  let low = 0
-  let high = keys.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (compareKeys(keys[middle], bound) < 0) low = middle + 1
-    else high = middle
-  }
-  return low
+  return countWhile(keys.length, (index) => compareKeys(keys[index], bound) < 0)
 }
 
 /** Merges two sequences in one direction. A written entry hides the stored one with its key. */

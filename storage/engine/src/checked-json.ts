@@ -1,7 +1,7 @@
 /** Small metadata files: a line with the CRC-32C of the rest in eight hexadecimal digits, then one line of JSON. */
 
 import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
-import { type Disk, readOrZeros, writeFileSynced } from '@orbitkv/runtime'
+import { type Disk, readOrZeros, withFile, writeFileSynced } from '@orbitkv/runtime'
 
 const checkLineBytes = 'crc32c 01234567\n'.length
 
@@ -25,14 +25,11 @@ export async function writeCheckedJson(disk: Disk, path: string, value: object):
 
 /** Reads a file written by `writeCheckedJson`. Returns undefined if the checksum does not match the first `bytesMax`. */
 export function readCheckedJson(disk: Disk, path: string, bytesMax: number = Number.POSITIVE_INFINITY): unknown {
-  const file = disk.open(path, 'read')
-  try {
+  return withFile(disk, path, (file) => {
     const bytes = new Uint8Array(Math.min(file.size(), bytesMax))
     readOrZeros(file, bytes, 0, bytes.length, 0)
     return decodeCheckedJson(bytes)
-  } finally {
-    file.close()
-  }
+  })
 }
 
 function checkLine(json: Uint8Array): string {

@@ -7,6 +7,7 @@
  * Invariant: no cached range contains a live key, so every put must be reported here.
  */
 
+import { countWhile } from '@orbitkv/base'
 import { compareBytes, compareKeys, keyAfter } from '@orbitkv/bytes'
 import type { TableBatch, TableRange } from './table.ts'
 
@@ -81,13 +82,9 @@ export class EmptyRanges {
   }
 
   #firstEndingAfter(key: Uint8Array, start: number, end: number): number {
-    let low = 0
-    for (let high = this.#ranges.length; low < high; ) {
-      const middle = (low + high) >>> 1
-      const bound = this.#ranges[middle]!.end
-      if (compareBytes(bound, 0, bound.length, key, start, end) <= 0) low = middle + 1
-      else high = middle
-    }
-    return low
+    return countWhile(this.#ranges.length, (index) => {
+      const bound = this.#ranges[index]!.end
+      return compareBytes(bound, 0, bound.length, key, start, end) <= 0
+    })
   }
 }

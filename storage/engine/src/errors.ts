@@ -1,6 +1,6 @@
 /** Errors that any engine may throw; documented in docs/errors.md. */
 
-import { defineErrors, hasCode, type OrbitError } from '@orbitkv/base'
+import { defineErrors, hasCode, type OrbitError, unlessCode } from '@orbitkv/base'
 import { isTemporary } from '@orbitkv/runtime'
 import type { Fault } from './contract.ts'
 
@@ -90,4 +90,9 @@ export function faultOf(error: unknown): Fault | undefined {
   if (!hasCode(error, 'engine.corrupt')) return undefined
   const { file, offset, problem } = (error as OrbitError).details
   return { file: String(file), offset: Number(offset), problem: String(problem) }
+}
+
+/** Returns the result of `read`, or undefined if it meets corruption. */
+export function unlessCorrupt<Result>(read: () => Result): Result | undefined {
+  return unlessCode('engine.corrupt', read)
 }

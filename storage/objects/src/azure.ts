@@ -6,7 +6,7 @@
  * Requests are retried here, because the SDK retries neither 429, 502 and 504 nor a request that hangs.
  */
 
-import { assert, hasCode, KiB, messageOf, OrbitError, second } from '@orbitkv/base'
+import { assert, hasCode, KiB, messageOf, OrbitError, raceAbort, second } from '@orbitkv/base'
 import {
   assertPeerVersion,
   awaited,
@@ -259,17 +259,13 @@ class AzureObjects implements ObjectStore {
       const ms = this.#config.connectionTimeout + Math.floor((bytes / uploadBytesPerSecondMin) * second)
       timer = this.#clock.after(ms, () => deadline.abort(new Error('timed out')), awaited)
     }
-    let stop = (): void => {}
-    const stopped = new Promise<never>((_, reject) => {
-      stop = () => reject(abortSignal.reason)
-    })
-    abortSignal.addEventListener('abort', stop)
     extend()
     try {
-      return await Promise.race([stopped, send({ abortSignal }, extend)])
+      return await raceAbort(send({ abortSignal }, extend), abortSignal, () => {
+        throw abortSignal.reason
+      })
     } finally {
       timer?.cancel()
-      abortSignal.removeEventListener('abort', stop)
     }
   }
 }

@@ -6,7 +6,7 @@
  * between conditional writes, so those are retried here.
  */
 
-import { assert, MiB } from '@orbitkv/base'
+import { assert, forEachConcurrently, MiB, raceAbort } from '@orbitkv/base'
 import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 import {
   blockBytes,
@@ -97,18 +97,13 @@ class S3Objects implements ObjectStore {
     const name = this.#prefix + key
     const { signal } = options
     const upload = await this.#requests.createMultipartUpload(name, options)
-    const count = Math.ceil(body.length / partBytes)
+    const starts = Array.from({ length: Math.ceil(body.length / partBytes) }, (_, part) => part * partBytes)
     const tags: string[] = []
-    let next = 0
-    const work = async (): Promise<void> => {
-      for (let part = next++; part < count; part = next++) {
-        const bytes = body.subarray(part * partBytes, Math.min(body.length, (part + 1) * partBytes))
-        tags[part] = await this.#requests.uploadPart(name, upload, part + 1, bytes, signal)
-      }
-    }
     try {
-      const ended = await Promise.allSettled(Array.from({ length: Math.min(count, concurrentPartsMax) }, work))
-      for (const result of ended) if (result.status === 'rejected') throw result.reason
+      await forEachConcurrently(starts, concurrentPartsMax, async (start, part) => {
+        const bytes = body.subarray(start, start + partBytes)
+        tags[part] = await this.#requests.uploadPart(name, upload, part + 1, bytes, signal)
+      })
       await this.#requests.completeMultipartUpload(name, upload, tags, options)
     } catch (error) {
       // Abort the upload, or its parts would be billed indefinitely. If that fails too, a lifecycle rule must remove
@@ -247,12 +242,9 @@ class S3Objects implements ObjectStore {
     const work = retrying({ clock, randomUint32, retryCount: config.retryCount, signal }, attempt, (error) =>
       classifyFailure(error, name),
     )
-    if (signal === undefined) return work
     // The SDK ignores the signal while it waits between attempts, so reject here as soon as it is aborted.
-    return new Promise((resolve, reject) => {
-      const stop = (): void => reject(objectsErrors.stopped(name))
-      signal.addEventListener('abort', stop, { once: true })
-      work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop))
+    return raceAbort(work, signal, () => {
+      throw objectsErrors.stopped(name)
     })
   }
 

@@ -1,5 +1,7 @@
 /** A sorted list of integers, in an order that the caller defines. It is a two-level B+tree with no empty blocks. */
 
+import { countWhile } from '@orbitkv/base'
+
 const blockLengthMax = 256
 
 /** A predicate that is false for a prefix of the entries, and true for the rest. */
@@ -48,12 +50,5 @@ export class SortedList {
 }
 
 function firstPast<Element>(list: readonly Element[], isPast: (element: Element) => boolean): number {
-  let low = 0
-  let high = list.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (isPast(list[middle]!)) high = middle
-    else low = middle + 1
-  }
-  return low
+  return countWhile(list.length, (index) => !isPast(list[index]!))
 }

@@ -5,9 +5,8 @@
  * docs/formats/keyspaces-v1.md
  */
 
-import { hasCode } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { type Change, copyValue, type Engine, putChange, type RecordView } from '@orbitkv/engine'
+import { type Change, copyValue, type Engine, putChange, unlessCorrupt } from '@orbitkv/engine'
 import { historyKeyspace } from './keyspaces.ts'
 import type { SteadyClock } from './steady-clock.ts'
 
@@ -33,7 +32,8 @@ export class ClockSkew {
   constructor(engine: Engine, clock: SteadyClock) {
     this.#clock = clock
     this.#isOn = engine.replication === undefined
-    const record = this.#isOn ? readRecord(engine) : undefined
+    // A corrupt record is treated as missing, so keys may expire late, but never early.
+    const record = this.#isOn ? unlessCorrupt(() => engine.get(historyKeyspace, key, 0, key.length)) : undefined
     if (record === undefined) return
     const view = new DataView(copyValue(record).buffer)
     this.#recordedMs = view.getFloat64(8)
@@ -60,15 +60,5 @@ export class ClockSkew {
     view.setFloat64(8, skewMs)
     append(putChange(historyKeyspace, key, new Uint8Array(view.buffer)))
     this.#recordedMs = skewMs
-  }
-}
-
-/** Reads the stored skew record. A corrupt record is treated as missing, so keys may expire late, but never early. */
-function readRecord(engine: Engine): RecordView | undefined {
-  try {
-    return engine.get(historyKeyspace, key, 0, key.length)
-  } catch (error) {
-    if (hasCode(error, 'engine.corrupt')) return undefined
-    throw error
   }
 }

@@ -11,7 +11,6 @@
  *   0 u64 expiry time, Unix ms | 8 u32 keyspace | 12.. key      (big-endian, so that keys sort by time)
  */
 
-import { hasCode } from '@orbitkv/base'
 import {
   type Change,
   copyKey,
@@ -22,6 +21,7 @@ import {
   latest,
   putChange,
   type RecordView,
+  unlessCorrupt,
 } from '@orbitkv/engine'
 import { expiryKeyspace, leasedKeyspace } from './keyspaces.ts'
 import { leasedKey } from './leases/lease-records.ts'
@@ -99,12 +99,7 @@ export class ExpiryIndex {
 
   /** The next expiry time, or undefined if there is none or the index is corrupt. */
   next(): number | undefined {
-    try {
-      return this.#next()
-    } catch (error) {
-      if (hasCode(error, 'engine.corrupt')) return undefined
-      throw error
-    }
+    return unlessCorrupt(() => this.#next())
   }
 
   #next(): number | undefined {
@@ -147,12 +142,7 @@ export class ExpiryIndex {
    * Reads a key's record. A corrupt record is treated as missing, so that other keys still expire; `verify` reports it.
    */
   #readUnlessCorrupt(keyspace: Keyspace, key: Uint8Array): RecordView | undefined {
-    try {
-      return this.#engine.get(keyspace, key, 0, key.length, latest)
-    } catch (error) {
-      if (hasCode(error, 'engine.corrupt')) return undefined
-      throw error
-    }
+    return unlessCorrupt(() => this.#engine.get(keyspace, key, 0, key.length, latest))
   }
 }
 

@@ -5,7 +5,7 @@
  * snapshot, or a watch that is reading the log, pins its revision, which keeps it beyond those limits.
  */
 
-import { hasCode, type OrbitError } from '@orbitkv/base'
+import type { OrbitError } from '@orbitkv/base'
 import {
   type Batch,
   type Change,
@@ -19,6 +19,7 @@ import {
   putChange,
   readAllHistories,
   retryCold,
+  unlessCorrupt,
 } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
@@ -108,12 +109,8 @@ export class History {
     this.#engine = engine
     this.#clock = clock
     this.#config = config
-    try {
-      this.reload()
-    } catch (error) {
-      // If the record is corrupt, the store opens without it, and at worst serves history that was discarded.
-      if (!hasCode(error, 'engine.corrupt')) throw error
-    }
+    // If the record is corrupt, the store opens without it, and at worst serves history that was discarded.
+    unlessCorrupt(() => this.reload())
     this.#schedule(tickMs)
   }
 
@@ -228,14 +225,9 @@ export class History {
   }
 
   readonly #tickUnlessCorrupt = (): boolean => {
-    try {
-      return (this.#stopped && Loads.isRepeat) || this.#tick()
-    } catch (error) {
-      // Timers and writes call this method, and a corrupt log must not make them fail. `Store.health` reports the
-      // corruption.
-      if (!hasCode(error, 'engine.corrupt')) throw error
-      return true
-    }
+    // Timers and writes call this method, and a corrupt log must not make them fail. `Store.health` reports the
+    // corruption.
+    return unlessCorrupt(() => (this.#stopped && Loads.isRepeat) || this.#tick()) ?? true
   }
 
   #tick(): boolean {
@@ -281,13 +273,9 @@ export class History {
     const engine = this.#engine
     const { historyMs, historyVersionsMax, historyRevisionsMax, historyBytesMax } = this.#config
     const { publishedRevision } = engine
-    let oldest = 0
-    try {
-      oldest = historyMs === 0 ? publishedRevision : this.#lastBefore(this.#clock.now() - historyMs)
-    } catch (error) {
-      // The time of a corrupt batch is unknown. The other limits still bound the history.
-      if (!hasCode(error, 'engine.corrupt')) throw error
-    }
+    // The time of a corrupt batch is unknown. The other limits still bound the history.
+    let oldest =
+      historyMs === 0 ? publishedRevision : (unlessCorrupt(() => this.#lastBefore(this.#clock.now() - historyMs)) ?? 0)
     oldest = Math.max(oldest, this.oldestRevision, publishedRevision - historyRevisionsMax)
     if (engine.storedBytes > historyBytesMax && engine.placeAt(oldest).bytesAfter > historyBytesMax) {
       oldest = this.#newestWhere((revision) => engine.placeAt(revision).bytesAfter > historyBytesMax) + 1

@@ -1,7 +1,7 @@
 /** Counts the keys that users wrote. `stats().keysLive` also counts internal records, such as expiry entries and elements of collections. */
 
-import { hasCode } from '@orbitkv/base'
 import { decodeTuple } from '@orbitkv/codecs'
+import { unlessCorrupt } from '@orbitkv/engine'
 import { defaultKeyspace, directoryKeyspace } from './keyspaces.ts'
 import type { Store } from './types.ts'
 
@@ -11,7 +11,7 @@ const databaseKeyspaces = Array.from({ length: 15 }, (_, index) => 65 + index)
 /** Counts raw keys, Redis keys and keys of named keyspaces. On corruption, it falls back to the number of all records. */
 export function countUserKeys(store: Pick<Store, 'owner' | 'stats'>): number {
   const { owner } = store
-  try {
+  const count = unlessCorrupt(() => {
     owner.beginTurn()
     const keyspaces = [defaultKeyspace, ...databaseKeyspaces]
     for (const { bytes, keyStart, keyBytes } of owner.range(directoryKeyspace, {})) {
@@ -19,8 +19,6 @@ export function countUserKeys(store: Pick<Store, 'owner' | 'stats'>): number {
       if (kind === 'keyspace') keyspaces.push(Number(id))
     }
     return keyspaces.reduce((sum, keyspace) => sum + owner.count(keyspace), 0)
-  } catch (error) {
-    if (hasCode(error, 'engine.corrupt')) return store.stats().keysLive
-    throw error
-  }
+  })
+  return count ?? store.stats().keysLive
 }

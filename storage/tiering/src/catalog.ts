@@ -1,6 +1,6 @@
 /** The tier catalog: the age of a store's revisions, and its cold objects. Spec: docs/formats/tiers-v1.md */
 
-import { hasCode, minute } from '@orbitkv/base'
+import { minute } from '@orbitkv/base'
 import {
   type Cutoff,
   copyMarkName,
@@ -11,6 +11,7 @@ import {
   readCheckedJson,
   releaseMarkName,
   tierCatalogName,
+  unlessCorrupt,
   writeCheckedJson,
 } from '@orbitkv/engine'
 import { commitFile, type Disk, type RandomUint32, stagedPathOf } from '@orbitkv/runtime'
@@ -103,13 +104,8 @@ export async function createRepairedCatalog(
   randomUint32: RandomUint32,
 ): Promise<void> {
   if (!disk.exists(`${source}/${tierCatalogName}`)) return
-  let old: Catalog | undefined
-  try {
-    old = readCatalog(disk, source)
-    applyCopyMarks(disk, source, old!)
-  } catch (error) {
-    if (!hasCode(error, 'engine.corrupt')) throw error
-  }
+  const old = unlessCorrupt(() => readCatalog(disk, source))
+  if (old !== undefined) unlessCorrupt(() => applyCopyMarks(disk, source, old))
   const borrowed = { ...old?.borrowed, ...old?.objects }
   await writeCatalog(disk, target, { ...newCatalog(randomId(randomUint32)), borrowed })
 }

@@ -123,7 +123,7 @@ export class ColdCache implements ColdReader {
   }
 }
 
-function chunkIndexes({ offset, bytes }: ColdPointer): number[] {
+export function chunkIndexes({ offset, bytes }: ColdPointer): number[] {
   const first = Math.floor(offset / chunkBytes)
   return Array.from({ length: Math.ceil((offset + bytes) / chunkBytes) - first }, (_, i) => first + i)
 }

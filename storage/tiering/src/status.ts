@@ -1,7 +1,7 @@
 /** The size of each tier of a store. It reads only file sizes and the catalog, so the store may be open elsewhere. */
 
-import { hasCode } from '@orbitkv/base'
-import type { Disk } from '@orbitkv/runtime'
+import { unlessCode } from '@orbitkv/base'
+import { type Disk, fileBytes } from '@orbitkv/runtime'
 import { applyCopyMarks, type Catalog, objectsOf, readCatalog } from './catalog.ts'
 import { assertWarmMounted, storeFiles } from './warm.ts'
 
@@ -25,12 +25,10 @@ export function readTierStatus(disk: Disk, path: string): TierStatus {
 export function statusOf(disk: Disk, path: string, catalog: Catalog | undefined): TierStatus {
   const status = { hotBytes: 0, warmBytes: 0, coldBytes: 0, coldObjects: 0, retainedBytes: 0 }
   for (const file of storeFiles(disk, path)) {
-    try {
-      status[disk.readLink?.(file) === undefined ? 'hotBytes' : 'warmBytes'] += sizeOf(disk, file)
-    } catch (error) {
-      // Compaction has just removed it.
-      if (!hasCode(error, 'disk.not_found')) throw error
-    }
+    // Compaction may have just removed it.
+    unlessCode('disk.not_found', () => {
+      status[disk.readLink?.(file) === undefined ? 'hotBytes' : 'warmBytes'] += fileBytes(disk, file)
+    })
   }
   for (const [, { bytes, unreferencedAt, copiedAt, keptAt, isClaimed }] of catalog === undefined
     ? []
@@ -40,13 +38,4 @@ export function statusOf(disk: Disk, path: string, catalog: Catalog | undefined)
     if (unreferencedAt !== undefined && (copiedAt ?? keptAt ?? isClaimed) !== undefined) status.retainedBytes += bytes
   }
   return status
-}
-
-function sizeOf(disk: Disk, path: string): number {
-  const file = disk.open(path, 'read')
-  try {
-    return file.size()
-  } finally {
-    file.close()
-  }
 }

@@ -4,7 +4,7 @@
  * Invariant: passes run one at a time, so an object is never considered for deletion while it is being written.
  */
 
-import { assert, hasCode, hour, Mutex, messageOf, minute, OrbitError, second } from '@orbitkv/base'
+import { assert, hour, Mutex, messageOf, minute, OrbitError, second } from '@orbitkv/base'
 import {
   type ColdPointer,
   type Cutoff,
@@ -16,6 +16,7 @@ import {
   type RecordView,
   releaseMarkName,
   type Tiering,
+  unlessCorrupt,
 } from '@orbitkv/engine'
 import type { OpenObjectsOptions } from '@orbitkv/objects'
 import type { Timer } from '@orbitkv/runtime'
@@ -140,12 +141,8 @@ class StoreTiering implements Tiering, StoreTiers {
   async start(): Promise<void> {
     const { config, isReadOnly } = this.#options
     if (config.coldTarget !== '') await this.#storage.open()
-    try {
-      this.#ownership = this.#load()
-    } catch (error) {
-      // Reads need no catalog. Passes and `verify` report its damage.
-      if (!hasCode(error, 'engine.corrupt')) throw error
-    }
+    // Reads need no catalog. Passes and `verify` report its damage.
+    this.#ownership = unlessCorrupt(() => this.#load())
     this.status()
     if (config.enabled && !isReadOnly) this.#schedule(minute)
     if (config.coldTarget !== '' && !isReadOnly) this.#scheduleClaim(second)

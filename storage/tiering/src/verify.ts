@@ -2,21 +2,21 @@
 
 /// <reference lib="es2024.collection" />
 
-import { hasCode, MiB, messageOf } from '@orbitkv/base'
+import { hasCode, messageOf } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import {
   type ColdPointer,
   ColdRecord,
+  coldChunkBytes as chunkBytes,
   type Engine,
   type HeldColdObject,
   type Keyspace,
   type Pause,
 } from '@orbitkv/engine'
 import type { ObjectStore } from '@orbitkv/objects'
+import { chunkIndexes } from './cold-cache.ts'
 import { type ColdStorage, objectKey } from './cold-storage.ts'
 
-/** Reads fetch whole chunks of this size, so corruption affects every value in its chunk. */
-const chunkBytes = 1 * MiB
 const keysPerSlice = 512
 /** An object's values are in key order, so successive batches read different ranges. */
 const valuesPerBatch = 100_000
@@ -88,12 +88,13 @@ async function readChunks(
       await bucket.getRange(objectKey(object), start, start + chunkBytes, storage.untilStopped).catch(lossOf),
     ]
   }
-  return new Map(await Promise.all([...new Set(values.flatMap(({ pointer }) => chunksOf(pointer)))].map(read)))
+  return new Map(await Promise.all([...new Set(values.flatMap(({ pointer }) => chunkIndexes(pointer)))].map(read)))
 }
 
+/** Reads fetch whole chunks, so corruption affects every value in its chunk. */
 function problemOf(pointer: ColdPointer, chunks: ReadonlyMap<number, Uint8Array | string>): string | undefined {
   let checksum = 0
-  for (const index of chunksOf(pointer)) {
+  for (const index of chunkIndexes(pointer)) {
     const chunk = chunks.get(index)!
     if (typeof chunk === 'string') return chunk
     const start = pointer.offset - index * chunkBytes
@@ -101,11 +102,6 @@ function problemOf(pointer: ColdPointer, chunks: ReadonlyMap<number, Uint8Array 
     checksum = crc32c(checksum, part, 0, part.length)
   }
   return checksum === pointer.checksum ? undefined : 'checksum mismatch'
-}
-
-function chunksOf({ offset, bytes }: ColdPointer): number[] {
-  const first = Math.floor(offset / chunkBytes)
-  return Array.from({ length: Math.ceil((offset + bytes) / chunkBytes) - first }, (_, i) => first + i)
 }
 
 /** Verifies the objects that a backup lists. Fails if the object store is unreachable. */

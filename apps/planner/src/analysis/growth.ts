@@ -1,5 +1,6 @@
 /** Projects a plan into later years, and finds the day on which it runs out of capacity. */
 
+import { countWhile } from '@orbitkv/base'
 import { graph } from '../figures/index.ts'
 import { type Limit, limits } from '../figures/nodes.ts'
 import { evaluateGraph, type Values } from '../model/graph.ts'
@@ -34,13 +35,9 @@ export function headroomEnd(plan: Plan): HeadroomEnd | undefined {
   const chosen = plan.values.get('nodes.chosen') as number
   const after = (days: number) => valuesAfter(plan, days / daysPerYear)
   const isShort = (values: Values) => limits.some(({ needed }) => (values.get(needed) as number) > chosen)
-  let [enough, short] = [-1, yearsMax * daysPerYear]
-  if (!isShort(after(short))) return undefined
-  while (short - enough > 1) {
-    const middle = Math.floor((enough + short) / 2)
-    if (isShort(after(middle))) short = middle
-    else enough = middle
-  }
+  const daysMax = yearsMax * daysPerYear
+  if (!isShort(after(daysMax))) return undefined
+  const short = countWhile(daysMax, (days) => !isShort(after(days)))
   return { days: short, binding: bindingLimits(after(short)) }
 }
 

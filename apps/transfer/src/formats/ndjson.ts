@@ -3,7 +3,7 @@
  * position.
  */
 
-import { formatBytes, KiB } from '@orbitkv/base'
+import { countWhile, formatBytes, KiB } from '@orbitkv/base'
 import { exactText } from '@orbitkv/base/text'
 import { measureJson } from './json-text.ts'
 import { lineFeed, notUtf8, type Parsed, type Parser, recordBytesMax, type Window } from './window.ts'
@@ -86,14 +86,7 @@ export function parseObject(raw: Uint8Array, line: number, valuesMax: number): P
  * only, so this uses binary search: a valid prefix fails at its end, an invalid one earlier.
  */
 function firstInvalidIndex(text: string): number {
-  let valid = 0
-  let invalid = text.length
-  while (valid < invalid) {
-    const middle = (valid + invalid + 1) >> 1
-    if (isValidPrefix(text.slice(0, middle))) valid = middle
-    else invalid = middle - 1
-  }
-  return valid
+  return countWhile(text.length, (last) => isValidPrefix(text.slice(0, last + 1)))
 }
 
 /** Whether the text is a prefix of some valid JSON text. */

@@ -12,7 +12,7 @@
  * overflows, a full comparison replaces it. Rationale: docs/decisions/redis.md.
  */
 
-import { second } from '@orbitkv/base'
+import { forEachConcurrently, second } from '@orbitkv/base'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
 import type { KeyFault } from '../folder-records.ts'
@@ -225,21 +225,9 @@ export class Mirror {
     const sync = this.#syncs as KeySync
     const outcomes: SyncedKey[] = []
     const keys = await this.#syncTogether(all, outcomes)
-    let next = 0
-    let hasFailed = false
-    const worker = async () => {
-      for (let left = keys[next++]; left !== undefined && !hasFailed; left = keys[next++]) {
-        const { key, metadata } = left
-        try {
-          outcomes.push({ key, outcome: await sync.sync(key, metadata) })
-        } catch (error) {
-          hasFailed = true
-          throw error
-        }
-      }
-    }
-    const ends = await Promise.allSettled(Array.from({ length: keysAtOnce }, worker))
-    for (const end of ends) if (end.status === 'rejected') throw end.reason
+    await forEachConcurrently(keys, keysAtOnce, async ({ key, metadata }) => {
+      outcomes.push({ key, outcome: await sync.sync(key, metadata) })
+    })
     return outcomes
   }
 

@@ -5,6 +5,7 @@
  * appears in two sources.
  */
 
+import { countWhile } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 
 export interface Keyed {
@@ -55,15 +56,11 @@ async function nextPage<Item>(head: Head<Item>): Promise<boolean> {
 
 function insert<Item extends Keyed>(queue: Head<Item>[], head: Head<Item>, isReversed: boolean): void {
   const key = nextKey(head)
-  let low = 0
-  let high = queue.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    const order = compareKeys(nextKey(queue[middle]), key)
-    if (isReversed ? order > 0 : order < 0) low = middle + 1
-    else high = middle
-  }
-  queue.splice(low, 0, head)
+  const before = countWhile(queue.length, (index) => {
+    const order = compareKeys(nextKey(queue[index]), key)
+    return isReversed ? order > 0 : order < 0
+  })
+  queue.splice(before, 0, head)
 }
 
 function nextKey<Item extends Keyed>({ page, index }: Head<Item>): Uint8Array {

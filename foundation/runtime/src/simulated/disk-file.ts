@@ -5,10 +5,9 @@
 
 import { assert } from '@orbitkv/base'
 import { checkSpan } from '../check-span.ts'
-import { detach } from '../detach.ts'
 import { type DiskFile, type Mapping, mapAlignmentBytes, type OpenMode } from '../disk.ts'
 import { diskErrors } from '../errors.ts'
-import { HeapMapping } from '../heap-mapping.ts'
+import { detach, HeapMapping } from '../heap-mapping.ts'
 import { writeZeros } from '../zeros.ts'
 import type { DiskOperation } from './disk-faults.ts'
 import type { FileImage } from './disk-image.ts'

@@ -38,10 +38,7 @@ export class Permits {
     const queue = this.#queues[priority]
     const earlier = queue.get(who)
     if (earlier !== undefined) return earlier.granted
-    let wake = (): void => {}
-    const granted = new Promise<void>((resolve) => {
-      wake = resolve
-    })
+    const { promise: granted, resolve: wake } = Promise.withResolvers<void>()
     queue.set(who, { granted, wake })
     return granted
   }

@@ -10,7 +10,7 @@
  * at or after the start of its lane's backlog.
  */
 
-import { day, second } from '@orbitkv/base'
+import { backoffMs, day, second } from '@orbitkv/base'
 import { gather } from '@orbitkv/engine'
 import type { Timer } from '@orbitkv/runtime'
 import { attempts, loadAndRun } from '@orbitkv/shard'
@@ -51,7 +51,7 @@ const start = Buffer.alloc(0)
 
 /** The delay for a timer that could not run, given the number of earlier postponements. */
 export function postponementMs(delays: number): number {
-  return Math.min(postponeMsMin * 2 ** delays, postponeMsMax)
+  return backoffMs(delays, postponeMsMin, postponeMsMax)
 }
 
 export class Scheduler {

@@ -4,7 +4,7 @@
  */
 
 import { dirname } from 'node:path'
-import { hasCode } from '@orbitkv/base'
+import { hasCode, unlessCode } from '@orbitkv/base'
 import { type ObjectStore, objectsErrors, openObjects, type S3Config } from '@orbitkv/objects'
 import {
   type Disk,
@@ -142,11 +142,7 @@ export function directoryFiles(disk: Disk, directory: string): Required<ArchiveF
     },
     list: (prefix) => keysIn(disk, directory, prefix),
     async delete(key) {
-      try {
-        disk.remove(`${directory}/${key}`)
-      } catch (error) {
-        if (!hasCode(error, 'disk.not_found')) throw error
-      }
+      unlessCode('disk.not_found', () => disk.remove(`${directory}/${key}`))
     },
     close() {},
   }

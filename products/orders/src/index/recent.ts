@@ -7,6 +7,7 @@
  * appends.
  */
 
+import { countWhile } from '@orbitkv/base'
 import type { TableMemory } from '@orbitkv/records'
 import { prefetch } from '../open/prefetch.ts'
 import { mix } from '../schema.ts'
@@ -48,13 +49,7 @@ export class RecentEntries {
 
   /** How many entries have at most this sequence number. */
   countThrough(sequence: number): number {
-    let low = 0
-    for (let high = this.size; low < high; ) {
-      const middle = (low + high) >>> 1
-      if (this.sequenceAt(middle) <= sequence) low = middle + 1
-      else high = middle
-    }
-    return low
+    return countWhile(this.size, (index) => this.sequenceAt(index) <= sequence)
   }
 
   add(key: number, sequence: number): void {

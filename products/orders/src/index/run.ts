@@ -6,7 +6,8 @@
  * bytes per id.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { countWhile } from '@orbitkv/base'
+import { unlessCorrupt } from '@orbitkv/engine'
 import type { TableMemory, WriteBatch } from '@orbitkv/records'
 import type { ShardOwner } from '@orbitkv/store'
 import { prefetch } from '../open/prefetch.ts'
@@ -129,13 +130,10 @@ export class Run {
     const key = keyOf(this.#instrument, this.info.number, part.filter, number)
     // The size is rounded up to a power of two, so that another run can reuse the memory.
     const lines = 2 ** Math.ceil(Math.log2(Math.min(pageLines, this.#lineCount - number * pageLines)))
-    let stored: Uint8Array | undefined
-    try {
+    const stored = unlessCorrupt(() => {
       const record = this.#owner.get(keyspaces.index, key, 0, key.length)
-      stored = record?.bytes.subarray(record.valueStart, record.valueStart + record.valueBytes)
-    } catch (error) {
-      if (!hasCode(error, 'engine.corrupt')) throw error
-    }
+      return record?.bytes.subarray(record.valueStart, record.valueStart + record.valueBytes)
+    })
     const page = this.#memory.take((lines * lineBytes) / 4).fill(-1)
     if (stored !== undefined) new Uint8Array(page.buffer, page.byteOffset, page.byteLength).set(stored)
     this.#filterPages[number] = page
@@ -144,15 +142,11 @@ export class Run {
 }
 
 function firstAtOrAfter(block: DataView, key: number, sequence: number): number {
-  let low = 0
-  let high = block.byteLength / entryBytes
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    const found = keyAt(block, middle * entryBytes)
-    if (found > key || (found === key && sequenceAt(block, middle * entryBytes) <= sequence)) high = middle
-    else low = middle + 1
-  }
-  return low * entryBytes
+  const before = countWhile(block.byteLength / entryBytes, (index) => {
+    const found = keyAt(block, index * entryBytes)
+    return found < key || (found === key && sequenceAt(block, index * entryBytes) > sequence)
+  })
+  return before * entryBytes
 }
 
 /** Reads a run from start to end, across turns of the event loop. After the last entry, `key` is infinite. */

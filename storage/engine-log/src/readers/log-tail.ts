@@ -6,7 +6,7 @@
  * a missing batch, and the caller reloads the store.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { unlessCode } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
 import {
   type BatchHead,
@@ -119,7 +119,7 @@ export class LogTail {
     const number = numbers.find((candidate) => candidate > (current?.number ?? log.contents.logStart - 1))
     if (number === undefined || number > last) return false
     const path = `${log.directory}/${segmentFileName(number)}`
-    const file = openIfExists(disk, path)
+    const file = unlessCode('disk.not_found', () => disk.open(path, 'read'))
     if (file === undefined) return false
     let next: Segment | undefined
     try {
@@ -145,14 +145,5 @@ export class LogTail {
     const header = decodeHeader(file.path, image, readOrZeros(file, image, 0, segmentHeaderBytes, 0))
     if ('problem' in header || header.number !== number || header.storeId !== storeId) return undefined
     return new Segment(header, file, image, segmentHeaderBytes)
-  }
-}
-
-function openIfExists(disk: Disk, path: string): DiskFile | undefined {
-  try {
-    return disk.open(path, 'read')
-  } catch (error) {
-    if (hasCode(error, 'disk.not_found')) return undefined
-    throw error
   }
 }

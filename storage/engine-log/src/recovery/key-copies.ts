@@ -11,7 +11,7 @@
  * If memory runs short, the copies of the oldest segments are dropped, and those keys are read from their files.
  */
 
-import { KiB } from '@orbitkv/base'
+import { countWhile, KiB } from '@orbitkv/base'
 import { align8, copyBytes, freeBuffer, writeUint64 } from '@orbitkv/bytes'
 import { LogRecord, recordFlag, recordHeaderBytes } from '@orbitkv/log'
 
@@ -87,12 +87,8 @@ export class KeyCopies {
     if (keys === undefined) return undefined
     const { entries, groups } = keys
     const isOpen = keys === this.#open
-    let from = 0
-    for (let to = isOpen ? Math.ceil(this.#count / groupEntries) : groups.length / 2; to - from > 1; ) {
-      const middle = (from + to) >>> 1
-      if (groups[2 * middle] <= offset8) from = middle
-      else to = middle
-    }
+    const groupCount = isOpen ? Math.ceil(this.#count / groupEntries) : groups.length / 2
+    const from = countWhile(groupCount - 1, (group) => groups[2 * (group + 1)] <= offset8)
     const entriesEnd = isOpen ? this.#end : entries.length
     this.#at = groups[2 * from + 1]
     for (let i = 0; i < groupEntries && this.#at < entriesEnd; i++) {

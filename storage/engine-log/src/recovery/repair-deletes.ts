@@ -5,8 +5,7 @@
  * that the key is gone. A read of a damaged store never reports a key as absent wrongly, so the repair can rely on it.
  */
 
-import { hasCode } from '@orbitkv/base'
-import { copyKey, deleteChange, type Engine } from '@orbitkv/engine'
+import { copyKey, deleteChange, type Engine, unlessCorrupt } from '@orbitkv/engine'
 import { Log, logDirectoryOf, runAtOnce } from '@orbitkv/log'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import type { LogEngine } from '../engine.ts'
@@ -38,14 +37,5 @@ function deleteAbsent(repaired: Engine, damaged: LogEngine): void {
       const changes = [deleteChange(keyspace, key)]
       repaired.append({ changes, revision: repaired.appendedRevision + 1, time: repaired.appendedTime })
     }
-  }
-}
-
-function unlessCorrupt<Result>(read: () => Result): Result | undefined {
-  try {
-    return read()
-  } catch (error) {
-    if (hasCode(error, 'engine.corrupt')) return undefined
-    throw error
   }
 }

@@ -23,7 +23,7 @@ import {
   shardDirectoryOf,
   sortedFooterBytes,
 } from '@orbitkv/log'
-import type { Disk } from '@orbitkv/runtime'
+import { writeFileSynced } from '@orbitkv/runtime'
 
 /** Size of the cache of decompressed blocks. It can be small, because records are read in block order. */
 const unpackedBytesMax = 1 * MiB
@@ -92,7 +92,7 @@ async function salvageSegment(
     lost.push({ file: path, offset: recordsEnd, bytes: entry.bytes - sortedFooterBytes - recordsEnd })
   }
   if (faults.length === faultsBefore) {
-    if (target !== undefined) await copyFile(disk, bytes, size, targetPath(target, entry.number))
+    if (target !== undefined) await writeFileSynced(disk, targetPath(target, entry.number), bytes.subarray(0, size))
     // Reset `madeRevision`, the oldest retained revision when the segment was written. If the repair loses revisions in
     // other files, their numbers will be reused, and the old value would be misleading.
     return { ...entry, madeRevision: 0 }
@@ -175,14 +175,4 @@ async function rewrite(
 
 function targetPath(target: string, number: number): string {
   return `${shardDirectoryOf(target)}/${segmentFileName(number, 'sorted')}`
-}
-
-async function copyFile(disk: Disk, bytes: Uint8Array, size: number, to: string): Promise<void> {
-  const file = disk.open(to, 'create')
-  try {
-    file.write(bytes, 0, size, 0)
-    await file.sync()
-  } finally {
-    file.close()
-  }
 }

@@ -24,7 +24,7 @@ import {
   segmentNumberOf,
   sortedFooterBytes,
 } from '@orbitkv/log'
-import { type Disk, readOrZeros } from '@orbitkv/runtime'
+import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
 import type { SortedReplay } from './sorted-replay.ts'
 
 export interface RecoverSortedOptions {
@@ -186,12 +186,8 @@ export function findLeftovers(
  * be removed.
  */
 function isForeign(disk: Disk, path: string, number: number, storeId: string): boolean {
-  const file = disk.open(path, 'read')
-  try {
-    const image = new Uint8Array(segmentHeaderBytes)
-    const header = decodeHeader(path, image, readOrZeros(file, image, 0, segmentHeaderBytes, 0))
-    return !('problem' in header) && (header.number !== number || header.storeId !== storeId)
-  } finally {
-    file.close()
-  }
+  const image = new Uint8Array(segmentHeaderBytes)
+  const readBytes = withFile(disk, path, (file) => readOrZeros(file, image, 0, segmentHeaderBytes, 0))
+  const header = decodeHeader(path, image, readBytes)
+  return !('problem' in header) && (header.number !== number || header.storeId !== storeId)
 }

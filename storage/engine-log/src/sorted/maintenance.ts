@@ -7,26 +7,21 @@
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { engineErrors, type Fault, type Space, type VerifyReport } from '@orbitkv/engine'
 import {
-  type BatchDirectory,
   HeldFiles,
-  type Log,
   type LogAddress,
-  type LogBase,
   Scrub,
   type Segment,
   type SegmentManifest,
   shardDirectoryOf,
   verifyLog,
 } from '@orbitkv/log'
-import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, type Timer } from '@orbitkv/runtime'
-import { Checkpoints, type Opening } from '../checkpoint/checkpoints.ts'
-import type { LogConfig } from '../config.ts'
+import { makeDurableDirectory, type Timer } from '@orbitkv/runtime'
+import { Checkpoints, type CheckpointsOptions, type Opening } from '../checkpoint/checkpoints.ts'
 import { shareBytesOf, usableBytesOf } from '../memory/memory.ts'
 import { evictSegment } from '../memory/residency.ts'
 import type { ValueMover } from '../tiers/value-mover.ts'
-import type { VersionIndex } from '../versions/version-index.ts'
 import { type Compacted, type CompactionOptions, compactSegments } from './compaction.ts'
-import { type Horizon, inPasses, isBeforeHorizon, pickInputs, reclaimableBytes } from './compaction-policy.ts'
+import { inPasses, isBeforeHorizon, pickInputs, reclaimableBytes } from './compaction-policy.ts'
 import { PendingCommit } from './pending-commit.ts'
 
 /**
@@ -57,26 +52,12 @@ const uncachedOutputsFactor = 2
 const checkpointShareMax = 0.6
 
 /** What maintenance needs from the engine. */
-export interface MaintenanceOptions {
-  readonly disk: Disk
-  readonly clock: Clock
-  readonly config: LogConfig
-  readonly path: string
-  readonly storeId: string
-  readonly log: Log
-  readonly index: VersionIndex
-  readonly directory: BatchDirectory
-  readonly memory?: MemoryShare | undefined
-  readonly horizon: () => Horizon
+export interface MaintenanceOptions extends Omit<CheckpointsOptions, 'pending' | 'isStopping' | 'isAwaited'> {
   /** Drops a bounded number of versions that no retained revision needs. Returns false if more remain. */
   readonly retain: () => boolean
   readonly sync: () => Promise<number>
-  /** Closes the newest batch to further changes. */
-  readonly seal: () => void
   /** Preallocates some log if the reserve file is gone. */
   readonly keepSpaceForDeletes: () => Promise<void>
-  /** Returns the position, revision and time of the newest batch. */
-  readonly appended: () => LogBase
 }
 
 export class Maintenance {
@@ -477,10 +458,8 @@ export class Maintenance {
   async #runExclusive<Result>(run: () => Promise<Result>): Promise<Result> {
     while (this.#running !== undefined) await this.#running
     // Take the lock before running anything, because the task may itself schedule another.
-    let ended!: () => void
-    this.#running = new Promise((resolve) => {
-      ended = resolve
-    })
+    const { promise, resolve: ended } = Promise.withResolvers<void>()
+    this.#running = promise
     try {
       return await run()
     } finally {

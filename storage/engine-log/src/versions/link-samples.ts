@@ -10,6 +10,7 @@
  * that needs them.
  */
 
+import { countWhile } from '@orbitkv/base'
 import { compareBytes, crc32c } from '@orbitkv/bytes'
 import { gather, type Keyspace } from '@orbitkv/engine'
 import { LogRecord } from '@orbitkv/log'
@@ -75,7 +76,8 @@ export class LinkSamples {
   firstFrom(first: number, keyspace: Keyspace, key: Uint8Array): number {
     this.#catchUp()
     const numbers = this.#byHash.get(hashOf(keyspace, key, 0, key.length)) ?? []
-    for (let index = lowerBound(numbers, first); index < numbers.length; index++) {
+    const skipped = countWhile(numbers.length, (index) => numbers[index] < first)
+    for (let index = skipped; index < numbers.length; index++) {
       const number = numbers[index]
       const { bytes, keyStart, valueStart } = this.#keyOf(number)
       const isOwn = compareBytes(bytes, keyStart, valueStart, key, 0, key.length) === 0
@@ -137,15 +139,4 @@ function isSampled(number: number): boolean {
 /** A 30-bit hash, which V8 stores without a heap object. */
 function hashOf(keyspace: Keyspace, key: Uint8Array, start: number, end: number): number {
   return crc32c(keyspace, key, start, end) >>> 2
-}
-
-function lowerBound(sorted: readonly number[], value: number): number {
-  let low = 0
-  let high = sorted.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (sorted[middle] < value) low = middle + 1
-    else high = middle
-  }
-  return low
 }

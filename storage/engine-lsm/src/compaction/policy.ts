@@ -4,7 +4,7 @@
  * Invariant: of two entries with the same key, the newer one is in an earlier run.
  */
 
-import { assert } from '@orbitkv/base'
+import { assert, countWhile } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 import type { FileMeta, Run } from '../manifest.ts'
 import type { Tuning } from '../tuning.ts'
@@ -164,20 +164,9 @@ export function bytesOf(files: readonly FileMeta[]): number {
 function overlapping(run: readonly FileMeta[], others: readonly FileMeta[]): readonly FileMeta[] {
   const smallest = others.map((file) => file.smallest).reduce((a, b) => (compareKeys(a, b) <= 0 ? a : b))
   const largest = others.map((file) => file.largest).reduce((a, b) => (compareKeys(a, b) >= 0 ? a : b))
-  const start = countWhile(run, (file) => compareKeys(file.largest, smallest) < 0)
-  const end = countWhile(run, (file) => compareKeys(file.smallest, largest) <= 0)
+  const start = countWhile(run.length, (index) => compareKeys(run[index]!.largest, smallest) < 0)
+  const end = countWhile(run.length, (index) => compareKeys(run[index]!.smallest, largest) <= 0)
   return run.slice(start, end)
-}
-
-/** A binary search: `holds` is true for a prefix of the files. */
-function countWhile(files: readonly FileMeta[], holds: (file: FileMeta) => boolean): number {
-  let low = 0
-  for (let high = files.length; low < high; ) {
-    const middle = (low + high) >>> 1
-    if (holds(files[middle]!)) low = middle + 1
-    else high = middle
-  }
-  return low
 }
 
 function indexOfRun(runs: readonly Run[], part: Run): number {

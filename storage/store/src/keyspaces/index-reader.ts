@@ -5,7 +5,7 @@
  * remain when a value expires, or is deleted while the index's function is not declared.
  */
 
-import { compareKeys, equalBytes } from '@orbitkv/bytes'
+import { compareKeys, equalBytes, keyAfter } from '@orbitkv/bytes'
 import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
 import { copyKey, type Range, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
@@ -174,7 +174,8 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
 /** The range of entries with exactly this index key. */
 function exactly(by: TupleElement): Range {
   const indexKey = encodeTuple(elementsOf(by))
-  return { gte: withByte(indexKey, 0), lt: withByte(indexKey, 1) }
+  const first = keyAfter(indexKey)
+  return { gte: first, lt: first.with(indexKey.length, 1) }
 }
 
 function limitOf(options: IndexRange): number {
@@ -195,11 +196,4 @@ function toRange({ gt, gte, lt, lte, prefix, reverse = false }: IndexRange): Ran
     ...(lt === undefined ? {} : { lt: begin(lt) }),
     ...(lte === undefined ? {} : { lt: tuplesEnd(begin(lte)) }),
   }
-}
-
-function withByte(indexKey: Uint8Array, byte: number): Uint8Array {
-  const bytes = new Uint8Array(indexKey.length + 1)
-  bytes.set(indexKey)
-  bytes[indexKey.length] = byte
-  return bytes
 }
