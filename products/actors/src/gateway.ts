@@ -1,6 +1,6 @@
 /** Implements the public `Actors` API on a router. It checks arguments, calls the shards and merges their replies. */
 
-import { day, second } from '@orbitkv/base'
+import { day, raceAbort, second } from '@orbitkv/base'
 import {
   type Acknowledgement,
   type Call,
@@ -49,9 +49,8 @@ import type {
   TypeInfo,
   ViewQueryOptions,
 } from './api/types.ts'
-import { followOutput } from './call-output.ts'
 import type { ActorCode } from './code.ts'
-import { type EventStep, Feeds } from './feeds.ts'
+import { type EventStep, Feeds, outputStep } from './feeds.ts'
 import { requestMethod } from './hosted-type.ts'
 import {
   type ActorName,
@@ -64,6 +63,7 @@ import {
   type Sender,
   serviceName,
 } from './protocol.ts'
+import type { OutputReply } from './protocol-clients.ts'
 import type { PlainRequest, PlainResponse } from './runner/request.ts'
 import { assertSendable, callActor, hasFormat4, sendCall } from './runtime/environment.ts'
 import { digest } from './runtime/receipt.ts'
@@ -376,15 +376,10 @@ export class ActorGateway implements ActorsWithRuns {
       idempotency = { key: randomKey(), retainMs: receiptMs, isAutomatic: true },
     } = request
     signal.throwIfAborted()
-    return new Promise((resolve, reject) => {
-      const cancel = (): void => {
-        const cancellation = { kind: 'cancel', type, id, credentials, user, idempotency } as const
-        callActor(this.#router, cancellation, { idempotent: true }).catch(() => {})
-        reject(signal.reason)
-      }
-      const written = this.#write({ ...request, idempotency }, options)
-      signal.addEventListener('abort', cancel)
-      written.then(resolve, reject).finally(() => signal.removeEventListener('abort', cancel))
+    return raceAbort(this.#write({ ...request, idempotency }, options), signal, () => {
+      const cancellation = { kind: 'cancel', type, id, credentials, user, idempotency } as const
+      callActor(this.#router, cancellation, { idempotent: true }).catch(() => {})
+      throw signal.reason
     })
   }
 
@@ -514,4 +509,33 @@ function compareIds(a: string, b: string): number {
   let index = 0
   while (index < a.length && a.charCodeAt(index) === b.charCodeAt(index)) index++
   return (a.codePointAt(index) ?? -1) - (b.codePointAt(index) ?? -1)
+}
+
+/**
+ * Yields the call's output until `result` settles, and an empty item every few seconds while there is none. Output is
+ * not stored, so a failed poll can lose some of it, but never fails the call.
+ */
+async function* followOutput(
+  router: Router,
+  actor: ActorName,
+  call: string,
+  result: Promise<unknown>,
+): AsyncGenerator<EventStep> {
+  const settled = Promise.allSettled([result]).then(() => undefined)
+  let mark = ''
+  const poll = (waits: boolean): Promise<OutputReply | undefined> =>
+    callActor<OutputReply>(router, { kind: 'output', ...actor, call, mark, waits }, { idempotent: true }).catch(
+      () => undefined,
+    )
+  for (
+    let reply = await Promise.race([settled, poll(true)]);
+    reply;
+    reply = await Promise.race([settled, poll(true)])
+  ) {
+    mark = reply.mark
+    if (reply.output.length === 0) yield { position: '' }
+    for (const chunk of reply.output) yield outputStep(chunk, '')
+  }
+  await settled
+  for (const chunk of (await poll(false))?.output ?? []) yield outputStep(chunk, '')
 }

@@ -19,7 +19,6 @@ import { badType } from './fields.ts'
 import { userKeyOf } from './index/keys.ts'
 import type { Instrument } from './instruments.ts'
 import type { KeptEvent } from './kept.ts'
-import { type Transition, transitions } from './lifecycle.ts'
 import { Lookahead, type Upcoming } from './lookahead.ts'
 import { recordOf } from './open/rows.ts'
 import { type Found, findByClientId, findById, findOrder, holdingsOf, orderOfFound, viewOfFound } from './queries.ts'
@@ -43,7 +42,16 @@ import {
 } from './record.ts'
 import { copyWords, setU48, u48Max } from './schema.ts'
 import { assertNoForeignFields, assertNoIgnoredTerms, isSamePlacement, isSameTrade } from './terms.ts'
-import { type EventType, limits, type OrderChange, type OrderFilter, type Side, sides } from './types.ts'
+import {
+  type CommandType,
+  type EventType,
+  limits,
+  type OrderChange,
+  type OrderFilter,
+  type OrderState,
+  type Side,
+  sides,
+} from './types.ts'
 import { needsUpgrade } from './v1.ts'
 
 /** Reads and writes the caller's own keys, in the same commit as the changes of orders. */
@@ -64,6 +72,31 @@ interface Failure {
   readonly instrument: Instrument
   readonly id: number
   readonly error: Error
+}
+
+type Transition = Exclude<CommandType, 'place' | 'trade'>
+
+/**
+ * For each command, the next state if some quantity remains (`partly`) and if none does (`wholly`). The executor treats
+ * a `reduce` of the whole remainder as a `cancel`.
+ */
+type Transitions = Readonly<Record<Transition, { readonly partly?: OrderState; readonly wholly?: OrderState }>>
+
+const from = (state: OrderState): Transitions => ({
+  amend: { partly: state },
+  reduce: { partly: state },
+  fill: { partly: 'partially_filled', wholly: 'filled' },
+  cancel: { wholly: 'cancelled' },
+  expire: { wholly: 'expired' },
+})
+
+/** The state machine of an order. A finished state has no transitions. */
+const transitions: Readonly<Record<OrderState, Transitions | undefined>> = {
+  open: from('open'),
+  partially_filled: from('partially_filled'),
+  filled: undefined,
+  cancelled: undefined,
+  expired: undefined,
 }
 
 const eventOf: Readonly<Record<Transition, EventType>> = {

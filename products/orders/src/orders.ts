@@ -1,11 +1,10 @@
 /** The client API of the order store, both embedded and in a server. It routes each call to the instrument's shard. */
 
-import { hasCode, OrbitError } from '@orbitkv/base'
+import { hasCode, OrbitError, raceAbort } from '@orbitkv/base'
 import { type CallOptions, clusterVersions, type Router, toPlainError } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { CallBatcher, isRepeatable } from './call-batcher.ts'
 import { badRequest } from './checks.ts'
-import { depthChanges } from './depth-changes.ts'
 import { ordersErrors, withIndex } from './errors.ts'
 import { assertFields, assertTypeOf } from './fields.ts'
 import { type Listing, listPage } from './listings.ts'
@@ -28,6 +27,7 @@ import {
   type ExecutionQuery,
   type Fill,
   type InstrumentInfo,
+  type Level,
   type ListQuery,
   limits,
   type Order,
@@ -269,7 +269,7 @@ export class Orders {
     if (!signal?.aborted) yield structuredClone(view)
     for (let quietPolls = 0; !signal?.aborted; ) {
       const request = { kind: 'nextDepth', instrument, levels, after: view.sequence } as const
-      const next = await untilAborted(this.#call<Depth>(instrument, request, reading()), signal, view)
+      const next = await raceAbort(this.#call<Depth>(instrument, request, reading()), signal, () => view)
       const changes = depthChanges(view, next)
       const isQuiet = changes.bids.length + changes.asks.length === 0 && next.sequence > view.sequence
       view = next
@@ -341,7 +341,7 @@ export class Orders {
     while (!signal?.aborted) {
       yield page
       const request = { kind: 'events', query: { ...query, after: page.sequence }, wait: true } as const
-      page = await untilAborted(this.#call<EventPage>(query.instrument, request, reading()), signal, page)
+      page = await raceAbort(this.#call<EventPage>(query.instrument, request, reading()), signal, () => page)
     }
   }
 
@@ -516,24 +516,25 @@ function reading(options?: ReadOptions): CallOptions {
 
 const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 
-function untilAborted<Value>(
-  pending: Promise<Value>,
-  signal: AbortSignal | undefined,
-  fallback: Value,
-): Promise<Value> {
-  if (signal === undefined) return pending
-  return new Promise((resolve, reject) => {
-    const abort = (): void => resolve(fallback)
-    if (signal.aborted) abort()
-    signal.addEventListener('abort', abort)
-    void pending.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
-  })
-}
-
 /**
  * A call may wait for the disk before it reads its argument, which the caller is free to reuse by then. An instance of a
  * class is not copied, since its fields may be getters.
  */
 function copyOf<Argument>(argument: Argument): Argument {
   return (argument as object | undefined)?.constructor === Object ? { ...argument } : argument
+}
+
+/** Returns the levels that are new or changed. A level that is missing from `after` is returned with quantity 0. */
+function depthChanges(before: Depth, after: Depth): Depth {
+  return { sequence: after.sequence, bids: changes(before.bids, after.bids), asks: changes(before.asks, after.asks) }
+}
+
+function changes(before: readonly Level[], after: readonly Level[]): Level[] {
+  const gone = new Map(before.map((level) => [level.price, level]))
+  const changed = after.filter(({ price, quantity, orders }) => {
+    const old = gone.get(price)
+    gone.delete(price)
+    return old?.quantity !== quantity || old.orders !== orders
+  })
+  return [...changed, ...Array.from(gone.keys(), (price) => ({ price, quantity: '0', orders: 0 }))]
 }

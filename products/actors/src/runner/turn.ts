@@ -9,11 +9,17 @@
 import { decodeStored } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { encodeValue } from '../api/json.ts'
+import { actorLimits } from '../api/limits.ts'
 import type {
   Access,
   ActorCode,
+  Effects,
+  EmittedEvent,
   Instance,
   InstanceStart,
+  OutgoingMessage,
+  ReminderChange,
+  RunChange,
   RunningTurn,
   StoredState,
   TurnHost,
@@ -24,7 +30,6 @@ import { failureOf, migrationFailureOf } from '../failure.ts'
 import { labelOf } from '../protocol.ts'
 import { assertAuthorized } from './authorize.ts'
 import { Context } from './context.ts'
-import { PendingEffects } from './effects.ts'
 import { HeldState } from './held-state.ts'
 import { Journal } from './journal.ts'
 import { Keys } from './keys.ts'
@@ -320,10 +325,7 @@ export class Turn {
 }
 
 function newPause(): Pause {
-  let end = (): void => {}
-  const ended = new Promise<void>((resolve) => {
-    end = resolve
-  })
+  const { promise: ended, resolve: end } = Promise.withResolvers<void>()
   return { waits: 0, phase: 'starting', ended, end }
 }
 
@@ -333,4 +335,45 @@ function isThenable(value: unknown): boolean {
 
 function isPlainObject(value: unknown): value is Record<string, unknown> {
   return Object.prototype.toString.call(value) === '[object Object]'
+}
+
+const { effectsMax, effectBytesMax } = actorLimits
+
+/** Collects a call's side effects other than its new state, and enforces the per-call limits. */
+export class PendingEffects {
+  readonly keys = new Map<string, string>()
+  readonly reminders = new Map<string, ReminderChange | null>()
+  readonly messages: OutgoingMessage[] = []
+  readonly events: EmittedEvent[] = []
+  readonly runs: RunChange[] = []
+  #count = 0
+  #bytes = 0
+
+  /**
+   * Whether these effects store data under the actor. If so, it needs a state record even if its state is unchanged, so
+   * that it can be listed and deleted.
+   */
+  get createsActor(): boolean {
+    const setsReminder = [...this.reminders.values()].some((change) => change !== null)
+    const startsRun = this.runs.some(({ kind }) => kind === 'start')
+    return setsReminder || startsRun || this.events.length > 0 || [...this.keys.values()].some((text) => text !== '')
+  }
+
+  /** Counts one more effect against the limits of a call, and returns its text. */
+  admit(text: string): string {
+    const what = 'the sum of keys, messages, reminders and events of one call'
+    if (this.#count === effectsMax) throw actorErrors.too_large({ what, max: effectsMax, unit: 'items' })
+    const bytes = this.#bytes + Buffer.byteLength(text)
+    if (bytes > effectBytesMax) throw actorErrors.too_large({ what, max: effectBytesMax, unit: 'bytes' })
+    this.#count++
+    this.#bytes = bytes
+    return text
+  }
+
+  /** Returns the collected effects, or undefined if there are none. */
+  finish(): Effects | undefined {
+    if (this.#count === 0) return undefined
+    const { messages, events, runs } = this
+    return { keys: [...this.keys], reminders: [...this.reminders], messages, events, runs }
+  }
 }

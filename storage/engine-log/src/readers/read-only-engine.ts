@@ -27,7 +27,6 @@ import {
 import { type Registration, registerReader } from '@orbitkv/log'
 import type { Timer } from '@orbitkv/runtime'
 import type { LogEngine } from '../engine.ts'
-import { ReaderChanges } from './reader-changes.ts'
 import { isWriterAlive, loadInSlices, loadState, type ReaderOptions, type ReaderState } from './reader-state.ts'
 
 /** Polling interval for new batches, which bounds the backlog. */
@@ -446,5 +445,36 @@ export class ReadOnlyEngine implements Engine {
     const { path } = this.#options
     if (this.#isClosed) return engineErrors.closed({ path })
     return engineErrors.read_only({ path, reason: String(this.#state.engine.stats().details.readOnly) })
+  }
+}
+
+/** Implements `Engine.changes` for a reader, continuing across reloads of its state. */
+class ReaderChanges implements IterableIterator<CommittedBatch> {
+  readonly #currentEngine: () => Engine
+  #engine: Engine
+  #changes: IterableIterator<CommittedBatch>
+  /** Position of the last batch returned. */
+  #position: number
+
+  constructor(position: number, currentEngine: () => Engine) {
+    this.#currentEngine = currentEngine
+    this.#position = position
+    this.#engine = currentEngine()
+    this.#changes = this.#engine.changes(position)
+  }
+
+  [Symbol.iterator](): this {
+    return this
+  }
+
+  next(): IteratorResult<CommittedBatch, undefined> {
+    const engine = this.#currentEngine()
+    if (engine !== this.#engine) {
+      this.#changes = engine.changes(this.#position)
+      this.#engine = engine
+    }
+    const step = this.#changes.next() as IteratorResult<CommittedBatch, undefined>
+    if (step.done !== true) this.#position = step.value.position
+    return step
   }
 }

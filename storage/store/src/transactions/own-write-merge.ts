@@ -4,8 +4,7 @@
  */
 
 import type { Keyspace, Range, RecordView } from '@orbitkv/engine'
-import type { OwnRecord } from './own-record.ts'
-import type { ReadWriteSet } from './read-write-set.ts'
+import type { OwnRecord, ReadWriteSet } from './read-write-set.ts'
 
 const noEntries: readonly number[] = []
 

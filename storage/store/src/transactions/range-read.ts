@@ -51,7 +51,7 @@ export class RangeRead {
 
   /**
    * Checks whether the scanned range has changed since revision `base`. Returns -1 if it has not. Otherwise returns a
-   * key hash, which selects the queue in which the transaction waits to retry (retries.ts).
+   * key hash, which selects the queue in which the transaction waits to retry (transactions.ts).
    */
   conflict(engine: Engine, base: number, now: number): number {
     if (!this.#reachedEnd && this.#records === 0) return -1

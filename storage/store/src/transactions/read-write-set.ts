@@ -10,10 +10,9 @@
 
 import { assert } from '@orbitkv/base'
 import { compareBytes, copyBytes, readUint64, writeUint64 } from '@orbitkv/bytes'
-import { Change, type Keyspace } from '@orbitkv/engine'
+import { Change, type Keyspace, type RecordView } from '@orbitkv/engine'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
-import { OwnRecord } from './own-record.ts'
 import { transactionLimits } from './types.ts'
 
 const entryWords = 11
@@ -47,7 +46,7 @@ const reusedChangesMax = 256
 const hashSeed = realRandomUint32()
 const hashFactor: number = realRandomUint32() | 1
 
-/** Hashes a key. The hash also identifies the retry queue for conflicts on that key (retries.ts). */
+/** Hashes a key. The hash also identifies the retry queue for conflicts on that key (transactions.ts). */
 export function hashOf(keyspace: Keyspace, key: Uint8Array, start: number, end: number): number {
   let hash = hashSeed ^ keyspace ^ (end - start)
   for (let at = start; at < end; at++) {
@@ -55,6 +54,27 @@ export function hashOf(keyspace: Keyspace, key: Uint8Array, start: number, end: 
     hash ^= hash >>> 15
   }
   return hash >>> 0
+}
+
+const noBytes = new Uint8Array(0)
+
+/** A write in the transaction's own memory. It is uncommitted, so `revision` is 0. */
+export class OwnRecord implements RecordView {
+  bytes: Uint8Array = noBytes
+  keyStart = 0
+  keyBytes = 0
+  valueStart = 0
+  valueBytes = 0
+  keyspace: Keyspace = 0
+  readonly kind = 'put'
+  revision = 0
+  readonly createRevision = 0
+  readonly version = 0
+  readonly previousRevision = 0
+  expiresAt = 0
+  readonly lease = 0
+  readonly tag = 0
+  readonly expired = false
 }
 
 export class ReadWriteSet {

@@ -6,7 +6,16 @@
  */
 
 import { ownBytes } from '@orbitkv/bytes'
-import { type At, copyKey, type Engine, type Keyspace, latest, type Range, type RecordView } from '@orbitkv/engine'
+import {
+  type At,
+  copyKey,
+  copyRecord,
+  type Engine,
+  type Keyspace,
+  latest,
+  type Range,
+  type RecordView,
+} from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { Reading } from '../keyspaces/reading.ts'
 import { defaultKeyspace } from '../keyspaces.ts'
@@ -15,7 +24,6 @@ import { readMany } from '../read-many.ts'
 import { notMeasured, type ReadMeter } from '../read-meter.ts'
 import { copyOut, keyEnd, keySource, toBytes, toRange } from '../reader.ts'
 import type { Bytes, Entry, ExpiryOptions, RangeOptions } from '../types.ts'
-import { copyRecord } from './own-record.ts'
 import { OwnWriteMerge } from './own-write-merge.ts'
 import { RangeRead } from './range-read.ts'
 import type { ReadWriteSet } from './read-write-set.ts'
@@ -371,7 +379,7 @@ export class StoreTransaction implements Transaction {
     return this.#ranges?.some(({ isOpen }) => isOpen) === true
   }
 
-  /** The id of the retry queue (retries.ts) for this attempt's conflict, or -1 if it has none. */
+  /** The id of the retry queue (transactions.ts) for this attempt's conflict, or -1 if it has none. */
   get conflictLane(): number {
     return this.#conflictLane
   }
@@ -389,7 +397,7 @@ export class StoreTransaction implements Transaction {
 
   /**
    * Checks whether the attempt's reads would still return the same results at time `now`. Returns -1 if so, and the
-   * transaction can commit. Otherwise returns the id of the retry queue (retries.ts) for a read that has changed.
+   * transaction can commit. Otherwise returns the id of the retry queue (transactions.ts) for a read that has changed.
    * `unsound` skips some checks, so that tests can prove that they detect the anomalies.
    */
   validate(now: number, unsound?: 'keys' | 'ranges'): number {

@@ -12,12 +12,12 @@
 
 import { assert } from '@orbitkv/base'
 import { type Change, Loads, latest, missed, noTiering } from '@orbitkv/engine'
+import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import { checkFunction, checkOptions, checkSignal } from '../options.ts'
 import type { Durability } from '../types.ts'
 import type { WritePath } from '../write-path.ts'
 import { ReadWriteSet } from './read-write-set.ts'
-import { Retries } from './retries.ts'
 import { StoreTransaction, type TransactionSource } from './transaction.ts'
 import { type Transaction, type TransactOptions, transactionLimits } from './types.ts'
 
@@ -273,7 +273,7 @@ export class Transactions {
     }
   }
 
-  /** Resolves to an attempt's committed result, or to the id of the retry queue (retries.ts) for its conflict. */
+  /** Resolves to an attempt's committed result, or to the id of the retry queue for its conflict. */
   async #outcomeOf<Result>(
     call: Call<Result>,
     tx: StoreTransaction,
@@ -301,4 +301,53 @@ export class Transactions {
 
 function isThenable<Result>(result: Result | PromiseLike<Result>): result is PromiseLike<Result> {
   return typeof (result as { then?: unknown } | undefined | null)?.then === 'function'
+}
+
+/**
+ * The longest wait in a retry queue. The wait is limited because the transaction ahead may never finish, or may be
+ * waiting for the one behind it.
+ */
+const laneWaitMsMax = 100
+const turnsMax = 64
+
+/**
+ * Schedules the retries of conflicting transactions.
+ *
+ * Transactions that conflicted on the same key retry one at a time through a FIFO queue, called a lane. If they all retried
+ * at once, all but one would conflict again. From the third attempt on, they also back off for a random number of turns.
+ */
+class Retries {
+  readonly #clock: Clock
+  readonly #randomUint32: RandomUint32
+  /** For each retry queue in use, a promise that resolves when its last transaction leaves. */
+  readonly #lanes = new Map<number, Promise<void>>()
+
+  constructor(clock: Clock, randomUint32: RandomUint32) {
+    this.#clock = clock
+    this.#randomUint32 = randomUint32
+  }
+
+  /**
+   * Joins the retry queue `lane` and waits for the transactions ahead. Resolves to a function that leaves the queue.
+   */
+  async enter(lane: number): Promise<() => void> {
+    const before = this.#lanes.get(lane)
+    const { promise: mine, resolve: open } = Promise.withResolvers<void>()
+    this.#lanes.set(lane, mine)
+    if (before !== undefined) await Promise.race([before, this.#clock.sleep(laneWaitMsMax)])
+    return () => {
+      open()
+      if (this.#lanes.get(lane) === mine) this.#lanes.delete(lane)
+    }
+  }
+
+  /**
+   * Yields for a random number of event loop turns before the third and later attempts. Attempts are numbered from 1.
+   */
+  async backOff(attempt: number): Promise<void> {
+    if (attempt < 3) return
+    const most = Math.min(turnsMax, 2 ** (attempt - 2))
+    const turns = 1 + (this.#randomUint32() % most)
+    for (let turn = 0; turn < turns; turn++) await this.#clock.turn()
+  }
 }
