@@ -29,6 +29,15 @@ async function traced(run: () => Promise<unknown>): Promise<string> {
   return trace
 }
 
+/** Calls a relay in a new trace that has a `tracestate`, and resolves to the trace's id. */
+async function callWithState(url: string, path: string, args: unknown[], tracestate: string): Promise<string> {
+  const trace = newTrace()
+  const init = { method: 'POST', body: JSON.stringify({ args }), headers: { traceparent: parentIn(trace), tracestate } }
+  const reply = await fetch(`${url}/v1/actors/relay/${path}`, init)
+  assert.ok(reply.ok, await reply.text())
+  return trace
+}
+
 /** The spans from the caller's child downwards, which must form one chain. */
 function chainOf(spans: readonly Span[], parent = callerSpan): Span[] {
   const children = spans.filter((span) => span.parent === parent)
@@ -93,13 +102,24 @@ test("requests join their callers' traces", async (t) => {
 
   await t.test('a trace continues through messages, reminders and runs, but not forever', async (t) => {
     const actors = actorsOf(await clientOf(t, http.url))
-    const trace = await traced(() => actors.get(Relay, 'sender').post())
+    const trace = await callWithState(http.url, 'sender/post', [], 'vendor=kept')
     await collector.trace(trace, 18)
     await eventually(async () => (await actors.inspect(Relay, 'receiver')).reminders.length === 0)
     // The receiver's worker exports its spans in order.
     await collector.trace(await traced(() => actors.get(Relay, 'receiver').pass([])), 2)
-    const names = chainOf(await collector.trace(trace, 18)).map(({ name }) => name)
+    const chain = chainOf(await collector.trace(trace, 18))
+    assert.deepEqual(new Set(chain.map(({ state }) => state)), new Set(['vendor=kept']))
+    const names = chain.map(({ name }) => name)
     assert.deepEqual(names.slice(1), ['relay.post', 'relay.plan', 'relay.begin', ...Array(14).fill('relay.loop')])
+  })
+
+  await t.test('tracestate reaches nested calls, without invalid entries and unless it is too long', async () => {
+    const statesOf = async (tracestate: string): Promise<unknown[]> => {
+      const spans = await collector.trace(await callWithState(http.url, 'a/pass', [['b']], tracestate), 3)
+      return spans.map(({ state }) => state || undefined)
+    }
+    assert.deepEqual(await statesOf('a=1,invalid,b=2'), Array(3).fill('a=1,b=2'))
+    assert.deepEqual(await statesOf('a=1,'.repeat(200)), Array(3).fill(undefined))
   })
 
   await t.test('a failed actor call marks its spans', async (t) => {

@@ -110,13 +110,14 @@ export class ActorGateway implements ActorsWithRuns {
   readonly #onlyShard: Endpoint | undefined
   readonly #feeds: Feeds
   readonly #traceparent: (() => string | undefined) | undefined
+  readonly #tracestate: (() => string | undefined) | undefined
   readonly #subscriptions = new Set<ActorSubscription>()
   #isClosed = false
 
   /**
    * For embedded actors, `onlyShard` is the single shard's host. Calls without an explicit timeout go straight to it,
    * and are bounded by the actor type's own deadlines. With `clock`, the events for a crowd are sent in batches.
-   * `traceparent` returns the trace context for a call that is starting.
+   * `traceparent` and `tracestate` return the trace context for a call that is starting.
    */
   constructor(
     router: Router,
@@ -124,8 +125,10 @@ export class ActorGateway implements ActorsWithRuns {
     onlyShard?: Endpoint,
     clock?: Clock,
     traceparent?: () => string | undefined,
+    tracestate?: () => string | undefined,
   ) {
     this.#traceparent = traceparent
+    this.#tracestate = tracestate
     this.#onlyShard = onlyShard
     this.#router = router
     this.#code = code
@@ -361,6 +364,7 @@ export class ActorGateway implements ActorsWithRuns {
       user,
       connection,
       traceparent: this.#router.clusterVersion < clusterVersions.third ? undefined : this.#traceparent?.(),
+      tracestate: this.#router.clusterVersion < clusterVersions.fourth ? undefined : this.#tracestate?.(),
     }
   }
 

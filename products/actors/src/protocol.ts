@@ -47,6 +47,8 @@ export interface CallRequest extends ActorName, Sender {
   readonly origin?: Origin
   /** The W3C trace context of the caller's span, if the call is traced. Only at cluster version 3. */
   readonly traceparent?: string | undefined
+  /** The W3C `tracestate` that came with it, of at most 512 characters. Only at cluster version 4. */
+  readonly tracestate?: string | undefined
   /** How many messages, reminders and runs the trace has passed through. */
   readonly traceHops?: number | undefined
 }
@@ -229,4 +231,4 @@ export function labelOf({ type, id }: ActorName): string {
 }
 
 /** The context that a message, reminder or run keeps of the traced job that made it. */
-export type Trace = Pick<CallRequest, 'traceparent' | 'traceHops'>
+export type Trace = Pick<CallRequest, 'traceparent' | 'tracestate' | 'traceHops'>

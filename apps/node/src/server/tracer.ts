@@ -42,12 +42,13 @@ export class Tracer {
 
   /** The context for the work of the request whose handler is running, if that request is traced. */
   readonly currentTraceparent = (): string | undefined => {
-    const record = currentRequest()
-    if (record === undefined) return undefined
-    if (!this.#early.has(record)) this.#early.set(record, this.#startRequest(record))
-    const span = this.#early.get(record)
+    const span = this.#currentSpan()
     return span && traceparentOf(span)
   }
+
+  /** The SDK has dropped the invalid entries, and keeps the rest within 512 characters. */
+  readonly currentTracestate = (): string | undefined =>
+    this.#currentSpan()?.spanContext().traceState?.serialize() || undefined
 
   readonly endRequest = (record: RequestRecord): void => {
     const span = this.#early.has(record) ? this.#early.get(record) : this.#startRequest(record)
@@ -64,8 +65,8 @@ export class Tracer {
 
   readonly traceActorCall: TraceCall = (request, run) => {
     const { clock } = this.#options
-    const { type, method, traceparent } = request
-    const span = this.#start(`${type}.${method}`, traceparent, clock.monotonic())
+    const { type, method, traceparent, tracestate } = request
+    const span = this.#start(`${type}.${method}`, traceparent, clock.monotonic(), tracestate)
     span.setAttributes({ 'orbit.actor.type': type, 'orbit.actor.method': method })
     const succeed = (): void => this.#end(span, clock.monotonic(), undefined)
     const fail = (error: unknown): void =>
@@ -79,6 +80,13 @@ export class Tracer {
       fail(error)
       throw error
     }
+  }
+
+  #currentSpan(): Span | undefined {
+    const record = currentRequest()
+    if (record === undefined) return undefined
+    if (!this.#early.has(record)) this.#early.set(record, this.#startRequest(record))
+    return this.#early.get(record)
   }
 
   #startRequest({ protocol, operation, traceparent, tracestate, startedMs }: RequestRecord): Span | undefined {

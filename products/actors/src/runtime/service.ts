@@ -41,7 +41,7 @@ import { Runs } from './runs.ts'
 import { Scheduler } from './scheduler.ts'
 
 /** Runs a call within a span. `run` gets the request with that span's context as its `traceparent`. */
-export type TraceCall = <Call extends Pick<CallRequest, 'type' | 'method' | 'traceparent'>, Result>(
+export type TraceCall = <Call extends Pick<CallRequest, 'type' | 'method' | 'traceparent' | 'tracestate'>, Result>(
   request: Call,
   run: (request: Call) => Result,
 ) => Result
@@ -326,7 +326,7 @@ export class ActorService implements Service<ActorRequest> {
   }
 
   #callMethod(request: CallRequest, caller: string | undefined): string | Promise<string> {
-    const { method, args, origin, streamId, traceparent, traceHops } = request
+    const { method, args, origin, streamId, traceparent, tracestate, traceHops } = request
     const isConnected = request.connection !== undefined && this.#connections.has(request, request.connection)
     const connection = isConnected ? request.connection : undefined
     const access = origin === undefined && method !== requestMethod ? 'call' : undefined
@@ -343,6 +343,7 @@ export class ActorService implements Service<ActorRequest> {
       access,
       predecessor,
       traceparent,
+      tracestate,
       traceHops,
     }
     if (predecessor === undefined) return this.#submit(request, job)

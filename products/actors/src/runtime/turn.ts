@@ -227,8 +227,9 @@ export class Turn implements TurnHost {
     }
     const idempotency = this.#idempotencyOf(`${labelOf(target)} ${method} ${args}`)
     const origin = { chain: this.isReentrant ? chain : [...chain, { type, id }], depth: depth + 1 }
-    const { traceparent, traceHops } = this.#job
-    const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, traceparent, traceHops }
+    const { traceparent, tracestate, traceHops } = this.#job
+    const trace = { traceparent, tracestate, traceHops }
+    const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, ...trace }
     this.hasCalled = true
     this.callees.push(target)
     this.#attempt.releasePermit()

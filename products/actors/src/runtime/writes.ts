@@ -76,10 +76,10 @@ export function writeCheckpoint(
   return goesOn ? continuation : new Parked(runMarker + runId)
 }
 
-function batchOf(environment: Environment, { traceparent, traceHops = 0 }: Job): Batch {
+function batchOf(environment: Environment, { traceparent, tracestate, traceHops = 0 }: Job): Batch {
   const batch = new Batch(environment)
   if (traceparent !== undefined && traceHops < traceHopsMax && hasFormat4(environment.shard)) {
-    batch.trace = { traceparent, traceHops: traceHops + 1 }
+    batch.trace = { traceparent, tracestate, traceHops: traceHops + 1 }
   }
   return batch
 }

@@ -32,7 +32,14 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
   worker.onStop(() => code.stop())
   await code.load()
   const { tracer } = worker.shared(tracerHandle)
-  const gateway = new ActorGateway(router, code, undefined, clock, tracer?.currentTraceparent)
+  const gateway = new ActorGateway(
+    router,
+    code,
+    undefined,
+    clock,
+    tracer?.currentTraceparent,
+    tracer?.currentTracestate,
+  )
   const reload = reloader(worker, code, gateway, ports)
   const metrics = new ActorMetrics(code)
   const service = actorService({
