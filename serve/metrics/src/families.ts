@@ -27,6 +27,34 @@ export interface Family {
   readonly samples: readonly Sample[]
 }
 
+/** A number stands for one sample without labels. */
+export function gauge(name: string, help: string, samples: number | readonly Sample[]): Family {
+  return { name, type: 'gauge', help, samples: typeof samples === 'number' ? [{ value: samples }] : samples }
+}
+
+export function counter(name: string, help: string, samples: number | readonly Sample[]): Family {
+  return { ...gauge(name, help, samples), type: 'counter' }
+}
+
+/** The samples come from `histogramOf`. */
+export function histogram(name: string, help: string, samples: readonly Sample[]): Family {
+  return { name, type: 'histogram', help, samples }
+}
+
+/** Makes a gauge of the whole node, which is not summed over its workers (see `isOfAll`). */
+export function nodeGauge(name: string, help: string, samples: number | readonly Sample[]): Family {
+  return { ...gauge(name, help, samples), isOfAll: true }
+}
+
+export function nodeCounter(name: string, help: string, samples: number | readonly Sample[]): Family {
+  return { ...counter(name, help, samples), isOfAll: true }
+}
+
+/** Returns one sample for each entry, with the entry's name as the value of `label`. */
+export function samplesBy(label: string, values: Readonly<Record<string, number>>): Sample[] {
+  return Object.entries(values).map(([name, value]) => ({ labels: { [label]: name }, value }))
+}
+
 export function writeMetrics(families: readonly Family[]): string {
   const seen = new Set<string>()
   const lines: string[] = []

@@ -1,7 +1,18 @@
 /** Measurements shared by the protocol servers, and the Prometheus endpoint. */
 
 export { Durations } from './durations.ts'
-export { type Family, histogramOf, type Sample, writeMetrics } from './families.ts'
+export {
+  counter,
+  type Family,
+  gauge,
+  histogram,
+  histogramOf,
+  nodeCounter,
+  nodeGauge,
+  type Sample,
+  samplesBy,
+  writeMetrics,
+} from './families.ts'
 export { LoopLag } from './loop-lag.ts'
 export type { MachineFacts, MachineResources } from './machine.ts'
 export { mergeFamilies } from './merge.ts'

@@ -1,6 +1,6 @@
 /** The metrics of the HTTP API. */
 
-import { Durations, type Family, histogramOf } from '@orbitkv/metrics'
+import { counter, Durations, type Family, gauge, histogram, histogramOf } from '@orbitkv/metrics'
 
 export class HttpMetrics {
   readonly #byRoute = new Map<string, { durations: Durations; countByStatus: Map<number, number> }>()
@@ -18,26 +18,19 @@ export class HttpMetrics {
   families(connections: number): Family[] {
     const routes = [...this.#byRoute]
     return [
-      {
-        name: 'orbit_http_connections',
-        type: 'gauge',
-        help: 'Open HTTP connections.',
-        samples: [{ value: connections }],
-      },
-      {
-        name: 'orbit_http_requests_total',
-        type: 'counter',
-        help: 'HTTP requests by route and status.',
-        samples: routes.flatMap(([route, { countByStatus }]) =>
+      gauge('orbit_http_connections', 'Open HTTP connections.', connections),
+      counter(
+        'orbit_http_requests_total',
+        'HTTP requests by route and status.',
+        routes.flatMap(([route, { countByStatus }]) =>
           Array.from(countByStatus, ([status, value]) => ({ labels: { route, status: String(status) }, value })),
         ),
-      },
-      {
-        name: 'orbit_http_request_duration_seconds',
-        type: 'histogram',
-        help: "Time from receiving a request's headers to sending the reply's headers.",
-        samples: routes.flatMap(([route, { durations }]) => histogramOf(durations, { route })),
-      },
+      ),
+      histogram(
+        'orbit_http_request_duration_seconds',
+        "Time from receiving a request's headers to sending the reply's headers.",
+        routes.flatMap(([route, { durations }]) => histogramOf(durations, { route })),
+      ),
     ]
   }
 }

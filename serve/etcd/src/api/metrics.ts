@@ -4,10 +4,18 @@
  */
 
 import { type CallObserver, type Route, status } from '@orbitkv/grpc'
-import { Durations, type Family, histogramOf, type Sample } from '@orbitkv/metrics'
+import {
+  counter,
+  Durations,
+  type Family,
+  gauge,
+  histogram,
+  histogramOf,
+  type Sample,
+  samplesBy,
+} from '@orbitkv/metrics'
 import type { Clock } from '@orbitkv/runtime'
 import { apiVersion } from '../shard/maintenance.ts'
-import { counter, gauge } from '../shard/metrics.ts'
 import { rpc } from '../wire/methods.ts'
 import type { Backend } from './backend.ts'
 
@@ -63,8 +71,12 @@ export class EtcdMetrics {
     const failures = ({ endedByStatus }: MethodTotals): number =>
       [...endedByStatus].reduce((sum, [code, count]) => (code > status.cancelled ? sum + count : sum), 0)
     return [
-      { ...counter('orbit_operations_total', 'Requests by name.', 0), samples: samples(({ started }) => started) },
-      { ...counter('orbit_operation_failures_total', 'Failed requests by name.', 0), samples: samples(failures) },
+      counter(
+        'orbit_operations_total',
+        'Requests by name.',
+        samples(({ started }) => started),
+      ),
+      counter('orbit_operation_failures_total', 'Failed requests by name.', samples(failures)),
       counter('orbit_received_bytes_total', 'Bytes received from clients.', this.#receivedBytes),
       counter('orbit_sent_bytes_total', 'Bytes sent to clients.', this.#sentBytes),
     ]
@@ -76,10 +88,11 @@ export class EtcdMetrics {
     const replica = backend.isUpgraded ? await backend.callReplica('metrics', {}, 'server').catch(() => {}) : undefined
     const { user, system } = process.cpuUsage()
     return [
-      {
-        ...gauge('etcd_server_version', 'The version of etcd whose API is served.', 1),
-        samples: [{ labels: { server_version: apiVersion }, value: 1 }],
-      },
+      gauge(
+        'etcd_server_version',
+        'The version of etcd whose API is served.',
+        samplesBy('server_version', { [apiVersion]: 1 }),
+      ),
       gauge('etcd_server_has_leader', 'Whether this node hears a leader of the shard.', Number(members.hasLeader)),
       gauge('etcd_server_is_leader', 'Whether this node leads the shard.', Number(members.isLeader)),
       counter('etcd_server_leader_changes_seen_total', 'Leaders that this node has seen.', members.leaderChanges),
@@ -99,9 +112,9 @@ export class EtcdMetrics {
     )
     const durations = this.#samples(({ labels, durations }) => (durations ? histogramOf(durations, labels) : []))
     return [
-      { name: 'grpc_server_started_total', type: 'counter', help: 'Calls that have started.', samples: started },
-      { name: 'grpc_server_handled_total', type: 'counter', help: 'Calls that have ended.', samples: handled },
-      { name: 'grpc_server_handling_seconds', type: 'histogram', help: 'Time of unary calls.', samples: durations },
+      counter('grpc_server_started_total', 'Calls that have started.', started),
+      counter('grpc_server_handled_total', 'Calls that have ended.', handled),
+      histogram('grpc_server_handling_seconds', 'Time of unary calls.', durations),
     ]
   }
 

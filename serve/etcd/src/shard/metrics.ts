@@ -3,23 +3,11 @@
  * OrbitKV's.
  */
 
-import { Durations, type Family, histogramOf } from '@orbitkv/metrics'
+import { counter, Durations, type Family, gauge, histogram, histogramOf, nodeGauge } from '@orbitkv/metrics'
 import type { Shard } from '@orbitkv/shard'
 import { dataBytesOf, type Store } from '@orbitkv/store'
 import { kvKeyspace } from './records.ts'
 import type { State } from './state.ts'
-
-export function gauge(name: string, help: string, value: number): Family {
-  return { name, type: 'gauge', help, samples: [{ value }] }
-}
-
-export function counter(name: string, help: string, value: number): Family {
-  return { name, type: 'counter', help, samples: [{ value }] }
-}
-
-function histogram(name: string, help: string, durations: Durations): Family {
-  return { name, type: 'histogram', help, samples: histogramOf(durations) }
-}
 
 /**
  * Returns the etcd store's metrics for the node's endpoint, where they are added to those of the node's other stores.
@@ -33,10 +21,7 @@ export function storeFamilies(store: Store): Family[] {
     gauge('orbit_keys', 'Keys in the stores.', keys),
     gauge('orbit_index_bytes', 'Memory of the indexes.', indexBytes),
     counter('orbit_syncs_total', 'Syncs of the disk.', syncs),
-    {
-      ...gauge('orbit_store_failed', '1 once a write to the disk has failed.', Number(writeFailure !== '')),
-      isOfAll: true,
-    },
+    nodeGauge('orbit_store_failed', '1 once a write to the disk has failed.', Number(writeFailure !== '')),
   ]
 }
 
@@ -85,8 +70,8 @@ export class StoreMetrics {
       gauge('etcd_server_proposals_applied_total', 'Batches that reads can see.', publishedPosition),
       gauge('etcd_server_proposals_pending', 'Batches that have yet to commit.', appendedPosition - publishedPosition),
       counter('etcd_server_proposals_failed_total', 'Commits that failed.', this.#failedCommits),
-      histogram('etcd_disk_backend_commit_duration_seconds', 'From a write to its commit.', this.#commits),
-      histogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log.', this.#syncs),
+      histogram('etcd_disk_backend_commit_duration_seconds', 'From a write to its commit.', histogramOf(this.#commits)),
+      histogram('etcd_disk_wal_fsync_duration_seconds', 'Syncs of the log.', histogramOf(this.#syncs)),
     ]
   }
 }

@@ -3,31 +3,21 @@
  * names.
  */
 
-import type { MachineResources } from '@orbitkv/metrics'
-import { type Family, histogramOf, type Sample } from '@orbitkv/metrics'
+import {
+  counter,
+  type Family,
+  gauge,
+  histogram,
+  histogramOf,
+  type MachineResources,
+  nodeCounter,
+  nodeGauge,
+  type Sample,
+  samplesBy,
+} from '@orbitkv/metrics'
 import { processMemory } from '../core/process-memory.ts'
 import type { ServerView } from '../core/view.ts'
 import { ownErrorNames } from '../protocol/reply.ts'
-
-const gauge = (name: string, help: string, value: number): Family => ({
-  name,
-  type: 'gauge',
-  help,
-  samples: [{ value }],
-})
-
-const counter = (name: string, help: string, value: number): Family => ({
-  name,
-  type: 'counter',
-  help,
-  samples: [{ value }],
-})
-
-/**
- * Marks a metric that must not be summed across a process's servers, because they all report the same value or only the
- * worst value matters.
- */
-const notSummed = (family: Family): Family => ({ ...family, isOfAll: true })
 
 export function redisFamilies(server: ServerView, machine: MachineResources): Family[] {
   return [
@@ -43,9 +33,8 @@ function tierFamilies(server: ServerView): Family[] {
   const { diskBytes, detail } = server.info().store
   const warm = detail('tierWarmBytes')
   const bytes = { hot: Math.max(0, diskBytes - warm), warm, cold: detail('tierColdBytes') }
-  const samples = Object.entries(bytes).map(([tier, value]) => ({ labels: { tier }, value }))
   return [
-    { name: 'orbit_storage_tier_bytes', type: 'gauge', help: 'Bytes in each storage tier.', samples },
+    gauge('orbit_storage_tier_bytes', 'Bytes in each storage tier.', samplesBy('tier', bytes)),
     counter('orbit_cold_fetches_total', 'Range requests to cold storage.', detail('coldFetches')),
     counter('orbit_cold_fetch_failures_total', 'Failed requests for cold values.', detail('coldFetchFailures')),
   ]
@@ -55,33 +44,29 @@ function machineFamilies(server: ServerView, { memoryTotalBytes, storageFreeByte
   const { diskBytes } = server.info().store
   const { user, system } = process.cpuUsage()
   return [
-    notSummed(
-      gauge(
-        'orbit_memory_usage_bytes',
-        "Resident memory of this process, excluding the store's mapped files.",
-        processMemory().residentBytes,
-      ),
+    nodeGauge(
+      'orbit_memory_usage_bytes',
+      "Resident memory of this process, excluding the store's mapped files.",
+      processMemory().residentBytes,
     ),
-    notSummed(gauge('orbit_memory_total_bytes', 'Memory limit of this process.', memoryTotalBytes)),
+    nodeGauge('orbit_memory_total_bytes', 'Memory limit of this process.', memoryTotalBytes),
     gauge('orbit_storage_used_bytes', 'Disk space used by the store.', diskBytes),
     gauge(
       'orbit_storage_total_bytes',
       'Disk space used by the store plus the free space on its disk.',
       diskBytes + storageFreeBytes,
     ),
-    notSummed(counter('orbit_cpu_seconds_total', 'CPU time of this process.', (user + system) / 1e6)),
-    {
-      name: 'orbit_event_loop_lag_seconds',
-      type: 'histogram',
-      help: 'Event loop lag, sampled ten times a second.',
-      samples: histogramOf(server.timings.lag.durations),
-    },
-    {
-      name: 'orbit_slow_turns_total',
-      type: 'counter',
-      help: 'Event loop iterations that took over 100 ms, by cause.',
-      samples: Object.entries(server.timings.slowTurns.counts).map(([cause, value]) => ({ labels: { cause }, value })),
-    },
+    nodeCounter('orbit_cpu_seconds_total', 'CPU time of this process.', (user + system) / 1e6),
+    histogram(
+      'orbit_event_loop_lag_seconds',
+      'Event loop lag, sampled ten times a second.',
+      histogramOf(server.timings.lag.durations),
+    ),
+    counter(
+      'orbit_slow_turns_total',
+      'Event loop iterations that took over 100 ms, by cause.',
+      samplesBy('cause', server.timings.slowTurns.counts),
+    ),
   ]
 }
 
@@ -97,31 +82,23 @@ function commandFamilies(server: ServerView): Family[] {
     if (command.durations !== undefined) durations.push(...histogramOf(command.durations, labels))
   }
   return [
-    { name: 'orbit_operations_total', type: 'counter', help: 'Commands executed, by name.', samples: calls },
-    {
-      name: 'orbit_operation_failures_total',
-      type: 'counter',
-      help: 'Commands that returned an error, by name.',
-      samples: failures,
-    },
-    {
-      name: 'orbit_command_duration_seconds',
-      type: 'histogram',
-      help: 'Command execution time, with the wait for data on disk, by name. Fast commands are sampled.',
-      samples: durations,
-    },
-    {
-      name: 'orbit_write_duration_seconds',
-      type: 'histogram',
-      help: 'Write latency, from receipt of the command until its reply is released after the commit.',
-      samples: histogramOf(server.timings.writes),
-    },
-    {
-      name: 'orbit_errors_total',
-      type: 'counter',
-      help: 'Error replies, by prefix. Prefixes that scripts invent count as OTHER.',
-      samples: errorSamples(server),
-    },
+    counter('orbit_operations_total', 'Commands executed, by name.', calls),
+    counter('orbit_operation_failures_total', 'Commands that returned an error, by name.', failures),
+    histogram(
+      'orbit_command_duration_seconds',
+      'Command execution time, with the wait for data on disk, by name. Fast commands are sampled.',
+      durations,
+    ),
+    histogram(
+      'orbit_write_duration_seconds',
+      'Write latency, from receipt of the command until its reply is released after the commit.',
+      histogramOf(server.timings.writes),
+    ),
+    counter(
+      'orbit_errors_total',
+      'Error replies, by prefix. Prefixes that scripts invent count as OTHER.',
+      errorSamples(server),
+    ),
   ]
 }
 
@@ -139,29 +116,25 @@ function storeFamilies(server: ServerView): Family[] {
     gauge('orbit_keys', 'User keys in all replicas on this node.', server.userKeys()),
     gauge('orbit_records', 'Live records: keys, collection elements and internal records.', store.keysLive),
     gauge('orbit_index_bytes', 'Memory used by the indexes.', store.indexBytes),
-    notSummed(gauge('orbit_revision', 'The latest revision.', store.revisionMax)),
+    nodeGauge('orbit_revision', 'The latest revision.', store.revisionMax),
     gauge(
       'orbit_durable_lag_batches',
       'Batches not yet synced to disk.',
       store.appendedPosition - store.durablePosition,
     ),
-    notSummed(
-      gauge(
-        'orbit_durable_lag_seconds',
-        'Age of the oldest reply that is waiting for a commit.',
-        server.repliesWaitMs / 1000,
-      ),
+    nodeGauge(
+      'orbit_durable_lag_seconds',
+      'Age of the oldest reply that is waiting for a commit.',
+      server.repliesWaitMs / 1000,
     ),
     counter('orbit_syncs_total', 'Disk syncs.', store.syncs),
     counter('orbit_keys_expired_total', 'Keys that have expired.', store.keysExpired),
     counter('orbit_keyspace_hits_total', 'Key lookups by read commands that found the key.', stats.keyspaceHits),
     counter('orbit_keyspace_misses_total', 'Key lookups by read commands that found no key.', stats.keyspaceMisses),
-    notSummed(
-      gauge(
-        'orbit_store_failed',
-        '1 if a disk write has failed and the store rejects further writes.',
-        store.writeFailure === '' ? 0 : 1,
-      ),
+    nodeGauge(
+      'orbit_store_failed',
+      '1 if a disk write has failed and the store rejects further writes.',
+      store.writeFailure === '' ? 0 : 1,
     ),
   ]
 }

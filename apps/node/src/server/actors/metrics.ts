@@ -1,7 +1,8 @@
 /** The metrics of the actors of one worker. */
 
 import type { ActorCode, ActorObserver, ActorService } from '@orbitkv/actors'
-import { Durations, type Family, histogramOf, type Sample } from '@orbitkv/metrics'
+import { total } from '@orbitkv/base'
+import { counter, Durations, type Family, gauge, histogram, histogramOf, type Sample } from '@orbitkv/metrics'
 
 class TypeTotals {
   activations = 0
@@ -40,51 +41,40 @@ export class ActorMetrics implements ActorObserver {
   /** Returns the metrics. `services` has the actor service of each shard that this worker leads. */
   families(services: readonly ActorService[]): Family[] {
     const stats = services.map((service) => service.stats())
-    const gauge = (name: string, help: string, field: 'active' | 'mailbox' | 'outbox'): Family => ({
-      name,
-      type: 'gauge',
-      help,
-      samples: [{ value: stats.reduce((sum, one) => sum + one[field], 0) }],
-    })
     const perType = (samplesOf: (totals: TypeTotals, labels: { type: string }) => Sample | Sample[]): Sample[] =>
       this.#code.describe().flatMap(({ name: type }) => samplesOf(this.#totalsOf(type), { type }))
     return [
-      gauge('orbit_actors_active', 'Actors in memory.', 'active'),
-      gauge('orbit_actor_mailbox_calls', 'Calls waiting for a busy actor.', 'mailbox'),
-      gauge('orbit_actor_outbox_messages', 'Messages whose delivery is not yet confirmed.', 'outbox'),
-      {
-        name: 'orbit_actor_activations_total',
-        type: 'counter',
-        help: 'Actor activations.',
-        samples: perType(({ activations }, labels) => ({ labels, value: activations })),
-      },
-      {
-        name: 'orbit_actor_calls_total',
-        type: 'counter',
-        help: 'Calls, messages and reminders that reached an actor.',
-        samples: perType(({ calls, failures }, labels) => [
+      gauge('orbit_actors_active', 'Actors in memory.', total(stats, 'active')),
+      gauge('orbit_actor_mailbox_calls', 'Calls waiting for a busy actor.', total(stats, 'mailbox')),
+      gauge('orbit_actor_outbox_messages', 'Messages whose delivery is not yet confirmed.', total(stats, 'outbox')),
+      counter(
+        'orbit_actor_activations_total',
+        'Actor activations.',
+        perType(({ activations }, labels) => ({ labels, value: activations })),
+      ),
+      counter(
+        'orbit_actor_calls_total',
+        'Calls, messages and reminders that reached an actor.',
+        perType(({ calls, failures }, labels) => [
           { labels: { ...labels, outcome: 'ok' }, value: calls.count - failures },
           { labels: { ...labels, outcome: 'error' }, value: failures },
         ]),
-      },
-      {
-        name: 'orbit_actor_dead_letters_total',
-        type: 'counter',
-        help: 'Messages and reminders that became dead letters.',
-        samples: perType(({ deadLetters }, labels) => ({ labels, value: deadLetters })),
-      },
-      {
-        name: 'orbit_actor_call_duration_seconds',
-        type: 'histogram',
-        help: 'Time that a call spends in the mailbox and in its method, excluding the commit.',
-        samples: perType(({ calls }, labels) => histogramOf(calls, labels)),
-      },
-      {
-        name: 'orbit_actor_reminder_lag_seconds',
-        type: 'histogram',
-        help: "Delay between a reminder's scheduled time and its firing.",
-        samples: perType(({ reminderLags }, labels) => histogramOf(reminderLags, labels)),
-      },
+      ),
+      counter(
+        'orbit_actor_dead_letters_total',
+        'Messages and reminders that became dead letters.',
+        perType(({ deadLetters }, labels) => ({ labels, value: deadLetters })),
+      ),
+      histogram(
+        'orbit_actor_call_duration_seconds',
+        'Time that a call spends in the mailbox and in its method, excluding the commit.',
+        perType(({ calls }, labels) => histogramOf(calls, labels)),
+      ),
+      histogram(
+        'orbit_actor_reminder_lag_seconds',
+        "Delay between a reminder's scheduled time and its firing.",
+        perType(({ reminderLags }, labels) => histogramOf(reminderLags, labels)),
+      ),
     ]
   }
 

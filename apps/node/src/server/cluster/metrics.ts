@@ -4,7 +4,7 @@
  */
 
 import { type ClusterNode, shardStatus } from '@orbitkv/cluster'
-import type { Family, Sample } from '@orbitkv/metrics'
+import { counter, type Family, gauge, nodeGauge, samplesBy } from '@orbitkv/metrics'
 
 export function clusterMetrics(node: ClusterNode): Family[] {
   const { replicas, elections, hasCoordinator } = node.describe()
@@ -20,35 +20,37 @@ export function clusterMetrics(node: ClusterNode): Family[] {
   const condition = node.condition()
   const up = nodes.filter(({ live }) => live).length
   return [
-    ofNode('cluster_nodes', 'Nodes of the cluster by state.', [
-      { labels: { state: 'up' }, value: up },
-      { labels: { state: 'down' }, value: nodes.length - up },
-    ]),
-    ofNode('cluster_coordinator_up', 'Whether this node reaches the coordinator.', [{ value: Number(hasCoordinator) }]),
-    {
-      ...gauge('cluster_elections_total', 'Elections that this node started.', [{ value: elections }]),
-      type: 'counter',
-    },
-    gauge('cluster_under_replicated_shards', 'Shards led by this node with too few replicas in sync.', [
-      { value: underReplicated.length },
-    ]),
-    ofNode('cluster_leaderless_shards', 'Shards whose leader is unknown to this node or unresponsive.', [
-      { value: leaderless.length },
-    ]),
+    nodeGauge(
+      'orbit_cluster_nodes',
+      'Nodes of the cluster by state.',
+      samplesBy('state', { up, down: nodes.length - up }),
+    ),
+    nodeGauge('orbit_cluster_coordinator_up', 'Whether this node reaches the coordinator.', Number(hasCoordinator)),
+    counter('orbit_cluster_elections_total', 'Elections that this node started.', elections),
     gauge(
-      'shard_time_ahead_seconds',
+      'orbit_cluster_under_replicated_shards',
+      'Shards led by this node with too few replicas in sync.',
+      underReplicated.length,
+    ),
+    nodeGauge(
+      'orbit_cluster_leaderless_shards',
+      'Shards whose leader is unknown to this node or unresponsive.',
+      leaderless.length,
+    ),
+    gauge(
+      'orbit_shard_time_ahead_seconds',
       "How far the time of a shard led by this node is ahead of the cluster's; 0 within the allowed clock offset.",
       [...condition.replicas]
         .filter(([, { role }]) => role === 'leader')
         .map(([id, { timeAheadMs }]) => ({ labels: { shard: String(id) }, value: timeAheadMs / 1000 })),
     ),
     gauge(
-      'shard_leader',
+      'orbit_shard_leader',
       'Whether the local replica is the leader.',
       local.map(({ labels, status }) => ({ labels, value: Number(status.followers !== undefined) })),
     ),
     gauge(
-      'shard_read_lease',
+      'orbit_shard_read_lease',
       'Whether the local replica holds a read lease, and so answers strong reads without asking its followers.',
       Array.from(node.replicas, ([id, { leader }]) => ({
         labels: { shard: String(id) },
@@ -56,28 +58,19 @@ export function clusterMetrics(node: ClusterNode): Family[] {
       })),
     ),
     gauge(
-      'shard_epoch',
+      'orbit_shard_epoch',
       'Epoch of the local replica.',
       local.map(({ labels, status }) => ({ labels, value: status.fence.epoch })),
     ),
     gauge(
-      'replication_lag_seconds',
+      'orbit_replication_lag_seconds',
       "Time that a follower takes to sync its leader's writes.",
       followers.map(({ labels, lagMs }) => ({ labels, value: lagMs / 1000 })),
     ),
     gauge(
-      'replication_lag_batches',
+      'orbit_replication_lag_batches',
       'Batches that a follower has not synced.',
       followers.map(({ labels, lagBatches }) => ({ labels, value: lagBatches })),
     ),
   ]
-}
-
-/** A node-wide gauge. Every worker reports the same value, so the values are not summed. */
-function ofNode(name: string, help: string, samples: readonly Sample[]): Family {
-  return { ...gauge(name, help, samples), isOfAll: true }
-}
-
-function gauge(name: string, help: string, samples: readonly Sample[]): Family {
-  return { name: `orbit_${name}`, type: 'gauge', help, samples }
 }

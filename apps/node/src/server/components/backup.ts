@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { SetMember } from '@orbitkv/backup'
-import type { Family } from '@orbitkv/metrics'
+import { counter, type Family, gauge } from '@orbitkv/metrics'
 import { BackupService, backUpAll, backupServiceName } from '@orbitkv/restore'
 import { realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
@@ -105,23 +105,20 @@ function metricsOf(services: readonly BackupService[]): Family[] {
   const samples = (valueOf: (service: BackupService) => number): Family['samples'] =>
     services.map((service) => ({ labels: { shard: String(service.shard.id) }, value: valueOf(service) }))
   return [
-    {
-      name: 'orbit_backup_age_seconds',
-      type: 'gauge',
-      help: 'Time since the log was last archived, or since this node began to lead the shard.',
-      samples: samples(({ shard, schedule }) => (shard.clock.now() - schedule.copiedAt) / 1000),
-    },
-    {
-      name: 'orbit_backup_working',
-      type: 'gauge',
-      help: '1 if the last archive and the last backup succeeded, otherwise 0. Absent before the first attempt has ended.',
-      samples: samples(({ schedule }) => Number(schedule.isWorking)).filter(({ value }) => !Number.isNaN(value)),
-    },
-    {
-      name: 'orbit_backup_failures_total',
-      type: 'counter',
-      help: 'Backups and log archives that failed.',
-      samples: samples(({ failures }) => failures),
-    },
+    gauge(
+      'orbit_backup_age_seconds',
+      'Time since the log was last archived, or since this node began to lead the shard.',
+      samples(({ shard, schedule }) => (shard.clock.now() - schedule.copiedAt) / 1000),
+    ),
+    gauge(
+      'orbit_backup_working',
+      '1 if the last archive and the last backup succeeded, otherwise 0. Absent before the first attempt has ended.',
+      samples(({ schedule }) => Number(schedule.isWorking)).filter(({ value }) => !Number.isNaN(value)),
+    ),
+    counter(
+      'orbit_backup_failures_total',
+      'Backups and log archives that failed.',
+      samples(({ failures }) => failures),
+    ),
   ]
 }

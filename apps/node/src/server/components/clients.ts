@@ -1,7 +1,7 @@
 /** Lists and closes the client connections of every protocol, worker and node, and reports the metrics of their table. */
 
 import { bytesOf, type ClientEntry, type ClientProtocol, type ClientTable, clientProtocols } from '@orbitkv/access'
-import type { Family } from '@orbitkv/metrics'
+import { counter, type Family, gauge, nodeGauge, samplesBy } from '@orbitkv/metrics'
 import { accessRegistry } from '../access.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { type Gathered, onEveryWorker, ownNodeId } from '../console/every-node.ts'
@@ -103,24 +103,20 @@ function merge(parts: readonly Matches[], { limit }: ClientQuery): Matches {
 
 function familiesOf(table: ClientTable): Family[] {
   return [
-    {
-      name: 'orbit_client_connections',
-      type: 'gauge',
-      help: 'Open client connections, by protocol.',
-      isOfAll: true,
-      samples: clientProtocols.map((protocol) => ({ labels: { protocol }, value: table.count(protocol) })),
-    },
-    {
-      name: 'orbit_client_buffer_bytes',
-      type: 'gauge',
-      help: 'Bytes of unsent replies and incomplete requests, of all protocols.',
-      samples: [{ value: table.bufferedBytes }],
-    },
-    {
-      name: 'orbit_clients_dropped_total',
-      type: 'counter',
-      help: 'Connections closed for the budget of buffers, and logins refused by the limit for a user.',
-      samples: Object.entries(table.dropped).map(([reason, value]) => ({ labels: { reason }, value })),
-    },
+    nodeGauge(
+      'orbit_client_connections',
+      'Open client connections, by protocol.',
+      clientProtocols.map((protocol) => ({ labels: { protocol }, value: table.count(protocol) })),
+    ),
+    gauge(
+      'orbit_client_buffer_bytes',
+      'Bytes of unsent replies and incomplete requests, of all protocols.',
+      table.bufferedBytes,
+    ),
+    counter(
+      'orbit_clients_dropped_total',
+      'Connections closed for the budget of buffers, and logins refused by the limit for a user.',
+      samplesBy('reason', table.dropped),
+    ),
   ]
 }

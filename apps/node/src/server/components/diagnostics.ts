@@ -1,5 +1,6 @@
 /** Profiles every worker of this node on request, and exports the metrics of the process. */
 
+import { gauge, nodeGauge } from '@orbitkv/metrics'
 import { openFilesLeft } from '@orbitkv/runtime'
 import { certificatesInUse } from '../certificates.ts'
 import type { Component, WorkerContext } from '../component.ts'
@@ -28,36 +29,29 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
     Promise.all([profileOwn(durationMs), ...others.map((other) => other.call(durationMs))])
   return {
     metrics: () => [
-      {
-        name: 'orbit_start_time_seconds',
-        type: 'gauge',
-        help: 'When the process started, in Unix time.',
-        isOfAll: true,
-        samples: worker.index === 0 ? [{ value: startSeconds }] : [],
-      },
-      {
-        name: 'orbit_descriptors_free',
-        type: 'gauge',
-        help: 'How many more files and connections the process may open.',
-        isOfAll: true,
-        samples: worker.index === 0 ? [{ value: openFilesLeft() }] : [],
-      },
-      {
-        name: 'orbit_watches',
-        type: 'gauge',
-        help: 'Watches of keys that are open on the shards of this node.',
-        samples: [{ value: worker.host.shards.reduce((sum, { store }) => sum + store.stats().watchesOpen, 0) }],
-      },
-      {
-        name: 'orbit_certificate_expiry_seconds',
-        type: 'gauge',
-        help: 'When each certificate in use expires, in Unix time.',
-        isOfAll: true,
-        samples: [...worker.shared(certificatesInUse)].map(([use, expiresMs]) => ({
+      nodeGauge(
+        'orbit_start_time_seconds',
+        'When the process started, in Unix time.',
+        worker.index === 0 ? [{ value: startSeconds }] : [],
+      ),
+      nodeGauge(
+        'orbit_descriptors_free',
+        'How many more files and connections the process may open.',
+        worker.index === 0 ? [{ value: openFilesLeft() }] : [],
+      ),
+      gauge(
+        'orbit_watches',
+        'Watches of keys that are open on the shards of this node.',
+        worker.host.shards.reduce((sum, { store }) => sum + store.stats().watchesOpen, 0),
+      ),
+      nodeGauge(
+        'orbit_certificate_expiry_seconds',
+        'When each certificate in use expires, in Unix time.',
+        [...worker.shared(certificatesInUse)].map(([use, expiresMs]) => ({
           labels: { use },
           value: expiresMs / 1000,
         })),
-      },
+      ),
     ],
   }
 }

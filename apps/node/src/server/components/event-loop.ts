@@ -1,7 +1,7 @@
 /** Reports how busy a worker's event loop is, and how long garbage collection pauses it. */
 
 import { constants, type PerformanceEntry, PerformanceObserver, performance } from 'node:perf_hooks'
-import { Durations, histogramOf } from '@orbitkv/metrics'
+import { counter, Durations, histogram, histogramOf } from '@orbitkv/metrics'
 import type { Component, WorkerContext } from '../component.ts'
 
 export function start(worker: WorkerContext): Component {
@@ -13,18 +13,16 @@ export function start(worker: WorkerContext): Component {
   worker.onStop(() => observer.disconnect())
   return {
     metrics: () => [
-      {
-        name: 'orbit_gc_pause_seconds',
-        type: 'histogram',
-        help: 'Pauses of the event loops for garbage collection, of the young generation (minor) or the whole heap (major).',
-        samples: Object.entries(pauses).flatMap(([kind, durations]) => histogramOf(durations, { kind })),
-      },
-      {
-        name: 'orbit_event_loop_busy_seconds_total',
-        type: 'counter',
-        help: 'Time for which the event loops were not waiting for events.',
-        samples: [{ value: performance.eventLoopUtilization().active / 1000 }],
-      },
+      histogram(
+        'orbit_gc_pause_seconds',
+        'Pauses of the event loops for garbage collection, of the young generation (minor) or the whole heap (major).',
+        Object.entries(pauses).flatMap(([kind, durations]) => histogramOf(durations, { kind })),
+      ),
+      counter(
+        'orbit_event_loop_busy_seconds_total',
+        'Time for which the event loops were not waiting for events.',
+        performance.eventLoopUtilization().active / 1000,
+      ),
     ],
   }
 }

@@ -6,7 +6,7 @@
 import type { BackupRepository, SetMember } from '@orbitkv/backup'
 import { day, hour, messageOf, second } from '@orbitkv/base'
 import { backendOf, manifestPath, readManifest } from '@orbitkv/log'
-import type { Family } from '@orbitkv/metrics'
+import { counter, type Family, gauge } from '@orbitkv/metrics'
 import { serviceShardMin } from '@orbitkv/routing'
 import { realDisk, type Timer } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
@@ -111,17 +111,15 @@ function keyShards({ host }: WorkerContext): Shard[] {
 function metricsOf(shards: readonly Shard[]): Family[] {
   const stats = shards.map(({ id, store }) => ({ labels: { shard: String(id) }, ...store.stats() }))
   return [
-    {
-      name: 'orbit_tier_failing',
-      type: 'gauge',
-      help: '1 if the last tiering pass or claim renewal failed.',
-      samples: stats.map(({ labels, details }) => ({ labels, value: details.tierFailure ? 1 : 0 })),
-    },
-    {
-      name: 'orbit_tier_failures_total',
-      type: 'counter',
-      help: 'Failed tiering passes and claim renewals.',
-      samples: stats.map(({ labels, details }) => ({ labels, value: Number(details.tierFailures ?? 0) })),
-    },
+    gauge(
+      'orbit_tier_failing',
+      '1 if the last tiering pass or claim renewal failed.',
+      stats.map(({ labels, details }) => ({ labels, value: details.tierFailure ? 1 : 0 })),
+    ),
+    counter(
+      'orbit_tier_failures_total',
+      'Failed tiering passes and claim renewals.',
+      stats.map(({ labels, details }) => ({ labels, value: Number(details.tierFailures ?? 0) })),
+    ),
   ]
 }

@@ -8,6 +8,7 @@
 import { hostname } from 'node:os'
 import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace'
 import { messageOf, minute, second } from '@orbitkv/base'
+import { counter, samplesBy } from '@orbitkv/metrics'
 import { assertPeerVersion } from '@orbitkv/runtime'
 import { cliErrors } from '../../errors.ts'
 import { version } from '../../version.ts'
@@ -61,12 +62,11 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.onStop(() => Promise.race([provider.shutdown().catch(() => {}), clock.sleep(flushMsMax)]))
   return {
     metrics: () => [
-      {
-        name: 'orbit_trace_spans_total',
-        type: 'counter',
-        help: 'Spans that the collector accepted (exported), whose export failed, or that found the queue full (dropped).',
-        samples: Object.entries(counts.byOutcome).map(([outcome, value]) => ({ labels: { outcome }, value })),
-      },
+      counter(
+        'orbit_trace_spans_total',
+        'Spans that the collector accepted (exported), whose export failed, or that found the queue full (dropped).',
+        samplesBy('outcome', counts.byOutcome),
+      ),
     ],
   }
 }

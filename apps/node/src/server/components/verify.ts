@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto'
 import type { VerifyReport } from '@orbitkv/engine'
+import { gauge } from '@orbitkv/metrics'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { Service, Shard } from '@orbitkv/shard'
 import type { Component, WorkerContext } from '../component.ts'
@@ -20,12 +21,11 @@ export function start(worker: WorkerContext): Component {
   })
   return {
     metrics: () => [
-      {
-        name: 'orbit_store_damaged',
-        type: 'gauge',
-        help: 'Stores in which corruption was found on open, by a read, by the scrub or by a verification.',
-        samples: [{ value: host.shards.filter(({ store }) => store.health.status === 'damaged').length }],
-      },
+      gauge(
+        'orbit_store_damaged',
+        'Stores in which corruption was found on open, by a read, by the scrub or by a verification.',
+        host.shards.filter(({ store }) => store.health.status === 'damaged').length,
+      ),
     ],
   }
 }

@@ -5,7 +5,7 @@
 
 import { second } from '@orbitkv/base'
 import { type Health, type NodeProblem, onlyIn, problemKinds, ServerHealth, spaceOf } from '@orbitkv/cluster/health'
-import type { Family } from '@orbitkv/metrics'
+import { type Family, nodeGauge } from '@orbitkv/metrics'
 import { type Clock, every, type Timer, unreadableBlocks } from '@orbitkv/runtime'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
@@ -67,13 +67,11 @@ function startServerHealth(worker: WorkerContext, verdicts: Int32Array, crashes:
 
 function problemFamily(problems: readonly NodeProblem[]): Family {
   const has = (kind: string): boolean => problems.some((problem) => problem.kind === kind)
-  return {
-    name: 'orbit_node_problem',
-    type: 'gauge',
-    help: 'Whether this node has a problem of this kind.',
-    isOfAll: true,
-    samples: problemKinds.map((kind) => ({ labels: { kind }, value: Number(has(kind)) })),
-  }
+  return nodeGauge(
+    'orbit_node_problem',
+    'Whether this node has a problem of this kind.',
+    problemKinds.map((kind) => ({ labels: { kind }, value: Number(has(kind)) })),
+  )
 }
 
 /** Logs each kind of problem when it begins and ends. A failure has no end, because its store goes on refusing writes. */

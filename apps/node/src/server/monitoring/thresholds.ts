@@ -3,20 +3,18 @@
  * work with every configuration.
  */
 
-import type { Family } from '@orbitkv/metrics'
+import { type Family, nodeGauge } from '@orbitkv/metrics'
 import { alertSettings, thresholdPath } from '../../config/monitoring-keys.ts'
 import type { Component, WorkerContext } from '../component.ts'
 
 export function start({ config }: WorkerContext): Component {
-  const thresholds: Family = {
-    name: 'orbit_alert_threshold',
-    type: 'gauge',
-    help: 'Settings of [monitoring.alerts], in seconds, as a ratio or as a count.',
-    isOfAll: true,
-    samples: Object.entries(alertSettings).map(([signal, { kind }]) => {
+  const thresholds: Family = nodeGauge(
+    'orbit_alert_threshold',
+    'Settings of [monitoring.alerts], in seconds, as a ratio or as a count.',
+    Object.entries(alertSettings).map(([signal, { kind }]) => {
       const divisor = kind === 'duration' ? 1000 : kind === 'text' ? 100 : 1
       return { labels: { signal }, value: Number.parseFloat(String(config.get(thresholdPath(signal)))) / divisor }
     }),
-  }
+  )
   return { metrics: () => [thresholds] }
 }
