@@ -6,9 +6,9 @@
  */
 
 import type { ChannelUse, KeyUse } from '@orbitkv/access'
-import type { Command, KeySpec, KeysAfterKeyword } from '../core/command.ts'
+import type { Command, KeySpec } from '../core/command.ts'
+import { findKeys } from '../core/key-positions.ts'
 import type { Arguments } from '../protocol/arguments.ts'
-import { parseInteger } from '../protocol/numbers.ts'
 
 /** At most this many entries are retained for reuse by the next command. */
 const entriesRetainedMax = 16
@@ -27,6 +27,9 @@ export class Uses {
   command = -1
   #args: Arguments | undefined
   #offset = 0
+  /** How the keys of the current spec are accessed. */
+  #isRead = false
+  #isWritten = false
 
   readonly firstArgument = (): string | undefined => {
     const index = this.#offset + 1
@@ -45,10 +48,29 @@ export class Uses {
     if (this.channels.length > entriesRetainedMax) this.channels.length = entriesRetainedMax
   }
 
-  nextKey(): Writable<KeyUse> {
-    const index = this.keyCount++
-    this.keys[index] ??= { bytes: noBytes, start: 0, end: 0, isRead: false, isWritten: false }
-    return this.keys[index]
+  addKeys({ name }: Command, spec: KeySpec): void {
+    const { flags } = spec
+    const args = this.#args as Arguments
+    if ('unknown' in spec) {
+      this.prefix = spec.findPrefix?.(args, this.#offset)
+      if (this.prefix !== undefined) return
+    }
+    const varies = flags.includes('variable_flags') ? variableUses[name]?.(args, this.#offset) : undefined
+    this.#isRead = varies?.isRead ?? flags.includes('access')
+    this.#isWritten =
+      varies?.isWritten ?? (flags.includes('update') || flags.includes('insert') || flags.includes('delete'))
+    if (findKeys(spec, args, this.#offset, this.#addKey) === 'any') this.touchesUnknownKeys = true
+  }
+
+  readonly #addKey = (index: number): void => {
+    const args = this.#args as Arguments
+    this.keys[this.keyCount] ??= { bytes: noBytes, start: 0, end: 0, isRead: false, isWritten: false }
+    const use = this.keys[this.keyCount++]
+    use.bytes = args.bytes
+    use.start = args.start(index)
+    use.end = args.end(index)
+    use.isRead = this.#isRead
+    use.isWritten = this.#isWritten
   }
 
   nextChannel(): Writable<ChannelUse> {
@@ -65,86 +87,13 @@ export function usesOf(command: Command, args: Arguments, offset = 0, uses: Uses
   const count = args.count - offset
   uses.begin(command, args, offset)
   for (const spec of command.keys ?? noKeys) {
-    if (!spec.flags.includes('not_key')) addKeys(uses, command, spec, args, offset, count)
+    if (!spec.flags.includes('not_key')) uses.addKeys(command, spec)
   }
   addChannels(uses, command, args, offset, count)
   return uses
 }
 
 const noKeys: readonly KeySpec[] = []
-
-function addKeys(uses: Uses, command: Command, spec: KeySpec, args: Arguments, offset: number, count: number): void {
-  if ('first' in spec) {
-    const last = spec.last < 0 ? count + spec.last : Math.min(spec.last, count - 1)
-    addRange(uses, command, spec, args, offset, spec.first, last, spec.step)
-  } else if ('keyword' in spec) addKeysAfterKeyword(uses, command, spec, args, offset, count)
-  else if ('countedAt' in spec) {
-    const { countedAt } = spec
-    if (countedAt >= count) return
-    const keyCount = parseInteger(args.bytes, args.start(offset + countedAt), args.end(offset + countedAt))
-    if (typeof keyCount !== 'number' || keyCount < 1 || countedAt + keyCount >= count) return
-    addRange(uses, command, spec, args, offset, countedAt + 1, countedAt + keyCount, 1)
-  } else {
-    uses.prefix = spec.findPrefix?.(args, offset)
-    if (uses.prefix !== undefined) return
-    const indexes = spec.find === undefined ? 'any' : spec.find(args, offset)
-    if (indexes === 'any') uses.touchesUnknownKeys = true
-    else for (const index of indexes) addKey(uses, command, spec, args, offset, index)
-  }
-}
-
-/**
- * Adds the keys that follow a keyword, such as STREAMS. It searches from the first argument, because options may come
- * in any order, and skips the two names after GROUP, which could equal the keyword.
- */
-function addKeysAfterKeyword(
-  uses: Uses,
-  command: Command,
-  spec: KeysAfterKeyword,
-  args: Arguments,
-  offset: number,
-  count: number,
-): void {
-  for (let index = 1; index < count; index++) {
-    if (args.is(offset + index, 'GROUP')) index += 2
-    else if (args.is(offset + index, spec.keyword)) {
-      const keyCount = Math.floor((count - index - 1) / spec.parts)
-      addRange(uses, command, spec, args, offset, index + 1, index + keyCount, 1)
-      return
-    }
-  }
-}
-
-function addRange(
-  uses: Uses,
-  command: Command,
-  spec: KeySpec,
-  args: Arguments,
-  offset: number,
-  first: number,
-  last: number,
-  step: number,
-): void {
-  for (let index = first; index <= last; index += step) addKey(uses, command, spec, args, offset, index)
-}
-
-function addKey(
-  uses: Uses,
-  command: Command,
-  { flags }: KeySpec,
-  args: Arguments,
-  offset: number,
-  index: number,
-): void {
-  const use = uses.nextKey()
-  use.bytes = args.bytes
-  use.start = args.start(offset + index)
-  use.end = args.end(offset + index)
-  const varies = flags.includes('variable_flags') ? variableUses[command.name]?.(args, offset) : undefined
-  use.isRead = varies?.isRead ?? flags.includes('access')
-  use.isWritten =
-    varies?.isWritten ?? (flags.includes('update') || flags.includes('insert') || flags.includes('delete'))
-}
 
 type VariableUse = (args: Arguments, offset: number) => { readonly isRead: boolean; readonly isWritten: boolean }
 

@@ -13,8 +13,8 @@ import { assert, type Random } from '@orbitkv/base'
 import { compareBytes, copyBytes } from '@orbitkv/bytes'
 import { Change, deleteRangeChange, type Keyspace, type Range, type RecordView } from '@orbitkv/engine'
 import { noteProgress } from '@orbitkv/runtime'
-import type { Durability, Owner } from '@orbitkv/store'
 import { ChangeTable, hasKey } from './change-table.ts'
+import { OwnerWrapper } from './owner-wrapper.ts'
 import { PendingIndex, type Stored } from './pending-index.ts'
 import { PendingRecord } from './pending-record.ts'
 
@@ -32,24 +32,18 @@ const sparesMax = 64
 const recordOverheadBytes = 64
 const nothingStored: Stored = { has: () => false, count: () => 0, range: () => [] }
 
-export class PendingChanges implements Owner {
-  /** The store or enclosing transaction beneath this buffer, which serves reads and receives the commit. */
-  base: Owner
+/** `base` is the store or enclosing transaction beneath this buffer, which serves reads and receives the commit. */
+export class PendingChanges extends OwnerWrapper {
   readonly #changes: Change[] = []
   readonly #byKey = new ChangeTable()
   readonly #emptied = new Set<Keyspace>()
   readonly #indexes = new Map<Keyspace, PendingIndex>()
-  readonly #record: PendingRecord
+  readonly #record = new PendingRecord()
   readonly #spares: Change[] = []
   #bytes = nothing
   #bytesUsed = 0
   #copiedBytes = 0
   #indexedRevision = 0
-
-  constructor(base: Owner) {
-    this.base = base
-    this.#record = new PendingRecord()
-  }
 
   get size(): number {
     return this.#changes.length + this.#emptied.size
@@ -62,35 +56,7 @@ export class PendingChanges implements Owner {
 
   // ---- Owner
 
-  beginTurn(): void {
-    this.base.beginTurn()
-  }
-
-  now(): number {
-    return this.base.now()
-  }
-
-  get settled(): boolean {
-    return this.base.settled
-  }
-
-  get revision(): number {
-    return this.base.revision
-  }
-
-  endBatch(): void {
-    this.base.endBatch()
-  }
-
-  settle(done: (error?: Error) => void, durability?: Durability): void {
-    this.base.settle(done, durability)
-  }
-
-  prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
-    this.base.prefetch(keyspace, bytes, spans, count)
-  }
-
-  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
+  override get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
     const change = this.#find(keyspace, key, start, end)
     if (change === undefined) {
       return this.#emptied.has(keyspace) ? undefined : this.base.get(keyspace, key, start, end)
@@ -98,7 +64,7 @@ export class PendingChanges implements Owner {
     return this.#seen(change)
   }
 
-  range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
+  override range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
     return this.#touches(keyspace, range) ? this.#merged(keyspace, range) : this.base.range(keyspace, range)
   }
 
@@ -113,7 +79,7 @@ export class PendingChanges implements Owner {
     }
   }
 
-  count(keyspace: Keyspace, range: Range = {}): number {
+  override count(keyspace: Keyspace, range: Range = {}): number {
     return this.#touches(keyspace, range) ? this.#indexOf(keyspace).count(range) : this.base.count(keyspace, range)
   }
 
@@ -152,7 +118,7 @@ export class PendingChanges implements Owner {
     return index
   }
 
-  random(keyspace: Keyspace, source?: Pick<Random, 'uint32'>): RecordView | undefined {
+  override random(keyspace: Keyspace, source?: Pick<Random, 'uint32'>): RecordView | undefined {
     if (this.size === 0) return this.base.random(keyspace, source)
     for (let tries = 0; tries < randomTriesMax && !this.#emptied.has(keyspace); tries++) {
       const record = this.base.random(keyspace, source)
@@ -167,7 +133,7 @@ export class PendingChanges implements Owner {
   }
 
   /** Buffers the changes, copying their bytes. */
-  write(changes: readonly Change[]): void {
+  override write(changes: readonly Change[]): void {
     for (const change of changes) {
       if (change.kind === 'delete-range') this.empty(change.keyspace)
       else this.#take(change)

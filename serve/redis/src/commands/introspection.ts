@@ -3,9 +3,10 @@
 import { flagsOfKey } from '../access/key-uses.ts'
 import { type Call, type Command, type CommandSpec, categoriesOf } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
+import { findKeys } from '../core/key-positions.ts'
 import { nameMatcher } from '../core/read-arguments.ts'
 import { CommandError, syntaxError } from '../protocol/command-error.ts'
-import { keyIndexes, replyKeySpecs, replySet } from './key-specs.ts'
+import { replyKeySpecs, replySet } from './key-specs.ts'
 import { type CommandTable, commandAt } from './table.ts'
 
 const shared = {
@@ -225,11 +226,11 @@ function replyKeys(call: Call, table: CommandTable, hasFlags: boolean): void {
   }
   const keys: [index: number, flags: readonly string[]][] = []
   for (const keySpec of command.keys) {
-    const indexes = keyIndexes(call, keySpec, count)
-    if (indexes === undefined && !command.flags.includes('no_mandatory_keys')) {
+    const flags = flagsOfKey(command, keySpec, args, 2)
+    const outcome = findKeys(keySpec, args, 2, (index) => keys.push([index, flags]))
+    if (outcome === 'malformed' && !command.flags.includes('no_mandatory_keys')) {
       throw new CommandError('ERR Invalid arguments specified for command')
     }
-    for (const index of indexes ?? []) keys.push([index + 2, flagsOfKey(command, keySpec, args, 2)])
   }
   reply.array(keys.length)
   for (const [index, flags] of keys) {

@@ -1,8 +1,6 @@
 /** Encodes the key specifications of commands for COMMAND. */
 
-import type { Call, Command, KeySpec, KeysAfterKeyword } from '../core/command.ts'
-import type { Arguments } from '../protocol/arguments.ts'
-import { parseInteger } from '../protocol/numbers.ts'
+import type { Call, Command, KeysAfterKeyword } from '../core/command.ts'
 
 export function replyKeySpecs(call: Call, { keys = [] }: Command): void {
   const { reply } = call
@@ -82,37 +80,6 @@ function replyUnknownKeys(call: Call): void {
     call.reply.bulkText('type')
     replyNumbers(call, 'unknown', {})
   }
-}
-
-/** The key positions of the command that starts at argument 2, relative to its name. Undefined if its arguments are malformed. */
-export function keyIndexes({ arguments: args }: Call, keySpec: KeySpec, count: number): number[] | undefined {
-  if ('unknown' in keySpec) {
-    const indexes = keySpec.find?.(args, 2) ?? 'any'
-    return indexes === 'any' ? [] : [...indexes]
-  }
-  if ('first' in keySpec) {
-    const { first, last, step } = keySpec
-    const lastIndex = last < 0 ? count + last : last
-    return Array.from({ length: Math.max(0, Math.floor((lastIndex - first) / step) + 1) }, (_, i) => first + i * step)
-  }
-  if ('keyword' in keySpec) return indexesAfterKeyword(args, keySpec, count)
-  const { countedAt } = keySpec
-  const keyCount = parseInteger(args.bytes, args.start(countedAt + 2), args.end(countedAt + 2))
-  if (typeof keyCount !== 'number' || keyCount < 1 || countedAt + keyCount >= count) return undefined
-  return Array.from({ length: keyCount }, (_, i) => countedAt + 1 + i)
-}
-
-function indexesAfterKeyword(
-  args: Arguments,
-  { keyword, from, parts }: KeysAfterKeyword,
-  count: number,
-): number[] | undefined {
-  for (let index = from; index < count; index++) {
-    if (!args.is(index + 2, keyword)) continue
-    const first = index + 1
-    return Array.from({ length: Math.floor((count - first) / parts) }, (_, i) => first + i)
-  }
-  return undefined
 }
 
 /** Encodes a set in RESP3 or an array in RESP2. The elements are status replies by default. */

@@ -4,12 +4,11 @@ import { compileGlob, type Glob, prefixEnd } from '@orbitkv/bytes'
 import { Change, copyKey, type Range, type RecordView } from '@orbitkv/engine'
 import { redisKeyspace, stringTag } from '../collections/keyspaces.ts'
 import { type Call, type CommandSpec, lookAhead, lookUp, typeName } from '../core/command.ts'
-import { numberAt } from '../core/read-arguments.ts'
-import { readCursor } from '../core/scan.ts'
+import { readCursor, readScanOptions, type ScanOptions } from '../core/scan.ts'
 import { isLeftOver } from '../core/shard.ts'
 import { type Pace, type Steps, sliced } from '../core/sliced.ts'
 import { deleteKey, writeAll } from '../core/writes.ts'
-import { CommandError, syntaxError } from '../protocol/command-error.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import { latin1 } from '../protocol/text.ts'
 
 const randomTriesMax = 100
@@ -234,19 +233,10 @@ function replyKeys(call: Call): void {
     reply.bulk(scratch.keys.bytes, scratch.keys.start(i), scratch.keys.end(i))
 }
 
-interface ScanOptions {
-  count: number
-  glob: Glob | undefined
-  type: string | undefined
-}
-
-/** The number of keys that SCAN examines without COUNT, as in Redis. */
-const scanCountDefault = 10
-
 function scan(call: Call): void {
   const { owner, reply, scans } = call
   const cursor = readCursor(call, 1)
-  const options = readScanOptions(call)
+  const options = readScanOptions(call, 2, true)
   call.scratch.keys.clear()
   let looked = 0
   let last: Uint8Array | undefined
@@ -262,21 +252,6 @@ function scan(call: Call): void {
   reply.array(2)
   reply.bulkInteger(hasMore && last !== undefined ? scans.remember(last) : scans.ended)
   replyKeys(call)
-}
-
-function readScanOptions(call: Call): ScanOptions {
-  const { arguments: args } = call
-  const options: ScanOptions = { count: scanCountDefault, glob: undefined, type: undefined }
-  for (let index = 2; index < args.count; index += 2) {
-    if (index + 1 === args.count) throw new CommandError(syntaxError)
-    if (args.is(index, 'COUNT')) {
-      options.count = numberAt(call, index + 1)
-      if (options.count < 1) throw new CommandError(syntaxError)
-    } else if (args.is(index, 'MATCH')) options.glob = compileGlob(args.copy(index + 1))
-    else if (args.is(index, 'TYPE')) options.type = args.text(index + 1).toLowerCase()
-    else throw new CommandError(syntaxError)
-  }
-  return options
 }
 
 /** The range after the last key returned, restricted to keys that can match. */

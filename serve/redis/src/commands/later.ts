@@ -9,25 +9,31 @@ import { CommandError, notInTransaction } from '../protocol/command-error.ts'
  * function once, at any time. If CLIENT UNBLOCK ends the wait first, the reply is the error text `unfinished`.
  */
 export function answerLater(call: Call, unfinished: string): (outcome?: string | number) => void {
-  const { arguments: args, server, session } = call
   if (call.isInTransaction) throw new CommandError(notInTransaction)
   let problem: string | number | undefined = unfinished
+  const end = replyLater(call, 0, ({ reply }) => {
+    if (problem === undefined) reply.ok()
+    else if (typeof problem === 'number') reply.integer(problem)
+    else reply.error(problem)
+  })
+  return (outcome) => {
+    problem = outcome
+    end()
+  }
+}
+
+/** Blocks the current client until the returned function is called or the timeout, unless 0, passes. Then `encode` replies. */
+export function replyLater(call: Call, timeoutMs: number, encode: (call: Call) => void): () => void {
+  const { arguments: args, server, session } = call
   const end = server.blocking.add({
     command: session.lastCommand as Command,
     arguments: keepArguments(args),
     session,
     keyIndexes: [],
-    timeoutMs: 0,
+    timeoutMs,
     take: () => false,
-    replyTimeout: ({ reply }) => {
-      if (problem === undefined) reply.ok()
-      else if (typeof problem === 'number') reply.integer(problem)
-      else reply.error(problem)
-    },
+    replyTimeout: encode,
   })
-  return (outcome) => {
-    problem = outcome
-    // Reply from a timer, because this may be called in the middle of another command.
-    server.clock.after(0, end)
-  }
+  // Reply from a timer, because this may be called in the middle of another command.
+  return () => void server.clock.after(0, end)
 }

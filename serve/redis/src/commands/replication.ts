@@ -1,9 +1,9 @@
 /** ROLE, REPLICAOF, WAIT and WAITAOF. Every node accepts writes, so each reports itself as a master. */
 
-import type { Call, Command, CommandSpec } from '../core/command.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
 import { integerAt } from '../core/read-arguments.ts'
-import { keepArguments } from '../core/transaction.ts'
 import { CommandError } from '../protocol/command-error.ts'
+import { replyLater } from './later.ts'
 
 const alone = {
   group: 'server',
@@ -88,7 +88,7 @@ function timeoutAt(call: Call, index: number): number {
 }
 
 function waitForDisk(call: Call): void {
-  const { arguments: args, databases, reply, server, session } = call
+  const { databases } = call
   const outOfRange = 'ERR value is out of range, value must between 0 and 1'
   const local = Number(integerAt(call, 1, outOfRange))
   if (local < 0 || local > 1) throw new CommandError(outOfRange)
@@ -105,24 +105,13 @@ function waitForDisk(call: Call): void {
   // Reply at once if no sync was requested, or inside a transaction, which cannot block. A transaction's replies are
   // sent together, at the store's normal durability.
   if (local === 0 || call.isInTransaction) {
-    reply.array(2)
-    reply.integer(0)
-    reply.integer(0)
+    answer(call)
     return
   }
-  const end = server.blocking.add({
-    command: session.lastCommand as Command,
-    arguments: keepArguments(args),
-    session,
-    keyIndexes: [],
-    timeoutMs,
-    take: () => false,
-    replyTimeout: answer,
-  })
+  const end = replyLater(call, timeoutMs, answer)
   databases.base.settle((failure) => {
     isOnDisk = failure === undefined
     error = failure
-    // Reply from a timer, because this may be called in the middle of another command.
-    server.clock.after(0, end)
+    end()
   }, 'always')
 }

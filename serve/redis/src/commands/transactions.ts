@@ -1,7 +1,7 @@
 /** MULTI, EXEC, DISCARD, WATCH and UNWATCH. */
 
 import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
-import { hasChanged, runAtomically, Transaction, watchKeys } from '../core/transaction.ts'
+import { hasChanged, runTogether, Transaction, watchKeys } from '../core/transaction.ts'
 import { CommandError } from '../protocol/command-error.ts'
 
 const transactions = {
@@ -105,7 +105,7 @@ function checkConditions({ server }: Call, { commands }: Transaction): void {
 }
 
 function exec(call: Call): void {
-  const { session, reply, executor } = call
+  const { session, reply } = call
   const { transaction } = session
   if (transaction === undefined) throw new CommandError('ERR EXEC without MULTI')
   session.transaction = undefined
@@ -119,22 +119,5 @@ function exec(call: Call): void {
     reply.nullArray()
     return
   }
-  const outer = call.arguments
-  const start = reply.saveMark()
-  call.isInTransaction = true
-  try {
-    runAtomically(call, () => {
-      reply.array(transaction.commands.length)
-      for (const { command, arguments: args } of transaction.commands) {
-        reply.mark()
-        call.arguments = args
-        executor.runQueued(command, call)
-      }
-    })
-  } finally {
-    // Restore the outer mark, so that all of the queued commands' replies are discarded if the store rejects the batch.
-    reply.restoreMark(start)
-    call.isInTransaction = false
-    call.arguments = outer
-  }
+  runTogether(call, transaction.commands)
 }

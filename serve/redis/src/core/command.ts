@@ -81,7 +81,7 @@ export interface CountedKeys {
 /** Keys that follow a keyword, such as STREAMS in XREAD. */
 export interface KeysAfterKeyword {
   readonly keyword: string
-  /** The index at which the search for the keyword starts. */
+  /** The index at which COMMAND tells clients to start their search for the keyword. */
   readonly from: number
   /** The keys are the first 1/`parts` of the remaining arguments: 2 means the first half. */
   readonly parts: number
@@ -98,7 +98,7 @@ export interface UnknownKeys {
   readonly reported?: { readonly words: readonly string[]; readonly from: number }
   readonly flags: readonly string[]
   /**
-   * Finds the keys for an ACL check. Indexes are relative to the command name, which is argument `offset`. Returns `any` if
+   * Finds the keys. Indexes are relative to the command name, which is argument `offset`. Returns `any` if
    * the keys are known only by running the command; that is also assumed when this function is absent.
    */
   readonly find?: (args: Arguments, offset: number) => readonly number[] | 'any'

@@ -11,7 +11,7 @@ import type { Random } from '@orbitkv/base'
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { keyspaceAt } from '../collections/keyspaces.ts'
-import { OwnerWrapper } from './owner-wrapper.ts'
+import { OwnerWrapper } from '../collections/owner-wrapper.ts'
 
 export class DatabaseOwner extends OwnerWrapper {
   readonly #storageIndex: number

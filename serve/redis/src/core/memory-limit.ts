@@ -10,6 +10,7 @@ import type { Keyspace } from '@orbitkv/engine'
 import type { CacheSettings, Store } from '@orbitkv/store'
 import { collectionEviction } from '../collections/eviction.ts'
 import { databaseCount, keyspaceAt } from '../collections/keyspaces.ts'
+import { readMemory } from '../protocol/limit-texts.ts'
 
 export type CachedStore = Pick<Store, 'changeCache' | 'isCacheFull'> & Partial<Pick<Store, 'owner'>>
 
@@ -108,24 +109,11 @@ function nameOf({ policy, keys }: Choice): string {
   return `${keys === 'all' ? 'allkeys' : 'volatile'}-${policy}`
 }
 
-const units: Readonly<Record<string, number>> = {
-  '': 1,
-  b: 1,
-  k: 1000,
-  kb: 1024,
-  m: 1000 ** 2,
-  mb: 1024 ** 2,
-  g: 1000 ** 3,
-  gb: 1024 ** 3,
-}
-
 /** The largest limit that the store accepts. */
 const largestLimitBytes: number = 1024 ** 5
 
 /** Parses a Redis memory value such as `100mb`. Returns undefined if it is malformed or too large. */
 export function memoryBytes(text: string): number | undefined {
-  const match = /^(\d{1,15})([a-z]{0,2})$/i.exec(text)
-  const unit = units[match?.[2]?.toLowerCase() ?? 'none']
-  const bytes = match === null || unit === undefined ? undefined : Number(match[1]) * unit
-  return bytes === undefined || bytes > largestLimitBytes ? undefined : bytes
+  const bytes = readMemory(text)
+  return bytes <= largestLimitBytes ? bytes : undefined
 }

@@ -14,7 +14,7 @@ import { latin1 } from '../protocol/text.ts'
 import type { Call, Command } from './command.ts'
 import type { Databases } from './databases.ts'
 
-interface Queued {
+export interface Queued {
   readonly command: Command
   readonly arguments: Arguments
 }
@@ -104,5 +104,27 @@ export function runAtomically(call: Call, run: () => void, changes = new Pending
     databases.base = base
     if (!isDone) databases.storageIndexes = storageIndexes
     databases.enter(call, call.session)
+  }
+}
+
+/** Runs commands atomically, and replies with the array of their replies. */
+export function runTogether(call: Call, commands: readonly Queued[]): void {
+  const { arguments: outer, executor, reply, isInTransaction } = call
+  const start = reply.saveMark()
+  call.isInTransaction = true
+  try {
+    runAtomically(call, () => {
+      reply.array(commands.length)
+      for (const { command, arguments: args } of commands) {
+        reply.mark()
+        call.arguments = args
+        executor.runQueued(command, call)
+      }
+    })
+  } finally {
+    // Restore the outer mark, so that all of the queued commands' replies are discarded if the store rejects the batch.
+    reply.restoreMark(start)
+    call.isInTransaction = isInTransaction
+    call.arguments = outer
   }
 }

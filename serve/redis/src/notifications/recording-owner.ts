@@ -8,7 +8,7 @@
 import type { Change } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { storageIndexOfKeys } from '../collections/keyspaces.ts'
-import { OwnerWrapper } from '../core/owner-wrapper.ts'
+import { OwnerWrapper } from '../collections/owner-wrapper.ts'
 
 export interface RecordedChange {
   /** The storage index of the database (databases.ts). */

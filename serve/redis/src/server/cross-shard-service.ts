@@ -67,7 +67,7 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
       const command = this.#runner.find(args)
       const problem = this.#shard.conditions.isOn ? this.#shard.conditions.refusal(command) : undefined
       if (problem !== undefined) return { canCommit: false, value: problem }
-      for (const index of indexesOfKeys(command, command.keys ?? [], args) ?? []) {
+      for (const index of indexesOfKeys(command, args)) {
         this.#hosted.load.noteKey(args.bytes, args.start(index), args.end(index))
         if (command.isWrite) checkSize(this.#hosted, { keyBytes: args.length(index) })
       }

@@ -101,7 +101,7 @@ export class CrossShardRequests {
     const { clock, limits } = this.#options
     const { arguments: args, server } = call
     const client = call.session
-    const indexes = indexesOfKeys(command, command.keys ?? [], args) as number[]
+    const indexes = indexesOfKeys(command, args)
     const isCounted = command.flags.includes('movablekeys')
     const timeoutMs = timeoutAt(call, isCounted ? 1 : args.count - 1)
     if (server.blockedClients >= limits.blockedClientsMax) throw new CommandError(tooManyBlocked)

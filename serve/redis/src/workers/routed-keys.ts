@@ -1,18 +1,18 @@
 /** Finds a command's keys and their hash slots, for routing. */
 
 import { type SlotMap, slotOf } from '@orbitkv/routing'
-import type { Command, KeySpec } from '../core/command.ts'
+import type { Command } from '../core/command.ts'
+import { findKeys } from '../core/key-positions.ts'
 import type { Session } from '../core/session.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
-import { parseInteger } from '../protocol/numbers.ts'
 
 export const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot"
 
 /** The slot of each key, in order. The channel of SPUBLISH does not count as a key. */
 export function slotsOfKeys(command: Command, args: Arguments): number[] {
   if (command.spread?.kind === 'publish' || command.spread?.kind === 'here') return []
-  const indexes = indexesOfKeys(command, command.keys ?? [], args) ?? []
+  const indexes = indexesOfKeys(command, args)
   return indexes.map((index) => slotOf(args.bytes, args.start(index), args.end(index)))
 }
 
@@ -43,45 +43,13 @@ export function commonShard(map: SlotMap, slots: readonly number[]): number | un
   return slots.every((slot) => map.shardOfSlot(slot) === shard) ? shard : undefined
 }
 
-/** The argument indexes of the keys. Returns undefined for malformed arguments, which the command itself will reject. */
-export function indexesOfKeys(command: Command, keys: readonly KeySpec[], args: Arguments): number[] | undefined {
+/** The argument indexes of the keys. There are none for malformed arguments, which the command itself will reject. */
+export function indexesOfKeys(command: Command, args: Arguments): number[] {
   const indexes: number[] = []
-  for (const spec of keys) {
-    const more = indexesOf(spec, args)
-    if (more === undefined) return undefined
-    indexes.push(...more)
-  }
+  const add = (index: number): void => void indexes.push(index)
+  for (const spec of command.keys ?? []) if (findKeys(spec, args, 0, add) === 'malformed') return []
   if (command.name === 'sort' || command.name === 'sort_ro') assertNoPatterns(args)
   return indexes
-}
-
-function indexesOf(spec: KeySpec, args: Arguments): number[] | undefined {
-  const { count } = args
-  if ('unknown' in spec) {
-    const known = spec.find?.(args, 0) ?? 'any'
-    return known === 'any' ? [] : [...known]
-  }
-  if ('first' in spec) {
-    const last = spec.last < 0 ? count + spec.last : spec.last
-    return sequence(spec.first, last, spec.step)
-  }
-  if ('keyword' in spec) {
-    for (let index = spec.from; index < count; index++) {
-      if (!args.is(index, spec.keyword)) continue
-      const first = index + 1
-      return sequence(first, first + Math.floor((count - first) / spec.parts) - 1, 1)
-    }
-    return undefined
-  }
-  const { countedAt } = spec
-  if (countedAt >= count) return undefined
-  const keyCount = parseInteger(args.bytes, args.start(countedAt), args.end(countedAt))
-  if (typeof keyCount !== 'number' || keyCount < 0 || countedAt + keyCount >= count) return undefined
-  return sequence(countedAt + 1, countedAt + keyCount, 1)
-}
-
-function sequence(first: number, last: number, step: number): number[] {
-  return Array.from({ length: Math.max(0, Math.floor((last - first) / step) + 1) }, (_, i) => first + i * step)
 }
 
 /**

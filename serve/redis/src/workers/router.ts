@@ -140,7 +140,7 @@ export class Router implements CommandRouter {
     if (kind === 'refused' && command.isWrite) return allShardsError(command)
     const { arguments: args, server, session } = call
     const { shard } = server
-    for (const index of indexesOfKeys(command, command.keys ?? [], args) ?? []) {
+    for (const index of indexesOfKeys(command, args)) {
       const slot = slotOf(args.bytes, args.start(index), args.end(index))
       const isOwned = shard.hosted?.owns(slot) ?? this.#placement.slots.shardOfSlot(slot) === shard.id
       if (!isOwned || !isAdmitted(shard, true))

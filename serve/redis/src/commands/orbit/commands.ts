@@ -11,7 +11,8 @@ import { commonPrefix } from '@orbitkv/kv'
 import { redisKeyspace, stringTag } from '../../collections/keyspaces.ts'
 import { type Call, type Command, type CommandSpec, lookUp } from '../../core/command.ts'
 import { expiresAt, expiryOptionAt, numberAt } from '../../core/read-arguments.ts'
-import { runAtomically } from '../../core/transaction.ts'
+import type { Queued } from '../../core/transaction.ts'
+import { runTogether } from '../../core/transaction.ts'
 import { writeOne } from '../../core/writes.ts'
 import { Arguments } from '../../protocol/arguments.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
@@ -129,7 +130,7 @@ function checkedIndexes(args: Arguments, offset: number): readonly number[] | 'a
 }
 
 function transact(call: Call, find: (name: string) => Command | undefined): void {
-  const { arguments: outer, executor, reply, isInTransaction } = call
+  const { arguments: outer, reply } = call
   const checks = numberAt(call, 1)
   if (checks < 0 || 2 * checks + 2 >= outer.count) throw new CommandError(syntaxError)
   const commands = readCommands(call, 2 + 2 * checks, find)
@@ -140,34 +141,13 @@ function transact(call: Call, find: (name: string) => Command | undefined): void
     reply.nullArray()
     return
   }
-  const start = reply.saveMark()
-  call.isInTransaction = true
-  try {
-    runAtomically(call, () => {
-      reply.array(commands.length)
-      for (const { command, args } of commands) {
-        reply.mark()
-        call.arguments = args
-        executor.runQueued(command, call)
-      }
-    })
-  } finally {
-    // Restore the outer mark, so that all of the inner commands' replies are discarded if the store rejects the batch.
-    reply.restoreMark(start)
-    call.isInTransaction = isInTransaction
-    call.arguments = outer
-  }
-}
-
-interface Inner {
-  readonly command: Command
-  readonly args: Arguments
+  runTogether(call, commands)
 }
 
 /** Parses the commands from argument `first` on, each preceded by its argument count. All are parsed before any runs. */
-function readCommands(call: Call, first: number, find: (name: string) => Command | undefined): Inner[] {
+function readCommands(call: Call, first: number, find: (name: string) => Command | undefined): Queued[] {
   const { count } = call.arguments
-  const commands: Inner[] = []
+  const commands: Queued[] = []
   for (let index = first; index < count; ) {
     const length = numberAt(call, index)
     if (length < 1 || index + 1 + length > count) throw new CommandError(syntaxError)
@@ -197,7 +177,7 @@ function readCommand(
   first: number,
   end: number,
   find: (name: string) => Command | undefined,
-): Inner {
+): Queued {
   const args = new Arguments()
   args.bytes = outer.bytes
   for (let index = first; index < end; index++) args.add(outer.start(index), outer.end(index))
@@ -212,7 +192,7 @@ function readCommand(
   if (unnestable.has(command.name) || flags.includes('noscript') || flags.includes('blocking')) {
     throw new CommandError(`ERR '${fullName}' cannot run inside another command`)
   }
-  return { command, args }
+  return { command, arguments: args }
 }
 
 const limitDefault = 1000
@@ -261,7 +241,7 @@ function range(call: Call): void {
 function readAt(call: Call, find: (name: string) => Command | undefined): void {
   const { arguments: outer, databases, executor, isInTransaction, server, session } = call
   const at = stateAt(call)
-  const { command, args } = readCommand(call, 2, outer.count, find)
+  const { command, arguments: args } = readCommand(call, 2, outer.count, find)
   if (!command.flags.includes('readonly')) {
     throw new CommandError(`ERR ORBIT.AT runs only read commands, not '${command.fullName}'`)
   }

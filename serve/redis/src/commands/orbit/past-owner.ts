@@ -3,7 +3,7 @@
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { elementKeyspace } from '../../collections/keyspaces.ts'
-import { OwnerWrapper } from '../../core/owner-wrapper.ts'
+import { OwnerWrapper } from '../../collections/owner-wrapper.ts'
 import { CommandError } from '../../protocol/command-error.ts'
 
 export class PastOwner extends OwnerWrapper {

@@ -1,12 +1,13 @@
 /** Helpers for collection commands: batching writes, parsing arguments and scanning. */
 
-import { compileGlob, equalBytes, type Glob } from '@orbitkv/bytes'
+import { equalBytes } from '@orbitkv/bytes'
 import type { RecordView } from '@orbitkv/engine'
 import { type Collection, memberOf, readCollection } from '../../collections/collection.ts'
 import { elementHeadBytes, generationBytes } from '../../collections/element-keys.ts'
+import { replyRandom } from '../../collections/random-elements.ts'
 import type { Call } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
-import { readCursor } from '../../core/scan.ts'
+import { readCursor, readScanOptions } from '../../core/scan.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
 
 /**
@@ -51,8 +52,43 @@ export function spanOf(start: number, stop: number, length: number): Span {
   return { first, last }
 }
 
-/** The number of elements that a scan examines without COUNT, as in Redis. */
-const scanCountDefault = 10
+/** Parses the optional count of a pop, which is argument 2. */
+export function optionalCountAt(call: Call): number | undefined {
+  const outOfRange = 'ERR value is out of range, must be positive'
+  const count = call.arguments.count === 2 ? undefined : numberAt(call, 2, outOfRange)
+  if (count !== undefined && count < 0) throw new CommandError(outOfRange)
+  return count
+}
+
+/** Parses the LIMIT of SINTERCARD and ZINTERCARD, which follows their keys. 0 means none. */
+export function limitAt(call: Call, first: number): number {
+  const { arguments: args } = call
+  let limit = 0
+  for (let index = first; index < args.count; index += 2) {
+    if (!args.is(index, 'LIMIT') || index + 1 === args.count) throw new CommandError(syntaxError)
+    limit = numberAt(call, index + 1, "ERR LIMIT can't be negative")
+    if (limit < 0) throw new CommandError("ERR LIMIT can't be negative")
+  }
+  return limit === 0 ? Number.POSITIVE_INFINITY : limit
+}
+
+/** Implements HRANDFIELD and ZRANDMEMBER. After the word `option`, each member is paired with what `replyValue` encodes. */
+export function randomPairs(call: Call, tag: number, option: string, replyValue: (record: RecordView) => void): void {
+  const { arguments: args, reply } = call
+  const isPaired = args.count === 4
+  if (args.count > 4 || (isPaired && !args.is(3, option))) throw new CommandError(syntaxError)
+  const count = args.count === 2 ? undefined : numberAt(call, 2)
+  replyRandom(call, readCollection(call, 1, tag), {
+    count,
+    isPaired,
+    encode: (record) => {
+      const member = memberOf(record)
+      if (isPaired && reply.isVersion3) reply.array(2)
+      reply.bulk(member, 0, member.length)
+      if (isPaired) replyValue(record)
+    },
+  })
+}
 
 /** Implements HSCAN, SSCAN and ZSCAN, which return elements in key order. */
 export function scanCollection(
@@ -60,7 +96,7 @@ export function scanCollection(
   tag: number,
   reply: (elements: readonly Scanned[], collection: Collection | undefined) => void,
 ): void {
-  const { arguments: args, scans } = call
+  const { scans } = call
   const cursor = readCursor(call, 2)
   const collection = readCollection(call, 1, tag)
   // As in Redis, the options are not validated if the key does not exist.
@@ -70,16 +106,7 @@ export function scanCollection(
     reply([], undefined)
     return
   }
-  let count = scanCountDefault
-  let glob: Glob | undefined
-  for (let index = 3; index < args.count; index += 2) {
-    if (index + 1 === args.count) throw new CommandError(syntaxError)
-    if (args.is(index, 'COUNT')) {
-      count = numberAt(call, index + 1)
-      if (count < 1) throw new CommandError(syntaxError)
-    } else if (args.is(index, 'MATCH')) glob = compileGlob(args.copy(index + 1))
-    else throw new CommandError(syntaxError)
-  }
+  const { count, glob } = readScanOptions(call, 3, false)
   const seen: Scanned[] = []
   let looked = 0
   let last: Uint8Array | undefined

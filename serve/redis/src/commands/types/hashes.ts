@@ -7,21 +7,19 @@ import {
   findCollection,
   flagLarge,
   hashTag,
-  memberOf,
   openCollection,
   readCollection,
 } from '../../collections/collection.ts'
 import { elementHeadBytes } from '../../collections/element-keys.ts'
-import { replyRandom } from '../../collections/random-elements.ts'
 import { absent } from '../../collections/sizes.ts'
 import type { Call, CommandSpec } from '../../core/command.ts'
-import { integerAt, numberAt } from '../../core/read-arguments.ts'
+import { integerAt } from '../../core/read-arguments.ts'
 import { type Pace, type Steps, sliced } from '../../core/sliced.ts'
-import { CommandError, syntaxError } from '../../protocol/command-error.ts'
+import { CommandError } from '../../protocol/command-error.ts'
 import { addExtended, extendedCharsMax, formatExtended, parseExtended, zero } from '../../protocol/extended.ts'
 import { addIntegers, int64CharsMax, parseInteger, writeAscii, writeInteger } from '../../protocol/numbers.ts'
 import { latin1 } from '../../protocol/text.ts'
-import { oneKey, scanCollection, writing } from './collections.ts'
+import { oneKey, randomPairs, scanCollection, writing } from './collections.ts'
 
 /** Sets a field. Returns whether it is new. */
 export function putField(
@@ -212,22 +210,7 @@ function textOf(record: RecordView): string {
 }
 
 function hrandfield(call: Call): void {
-  const { arguments: args, reply } = call
-  if (args.count > 4) throw new CommandError(syntaxError)
-  const withValues = args.count === 4
-  if (withValues && !args.is(3, 'WITHVALUES')) throw new CommandError(syntaxError)
-  const count = args.count === 2 ? undefined : numberAt(call, 2)
-  const hash = readCollection(call, 1, hashTag)
-  replyRandom(call, hash, {
-    count,
-    isPaired: withValues,
-    encode: (record) => {
-      const field = memberOf(record)
-      if (withValues && reply.isVersion3) reply.array(2)
-      reply.bulk(field, 0, field.length)
-      if (withValues) replyField(call, record)
-    },
-  })
+  randomPairs(call, hashTag, 'WITHVALUES', (record) => replyField(call, record))
 }
 
 function hscan(call: Call): void {

@@ -30,7 +30,7 @@ import type { Call, CommandSpec } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
 import { type Pace, type Steps, sliced } from '../../core/sliced.ts'
 import { CommandError, noSuchKey, syntaxError } from '../../protocol/command-error.ts'
-import { fromEnd, keysEndAt, oneKey, spanOf, writing } from './collections.ts'
+import { fromEnd, keysEndAt, oneKey, optionalCountAt, spanOf, writing } from './collections.ts'
 import { popCountAt } from './sorted-set-writes.ts'
 
 function llen(call: Call): void {
@@ -140,10 +140,8 @@ function pop(call: Call, atHead: boolean): void {
   if (args.count > 3) {
     throw new CommandError(`ERR wrong number of arguments for '${call.session.lastCommand?.fullName}' command`)
   }
-  const outOfRange = 'ERR value is out of range, must be positive'
   const hasCount = args.count === 3
-  const count = hasCount ? numberAt(call, 2, outOfRange) : 1
-  if (count < 0) throw new CommandError(outOfRange)
+  const count = optionalCountAt(call) ?? 1
   const list = findCollection(call, 1, listTag)
   if (list === undefined) {
     if (hasCount) reply.nullArray()

@@ -23,7 +23,7 @@ import { type Pace, type Steps, sliced } from '../../core/sliced.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
 import { parseInteger } from '../../protocol/numbers.ts'
 import { latin1 } from '../../protocol/text.ts'
-import { keysEndAt, oneKey, scanCollection, writing } from './collections.ts'
+import { keysEndAt, limitAt, oneKey, optionalCountAt, scanCollection, writing } from './collections.ts'
 
 const noValue = new Uint8Array(0)
 
@@ -126,9 +126,7 @@ function* smembers(call: Call, pace: Pace): Steps {
 function spop(call: Call): void {
   const { arguments: args, reply } = call
   if (args.count > 3) throw new CommandError(syntaxError)
-  const outOfRange = 'ERR value is out of range, must be positive'
-  const count = args.count === 2 ? undefined : numberAt(call, 2, outOfRange)
-  if (count !== undefined && count < 0) throw new CommandError(outOfRange)
+  const count = optionalCountAt(call)
   const set = findCollection(call, 1, setTag)
   const members: Uint8Array[] = []
   if (set !== undefined) {
@@ -181,14 +179,9 @@ function sintercard(call: Call): void {
   const count = numberAt(call, 1, 'ERR numkeys should be greater than 0')
   if (count > args.count - 2) throw new CommandError("ERR Number of keys can't be greater than number of args")
   const end = keysEndAt(call, 1)
-  let limit = 0
-  for (let index = end; index < args.count; index += 2) {
-    if (!args.is(index, 'LIMIT') || index + 1 === args.count) throw new CommandError(syntaxError)
-    limit = numberAt(call, index + 1, "ERR LIMIT can't be negative")
-    if (limit < 0) throw new CommandError("ERR LIMIT can't be negative")
-  }
+  const limit = limitAt(call, end)
   const sets = setsAt(call, 2, end)
-  reply.integer(membersOf('intersection', sets, limit === 0 ? Number.POSITIVE_INFINITY : limit).length)
+  reply.integer(membersOf('intersection', sets, limit).length)
 }
 
 function setsAt(call: Call, first: number, end: number): (Collection | undefined)[] {

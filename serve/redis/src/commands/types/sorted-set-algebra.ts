@@ -9,7 +9,7 @@ import type { Call } from '../../core/command.ts'
 import { doubleAt, numberAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError, wrongType } from '../../protocol/command-error.ts'
 import { latin1 } from '../../protocol/text.ts'
-import { keysEndAt } from './collections.ts'
+import { keysEndAt, limitAt } from './collections.ts'
 import { absentFromAll, type SetOperation } from './sets.ts'
 import { replyScored, storeScored } from './sorted-set-reads.ts'
 
@@ -40,17 +40,12 @@ export function combineScored(call: Call, operation: SetOperation, stores: boole
 }
 
 export function zintercard(call: Call): void {
-  const { arguments: args, reply } = call
+  const { reply } = call
   const end = inputKeysEnd(call, 1)
   const sources = sourcesAt(call, 2, end)
-  let limit = 0
-  for (let index = end; index < args.count; index += 2) {
-    if (!args.is(index, 'LIMIT') || index + 1 === args.count) throw new CommandError(syntaxError)
-    limit = numberAt(call, index + 1, "ERR LIMIT can't be negative")
-    if (limit < 0) throw new CommandError("ERR LIMIT can't be negative")
-  }
+  const limit = limitAt(call, end)
   const plan: Plan = { operation: 'intersection', sources, aggregate: 'sum', withScores: false }
-  reply.integer(resultOf(plan, limit === 0 ? undefined : limit).length)
+  reply.integer(resultOf(plan, limit).length)
 }
 
 function planAt(call: Call, operation: SetOperation, countIndex: number, stores: boolean): Plan {

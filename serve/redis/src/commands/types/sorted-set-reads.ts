@@ -5,20 +5,18 @@
 
 import {
   type Collection,
-  memberOf,
   newCollection,
   readCollection,
   replaceWith,
   sortedSetTag,
 } from '../../collections/collection.ts'
-import { replyRandom } from '../../collections/random-elements.ts'
 import { putScore, type Scored, scoreIn, scoreOf } from '../../collections/sorted-set.ts'
 import type { Call } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
 import type { Pace, Steps } from '../../core/sliced.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
 import { formatDouble } from '../../protocol/doubles.ts'
-import { scanCollection, spanOf } from './collections.ts'
+import { randomPairs, scanCollection, spanOf } from './collections.ts'
 import {
   countIn,
   lexRangeAt,
@@ -180,22 +178,7 @@ export function storeScored(call: Call, key: Uint8Array, members: readonly Score
 }
 
 export function zrandmember(call: Call): void {
-  const { arguments: args, reply } = call
-  if (args.count > 4) throw new CommandError(syntaxError)
-  const withScores = args.count === 4
-  if (withScores && !args.is(3, 'WITHSCORES')) throw new CommandError(syntaxError)
-  const count = args.count === 2 ? undefined : numberAt(call, 2)
-  const set = readCollection(call, 1, sortedSetTag)
-  replyRandom(call, set, {
-    count,
-    isPaired: withScores,
-    encode: (record) => {
-      const member = memberOf(record)
-      if (withScores && reply.isVersion3) reply.array(2)
-      reply.bulk(member, 0, member.length)
-      if (withScores) reply.double(scoreIn(record))
-    },
-  })
+  randomPairs(call, sortedSetTag, 'WITHSCORES', (record) => call.reply.double(scoreIn(record)))
 }
 
 export function zscan(call: Call): void {

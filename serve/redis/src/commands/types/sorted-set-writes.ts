@@ -6,7 +6,7 @@ import { putScore, removeScored, type Scored, scoredIn, scoreOf } from '../../co
 import type { Call } from '../../core/command.ts'
 import { doubleAt, numberAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
-import { keysEndAt, spanOf } from './collections.ts'
+import { keysEndAt, optionalCountAt, spanOf } from './collections.ts'
 import { lexRangeAt, type MemberRange, membersOfOrder, type Run, runOf, scoreRangeAt } from './sorted-set-ranges.ts'
 
 interface AddOptions {
@@ -171,10 +171,8 @@ export function popScored(set: Collection, fromHighest: boolean, most: number): 
 export function zpop(call: Call, fromHighest: boolean): void {
   const { arguments: args, reply } = call
   if (args.count > 3) throw new CommandError(syntaxError)
-  const outOfRange = 'ERR value is out of range, must be positive'
   const hasCount = args.count === 3
-  const count = hasCount ? numberAt(call, 2, outOfRange) : 1
-  if (count < 0) throw new CommandError(outOfRange)
+  const count = optionalCountAt(call) ?? 1
   const set = findCollection(call, 1, sortedSetTag)
   const members = set === undefined || count === 0 ? [] : popScored(set, fromHighest, count)
   const isNested = hasCount && reply.isVersion3
