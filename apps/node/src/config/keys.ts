@@ -15,7 +15,6 @@ import {
   flag,
   GiB,
   minute,
-  nearest,
   renameSettings,
   type Setting,
   second,
@@ -25,7 +24,7 @@ import {
 import { s3Config } from '@orbitkv/objects/config'
 import { redisConfig } from '@orbitkv/redis/config'
 import type { Durability } from 'orbitkv'
-import { type Backend, backends, openConfig } from 'orbitkv/config'
+import { backends, openConfig } from 'orbitkv/config'
 import { accessFaults, accessKeys } from './access-keys.ts'
 import { actorKeys } from './actor-keys.ts'
 import { backendKeys, backendSettingPaths, backendSettings } from './backend-keys.ts'
@@ -66,7 +65,14 @@ const storeElsewhere = {
 } as const
 
 const ownKeys = [
-  configKey('persistence.backend', backendSetting()),
+  configKey(
+    'persistence.backend',
+    choice({
+      default: 'mmap',
+      choices: backends,
+      why: 'the storage engine: mmap indexes every key in RAM, the others keep keys on disk, memory is lost on exit',
+    }),
+  ),
   configKey(
     'persistence.mmap.type',
     choice({ default: 'memory_mapped', choices: ['memory_mapped'], why: 'the engine that this section configures' }),
@@ -361,20 +367,6 @@ function withPaths<Value>(setting: Setting<Value>, settings: object, pathOf: (na
   return { ...setting, why: renameSettings(setting.why, settings, pathOf) }
 }
 
-function backendSetting(): Setting<Backend> {
-  return {
-    kind: 'choice',
-    default: 'mmap',
-    choices: backends,
-    why: 'the storage engine: mmap indexes every key in RAM, the others keep keys on disk, memory is lost on exit',
-    parse(raw) {
-      if (backends.some((backend) => backend === raw)) return { value: raw as Backend }
-      const near = typeof raw === 'string' ? nearest(raw, backends) : undefined
-      return { fault: `must be one of ${backends.join(', ')}${near === undefined ? '' : `; did you mean ${near}?`}` }
-    },
-  }
-}
-
 function folderSetting(): Setting<string> {
   const base = text({ default: './data', why: 'the data directory, relative to the working directory' })
   return { ...base, parse: (raw) => (raw === '' ? { fault: 'must name a directory' } : base.parse(raw)) }
@@ -382,20 +374,16 @@ function folderSetting(): Setting<string> {
 
 /** Parses a sync mode to a durability level. */
 function syncModeSetting(): Setting<Durability> {
-  return {
-    kind: 'choice',
+  const word = choice({
     default: 'always',
     choices: Object.keys(syncModes),
     why: 'when a write is acknowledged: sync (always) after fdatasync; async (interval) after write, with a sync soon after; none without a sync',
-    parse(raw) {
-      const durability = typeof raw === 'string' && Object.hasOwn(syncModes, raw) ? syncModes[raw] : undefined
-      if (durability !== undefined) return { value: durability }
-      const near = typeof raw === 'string' ? nearest(raw, Object.keys(syncModes)) : undefined
-      return {
-        fault: `must be one of ${Object.keys(syncModes).join(', ')}${near === undefined ? '' : `; did you mean ${near}?`}`,
-      }
-    },
+  })
+  const parse: Setting<Durability>['parse'] = (raw) => {
+    const parsed = word.parse(raw)
+    return 'fault' in parsed ? parsed : { value: syncModes[parsed.value] }
   }
+  return { ...word, default: 'always', parse }
 }
 
 function hostSetting(): Setting<string> {

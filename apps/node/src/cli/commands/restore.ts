@@ -14,7 +14,8 @@ import { counted, thousands } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { eachStore, openFolder } from '../open-target.ts'
-import { byteProgress, timeText } from './backup/output.ts'
+import { byteProgress } from '../terminal/progress.ts'
+import { timeText } from './backup/output.ts'
 import { clusterServeFlags } from './cluster/flags.ts'
 
 export async function restore(context: Context): Promise<number> {

@@ -4,25 +4,23 @@ import { formatBytes } from '@orbitkv/base'
 import type { VerifyReport } from '@orbitkv/engine'
 import { entriesOf } from '@orbitkv/log/layout'
 import { realDisk } from '@orbitkv/runtime'
-import { ServerLink } from '@orbitkv/transfer/targets'
 import { serverErrors } from '../../directory/errors.ts'
 import { pathOf, readDirectory, total } from '../../directory/stores.ts'
 import { cliErrors } from '../../errors.ts'
-import type { VerifyResult, VerifyStatus } from '../../server/verify-requests.ts'
+import type { VerifyResult } from '../../server/jobs.ts'
 import { counted, thousands } from '../../text.ts'
 import type { Context } from '../context.ts'
-import { credentialsOf } from '../credentials.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { stoppedError } from '../interrupts.ts'
 import { folderError, folderOptions, serverUnlessLocal } from '../open-target.ts'
-import { Progress } from '../terminal/progress.ts'
-
-const pollMs = 100
+import { runServerJob } from '../server-job.ts'
+import { byteProgress } from '../terminal/progress.ts'
 
 export async function verify(context: Context): Promise<number> {
   const { output, json } = context
   const url = serverUnlessLocal(context, 'redis')
-  const { path, reports } = await (url === undefined ? verifyDirectory(context) : verifyServer(context, url))
+  const { path, reports } = await (url === undefined
+    ? verifyDirectory(context)
+    : runServerJob<VerifyResult>(context, url, ['ORBIT.VERIFY'], cliErrors.verify_failed))
   const faults = reports.flatMap((report) => report.faults)
   const unchecked = [...new Set(reports.flatMap((report) => report.unchecked ?? []))]
   const batchesChecked = total(reports, 'batchesChecked')
@@ -56,33 +54,13 @@ async function verifyDirectory(context: Context): Promise<VerifyResult> {
       throw serverErrors.shard_missing({ path: pathOf(path, location) })
     }
     const { backend: _backend, createIfMissing: _create, ...options } = await folderOptions(context.config, location)
-    const label = `checking ${pathOf(path, location)}`
-    let progress: Progress | undefined
+    const progress = byteProgress(context, `checking ${pathOf(path, location)}`)
     const report = await verifyStore(pathOf(path, location), {
       ...options,
-      progress(bytesDone, total) {
-        progress ??= new Progress({ surface: context.progress, clock: context.clock, label, unit: 'bytes', total })
-        progress.update(bytesDone, bytesDone)
-      },
+      progress: progress.update,
     }).catch((error: unknown) => Promise.reject(folderError(context, location, error)))
-    progress?.finish()
+    progress.finish()
     reports.push(report)
   }
   return { path, reports }
-}
-
-async function verifyServer({ clock, env, interrupts }: Context, url: string): Promise<VerifyResult> {
-  const link = await ServerLink.connect(url, clock, credentialsOf(env))
-  const ask = async (action: string): Promise<VerifyStatus> =>
-    JSON.parse(link.text(await link.call('ORBIT.VERIFY', action)))
-  try {
-    for (let status = await ask('START'); ; status = await ask('STATUS')) {
-      if (status.state === 'done') return status.result
-      if (status.state === 'failed') throw cliErrors.verify_failed({ url: link.url, reason: status.message })
-      if (interrupts.signal.aborted) throw stoppedError(interrupts, 'the server continues the check')
-      await clock.sleep(pollMs)
-    }
-  } finally {
-    await link.close()
-  }
 }

@@ -109,6 +109,22 @@ export class Progress {
   }
 }
 
+/** A progress display for bytes. It draws nothing if the total is zero. */
+export function byteProgress(
+  { progress: surface, clock }: { readonly progress: ProgressSurface; readonly clock: Clock },
+  label: string,
+): { update(done: number, total: number): void; finish(): void } {
+  let progress: Progress | undefined
+  return {
+    update(done, total) {
+      if (total === 0) return
+      progress ??= new Progress({ surface, clock, label, unit: 'bytes', total })
+      progress.update(done, done)
+    },
+    finish: () => progress?.finish(),
+  }
+}
+
 function bar(share: number, styles: Styles): string {
   const full = Math.floor(share * barCells)
   const head = full < barCells ? '>' : ''

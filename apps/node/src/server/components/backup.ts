@@ -14,9 +14,9 @@ import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
 import { Repository, scheduleConfig } from '../../directory/backup/repository.ts'
 import { shardName } from '../../directory/sharded.ts'
-import { backupRequests } from '../backup/requests.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
+import { jobs } from '../jobs.ts'
 
 const lastArchiveMsMin = 5000
 
@@ -50,7 +50,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.onStop(() => Promise.all(Array.from(services.values(), (one) => stopService(worker, one, lastArchiveMs))))
   host.register({ name: backupServiceName(0), start: startService })
   for (const id of serviceShards) host.register({ name: backupServiceName(id), shard: id, start: startService })
-  worker.shared(backupRequests).run = async (kind) => ({
+  worker.shared(jobs).backUp = async (kind) => ({
     path: config.get('persistence.mmap.data_dir'),
     target: repository.where,
     stores: await backUpAll(worker.router, serviceShards, { id: randomUUID(), kind }),

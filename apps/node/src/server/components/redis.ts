@@ -18,15 +18,14 @@ import { supportsSharedPorts } from '@orbitkv/runtime'
 import { redisSettings } from '../../config/keys.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
-import { backupRequests } from '../backup/requests.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import { shareInCluster } from '../cluster/users.ts'
 import type { Component, Listeners, WorkerContext, WorkerShare } from '../component.ts'
+import { jobs } from '../jobs.ts'
 import { listenerAt } from '../listener.ts'
 import { shareAmongWorkers } from '../shared-users.ts'
 import { requestStop } from '../stop-request.ts'
 import { sharedTls } from '../tls.ts'
-import { verifyRequests } from '../verify-requests.ts'
 import { type PeerPorts, portMesh } from '../workers/ports.ts'
 
 interface RedisShare {
@@ -124,8 +123,8 @@ function redisOptions(worker: WorkerContext): HostedRedisOptions {
     registry: worker.shared(accessRegistry),
     ...(tls === undefined ? {} : { tls: usesSharedPorts(worker) ? tls : { ...tls, port: 0 } }),
     log: logger.log,
-    backup: (args) => worker.shared(backupRequests).command(args),
-    verify: (args) => worker.shared(verifyRequests).command(args),
+    backup: (args) => worker.shared(jobs).backupCommand(args),
+    verify: (args) => worker.shared(jobs).verifyCommand(args),
     services: [
       ...(config.get('etcd.port') >= 0 ? ['etcd'] : []),
       ...(config.get('actors.module') !== '' ? ['actors'] : []),

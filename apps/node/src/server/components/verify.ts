@@ -6,7 +6,7 @@ import { gauge } from '@orbitkv/metrics'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { Service, Shard } from '@orbitkv/shard'
 import type { Component, WorkerContext } from '../component.ts'
-import { verifyRequests } from '../verify-requests.ts'
+import { jobs } from '../jobs.ts'
 
 const pollMs = 1000
 const requestsKeptMax = 16
@@ -15,7 +15,7 @@ export function start(worker: WorkerContext): Component {
   const { config, host, serviceShards } = worker
   host.register({ name: serviceName(0), start: verifyService })
   for (const { id } of serviceShards) host.register({ name: serviceName(id), shard: id, start: verifyService })
-  worker.shared(verifyRequests).run = async () => ({
+  worker.shared(jobs).verify = async () => ({
     path: config.get('persistence.mmap.data_dir'),
     reports: await verifyAll(worker),
   })

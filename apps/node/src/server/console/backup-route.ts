@@ -2,8 +2,8 @@
 
 import { httpErrors, type Route, route } from '@orbitkv/http'
 import * as v from 'valibot'
-import { backupRequests } from '../backup/requests.ts'
 import type { WorkerContext } from '../component.ts'
+import { jobs } from '../jobs.ts'
 
 const storeSchema = v.object({ directory: v.string(), kind: v.string(), revision: v.number(), bytesCopied: v.number() })
 
@@ -19,12 +19,12 @@ export function backupRoute(worker: WorkerContext): Route {
     reply: v.object({ stores: v.array(storeSchema) }),
     async handle({ caller, body }) {
       caller.authorize('orbit.backup')
-      const { run } = worker.shared(backupRequests)
-      if (run === undefined) throw httpErrors.bad_request({ problem: 'backups are off; set backup.target' })
+      const { backUp } = worker.shared(jobs)
+      if (backUp === undefined) throw httpErrors.bad_request({ problem: 'backups are off; set backup.target' })
       if (isRunning) throw httpErrors.unavailable({ reason: 'a requested backup is already running' })
       isRunning = true
       try {
-        const stores = (await run(body.full ? 'full' : 'incremental')).stores.map(
+        const stores = (await backUp(body.full ? 'full' : 'incremental')).stores.map(
           ({ directory, manifest: { kind, end, bytesCopied } }) => ({
             directory,
             kind,

@@ -77,7 +77,6 @@ function problemFamily(problems: readonly NodeProblem[]): Family {
 /** Logs each kind of problem when it begins and ends. A failure has no end, because its store goes on refusing writes. */
 export function logProblems({ clock, logger }: { clock: Clock; logger: Logger }, find: () => NodeProblem[]): Timer {
   let before: NodeProblem[] = []
-  let timer: Timer
   const check = (): void => {
     const problems = find()
     for (const { kind, text } of onlyIn(problems, before))
@@ -85,8 +84,7 @@ export function logProblems({ clock, logger }: { clock: Clock; logger: Logger },
     for (const { kind } of onlyIn(before, problems))
       if (kind !== 'disk-failed') logger.tell('info', 'the problem has ended', { kind })
     before = problems
-    timer = clock.after(checkMs, check)
   }
   check()
-  return { cancel: () => timer.cancel() }
+  return every(clock, checkMs, check)
 }

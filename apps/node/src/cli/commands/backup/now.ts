@@ -4,19 +4,17 @@ import { backUp, backupErrors } from '@orbitkv/backup'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { describeBackup, type StoreBackup } from '@orbitkv/restore'
 import { realDisk } from '@orbitkv/runtime'
-import { ServerLink } from '@orbitkv/transfer/targets'
 import type { Repository } from '../../../directory/backup/repository.ts'
 import { pathOf, readDirectory, total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
-import type { BackupResult, BackupStatus } from '../../../server/backup/requests.ts'
+import type { BackupResult } from '../../../server/jobs.ts'
 import { thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
-import { credentialsOf } from '../../credentials.ts'
 import { stoppedError } from '../../interrupts.ts'
 import { eachStore } from '../../open-target.ts'
-import { backupDocument, byteProgress } from './output.ts'
-
-const pollMs = 100
+import { runServerJob } from '../../server-job.ts'
+import { byteProgress } from '../../terminal/progress.ts'
+import { backupDocument } from './output.ts'
 
 export async function backUpDirectory(context: Context, repository: Repository): Promise<BackupResult> {
   const { args, config, clock, interrupts } = context
@@ -51,22 +49,11 @@ export async function backUpDirectory(context: Context, repository: Repository):
   return { path, target: repository.where, stores }
 }
 
-export async function backUpServer({ args, clock, env, interrupts }: Context, url: string): Promise<BackupResult> {
+export async function backUpServer(context: Context, url: string): Promise<BackupResult> {
+  const { args } = context
   const local = ['to', 'rate', 'key-file'].find((name) => args.typed(name))
   if (local !== undefined) throw cliErrors.flags_conflict({ first: `--${local}`, second: '--url' })
-  const link = await ServerLink.connect(url, clock, credentialsOf(env))
-  const ask = async (...words: string[]): Promise<BackupStatus> =>
-    JSON.parse(link.text(await link.call('ORBIT.BACKUP', ...words)))
-  try {
-    for (let status = await ask('START', ...(args.on('full') ? ['FULL'] : [])); ; status = await ask('STATUS')) {
-      if (status.state === 'done') return status.result
-      if (status.state === 'failed') throw backupErrors.request_failed({ url: link.url, reason: status.message })
-      if (interrupts.signal.aborted) throw stoppedError(interrupts, 'the server continues the backup')
-      await clock.sleep(pollMs)
-    }
-  } finally {
-    await link.close()
-  }
+  return runServerJob(context, url, ['ORBIT.BACKUP', ...(args.on('full') ? ['FULL'] : [])], backupErrors.request_failed)
 }
 
 export function printResult({ output, json }: Context, { path, target, stores }: BackupResult): Promise<void> {

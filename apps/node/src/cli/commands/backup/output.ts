@@ -1,24 +1,6 @@
 /** Output that the backup and restore commands share. */
 
 import type { StoreBackup } from '@orbitkv/restore'
-import type { Context } from '../../context.ts'
-import { Progress } from '../../terminal/progress.ts'
-
-/** A progress display for bytes. It draws nothing if the total is zero. */
-export function byteProgress(
-  { progress: surface, clock }: Pick<Context, 'progress' | 'clock'>,
-  label: string,
-): { update(done: number, total: number): void; finish(): void } {
-  let progress: Progress | undefined
-  return {
-    update(done, total) {
-      if (total === 0) return
-      progress ??= new Progress({ surface, clock, label, unit: 'bytes', total })
-      progress.update(done, done)
-    },
-    finish: () => progress?.finish(),
-  }
-}
 
 export function backupDocument(
   directory: string,

@@ -17,7 +17,7 @@ import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { byteProgress } from './output.ts'
+import { byteProgress } from '../../terminal/progress.ts'
 
 export async function verify(context: Context, repository: Repository): Promise<number> {
   const { output, json, args } = context

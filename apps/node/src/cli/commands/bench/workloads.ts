@@ -48,13 +48,17 @@ const writersAtOnce = 100
 /** The workloads must run in this order, because the first one fills the store. */
 export const workloads: readonly Workload[] = [
   { name: 'put_batch', does: 'puts in batches of 1,000 (one operation is one put), durability none', run: putBatch },
-  { name: 'put', does: 'single puts, each awaited, durability none', run: (bench) => putSerially(bench, 'none') },
+  { name: 'put', does: 'single puts, each awaited, durability none', run: (bench) => put(bench, 'none') },
   {
     name: 'put_durable',
     does: 'single puts, each awaited until it is on the disk',
-    run: (bench) => putSerially(bench, 'always'),
+    run: (bench) => put(bench, 'always'),
   },
-  { name: 'put_durable_100', does: 'durable puts, a hundred at a time', run: putConcurrently },
+  {
+    name: 'put_durable_100',
+    does: 'durable puts, a hundred at a time',
+    run: (bench) => put(bench, 'always', writersAtOnce),
+  },
   { name: 'get', does: 'reads of random keys, copied', run: (bench) => read(bench, (key) => bench.store.get(key)) },
   {
     name: 'view',
@@ -97,41 +101,24 @@ async function putBatch({ store, settings, clock, signal }: Bench): Promise<Meas
   return { operations, seconds: (clock.monotonic() - start) / 1000, latencies }
 }
 
-async function putSerially(bench: Bench, durability: 'none' | 'always'): Promise<Measurement> {
-  const { store, settings, clock, signal } = bench
-  const values = new Values(settings)
-  const random = new Random(settings.seed + 1)
-  const latencies = new Histogram()
-  const start = clock.monotonic()
-  const end = start + settings.seconds * 1000
-  let operations = 0
-  for (let now = start; now < end && !signal.aborted; operations++) {
-    await store.put(keyOf(random.below(settings.keys)), values.next(), { durability })
-    const after = clock.monotonic()
-    latencies.record((after - now) * 1000)
-    now = after
-  }
-  return { operations, seconds: (clock.monotonic() - start) / 1000, latencies }
-}
-
-/** Concurrent writers. Each starts its next put as soon as the previous one is durable. */
-async function putConcurrently(bench: Bench): Promise<Measurement> {
+/** Each writer starts its next put as soon as the previous one has resolved. */
+async function put(bench: Bench, durability: 'none' | 'always', writers = 1): Promise<Measurement> {
   const { store, settings, clock, signal } = bench
   const latencies = new Histogram()
-  const random = new Random(settings.seed + 2)
+  const random = new Random(settings.seed + (writers === 1 ? 1 : 2))
   const values = new Values(settings)
   const start = clock.monotonic()
   const end = start + settings.seconds * 1000
   let operations = 0
   const writer = async (): Promise<void> => {
     for (let now = clock.monotonic(); now < end && !signal.aborted; operations++) {
-      await store.put(keyOf(random.below(settings.keys)), values.next(), { durability: 'always' })
+      await store.put(keyOf(random.below(settings.keys)), values.next(), { durability })
       const after = clock.monotonic()
       latencies.record((after - now) * 1000)
       now = after
     }
   }
-  await Promise.all(Array.from({ length: writersAtOnce }, writer))
+  await Promise.all(Array.from({ length: writers }, writer))
   return { operations, seconds: (clock.monotonic() - start) / 1000, latencies }
 }
 

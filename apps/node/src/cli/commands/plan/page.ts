@@ -11,6 +11,7 @@ import {
   wordInputs,
 } from '@orbitkv/planner'
 import { readKindFiles } from '../../../config/plan-files.ts'
+import { code, table } from '../../markdown.ts'
 
 const intro = `# The planner
 
@@ -133,13 +134,4 @@ function shown(id: string, value: number, unitText: string): string {
   return formatQuantity(value, unit(isScaled && base !== 'core*s' ? base : isScaled ? 's' : '1'), {
     isShare: isShareId(id),
   })
-}
-
-function code(text: string): string {
-  return `\`${text}\``
-}
-
-function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const line = (cells: readonly string[]) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`
-  return [line(head), `|${head.map(() => '---').join('|')}|`, ...rows.map(line)].join('\n')
 }

@@ -11,7 +11,7 @@ import { requestReload } from '../../../server/reload.ts'
 import { startServer } from '../../../server/server.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { Progress } from '../../terminal/progress.ts'
+import { byteProgress } from '../../terminal/progress.ts'
 import { announce } from './announce.ts'
 import { killIfDiskHangs } from './hung-stop.ts'
 
@@ -92,22 +92,10 @@ function dataOf({ config }: Context): string {
 }
 
 /** Shows progress while the log is replayed, which is slow for a large one. Shows nothing for an empty log. */
-function recoveryProgress({
-  progress: surface,
-  clock,
-  config,
-}: Context): (bytesDone: number, bytesTotal: number) => void {
-  let progress: Progress | undefined
+function recoveryProgress(context: Context): (bytesDone: number, bytesTotal: number) => void {
+  const progress = byteProgress(context, `reading ${context.config.get('persistence.mmap.data_dir')}`)
   return (bytesDone, bytesTotal) => {
-    if (bytesTotal === 0) return
-    progress ??= new Progress({
-      surface,
-      clock,
-      label: `reading ${config.get('persistence.mmap.data_dir')}`,
-      unit: 'bytes',
-      total: bytesTotal,
-    })
-    progress.update(bytesDone, bytesDone)
-    if (bytesDone >= bytesTotal) progress.finish()
+    progress.update(bytesDone, bytesTotal)
+    if (bytesTotal > 0 && bytesDone >= bytesTotal) progress.finish()
   }
 }
