@@ -222,6 +222,7 @@ const table: readonly (readonly [command: string, answer: Answer])[] = [
   ['COMMAND INFO nosuch', ['*1\r\n$-1\r\n', '*1\r\n_\r\n']],
   ['COMMAND DOCS getset', /\$16\r\ndeprecated_since\r\n\$5\r\n6\.2\.0/],
   ['COMMAND GETKEYS MSET a 1 b 2', array('a', 'b')],
+  ['COMMAND GETKEYS XREADGROUP COUNT 1 GROUP STREAMS c STREAMS k >', array('k')],
   [
     'COMMAND GETKEYSANDFLAGS GET a',
     ['*1\r\n*2\r\n$1\r\na\r\n*2\r\n+RO\r\n+access\r\n', '*1\r\n*2\r\n$1\r\na\r\n~2\r\n+RO\r\n+access\r\n'],
