@@ -153,8 +153,7 @@ export abstract class LogState {
   }
 
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
-    // Prefetching touches records, which may be on disk.
-    if (!this.#gate.isOpen) this.index.prefetch.keys(keyspace, bytes, spans, count)
+    this.index.prefetch.keys(keyspace, bytes, spans, count, this.#gate.isOpen)
   }
 
   getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {

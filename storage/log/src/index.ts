@@ -65,6 +65,7 @@ export {
   sortedFooterBytes,
 } from './segments/format.ts'
 export { Images } from './segments/images.ts'
+export type { LiveCopy } from './segments/live-copy.ts'
 export { requireBytes } from './segments/pages.ts'
 export { encodeRecord, inheritFrom, type Lineage, LogRecord, recordBytesAt } from './segments/record.ts'
 export { type BatchHead, findBatch, forEachRecord, newBatchHead, readBatchHead, skipZeros } from './segments/scan.ts'

@@ -27,6 +27,7 @@ import { emptySegmentManifest, type SegmentManifest } from './segment-manifest.t
 import { Blocks } from './segments/blocks.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
 import { Images } from './segments/images.ts'
+import type { LiveCopy } from './segments/live-copy.ts'
 import { createSegment, type Segment } from './segments/segment.ts'
 
 export interface LogOptions {
@@ -48,6 +49,8 @@ export interface SegmentIndex {
   begin(segment: Segment): void
   /** How many bytes of a segment belong to the newest put of a key. */
   liveBytes(segment: number): number
+  /** Whether a record may have been replaced. Without this, a segment's live records leave memory with its image. */
+  isSuperseded?(segment: number, offset8: number): boolean
   /** The memory that the index leaves for the images of sealed segments. */
   imageRoomBytes(): number
 }
@@ -95,6 +98,8 @@ export class Log {
   /** Each segment's bytes and words, indexed by segment number for the read path. */
   readonly bytesOf: Uint8Array[] = []
   readonly wordsOf: Uint32Array[] = []
+  /** The copies of live records that have outlasted their segments' images, indexed by segment number. */
+  readonly copyOf: readonly (LiveCopy | undefined)[]
   #active: Segment | undefined
   readonly #full: FullSegments
   /** The segment manifest. Compaction replaces it once the new one is durable. */
@@ -127,12 +132,14 @@ export class Log {
       clock: options.clock,
       images: this.images,
       deadBytesOf: (number) => this.#deadBytesOf(number),
+      isLive: (number, offset8) => this.#index?.isSuperseded?.(number, offset8) === false,
       map: (segment) => {
         this.map(segment)
         // A compaction's output has not been added to the log yet.
         if (this.segments[segment.number] === segment) this.#publishImage(segment)
       },
     })
+    this.copyOf = this.#sealed.copyOf
     this.windows = new Images(align8(Math.max(windowBytesMin[compression], segmentBytes / windowsPerSegment)))
     this.blocks = new Blocks({ bytesMax: unpackedBytesMax, checksReads: checksums === 'always' })
   }
@@ -216,7 +223,7 @@ export class Log {
     this.segments[segment.number] = undefined
     this.bytesOf[segment.number] = noBytes
     this.wordsOf[segment.number] = noWords
-    this.#sealed.forget(segment)
+    this.#sealed.forget(segment, releases)
     if (releases) {
       if (segment.mapping === undefined) this.images.giveBack(segment.bytes)
       else segment.mapping.release()
@@ -504,7 +511,7 @@ export class Log {
     this.#isFreed = !this.isReadAfterClose
     this.#full.forgetFrom(0)
     this.#writer.close()
-    this.#sealed.close()
+    this.#sealed.close(this.#isFreed)
     this.publisher?.close()
     for (const segment of this.inOrder()) {
       if (this.isReadAfterClose) segment.mapping = undefined
@@ -577,6 +584,7 @@ export class Log {
   #publishImage(segment: Segment): void {
     this.bytesOf[segment.number] = segment.bytes
     this.wordsOf[segment.number] = segment.words
+    this.#sealed.copyOf[segment.number] ??= undefined
     if (!this.#maps) noteLoadedStore(this.storedBytes)
   }
 

@@ -70,6 +70,7 @@ export function segmentIndexOf(index: VersionIndex, memory: MemoryShare | undefi
   return {
     begin: ({ number, capacity }) => index.parts.references.begin(number, capacity),
     liveBytes: (number) => index.parts.superseded.liveBytes(number),
+    isSuperseded: (number, offset8) => index.parts.superseded.has(number, offset8),
     imageRoomBytes: () => shareBytesOf(memory) * indexAndImagesFraction - index.bytes,
   }
 }

@@ -7,7 +7,7 @@
  */
 
 import type { Change, Keyspace } from '@orbitkv/engine'
-import { type Log, LogRecord, type Segment } from '@orbitkv/log'
+import { type LiveCopy, type Log, LogRecord, type Segment } from '@orbitkv/log'
 import type { IndexReferences } from '../ordered/index-references.ts'
 import type { PointIndex } from '../point/point-index.ts'
 import type { IndexParts } from './index-parts.ts'
@@ -23,6 +23,8 @@ export class Prefetch {
   readonly #references: IndexReferences
   readonly #bytesOf: readonly Uint8Array[]
   readonly #wordsOf: readonly Uint32Array[]
+  readonly #segments: readonly (Segment | undefined)[]
+  readonly #copyOf: readonly (LiveCopy | undefined)[]
   readonly #record = new LogRecord()
   #locations = new Uint32Array(2 * prefetchKeysMax)
   /**
@@ -33,22 +35,27 @@ export class Prefetch {
   /** Sink for the prefetching reads, so that the compiler does not eliminate them. */
   touched = 0
 
-  constructor({ bytesOf, wordsOf }: Pick<Log, 'bytesOf' | 'wordsOf'>, { point, superseded, references }: IndexParts) {
+  constructor({ segments, bytesOf, wordsOf, copyOf }: Log, { point, superseded, references }: IndexParts) {
     this.#point = point
     this.#superseded = superseded
     this.#references = references
     this.#bytesOf = bytesOf
     this.#wordsOf = wordsOf
+    this.#segments = segments
+    this.#copyOf = copyOf
   }
 
-  /** Prefetches what lookups of `count` keys will read. `spans` holds the start and end of each key in `bytes`. */
-  keys(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
+  /**
+   * Prefetches what lookups of `count` keys will read. `spans` holds the start and end of each key in `bytes`. With
+   * `mayMiss`, it touches no mapping, whose pages may be on disk.
+   */
+  keys(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number, mayMiss = false): void {
     if (2 * count > this.#locations.length) this.#locations = new Uint32Array(2 * count)
     const locations = this.#locations
     for (let i = 0; i < count; i++) {
       locations[2 * i] = this.#point.hashOf(keyspace, bytes, spans[2 * i], spans[2 * i + 1])
     }
-    this.#hashed(count)
+    this.#hashed(count, mayMiss)
   }
 
   /** Prefetches the keys of `count` changes, at most `prefetchKeysMax`, starting at index `from`. */
@@ -108,10 +115,11 @@ export class Prefetch {
     this.#lines(newest, count)
   }
 
-  #hashed(count: number): void {
+  #hashed(count: number, mayMiss = false): void {
     this.#point.bringIn(this.#locations, count)
     this.beforeRecords?.(this.#locations, count)
-    this.records(this.#locations, count)
+    this.#bits(this.#superseded, this.#locations, count)
+    this.#lines(this.#locations, count, mayMiss)
   }
 
   /** Prefetches records, and the bits that tell whether they are superseded. */
@@ -127,14 +135,16 @@ export class Prefetch {
   }
 
   /** Loads the first three cache lines of each record, enough for 100 bytes. The hardware prefetcher does the rest. */
-  #lines(locations: Uint32Array, count: number): void {
+  #lines(locations: Uint32Array, count: number, mayMiss = false): void {
     const wordsOf = this.#wordsOf
     let sum = 0
     for (let i = 0; i < 2 * count; i += 2) {
       const segment = locations[i] & segmentMask
       if (segment === 0) continue
-      const words = wordsOf[segment]
-      const word = locations[i + 1] << 1
+      const copy = this.#copyOf[segment]
+      if (mayMiss && copy === undefined && this.#segments[segment]?.mapping !== undefined) continue
+      const words = copy === undefined ? wordsOf[segment] : copy.words
+      const word = (copy === undefined ? locations[i + 1] : copy.find(locations[i + 1])) << 1
       if (word + 32 < words.length) sum ^= words[word] ^ words[word + 16] ^ words[word + 32]
     }
     this.touched = sum

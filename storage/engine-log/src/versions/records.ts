@@ -7,7 +7,16 @@
 
 import { compareBytes } from '@orbitkv/bytes'
 import type { Keyspace } from '@orbitkv/engine'
-import { bytesBeforeKey, isIntact, knownFlags, type Log, LogRecord, type Segment, verifyRecord } from '@orbitkv/log'
+import {
+  bytesBeforeKey,
+  isIntact,
+  knownFlags,
+  type LiveCopy,
+  type Log,
+  LogRecord,
+  type Segment,
+  verifyRecord,
+} from '@orbitkv/log'
 import type { KeySource } from '../ordered/key-source.ts'
 import type { LearnedIndex } from '../ordered/learned-index.ts'
 import type { PointKeys } from '../point/point-index.ts'
@@ -19,8 +28,10 @@ export class Records implements KeySource, PointKeys {
   readonly #segments: readonly (Segment | undefined)[]
   readonly #bytesOf: readonly Uint8Array[]
   readonly #wordsOf: readonly Uint32Array[]
+  readonly #copyOf: readonly (LiveCopy | undefined)[]
   readonly #aliases: Aliases
   readonly #keyRecord = new LogRecord()
+  readonly #copyRecord = new LogRecord()
   /** A location known to hold the key being searched for; segment 0 for none. */
   #expectedSegment = 0
   #expectedOffset8 = 0
@@ -48,6 +59,7 @@ export class Records implements KeySource, PointKeys {
     this.#segments = log.segments
     this.#bytesOf = log.bytesOf
     this.#wordsOf = log.wordsOf
+    this.#copyOf = log.copyOf
     this.#aliases = aliases
   }
 
@@ -68,6 +80,14 @@ export class Records implements KeySource, PointKeys {
   read(segment: number, offset8: number, into: LogRecord = this.#keyRecord): LogRecord {
     this.verify(segment, offset8)
     return into.moveTo(this.#bytesOf[segment], this.#wordsOf[segment], offset8 << 3)
+  }
+
+  /** Like `read`, if the record has a copy in memory. Its `start` is then not an offset in the segment. */
+  readCopy(segment: number, offset8: number, into: LogRecord = this.#copyRecord): LogRecord | undefined {
+    const copy = this.#copyOf[segment]
+    if (copy === undefined) return undefined
+    const copyOffset8 = copy.find(offset8)
+    return copyOffset8 === 0 ? undefined : into.moveTo(copy.bytes, copy.words, copyOffset8 << 3)
   }
 
   /**
@@ -150,8 +170,11 @@ export class Records implements KeySource, PointKeys {
       segment = this.#aliases.olderSegment(entryOffset8)
       offset8 = this.#aliases.olderOffset8(entryOffset8)
     }
-    this.#beforeKey(segment, offset8)
-    const copy = this.copies?.at(segment, offset8)
+    let copy = this.readCopy(segment, offset8)
+    if (copy === undefined) {
+      this.#beforeKey(segment, offset8)
+      copy = this.copies?.at(segment, offset8)
+    }
     if (copy !== undefined) {
       return (
         copy.keyspace === keyspace && compareBytes(copy.bytes, copy.keyStart, copy.valueStart, key, start, end) === 0

@@ -172,7 +172,9 @@ export class VersionIndex {
       segment = this.#aliases.segment(point.offset8)
       offset8 = this.#aliases.offset8(point.offset8)
     }
-    inheritFrom(this.#wordsOf[segment], offset8, revision, isPut, into)
+    const copy = this.records.readCopy(segment, offset8)
+    if (copy === undefined) inheritFrom(this.#wordsOf[segment], offset8, revision, isPut, into)
+    else inheritFrom(copy.words, copy.start >>> 3, revision, isPut, into)
     return true
   }
 
@@ -261,7 +263,10 @@ export class VersionIndex {
     const segment = entrySegment & segmentMask
     if (segment === 0) return
     const words = this.#wordsOf[segment]
-    const recordBytes = this.replay?.recordBytes(segment, offset8) ?? recordBytesAt(words, offset8)
+    const recordBytes =
+      this.replay?.recordBytes(segment, offset8) ??
+      this.records.readCopy(segment, offset8)?.recordBytes ??
+      recordBytesAt(words, offset8)
     this.#superseded.add(segment, offset8, recordBytes, words.length << 2)
     if (entrySegment < deadBit) this.#superseded.addLive(segment, -recordBytes)
   }

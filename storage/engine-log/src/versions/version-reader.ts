@@ -108,7 +108,7 @@ export class VersionReader {
 
   /** Loads a word two cache lines into the record, so that the cache misses of header and value overlap. */
   #touchValue(segment: number, offset8: number): void {
-    if (segment >= deadBit || this.#records.guard !== undefined) return
+    if (segment >= deadBit || this.#records.guard !== undefined || this.#log.copyOf[segment] !== undefined) return
     const words = this.#wordsOf[segment]
     const word = (offset8 << 1) + 32
     if (word < words.length) this.touched = words[word] | 0
@@ -174,6 +174,7 @@ export class VersionReader {
       }
     }
     if (segment & deadBit) return undefined
+    if (!this.#hasSlowPath && this.#records.readCopy(segment, offset8, into) !== undefined) return into
     this.#records.read(segment, offset8, into)
     // The disk may have damaged a record since it was verified and evicted.
     if (this.#records.guard !== undefined && Loads.isRepeat) this.#checkLoaded(segment, offset8, into)

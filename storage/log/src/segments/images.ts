@@ -24,7 +24,7 @@ import type { Segment } from './segment.ts'
 const deadShareMax = 31 / 32
 
 /** `trim` releases a segment's image once at least this fraction of its bytes is dead (overwritten). */
-const trimmedDeadShare = 3 / 4
+export const trimmedDeadShare: number = 2 / 3
 
 /** An unused buffer is freed once the log grows by less than this fraction of a segment between two checks. */
 const growthShareMin = 1 / 16
@@ -51,6 +51,7 @@ export class Images {
   readonly #clock: Clock | undefined
   #spareTimer: Timer | undefined
   #allocations = 0
+  #copiedBytes = 0
   /** How far the active segment's buffer has been prefaulted. */
   #prefaultedTo = { segment: 0, bytes: 0 }
 
@@ -69,9 +70,21 @@ export class Images {
     return this.#countMax > 0
   }
 
-  /** Memory held in the in-memory copies of full segments and in unused buffers. */
+  /** Memory held in the in-memory copies of full segments, in those of their live records, and in unused buffers. */
   get heldBytes(): number {
-    return (this.#kept.length + this.#spares.length) * this.#bytes
+    return (this.#kept.length + this.#spares.length) * this.#bytes + this.#copiedBytes
+  }
+
+  /** How much more the copies of live records may take, with room left for the next image. It may be negative. */
+  get roomForCopies(): number {
+    const ownBytes = Math.min(this.#countMax * this.#bytes, this.roomBytes()) - this.#kept.length * this.#bytes
+    return Math.min(ownBytes - this.#copiedBytes, comfortBytes() - totalHeldBytes) - this.#bytes
+  }
+
+  /** Counts the memory that a copy of live records has taken, or with a negative number has freed. */
+  countCopied(bytes: number): void {
+    this.#copiedBytes += bytes
+    totalHeldBytes += bytes
   }
 
   /** Returns a buffer of at least `bytes`, which must be a multiple of 8. */
