@@ -23,6 +23,7 @@ import { orders } from './orders/main.ts'
 import { redis } from './redis/main.ts'
 import { memory } from './redis/memory.ts'
 import { soak } from './redis/soak.ts'
+import { release } from './release/main.ts'
 import { start } from './start/main.ts'
 import { store } from './store/main.ts'
 
@@ -42,6 +43,7 @@ const benches: readonly Bench[] = [
   orders,
   memory,
   soak,
+  release,
 ]
 
 const usage = `usage: npm run bench -- NAME [options]
@@ -55,6 +57,7 @@ ${benches.map(({ name, question }) => `  ${name.padEnd(10)} ${question}`).join('
   --peers A,B    compare only with these peers (${benches.flatMap(({ name, peers }) => (peers === undefined ? [] : [`${name}: ${peers.join(', ')}`])).join('; ')})
   --rate N       requests per second (cluster: latency, mixed)
   --floor LINE   command that starts a node of a baseline quorum log (cluster: writes, latency; see bench/cluster/floor.ts)
+  --release REF  commit or checkout to compare with, instead of the last release (release)
   --json         print the report as JSON on standard output; progress goes to standard error
   --help         print this help
 
@@ -87,6 +90,7 @@ async function main(args: string[]): Promise<number> {
     ...(rounds === undefined ? {} : { rounds: wholeNumber('--rounds', rounds, 1) }),
     ...(rate === undefined ? {} : { rate: wholeNumber('--rate', rate, 1) }),
     ...(floor === undefined ? {} : { floor }),
+    ...(values.release === undefined ? {} : { release: values.release }),
     ...(parts === undefined ? {} : { parts }),
     ...(peers === undefined ? {} : { peers }),
     // Prefixed with the elapsed time, to show which steps are slow.
@@ -121,6 +125,7 @@ function readArguments(args: string[]) {
         rounds: { type: 'string' },
         rate: { type: 'string' },
         floor: { type: 'string' },
+        release: { type: 'string' },
         part: { type: 'string' },
         peers: { type: 'string' },
         json: { type: 'boolean' },

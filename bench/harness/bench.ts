@@ -14,6 +14,8 @@ export interface BenchOptions {
   readonly rate?: number
   /** The command that starts a node of the baseline quorum log. See cluster/floor.ts. */
   readonly floor?: string
+  /** The commit or checkout that the `release` benchmark compares with. */
+  readonly release?: string
   /** Prints a progress message. */
   readonly note: (text: string) => void
 }

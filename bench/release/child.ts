@@ -1,0 +1,68 @@
+/** Runs the library and the client of the checkout that its argument names. Each step returns how many operations it made. */
+
+import { join } from 'node:path'
+import type * as Library from 'orbitkv'
+import type * as ClientLibrary from 'orbitkv/client'
+import { serveSteps } from '../harness/steps.ts'
+
+const load = <Module>(name: string): Promise<Module> => import(join(process.argv[2], 'apps/orbitkv/src', name))
+
+const keys = Array.from({ length: 100_000 }, (_, index) => `key:${String((index * 7919) % 100_000).padStart(12, '0')}`)
+const value = Buffer.alloc(100, 'x')
+const batchKeys = 1000
+const scanKeys = 100
+
+let store: Library.Store
+let client: Awaited<ReturnType<typeof ClientLibrary.connect>>
+let position = 0
+
+function nextKey(): string {
+  position = (position + 1) % keys.length
+  return keys[position]
+}
+
+/** Makes `count` calls from `callers` concurrent loops. */
+async function repeat(count: number, callers: number, call: () => Promise<unknown>): Promise<number> {
+  let started = 0
+  const loop = async (): Promise<void> => {
+    while (started++ < count) await call()
+  }
+  await Promise.all(Array.from({ length: callers }, loop))
+  return count
+}
+
+async function putBatches(count: number): Promise<number> {
+  for (let done = 0; done < count; done += batchKeys) {
+    const batch = store.batch()
+    for (let index = 0; index < batchKeys; index++) batch.put(nextKey(), value)
+    await batch.commit()
+  }
+  return count
+}
+
+serveSteps({
+  async open({ path, durability }: { path: string; durability: Library.Durability }) {
+    store = await (await load<typeof Library>('index.ts')).open(path, { durability })
+    await putBatches(keys.length)
+  },
+  get(count: number) {
+    for (let done = 0; done < count; done++) store.get(nextKey())
+    return count
+  },
+  scan(count: number) {
+    let done = 0
+    while (done < count) for (const _ of store.range({ gte: nextKey(), limit: scanKeys })) done++
+    return done
+  },
+  put: (count: number) => repeat(count, 1, () => store.put(nextKey(), value)),
+  batch: putBatches,
+  transact: (count: number) =>
+    repeat(count, 1, () => store.transact((transaction) => transaction.put(nextKey(), transaction.get(nextKey())!))),
+  async connect(url: string) {
+    client = await (await load<typeof ClientLibrary>('client.ts')).connect(url)
+    await repeat(keys.length, 128, () => client.put(nextKey(), value))
+  },
+  clientGet: (count: number) => repeat(count, 128, () => client.get(nextKey())),
+  clientPut: (count: number) => repeat(count, 128, () => client.put(nextKey(), value)),
+  close: () => Promise.all([store?.close(), client?.close()]).then(() => {}),
+})
