@@ -1,6 +1,6 @@
 /** The key-value operations of one request: routes them to shards, merges the replies and tracks the revisions seen. */
 
-import { hasCode } from '@orbitkv/base'
+import { andThen, type Eventually, hasCode, orRejected } from '@orbitkv/base'
 import type { CallOptions, Router, SlotMap } from '@orbitkv/routing'
 import { CallOrigin } from '@orbitkv/routing'
 import { failedOutcome, kvErrors } from './errors.ts'
@@ -70,6 +70,27 @@ export class KvSession {
     return this.#perShard(requests, slots, (target, own) => this.#batchOn(target, own))
   }
 
+  /** Like `batch`, but it returns no promise if one shard of this thread answers all the gets without waiting. */
+  getAtOnce(gets: readonly Get[]): Eventually<Outcome[]> {
+    const { snapshot, timeoutMs } = this.#options
+    const map = this.#router.slots
+    const slots = gets.map(({ key }) => slotOfKey(key))
+    const shard = map.shardOfSlot(slots[0] ?? 0)
+    if (snapshot !== undefined || slots.length === 0 || slots.some((slot) => map.shardOfSlot(slot) !== shard)) {
+      return this.batch(gets)
+    }
+    const { consistency, minRevision } = this.#readOptionsOf(shard)
+    const options = { consistency, minRevision, idempotent: true, slots, timeoutMs, origin: this.#origin }
+    const request: KvRequest = { kind: 'batch', requests: gets }
+    const reply = orRejected(() => this.#router.callAtOnce<Outcome[]>(shard, serviceName, request, options))
+    const outcomes = andThen(reply, ({ value, revision }) => {
+      this.#note(shard, revision)
+      return value
+    })
+    if (!(outcomes instanceof Promise)) return outcomes
+    return this.#perShard(gets, slots, (target, own) => this.#batchOn(target, own), outcomes)
+  }
+
   /** Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. */
   writeGroup(writes: readonly KeyWrite[], lane: Lane | undefined): Promise<Outcome[]> {
     const slots = writes.map(({ key }) => slotOfKey(key))
@@ -114,20 +135,24 @@ export class KvSession {
     return this.#read({ shard, slots: [], timeoutMs: this.#options.timeoutMs }, { kind: 'stats' })
   }
 
-  /** Sends each shard its items. If a split has moved their slots, it sends them again to the new owner. */
+  /**
+   * Sends each shard its items. If a split has moved their slots, it sends them again to the new owner. `started` is the
+   * first call, if the caller has just made it with all the items.
+   */
   async #perShard<Item>(
     items: readonly Item[],
     slots: readonly number[],
     call: (target: TimedTarget, own: readonly Item[]) => Promise<Outcome[]>,
+    started?: Promise<Outcome[]>,
   ): Promise<Outcome[]> {
     const outcomes = new Array<Outcome | undefined>(items.length).fill(undefined)
     const sendTo = async (shard: number, indexes: readonly number[], timeoutMs: number): Promise<void> => {
       const target = { shard, slots: indexes.map((index) => slots[index]), timeoutMs }
       try {
-        const results = await call(
-          target,
-          indexes.map((index) => items[index]),
-        )
+        const own = indexes.map((index) => items[index])
+        const called = started ?? call(target, own)
+        started = undefined
+        const results = await called
         for (let i = 0; i < indexes.length; i++) outcomes[indexes[i]] = results[i]
       } catch (error) {
         if (hasCode(error, 'routing.wrong_shard')) throw error
@@ -191,10 +216,13 @@ export class KvSession {
   }
 
   #read<Value>(target: TimedTarget, request: KvRequest): Promise<Value> {
+    return this.#call(target, request, this.#readOptionsOf(target.shard))
+  }
+
+  #readOptionsOf(shard: number): CallOptions {
     const { consistency, after, snapshot } = this.#options
     const floor = snapshot ?? (consistency === 'session' ? after : undefined)
-    const minRevision = floor && revisionOfShard(floor, this.#router.slots, target.shard)
-    return this.#call(target, request, { consistency, minRevision, idempotent: true })
+    return { consistency, minRevision: floor && revisionOfShard(floor, this.#router.slots, shard), idempotent: true }
   }
 
   #callLeader<Value>(target: TimedTarget, request: KvRequest, idempotent = true): Promise<Value> {

@@ -1,5 +1,6 @@
 /** A call to a service on a shard. Requests and values are plain data that survives structured cloning. */
 
+import type { Eventually } from '@orbitkv/base'
 import type { SlotMap } from './slot-map.ts'
 
 /**
@@ -45,6 +46,8 @@ export interface Reply<Value = unknown> {
 /** Takes calls: a shard host, or a channel to one. */
 export interface Endpoint {
   call(call: Call): Promise<Reply>
+  /** Of a host in this thread: like `call`, but it returns a promise only if the call waits or fails. */
+  callAtOnce?(call: Call): Eventually<Reply>
 }
 
 /** Knows where shards are now. */

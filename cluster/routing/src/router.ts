@@ -4,7 +4,7 @@
  * Invariant: a call that may have run is sent again only if it is idempotent.
  */
 
-import { backoffMs, hasCode, type OrbitError } from '@orbitkv/base'
+import { backoffMs, type Eventually, hasCode, type OrbitError } from '@orbitkv/base'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Acknowledgement, Call, Consistency, Locator, Reply } from './call.ts'
 import { clusterVersionMax, clusterVersions } from './cluster-version.ts'
@@ -39,6 +39,7 @@ const backoffMsMax = 100
 interface Progress {
   attemptsInDoubt: number
   isExpired: boolean
+  readonly started: Promise<Reply> | undefined
 }
 
 export class Router {
@@ -59,14 +60,35 @@ export class Router {
 
   /** Fails with the service's error, `routing.unavailable`, `routing.timeout` or `routing.outcome_unknown`. */
   call<Value>(shard: number, service: string, request: unknown, options: CallOptions = {}): Promise<Reply<Value>> {
+    return this.#follow(this.#callOf(shard, service, request, options), options)
+  }
+
+  /** Like `call`, but it returns no promise if this thread has the shard and answers without waiting. */
+  callAtOnce<Value>(shard: number, service: string, request: unknown, options: CallOptions): Eventually<Reply<Value>> {
+    const { origin = CallOrigin.current } = options
+    const call = this.#callOf(shard, service, request, options)
+    const endpoint = this.locator.locate(shard, call.consistency === 'strong' ? 'leader' : 'any')
+    const reply = CallOrigin.within(undefined, () => endpoint?.callAtOnce?.(call))
+    if (reply === undefined || reply instanceof Promise) return this.#follow(call, options, reply)
+    if (reply.times !== undefined) origin?.add(reply.times)
+    return reply as Reply<Value>
+  }
+
+  #callOf(shard: number, service: string, request: unknown, options: CallOptions): Call {
     const { consistency = 'strong', minRevision = 0, acknowledgement = 'quorum', slots } = options
-    const { timeoutMs = timeoutMsDefault, idempotent = consistency !== 'strong' } = options
     const { origin = CallOrigin.current } = options
     const isTimed = options.isTimed || (origin !== undefined && this.clusterVersion >= clusterVersions.third)
-    const call: Call = isTimed
+    return isTimed
       ? { shard, service, request, consistency, minRevision, acknowledgement, slots, isTimed }
       : { shard, service, request, consistency, minRevision, acknowledgement, slots }
-    const progress: Progress = { attemptsInDoubt: 0, isExpired: false }
+  }
+
+  /** Makes attempts until the deadline. `started` is the first, if the caller has made it. */
+  #follow<Value>(call: Call, options: CallOptions, started?: Promise<Reply>): Promise<Reply<Value>> {
+    const { shard, consistency } = call
+    const { timeoutMs = timeoutMsDefault, idempotent = consistency !== 'strong' } = options
+    const { origin = CallOrigin.current } = options
+    const progress: Progress = { attemptsInDoubt: 0, isExpired: false, started }
     return new Promise((resolve, reject) => {
       const timer = this.#clock.after(
         timeoutMs,
@@ -123,7 +145,8 @@ export class Router {
     for (let attempt = 0; !progress.isExpired; attempt++) {
       // A read that a replica refused goes straight to the leader; without a leader, replicas are tried again.
       const replica = call.consistency !== 'strong' && attempt % 2 === 0 ? 'any' : 'leader'
-      const endpoint = this.locator.locate(call.shard, replica)
+      const started = attempt === 0 ? progress.started : undefined
+      const endpoint = started === undefined ? this.locator.locate(call.shard, replica) : { call: () => started }
       if (endpoint !== undefined) {
         progress.attemptsInDoubt++
         try {

@@ -4,7 +4,7 @@
  * Whoever opens a store attaches it here, attaches it again after each role change, and detaches it before closing it.
  */
 
-import { assert } from '@orbitkv/base'
+import { assert, type Eventually } from '@orbitkv/base'
 import { type Call, type Endpoint, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
@@ -116,6 +116,10 @@ export class ShardHost implements Endpoint {
   }
 
   call(call: Call): Promise<Reply> {
+    return Promise.resolve(this.callAtOnce(call))
+  }
+
+  callAtOnce(call: Call): Eventually<Reply> {
     const { clock } = this.#options
     const startedMs = clock.monotonic()
     const reply = this.#serving(call.shard)?.call(call)

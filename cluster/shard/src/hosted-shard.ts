@@ -1,7 +1,7 @@
 /** One shard in one role and epoch, with its services, commits and ticks. Used by host.ts only. */
 
 import { setMaxListeners } from 'node:events'
-import { hasCode } from '@orbitkv/base'
+import { type Eventually, hasCode, orRejected } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import {
   type Acknowledgement,
@@ -102,11 +102,12 @@ export class HostedShard implements Shard {
     this.services.set(definition.name, definition.start(this))
   }
 
-  call(call: Call): Promise<Reply> {
+  call(call: Call): Eventually<Reply> {
     this.#callsInFlight++
     // The caller may be in an attempt of its own, on another shard of this thread.
-    const reply = Loads.outside(() => this.#steps.serve(call))
-    reply.then(this.#callEnded, this.#callEnded)
+    const reply = Loads.outside(() => orRejected(() => this.#steps.serveAtOnce(call)))
+    if (reply instanceof Promise) reply.then(this.#callEnded, this.#callEnded)
+    else this.#callEnded()
     return reply
   }
 

@@ -18,7 +18,8 @@
 
 /// <reference lib="es2024.promise" />
 
-import { attempts, Loads, load, retryCold } from '@orbitkv/engine'
+import type { Eventually } from '@orbitkv/base'
+import { Loads, load, missed, retryCold } from '@orbitkv/engine'
 import { type Call, type Reply, routingErrors, StepTimes } from '@orbitkv/routing'
 import type { AckLevel, CommittedReads, Durability, Owner } from '@orbitkv/store'
 import type { Service, Shard } from './service.ts'
@@ -40,27 +41,30 @@ export class Steps {
   }
 
   async serve(call: Call): Promise<Reply> {
+    return await this.serveAtOnce(call)
+  }
+
+  /** Like `serve`, but it returns a promise only if the call waits, and may throw. */
+  serveAtOnce(call: Call): Eventually<Reply> {
     const request = new Request(this.#shard, call)
     const order = request.service.orderOf?.(call.request)
     const earlier = this.#lastByOrder.get(order)
-    let endWait: (() => void) | undefined
+    return earlier === undefined && request.attempt() ? request.hold() : this.#serveLater(request, order, earlier)
+  }
+
+  /** Waits for the earlier call of the same order, if there is one, and then for the loads of each attempt that misses. */
+  async #serveLater(request: Request, order: unknown, earlier: Promise<void> | undefined): Promise<Reply> {
+    let wait = earlier ?? request.loads.wait()
+    const endWait = this.#beginWait(order)
     try {
-      if (earlier !== undefined) {
-        endWait = this.#beginWait(order)
-        request.loadAhead()
-        await earlier
-        request.resume('queuedMs')
-      }
-      if (request.service.isRestartable?.(call.request) !== true) request.run()
-      else {
-        for (const loaded of attempts(() => request.run())) {
-          endWait ??= this.#beginWait(order)
-          await loaded
-          request.resume('loadingMs')
-        }
+      if (earlier !== undefined) request.loadAhead()
+      for (; ; wait = request.loads.wait()) {
+        await wait
+        request.resume(wait === earlier ? 'queuedMs' : 'loadingMs')
+        if (request.attempt()) break
       }
     } finally {
-      endWait?.()
+      endWait()
     }
     return await request.hold()
   }
@@ -82,6 +86,7 @@ export class Steps {
 /** One call that has been admitted. */
 class Request {
   readonly service: Service
+  readonly loads = new Loads()
   readonly #shard: Shard
   readonly #call: Call
   readonly #times: StepTimes | undefined
@@ -111,7 +116,13 @@ class Request {
     admit(this.#shard, this.#call)
   }
 
-  run(): unknown {
+  /** Returns false if the attempt missed. */
+  attempt(): boolean {
+    const run = (): unknown => this.#run()
+    return (this.service.isRestartable?.(this.#call.request) === true ? this.loads.attempt(run) : run()) !== missed
+  }
+
+  #run(): unknown {
     const { owner } = this.#shard.store
     const call = this.#call
     owner.beginTurn()
@@ -125,24 +136,41 @@ class Request {
     return this.#result
   }
 
-  async hold(): Promise<Reply> {
+  hold(): Eventually<Reply> {
+    if (this.#result instanceof Promise || this.#shard.signal.aborted || this.#needsCommit()) return this.#holdLater()
+    this.#endStep('runningMs')
+    return this.#replyOf(this.#result, false)
+  }
+
+  async #holdLater(): Promise<Reply> {
     const { store, signal } = this.#shard
-    const { owner } = store
-    const { request, consistency, minRevision, acknowledgement } = this.#call
+    const { consistency, acknowledgement } = this.#call
     let needsCommit = consistency === 'strong'
     try {
       const value: unknown = this.#result instanceof Promise ? await this.#result : this.#result
-      const isRead = minRevision <= store.publishedRevision && this.service.isRead?.(request) === true
-      needsCommit &&= !mayLeave(owner, holdOf(owner, this.#mark, isRead))
-      const revision = needsCommit ? owner.revision : store.publishedRevision
-      return this.#times === undefined ? { value, revision } : { value, revision, times: this.#times }
+      needsCommit = this.#needsCommit()
+      return this.#replyOf(value, needsCommit)
     } finally {
       signal.throwIfAborted()
       this.#endStep('runningMs')
       // A refusal reveals state too, so errors wait as well.
-      if (needsCommit && !mayLeave(owner, acknowledgement)) await this.#shard.commit(acknowledgement)
+      if (needsCommit && !mayLeave(store.owner, acknowledgement)) await this.#shard.commit(acknowledgement)
       this.#endStep('committingMs')
     }
+  }
+
+  #needsCommit(): boolean {
+    const { owner, publishedRevision } = this.#shard.store
+    const { request, consistency, minRevision } = this.#call
+    if (consistency !== 'strong') return false
+    const isRead = minRevision <= publishedRevision && this.service.isRead?.(request) === true
+    return !mayLeave(owner, holdOf(owner, this.#mark, isRead))
+  }
+
+  #replyOf(value: unknown, needsCommit: boolean): Reply {
+    const { store } = this.#shard
+    const revision = needsCommit ? store.owner.revision : store.publishedRevision
+    return this.#times === undefined ? { value, revision } : { value, revision, times: this.#times }
   }
 
   #endStep(step: keyof StepTimes): void {

@@ -10,16 +10,18 @@
 import { hasCode } from '@orbitkv/base'
 import {
   ByteWriter,
+  type OperationsHead,
   type PackedOperation,
   type PackedResult,
   packedReadPath,
   packedWritePath,
   readOperations,
   readResults,
+  requestHeadOf,
   sequenceHeader,
   writeOperation,
 } from '@orbitkv/wire'
-import { jsonOf, type Response } from './channel.ts'
+import { jsonOf, type Request, type Response } from './channel.ts'
 import { alignedCopy, decodeBytes, encodeBytes, type JsonEntry, type NamedKeyspace } from './encoding.ts'
 import { clientErrors, type ErrorBody, ServerError } from './errors.ts'
 import { type Attempt, mayHaveRun, retry, wasNotRun } from './retry.ts'
@@ -154,15 +156,8 @@ export class Batch {
 
   async #sendPacked(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const transport = this.#transport
-    const { isWrite, query, keyspace, traceparent } = this.#options
-    const ifCached = !isWrite && !this.#hasColdReads && open.length > 1 ? true : undefined
-    const call: ApiCall = {
-      method: 'POST',
-      path: isWrite ? packedWritePath : packedReadPath,
-      query: { ...query, ifCached, keyspace: keyspace?.name, keyCodec: keyspace?.keyCodec },
-      headers: this.#sequence === undefined ? {} : { [sequenceHeader]: this.#sequence },
-    }
-    const request = { ...transport.toRequest(call, traceparent), body: this.#bodyOf(open) }
+    const { isWrite } = this.#options
+    const request = this.#packedRequest(this.#bodyOf(open), !isWrite && !this.#hasColdReads && open.length > 1)
     try {
       return await transport.send(request, attempt, { slot: this.#slot, decode: packedResultsIn, failureIn })
     } catch (error) {
@@ -173,6 +168,27 @@ export class Batch {
         throw clientErrors.timeout({ timeoutMs: this.#options.timeoutMs, reason: 'the server was downgraded' })
       return this.#sendJson(open, attempt)
     }
+  }
+
+  #packedRequest(body: Uint8Array, ifCached: boolean): Request {
+    const { isWrite, query, keyspace, traceparent } = this.#options
+    if ((keyspace ?? traceparent ?? query.consistency ?? query.snapshot ?? query.ack) === undefined) {
+      const operations: OperationsHead = {
+        kind: isWrite ? 'write' : ifCached ? 'cached-read' : 'read',
+        timeout: Number(query.timeout),
+        idempotencyTtl: Number(query.idempotencyTtl ?? 0),
+        sequence: this.#sequence ?? '',
+      }
+      const [method, url, headers] = requestHeadOf(operations)
+      return { method, url, headers, body, operations }
+    }
+    const call: ApiCall = {
+      method: 'POST',
+      path: isWrite ? packedWritePath : packedReadPath,
+      query: { ...query, ifCached: ifCached || undefined, keyspace: keyspace?.name, keyCodec: keyspace?.keyCodec },
+      headers: this.#sequence === undefined ? {} : { [sequenceHeader]: this.#sequence },
+    }
+    return { ...this.#transport.toRequest(call, traceparent), body }
   }
 
   #sendJson(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {

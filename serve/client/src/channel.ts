@@ -1,7 +1,7 @@
 /** The interface for sending requests to one node, over a WebSocket (connection.ts) or plain HTTP (http-channel.ts). */
 
 import { decodeText } from '@orbitkv/bytes/portable'
-import type { Headers } from '@orbitkv/wire'
+import type { Headers, OperationsHead } from '@orbitkv/wire'
 import { clientErrors, type ErrorBody, ServerError } from './errors.ts'
 import type { Attempt } from './retry.ts'
 
@@ -13,6 +13,8 @@ export interface Request {
   readonly headers: Headers
   /** A string body is JSON. */
   readonly body?: Uint8Array | string | undefined
+  /** The shorter form of the method, URL and headers, for a channel that has it. */
+  readonly operations?: OperationsHead | undefined
 }
 
 export interface Response {

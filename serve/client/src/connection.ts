@@ -20,6 +20,7 @@ import {
   initialCreditBytes,
   type ReplyHead,
   readFrame,
+  secondSubprotocol,
   socketPath,
   writeFrame,
 } from '@orbitkv/wire'
@@ -32,6 +33,10 @@ import type { Attempt } from './retry.ts'
 const ticksPerTimeout = 4
 /** Frames are combined into one WebSocket message until it reaches this size. */
 const messageBytes = 32 * KiB
+const spareBytesMax = 512 * KiB
+
+/** A writer whose bytes have been sent, for reuse by whichever connection sends next. */
+let spareOutput: ByteWriter | undefined
 
 interface Exchange {
   readonly startTick: number
@@ -55,6 +60,7 @@ export class Connection implements Channel {
   #output: ByteWriter | undefined
   /** The body received so far of a large frame that arrives split into `part` frames. */
   #parts: ByteWriter | undefined
+  #takesOperations = false
   #lastId = 0
   #timer: Timer | undefined
   #tick = 0
@@ -69,7 +75,7 @@ export class Connection implements Channel {
     })
     try {
       this.#socket = platform.openSocket(origin.replace('http', 'ws') + socketPath, options, {
-        onOpen: () => this.#onOpen(),
+        onOpen: (protocol) => this.#onOpen(protocol),
         onMessage: (message) => this.#receive(message),
         onClose: (code, reason) => this.close(reason || 'it was closed', code === drainedCode),
       })
@@ -145,15 +151,16 @@ export class Connection implements Channel {
     for (const id of this.#exchanges.keys()) this.#take(id)?.reject(error)
   }
 
-  #onOpen(): void {
+  #onOpen(protocol: string): void {
     if (this.state !== 'opening') return
+    this.#takesOperations = protocol === secondSubprotocol
     this.state = 'open'
     this.#noteAlive()
     this.#socket?.hold(false)
     this.#setOpened(true)
   }
 
-  #start({ method, url, headers, body }: Request, exchange: Exchange): number {
+  #start({ method, url, headers, body, operations }: Request, exchange: Exchange): number {
     if (this.state === 'closed')
       throw clientErrors.unreachable({ url: this.#origin, reason: 'the connection has closed' })
     do this.#lastId = (this.#lastId + 1) >>> 0
@@ -164,7 +171,9 @@ export class Connection implements Channel {
       this.#scheduleTick()
     }
     this.#exchanges.set(this.#lastId, exchange)
-    this.#send(frameTypes.request, this.#lastId, [method, url, headers], body)
+    if (operations !== undefined && this.#takesOperations)
+      this.#send(frameTypes.operations, this.#lastId, operations, body)
+    else this.#send(frameTypes.request, this.#lastId, [method, url, headers], body)
     return this.#lastId
   }
 
@@ -185,9 +194,10 @@ export class Connection implements Channel {
     // A large frame is sent alone, so that no message exceeds the server's limit.
     if (body.length >= messageBytes) this.#flush()
     if (this.#output === undefined) {
-      this.#output = new ByteWriter(body.length + 512)
+      this.#output = spareOutput ?? new ByteWriter(body.length + 512)
+      spareOutput = undefined
       // Flush in a microtask, so that the callers that are ready to run add their frames first.
-      queueMicrotask(this.#flush)
+      void Promise.resolve().then(this.#flush)
     }
     writeFrame(this.#output, type, id, head, body)
     if (this.#output.length >= messageBytes) this.#flush()
@@ -196,7 +206,10 @@ export class Connection implements Channel {
   readonly #flush = (): void => {
     const output = this.#output
     this.#output = undefined
-    if (output !== undefined && this.state !== 'closed') this.#socket?.send(output.written())
+    if (output === undefined || this.state === 'closed') return
+    if (this.#socket?.send(output.written()) !== true || output.length > spareBytesMax) return
+    output.clear()
+    spareOutput = output
   }
 
   #receive(message: Uint8Array): void {
@@ -217,7 +230,8 @@ export class Connection implements Channel {
 
   #handle(frame: Frame): void {
     const { type, id, head, body } = frame
-    if (type === frameTypes.reply) {
+    if (type === frameTypes.results) this.#take(id)?.resolve({ status: 200, session: head as string, body })
+    else if (type === frameTypes.reply) {
       const [status, headers] = head as ReplyHead
       const response = { status, session: headers['orbit-session'], body }
       if (status === 401) this.#noteRefused()

@@ -4,31 +4,36 @@
  */
 
 import type { Socket as NetSocket } from 'node:net'
-import { subprotocol } from '@orbitkv/wire'
+import { secondSubprotocol, subprotocol } from '@orbitkv/wire'
 import { type ClientOptions, WebSocket } from 'ws'
 import type { Socket, SocketEvents, SocketOptions } from './platform.ts'
 
 export function openNodeSocket(url: string, { authorization, tls }: SocketOptions, events: SocketEvents): Socket {
   const headers = authorization === undefined ? {} : { authorization }
-  const socket = new WebSocket(url, subprotocol, {
+  const socket = new WebSocket(url, [subprotocol, secondSubprotocol], {
     ...(tls as ClientOptions),
     headers,
     perMessageDeflate: false,
     maxPayload: 0,
+    // A mask keeps a web page from sending bytes of its choice, which a program can do anyway. With zeros, both ends skip it.
+    generateMask: (mask) => void mask.fill(0),
   })
   let stream: NetSocket | undefined
   let failure = ''
   socket.on('upgrade', (response) => {
     stream = response.socket
   })
-  socket.on('open', events.onOpen)
+  socket.on('open', () => events.onOpen(socket.protocol))
   socket.on('message', (message: Buffer) => events.onMessage(message))
   socket.on('error', (error) => {
     failure = error.message
   })
   socket.on('close', (code, reason) => events.onClose(code, failure || reason.toString()))
   return {
-    send: (message) => socket.send(message),
+    send(message) {
+      socket.send(message)
+      return socket.bufferedAmount === 0
+    },
     hold: (isHeld) => void (isHeld ? stream?.ref() : stream?.unref()),
     destroy: () => socket.terminate(),
   }

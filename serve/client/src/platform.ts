@@ -35,13 +35,14 @@ export interface SocketOptions {
 }
 
 export interface SocketEvents {
-  onOpen(): void
+  onOpen(subprotocol: string): void
   onMessage(message: Uint8Array): void
   onClose(code: number, reason: string): void
 }
 
 export interface Socket {
-  send(message: Uint8Array): void
+  /** Returns whether the message's memory may be reused. */
+  send(message: Uint8Array): boolean
   /** Sets whether the socket keeps the process alive, if the runtime supports that. */
   hold(isHeld: boolean): void
   /** Closes the socket, discarding unsent data if the runtime supports that. */

@@ -2,24 +2,31 @@
 
 import { messageOf } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { authorizationPrefix, subprotocol } from '@orbitkv/wire'
+import { authorizationPrefix, secondSubprotocol, subprotocol } from '@orbitkv/wire'
 import { toBase64, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { HttpStack, Socket, SocketEvents, SocketOptions } from './platform.ts'
 
 export function openWebSocket(url: string, { authorization }: SocketOptions, events: SocketEvents): Socket {
-  const protocols = [subprotocol]
+  const protocols = [subprotocol, secondSubprotocol]
   if (authorization !== undefined) {
     const base64 = toBase64(toBytes(authorization, 'token'))
     protocols.push(authorizationPrefix + base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', ''))
   }
   const socket = new WebSocket(url, protocols)
   socket.binaryType = 'arraybuffer'
-  socket.onopen = events.onOpen
+  socket.onopen = () => events.onOpen(socket.protocol)
   socket.onmessage = ({ data }) => events.onMessage(new Uint8Array(data))
   socket.onerror = () => events.onClose(0, 'the WebSocket failed')
   socket.onclose = ({ code, reason }) => events.onClose(code, reason)
-  return { send: (message) => socket.send(message), hold() {}, destroy: () => socket.close() }
+  return {
+    send(message) {
+      socket.send(message)
+      return false
+    },
+    hold() {},
+    destroy: () => socket.close(),
+  }
 }
 
 export function fetchHttp(): HttpStack {

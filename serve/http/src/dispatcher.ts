@@ -5,7 +5,7 @@
 
 import type { IncomingHttpHeaders } from 'node:http'
 import { type RequestRecord, slowHttpWords } from '@orbitkv/access'
-import { assert, OrbitError, second } from '@orbitkv/base'
+import { andThen, assert, type Eventually, OrbitError, orRejected, second } from '@orbitkv/base'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
 import { RegExpRouter } from 'hono/router/reg-exp-router'
 import { SmartRouter } from 'hono/router/smart-router'
@@ -56,6 +56,8 @@ interface Target {
   lastQuery?: { readonly text: string; readonly value: unknown }
 }
 
+type Handled = Pick<Outgoing, 'status' | 'body'> | { readonly events: EventSource }
+
 const methods = ['GET', 'PUT', 'POST', 'DELETE']
 
 export class Dispatcher {
@@ -73,7 +75,12 @@ export class Dispatcher {
   }
 
   /** Never rejects. */
-  async dispatch(incoming: Incoming): Promise<Outgoing> {
+  dispatch(incoming: Incoming): Promise<Outgoing> {
+    return Promise.resolve(this.dispatchAtOnce(incoming))
+  }
+
+  /** Like `dispatch`, but it returns a promise only if the request waits or fails. */
+  dispatchAtOnce(incoming: Incoming): Eventually<Outgoing> {
     const { clock, onReply, onSlow } = this.#options
     const path = pathOf(incoming.url)
     const target = this.#find(incoming.method === 'HEAD' ? 'GET' : incoming.method, path)
@@ -81,18 +88,21 @@ export class Dispatcher {
     const { route } = target
     const startedMs = clock.monotonic()
     const request = new RouteRequest(target.template, path, incoming, new TimeSlice(clock, incoming.login))
-    let outgoing: Outgoing
-    try {
-      outgoing = await this.#run(target, request, incoming, path, startedMs)
-    } catch (error) {
-      outgoing = refusal(this.describe(error, route), request.replyHeaders)
+    const finish = (outgoing: Outgoing): Outgoing => {
+      if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
+      const durationMs = clock.monotonic() - startedMs
+      onReply?.(route.name, outgoing.status, durationMs)
+      const words = onSlow && slowHttpWords({ method: incoming.method, path }, durationMs)
+      if (words && request.authenticated) onSlow(words, durationMs, request.authenticated.address)
+      return outgoing
     }
-    if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
-    const durationMs = clock.monotonic() - startedMs
-    onReply?.(route.name, outgoing.status, durationMs)
-    const words = onSlow && slowHttpWords({ method: incoming.method, path }, durationMs)
-    if (words && request.authenticated) onSlow(words, durationMs, request.authenticated.address)
-    return outgoing
+    const outgoing = orRejected(() => {
+      this.assertOpen()
+      const found = route.isPublic === true ? undefined : incoming.login.caller()
+      return andThen(found, (caller) => this.#run(target, request, incoming, caller, startedMs))
+    })
+    if (!(outgoing instanceof Promise)) return finish(outgoing)
+    return outgoing.then(finish, (error) => finish(refusal(this.describe(error, route), request.replyHeaders)))
   }
 
   /** Refuses new requests and ends the event streams. */
@@ -111,27 +121,20 @@ export class Dispatcher {
     return errorBody(httpErrors.internal())
   }
 
-  async #run(
+  #run(
     target: Target,
     request: RouteRequest,
     incoming: Incoming,
-    path: string,
+    caller: Caller | undefined,
     startedMs: number,
-  ): Promise<Outgoing> {
+  ): Eventually<Outgoing> {
     const { route } = target
-    this.assertOpen()
-    const found = route.isPublic === true ? undefined : incoming.login.caller()
-    const caller = found === undefined || found instanceof Caller ? found : await found
+    const { path, replyHeaders: headers } = request
     if (route.exemptRight === undefined || !caller?.mayRun(route.exemptRight)) caller?.admit()
     // Keys are in the URL, so it counts against the byte limit.
     caller?.countBytes(incoming.url.length)
     request.authenticated = route.reply === 'events' ? caller?.forStream() : caller
     request.query = queryOf(target, incoming.url.slice(path.length + 1))
-    if (route.body !== undefined) {
-      const body = await incoming.readBody()
-      caller?.countBytes(body.length)
-      request.body = route.body === rawBody ? body : validate(route.body, parseJson(body), 'body')
-    }
     const serve = (record?: RequestRecord): ReturnType<typeof handle> => {
       if (record !== undefined) {
         record.http = { method: incoming.method, path }
@@ -140,14 +143,29 @@ export class Dispatcher {
       }
       return handle(route, request, record)
     }
-    const { traceparent, tracestate } = incoming.headers
-    const reply = await (caller?.serve(route.name, traceparent, serve, tracestate) ?? serve())
-    const headers = request.replyHeaders
-    if (!('events' in reply)) {
+    const served = andThen(route.body === undefined ? undefined : incoming.readBody(), (body) => {
+      if (route.body !== undefined && body !== undefined) {
+        caller?.countBytes(body.length)
+        request.body = route.body === rawBody ? body : validate(route.body, parseJson(body), 'body')
+      }
+      const { traceparent, tracestate } = incoming.headers
+      return caller?.serve(route.name, traceparent, serve, tracestate) ?? serve()
+    })
+    return andThen(served, (reply): Eventually<Outgoing> => {
+      if ('events' in reply) return this.#openStream(route, reply.events, request, incoming, caller)
       caller?.countBytes(reply.body?.length ?? 0)
       return { status: reply.status, headers, body: reply.body }
-    }
-    const events = await this.#streams.open(reply.events, {
+    })
+  }
+
+  async #openStream(
+    route: Route,
+    source: EventSource,
+    request: RouteRequest,
+    incoming: Incoming,
+    caller: Caller | undefined,
+  ): Promise<Outgoing> {
+    const events = await this.#streams.open(source, {
       onClose: (end) => incoming.onClose(end),
       onRevoked: (end) => request.authenticated?.onRevoked(end),
       describeError: (error) => this.describe(error, route),
@@ -158,7 +176,7 @@ export class Dispatcher {
         return current instanceof Caller ? undefined : current
       },
     })
-    return { status: 200, headers, body: null, events }
+    return { status: 200, headers: request.replyHeaders, body: null, events }
   }
 
   #find(method: string, path: string): Target | undefined {
@@ -173,11 +191,7 @@ export class Dispatcher {
 }
 
 /** Runs the handler and encodes its reply, which may take many slices. */
-async function handle(
-  route: Route,
-  request: ApiRequest,
-  record: RequestRecord | undefined,
-): Promise<Pick<Outgoing, 'status' | 'body'> | { readonly events: EventSource }> {
+function handle(route: Route, request: ApiRequest, record: RequestRecord | undefined): Eventually<Handled> {
   if (record !== undefined) {
     record.statuses = route.statuses
     // Each operation of a batch has its own result, which the record does not see.
@@ -186,12 +200,13 @@ async function handle(
   const handled = route.handle(request)
   // An administrative route has its own audit entry, and may need the right to delete a key without deleting it.
   if (record !== undefined && route.isAudited === true) record.deletes = undefined
-  const reply = await handled
-  if ('events' in reply) return reply
-  const { status = 200 } = reply
-  if (!('json' in reply)) return { status, body: reply.bytes }
-  const text = hasLongList(reply.json) ? await stringifyInSlices(reply.json, request.slice) : JSON.stringify(reply.json)
-  return { status, body: `${text}\n` }
+  return andThen(handled, (reply): Eventually<Handled> => {
+    if ('events' in reply) return reply
+    const { status = 200 } = reply
+    if (!('json' in reply)) return { status, body: reply.bytes }
+    const text = hasLongList(reply.json) ? stringifyInSlices(reply.json, request.slice) : JSON.stringify(reply.json)
+    return andThen(text, (json) => ({ status, body: `${json}\n` }))
+  })
 }
 
 function outcomeOf(status: number): 'ok' | 'denied' | 'failed' {
@@ -221,6 +236,7 @@ export function refusal(error: ErrorBody, headers: Record<string, string> = {}):
 }
 
 class RouteRequest implements ApiRequest {
+  readonly path: string
   readonly isHead: boolean
   readonly headers: IncomingHttpHeaders
   readonly replyHeaders: Record<string, string> = {}
@@ -229,7 +245,6 @@ class RouteRequest implements ApiRequest {
   body: unknown
   authenticated: Caller | undefined
   readonly #template: readonly string[]
-  readonly #path: string
   readonly #incoming: Incoming
 
   constructor(template: readonly string[], path: string, incoming: Incoming, slice: TimeSlice) {
@@ -239,7 +254,7 @@ class RouteRequest implements ApiRequest {
     this.isHead = method === 'HEAD'
     this.headers = headers
     this.#template = template
-    this.#path = path
+    this.path = path
   }
 
   get url(): string {
@@ -253,7 +268,7 @@ class RouteRequest implements ApiRequest {
   }
 
   param(name: string): Buffer {
-    const path = this.#path
+    const { path } = this
     let start = 0
     for (const segment of this.#template) {
       const slash = path.indexOf('/', start)

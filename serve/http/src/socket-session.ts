@@ -17,8 +17,11 @@ import {
   frameTypes,
   headBytesMax,
   initialCreditBytes,
+  type OperationsHead,
   type RequestHead,
   readFrame,
+  requestHeadOf,
+  secondSubprotocol,
   wireErrors,
   writeFrame,
 } from '@orbitkv/wire'
@@ -58,6 +61,8 @@ export interface SessionOptions {
 interface Exchange {
   isCancelled: boolean
   creditBytes: number
+  /** Whether the request came in an `operations` frame. */
+  readonly wantsResults: boolean
   /** Releases the source of its stream. */
   end?: () => void
   onCredit?: () => void
@@ -174,7 +179,9 @@ export class SocketSession {
   #handle({ type, id, head, body }: Frame): void {
     const exchange = this.#exchanges.get(id)
     if (type === frameTypes.request && exchange === undefined && isRequestHead(head)) this.#start(id, head, body)
-    else if (type === frameTypes.ping) this.#send(frameTypes.pong, id, this.#options.isReady())
+    else if (type === frameTypes.operations && exchange === undefined && this.#socket.protocol === secondSubprotocol) {
+      this.#start(id, requestHeadOf(head as OperationsHead), body, true)
+    } else if (type === frameTypes.ping) this.#send(frameTypes.pong, id, this.#options.isReady())
     else if (type === frameTypes.cancel) {
       if (exchange !== undefined) this.#cancel(exchange)
     } else if (type === frameTypes.credit && typeof head === 'number' && head > 0) {
@@ -183,24 +190,22 @@ export class SocketSession {
     } else throw wireErrors.malformed({ problem: `frame ${id} of type ${type} is unexpected or has a wrong head` })
   }
 
-  #start(id: number, head: RequestHead, body: Uint8Array): void {
+  #start(id: number, head: RequestHead, body: Uint8Array, wantsResults = false): void {
     const { bodyBytesMax } = this.#options
     let error: OrbitError | undefined
     if (body.length > bodyBytesMax) error = httpErrors.body_too_large({ max: bodyBytesMax, unit: 'bytes' })
     else if (this.#exchanges.size >= exchangesMax || this.#requestBytes >= requestBytesMax) {
       error = httpErrors.rate_limited({ what: 'requests in progress on this connection', waitMs: 50 })
     }
-    if (error === undefined) void this.#run(id, head, body)
+    if (error === undefined) this.#run(id, head, body, wantsResults)
     else this.#reply(id, refusal(errorBody(error)))
   }
 
-  async #run(id: number, [method, url, headers]: RequestHead, body: Uint8Array): Promise<void> {
-    const exchange: Exchange = { isCancelled: false, creditBytes: initialCreditBytes }
+  #run(id: number, [method, url, headers]: RequestHead, body: Uint8Array, wantsResults: boolean): void {
+    const exchange: Exchange = { isCancelled: false, creditBytes: initialCreditBytes, wantsResults }
     const bodyBytes = body.length
-    this.#exchanges.set(id, exchange)
     this.#callCount++
-    this.#requestBytes += bodyBytes
-    const outgoing = await this.#options.dispatcher.dispatch({
+    const outgoing = this.#options.dispatcher.dispatchAtOnce({
       method,
       url,
       headers,
@@ -211,12 +216,27 @@ export class SocketSession {
         else exchange.end = end
       },
     })
+    if (outgoing instanceof Promise) void this.#await(id, exchange, outgoing, bodyBytes)
+    else {
+      this.#callCount--
+      this.#end(id, exchange, outgoing)
+    }
+  }
+
+  async #await(id: number, exchange: Exchange, dispatched: Promise<Outgoing>, bodyBytes: number): Promise<void> {
+    this.#exchanges.set(id, exchange)
+    this.#requestBytes += bodyBytes
+    const outgoing = await dispatched
     this.#callCount--
     this.#requestBytes -= bodyBytes
     if (outgoing.events !== undefined) await this.#stream(id, exchange, outgoing.events)
-    if (!exchange.isCancelled) this.#reply(id, outgoing)
-    exchange.end?.()
     this.#exchanges.delete(id)
+    this.#end(id, exchange, outgoing)
+  }
+
+  #end(id: number, exchange: Exchange, outgoing: Outgoing): void {
+    if (!exchange.isCancelled) this.#reply(id, outgoing, exchange.wantsResults)
+    exchange.end?.()
     // The credentials of a connection cannot be replaced.
     if (this.#isDraining || outgoing.status === 401) this.drain()
   }
@@ -242,12 +262,13 @@ export class SocketSession {
     exchange.onCredit?.()
   }
 
-  #reply(id: number, outgoing: Outgoing): void {
+  #reply(id: number, outgoing: Outgoing, wantsResults = false): void {
     const isDropped = (outgoing.body?.length ?? 0) > smallReplyBytesMax && this.#backlogBytes > backlogBytesMax
     const { status, headers, body } = isDropped
       ? refusal(errorBody(httpErrors.reply_dropped({ max: backlogBytesMax })))
       : outgoing
-    this.#send(frameTypes.reply, id, [status, headers], body ?? '')
+    if (wantsResults && status === 200) this.#send(frameTypes.results, id, headers['orbit-session'], body ?? '')
+    else this.#send(frameTypes.reply, id, [status, headers], body ?? '')
   }
 
   #send(type: FrameType, id: number, head: unknown, body: Uint8Array | string = ''): void {

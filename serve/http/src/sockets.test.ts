@@ -13,9 +13,10 @@ import { httpConfig, route } from './index.ts'
 import { openShards, serve, type TestServer, until } from './server-suite.ts'
 import { exchangesMax } from './socket-session.ts'
 
-const golden = JSON.parse(
-  readFileSync(new URL('../../../fixtures/client-wire-v1/golden.json', import.meta.url), 'utf8'),
-)
+const goldenOf = (version: number) =>
+  JSON.parse(readFileSync(new URL(`../../../fixtures/client-wire-v${version}/golden.json`, import.meta.url), 'utf8'))
+const golden = goldenOf(1)
+const bothVersions = ['orbitkv.v1', 'orbitkv.v2']
 const upgrade = {
   connection: 'upgrade',
   upgrade: 'websocket',
@@ -24,8 +25,8 @@ const upgrade = {
   'sec-websocket-protocol': 'orbitkv.v1',
 }
 
-async function open(t: TestContext, { port }: TestServer) {
-  const socket = new WebSocket(`ws://127.0.0.1:${port}/v1/connect`, 'orbitkv.v1').on('error', () => {})
+async function open(t: TestContext, { port }: TestServer, subprotocols = ['orbitkv.v1']) {
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/v1/connect`, subprotocols).on('error', () => {})
   const frames: Frame[] = []
   socket.on('message', (message: Buffer) => {
     for (const reader = new ByteReader(message); !reader.isAtEnd; ) frames.push(readFrame(reader))
@@ -61,6 +62,29 @@ test('the golden conversation gets the golden replies, and stores the golden lan
   }
   const stored = Array.from(shards.stores[0]!.owner.range(294, {}), (record) => [copyKey(record), copyValue(record)])
   assert.deepEqual(stored.flat().map(toHex), [golden.lane.key, golden.lane.value].map(fromHex).map(toHex))
+})
+
+test('the golden conversation of version 2 gets the golden replies', async (t) => {
+  const { socket } = await open(t, await serve(t, await openShards(t)), bothVersions)
+  for (const { what, client, server } of goldenOf(2).conversation) {
+    socket.send(fromHex(client))
+    assert.equal(toHex((await once(socket, 'message'))[0]), toHex(fromHex(server)), what)
+  }
+})
+
+test('a frame of operations needs version 2 and a whole head, and its options are validated', async (t) => {
+  const server = await serve(t, await openShards(t))
+  const getWith = (head: string): Buffer => fromHex(`09 00000001 ${head} 00000008 01 00 00 00000001 61`)
+  const wrongHeads = ['00000000', '00000005 04 00000fa0', '00000006 01 00000fa0 00', '00000005 03 00000fa0']
+  for (const head of ['00000005 01 00000fa0', ...wrongHeads]) {
+    const { socket } = await open(t, server, wrongHeads.includes(head) ? bothVersions : ['orbitkv.v1'])
+    socket.send(getWith(head))
+    assert.equal((await once(socket, 'close'))[0], 1002, head)
+  }
+  const { socket, frames } = await open(t, server, bothVersions)
+  socket.send(getWith('00000005 01 ffffffff'))
+  await until(() => frames.length > 0)
+  assert.equal(codeOf(frames[0]), 'http.bad_request')
 })
 
 test('the golden token record grants its rights', async (t) => {

@@ -60,9 +60,21 @@ export class ByteWriter {
       return
     }
     this.#reserve(4 + utf8BytesPerCharMax * value.length)
-    const bytes = encodeTextInto(value, this.#bytes.subarray(this.length + 4))
+    const start = this.length + 4
+    const bytes = this.#setShortAscii(start, value) ? value.length : encodeTextInto(value, this.#bytes.subarray(start))
     this.#setU32(this.length, bytes)
     this.length += 4 + bytes
+  }
+
+  /** For most keys, calling the encoder costs more than this loop. */
+  #setShortAscii(offset: number, text: string): boolean {
+    if (text.length > 48) return false
+    for (let at = 0; at < text.length; at++) {
+      const code = text.charCodeAt(at)
+      if (code > 0x7f) return false
+      this.#bytes[offset + at] = code
+    }
+    return true
   }
 
   #setU32(offset: number, value: number): void {
@@ -129,12 +141,14 @@ export class ByteReader {
 
 export function decodeJson(bytes: Uint8Array): unknown {
   try {
-    return JSON.parse(
-      isShortAscii(bytes) ? String.fromCharCode.apply(null, bytes as unknown as number[]) : decodeText(bytes),
-    )
+    return JSON.parse(decodeShortText(bytes))
   } catch (cause) {
     throw wireErrors.malformed({ problem: 'a field is not JSON' }, cause)
   }
+}
+
+export function decodeShortText(bytes: Uint8Array): string {
+  return isShortAscii(bytes) ? String.fromCharCode.apply(null, bytes as unknown as number[]) : decodeText(bytes)
 }
 
 /** Most heads are, and calling the decoder costs more than parsing them. */

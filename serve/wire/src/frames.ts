@@ -1,18 +1,22 @@
 /**
  * The frames of a WebSocket connection. Each binary message holds one or more:
  *
- *   u8 type | u32 id | blob head (JSON, or empty) | blob body
+ *   u8 type | u32 id | blob head | blob body
  *
+ * A head is JSON or empty, except that of `operations` (operations.ts), and that of `results`, which is the session token.
  * The id names an exchange: a request, the events of its stream if it has one, and its reply.
  */
 
 import { KiB, MiB } from '@orbitkv/base'
-import { type ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
+import { type ByteReader, type ByteWriter, decodeJson, decodeShortText } from './bytes.ts'
 import { wireErrors } from './errors.ts'
+import { type OperationsHead, readOperationsHead, writeOperationsHead } from './operations.ts'
 
 export const socketPath = '/v1/connect'
 /** The WebSocket subprotocol, which carries the version. */
 export const subprotocol = 'orbitkv.v1'
+/** Offered beside `subprotocol`. A server that chooses it takes `operations` frames. */
+export const secondSubprotocol = 'orbitkv.v2'
 /** Browsers cannot set headers, so they offer `Authorization` as a second subprotocol: this prefix and its base64url. */
 export const authorizationPrefix = 'orbitkv.authorization.'
 
@@ -24,7 +28,18 @@ export const initialCreditBytes: number = 256 * KiB
 /** The close code that says that no request without a reply was run. */
 export const drainedCode = 4000
 
-export const frameTypes = { request: 1, reply: 2, event: 3, credit: 4, cancel: 5, ping: 6, pong: 7, part: 8 } as const
+export const frameTypes = {
+  request: 1,
+  reply: 2,
+  event: 3,
+  credit: 4,
+  cancel: 5,
+  ping: 6,
+  pong: 7,
+  part: 8,
+  operations: 9,
+  results: 10,
+} as const
 export type FrameType = (typeof frameTypes)[keyof typeof frameTypes]
 
 export type Headers = Readonly<Record<string, string>>
@@ -48,15 +63,24 @@ export function writeFrame(
 ): void {
   writer.u8(type)
   writer.u32(id)
-  writer.blob(head === undefined ? '' : JSON.stringify(head))
+  if (type === frameTypes.operations) writeOperationsHead(writer, head as OperationsHead)
+  else if (type === frameTypes.results) writer.blob(head as string)
+  else writer.blob(head === undefined ? '' : JSON.stringify(head))
   writer.blob(body)
 }
 
 export function readFrame(reader: ByteReader, limitBytes: number = Number.POSITIVE_INFINITY): Frame {
   const type = reader.u8() as FrameType
-  if (type < frameTypes.request || type > frameTypes.part) throw wireErrors.malformed({ problem: `frame type ${type}` })
+  if (type < frameTypes.request || type > frameTypes.results)
+    throw wireErrors.malformed({ problem: `frame type ${type}` })
   const id = reader.u32()
   const head = reader.blob()
   if (head.length > limitBytes) throw wireErrors.malformed({ problem: `a head has more than ${limitBytes} bytes` })
-  return { type, id, head: head.length === 0 ? undefined : decodeJson(head), body: reader.blob() }
+  return { type, id, head: decodeHead(type, head), body: reader.blob() }
+}
+
+function decodeHead(type: FrameType, head: Uint8Array): unknown {
+  if (type === frameTypes.operations) return readOperationsHead(head)
+  if (type === frameTypes.results) return decodeShortText(head)
+  return head.length === 0 ? undefined : decodeJson(head)
 }

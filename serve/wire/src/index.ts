@@ -3,4 +3,5 @@
 export { ByteReader, ByteWriter } from './bytes.ts'
 export { wireErrors } from './errors.ts'
 export * from './frames.ts'
+export { type OperationsHead, requestHeadOf } from './operations.ts'
 export * from './packed.ts'

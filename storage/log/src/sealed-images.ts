@@ -5,8 +5,8 @@
  * A mostly overwritten segment first copies its live records, and does so again whenever most of those have been overwritten.
  * The copies have only the room that the images leave.
  *
- * A directly written file is first read into the page cache. Otherwise every first read of a recent record would wait for
- * the disk.
+ * Without a copy, a directly written file is first read into the page cache. Otherwise every first read of a recent record
+ * would wait for the disk.
  */
 
 import { MiB, OrbitError } from '@orbitkv/base'
@@ -143,7 +143,7 @@ export class SealedImages {
       this.#scheduleTrim()
     }
     try {
-      if (earlier === undefined) this.release(segment)
+      if (earlier === undefined) this.#map(segment)
     } catch (error) {
       keepImageAfter(error)
     }

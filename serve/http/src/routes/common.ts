@@ -1,6 +1,6 @@
 /** What the key-value routes share: consistency options, idempotency, ETags and the JSON form of entries. */
 
-import { minute } from '@orbitkv/base'
+import { andThen, type Eventually, minute } from '@orbitkv/base'
 import {
   accessKeyOf,
   commonPrefix,
@@ -68,16 +68,17 @@ export function sessionOptionsOf({ query, headers }: CallRequest): SessionOption
 }
 
 /** Runs key-value operations with the request's options, and adds the session token to the reply. */
-export async function withSession<Result>(
+export function withSession<Result>(
   router: Router,
   request: CallRequest,
-  run: (session: KvSession) => Promise<Result>,
-): Promise<Result> {
+  run: (session: KvSession) => Eventually<Result>,
+): Eventually<Result> {
   if (request.query.snapshot !== undefined) request.caller.authorize('orbit.at')
   const session = new KvSession(router, sessionOptionsOf(request))
-  const result = await run(session)
-  request.replyHeaders['orbit-session'] = session.token
-  return result
+  return andThen(run(session), (result) => {
+    request.replyHeaders['orbit-session'] = session.token
+    return result
+  })
 }
 
 /** The key is scoped to the user, whose name cannot contain a space. */

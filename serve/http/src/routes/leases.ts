@@ -15,7 +15,7 @@ const idSchema = queryInteger(1)
 
 export function leaseRoutes(router: Router): Route[] {
   const idOf = (request: CallRequest): number => validate(idSchema, request.param('id').toString(), 'id')
-  const send = <Value>(request: CallRequest, lease: LeaseRequest): Promise<Value[]> =>
+  const send = async <Value>(request: CallRequest, lease: LeaseRequest): Promise<Value[]> =>
     withSession(router, request, (session) => session.lease<Value>(lease))
 
   /** Renewing or revoking a lease changes its keys, so it needs the right to write each of them. */

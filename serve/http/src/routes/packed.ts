@@ -1,6 +1,6 @@
 /** The client's fast path: independent reads, or independent writes, in a binary body. Spec: docs/formats/client-wire-v1.md */
 
-import { OrbitError } from '@orbitkv/base'
+import { andThen, OrbitError } from '@orbitkv/base'
 import {
   accessKeyOf,
   type Entry,
@@ -59,14 +59,16 @@ function readRoute(router: Router): Route {
     headers: sessionHeader,
     body: rawBody,
     reply: 'bytes',
-    async handle(request) {
+    handle(request) {
       const keyspace = keyspaceOf(router, request.query)
       const { admitted, refusals } = admit(request.caller, readOperations(request.body), keyspace, 'read')
       const { ifCached } = request.query
       const gets = admitted.map(({ key, keysOnly }): Get => ({ kind: 'get', key, keysOnly, keyspace, ifCached }))
-      const outcomes = await withSession(router, request, (session) => session.batch(gets))
-      const results = outcomes.map((outcome) => ('error' in outcome ? failureOf(outcome) : (outcome.value as Entry)))
-      return { bytes: encode(results, refusals) }
+      const read = withSession(router, request, (session) => session.getAtOnce(gets))
+      return andThen(read, (outcomes) => {
+        const results = outcomes.map((outcome) => ('error' in outcome ? failureOf(outcome) : (outcome.value as Entry)))
+        return { bytes: encode(results, refusals) }
+      })
     },
   })
 }

@@ -4,40 +4,40 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { KiB, MiB } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { copyValue, deleteChange, Loads, missed, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, deleteChange, Loads, missed, putChange } from '@orbitkv/engine'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { openLogEngine } from '../open.ts'
 
-const keyOf = (i) => encodeText(`key:${i}`)
+const keyOf = (i: number) => encodeText(`key:${i}`)
 
 /** A store of `keyCount` keys under seeded random overwrites, with a model of each key's value and version. */
-async function openOverwritten({ keyCount, valueBytes, ...settings }) {
+async function openOverwritten({ keyCount, valueBytes, ...settings }: Record<string, number>) {
   const clock = new SimulatedClock()
   const disk = new SimulatedDisk()
   const config = { segmentBytes: 32 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0, ...settings }
   const engine = await openLogEngine('/store', { disk, clock, config })
   const model = new Map()
   let random = 1
-  const commit = (change) =>
+  const commit = (change: Change) =>
     engine.publish(engine.append({ changes: [change], revision: engine.appendedRevision + 1, time: 0 }))
-  const put = (i) => {
+  const put = (i: number) => {
     const value = new Uint8Array(valueBytes + (random % 13)).fill(random % 251)
     commit(putChange(0, keyOf(i), value))
     model.set(i, { value, version: (model.get(i)?.version ?? 0) + 1 })
   }
-  const overwrite = (count) => {
+  const overwrite = (count: number) => {
     for (let n = 0; n < count; n++) {
       random = (random * 48_271) % 2_147_483_647
       put(random % keyCount)
     }
   }
-  const pass = (ms) => clock.advanceSettling(ms)
+  const pass = (ms: number) => clock.advanceSettling(ms)
   for (let i = 0; i < keyCount; i++) put(i)
   return { engine, disk, model, commit, overwrite, pass }
 }
 
 /** Checks every key against the model with an empty page cache. Returns how many needed the disk. */
-function countColdKeys({ engine, disk, model }) {
+function countColdKeys({ engine, disk, model }: Awaited<ReturnType<typeof openOverwritten>>) {
   let cold = 0
   disk.readsAreResident = false
   for (const i of model.keys()) {
@@ -46,7 +46,7 @@ function countColdKeys({ engine, disk, model }) {
   }
   disk.readsAreResident = true
   for (const [i, expected] of model) {
-    const record = engine.get(0, keyOf(i), 0, keyOf(i).length)
+    const record = engine.get(0, keyOf(i), 0, keyOf(i).length)!
     assert.deepEqual({ value: copyValue(record), version: record.version }, expected)
   }
   return cold
@@ -65,7 +65,7 @@ for (const [name, options] of Object.entries({
     await store.pass(5000)
     assert.equal(countColdKeys(store), 0)
     const liveBytes = options.keyCount * 272
-    const { imageBytes } = store.engine.stats().details
+    const imageBytes = Number(store.engine.stats().details.imageBytes)
     assert.ok(imageBytes < 2.5 * liveBytes, `${imageBytes} bytes of memory for ${liveBytes} live bytes`)
     store.engine.validate()
     await store.engine.close()
@@ -78,7 +78,7 @@ test('copies stay within the limit on images', async () => {
   for (let round = 0; round < 20; round++) {
     store.overwrite(500)
     await store.pass(1000)
-    assert.ok(store.engine.stats().details.imageBytes <= imageBytesMax + 32 * KiB, 'the limit and one spare')
+    assert.ok(Number(store.engine.stats().details.imageBytes) <= imageBytesMax + 32 * KiB, 'the limit and one spare')
   }
   assert.ok(countColdKeys(store) > 0)
   await store.engine.close()

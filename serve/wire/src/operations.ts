@@ -1,0 +1,57 @@
+/**
+ * The head of an `operations` frame, which stands for the head of a packed request with the default options.
+ *
+ *   u8 kind | u32 timeout | for a write: u32 idempotencyTtl | blob sequence
+ */
+
+import { ByteReader, type ByteWriter, decodeShortText } from './bytes.ts'
+import { wireErrors } from './errors.ts'
+import type { RequestHead } from './frames.ts'
+import { packedReadPath, packedWritePath, sequenceHeader } from './packed.ts'
+
+const kinds = ['read', 'cached-read', 'write'] as const
+
+export interface OperationsHead {
+  readonly kind: (typeof kinds)[number]
+  readonly timeout: number
+  /** 0 for a read. */
+  readonly idempotencyTtl: number
+  /** The value of `sequenceHeader`, or empty. */
+  readonly sequence: string
+}
+
+/** The latest URL of each kind. A client repeats its options, and a string that is reused is also compared faster. */
+const urls = new Map<string, Pick<OperationsHead, 'timeout' | 'idempotencyTtl'> & { readonly url: string }>()
+
+export function requestHeadOf({ kind, timeout, idempotencyTtl, sequence }: OperationsHead): RequestHead {
+  let last = urls.get(kind)
+  if (last?.timeout !== timeout || last.idempotencyTtl !== idempotencyTtl) {
+    const url =
+      kind === 'write'
+        ? `${packedWritePath}?timeout=${timeout}&idempotencyTtl=${idempotencyTtl}`
+        : `${packedReadPath}?timeout=${timeout}${kind === 'cached-read' ? '&ifCached=true' : ''}`
+    last = { timeout, idempotencyTtl, url }
+    urls.set(kind, last)
+  }
+  return ['POST', last.url, sequence === '' ? {} : { [sequenceHeader]: sequence }]
+}
+
+/** Writes the head as a blob. `sequence` must be ASCII. */
+export function writeOperationsHead(writer: ByteWriter, head: OperationsHead): void {
+  writer.u32(head.kind === 'write' ? 13 + head.sequence.length : 5)
+  writer.u8(kinds.indexOf(head.kind) + 1)
+  writer.u32(head.timeout)
+  if (head.kind !== 'write') return
+  writer.u32(head.idempotencyTtl)
+  writer.blob(head.sequence)
+}
+
+export function readOperationsHead(bytes: Uint8Array): OperationsHead {
+  const reader = new ByteReader(bytes)
+  const kind = kinds[reader.u8() - 1]
+  const timeout = reader.u32()
+  const idempotencyTtl = kind === 'write' ? reader.u32() : 0
+  const sequence = kind === 'write' ? decodeShortText(reader.blob()) : ''
+  if (kind === undefined || !reader.isAtEnd) throw wireErrors.malformed({ problem: 'a head of operations is wrong' })
+  return { kind, timeout, idempotencyTtl, sequence }
+}
