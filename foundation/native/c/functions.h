@@ -65,6 +65,7 @@ napi_value queue_write(napi_env env, napi_callback_info info);
 napi_value writes_done(napi_env env, napi_callback_info info);
 napi_value after_writes(napi_env env, napi_callback_info info);
 napi_value wait_for_writes(napi_env env, napi_callback_info info);
+napi_value wait_briefly_for_writes(napi_env env, napi_callback_info info);
 napi_value take_write_error(napi_env env, napi_callback_info info);
 
 /* direct.c */

@@ -56,6 +56,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("writesDone", writes_done),
       FUNCTION("afterWrites", after_writes),
       FUNCTION("waitForWrites", wait_for_writes),
+      FUNCTION("waitBrieflyForWrites", wait_briefly_for_writes),
       FUNCTION("takeWriteError", take_write_error),
       FUNCTION("directOpen", direct_open),
       FUNCTION("directWrite", direct_write),

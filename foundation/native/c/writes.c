@@ -19,11 +19,14 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #define STACK_BYTES (128 * 1024)
 #define ZEROS_BYTES (64 * 1024)
 /** How often a job is tried while the kernel answers EAGAIN or EINTR. */
 #define ATTEMPTS_MAX 8
+#define BRIEF_WAIT_NS 1000000
+#define NS_PER_SECOND 1000000000
 
 /** The first four are numbered as in src/index.ts. */
 enum kind { JOB_WRITE, JOB_ALLOCATE, JOB_TRUNCATE, JOB_CREATE, JOB_CALL, JOB_BARRIER };
@@ -59,6 +62,8 @@ struct write_queue {
   int64_t queued;
   int64_t done;
   size_t held_bytes;
+  /** The last job that was queued when a brief wait ran out. */
+  int64_t late;
   bool is_closing;
 };
 
@@ -120,7 +125,7 @@ static void run_job(struct write_queue *own, struct job *job) {
   }
   pthread_mutex_lock(&own->lock);
   own->held_bytes -= job->data_bytes;
-  if (++own->done == own->queued) pthread_cond_signal(&own->drained);
+  bool is_drained = ++own->done == own->queued;
   bool is_kept = job->error != 0 && *failure_of(own, job->fd) == NULL;
   if (is_kept) {
     struct job *smaller = realloc(job, sizeof *job);
@@ -129,6 +134,7 @@ static void run_job(struct write_queue *own, struct job *job) {
     own->failed = job;
   }
   pthread_mutex_unlock(&own->lock);
+  if (is_drained) pthread_cond_signal(&own->drained);
   if (is_kept) return;
   if (job->kind == JOB_BARRIER) napi_call_threadsafe_function(own->completions, job->deferred, napi_tsfn_nonblocking);
   free(job);
@@ -186,8 +192,11 @@ static bool start_thread(struct write_queue *own) {
 static bool start_queue(napi_env env) {
   struct write_queue *own = malloc(sizeof *own);
   if (own == NULL) return false;
-  *own = (struct write_queue){
-      .lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER, .drained = PTHREAD_COND_INITIALIZER};
+  *own = (struct write_queue){.lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER};
+  pthread_condattr_t monotonic;
+  pthread_condattr_init(&monotonic);
+  pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+  pthread_cond_init(&own->drained, &monotonic);
   napi_value name;
   if (napi_create_string_utf8(env, "write", NAPI_AUTO_LENGTH, &name) != napi_ok ||
       napi_create_threadsafe_function(env, NULL, NULL, name, 0, 1, NULL, NULL, NULL, settle_barrier, &own->completions) != napi_ok ||
@@ -299,6 +308,22 @@ napi_value wait_for_writes(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
+/** waitBrieflyForWrites(): blocks for up to a millisecond, unless a job for which it has waited in vain is still queued. */
+napi_value wait_briefly_for_writes(napi_env env, napi_callback_info info) {
+  (void)env, (void)info;
+  if (queue == NULL) return NULL;
+  struct timespec end;
+  clock_gettime(CLOCK_MONOTONIC, &end);
+  end.tv_sec += (end.tv_nsec + BRIEF_WAIT_NS) / NS_PER_SECOND;
+  end.tv_nsec = (end.tv_nsec + BRIEF_WAIT_NS) % NS_PER_SECOND;
+  pthread_mutex_lock(&queue->lock);
+  while (queue->done >= queue->late && queue->done < queue->queued) {
+    if (pthread_cond_timedwait(&queue->drained, &queue->lock, &end) != 0) queue->late = queue->queued;
+  }
+  pthread_mutex_unlock(&queue->lock);
+  return NULL;
+}
+
 /** takeWriteError(fd): the first error of the descriptor's jobs since the last call, or undefined. */
 napi_value take_write_error(napi_env env, napi_callback_info info) {
   napi_value values[1];
@@ -323,6 +348,7 @@ napi_value queue_write(napi_env env, napi_callback_info info) { return unsupport
 napi_value writes_done(napi_env env, napi_callback_info info) { return unsupported(env, info); }
 napi_value after_writes(napi_env env, napi_callback_info info) { return unsupported(env, info); }
 napi_value wait_for_writes(napi_env env, napi_callback_info info) { return unsupported(env, info); }
+napi_value wait_briefly_for_writes(napi_env env, napi_callback_info info) { return unsupported(env, info); }
 napi_value take_write_error(napi_env env, napi_callback_info info) { return unsupported(env, info); }
 
 #endif

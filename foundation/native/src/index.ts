@@ -88,6 +88,8 @@ export interface NativeBinding {
   afterWrites(): Promise<void>
   /** Blocks until all jobs are done. */
   waitForWrites(): void
+  /** Like `waitForWrites`, for up to a millisecond. After one such wait in vain, it returns at once until those jobs are done. */
+  waitBrieflyForWrites(): void
   /** The first error of a descriptor's jobs since the last call. */
   takeWriteError(fd: number): Error | undefined
   /** Syncs a file on a thread outside libuv's pool. The descriptor must stay open until the promise settles. */

@@ -206,6 +206,8 @@ class QueuedFile extends NativeFile {
   }
 
   written(): Promise<boolean> {
+    // A healthy page cache takes microseconds. A reply in a later turn of the event loop would cost more than that wait.
+    this.#native.waitBrieflyForWrites()
     // The descriptor must stay this file's until its error is taken.
     return this.whilePending('write', async () => {
       await after(this.#jobs.last)
