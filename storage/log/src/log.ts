@@ -49,7 +49,7 @@ export interface SegmentIndex {
   begin(segment: Segment): void
   /** How many bytes of a segment belong to the newest put of a key. */
   liveBytes(segment: number): number
-  /** Whether a record may have been replaced. Without this, a segment's live records leave memory with its image. */
+  /** Whether a record may have been replaced. If it is absent, a segment's live records leave memory with its image. */
   isSuperseded?(segment: number, offset8: number): boolean
   /** The memory that the index leaves for the images of sealed segments. */
   imageRoomBytes(): number
@@ -132,7 +132,8 @@ export class Log {
       clock: options.clock,
       images: this.images,
       deadBytesOf: (number) => this.#deadBytesOf(number),
-      isLive: (number, offset8) => this.#index?.isSuperseded?.(number, offset8) === false,
+      // A copy has no checksums of batches, so its reads could not be verified.
+      isLive: checksums === 'always' ? undefined : (number, at) => this.#index?.isSuperseded?.(number, at) === false,
       map: (segment) => {
         this.map(segment)
         // A compaction's output has not been added to the log yet.
@@ -584,6 +585,7 @@ export class Log {
   #publishImage(segment: Segment): void {
     this.bytesOf[segment.number] = segment.bytes
     this.wordsOf[segment.number] = segment.words
+    // Reads past the end of an array are slow, so it has a slot for every segment.
     this.#sealed.copyOf[segment.number] ??= undefined
     if (!this.#maps) noteLoadedStore(this.storedBytes)
   }

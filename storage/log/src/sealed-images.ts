@@ -5,7 +5,7 @@
  * A mostly overwritten segment first copies its live records, and does so again whenever most of those have been overwritten.
  * The copies have only the room that the images leave.
  *
- * Without a copy, a directly written file is first read into the page cache. Otherwise every first read of a recent record
+ * A directly written file is first read into the page cache. Otherwise every first read of a recent record that has no copy
  * would wait for the disk.
  */
 
@@ -20,7 +20,8 @@ export interface SealedImagesOptions {
   readonly images: Images
   /** Returns how many bytes of a segment belong to records that have since been overwritten. */
   readonly deadBytesOf: (segment: number) => number
-  readonly isLive: (segment: number, offset8: number) => boolean
+  /** Undefined if no copies are wanted. */
+  readonly isLive: ((segment: number, offset8: number) => boolean) | undefined
   /** Switches a segment to a mapping. */
   readonly map: (segment: Segment) => void
 }
@@ -44,6 +45,8 @@ export class SealedImages {
   readonly #copied = new Map<Segment, number>()
   /** The segments whose records are being copied, each with the memory that is set aside for that. */
   readonly #copying = new Map<Segment, { readonly bytes: number }>()
+  /** The timer frees these. A write may drop the copy that holds its own value, so that cannot be freed at once. */
+  #dropped: LiveCopy[] = []
   readonly #reading = new Set<Segment>()
   #timer: Timer | undefined
 
@@ -74,9 +77,10 @@ export class SealedImages {
   }
 
   close(frees: boolean): void {
-    this.#timer?.cancel()
     this.#reading.clear()
     for (const segment of [...this.#copied.keys(), ...this.#copying.keys()]) this.#dropCopy(segment, frees)
+    if (frees) this.#freeDropped()
+    this.#timer?.cancel()
   }
 
   #scheduleTrim(): void {
@@ -94,6 +98,7 @@ export class SealedImages {
   }
 
   #trimCopies(): void {
+    this.#freeDropped()
     this.#dropExcessCopies()
     for (const [segment, copiedBytes] of [...this.#copied]) {
       const liveBytes = this.#liveBytesOf(segment)
@@ -113,7 +118,7 @@ export class SealedImages {
   #copyAndRelease(segment: Segment): void {
     const liveBytes = this.#liveBytesOf(segment)
     // Reads of a copy are neither verified nor decompressed.
-    const isPlain = segment.unverifiedEnd === 0 && !segment.mayHaveBlocks
+    const isPlain = this.#options.isLive !== undefined && segment.unverifiedEnd === 0 && !segment.mayHaveBlocks
     const isSparse = liveBytes > 0 && liveBytes <= segment.end * (1 - trimmedDeadShare)
     const bytes = segment.capacity + liveBytes
     if (isPlain && isSparse && bytes <= this.#options.images.roomForCopies) void this.#copy(segment, bytes)
@@ -129,7 +134,7 @@ export class SealedImages {
     const task = { bytes }
     this.#copying.set(segment, task)
     images.countCopied(bytes)
-    const steps = copyLiveRecords(segment, earlier, (offset8) => isLive(number, offset8))
+    const steps = copyLiveRecords(segment, earlier, (offset8) => isLive?.(number, offset8) === true)
     let step = steps.next()
     for (; step.done !== true; step = steps.next()) {
       await clock.turn()
@@ -143,7 +148,7 @@ export class SealedImages {
       this.#scheduleTrim()
     }
     try {
-      if (earlier === undefined) this.#map(segment)
+      if (earlier === undefined) this.release(segment)
     } catch (error) {
       keepImageAfter(error)
     }
@@ -156,7 +161,14 @@ export class SealedImages {
     this.#copying.delete(segment)
     this.#copied.delete(segment)
     this.copyOf[segment.number] = undefined
-    if (frees) copy?.free()
+    if (!frees || copy === undefined) return
+    this.#dropped.push(copy)
+    this.#scheduleTrim()
+  }
+
+  #freeDropped(): void {
+    for (const copy of this.#dropped) copy.free()
+    this.#dropped = []
   }
 
   #liveBytesOf({ end, number }: Segment): number {

@@ -100,3 +100,20 @@ test('a copy is freed with its last live record, and by a compaction', async () 
     await engine.close()
   }
 })
+
+test('a write whose value is a view of a copy stores that value, even if it displaces the copy', async () => {
+  const store = await openOverwritten({ keyCount: 500, valueBytes: 200, imageBytesMax: 16 * 32 * KiB })
+  const { engine, model } = store
+  store.overwrite(1000)
+  await store.pass(1000)
+  // New keys fill the budget. Each takes its value from one of the oldest copies, which are dropped first.
+  const revisionOf = (i: number) => engine.get(0, keyOf(i), 0, keyOf(i).length)!.revision
+  const oldest = [...model.keys()].sort((a, b) => revisionOf(a) - revisionOf(b))[0]
+  for (let i = 500; i < 3000; i++) {
+    const { bytes, valueStart, valueBytes } = engine.get(0, keyOf(oldest), 0, keyOf(oldest).length)!
+    store.commit(putChange(0, keyOf(i), bytes.subarray(valueStart, valueStart + valueBytes)))
+    model.set(i, { value: model.get(oldest).value, version: 1 })
+  }
+  assert.ok(countColdKeys(store) > 0)
+  await engine.close()
+})

@@ -70,7 +70,7 @@ export class Images {
     return this.#countMax > 0
   }
 
-  /** Memory held in the in-memory copies of full segments, in those of their live records, and in unused buffers. */
+  /** Memory held in the images of full segments, in copies of live records and in unused buffers. */
   get heldBytes(): number {
     return (this.#kept.length + this.#spares.length) * this.#bytes + this.#copiedBytes
   }

@@ -70,7 +70,7 @@ export class LiveCopy {
 
 /**
  * Copies a segment's live records from its image, or from an `earlier` copy. It pauses after each step, and the source must
- * stay in place until the last. The result is undefined if no record is live.
+ * stay in place until the last. The result is undefined if no record is live, or if there is no memory for them.
  */
 export function* copyLiveRecords(
   segment: Segment,
@@ -87,8 +87,8 @@ export function* copyLiveRecords(
     live.push(offset8)
     liveBytes += recordBytesAt(source.words, earlier?.find(offset8) ?? offset8)
   }
-  if (live.length === 0) return undefined
-  const copy = new LiveCopy(live.length, liveBytes)
+  const copy = live.length === 0 ? undefined : allocateCopy(live.length, liveBytes)
+  if (copy === undefined) return undefined
   let stepBytes = 0
   for (const offset8 of live) {
     stepBytes += copy.add(offset8, source, earlier?.find(offset8) ?? offset8)
@@ -97,6 +97,15 @@ export function* copyLiveRecords(
     yield
   }
   return copy
+}
+
+function allocateCopy(recordCount: number, recordBytes: number): LiveCopy | undefined {
+  try {
+    return new LiveCopy(recordCount, recordBytes)
+  } catch {
+    // The system has refused the memory. Reads use the mapping instead.
+    return undefined
+  }
 }
 
 /** Yields the offset8 of each put. A caller's stray write may have changed a length, so it ends at one that is impossible. */
