@@ -4,7 +4,7 @@
  * Invariant: a call that may have run is sent again only if it is idempotent.
  */
 
-import { backoffMs, type Eventually, hasCode, type OrbitError } from '@orbitkv/base'
+import { backoffMs, type Eventually, hasCode, type OrbitError, orRejected } from '@orbitkv/base'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Acknowledgement, Call, Consistency, Locator, Reply } from './call.ts'
 import { clusterVersionMax, clusterVersions } from './cluster-version.ts'
@@ -68,8 +68,10 @@ export class Router {
     const { origin = CallOrigin.current } = options
     const call = this.#callOf(shard, service, request, options)
     const endpoint = this.locator.locate(shard, call.consistency === 'strong' ? 'leader' : 'any')
-    const reply = CallOrigin.within(undefined, () => endpoint?.callAtOnce?.(call))
-    if (reply === undefined || reply instanceof Promise) return this.#follow(call, options, reply)
+    if (endpoint === undefined) return this.#follow(call, options)
+    const send = (): Eventually<Reply> => endpoint.callAtOnce?.(call) ?? endpoint.call(call)
+    const reply = CallOrigin.within(undefined, () => orRejected(send))
+    if (reply instanceof Promise) return this.#follow(call, options, reply)
     if (reply.times !== undefined) origin?.add(reply.times)
     return reply as Reply<Value>
   }

@@ -207,7 +207,7 @@ class QueuedFile extends NativeFile {
 
   written(): Promise<boolean> {
     // A healthy page cache takes microseconds. A reply in a later turn of the event loop would cost more than that wait.
-    this.#native.waitBrieflyForWrites()
+    if (isQueued(this.#jobs.last)) this.#native.waitBrieflyForWrites()
     // The descriptor must stay this file's until its error is taken.
     return this.whilePending('write', async () => {
       await after(this.#jobs.last)

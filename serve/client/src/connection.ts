@@ -20,8 +20,8 @@ import {
   initialCreditBytes,
   type ReplyHead,
   readFrame,
-  secondSubprotocol,
   socketPath,
+  subprotocolV2,
   writeFrame,
 } from '@orbitkv/wire'
 import { type Channel, errorOf, type Request, type Response, type StreamEvent } from './channel.ts'
@@ -153,7 +153,7 @@ export class Connection implements Channel {
 
   #onOpen(protocol: string): void {
     if (this.state !== 'opening') return
-    this.#takesOperations = protocol === secondSubprotocol
+    this.#takesOperations = protocol === subprotocolV2
     this.state = 'open'
     this.#noteAlive()
     this.#socket?.hold(false)

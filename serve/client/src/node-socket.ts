@@ -4,19 +4,19 @@
  */
 
 import type { Socket as NetSocket } from 'node:net'
-import { secondSubprotocol, subprotocol } from '@orbitkv/wire'
+import { subprotocol, subprotocolV2 } from '@orbitkv/wire'
 import { type ClientOptions, WebSocket } from 'ws'
 import type { Socket, SocketEvents, SocketOptions } from './platform.ts'
 
 export function openNodeSocket(url: string, { authorization, tls }: SocketOptions, events: SocketEvents): Socket {
   const headers = authorization === undefined ? {} : { authorization }
-  const socket = new WebSocket(url, [subprotocol, secondSubprotocol], {
+  const socket = new WebSocket(url, [subprotocol, subprotocolV2], {
     ...(tls as ClientOptions),
     headers,
     perMessageDeflate: false,
     maxPayload: 0,
-    // A mask keeps a web page from sending bytes of its choice, which a program can do anyway. With zeros, both ends skip it.
-    generateMask: (mask) => void mask.fill(0),
+    // A mask protects a proxy that can read the connection. Both ends skip a mask of zeros.
+    ...(isOpaqueToProxies(url) && { generateMask: (mask: Buffer) => void mask.fill(0) }),
   })
   let stream: NetSocket | undefined
   let failure = ''
@@ -37,4 +37,9 @@ export function openNodeSocket(url: string, { authorization, tls }: SocketOption
     hold: (isHeld) => void (isHeld ? stream?.ref() : stream?.unref()),
     destroy: () => socket.terminate(),
   }
+}
+
+function isOpaqueToProxies(url: string): boolean {
+  const { protocol, hostname } = new URL(url)
+  return protocol === 'wss:' || /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname)
 }

@@ -75,8 +75,8 @@ export class Dispatcher {
   }
 
   /** Never rejects. */
-  dispatch(incoming: Incoming): Promise<Outgoing> {
-    return Promise.resolve(this.dispatchAtOnce(incoming))
+  async dispatch(incoming: Incoming): Promise<Outgoing> {
+    return await this.dispatchAtOnce(incoming)
   }
 
   /** Like `dispatch`, but it returns a promise only if the request waits or fails. */

@@ -21,7 +21,7 @@ import {
   type RequestHead,
   readFrame,
   requestHeadOf,
-  secondSubprotocol,
+  subprotocolV2,
   wireErrors,
   writeFrame,
 } from '@orbitkv/wire'
@@ -179,7 +179,7 @@ export class SocketSession {
   #handle({ type, id, head, body }: Frame): void {
     const exchange = this.#exchanges.get(id)
     if (type === frameTypes.request && exchange === undefined && isRequestHead(head)) this.#start(id, head, body)
-    else if (type === frameTypes.operations && exchange === undefined && this.#socket.protocol === secondSubprotocol) {
+    else if (type === frameTypes.operations && exchange === undefined && this.#socket.protocol === subprotocolV2) {
       this.#start(id, requestHeadOf(head as OperationsHead), body, true)
     } else if (type === frameTypes.ping) this.#send(frameTypes.pong, id, this.#options.isReady())
     else if (type === frameTypes.cancel) {

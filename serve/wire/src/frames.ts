@@ -16,7 +16,7 @@ export const socketPath = '/v1/connect'
 /** The WebSocket subprotocol, which carries the version. */
 export const subprotocol = 'orbitkv.v1'
 /** Offered beside `subprotocol`. A server that chooses it takes `operations` frames. */
-export const secondSubprotocol = 'orbitkv.v2'
+export const subprotocolV2 = 'orbitkv.v2'
 /** Browsers cannot set headers, so they offer `Authorization` as a second subprotocol: this prefix and its base64url. */
 export const authorizationPrefix = 'orbitkv.authorization.'
 
