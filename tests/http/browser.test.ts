@@ -41,9 +41,9 @@ async function servePage(t: TestContext, script: string): Promise<string> {
 
 const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, tuple, u32, u64, u64Big, utf8'
 for (const [what, names, bytesMax] of [
-  ['all codecs', `{ connect, ${codecs} }`, 23_700],
-  ['actors', '{ connect, actorsOf }', 25_600],
-  ['everything', '*', 27_600],
+  ['all codecs', `{ connect, ${codecs} }`, 24_300],
+  ['actors', '{ connect, actorsOf }', 25_900],
+  ['everything', '*', 28_200],
 ] as const) {
   test(`with ${what}, the bundle has under ${bytesMax} bytes compressed`, async (t) => {
     const { length } = gzipSync(await bundle(`export ${names} from 'orbitkv/client'`))

@@ -5,8 +5,10 @@ type Reasons = Readonly<Record<string, string>>
 const zeroAmount = 'ClickHouse 18.16 stored an amount of over 20 digits as 0. The archive now refuses it.'
 const noPriority =
   'An open order did not show its time priority, so matchers guessed it wrongly. It has one more field.'
-const largerBundle = 'No result changes: the actor client is up to 2 KB larger, and the plain client 100 bytes.'
-const slightlyLargerBundle = 'No result changes: the client is less than 100 bytes over the limit of the release.'
+const largerBundle = 'No result changes: the actor client is up to 3.2 KB larger, and the plain client 800 bytes.'
+const slightlyLargerBundle = 'No result changes: the client is less than 700 bytes over the limit of the release.'
+
+const newMethodOfClass = 'It is a new method of a class with private fields, which no program can implement.'
 
 const contextOfRuns =
   'Only inside `defineActor` does a context also have the members of runs. Its result still takes the released context.'
@@ -44,6 +46,7 @@ const since040: Reasons = {
   'apps/orbitkv/src/store.cold.test.ts: asynchronous calls on cold data read nothing from disk on the event loop':
     mergeRunsAtOnce,
   'tests/http/browser.test.ts: with all codecs, the bundle has under 23600 bytes compressed': slightlyLargerBundle,
+  'tests/http/browser.test.ts: with actors, the bundle has under 25600 bytes compressed': slightlyLargerBundle,
   'tests/http/browser.test.ts: with everything, the bundle has under 27500 bytes compressed': slightlyLargerBundle,
 }
 
@@ -54,8 +57,9 @@ export const correctedTests: Readonly<Record<string, Reasons>> = { '91957502': s
 export const changedDeclarations: Reasons = {
   'removed ActorDetails.running:': 'Each entry has one more optional member, the id of its run.',
   'removed Store.lead(0):': 'It has a third, optional parameter.',
-  'required ShardHost.narrowOwnership':
-    'It is a new method of a class with private fields, which no program can implement.',
+  'required Router.callAtOnce': newMethodOfClass,
+  'required ShardHost.callAtOnce': newMethodOfClass,
+  'required ShardHost.narrowOwnership': newMethodOfClass,
   'removed UseActorOptions.onOpen()': dataOfHook,
   'removed orbitkv/react useActor(': dataOfHook,
   'removed ActorDefinition.on': contextOfRuns,
