@@ -29,18 +29,12 @@ const { values: options } = parseArgs({
     minutes: { type: 'string', default: '45' },
     rounds: { type: 'string', default: '6' },
     backend: { type: 'string', default: 'mmap' },
-    optimize: { type: 'boolean', default: false },
   },
 })
 const minutes = Number(options.minutes)
 const roundsPerSecond = Number(options.rounds)
-/** Receipts are kept for ten minutes, and the console's samples for fifteen. */
+/** Receipts are kept for ten minutes, and the console's samples for fifteen. V8 compiles rarely used code late too. */
 const warmUpMinutes = 20
-/**
- * V8 optimizes a function once it has run often enough, which takes hours for rarely used code. That growth ends by itself,
- * but it would hide a small leak. So V8 compiles each function once, at its first call, unless `--optimize` is given.
- */
-const compilerFlags = options.optimize ? [] : ['--no-opt', '--no-maglev', '--always-sparkplug', '--no-flush-bytecode']
 const growthPerMinuteMax: Sample = { privateMiB: 0.25, actorsMiB: 0.25, descriptors: 0.25, mappedFiles: 0.25 }
 /** Short retentions and small files, so that the run goes through many cycles of each kind of upkeep. */
 const settings = {
@@ -74,7 +68,7 @@ const folder = mkdtempSync(join(tmpdir(), 'orbit-soak-'))
 let server: Server | undefined
 try {
   writeFileSync(join(folder, 'orders.toml'), ordersFile)
-  const probed = [...sourceFlags, ...compilerFlags, `--import=${import.meta.resolve('./memory-probe.ts')}`]
+  const probed = [...sourceFlags, `--import=${import.meta.resolve('./memory-probe.ts')}`]
   server = await startServer([], { folder, env: settings, wrapper: group.enter([]), nodeFlags: probed })
   assertLevel((await soak(server)).slice(warmUpMinutes))
 } finally {
