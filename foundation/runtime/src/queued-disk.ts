@@ -10,6 +10,7 @@
 
 import fs from 'node:fs'
 import { dirname } from 'node:path'
+import { isMainThread } from 'node:worker_threads'
 import { MiB } from '@orbitkv/base'
 import { type NativeBinding, writeJob } from '@orbitkv/native'
 import type { DiskFile, Mapping, OpenMode } from './disk.ts'
@@ -206,8 +207,8 @@ class QueuedFile extends NativeFile {
   }
 
   written(): Promise<boolean> {
-    // A healthy page cache takes microseconds. A reply in a later turn of the event loop would cost more than that wait.
-    if (isQueued(this.#jobs.last)) this.#native.waitBrieflyForWrites()
+    // One event loop gains from a write that runs beside it. Several keep the cores busy, and a later reply costs them more.
+    if (!isMainThread && isQueued(this.#jobs.last)) this.#native.waitBrieflyForWrites()
     // The descriptor must stay this file's until its error is taken.
     return this.whilePending('write', async () => {
       await after(this.#jobs.last)
