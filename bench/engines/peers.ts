@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { npmCommand } from '../../tools/toolchain.mjs'
 import { compile } from '../harness/compile.ts'
+import { peersLibraries, peersPrefix } from '../harness/debian.ts'
 
 const here = fileURLToPath(new URL('.', import.meta.url))
 const peersFolder = join(here, 'peers')
@@ -28,24 +29,34 @@ const programs = {
     source: 'lmdb.c',
     compiler: 'gcc',
     flags: ['-llmdb'],
-    header: '/usr/include/lmdb.h',
+    header: 'include/lmdb.h',
     debian: 'gcc liblmdb-dev',
   },
   rocksdb: {
     source: 'rocksdb.cc',
     compiler: 'g++',
     flags: ['-std=c++17', '-lrocksdb'],
-    header: '/usr/include/rocksdb/db.h',
+    header: 'include/rocksdb/db.h',
     debian: 'g++ librocksdb-dev',
   },
-  disk: { source: 'disk.c', compiler: 'gcc', flags: [], header: '/usr/include/stdio.h', debian: 'gcc libc6-dev' },
+  disk: { source: 'disk.c', compiler: 'gcc', flags: [], header: 'include/stdio.h', debian: 'gcc libc6-dev' },
 } as const
 export type ProgramName = keyof typeof programs
 
+/** These find the unpacked libraries. The old kind of run path also applies to the libraries that they need. */
+const unpackedFlags = [
+  `-I${peersPrefix}/include`,
+  `-L${peersLibraries}`,
+  `-Wl,--disable-new-dtags,-rpath,${peersLibraries}`,
+]
+
 /** Returns the program's path, or why it could not be built. */
 export function buildProgram(name: ProgramName): { readonly path: string } | { readonly missing: string } {
-  const { source, compiler, flags, header, debian } = programs[name]
-  if (!existsSync(header)) return { missing: `${header} is missing (Debian: apt-get install ${debian})` }
+  const { source, compiler, header, debian } = programs[name]
+  if (![peersPrefix, '/usr'].some((prefix) => existsSync(join(prefix, header)))) {
+    return { missing: `/usr/${header} is missing (Debian: apt-get install ${debian})` }
+  }
+  const flags = [...unpackedFlags, ...programs[name].flags]
   const file = (name: string): string => join(nativeFolder, name)
   return compile({ path: join(buildFolder, name), sources: [file(source), file('steps.h')], compiler, flags, debian })
 }

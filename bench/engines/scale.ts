@@ -102,24 +102,25 @@ function compareAll(
   const coreTarget = (target: number): { target?: number } => (isCore ? { target } : {})
   const time = 'ns/op'
   const rate = 'records/s'
+  const peers = peersOf(roster, 'lmdb-overlapping')
 
-  compare('get', time, 'get', 'lmdb', coreTarget(2))
+  for (const peer of peers) compare('get', time, 'get', peer, peer === 'lmdb' ? coreTarget(2) : {})
   compare('view', time, 'view', 'lmdb', coreTarget(2))
   compare('view', time, 'view', 'lmdb-c', coreTarget(1))
   compare('view', time, 'view', 'rocksdb-cpp', coreTarget(6))
   if (isCore) compare('view, RocksDB compacted', time, 'compacted view', 'rocksdb-cpp', { target: 4 })
   compare("view, against the peer's get", time, 'get', 'sqlite', { ours: 'view', ...coreTarget(8) })
-  for (const peer of peersOf(roster, 'lmdb-overlapping')) {
+  for (const peer of peers) {
     compare('bulk insert', rate, 'insert', peer, isCore ? { target: 2.5 } : part === 'large' ? { target: 1.5 } : {})
   }
-  for (const peer of peersOf(roster, 'lmdb-overlapping'))
-    compare('mixed 80/20', time, 'mixed 80/20', peer, coreTarget(4))
+  for (const peer of peers) compare('mixed 80/20', time, 'mixed 80/20', peer, coreTarget(4))
   if (isCore) {
-    for (const peer of peersOf(roster, 'lmdb-overlapping')) {
+    for (const peer of peers) {
       compare('mixed 80/20, each write synced', time, 'mixed synced', peer, { target: 1.3 })
     }
   }
-  compare('scan of 1,000', 'entries/s', 'scan1000', 'lmdb', coreTarget(3))
+  for (const peer of peers)
+    compare('scan of 1,000', 'entries/s', 'scan1000', peer, peer === 'lmdb' ? coreTarget(3) : {})
   if (isCore) {
     const flareDb = 3_420_800
     limitOf(
@@ -144,6 +145,7 @@ function compareAll(
     for (const peer of ['rocksdb-js', 'rocksdb-cpp']) {
       if (peersOf(roster).includes(peer)) compare('synced, 100 per commit', rate, 'durable100', peer, { target: 2 })
     }
+    compare('synced, 100 per commit', rate, 'durable100', 'sqlite')
   }
   return ratios
 }

@@ -3,7 +3,7 @@
  * command. The chart brings its own background, in a light and a dark scheme, so it is readable on any page.
  */
 
-import type { Comparison, Report } from './report.ts'
+import type { Comparison } from './report.ts'
 
 const width = 780
 const margin = 14
@@ -24,6 +24,13 @@ const style = `<style>
   }
 </style>`
 
+/** What a chart takes from a report. */
+interface Charted {
+  readonly comparisons: readonly Pick<Comparison, 'part' | 'name' | 'other' | 'ratio'>[]
+  readonly command: string
+  readonly machine: { readonly cpu: string }
+}
+
 interface Row extends Pick<Comparison, 'other' | 'ratio'> {
   /** Empty if the row above has the same workload. */
   readonly workload: string
@@ -38,7 +45,7 @@ interface Axis {
 }
 
 /** Throws if there is no comparison, or if one has a ratio that a logarithmic axis cannot show. */
-export function drawChart(title: string, report: Pick<Report, 'comparisons' | 'command' | 'machine'>): string {
+export function drawChart(title: string, report: Charted): string {
   const rows = rowsOf(report.comparisons)
   const peerX = margin + widthOf(rows.map(({ workload }) => workload))
   const left = peerX + widthOf(rows.map(({ other }) => other))
@@ -46,7 +53,7 @@ export function drawChart(title: string, report: Pick<Report, 'comparisons' | 'c
   const axis = axisOf(rows, left, right)
   const bottom = rows.at(-1)!.y + rowHeight / 2 + groupGap / 2
   const [fullWidth, height] = [right + ratioColumnWidth, bottom + 62]
-  const hasRounds = report.comparisons.some(({ ratios }) => ratios.length > 1)
+  const hasRounds = report.comparisons.some(({ ratio }) => ratio.min < ratio.max)
   const legend = hasRounds ? ' A bar is the median of the rounds, and a line is their range.' : ''
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${fullWidth}" height="${height}" viewBox="0 0 ${fullWidth} ${height}" role="img">`,
@@ -69,10 +76,11 @@ export function drawChart(title: string, report: Pick<Report, 'comparisons' | 'c
 }
 
 /** The comparisons of one workload with several peers form a group. */
-function rowsOf(comparisons: readonly Comparison[]): Row[] {
+function rowsOf(comparisons: Charted['comparisons']): Row[] {
   if (comparisons.length === 0) throw new Error('there is no comparison to draw')
   const hasParts = comparisons.some(({ part }) => part !== comparisons[0].part)
-  const workloadOf = ({ part, name }: Comparison): string => (hasParts ? `${part}: ${name}` : name)
+  const workloadOf = ({ part, name }: Pick<Comparison, 'part' | 'name'>): string =>
+    hasParts ? `${part}: ${name}` : name
   const rows: Row[] = []
   for (const [group, workload] of [...new Set(comparisons.map(workloadOf))].entries()) {
     for (const [i, { other, ratio }] of comparisons.filter((one) => workloadOf(one) === workload).entries()) {
@@ -108,8 +116,8 @@ function barOf({ ratio: { median, min, max }, y }: Row, { xOf }: Axis): string[]
   return min === max ? [bar] : [bar, `<path class="line" d="M${xOf(min)} ${y}H${xOf(max)}"/>`]
 }
 
-/** Two significant digits, as in the tables of docs/performance.md. */
-function formatRatio(ratio: number): string {
+/** Two significant digits. */
+export function formatRatio(ratio: number): string {
   return `${ratio < 9.95 ? ratio.toPrecision(2) : Math.round(ratio)}x`
 }
 

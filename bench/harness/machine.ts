@@ -55,9 +55,9 @@ function describeDisk(folder: string): string {
 }
 
 /** The command's output, or an empty string if it fails. */
-export function outputOf(command: string, args: readonly string[]): string {
+export function outputOf(command: string, args: readonly string[], env: NodeJS.ProcessEnv = process.env): string {
   try {
-    return execFileSync(command, args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }).trim()
+    return execFileSync(command, args, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }).trim()
   } catch {
     return ''
   }

@@ -4,7 +4,6 @@
  */
 
 import { fileURLToPath } from 'node:url'
-import { onPath } from '../../tools/debian.mjs'
 import { installPeers } from '../engines/peers.ts'
 import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { formatNumber } from '../harness/numbers.ts'
@@ -14,7 +13,7 @@ import { median } from '../harness/statistics.ts'
 import { StepChild } from '../harness/steps.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { type Served, serve } from './served.ts'
-import { openMariaDb, openSqlite, type SqlPeer } from './sql.ts'
+import { mariaDbVersion, openMariaDb, openSqlite, type SqlPeer } from './sql.ts'
 import { batchCancels, batchPlacements, Workload, type WorkloadState } from './workload.ts'
 
 const inFlight = 8
@@ -103,7 +102,7 @@ async function network(run: Run): Promise<Partial<Findings>> {
     }
     const pauses = served.pauses.grid(part)
     const isWanted = run.peers?.includes('mariadb') ?? true
-    const hasPeer = isWanted && onPath('mariadbd')
+    const hasPeer = isWanted && mariaDbVersion() !== ''
     note(hasPeer ? 'loading MariaDB' : 'skipping MariaDB, which needs mariadbd on the PATH (Debian: mariadb-server)')
     const peer = hasPeer ? await openMariaDb(run.folder, run.liveOrders, inFlight) : undefined
     // The archive's work must not fall into the peer's round.

@@ -6,6 +6,8 @@ import { userInfo } from 'node:os'
 import { createInterface } from 'node:readline'
 import type { Command, Placement } from 'orbitkv/orders'
 import { requirePeer } from '../engines/peers.ts'
+import { peersEnvironment } from '../harness/debian.ts'
+import { outputOf } from '../harness/machine.ts'
 import { instruments, measure, Workload } from './workload.ts'
 
 export interface SqlPeer {
@@ -84,18 +86,25 @@ export function openSqlite(folder: string, liveOrders: number): SqlPeer {
   return { round: (seconds) => measure(workload, seconds, 1, run), close: () => db.close() }
 }
 
+/** The output of `mariadbd --version`, or an empty string if it is not installed. */
+export function mariaDbVersion(): string {
+  return outputOf('mariadbd', ['--no-defaults', '--version'], peersEnvironment())
+}
+
 /** Over a Unix socket, through MariaDB's own client, with one multi-row statement for each kind of command. */
 export async function openMariaDb(folder: string, liveOrders: number, connections: number): Promise<SqlPeer> {
   const shared = ['--no-defaults', `--datadir=${folder}/mariadb`, `--user=${userInfo().username}`]
   const socket = `--socket=${folder}/mariadb.sock`
-  execFileSync('mariadb-install-db', [...shared, '--skip-test-db'], { stdio: 'ignore' })
+  const env = peersEnvironment()
+  execFileSync('mariadb-install-db', [...shared, '--skip-test-db'], { env, stdio: 'ignore' })
   const tuning = ['--innodb-buffer-pool-size=1G', '--innodb-log-file-size=1G', '--innodb-flush-log-at-trx-commit=1']
-  const server = spawn('mariadbd', [...shared, socket, '--skip-networking', '--skip-grant-tables', ...tuning])
+  const server = spawn('mariadbd', [...shared, socket, '--skip-networking', '--skip-grant-tables', ...tuning], { env })
   process.once('exit', () => server.kill('SIGKILL'))
   for await (const line of createInterface({ input: server.stderr })) if (line.includes('ready for connections')) break
   server.stderr.resume()
   const idle = Array.from({ length: connections }, () => {
     const client = spawn('mariadb', ['--no-defaults', socket, '--batch', '--unbuffered', '--skip-column-names'], {
+      env,
       stdio: ['pipe', 'pipe', 'inherit'],
     })
     return { input: client.stdin, lines: createInterface({ input: client.stdout })[Symbol.asyncIterator]() }

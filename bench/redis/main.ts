@@ -1,8 +1,9 @@
 /**
  * Compares the Redis protocol server with redis-server: throughput per core, latency, memory per connection, and scaling to
- * a second worker.
+ * a second worker. With `--peers valkey`, throughput is compared with Valkey instead.
  */
 
+import { condaProgram } from '../../tools/conda.mjs'
 import { type Bench, isSelected } from '../harness/bench.ts'
 import { withPageCache } from '../harness/page-cache.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
@@ -88,12 +89,14 @@ export const redis: Bench = {
   question: 'How does the Redis protocol server compare with redis-server in throughput, latency and memory?',
   parts: Object.keys(parts),
   keysMin: 10_000,
+  peers: ['valkey'],
   run(options): Promise<Findings> {
     const partOptions: PartOptions = {
       keys: options.keys ?? (options.quick ? 100_000 : 1_000_000),
       rounds: options.rounds ?? (options.quick ? 2 : 5),
       scale: options.quick ? 0.2 : 1,
       note: options.note,
+      ...(options.peers?.includes('valkey') && { valkey: condaProgram('valkey-server') ?? 'valkey-server' }),
     }
     return withPageCache(options, async () => {
       const found: Findings[] = []

@@ -8,6 +8,7 @@
  */
 
 import { execFile } from 'node:child_process'
+import { basename } from 'node:path'
 import { promisify } from 'node:util'
 import { MiB } from '@orbitkv/base'
 import { folderDiskBytes } from '../harness/folders.ts'
@@ -20,7 +21,6 @@ import type { RunningServer } from './servers.ts'
 import { both, clientCount, generatorCore, inRoundOrder, serverCore, withServers } from './with-servers.ts'
 
 const run = promisify(execFile)
-const other = 'redis'
 /** A call of redis-benchmark that takes longer has hung. */
 const generatorDeadlineMs = 120_000
 /** Operations of each test before the measured rounds, for the JIT compiler. */
@@ -52,14 +52,17 @@ export interface PartOptions {
   readonly rounds: number
   /** A factor applied to the length of each test. */
   readonly scale: number
+  /** The path of valkey-server, if throughput is compared with it instead of redis-server. */
+  readonly valkey?: string
   readonly note: (text: string) => void
 }
 
 export async function runSuite(suite: Suite, options: PartOptions): Promise<Findings> {
   const { part, title, valueBytes, durable = false, redisLogs = false, tls = false, tests } = suite
-  const { keys, rounds, scale, note } = options
+  const { keys, rounds, scale, note, valkey } = options
+  const peer = valkey ?? 'redis-server'
   const samples = new Samples()
-  const settings = await withServers(both, { keys, valueBytes, durable, redisLogs, tls }, async (servers) => {
+  const settings = await withServers(both, { keys, valueBytes, durable, redisLogs, tls, peer }, async (servers) => {
     note(`${part}${title === undefined ? '' : `, ${title}`}: warming up`)
     const load = { keys, valueBytes, tls }
     for (const test of tests) {
@@ -94,10 +97,10 @@ export async function runSuite(suite: Suite, options: PartOptions): Promise<Find
   return {
     settings: {
       [`${part}, load`]: `redis-benchmark -c ${clientCount} -r ${keys}, all ${keys} keys preloaded; server on core ${serverCore}, generator on core ${generatorCore}`,
-      'versions of Redis': `redis-server ${versionOf('redis-server')}, redis-benchmark ${versionOf('redis-benchmark')}`,
+      'versions of Redis': `${basename(peer)} ${versionOf(peer)}, redis-benchmark ${versionOf('redis-benchmark')}`,
       ...settings,
     },
-    ...summarize(suite, samples),
+    ...summarize(suite, samples, valkey === undefined ? 'redis' : 'valkey'),
   }
 }
 
@@ -176,7 +179,7 @@ function recordUsage(samples: Samples, { name, pid, folder }: RunningServer, sec
   samples.add(`processor ${name}`, cpuSeconds(pid) - secondsBefore)
 }
 
-function summarize(suite: Suite, samples: Samples): Pick<Findings, 'comparisons' | 'figures' | 'grids'> {
+function summarize(suite: Suite, samples: Samples, other: string): Pick<Findings, 'comparisons' | 'figures' | 'grids'> {
   const { part, title, durable = false, tests } = suite
   const compare = (name: string, unit: string, extra: { readonly target?: number }): Comparison => {
     const sides = { ours: `${name} orbit`, theirs: `${name} redis` }

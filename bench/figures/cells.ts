@@ -1,0 +1,75 @@
+/** Finds the values of one run and formats them as the cells of a table. */
+
+import { formatRatio } from '../harness/chart.ts'
+import type { Spread } from '../harness/statistics.ts'
+import type { Result } from './results.ts'
+
+/** The unit in which a benchmark reports a value. A time is shown in the unit that suits its size. */
+export type Unit = 'ns' | 'µs' | 'ms' | 's' | '/s' | 'MiB' | 'MB' | ''
+
+const secondsIn = { s: 1, ms: 1e-3, µs: 1e-6, ns: 1e-9 }
+
+/** Keys are those of results.ts, in which `*` stands for any text. Every cell of a run without a result is empty. */
+export class Cells {
+  readonly #result: Result | undefined
+  readonly #onMissing: (key: string) => void
+
+  constructor(result: Result | undefined, onMissing: (key: string) => void) {
+    this.#result = result
+    this.#onMissing = onMissing
+  }
+
+  /** The size of the run's data set. Of several `--keys`, the last counts. */
+  get keys(): string {
+    return format(Number(/.*--keys (\d+)/.exec(this.#result?.command ?? '')?.[1] ?? 0), '')
+  }
+
+  value(key: string, unit: Unit = ''): string {
+    const value = this.#find(key)
+    return value === undefined ? '' : format(value, unit)
+  }
+
+  ours(comparison: string, unit: Unit = ''): string {
+    return this.value(`${comparison} | ours`, unit)
+  }
+
+  ratio(comparison: string): string {
+    const ratio = this.#find(`${comparison} | ratio`)
+    return ratio === undefined ? '' : this.boldIfLost(comparison, formatRatio(ratio))
+  }
+
+  /** OrbitKV's value, the peer's value and their ratio. */
+  sides(comparison: string, unit: Unit): string[] {
+    return [this.ours(comparison, unit), this.value(`${comparison} | theirs`, unit), this.ratio(comparison)]
+  }
+
+  /** A ratio that is shown as 1.0x is no loss. */
+  boldIfLost(comparison: string, cell: string): string {
+    return Number.parseFloat(formatRatio(this.#find(`${comparison} | ratio`) ?? 1)) < 1 ? `**${cell}**` : cell
+  }
+
+  spread(comparison: string): Spread | undefined {
+    const [median, min, max] = ['ratio', 'min', 'max'].map((field) => this.#find(`${comparison} | ${field}`))
+    return median && min && max ? { median, min, max } : undefined
+  }
+
+  #find(key: string): number | undefined {
+    if (this.#result === undefined) return undefined
+    const pattern = new RegExp(`^${key.replace(/[^\w *]/g, '\\$&').replaceAll('*', '[^|]*')}$`)
+    const found = Object.entries(this.#result.values).filter(([name]) => pattern.test(name))
+    if (found.length === 1) return found[0][1]
+    this.#onMissing(key)
+    return undefined
+  }
+}
+
+function format(value: number, unit: Unit): string {
+  const digits = (number: number): string =>
+    number.toLocaleString('en-US', { maximumSignificantDigits: number < 100 ? 2 : 3 })
+  if (unit === '' || unit === '/s') return `${digits(value)}${unit}`
+  if (unit === 'MiB') return `${digits(value)} MiB`
+  if (unit === 'MB') return value < 1000 ? `${digits(value)} MB` : `${digits(value / 1000)} GB`
+  const seconds = value * secondsIn[unit]
+  const [name, size] = Object.entries(secondsIn).find(([, one]) => seconds >= one) ?? ['ns', secondsIn.ns]
+  return `${digits(seconds / size)} ${name}`
+}

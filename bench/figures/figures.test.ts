@@ -1,0 +1,46 @@
+/** The manual's figures are those of results.json. After a failure, `npm run figures -- --render` makes them again. */
+
+import assert from 'node:assert/strict'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { root } from '../../tools/toolchain.mjs'
+import { generatedBlock, pages, render } from './pages.ts'
+import { type Result, readResults, resultsPath } from './results.ts'
+import { tables } from './tables.ts'
+
+const read = (path: string): string => readFileSync(join(root, path), 'utf8')
+const results = readResults(resultsPath)
+const { files, missing } = render(results)
+
+test('no table or chart was edited by hand', () => {
+  for (const [path, text] of files) assert.equal(read(path), text, `${path} differs from what results.json gives`)
+  const charts = readdirSync(join(root, 'docs/charts')).map((name) => `docs/charts/${name}`)
+  assert.deepEqual([...files.keys()].sort(), [...pages, ...charts].sort())
+})
+
+test('every table is in a page, and has all of its values', () => {
+  const placed = pages.flatMap((page) => Array.from(read(page).matchAll(generatedBlock), ([, name]) => name))
+  assert.deepEqual(placed.sort(), ['origin', ...Object.keys(tables)].sort())
+  assert.deepEqual(missing, [])
+})
+
+test('the text around the tables has no figure of its own', () => {
+  const speed = /^## Speed$.*?^## /ms.exec(read('README.md'))![0]
+  for (const text of [speed, read('docs/performance.md')]) {
+    assert.deepEqual(text.replace(generatedBlock, '').match(/\b\d[\d,.]*(x\b|%|\/s| [nµm]?s\b| [KMG]i?B)/g), null)
+  }
+})
+
+test('a loss is bold, a flawed result is announced, and a missing value is reported', () => {
+  const readme = (ratio: number, changes: Partial<Result> = {}): string => {
+    const origin = { command: '', commit: '', date: '', machine: '', peers: {} }
+    const rendered = render({ start: { ...origin, values: { 'start | plain | lmdb | ratio': ratio }, ...changes } })
+    assert.ok(rendered.missing.includes('start: start | plain | lmdb | ours'))
+    return rendered.files.get('README.md')!
+  }
+  assert.match(readme(0.5), /\| \*\*0\.50x\*\* \|/)
+  assert.match(readme(0.999), /\| 1\.0x \|/)
+  assert.doesNotMatch(readme(2), /Do not rely/)
+  assert.match(readme(2, { flaw: 'a trial' }), /Do not rely/)
+})

@@ -1,0 +1,89 @@
+/** The runs of `npm run figures`, in order. Each is one call of `npm run bench`, and tables.ts quotes its results. */
+
+import type { PeerName } from './peers.ts'
+
+export interface Run {
+  /** The arguments of `npm run bench`. */
+  readonly args: string
+  /** The arguments that a trial adds after `--quick --rounds 1`. */
+  readonly trialArgs?: string
+  readonly peers: readonly PeerName[]
+  /** Its usual duration on two idle cores. The timeout follows from it. */
+  readonly seconds: number
+  /** A long run is measured only when it is named. */
+  readonly isLong?: boolean
+}
+
+const table = {
+  embedded: {
+    args: 'engines --part core --peers lmdb,lmdb-c,rocksdb-cpp,sqlite --keys 1000000 --rounds 3',
+    trialArgs: '--keys 20000',
+    peers: ['lmdb-js', 'LMDB', 'RocksDB', 'better-sqlite3'],
+    seconds: 300,
+  },
+  transactions: {
+    args: 'store --part transactions --keys 200000 --rounds 3',
+    trialArgs: '--keys 20000',
+    peers: ['lmdb-js', 'better-sqlite3'],
+    seconds: 50,
+  },
+  start: { args: 'start', peers: ['lmdb-js'], seconds: 40 },
+  reopen: { args: 'engines --part reopen --keys 10000000', trialArgs: '--keys 100000', peers: [], seconds: 100 },
+  cold: {
+    args: 'cold --part ycsb-c,throttled-c,ycsb-e,ycsb-a --keys 1300000 --rounds 3',
+    trialArgs: '--keys 500000',
+    peers: ['lmdb-js', 'rocksdb-js'],
+    seconds: 240,
+  },
+  served: { args: 'cold --part served --keys 1300000 --rounds 3', trialArgs: '--keys 500000', peers: [], seconds: 80 },
+  redis: {
+    args: 'redis --part strings,logged,durable --peers valkey --keys 200000 --rounds 3',
+    trialArgs: '--keys 10000',
+    peers: ['Valkey'],
+    seconds: 360,
+  },
+  collections: {
+    args: 'redis --part collections,mixed --peers valkey --keys 200000 --rounds 3',
+    trialArgs: '--keys 10000',
+    peers: ['Valkey'],
+    seconds: 150,
+  },
+  bullmq: {
+    args: 'aged --part bullmq --keys 300000 --rounds 3',
+    trialArgs: '--keys 20000',
+    peers: ['Valkey', 'BullMQ'],
+    seconds: 50,
+  },
+  etcd: {
+    args: 'etcd --part requests,churn,scale,watchers,lists --keys 100000 --rounds 3',
+    trialArgs: '--keys 10000',
+    peers: ['etcd'],
+    seconds: 110,
+  },
+  cluster: { args: 'cluster --part writes,reads,shards --rounds 3', peers: ['etcd'], seconds: 130 },
+  failures: {
+    args: 'cluster --part failover,rebuild --keys 300000 --rounds 6',
+    trialArgs: '--keys 10000 --rounds 2',
+    peers: [],
+    seconds: 70,
+  },
+  actors: { args: 'actors --part http,embedded --peers workerd --rounds 3', peers: ['workerd'], seconds: 40 },
+  orders: {
+    args: 'orders --part network --keys 1000000 --rounds 3',
+    trialArgs: '--keys 50000',
+    peers: ['MariaDB'],
+    seconds: 160,
+  },
+  client: { args: 'http --part client,client-cluster --rounds 3', peers: ['ioredis'], seconds: 60 },
+  backends: { args: 'backends --keys 500000', trialArgs: '--keys 20000', peers: ['rocksdb-js'], seconds: 120 },
+  upkeep: {
+    args: 'cold --part lifecycle --keys 20000000',
+    trialArgs: '--keys 500000',
+    peers: [],
+    seconds: 7200,
+    isLong: true,
+  },
+} satisfies Record<string, Run>
+
+export type RunName = keyof typeof table
+export const runs: Readonly<Record<RunName, Run>> = table

@@ -1,0 +1,282 @@
+/** The tables of the manual. Each is named after the marker that places it in a page, and quotes the values of runs.ts. */
+
+import type { Cells, Unit } from './cells.ts'
+import type { RunName } from './runs.ts'
+
+export interface Table {
+  readonly caption?: string
+  /** The heading comes first. */
+  readonly rows: readonly (readonly string[])[]
+}
+
+export type CellsByRun = Readonly<Record<RunName, Cells>>
+
+/** A ratio of a chart. */
+export interface Bar {
+  readonly workload: string
+  readonly peer: string
+  readonly run: RunName
+  readonly comparison: string
+}
+
+function bar(workload: string, peer: string, run: RunName, comparison: string): Bar {
+  return { workload, peer, run, comparison }
+}
+
+const coldPeers = 'lmdb-js or rocksdb-js'
+
+/** Each kind of use has a workload that suits OrbitKV and one that does not. They are chosen before they are measured. */
+export const headlines: readonly Bar[] = [
+  bar('Embedded reads', 'lmdb-js', 'embedded', 'core | get | lmdb-js'),
+  bar('Embedded synced batches', 'better-sqlite3', 'embedded', 'core | synced, 100 per commit | better-sqlite3'),
+  bar('Embedded scans', 'LMDB from C', 'embedded', 'core | scan of 1,000 | LMDB from C'),
+  bar('Starting a process', 'lmdb-js', 'start', 'start | plain | lmdb'),
+  bar('Reads of data larger than memory', coldPeers, 'cold', 'ycsb-c | mmap, uniform | *'),
+  bar('Scans of data larger than memory', coldPeers, 'cold', 'ycsb-e | mmap, uniform | *'),
+  bar('Redis GET of 100 B', 'Valkey', 'redis', 'strings | 100 B GET -P 1 | valkey'),
+  bar('Redis SET of 1 KB, pipelined and logged', 'Valkey', 'redis', 'logged | 1 KB SET -P 16 | valkey'),
+  bar('BullMQ jobs', 'Valkey', 'bullmq', 'bullmq | * | Valkey'),
+  bar('etcd puts on one server', 'etcd', 'etcd', 'requests | Put | etcd'),
+  bar('Quorum writes on three shards', 'etcd', 'cluster', 'writes | quorum writes | etcd'),
+  bar('Durable actor calls', 'workerd', 'actors', 'http | durable counter, 32 actors | workerd'),
+]
+
+const ycsbParts = {
+  'ycsb-c': 'C: reads',
+  'throttled-c': 'C at 3,000 disk reads/s',
+  'ycsb-a': 'A: half updates',
+  'ycsb-e': 'E: short scans',
+}
+
+export const coldBars: readonly Bar[] = Object.entries(ycsbParts).flatMap(([part, name]) =>
+  ['mmap', 'lsm_tree'].map((backend) => bar(name, backend, 'cold', `${part} | ${backend}, uniform | *`)),
+)
+
+export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
+  headlines: (cells) => ({
+    rows: [
+      ['Workload', 'Peer', 'Ratio'],
+      ...headlines.map(({ workload, peer, run, comparison }) => [workload, peer, cells[run].ratio(comparison)]),
+    ],
+  }),
+
+  embedded({ embedded, transactions }) {
+    const peers = ['lmdb-js', 'LMDB from C', 'RocksDB from C++', 'better-sqlite3']
+    const row = (label: string, name: string, unit: Unit): string[] => [
+      label,
+      embedded.ours(`core | ${name} | lmdb-js`, unit),
+      ...peers.map((peer) => embedded.ratio(`core | ${name} | ${peer}`)),
+    ]
+    const transaction = (peer: string): string => `transactions | * durability none, sequential | ${peer}`
+    return {
+      caption: `The stores hold ${embedded.keys} random keys with 100-byte values, or ${transactions.keys} for transactions. Writes are unsynced unless stated.`,
+      rows: [
+        ['Workload', 'OrbitKV', ...peers],
+        row('`get`', 'get', 'ns'),
+        row('Inserts in batches of 1,000', 'bulk insert', '/s'),
+        row('80% reads, 20% writes', 'mixed 80/20', 'ns'),
+        row('Synced writes in batches of 100', 'synced, 100 per commit', '/s'),
+        row('Keys in scans of 1,000', 'scan of 1,000', '/s'),
+        [
+          'Transactions on two keys',
+          transactions.ours(transaction('lmdb'), '/s'),
+          transactions.ratio(transaction('lmdb')),
+          '',
+          '',
+          transactions.ratio(transaction('better-sqlite3')),
+        ],
+      ],
+    }
+  },
+
+  start: ({ start, reopen }) => ({
+    rows: [
+      ['Start-up', 'OrbitKV', 'lmdb-js', 'Ratio'],
+      ['A process imports, opens, puts and closes', ...start.sides('start | plain | lmdb', 'ms')],
+      [`Opening ${reopen.keys} keys after a kill`, reopen.value('reopen | * with a checkpoint *', 's'), '', ''],
+      ['The same without a checkpoint', reopen.value('reopen | * without a checkpoint', 's'), '', ''],
+    ],
+  }),
+
+  backends({ backends }) {
+    const columns = ['mmap', 'lsm_tree', 'rocksdb', 'btree', 'raw rocksdb']
+    const row = (label: string, name: string): string[] => [
+      label,
+      ...columns.map((column) => backends.value(`* | * | ${name} | ${column}`)),
+    ]
+    return {
+      caption: `The stores hold ${backends.keys} random keys with compressible 100-byte values, written in unsynced batches.`,
+      rows: [
+        ['Measure', '`mmap`', '`lsm_tree`', '`rocksdb`', '`btree`', 'rocksdb-js alone'],
+        row('Inserts/s', 'insert, keys/s'),
+        row('Overwrites/s', 'overwrite, keys/s'),
+        row('Reads/s', 'read, keys/s'),
+        row('Scanned keys/s', 'scan of 100, keys/s'),
+        row('Private memory, MiB', 'private memory, MiB'),
+        row('Compacted bytes per key', 'disk after compaction, B/key'),
+      ],
+    }
+  },
+
+  cold({ cold }) {
+    const row = (label: string, part: string, distribution: string): string[] => {
+      const rate = (name: string): string => cold.value(`${part} | ${distribution} keys | operations/s | ${name}`)
+      const ours = (name: string): string => cold.boldIfLost(`${part} | ${name}, ${distribution} | *`, rate(name))
+      return [label, ours('mmap'), ours('lsm_tree'), rate('rocksdb-js'), rate('lmdb-js')]
+    }
+    return {
+      caption: `Each store holds ${cold.keys} values of 1 KB, five times its memory limit. It has 64 operations in flight, and does not sync.`,
+      rows: [
+        ['YCSB operations/s', '`mmap`', '`lsm_tree`', 'rocksdb-js', 'lmdb-js'],
+        ...Object.entries(ycsbParts).flatMap(([part, name]) => [
+          row(name, part, 'uniform'),
+          row('The same, Zipfian', part, 'zipfian'),
+        ]),
+      ],
+    }
+  },
+
+  served: ({ served }) => ({
+    rows: [
+      ['Cold Redis GETs on one connection', 'OrbitKV', 'Bare `fs.read`', 'Ratio'],
+      ...['mmap', 'lsm_tree'].map((name) => [`\`${name}\``, ...served.sides(`served | ${name}, cold GETs | *`, '/s')]),
+    ],
+  }),
+
+  upkeep({ upkeep }) {
+    const cells = (backend: string, step: string): string[] => [
+      upkeep.value(`lifecycle | ${backend}: * | ${step} | reads`),
+      upkeep.value(`lifecycle | ${backend}: * | ${step} | MB read`, 'MB'),
+    ]
+    const row = (label: string, step: string): string[] => [label, ...cells('mmap', step), ...cells('lsm_tree', step)]
+    return {
+      caption: `The stores hold ${upkeep.keys} values of 1 KB. Each step ran once, in 2 GiB of memory and with an empty page cache.`,
+      rows: [
+        ['Step', '`mmap` reads', 'Size', '`lsm_tree` reads', 'Size'],
+        row('Load in random order', 'load'),
+        row('Open after a kill', 'open after a kill during compaction'),
+        ['Open without a checkpoint', ...cells('mmap', 'open without a checkpoint'), '', ''],
+        row('Verify', 'verify'),
+        row('Back up', 'back up'),
+        row('Compact', 'compact'),
+      ],
+    }
+  },
+
+  redis({ redis, collections }) {
+    const row = (cells: Cells, label: string, persistence: string, test: string, depths = [1, 16]): string[] => [
+      label,
+      persistence,
+      ...[1, 16].flatMap((depth) => {
+        const comparison = `${test} -P ${depth} | valkey`
+        return depths.includes(depth) ? [cells.ours(comparison), cells.ratio(comparison)] : ['', '']
+      }),
+    ]
+    return {
+      caption: `Rates are operations per CPU-second of the server, with 50 connections and ${redis.keys} keys. Pipelines have 16 commands.`,
+      rows: [
+        ['Command', "Valkey's log", 'Unpipelined', 'Ratio', 'Pipelined', 'Ratio'],
+        row(redis, 'GET, 100 B', 'none', 'strings | 100 B GET'),
+        row(redis, 'GET, 1 KB', 'none', 'strings | 1 KB GET'),
+        row(redis, 'SET, 100 B', 'none', 'strings | 100 B SET'),
+        row(redis, 'SET, 100 B', 'unsynced', 'logged | 100 B SET'),
+        row(redis, 'SET, 100 B', 'synced', 'durable | 100 B SET'),
+        row(redis, 'SET, 1 KB', 'none', 'strings | 1 KB SET'),
+        row(redis, 'SET, 1 KB', 'unsynced', 'logged | 1 KB SET'),
+        row(redis, 'SET, 1 KB', 'synced', 'durable | 1 KB SET', [16]),
+        ...['HSET', 'LPUSH', 'SADD', 'ZADD'].map((name) => row(collections, name, 'none', `collections | ${name}`)),
+      ],
+    }
+  },
+
+  latency: ({ collections, bullmq }) => ({
+    rows: [
+      ['Workload', 'OrbitKV', 'Valkey', 'Ratio'],
+      ['Read p50 at 20,000/s, with 30% synced writes', ...collections.sides('mixed | reads, p50 | valkey', 'µs')],
+      ['Read p99', ...collections.sides('mixed | reads, p99 | valkey', 'µs')],
+      ['Write p99', ...collections.sides('mixed | writes, p99 | valkey', 'µs')],
+      ['Server CPU for an unsynced BullMQ job of 10 KB', ...bullmq.sides('bullmq | * | Valkey', 'ns')],
+    ],
+  }),
+
+  client({ client }) {
+    const row = (label: string, name: string): string[] => [
+      label,
+      ...['one server', 'three nodes'].flatMap((servers) => {
+        const comparison = `* | ${name} in flight, ${servers} | ioredis`
+        return [client.ours(comparison, '/s'), client.ratio(comparison)]
+      }),
+    ]
+    return {
+      caption:
+        '`orbitkv/client` runs against ioredis with auto-pipelining, on the same OrbitKV servers. Values have 1 KiB.',
+      rows: [
+        ['Calls', 'One server', 'Ratio', 'Three nodes', 'Ratio'],
+        row('`get`, 128 in flight', 'get, 128'),
+        row('`put`, 128 in flight', 'put, 128'),
+        row('`get`, sequential', 'get, 1'),
+        row('`put`, sequential', 'put, 1'),
+      ],
+    }
+  },
+
+  etcd: ({ etcd }) => ({
+    caption:
+      'Both servers sync every write. Puts and ranges have values of 1 KiB, with 100 in flight on one connection.',
+    rows: [
+      ['Workload', 'OrbitKV', 'etcd', 'Ratio'],
+      ['Put', ...etcd.sides('requests | Put | etcd', '/s')],
+      ['Put p99', ...etcd.sides('requests | Put p99 | etcd', 'ms')],
+      ['Range of one key', ...etcd.sides('requests | Range | etcd', '/s')],
+      [
+        `Page of 500 among ${etcd.keys} keys`,
+        ...etcd.sides(`scale | * ${etcd.keys.replaceAll(',', '')} keys | etcd`, 'ms'),
+      ],
+      ['Four unlimited lists of as many', ...etcd.sides('lists | four lists * | etcd', 'ms')],
+      ['From a put to 10,000 watchers', ...etcd.sides('watchers | * | etcd', 'ms')],
+      ['Resident memory under Kubernetes-like writes', ...etcd.sides('churn | resident memory | etcd', 'MiB')],
+    ],
+  }),
+
+  cluster({ cluster, failures }) {
+    const cpu = (shards: number): string => cluster.value(`shards | * | ${shards} shards | CPU µs/write *`, 'µs')
+    return {
+      caption:
+        'Values have 1 KiB, and a quorum syncs every write. OrbitKV has three shards and a pipelined Redis load; etcd has one Raft group and gRPC.',
+      rows: [
+        ['Workload', 'OrbitKV', 'Peer', 'Ratio'],
+        ['Writes, against three etcd members', ...cluster.sides('writes | quorum writes | etcd', '/s')],
+        ['Strong reads, against one OrbitKV server', ...cluster.sides('reads | strong reads | one node', '/s')],
+        ['Write p99 at half that rate', cluster.value('writes | p99 at half load', 'ms'), '', ''],
+        ['CPU of all nodes per write, at 10,000/s', cpu(3), '', ''],
+        ['The same with 48 shards', cpu(48), '', ''],
+        ['Slowest failover after a kill or freeze', failures.value('failover | worst of *', 'ms'), '', ''],
+        [`Rebuilding a replica of ${failures.keys} values`, failures.value('rebuild | *', 's'), '', ''],
+      ],
+    }
+  },
+
+  actors: ({ actors }) => ({
+    caption: 'Each of 32 counters has one synced call in flight.',
+    rows: [
+      ['Calls', 'OrbitKV', 'Peer', 'Ratio'],
+      ['Over HTTP, against workerd', ...actors.sides('http | durable counter, * | workerd', '/s')],
+      ['Through the client, against workerd', ...actors.sides('http | * through the client, * | workerd', '/s')],
+      ['Embedded, against `store.put`', ...actors.sides('embedded | synced call, 32 callers | store.put', '/s')],
+    ],
+  }),
+
+  orders({ orders }) {
+    const latency = (column: string): string => orders.value(`network | * | 25000 placements/s | ${column} ms`, 'ms')
+    return {
+      caption: `There are ${orders.keys} open orders. Each synced batch has 200 placements and 180 cancels. MariaDB has the same indexes, and records no events.`,
+      rows: [
+        ['Workload', 'OrbitKV', 'MariaDB', 'Ratio'],
+        ['Placements, 8 batches in flight', ...orders.sides('network | placements | mariadb', '/s')],
+        ['Batch p50 at 25,000/s', latency('p50'), '', ''],
+        ['Batch p99', latency('p99'), '', ''],
+        ['Start after a kill', orders.value('network | server start after kill -9', 's'), '', ''],
+      ],
+    }
+  },
+}
