@@ -28,10 +28,9 @@ const table = {
     seconds: 50,
   },
   start: { args: 'start', peers: ['lmdb-js'], seconds: 40 },
-  reopen: { args: 'engines --part reopen --keys 10000000', trialArgs: '--keys 100000', peers: [], seconds: 100 },
+  reopen: { args: 'engines --part reopen --keys 10000000', trialArgs: '--keys 2000000', peers: [], seconds: 100 },
   cold: {
     args: 'cold --part ycsb-c,throttled-c,ycsb-e,ycsb-a --keys 1300000 --rounds 3',
-    trialArgs: '--keys 500000',
     peers: ['lmdb-js', 'rocksdb-js'],
     seconds: 240,
   },

@@ -230,7 +230,7 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
       ['Range of one key', ...etcd.sides('requests | Range | etcd', '/s')],
       [
         `Page of 500 among ${etcd.keys} keys`,
-        ...etcd.sides(`scale | * ${etcd.keys.replaceAll(',', '')} keys | etcd`, 'ms'),
+        ...etcd.sides(`scale | page of 500 among ${etcd.keys.replaceAll(',', '')} keys | etcd`, 'ms'),
       ],
       ['Four unlimited lists of as many', ...etcd.sides('lists | four lists * | etcd', 'ms')],
       ['From a put to 10,000 watchers', ...etcd.sides('watchers | * | etcd', 'ms')],

@@ -2,11 +2,12 @@
 
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 import { userInfo } from 'node:os'
 import { createInterface } from 'node:readline'
 import type { Command, Placement } from 'orbitkv/orders'
 import { requirePeer } from '../engines/peers.ts'
-import { peersEnvironment } from '../harness/debian.ts'
+import { peersEnvironment, peersPrefix } from '../harness/debian.ts'
 import { outputOf } from '../harness/machine.ts'
 import { instruments, measure, Workload } from './workload.ts'
 
@@ -96,9 +97,14 @@ export async function openMariaDb(folder: string, liveOrders: number, connection
   const shared = ['--no-defaults', `--datadir=${folder}/mariadb`, `--user=${userInfo().username}`]
   const socket = `--socket=${folder}/mariadb.sock`
   const env = peersEnvironment()
-  execFileSync('mariadb-install-db', [...shared, '--skip-test-db'], { env, stdio: 'ignore' })
+  const base = existsSync(peersPrefix) ? [`--basedir=${peersPrefix}`] : []
+  execFileSync('mariadb-install-db', [...shared, ...base, '--skip-test-db'], { env, stdio: 'ignore' })
   const tuning = ['--innodb-buffer-pool-size=1G', '--innodb-log-file-size=1G', '--innodb-flush-log-at-trx-commit=1']
-  const server = spawn('mariadbd', [...shared, socket, '--skip-networking', '--skip-grant-tables', ...tuning], { env })
+  const server = spawn(
+    'mariadbd',
+    [...shared, ...base, socket, '--skip-networking', '--skip-grant-tables', ...tuning],
+    { env },
+  )
   process.once('exit', () => server.kill('SIGKILL'))
   for await (const line of createInterface({ input: server.stderr })) if (line.includes('ready for connections')) break
   server.stderr.resume()
