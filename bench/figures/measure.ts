@@ -28,7 +28,7 @@ export async function measure(run: Run, isTrial: boolean, signal: AbortSignal): 
   const commit = `${git('rev-parse', '--short=8', 'HEAD')}${isDirty() ? '-dirty' : ''}`
   const flaw = isTrial ? 'a trial at a small size' : await flawOfConditions()
   const startedMs = performance.now()
-  const report = await runBench(args, isTrial ? trialSecondsMax : 2 * run.seconds + 60, signal)
+  const report = await runBench(args, isTrial ? trialSecondsMax : 3 * run.seconds + 60, signal)
   const { cpu, memory, disk, kernel, node } = report.machine
   return {
     command: `npm run bench -- ${args}`,

@@ -16,7 +16,7 @@ export interface Run {
 
 const table = {
   embedded: {
-    args: 'engines --part core --peers lmdb,lmdb-c,rocksdb-cpp,sqlite --keys 1000000 --rounds 3',
+    args: 'engines --part core --peers lmdb,lmdb-c,rocksdb-cpp,sqlite --keys 500000 --rounds 3',
     trialArgs: '--keys 20000',
     peers: ['lmdb-js', 'LMDB', 'RocksDB', 'better-sqlite3'],
     seconds: 300,
@@ -28,7 +28,7 @@ const table = {
     seconds: 50,
   },
   start: { args: 'start', peers: ['lmdb-js'], seconds: 40 },
-  reopen: { args: 'engines --part reopen --keys 10000000', trialArgs: '--keys 2000000', peers: [], seconds: 100 },
+  reopen: { args: 'engines --part reopen --keys 5000000', trialArgs: '--keys 2000000', peers: [], seconds: 100 },
   cold: {
     args: 'cold --part ycsb-c,throttled-c,ycsb-e,ycsb-a --keys 1300000 --rounds 3',
     peers: ['lmdb-js', 'rocksdb-js'],
@@ -68,13 +68,13 @@ const table = {
   },
   actors: { args: 'actors --part http,embedded --peers workerd --rounds 3', peers: ['workerd'], seconds: 40 },
   orders: {
-    args: 'orders --part network --keys 1000000 --rounds 3',
+    args: 'orders --part network --keys 300000 --rounds 3',
     trialArgs: '--keys 50000',
     peers: ['MariaDB'],
     seconds: 160,
   },
   client: { args: 'http --part client,client-cluster --rounds 3', peers: ['ioredis'], seconds: 60 },
-  backends: { args: 'backends --keys 500000', trialArgs: '--keys 20000', peers: ['rocksdb-js'], seconds: 120 },
+  backends: { args: 'backends --keys 300000', trialArgs: '--keys 20000', peers: ['rocksdb-js'], seconds: 120 },
   upkeep: {
     args: 'cold --part lifecycle --keys 20000000',
     trialArgs: '--keys 500000',
