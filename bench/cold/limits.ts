@@ -3,6 +3,7 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { hasCode } from '@orbitkv/base'
 import { realDisk } from '@orbitkv/runtime'
 import { filesIn } from '../harness/folders.ts'
 import { type MemoryGroup, makeMemoryGroup } from '../harness/memory-group.ts'
@@ -76,10 +77,15 @@ function diskOf(folder: string): string {
 /** Evicts the files of a closed store. Their pages would otherwise stay cached at another cgroup's expense. */
 export async function evictFiles(folder: string): Promise<void> {
   for (const path of filesIn(folder)) {
-    const file = realDisk().open(path, 'read')
-    await file.sync()
-    await file.dropCached(0, file.size())
-    file.close()
+    try {
+      const file = realDisk().open(path, 'read')
+      await file.sync()
+      await file.dropCached(0, file.size())
+      file.close()
+    } catch (error) {
+      // A running server may have removed the file meanwhile.
+      if (!hasCode(error, 'disk.not_found')) throw error
+    }
   }
 }
 

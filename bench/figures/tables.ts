@@ -44,7 +44,6 @@ export const headlines: readonly Bar[] = [
 const ycsbParts = {
   'ycsb-c': 'C: reads',
   'throttled-c': 'C at 3,000 disk reads/s',
-  'ycsb-a': 'A: half updates',
   'ycsb-e': 'E: short scans',
 }
 
