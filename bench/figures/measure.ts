@@ -27,6 +27,7 @@ export async function measure(run: Run, isTrial: boolean, signal: AbortSignal): 
   const args = isTrial ? `${run.args} --quick --rounds 1 ${run.trialArgs ?? ''}`.trim() : run.args
   const commit = `${git('rev-parse', '--short=8', 'HEAD')}${isDirty() ? '-dirty' : ''}`
   const flaw = isTrial ? 'a trial at a small size' : await flawOfConditions()
+  signal.throwIfAborted()
   const startedMs = performance.now()
   const report = await runBench(args, isTrial ? trialSecondsMax : 3 * run.seconds + 60, signal)
   const { cpu, memory, disk, kernel, node } = report.machine

@@ -19,7 +19,7 @@ const table = {
     args: 'engines --part core --peers lmdb,lmdb-c,rocksdb-cpp,sqlite --keys 500000 --rounds 3',
     trialArgs: '--keys 20000',
     peers: ['lmdb-js', 'LMDB', 'RocksDB', 'better-sqlite3'],
-    seconds: 300,
+    seconds: 460,
   },
   transactions: {
     args: 'store --part transactions --keys 200000 --rounds 3',
@@ -39,13 +39,13 @@ const table = {
     args: 'redis --part strings,logged,durable --peers valkey --keys 200000 --rounds 3',
     trialArgs: '--keys 10000',
     peers: ['Valkey'],
-    seconds: 360,
+    seconds: 450,
   },
   collections: {
     args: 'redis --part collections,mixed --peers valkey --keys 200000 --rounds 3',
     trialArgs: '--keys 10000',
     peers: ['Valkey'],
-    seconds: 150,
+    seconds: 240,
   },
   bullmq: {
     args: 'aged --part bullmq --keys 300000 --rounds 3',

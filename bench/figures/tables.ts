@@ -246,7 +246,7 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
         ['Workload', 'OrbitKV', 'Peer', 'Ratio'],
         ['Writes, against three etcd members', ...cluster.sides('writes | quorum writes | etcd', '/s')],
         ['Strong reads, against one OrbitKV server', ...cluster.sides('reads | strong reads | one node', '/s')],
-        ['Write p99 at half that rate', cluster.value('writes | p99 at half load', 'ms'), '', ''],
+        ['Write p99 at half the peak rate', cluster.value('writes | p99 at half load', 'ms'), '', ''],
         ['CPU of all nodes per write, at 10,000/s', cpu(3), '', ''],
         ['The same with 48 shards', cpu(48), '', ''],
         ['Slowest failover after a kill or freeze', failures.value('failover | worst of *', 'ms'), '', ''],
