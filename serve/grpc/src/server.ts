@@ -24,6 +24,8 @@ export type Probe = (query: URLSearchParams) => Promise<ProbeReply>
 export interface GrpcServerOptions {
   readonly host: string
   readonly port: number
+  /** Lets several listeners bind the same address and split its connections. Needs `supportsSharedPorts`. */
+  readonly isShared?: boolean
   readonly clock: Clock
   readonly routes: readonly Route[]
   /** The table that lists the connections and limits their buffers. Default: one of the server's own. */
@@ -83,12 +85,14 @@ export class GrpcServer {
   /** Errors: `network.address_in_use`, `network.address_refused`, `network.tls_unusable`. */
   static async listen(options: GrpcServerOptions): Promise<GrpcServer> {
     const server = new GrpcServer(options)
-    const { host, port } = options
+    const { host, port, isShared: reusePort = false } = options
     if (options.tls) server.useCertificates(options.tls)
-    await once(server.#listener.listen(port, host), 'listening').catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'EADDRINUSE') throw networkErrors.address_in_use({ host, port }, error)
-      throw networkErrors.address_refused({ host, port, reason: error.code }, error)
-    })
+    await once(server.#listener.listen({ port, host, reusePort }), 'listening').catch(
+      (error: NodeJS.ErrnoException) => {
+        if (error.code === 'EADDRINUSE') throw networkErrors.address_in_use({ host, port }, error)
+        throw networkErrors.address_refused({ host, port, reason: error.code }, error)
+      },
+    )
     server.#listener.on('error', ignore)
     server.#port = (server.#listener.address() as AddressInfo).port
     server.#gate = new AcceptGate(server.#listener)

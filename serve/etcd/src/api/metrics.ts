@@ -11,6 +11,7 @@ import {
   gauge,
   histogram,
   histogramOf,
+  mergeFamilies,
   type Sample,
   samplesBy,
 } from '@orbitkv/metrics'
@@ -36,11 +37,14 @@ const bidiPaths = [rpc.watch.path, rpc.leaseKeepAlive.path]
 export class EtcdMetrics {
   readonly #clock: Clock
   readonly #byPath = new Map<string, MethodTotals>()
+  readonly #otherListeners: () => Promise<Family[][]>
   #receivedBytes = 0
   #sentBytes = 0
 
-  constructor(clock: Clock) {
+  /** `otherListeners` returns the `listenerFamilies` of the listeners that share this one's port. */
+  constructor(clock: Clock, otherListeners: () => Promise<Family[][]> = async () => []) {
     this.#clock = clock
+    this.#otherListeners = otherListeners
   }
 
   /** Starts measuring a call. `onTraffic` is called with the size of the data received and sent. */
@@ -96,22 +100,23 @@ export class EtcdMetrics {
       gauge('etcd_server_has_leader', 'Whether this node hears a leader of the shard.', Number(members.hasLeader)),
       gauge('etcd_server_is_leader', 'Whether this node leads the shard.', Number(members.isLeader)),
       counter('etcd_server_leader_changes_seen_total', 'Leaders that this node has seen.', members.leaderChanges),
-      counter('etcd_network_client_grpc_received_bytes_total', 'Bytes of requests.', this.#receivedBytes),
-      counter('etcd_network_client_grpc_sent_bytes_total', 'Bytes of responses.', this.#sentBytes),
       gauge('process_resident_memory_bytes', 'Resident memory, with mapped files.', process.memoryUsage.rss()),
       counter('process_cpu_seconds_total', 'Processor time of this process.', (user + system) / 1e6),
-      ...this.#grpcFamilies(),
+      ...mergeFamilies([this.listenerFamilies(), ...(await this.#otherListeners())]),
       ...(replica?.families ?? []),
     ]
   }
 
-  #grpcFamilies(): Family[] {
+  /** Returns this listener's part of the counts in etcd's `/metrics`. */
+  listenerFamilies(): Family[] {
     const started = this.#samples(({ labels, started }) => [{ labels, value: started }])
     const handled = this.#samples(({ labels, endedByStatus }) =>
       Array.from(endedByStatus, ([code, value]) => ({ labels: { ...labels, grpc_code: statusNames[code]! }, value })),
     )
     const durations = this.#samples(({ labels, durations }) => (durations ? histogramOf(durations, labels) : []))
     return [
+      counter('etcd_network_client_grpc_received_bytes_total', 'Bytes of requests.', this.#receivedBytes),
+      counter('etcd_network_client_grpc_sent_bytes_total', 'Bytes of responses.', this.#sentBytes),
       counter('grpc_server_started_total', 'Calls that have started.', started),
       counter('grpc_server_handled_total', 'Calls that have ended.', handled),
       histogram('grpc_server_handling_seconds', 'Time of unary calls.', durations),

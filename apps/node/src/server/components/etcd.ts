@@ -1,10 +1,10 @@
-/** The etcd v3 API component: a dedicated shard, the service that runs on it, and a listener on worker 0. */
+/** The etcd v3 API component: a dedicated shard, the service that runs on it, and a listener on every worker. */
 
 import { MiB } from '@orbitkv/base'
 import { EtcdMetrics, etcdService, etcdStoreOptions, listenEtcd, storeFamilies } from '@orbitkv/etcd'
 import type { Family } from '@orbitkv/metrics'
 import { etcdShard } from '@orbitkv/routing'
-import type { TlsOptions } from '@orbitkv/runtime'
+import { type Connection, supportsSharedPorts, type TlsOptions } from '@orbitkv/runtime'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { readPem } from '../../config/pem.ts'
@@ -16,7 +16,10 @@ import type { Component, ServiceShard, WorkerContext } from '../component.ts'
 import { etcdCluster } from '../etcd-cluster.ts'
 import { listenerAt } from '../listener.ts'
 import { machineResources } from '../metrics.ts'
+import { channelOver, type PeerPorts } from '../workers/ports.ts'
 import { limitYoungGeneration } from '../young-generation.ts'
+
+export { sharePortMesh as share } from '../workers/ports.ts'
 
 type Server = Awaited<ReturnType<typeof listenEtcd>>
 
@@ -37,7 +40,7 @@ export function serviceShards(config: Configuration): ServiceShard[] {
   ]
 }
 
-export function start(worker: WorkerContext): Component {
+export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
   const { config, router, clock } = worker
   const registry = worker.shared(accessRegistry)
   const retentionMs = config.get('etcd.retention_ms')
@@ -46,13 +49,18 @@ export function start(worker: WorkerContext): Component {
     const shard = worker.host.shard(etcdShard)
     return shard === undefined ? [] : storeFamilies(shard.store)
   }
-  if (worker.index > 0) return { metrics: shardMetrics }
-  const metrics = new EtcdMetrics(clock)
+  const isShared = worker.workerCount > 1 && supportsSharedPorts
+  const others = ports.flatMap((port) => (port ? [channelOver(port, () => metrics.listenerFamilies())] : []))
+  const metrics: EtcdMetrics = new EtcdMetrics(clock, () => Promise.all(others.map((other) => other.call(undefined))))
+  if (worker.index > 0 && !isShared) return { metrics: shardMetrics }
   let server: Server | undefined
   worker.onStop(() => server?.close())
   return {
-    async listen() {
+    async listen(first) {
       const host = config.get('etcd.host')
+      const port = first?.etcd?.port ?? config.get('etcd.port')
+      // A shared listener would join that of another server, and the two stores would split the clients.
+      if (isShared && first === undefined) await (await worker.network.listen({ host, port }, refuse)).close()
       const tls = config.get('etcd.tls_cert_file') === '' ? undefined : readTls(config)
       const scheme = tls ? 'https' : 'http'
       const node = clusterOf(worker)
@@ -63,7 +71,8 @@ export function start(worker: WorkerContext): Component {
       }
       server = await listenEtcd({
         host,
-        port: config.get('etcd.port'),
+        port,
+        isShared,
         router,
         clock,
         tls,
@@ -90,6 +99,10 @@ export function start(worker: WorkerContext): Component {
     drain: async () => server?.close(),
     metrics: () => [...shardMetrics(), ...metrics.nodeFamilies()],
   }
+}
+
+function refuse(connection: Connection): void {
+  connection.destroy()
 }
 
 function quotaBytes(config: Configuration, usedBytes: number): number {
