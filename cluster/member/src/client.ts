@@ -5,7 +5,7 @@ import { place } from '@orbitkv/placement'
 import { type CallReplica, nodeOf, votersOf } from '@orbitkv/replication'
 import { clusterVersions, endpointName, routingErrors, workerCountOf, workerOfShard } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import { type Peer, Peers, randomId } from '@orbitkv/transport'
+import { type AppendBody, type AppendCaller, type Peer, Peers, randomId } from '@orbitkv/transport'
 import { clusterErrors } from './errors.ts'
 import type { ClientOptions } from './options.ts'
 import { leadersDocument, preferLeaders } from './preferred-leaders.ts'
@@ -108,6 +108,15 @@ export class ClusterClient {
   async callShard<Result>(node: string, shard: number, method: string, body?: unknown): Promise<Result> {
     if (node === this.peers.name.node) return this.peers.callLocal(method, body)
     return this.peers.call(this.peer(node, this.workerOf(node, shard)), method, body)
+  }
+
+  /** Appends to a shard's replica on another node. It never calls back before it returns. */
+  append(node: string, body: AppendBody, caller: AppendCaller): void {
+    try {
+      this.peers.append(this.peer(node, this.workerOf(node, body[0])), body, caller)
+    } catch (error) {
+      queueMicrotask(() => caller.onError(error))
+    }
   }
 
   replicasOf(shard: number): CallReplica {

@@ -536,6 +536,7 @@ export class ClusterNode implements Locator {
       tickMs: this.#tickMs,
       throttle: this.#throttle,
       call: this.client.replicasOf(shard),
+      append: (node, body, caller) => this.client.append(node, body, caller),
       heartbeats: this.#heartbeats,
       beforeSend: (run) => this.client.peers.beforeSend(run),
       newId: () => this.client.newId().slice(0, 16),

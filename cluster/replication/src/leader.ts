@@ -15,6 +15,8 @@ import { Sender, type Source } from './sender.ts'
 type Done = (error?: Error) => void
 
 const messageBytesMax = 1 * MiB
+/** Every leader reads its log into this. A new buffer for each round would trigger a full collection every 64 MiB. */
+let readBuffer: Uint8Array | undefined
 
 export class Leader implements CommitPolicy, Source {
   readonly id: ReplicaId
@@ -98,7 +100,8 @@ export class Leader implements CommitPolicy, Source {
 
   read(after: number): EncodedBatches | undefined {
     const shared = this.#roundRead ?? {}
-    if (shared.after !== after) shared.batches = this.log.read(after, messageBytesMax)
+    readBuffer ??= new Uint8Array(messageBytesMax)
+    if (shared.after !== after) shared.batches = this.log.read(after, messageBytesMax, readBuffer)
     shared.after = after
     return shared.batches
   }

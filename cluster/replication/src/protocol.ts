@@ -5,6 +5,7 @@ import type { BatchCopy, Remains } from '@orbitkv/log'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
+import type { AppendBody, AppendCaller } from '@orbitkv/transport'
 import type { Entry, Fence, LogHead } from './core/epochs.ts'
 import type { ReplicaId } from './core/quorum.ts'
 import type { Throttle } from './throttle.ts'
@@ -162,6 +163,8 @@ export interface ReplicaContext {
   readonly tickMs: number
   readonly throttle: Throttle
   readonly call: CallReplica
+  /** Works like `call` for `append`, but copies the batches at once and calls back. Without it, `call` is used. */
+  readonly append?: ((node: string, body: AppendBody, caller: AppendCaller) => void) | undefined
   /** Merges the heartbeats of the worker's shards. Without it, each shard sends its own. */
   readonly heartbeats?: { add(node: string, beat: Beat): void } | undefined
   /** Runs a function at the end of this turn of the event loop, before the turn's calls go out. */

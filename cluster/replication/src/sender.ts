@@ -9,7 +9,6 @@ import { assert, hasCode, MiB, type OrbitError } from '@orbitkv/base'
 import { type EncodedBatches, Loads, type LogSnapshot, missed } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
 import type { ReplicaLog } from '@orbitkv/store'
-import { markSelfChecked } from '@orbitkv/transport'
 import type { Fence } from './core/epochs.ts'
 import { electionTicks } from './core/progress.ts'
 import { type ReplicaId, votersOf } from './core/quorum.ts'
@@ -29,7 +28,7 @@ export interface Source {
   readonly roundHead: number
   /** 0 without a lease. */
   readonly holdMs: number
-  /** As `log.read`. The bytes may be shared with other senders. */
+  /** As `log.read`. The bytes are valid until the next read of any source. */
   read(after: number): EncodedBatches | undefined
   acknowledge(replica: ReplicaId, durable: number, round: number): void
 }
@@ -187,7 +186,6 @@ export class Sender {
       if (batches === undefined) return
       if (isThrottled) throttle.charge(batches.bytes.length)
       session.sent = batches.last
-      markSelfChecked(batches.bytes)
       this.#append(session, batches.bytes)
     }
   }
@@ -215,15 +213,21 @@ export class Sender {
     session.round = round
     session.bytesInFlight += bytes
     session.messagesInFlight++
-    this.#context
-      .call(this.#node, 'append', this.#source.fence.election, committed, batches)
-      .then((durable) => {
-        session.bytesInFlight -= bytes
-        session.messagesInFlight--
-        session.committed = Math.max(session.committed, Math.min(committed, durable))
+    const onError = (error: unknown): void => this.#fail(session, error)
+    const onDurable = (durable: number): void => {
+      session.bytesInFlight -= bytes
+      session.messagesInFlight--
+      session.committed = Math.max(session.committed, Math.min(committed, durable))
+      try {
         this.#onReply(session, durable, round)
-      })
-      .catch((error: unknown) => this.#fail(session, error))
+      } catch (error) {
+        onError(error)
+      }
+    }
+    const { append, call, shard } = this.#context
+    const { election } = this.#source.fence
+    if (append !== undefined) append(this.#node, [shard, election, committed, batches], { onDurable, onError })
+    else call(this.#node, 'append', election, committed, batches && Buffer.from(batches)).then(onDurable, onError)
   }
 
   /**

@@ -1,5 +1,6 @@
 /** Authenticated calls between the nodes of a cluster. */
 
+export type { AppendBody, AppendCaller } from './appends.ts'
 export type { BusyNotice } from './busy.ts'
 export { decode, encode, markSelfChecked } from './codec.ts'
 export { peerErrors } from './errors.ts'

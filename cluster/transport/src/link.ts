@@ -3,7 +3,8 @@
  *
  *   0 u32 payload bytes | 4 u32 CRC-32 of the payload | 8.. payload (empty in a keep-alive)
  *
- * In version 2 a payload starts with a u32 that says how much of it the checksum covers. Self-checked bytes follow that.
+ * From version 2 a payload starts with a u32 that says how much of it the checksum covers. Self-checked bytes follow that.
+ * Version 3 adds fixed frames (appends.ts), which are built in place and go out together.
  *
  * From cluster version 3, replies that would make a long backlog are queued, and sent in parts as the peer reads them. A reply
  * can thus exceed a frame, and other messages pass it.
@@ -13,9 +14,14 @@
 
 import { crc32 } from 'node:zlib'
 import { GiB, KiB, MiB } from '@orbitkv/base'
+import { align8 } from '@orbitkv/bytes'
 import type { Clock, Connection, Timer } from '@orbitkv/runtime'
 import { decode, encodeInto } from './codec.ts'
 import { peerErrors } from './errors.ts'
+
+export const fixedFramesVersion = 3
+/** A fixed frame starts with this tag or a higher one, which the codec does not use. */
+export const fixedTagMin = 128
 
 const headerBytes = 8
 const prefixBytes = 4
@@ -35,6 +41,8 @@ const keepAlive = new Uint8Array(headerBytes)
 const spareBytes = 256 * KiB
 /** Payloads up to this size share one receive buffer. A new one for each would trigger a full collection every 64 MiB. */
 const sharedPayloadBytesMax = 4 * MiB
+/** Fixed frames go out before the end of the turn once they take this much. */
+const gatheredBytesMax = MiB
 const noBytes = Buffer.alloc(0)
 
 /** A reusable buffer for small frames. A connection that cannot send immediately keeps it. */
@@ -49,6 +57,8 @@ interface Part {
 export class Link {
   /** Self-checked bytes in the message are valid only during the call. */
   onMessage: (message: unknown) => void = () => {}
+  /** The payload is valid only during the call. */
+  onFixed: (payload: Buffer, checkedBytes: number) => void = () => {}
   /** While this returns true, the peer's silence does not count toward the timeout. */
   isPeerBusy: () => boolean = () => false
   /** Resolves to the reason once the link has closed. */
@@ -66,6 +76,9 @@ export class Link {
   #filledBytes = 0
   /** Dropped at each tick, so that an idle link holds no memory. */
   #receiveBuffer: Buffer = noBytes
+  /** The fixed frames that wait for `flush`. This buffer too is dropped at each tick. */
+  #gathered: Buffer = noBytes
+  #gatheredBytes = 0
   /** The payloads that are sent in parts. `#sentBytes` of the first have been sent. */
   readonly #queue: Buffer[] = []
   #queuedBytes = 0
@@ -119,7 +132,46 @@ export class Link {
     this.#sendParts()
   }
 
+  /**
+   * Starts a fixed frame, and returns the checked part of its payload: the length prefix, then zeros. The caller fills
+   * that and calls `endFixed`. Throws `peer.bad_message` if the frame is too large.
+   */
+  beginFixed(checkedBytes: number, attachment?: Uint8Array): Buffer {
+    const payloadBytes = attachment === undefined ? checkedBytes : align8(checkedBytes) + attachment.length
+    checkSize(payloadBytes, frameBytesMax)
+    const start = this.#gatheredBytes + headerBytes
+    const end = start + payloadBytes
+    if (end > this.#gathered.length) {
+      const larger = Buffer.allocUnsafeSlow(Math.min(2 * end, end + gatheredBytesMax))
+      this.#gathered.copy(larger, 0, 0, this.#gatheredBytes)
+      this.#gathered = larger
+    }
+    const bytes = this.#gathered
+    const attachedAt = end - (attachment?.length ?? 0)
+    bytes.fill(0, start, attachedAt)
+    if (attachment !== undefined) bytes.set(attachment, attachedAt)
+    bytes.writeUInt32LE(payloadBytes, start - headerBytes)
+    bytes.writeUInt32LE(checkedBytes, start)
+    return bytes.subarray(start, start + checkedBytes)
+  }
+
+  endFixed(): void {
+    const bytes = this.#gathered
+    const start = this.#gatheredBytes + headerBytes
+    bytes.writeUInt32LE(crc32(bytes.subarray(start, start + bytes.readUInt32LE(start))), this.#gatheredBytes + 4)
+    this.#gatheredBytes = start + bytes.readUInt32LE(this.#gatheredBytes)
+    if (this.#gatheredBytes >= gatheredBytesMax) this.flush()
+  }
+
+  /** Sends the fixed frames. */
+  flush(): void {
+    const end = this.#gatheredBytes
+    this.#gatheredBytes = 0
+    if (end > 0 && !this.#isClosed && this.#write(this.#gathered.subarray(0, end), true)) this.#gathered = noBytes
+  }
+
   #send(message: unknown, mayQueue: boolean): void {
+    this.flush()
     if (this.#isClosed) return
     const isPrefixed = this.version > 1
     const { bytes: frame, valueEnd } = encodeInto(
@@ -139,11 +191,16 @@ export class Link {
     checkSize(frame.length - headerBytes, frameBytesMax)
     frame.writeUInt32LE(frame.length - headerBytes, 0)
     frame.writeUInt32LE(crc32(frame.subarray(headerBytes, valueEnd)), 4)
-    // Behind a backlog, the frame is copied. Otherwise a small frame would keep the whole spare buffer alive.
-    const bytes = this.backlogBytes > 0 && frame.buffer === spare.buffer ? Buffer.from(frame) : frame
+    if (this.#write(frame, frame.buffer === spare.buffer)) spare = Buffer.allocUnsafeSlow(spareBytes)
+  }
+
+  /** Returns true if the frames lie in a reusable buffer, and the connection has kept it. */
+  #write(frames: Buffer, isReusable: boolean): boolean {
+    // Behind a backlog, the frames are copied. Otherwise a small frame would keep the whole buffer alive.
+    const bytes = this.backlogBytes > 0 && isReusable ? Buffer.from(frames) : frames
     const isOut = this.#connection.send(bytes, 0, bytes.length)
-    if (!isOut && bytes.buffer === spare.buffer) spare = Buffer.allocUnsafeSlow(spareBytes)
     if (this.backlogBytes > backlogBytesMax) this.close(new Error('the peer is not reading'))
+    return !isOut && isReusable && bytes === frames
   }
 
   #sendParts(): void {
@@ -211,6 +268,10 @@ export class Link {
     const value = payload.subarray(0, end)
     if (end > payload.length || crc32(value) !== this.#header.readUInt32LE(4))
       throw peerErrors.bad_message({ problem: 'checksum mismatch' })
+    if (this.version >= fixedFramesVersion && end > start && payload[start] >= fixedTagMin) {
+      this.onFixed(payload, end)
+      return
+    }
     const message = decode(payload.length > sharedPayloadBytesMax ? value : Buffer.from(value), start, payload)
     if (this.isAuthenticated && isPart(message)) this.#join(message)
     else this.onMessage(message)
@@ -235,6 +296,7 @@ export class Link {
   #tick(): void {
     this.#timer = this.#clock.after(this.#tickMs, () => this.#tick())
     this.#receiveBuffer = noBytes
+    if (this.#gatheredBytes === 0) this.#gathered = noBytes
     if (this.isPeerBusy()) this.#silentTicks = 0
     this.#silentTicks++
     if (this.hasTimedOut) this.close(new Error(this.isAuthenticated ? 'the peer is not responding' : noHandshake))

@@ -9,10 +9,12 @@
 import { MiB } from '@orbitkv/base'
 import { Channel, type ChannelMessage, clusterVersions, routingErrors } from '@orbitkv/routing'
 import { type Address, awaited, type Clock, type Connection, type Listener, type Network } from '@orbitkv/runtime'
+import { type AppendBody, type AppendCaller, type AppendFailure, Appends } from './appends.ts'
 import { type BusyNotice, BusyNotices, type BusyPeer, busyStream } from './busy.ts'
+import { markSelfChecked } from './codec.ts'
 import { peerErrors } from './errors.ts'
 import { accept, type Credentials, dial, type PeerName } from './handshake.ts'
-import { Link } from './link.ts'
+import { fixedFramesVersion, Link } from './link.ts'
 
 export interface PeersOptions extends Credentials {
   readonly network: Network
@@ -33,6 +35,7 @@ type Request = readonly [method: string, body: unknown]
 interface Session {
   readonly link: Link
   readonly channel: Channel<Request, unknown>
+  readonly appends: Appends
   /** The calls in flight, by method. */
   readonly inFlight: Map<string, number>
 }
@@ -53,6 +56,8 @@ export class Peers {
   readonly #handlers = new Map<string, (body: never) => unknown>()
   readonly #streamHandlers = new Map<string, (connection: Connection) => void>()
   readonly #sessions = new Map<string, Promise<Session>>()
+  /** The sessions that are open, and whose peer takes fixed frames. */
+  readonly #fixedSessions = new Map<string, Session>()
   /** The sessions that timed out and have not been opened again. */
   readonly #silent = new Set<string>()
   readonly #links = new Set<Link>()
@@ -112,6 +117,22 @@ export class Peers {
     }
   }
 
+  /**
+   * Calls `append`, and never calls back before it returns. It copies the batches. Appends keep their order on an open
+   * connection, but may overtake the other calls of their turn.
+   */
+  append(peer: Peer, body: AppendBody, caller: AppendCaller): void {
+    const session = this.#fixedSessions.get(sessionKey(peer))
+    if (session !== undefined && session.link.backlogBytes <= backlogBytesMax) {
+      session.appends.send(body, caller)
+      return
+    }
+    const [shard, election, committed, batches] = body
+    const copy = batches && Buffer.from(batches)
+    if (copy !== undefined) markSelfChecked(copy)
+    this.call<number>(peer, 'append', [shard, election, committed, copy]).then(caller.onDurable, caller.onError)
+  }
+
   /** Runs a function at the end of this turn of the event loop. The calls that it makes need not wait for the next turn. */
   beforeSend(run: () => void): void {
     const { clock } = this.#options
@@ -155,7 +176,7 @@ export class Peers {
     const link = this.#link(connection)
     accept(link, this.name, this.#options, ({ stream, from }) => {
       link.isPeerBusy = () => this.busyPeers.some(({ node }) => node === from)
-      if (stream === undefined) return void this.#openChannel(link, from !== undefined)
+      if (stream === undefined) return void this.#open(link, from !== undefined)
       if (stream === busyStream) return this.#notices.addSubscriber(link)
       const handler = this.#streamHandlers.get(stream)
       if (handler === undefined) throw peerErrors.no_such_method({ node: this.name.node, method: stream })
@@ -186,11 +207,14 @@ export class Peers {
         this.#silent.delete(key)
         void link.closed.then(() => {
           if (link.hasTimedOut) this.#silent.add(key)
+          this.#fixedSessions.delete(key)
           forget()
         })
         link.isPeerBusy = () => this.isBusy(peer)
         if (this.name.node !== undefined && peer.lane === undefined) void this.#subscribe(peer, link)
-        return { link, channel: this.#openChannel(link), inFlight: new Map() }
+        const opened = this.#open(link)
+        if (link.version >= fixedFramesVersion) this.#fixedSessions.set(key, opened)
+        return opened
       })
       session.catch(forget)
       this.#sessions.set(key, session)
@@ -263,19 +287,26 @@ export class Peers {
   }
 
   /** `isFromNode`: the peer is a node, so the cluster version says what it understands. A command-line tool may be older. */
-  #openChannel(link: Link, isFromNode = false): Session['channel'] {
+  #open(link: Link, isFromNode = false): Session {
     const mayQueue = (batch: readonly ChannelMessage[]): boolean =>
       isFromNode &&
       (this.#options.clusterVersion?.() ?? clusterVersions.initial) >= clusterVersions.third &&
       batch.every(([kind]) => kind !== 'request')
+    const turn = (): Promise<void> => this.#sendPoint ?? this.#options.clock.turn()
+    const appends = new Appends(link, (body) => this.#serve(['append', body]), turn)
     const channel = new Channel<Request, unknown>({
-      clock: { turn: () => this.#sendPoint ?? this.#options.clock.turn() },
+      clock: { turn },
       send: (batch) => link.send(batch, mayQueue(batch)),
       serve: (request) => this.#serve(request),
     })
-    link.onMessage = (batch) => channel.receive(batch as ChannelMessage[])
-    void link.closed.then(({ message }) => channel.close(message))
-    return channel
+    link.onFixed = (payload, checkedBytes) => appends.receive(payload, checkedBytes)
+    link.onMessage = (message) =>
+      Array.isArray(message) ? channel.receive(message) : appends.fail(message as AppendFailure)
+    void link.closed.then(({ message }) => {
+      channel.close(message)
+      appends.close(message)
+    })
+    return { link, channel, appends, inFlight: new Map() }
   }
 }
 

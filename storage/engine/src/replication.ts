@@ -66,9 +66,9 @@ export interface LogReplication {
   /**
    * Reads the batches after position `after`, published or not. Returns at least one batch, and more while they fit in
    * `bytesMax`, or undefined at the end of the log. Throws `engine.compacted` if they are no longer retained, and inside an
-   * attempt (loads.ts) a miss if they are on disk.
+   * attempt (loads.ts) a miss if they are on disk. If the bytes fit in `into`, the result may be a view of it.
    */
-  read(after: number, bytesMax: number): EncodedBatches | undefined
+  read(after: number, bytesMax: number, into?: Uint8Array): EncodedBatches | undefined
   /**
    * Appends batches read from another log, all or none, and returns their number of records.
    * Throws `engine.bad_batch`, `engine.stale_epoch`, `engine.full`.

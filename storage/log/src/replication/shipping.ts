@@ -80,7 +80,7 @@ export class Shipping implements LogReplication {
     return engine.append({ changes: [start, ...changes], revision, time, epoch })
   }
 
-  read(after: number, bytesMax: number): EncodedBatches | undefined {
+  read(after: number, bytesMax: number, into?: Uint8Array): EncodedBatches | undefined {
     const { engine, batches, log } = this.#options
     engine.assertWritable()
     if (after >= engine.appendedPosition) return undefined
@@ -101,7 +101,7 @@ export class Shipping implements LogReplication {
       end += head.batchBytes
       last++
     }
-    return { bytes: shippedBytes(segment.seed, segment.bytes.subarray(start, end)), last }
+    return { bytes: shippedBytes(segment.seed, segment.bytes.subarray(start, end), into), last }
   }
 
   append(received: Uint8Array): number {
@@ -218,10 +218,13 @@ export class Shipping implements LogReplication {
 }
 
 /** Encodes batches for shipping: the magic number, their segment's checksum seed, and a copy of their bytes. */
-export function shippedBytes(seed: number, batches: Uint8Array): Uint8Array {
-  const { buffer } = Buffer.allocUnsafeSlow(shippedPrefixBytes + batches.length)
-  const bytes = new Uint8Array(buffer)
-  new Uint32Array(buffer, 0, 2).set([magic, seed])
+export function shippedBytes(seed: number, batches: Uint8Array, into?: Uint8Array): Uint8Array {
+  const length = shippedPrefixBytes + batches.length
+  const { buffer, byteOffset } = into !== undefined && into.length >= length ? into : Buffer.allocUnsafeSlow(length)
+  const bytes = new Uint8Array(buffer, byteOffset, length)
+  const prefix = new DataView(buffer, byteOffset)
+  prefix.setUint32(0, magic, true)
+  prefix.setUint32(4, seed, true)
   bytes.set(batches, shippedPrefixBytes)
   return bytes
 }

@@ -67,8 +67,8 @@ export class StoreReplicaLog implements ReplicaLog {
     return this.#replication.startEpoch(epoch, first)
   }
 
-  read(after: number, bytesMax: number): EncodedBatches | undefined {
-    return this.#replication.read(after, bytesMax)
+  read(after: number, bytesMax: number, into?: Uint8Array): EncodedBatches | undefined {
+    return this.#replication.read(after, bytesMax, into)
   }
 
   append(bytes: Uint8Array): void {

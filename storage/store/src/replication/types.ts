@@ -46,9 +46,10 @@ export interface ReplicaLog {
   epochs(): readonly EpochStart[]
   /**
    * Reads whole batches after a position, committed or not: at least one, and more up to `bytesMax`. Returns undefined at
-   * the head. The caller owns the bytes. Throws `engine.compacted` if the next batch is no longer in the log.
+   * the head. The caller owns the bytes, which are a view of `into` if they fit there. Throws `engine.compacted` if the
+   * next batch is no longer in the log.
    */
-  read(after: number, bytesMax: number): EncodedBatches | undefined
+  read(after: number, bytesMax: number, into?: Uint8Array): EncodedBatches | undefined
   /**
    * Follower only: appends batches that `read` returned on another replica. They must start at `head + 1`. If it throws
    * (`engine.bad_batch`, `engine.stale_epoch` or `engine.full`), the log is unchanged.
