@@ -37,6 +37,13 @@ test('without a budget, a container lowers the default sizes and keeps the chose
   assert.deepEqual([segmentBytes, lsmMemtableBytes, lsmCacheBytes], [20 * MiB, 40 * MiB, 100 * MiB])
 })
 
+test('without a budget, the buffers in a small container leave room for Node itself', (t) => {
+  t.mock.method(process, 'constrainedMemory', () => 256 * MiB)
+  const chosen = { backend: 'lsm_tree' } as const
+  const { segmentBytes, lsmMemtableBytes, lsmCacheBytes } = fitDefaults(openConfig.parse(chosen), chosen, 1)
+  assert.deepEqual([segmentBytes, lsmMemtableBytes, lsmCacheBytes], [8 * MiB, 8 * MiB, 8 * MiB])
+})
+
 test('a store that is opened in a container without a budget gets the lowered sizes', async (t) => {
   t.mock.method(process, 'constrainedMemory', () => 384 * MiB)
   const store = await open('/store', { disk: new SimulatedDisk(), clock: new SimulatedClock() })

@@ -16,6 +16,9 @@ const indexBytesMin = 16 * MiB
  */
 const tableOverheadBytes = 32 * MiB
 
+/** What Node needs under a write load: code, the heaps of two threads, and up to 64 MiB of buffers that await collection. */
+const runtimeBytes = 192 * MiB
+
 type SizeName = Extract<keyof OpenValues, `${string}Bytes${string}`>
 
 /**
@@ -43,7 +46,9 @@ export function fitToShare(values: OpenValues, shareBytes: number, stores: numbe
  * stay as they are.
  */
 export function fitDefaults(values: OpenValues, chosen: Partial<OpenValues>, stores: number): OpenValues {
-  const fitted = fitToShare(values, shareOfBudget(memoryBytes(), stores), stores)
+  const totalBytes = memoryBytes()
+  const leftBytes = Math.max(totalBytes - runtimeBytes, totalBytes / 8)
+  const fitted = fitToShare(values, Math.min(shareOfBudget(totalBytes, stores), leftBytes / stores), stores)
   const kept = Object.entries(values).filter(([name]) => chosen[name as keyof OpenValues] !== undefined)
   return { ...fitted, ...Object.fromEntries(kept) }
 }

@@ -149,8 +149,8 @@ export class Overlay {
       sequence,
       position,
       revision,
-      version,
-      previous,
+      version: version.keep(),
+      previous: previous?.keep(),
       isLinked: true,
       time: undefined,
       older,
@@ -163,7 +163,7 @@ export class Overlay {
   }
 
   link(pending: PendingVersion, previous: Version | undefined): void {
-    pending.previous = previous
+    pending.previous = previous?.keep()
     pending.isLinked = true
     this.bytes += previous?.valueBytes ?? 0
   }

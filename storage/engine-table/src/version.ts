@@ -1,4 +1,4 @@
-/** One version of a key, and its encoding as a table value. Versions are immutable. Spec: docs/formats/table-v1.md */
+/** One version of a key, and its encoding as a table value. Its content is immutable. Spec: docs/formats/table-v1.md */
 
 import { KiB } from '@orbitkv/base'
 import { copyBytes, copyPiece } from '@orbitkv/bytes'
@@ -10,14 +10,24 @@ const flag = { delete: 1, lineage: 2, expiry: 4, lease: 8, tag: 16, cold: 32 } a
 const skipSpans = [64, 4096, 262_144] as const
 
 const slabBytes = 64 * KiB
-let slab = new Uint8Array(slabBytes)
-let slabUsedBytes = 0
+
+/** Small versions share a buffer, which lives as long as any of them. */
+interface Slab {
+  bytes: Uint8Array
+  usedBytes: number
+}
+
+/** The versions in the overlay have slabs of their own, or each would keep the results of many reads alive. */
+const slabs: Readonly<Record<'read' | 'pending', Slab>> = {
+  read: { bytes: new Uint8Array(slabBytes), usedBytes: 0 },
+  pending: { bytes: new Uint8Array(slabBytes), usedBytes: 0 },
+}
 
 export class Version implements RecordView {
-  readonly bytes: Uint8Array
-  readonly keyStart: number
+  bytes: Uint8Array = slabs.read.bytes
+  keyStart = 0
   readonly keyBytes: number
-  readonly valueStart: number
+  valueStart = 0
   readonly valueBytes: number
   readonly keyspace: number
   readonly expired = false
@@ -33,27 +43,40 @@ export class Version implements RecordView {
   isCold = false
   /** For each of `skipSpans`, the key's first revision in this version's block. Absent if there is no older version. */
   skips: readonly number[] | undefined = undefined
+  #slab: Slab | undefined = undefined
 
   /** Copies the key. The creator fills in the value and the metadata. */
-  constructor(keyspace: number, key: Uint8Array, keyStart: number, keyEnd: number, valueBytes: number) {
+  constructor(keyspace: number, key: Uint8Array, keyStart: number, keyEnd: number, valueBytes: number, isPending = false) {
     this.keyspace = keyspace
     this.keyBytes = keyEnd - keyStart
     this.valueBytes = valueBytes
-    const bytes = this.keyBytes + valueBytes
-    if (bytes > slabBytes / 8) {
-      this.bytes = new Uint8Array(bytes)
-      this.keyStart = 0
-    } else {
-      if (slabUsedBytes + bytes > slabBytes) {
-        slab = new Uint8Array(slabBytes)
-        slabUsedBytes = 0
+    this.#allocate(isPending ? slabs.pending : slabs.read)
+    copyBytes(this.bytes, this.keyStart, key, keyStart, keyEnd)
+  }
+
+  /** Moves the key and value out of a slab of reads, before the version enters the overlay. */
+  keep(): this {
+    if (this.#slab !== slabs.read) return this
+    const { bytes, keyStart, valueStart, valueBytes } = this
+    this.#allocate(slabs.pending)
+    copyBytes(this.bytes, this.keyStart, bytes, keyStart, valueStart + valueBytes)
+    return this
+  }
+
+  #allocate(slab: Slab): void {
+    const bytes = this.keyBytes + this.valueBytes
+    if (bytes > slabBytes / 8) this.bytes = new Uint8Array(bytes)
+    else {
+      if (slab.usedBytes + bytes > slabBytes) {
+        slab.bytes = new Uint8Array(slabBytes)
+        slab.usedBytes = 0
       }
-      this.bytes = slab
-      this.keyStart = slabUsedBytes
-      slabUsedBytes += bytes
+      this.#slab = slab
+      this.bytes = slab.bytes
+      this.keyStart = slab.usedBytes
+      slab.usedBytes += bytes
     }
     this.valueStart = this.keyStart + this.keyBytes
-    copyBytes(this.bytes, this.keyStart, key, keyStart, keyEnd)
   }
 
   /** Sets the revision, and the fields that derive from the previous version. */

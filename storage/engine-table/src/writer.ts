@@ -210,6 +210,7 @@ function newVersion(change: Change): Version {
     change.keyStart,
     change.keyEnd,
     change.valueEnd - change.valueStart,
+    true,
   )
   copyBytes(version.bytes, version.valueStart, change.value, change.valueStart, change.valueEnd)
   version.kind = change.kind === 'put' ? 'put' : 'delete'
