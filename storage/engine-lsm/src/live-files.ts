@@ -64,6 +64,16 @@ export class LiveFiles implements TableFiles {
     return false
   }
 
+  /** Starts the first load that `find` would wait for, unless that is an index, or a block in memory comes first. */
+  startLoad(hash: number, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    for (const run of this.runs) {
+      const file = run[findFile(run, key, start, end)]
+      if (file === undefined || endsBefore(file, key, start, end) || file.excludes(hash)) continue
+      return file.startLoad(key, start, end)
+    }
+    return undefined
+  }
+
   install(manifest: Manifest): void {
     const before = this.#byName
     this.manifest = manifest

@@ -112,6 +112,13 @@ export class LsmTree implements Table {
     return isFound && entry.valueEnd >= 0 ? entry.bytes.subarray(entry.valueStart, entry.valueEnd) : undefined
   }
 
+  startLoad(key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    this.#assertOpen()
+    const hash = hashKey(key, start, end)
+    for (const memtable of this.#memtables) if (memtable.find(hash, key, start, end, this.#entry)) return undefined
+    return this.#files.startLoad(hash, key, start, end)
+  }
+
   cursor(range: TableRange): TableCursor {
     this.#assertOpen()
     const sources: Source[] = []

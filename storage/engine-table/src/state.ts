@@ -8,6 +8,7 @@ import {
   type Fault,
   handOut,
   type Keyspace,
+  Loads,
   latest,
   noTiering,
   published,
@@ -76,6 +77,15 @@ export class TableState implements Sources {
     }
     version = overlay.afterRanges(id, version, pending, view)
     return version?.kind === 'put' ? handOut(version, this.tiering) : undefined
+  }
+
+  gatherMiss(keyspace: Keyspace, key: Uint8Array, start: number, end: number): boolean {
+    this.assertOpen()
+    const { stored, overlay } = this
+    if (overlay.touches(keyspace) && overlay.find(keyspace, idOf(key, start, end), latestView)) return false
+    const loaded = stored.startLoad(keyspace, key, start, end)
+    if (loaded !== undefined) Loads.gatherMiss(loaded)
+    return loaded !== undefined
   }
 
   get mayMiss(): boolean {

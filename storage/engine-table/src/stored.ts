@@ -105,6 +105,12 @@ export class StoredVersions {
     return encoded === undefined ? undefined : decodeVersion(keyspace, key, start, end, encoded)
   }
 
+  /** Starts to load the key's put, as `Table.startLoad` does. */
+  startLoad(keyspace: number, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    if (!this.has(section.live, keyspace) || end - start > defaultLimits.keyBytesMax) return undefined
+    return this.table.startLoad?.(scratchKey, 0, setKey(section.live, keyspace, key, start, end))
+  }
+
   /** The key's put, or else its tombstone. */
   newest(keyspace: number, key: Uint8Array, start: number, end: number): Version | undefined {
     return this.find(section.live, keyspace, key, start, end) ?? this.find(section.deleted, keyspace, key, start, end)

@@ -46,7 +46,14 @@ export class Version implements RecordView {
   #slab: Slab | undefined = undefined
 
   /** Copies the key. The creator fills in the value and the metadata. */
-  constructor(keyspace: number, key: Uint8Array, keyStart: number, keyEnd: number, valueBytes: number, isPending = false) {
+  constructor(
+    keyspace: number,
+    key: Uint8Array,
+    keyStart: number,
+    keyEnd: number,
+    valueBytes: number,
+    isPending = false,
+  ) {
     this.keyspace = keyspace
     this.keyBytes = keyEnd - keyStart
     this.valueBytes = valueBytes

@@ -327,6 +327,11 @@ export interface State {
    * (start, end) pairs of offsets into `bytes`. An engine may ignore it.
    */
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void
+  /**
+   * For a probe that `Loads.mayGather`: if `get` would miss, gathers that miss and returns true. This spares the probe an
+   * exception for each key. False promises nothing.
+   */
+  gatherMiss?(keyspace: Keyspace, key: Uint8Array, start: number, end: number): boolean
   /** The revision that deleted a key, while that is its newest change and history retains it. */
   deletedAt?(keyspace: Keyspace, key: Uint8Array): number | undefined
   /** Like `get`, but reads from disk without blocking the event loop. The caller owns the record. */

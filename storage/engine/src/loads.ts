@@ -174,6 +174,16 @@ export class Loads {
     throw Loads.#recordMiss(loaded)
   }
 
+  /** Whether a probe is running that has room for another miss. */
+  static get mayGather(): boolean {
+    return Loads.isProbing && Loads.mayMiss && (running!.#started?.length ?? 0) < gatheredMissesMax - 1
+  }
+
+  /** Is `throwMiss` without the exception. Call it only if `mayGather` is true. */
+  static gatherMiss(loaded: Promise<void>): void {
+    Loads.#recordMiss(loaded)
+  }
+
   static #recordMiss(loaded: Promise<void>): Error {
     assert(running !== undefined, 'only an attempt misses')
     running.#started ??= []

@@ -172,6 +172,8 @@ export interface Table {
    * it would not. The promise never rejects.
    */
   ready?(): Promise<void> | undefined
+  /** If `get` would miss, starts its load and returns the promise for `Loads.throwMiss`. Undefined promises nothing. */
+  startLoad?(key: Uint8Array, start: number, end: number): Promise<void> | undefined
   /**
    * Fetches any remote data needed to read the first `entries` entries of a range. Returns undefined if there is
    * nothing to fetch.

@@ -57,6 +57,7 @@ export class StoreOwner implements ShardOwner {
   }
 
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at?: At): RecordView | undefined {
+    if (Loads.mayGather && this.#engine.gatherMiss?.(keyspace, key, start, end) === true) return undefined
     const state = this.#stateOf(at)
     let record: RecordView | undefined
     try {

@@ -157,6 +157,16 @@ export class FileBytes {
     return this.#take(piece, offset, length)
   }
 
+  /** Starts to load one block, if the kernel says that it is on disk. It also returns a load that is running. */
+  startLoad(start: number, end: number): Promise<void> | undefined {
+    const known = this.#pieces.get(start)
+    if (known !== undefined || this.#mapping?.isResident?.(start, end - start) !== false) return known?.loading
+    const offsets = [start, end]
+    const piece = new Piece(offsets, this.#pieces, targetOf(offsets, true))
+    piece.loading = this.#load(this.#opened, piece)
+    return piece.loading
+  }
+
   /** Forgets the piece of a single block or index, which the caller keeps by itself. */
   forget(offset: number): void {
     const piece = this.#pieces.get(offset)

@@ -67,6 +67,19 @@ export class SortedFile {
     return compareBytes(into.bytes, into.keyStart, into.keyEnd, key, start, end) === 0
   }
 
+  /** Whether the filter is in memory and rules a key out. */
+  excludes(hash: number): boolean {
+    return this.#index !== undefined && !mayContain(this.#index.filter, hash)
+  }
+
+  /** Starts to load a key's block, if that is on disk and the index is in memory. */
+  startLoad(key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    if (this.#index === undefined) return undefined
+    const { slots, offsets } = this.#index
+    const index = this.findBlock(key, start, end)
+    return slots[index] === 0 ? this.#bytes.startLoad(offsets[index]!, offsets[index + 1]!) : undefined
+  }
+
   /** The only block that can hold a key. */
   findBlock(key: Uint8Array, start: number, end: number): number {
     const { offsets, blockCount, separators } = this.#loadedIndex
