@@ -34,6 +34,7 @@ const backends = ['mmap', 'lsm_tree']
 const inFlight = 64
 const coldReaders = 16
 const roundMs = 1500
+const firstGets = 8000
 const fillDeadlineMs = 30 * 60_000
 /** A server that runs from source needs this much, whatever its data. */
 const limitBytesMin = 256 * MiB
@@ -48,7 +49,7 @@ interface Subject {
   readonly group: ColdGroup
 }
 
-export const servedParts: ColdParts = { names: ['served', 'served-neighbour'], run }
+export const servedParts: ColdParts = { names: ['served-first', 'served', 'served-neighbour'], run }
 
 async function run(options: ColdOptions): Promise<Partial<Findings>> {
   const { keys, note, peers = backends } = options
@@ -74,7 +75,11 @@ async function run(options: ColdOptions): Promise<Partial<Findings>> {
         symlinkSync(resolve(path), join(home, 'data'))
         // The server refuses a variable that it does not know.
         const enter = (command: readonly string[]) => group.enter(['env', '-u', 'ORBIT_BENCH_DATA', ...command])
-        server = await startServer('orbit', { folder: home, durable: false, group: { ...group, enter }, variables })
+        const start = () =>
+          startServer('orbit', { folder: home, durable: false, group: { ...group, enter }, variables })
+        if (isSelected(options, 'served-first')) found.push(await measureFirst({ backend, path }, start, options))
+        if (!isSelected(options, 'served') && !isSelected(options, 'served-neighbour')) continue
+        server = await start()
         const subject = { backend, path, server, group }
         // This compiles the server's code, and fills the caches of the store's own index.
         await get(server, inFlight, 2 * roundMs, () => random.below(keys))
@@ -91,6 +96,37 @@ async function run(options: ColdOptions): Promise<Partial<Findings>> {
   }
   const method = `one worker in ${Math.round(limitBytes / MiB)} MiB; uniform keys; ${inFlight} GETs in flight on one connection, against as many \`fs.read\` calls on as many threads`
   return joinFindings([{ settings: { served: method } }, ...found])
+}
+
+/** The first GETs of a new process, whose code is not compiled yet. */
+async function measureFirst(
+  { backend, path: folder }: Pick<Subject, 'backend' | 'path'>,
+  start: () => Promise<RunningServer>,
+  { keys, rounds }: ColdOptions,
+) {
+  const samples = new Samples()
+  process.env['UV_THREADPOOL_SIZE'] = String(inFlight)
+  const bare = new StepChild(fileOf('bare-child.ts'), [])
+  try {
+    for (let round = 0; round < rounds; round++) {
+      const server = await start()
+      try {
+        await evictFiles(folder)
+        const startMs = performance.now()
+        await get(server, inFlight, Number.POSITIVE_INFINITY, () => random.below(keys), firstGets)
+        samples.add('served', (1000 * firstGets) / (performance.now() - startMs))
+      } finally {
+        await server.stop()
+      }
+      await evictFiles(folder)
+      samples.add('bare', await bare.run<number>('run', { folder, inFlight, ms: roundMs / 3 }))
+    }
+  } finally {
+    await bare.end()
+  }
+  const name = `${backend}, the first ${firstGets} GETs`
+  const rate = { part: 'served-first', name, unit: 'reads/s', lessIsBetter: false, other: 'bare reads' }
+  return { comparisons: [samples.compare({ ...rate, target: 0.7, ours: 'served', theirs: 'bare' })] }
 }
 
 async function measureRate(
@@ -163,7 +199,13 @@ async function measureNeighbour({ backend, server, group }: Subject, { keys, rou
 }
 
 /** Keeps `depth` GETs in flight on a new connection, and returns the latency of each. The last value is checked. */
-async function get({ port }: RunningServer, depth: number, ms: number, choose: () => number): Promise<number[]> {
+async function get(
+  { port }: RunningServer,
+  depth: number,
+  ms: number,
+  choose: () => number,
+  countMax = Number.POSITIVE_INFINITY,
+): Promise<number[]> {
   const socket = connect(port, '127.0.0.1').setNoDelay()
   await once(socket, 'connect')
   const endMs = performance.now() + ms
@@ -173,7 +215,7 @@ async function get({ port }: RunningServer, depth: number, ms: number, choose: (
   let tail: Buffer = Buffer.alloc(0)
   const fill = (nowMs: number): void => {
     let commands = ''
-    for (; timesMs.length < answered + depth; timesMs.push(nowMs)) {
+    for (; timesMs.length < Math.min(answered + depth, countMax); timesMs.push(nowMs)) {
       lastNumber = choose()
       const key = keyOf(lastNumber).toString('latin1')
       commands += `*2\r\n$3\r\nGET\r\n$${key.length}\r\n${key}\r\n`
@@ -185,7 +227,7 @@ async function get({ port }: RunningServer, depth: number, ms: number, choose: (
     receivedBytes += bytes.length
     tail = (bytes.length >= replyBytes ? bytes : Buffer.concat([tail, bytes])).subarray(-replyBytes)
     for (; (answered + 1) * replyBytes <= receivedBytes; answered++) timesMs[answered] = nowMs - timesMs[answered]
-    if (nowMs < endMs) fill(nowMs)
+    if (nowMs < endMs && timesMs.length < countMax) fill(nowMs)
     else if (answered === timesMs.length) socket.end()
   })
   socket.setTimeout(30_000, () => socket.destroy(new Error('a reply is missing, or is not a whole value')))
