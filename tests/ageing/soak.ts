@@ -33,8 +33,13 @@ const { values: options } = parseArgs({
 })
 const minutes = Number(options.minutes)
 const roundsPerSecond = Number(options.rounds)
-/** Receipts are kept for ten minutes, and the console's samples for fifteen. V8 compiles rarely used code late too. */
+/** Receipts are kept for ten minutes, and the console's samples for fifteen. */
 const warmUpMinutes = 20
+/**
+ * V8 compiles a function after a number of calls, so at a steady rate its code would grow for over an hour. The warm-up
+ * therefore starts with a burst. The server returns the burst's memory, which would otherwise hide a leak.
+ */
+const burst = { minutes: 10, factor: 4 }
 const growthPerMinuteMax: Sample = { privateMiB: 0.25, actorsMiB: 0.25, descriptors: 0.25, mappedFiles: 0.25 }
 /** Short retentions and small files, so that the run goes through many cycles of each kind of upkeep. */
 const settings = {
@@ -88,7 +93,8 @@ async function soak({ listeners, pid }: Server): Promise<Sample[]> {
       if (rounds === 0) await populate(clients)
       for (const endMs = performance.now() + minute; performance.now() < endMs; ) {
         const round = (): Promise<void> => churn(clients, { number: ++rounds, overwriteBytes: 64 * KiB })
-        await Promise.all([sleep(second), ...Array.from({ length: roundsPerSecond }, round)])
+        const length = roundsPerSecond * (rows.length < burst.minutes ? burst.factor : 1)
+        await Promise.all([sleep(second), ...Array.from({ length }, round)])
         samples.push({ minute: rows.length + 1, rounds, ...measure(pid) })
       }
     } finally {

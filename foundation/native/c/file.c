@@ -12,6 +12,9 @@
 
 #include <math.h>
 #include <stdlib.h>
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
 
 /** The arguments that reading and writing share: (fd, bytes, start, length, offset). */
 struct transfer {
@@ -162,6 +165,19 @@ static napi_value start_work(napi_env env, struct file_work wanted, napi_async_e
     return NULL;
   }
   return promise;
+}
+
+static void run_trim(napi_env env, void *data) {
+  (void)env, (void)data;
+#ifdef __GLIBC__
+  malloc_trim(0);
+#endif
+}
+
+/** trimAllocator(): a promise. Only glibc's allocator keeps the free pages inside its heaps. */
+napi_value trim_allocator(napi_env env, napi_callback_info info) {
+  (void)info;
+  return start_work(env, (struct file_work){.operation = "malloc_trim"}, run_trim);
 }
 
 #ifdef __APPLE__

@@ -29,6 +29,7 @@ napi_value read_no_wait(napi_env env, napi_callback_info info);
 napi_value write_file(napi_env env, napi_callback_info info);
 napi_value allocate_file(napi_env env, napi_callback_info info);
 napi_value drop_cached(napi_env env, napi_callback_info info);
+napi_value trim_allocator(napi_env env, napi_callback_info info);
 napi_value lock_file(napi_env env, napi_callback_info info);
 napi_value lock_directory(napi_env env, napi_callback_info info);
 napi_value is_locked(napi_env env, napi_callback_info info);

@@ -40,6 +40,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("advise", advise),
       FUNCTION("takePages", take_pages),
       FUNCTION("discardPages", discard_pages),
+      FUNCTION("trimAllocator", trim_allocator),
       FUNCTION("residentBytes", resident_bytes),
       FUNCTION("preferNode", prefer_node),
       FUNCTION("nodeOf", node_of),

@@ -57,6 +57,8 @@ export interface NativeBinding {
   takePages(buffer: ArrayBuffer, start: number, length: number): void
   /** Gives the whole pages of a view back to the system (MADV_DONTNEED). Their contents are lost. Best effort. */
   discardPages(bytes: Uint8Array): void
+  /** Gives the free pages of the C allocator back to the system, off the event loop (malloc_trim). It needs glibc. */
+  trimAllocator(): Promise<void>
   /** How many bytes of a range of a mapping are resident (mincore). `start` must be a multiple of the page size. */
   residentBytes(buffer: ArrayBuffer, start: number, length: number): number
   /** Prefers a NUMA node for the buffer's pages. Returns false if the node does not exist or the policy cannot be set. */
@@ -207,6 +209,7 @@ const functionNames = [
   'advise',
   'takePages',
   'discardPages',
+  'trimAllocator',
   'residentBytes',
   'preferNode',
   'nodeOf',

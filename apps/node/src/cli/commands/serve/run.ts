@@ -1,7 +1,7 @@
 /** `orbit serve`: starts the server, prints its addresses, and shuts it down gracefully. */
 
 import { formatDuration } from '@orbitkv/base'
-import { DiskMonitor, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
+import { DiskMonitor, keepAllocatorTrimmed, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
 import { unwritableSettings } from '../../../config/written-paths.ts'
 import type { NodeOptions } from '../../../server/component.ts'
 import { openDataDirectory } from '../../../server/data-directory.ts'
@@ -41,9 +41,11 @@ export async function serve(context: Context): Promise<number> {
     deadline ??= killIfDiskHangs(options, diskMonitor)
   }
   void untilStopped(context).then(beginStop)
+  const trims = keepAllocatorTrimmed(clock)
   try {
     return await run(context, options, { diskMonitor, beginStop })
   } finally {
+    trims.cancel()
     deadline?.cancel()
   }
 }
