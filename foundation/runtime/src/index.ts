@@ -33,6 +33,7 @@ export {
   memoryLeftBytes,
   numaNodeCount,
   ownMemoryBytes,
+  recentHugePageBytes,
 } from './memory-info.ts'
 export { MemoryShare, memoryBytesPerStore, shareOfBudget } from './memory-share.ts'
 export type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'

@@ -1,8 +1,9 @@
 /** Memory statistics from the operating system, where available. */
 
 import assert from 'node:assert/strict'
+import fs from 'node:fs'
 import { test } from 'node:test'
-import { countOfList, hugePageBytes, numaNodeCount, ownMemoryBytes } from './memory-info.ts'
+import { countOfList, hugePageBytes, numaNodeCount, ownMemoryBytes, recentHugePageBytes } from './memory-info.ts'
 
 test('a list of NUMA nodes is counted, and an invalid list is rejected', () => {
   assert.equal(countOfList('0'), 1)
@@ -20,4 +21,12 @@ test('Linux reports memory, huge pages and NUMA nodes', {
   assert.ok(bytes === undefined || bytes >= 0)
   const nodes = numaNodeCount()
   assert.ok(nodes === undefined || nodes >= 1)
+})
+
+test('a thousand stores share one read of the huge pages', async (t) => {
+  const reads = t.mock.method(fs.promises, 'readFile')
+  await Promise.all(Array.from({ length: 1000 }, () => recentHugePageBytes(Number.POSITIVE_INFINITY)))
+  assert.equal(reads.mock.callCount(), 1)
+  await recentHugePageBytes(0)
+  assert.equal(reads.mock.callCount(), 2)
 })

@@ -72,6 +72,18 @@ export async function hugePageBytes(): Promise<number | undefined> {
   }
 }
 
+let recentHuge: { readonly bytes: Promise<number | undefined>; readonly readMs: number } | undefined
+
+/**
+ * `hugePageBytes`, shared by the callers of `ageMsMax`. The kernel walks every mapping of the process, so a read for each
+ * store would cost the square of their number.
+ */
+export function recentHugePageBytes(ageMsMax: number): Promise<number | undefined> {
+  if (recentHuge === undefined || performance.now() >= recentHuge.readMs + ageMsMax)
+    recentHuge = { bytes: hugePageBytes(), readMs: performance.now() }
+  return recentHuge.bytes
+}
+
 /** The number of online NUMA nodes; undefined if unknown. */
 export function numaNodeCount(): number | undefined {
   try {

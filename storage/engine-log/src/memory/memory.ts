@@ -6,7 +6,14 @@
 import { MiB } from '@orbitkv/base'
 import { largeBufferPlacement, placeLargeBuffers } from '@orbitkv/bytes'
 import type { Log, SegmentIndex } from '@orbitkv/log'
-import { type Clock, comfortBytes, type Disk, hugePageBytes, type MemoryShare, numaNodeCount } from '@orbitkv/runtime'
+import {
+  type Clock,
+  comfortBytes,
+  type Disk,
+  type MemoryShare,
+  numaNodeCount,
+  recentHugePageBytes,
+} from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
 import type { Accesses } from './accesses.ts'
@@ -109,7 +116,7 @@ export class Memory {
     const { clock, disk, config } = this.#options
     if (disk.kind !== 'native' || !config.hugePages || clock.monotonic() < this.#refreshedMs + hugePageRefreshMs) return
     this.#refreshedMs = clock.monotonic()
-    void hugePageBytes().then((bytes) => {
+    void recentHugePageBytes(hugePageRefreshMs / 2).then((bytes) => {
       this.#hugeBytes = bytes
     })
   }
