@@ -17,10 +17,10 @@ const golden = {
   acknowledgement: '1800000099304792180000008100000001000000000000000000000000001040',
 }
 
-function endOf(serve, random = new Random(1)) {
+function endOf(serve: (body: AppendBody) => unknown, random = new Random(1)) {
   const writes: Buffer[] = []
   // A connection that cannot send at once keeps the sender's bytes. Otherwise the sender may reuse them.
-  const send = (bytes, start, end) => {
+  const send = (bytes: Buffer, start: number, end: number) => {
     const isOut = random.chance(2)
     writes.push(isOut ? Buffer.from(bytes.subarray(start, end)) : bytes.subarray(start, end))
     connection.pendingBytes = isOut ? 0 : end - start
@@ -54,7 +54,7 @@ function* readAppends(stream: Buffer) {
 }
 
 test('an append and its acknowledgement have the documented bytes', async () => {
-  const [leader, follower] = [endOf(assert.fail), endOf(() => 4)]
+  const [leader, follower] = [endOf(() => assert.fail('served')), endOf(() => 4)]
   const positions: number[] = []
   leader.appends.send([7, 'e1', 3, Buffer.of(255)], { onDurable: (at) => positions.push(at), onError: assert.fail })
   assert.equal((await leader.sent()).toString('hex'), golden.append)
@@ -78,7 +78,7 @@ for (const seed of seedsFor('fixed frames', { kept: [], fresh: 1 })) {
       assert.deepEqual(body, decode(encode(bodies[served])))
       return served++
     }
-    const [leader, follower] = [endOf(assert.fail, random), endOf(serve, random)]
+    const [leader, follower] = [endOf(() => assert.fail('served'), random), endOf(serve, random)]
     const positions: number[] = []
     for (const body of bodies) {
       leader.appends.send(body, { onDurable: (at) => positions.push(at), onError: assert.fail })
@@ -109,7 +109,7 @@ test('a damaged, short or unknown fixed frame closes the link and is not served'
     frameOf(129, 24, 32),
     frameOf(130, 24, 24),
   ]) {
-    const { link, receive } = endOf(assert.fail)
+    const { link, receive } = endOf(() => assert.fail('served'))
     receive(frame)
     assert.equal(((await link.closed) as { code?: string }).code, 'peer.bad_message')
   }
