@@ -15,10 +15,11 @@ import { put, scenario, scenarios, until } from './scenario-suite.ts'
 
 /** The calls between workers in two idle seconds, by method. */
 async function idleCalls({ machines, clock }: SimulatedCluster): Promise<Map<string, unknown[][]>> {
-  const spies = machines.flatMap(({ workers }) => workers.map(({ node }) => mock.method(node.client.peers, 'call')))
+  const peers = machines.flatMap(({ workers }) => workers.map(({ node }) => node.client.peers))
+  const spies = peers.flatMap((one) => [mock.method(one, 'call'), mock.method(one, 'append')])
   await clock.sleep(2000)
-  const calls = spies.flatMap((spy) => spy.mock.calls.map((call) => call.arguments))
-  return Map.groupBy(calls, ([, method]) => method)
+  const calls = spies.flatMap((spy) => spy.mock.calls.map((call): unknown[] => call.arguments))
+  return Map.groupBy(calls, ([, method]) => (typeof method === 'string' ? method : 'append'))
 }
 
 scenario(

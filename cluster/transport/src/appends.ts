@@ -80,7 +80,9 @@ export class Appends {
   }
 
   fail({ failed, error }: AppendFailure): void {
-    this.#callers.take(failed)?.onError(fromPlainError(error))
+    if (typeof failed !== 'number') throw peerErrors.bad_message({ problem: 'a frame is neither calls nor a failure' })
+    const failure = fromPlainError(error)
+    this.#callers.take(failed)?.onError(failure)
   }
 
   close(reason: string): void {

@@ -56,8 +56,7 @@ export class Peers {
   readonly #handlers = new Map<string, (body: never) => unknown>()
   readonly #streamHandlers = new Map<string, (connection: Connection) => void>()
   readonly #sessions = new Map<string, Promise<Session>>()
-  /** The sessions that are open, and whose peer takes fixed frames. */
-  readonly #fixedSessions = new Map<string, Session>()
+  readonly #openSessions = new Map<string, Session>()
   /** The sessions that timed out and have not been opened again. */
   readonly #silent = new Set<string>()
   readonly #links = new Set<Link>()
@@ -106,7 +105,7 @@ export class Peers {
     const key = peer.lane === undefined ? sessionKey(peer) : `${sessionKey(peer)}/${peer.lane}`
     const session = this.#session(peer, key)
     const { link, channel, inFlight } = await (this.#silent.has(key) ? this.#impatiently(session, peer) : session)
-    if (link.backlogBytes > backlogBytesMax) throw routingErrors.disconnected({ reason: 'its send queue is full' })
+    checkBacklog(link)
     const count = inFlight.get(method) ?? 0
     if (count >= inFlightPerMethodMax) throw routingErrors.overloaded({ max: inFlightPerMethodMax })
     inFlight.set(method, count + 1)
@@ -118,19 +117,15 @@ export class Peers {
   }
 
   /**
-   * Calls `append`, and never calls back before it returns. It copies the batches. Appends keep their order on an open
-   * connection, but may overtake the other calls of their turn.
+   * Calls `append` on the connection that an earlier call has opened, and copies the batches. Appends keep their order,
+   * but may overtake the other calls of their turn. If it sends nothing, it throws and does not call back.
    */
   append(peer: Peer, body: AppendBody, caller: AppendCaller): void {
-    const session = this.#fixedSessions.get(sessionKey(peer))
-    if (session !== undefined && session.link.backlogBytes <= backlogBytesMax) {
-      session.appends.send(body, caller)
-      return
-    }
-    const [shard, election, committed, batches] = body
-    const copy = batches && Buffer.from(batches)
-    if (copy !== undefined) markSelfChecked(copy)
-    this.call<number>(peer, 'append', [shard, election, committed, copy]).then(caller.onDurable, caller.onError)
+    const session = this.#openSessions.get(sessionKey(peer))
+    if (session === undefined) throw routingErrors.disconnected({ reason: 'its connection has closed' })
+    checkBacklog(session.link)
+    if (session.link.version >= fixedFramesVersion) session.appends.send(body, caller)
+    else session.channel.call(['append', withOwnBatches(body)]).then((at) => caller.onDurable(at as number), caller.onError)
   }
 
   /** Runs a function at the end of this turn of the event loop. The calls that it makes need not wait for the next turn. */
@@ -207,13 +202,13 @@ export class Peers {
         this.#silent.delete(key)
         void link.closed.then(() => {
           if (link.hasTimedOut) this.#silent.add(key)
-          this.#fixedSessions.delete(key)
+          this.#openSessions.delete(key)
           forget()
         })
         link.isPeerBusy = () => this.isBusy(peer)
         if (this.name.node !== undefined && peer.lane === undefined) void this.#subscribe(peer, link)
         const opened = this.#open(link)
-        if (link.version >= fixedFramesVersion) this.#fixedSessions.set(key, opened)
+        this.#openSessions.set(key, opened)
         return opened
       })
       session.catch(forget)
@@ -308,6 +303,17 @@ export class Peers {
     })
     return { link, channel, appends, inFlight: new Map() }
   }
+}
+
+function checkBacklog(link: Link): void {
+  if (link.backlogBytes > backlogBytesMax) throw routingErrors.disconnected({ reason: 'its send queue is full' })
+}
+
+/** A channel encodes its calls only at the end of the turn. */
+function withOwnBatches([shard, election, committed, batches]: AppendBody): AppendBody {
+  const copy = batches && Buffer.from(batches)
+  if (copy !== undefined) markSelfChecked(copy)
+  return [shard, election, committed, copy]
 }
 
 function sessionKey({ node, host, port }: Peer): string {
