@@ -3,6 +3,8 @@
  * refused request. Permissions are checked by the shard that holds the data, and its reply names the user.
  */
 
+/// <reference lib="es2024.promise" />
+
 import {
   type AccessRegistry,
   type AuditEvent,
@@ -66,6 +68,8 @@ export class Access {
    * anyone could use up another user's rate limit.
    */
   readonly #usersByToken = new Map<string, string>()
+  /** For each unknown token that a call is using, resolves at the shard's first reply. */
+  readonly #identifying = new Map<string, PromiseWithResolvers<void>>()
   readonly #clients = new WeakMap<Peer, ClientEntry>()
   /** The bytes of each call's next request. They are charged once it is admitted, or a large one could never be. */
   readonly #requestBytes = new WeakMap<Call, number>()
@@ -79,6 +83,20 @@ export class Access {
       const from = `${user === '' ? '' : `${JSON.stringify(user)} at `}${address}`
       log?.('warn', `refused etcd ${action} from ${from || 'a client'}: ${detail}`)
     }
+  }
+
+  /**
+   * Runs a call. If its token was issued through another listener, only the shard's reply names the user. Under rate
+   * limits, the other calls with that token wait for it, or all of them would go uncounted.
+   */
+  identified<Response>(call: Call, run: () => Promise<Response>): Promise<Response> {
+    const token = this.#registry?.rates.isOn ? tokenOf(call) : undefined
+    if (!token || this.#usersByToken.has(token)) return run()
+    const first = this.#identifying.get(token)
+    if (first !== undefined) return first.promise.then(run)
+    const response = run()
+    this.#identifying.set(token, Promise.withResolvers())
+    return response.finally(() => this.#endIdentifying(token))
   }
 
   /** Counts one request. Throws if its user or address is over a limit. */
@@ -141,6 +159,7 @@ export class Access {
     const reason = 'failure' in reply ? reply.reason : undefined
     const accepted = isLogin ? (reply as { token?: string }).token : reason === undefined && user !== '' && token
     if (accepted) this.#remember(accepted, user, peer)
+    if (token) this.#endIdentifying(token)
     if (reason !== undefined && 'failure' in reply) {
       const outcome = !isLogin ? 'denied' : reply.failure[0] === status.resourceExhausted ? 'locked' : 'failed'
       this.#refused({ ...describe(operation, request), user, address: peer.address, outcome, detail: reason })
@@ -171,6 +190,11 @@ export class Access {
       outcome: 'denied',
       detail: reason,
     })
+  }
+
+  #endIdentifying(token: string): void {
+    this.#identifying.get(token)?.resolve()
+    this.#identifying.delete(token)
   }
 
   #remember(token: string, user: string, peer: Peer): void {

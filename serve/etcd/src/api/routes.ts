@@ -102,8 +102,10 @@ function admitted(route: Route, { members, access }: Backend): Route {
     const operation = route.method.path.slice(route.method.path.lastIndexOf('/') + 1)
     return unary(route.method, (request, call) => {
       members.admit(call)
-      access.admit(call)
-      return access.serve(operation, request, call, () => route.handle(request, call))
+      return access.identified(call, () => {
+        access.admit(call)
+        return access.serve(operation, request, call, () => route.handle(request, call))
+      })
     })
   }
   return bidiStream(route.method, (requests, call) => {

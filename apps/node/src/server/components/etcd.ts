@@ -1,10 +1,11 @@
 /** The etcd v3 API component: a dedicated shard, the service that runs on it, and a listener on every worker. */
 
+import type { MessagePort } from 'node:worker_threads'
 import { MiB } from '@orbitkv/base'
 import { EtcdMetrics, etcdService, etcdStoreOptions, listenEtcd, storeFamilies } from '@orbitkv/etcd'
 import type { Family } from '@orbitkv/metrics'
 import { etcdShard } from '@orbitkv/routing'
-import { type Connection, supportsSharedPorts, type TlsOptions } from '@orbitkv/runtime'
+import { type Clock, type Connection, supportsSharedPorts, type TlsOptions } from '@orbitkv/runtime'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { readPem } from '../../config/pem.ts'
@@ -23,6 +24,7 @@ export { sharePortMesh as share } from '../workers/ports.ts'
 
 type Server = Awaited<ReturnType<typeof listenEtcd>>
 
+const countsWaitMs = 2000
 const anyAddress = /^(0\.0\.0\.0|::)$/
 const sizeKeys = ['store.segment_bytes', 'store.zero_ahead_bytes'] as const
 const tlsKeys = ['etcd.tls_cert_file', 'etcd.tls_key_file', 'etcd.tls_ca_cert_file'] as const
@@ -50,8 +52,8 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
     return shard === undefined ? [] : storeFamilies(shard.store)
   }
   const isShared = worker.workerCount > 1 && supportsSharedPorts
-  const others = ports.flatMap((port) => (port ? [channelOver(port, () => metrics.listenerFamilies())] : []))
-  const metrics: EtcdMetrics = new EtcdMetrics(clock, () => Promise.all(others.map((other) => other.call(undefined))))
+  const others = ports.flatMap((port) => (port ? [exchangeCounts(port, clock, () => metrics.listenerFamilies())] : []))
+  const metrics: EtcdMetrics = new EtcdMetrics(clock, () => Promise.all(others.map((ask) => ask())))
   if (worker.index > 0 && !isShared) return { metrics: shardMetrics }
   let server: Server | undefined
   worker.onStop(() => server?.close())
@@ -99,6 +101,22 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
     drain: async () => server?.close(),
     metrics: () => [...shardMetrics(), ...metrics.nodeFamilies()],
   }
+}
+
+/** Returns a function that asks another worker for its counts. If that worker is blocked, its last answer stands. */
+function exchangeCounts(port: MessagePort, clock: Clock, own: () => Family[]): () => Promise<Family[]> {
+  const channel = channelOver<undefined, Family[]>(port, own)
+  let last: Family[] = []
+  return () =>
+    new Promise((resolve) => {
+      const timer = clock.after(countsWaitMs, () => resolve(last))
+      const onAnswer = (counts: Family[]): void => {
+        timer.cancel()
+        last = counts
+        resolve(counts)
+      }
+      channel.call(undefined).then(onAnswer, () => {})
+    })
 }
 
 function refuse(connection: Connection): void {
