@@ -75,8 +75,8 @@ export async function hugePageBytes(): Promise<number | undefined> {
 let recentHuge: { readonly bytes: Promise<number | undefined>; readonly readMs: number } | undefined
 
 /**
- * `hugePageBytes`, shared by the callers of `ageMsMax`. The kernel walks every mapping of the process, so a read for each
- * store would cost the square of their number.
+ * Returns `hugePageBytes` as it was at most `ageMsMax` ago. The kernel walks every mapping of the process, so a read
+ * for each store would cost the square of their number.
  */
 export function recentHugePageBytes(ageMsMax: number): Promise<number | undefined> {
   if (recentHuge === undefined || performance.now() >= recentHuge.readMs + ageMsMax)

@@ -14,6 +14,7 @@ const skip = (native === undefined || !hasGlibc) && 'it needs the addon and glib
 
 test('the memory of freed buffers returns within a minute, although live ones lie between them', {
   skip,
+  timeout: 30_000,
 }, async (t) => {
   const clock = new SimulatedClock()
   const trims = keepAllocatorTrimmed(clock)

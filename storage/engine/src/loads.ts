@@ -179,7 +179,7 @@ export class Loads {
     return Loads.isProbing && Loads.mayMiss && (running!.#started?.length ?? 0) < gatheredMissesMax - 1
   }
 
-  /** Is `throwMiss` without the exception. Call it only if `mayGather` is true. */
+  /** Records a miss as `throwMiss` does, but throws nothing. Call it only if `mayGather` is true. */
   static gatherMiss(loaded: Promise<void>): void {
     Loads.#recordMiss(loaded)
   }
