@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { KiB, Random, seedsFor } from '@orbitkv/base'
+import { readWhole } from '@orbitkv/log'
 import { DiskMonitor } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { type OpenOptions, open } from './index.ts'
@@ -154,6 +155,29 @@ test('a stray write to a view does not reach the file when its block is written 
   await store.put('next', 'value')
   await store.close()
   assert.equal(read(await open({ checkpointBytes: 0 }), 'kept'), 'value')
+})
+
+test('damage to the last block of an opened log is never served, and the next write mends it', async () => {
+  for (const damage of ['flip', 'sector', 'flip and stray write'] as const) {
+    const { disk, open } = machine({ checkpointBytes: 0 })
+    const first = await open()
+    await first.put('kept', 'value')
+    await first.close()
+    const store = await open()
+    const file = `${path}/log-00/0000000001.log`
+    const offset = Buffer.from(readWhole(disk, file).bytes).indexOf('value')
+    if (damage === 'sector') disk.spoil(file, offset)
+    else disk.flipBit(file, offset, 0)
+    if (damage === 'flip and stray write') store.view('kept', (bytes) => void bytes.fill(1, offset, offset + 5))
+    await store.put('next', 'value')
+    if (damage === 'flip and stray write') {
+      assert.throws(() => store.get('kept'), { code: 'engine.corrupt' })
+      continue
+    }
+    assert.equal(read(store, 'kept'), 'value', damage)
+    await store.close()
+    assert.equal(read(await open(), 'kept'), 'value', damage)
+  }
 })
 
 test('a live segment is read into the page cache before it loses its image', async () => {

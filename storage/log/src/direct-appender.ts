@@ -5,11 +5,14 @@
  * Invariants:
  * 1. No other append starts while a direct write runs, since the two would share a block and could land in any order.
  * 2. The last block is restored from a private copy first, so a stray write to the image never reaches committed bytes.
+ * 3. A copy that was read from the file replaces only a damaged image, and is then verified like any other read.
  */
 
 import { assert, KiB, MiB } from '@orbitkv/base'
-import { type DirectFile, directBlockBytes } from '@orbitkv/runtime'
-import type { Segment } from './segments/segment.ts'
+import { type DirectFile, directBlockBytes, readOrZeros } from '@orbitkv/runtime'
+import { segmentHeaderBytes } from './segments/format.ts'
+import { newBatchHead, readBatchHead } from './segments/scan.ts'
+import { decodeHeader, type Segment } from './segments/segment.ts'
 
 /** Larger writes go through the page cache. Their size is what costs, and they could fill the device's queue. */
 const writeBytesMax = 4 * MiB
@@ -104,14 +107,35 @@ export class DirectAppender {
 
   /** Returns the image's blocks that have unwritten bytes, between the tail and zeros, and keeps the new tail. */
   #takeBlocks(): Uint8Array {
-    const { file, bytes, writtenEnd, end } = this.segment
+    const { bytes, writtenEnd, end } = this.segment
     const from = blockStart(writtenEnd)
-    // After an ordinary write, the block is in the page cache.
-    if (this.#tailEnd !== writtenEnd) file.read(this.#tail, 0, writtenEnd - from, from)
+    if (this.#tailEnd !== writtenEnd) this.#readTail(from)
     bytes.set(this.#tail.subarray(0, writtenEnd - from), from)
     bytes.fill(0, end, blockEnd(end))
     this.#tail.set(bytes.subarray(blockStart(end), end))
     this.#tailEnd = end
     return bytes.subarray(from, blockEnd(end))
   }
+
+  /** After an ordinary write, the block is usually in the page cache. If it is damaged, the next write mends it. */
+  #readTail(from: number): void {
+    const { segment } = this
+    const inImage = segment.bytes.subarray(from, segment.writtenEnd)
+    const tail = this.#tail.subarray(0, inImage.length)
+    readOrZeros(segment.file, tail, 0, tail.length, from)
+    if (Buffer.compare(tail, inImage) === 0) return
+    if (isImageIntact(segment)) tail.set(inImage)
+    else {
+      segment.forgetVerified()
+      segment.unverifiedEnd = segment.writtenEnd
+    }
+  }
+}
+
+/** Verifies all that was written, since a block does not say where its batches start. Only damage leads here. */
+function isImageIntact({ file, bytes, words, seed, writtenEnd }: Segment): boolean {
+  const head = newBatchHead()
+  let at: number = segmentHeaderBytes
+  while (at < writtenEnd && readBatchHead(bytes, words, seed, at, writtenEnd, head)) at += head.batchBytes
+  return at === writtenEnd && !('problem' in decodeHeader(file.path, bytes, writtenEnd))
 }
