@@ -125,7 +125,10 @@ export class Peers {
     if (session === undefined) throw routingErrors.disconnected({ reason: 'its connection has closed' })
     checkBacklog(session.link)
     if (session.link.version >= fixedFramesVersion) session.appends.send(body, caller)
-    else session.channel.call(['append', withOwnBatches(body)]).then((at) => caller.onDurable(at as number), caller.onError)
+    else
+      session.channel
+        .call(['append', withOwnBatches(body)])
+        .then((at) => caller.onDurable(at as number), caller.onError)
   }
 
   /** Runs a function at the end of this turn of the event loop. The calls that it makes need not wait for the next turn. */

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { copyFileSync, cpSync, mkdtempSync, readdirSync, rmSync, statfsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
@@ -20,11 +20,39 @@ const keyOf = (number: number) => `key:${String(number).padStart(7, '0')}`
 const puts = (first: number, count: number, value = 'v'.repeat(50)): Operation[] =>
   Array.from({ length: count }, (_, i) => [keyOf(first + i), value])
 
+const tmpfsType = 0x01021994
+const cannotEvict =
+  (process.platform !== 'linux' || realDisk().kind !== 'native' || statfsSync(tmpdir()).type === tmpfsType) &&
+  'it needs the addon, and a Linux file system that can evict pages'
+
 function temporary(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'orbit-lsm-'))
   t.after(() => rmSync(directory, { recursive: true, force: true }))
   return directory
 }
+
+test('a load that was started ahead spares a key its miss, and starts only once', { skip: cannotEvict }, async (t) => {
+  const [disk, directory] = [realDisk(), temporary(t)]
+  const tree = await openTree(disk, directory, { lsmMemtableBytes: 1024 * KiB, lsmCompression: 'none' })
+  t.after(() => tree.close())
+  write(tree, puts(0, 500, 'v'.repeat(1000)))
+  await tree.flush()
+  write(tree, puts(400, 1))
+  get(tree, keyOf(0))
+  for (const name of disk.list(directory).filter((one) => one.endsWith('.sst'))) {
+    const file = disk.open(`${directory}/${name}`, 'read')
+    await file.dropCached(0, file.size()).finally(() => file.close())
+  }
+  const startLoad = (number: number) => tree.startLoad!(encodeText(keyOf(number)), 0, keyOf(number).length)
+  const loaded = startLoad(250)
+  assert.ok(loaded !== undefined && startLoad(250) === loaded)
+  assert.deepEqual([0, 400, 9999].map(startLoad), [undefined, undefined, undefined])
+  await loaded
+  assert.equal(
+    retryCold(() => get(tree, keyOf(250))),
+    'v'.repeat(1000),
+  )
+})
 
 test('memory stays bounded while the event loop never turns', async (t) => {
   const directory = temporary(t)

@@ -9,6 +9,7 @@ import { etcdShard } from '@orbitkv/routing'
 import { realClock } from '@orbitkv/runtime'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { readKeys } from '../api/read-keys.ts'
+import { listenEtcd } from '../api/server.ts'
 import { allKeys, prefixRange } from '../key-range.ts'
 import { bytes, type Harness, startHarness, temporaryFolder, text, watch } from '../server-suite.ts'
 import { readTokens } from '../shard/records.ts'
@@ -146,6 +147,21 @@ test('rate limits count the requests and bytes of each user', async (t) => {
   await skip(minute)
   await assert.rejects(app.call(rpc.range, { key }), tooMany)
   await assert.rejects(watch(app, { key }), tooMany)
+})
+
+test('rate limits count the first calls with a token that was issued through another listener', async (t) => {
+  const harness = await startWithUsers(t)
+  const { registry, host } = harness
+  Object.assign(registry.limits, { userCommandsPerSecondMax: 2 })
+  registry.limitsChanged()
+  const options = { host: '127.0.0.1', port: 0, clock: realClock, router: host.router, registry, clientUrls: () => [] }
+  const other = await listenEtcd(options)
+  const app = new GrpcClient(`http://127.0.0.1:${other.port}`)
+  t.after(() => [app.close(), other.close()])
+  Object.assign(app.metadata, (await logIn(t, harness, 'app')).metadata)
+  const burst = await Promise.allSettled(Array.from({ length: 90 }, () => app.call(rpc.range, { key })))
+  const served = burst.filter(({ status }) => status === 'fulfilled').length
+  assert.ok(served > 0 && served < 45, `${served} calls were served`)
 })
 
 test('a client with an old password locks nobody out, but one that guesses is locked out', async (t) => {
