@@ -30,11 +30,11 @@ const table = {
   start: { args: 'start', peers: ['lmdb-js'], seconds: 40 },
   reopen: { args: 'engines --part reopen --keys 5000000', trialArgs: '--keys 2000000', peers: [], seconds: 100 },
   cold: {
-    args: 'cold --part ycsb-c,throttled-c,ycsb-e --keys 1300000 --rounds 3',
+    args: 'cold --part ycsb-c,throttled-c,ycsb-e,ycsb-a --keys 1300000 --rounds 3',
     peers: ['lmdb-js', 'rocksdb-js'],
     seconds: 240,
   },
-  served: { args: 'cold --part served --keys 1300000 --rounds 3', trialArgs: '--keys 500000', peers: [], seconds: 80 },
+  served: { args: 'cold --part served-first,served --keys 1300000 --rounds 3', trialArgs: '--keys 500000', peers: [], seconds: 80 },
   redis: {
     args: 'redis --part strings,logged,durable --peers valkey --keys 200000 --rounds 3',
     trialArgs: '--keys 10000',

@@ -44,6 +44,7 @@ export const headlines: readonly Bar[] = [
 const ycsbParts = {
   'ycsb-c': 'C: reads',
   'throttled-c': 'C at 3,000 disk reads/s',
+  'ycsb-a': 'A: half updates',
   'ycsb-e': 'E: short scans',
 }
 
@@ -138,7 +139,10 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   served: ({ served }) => ({
     rows: [
       ['Cold Redis GETs on one connection', 'OrbitKV', 'Bare `fs.read`', 'Ratio'],
-      ...['mmap', 'lsm_tree'].map((name) => [`\`${name}\``, ...served.sides(`served | ${name}, cold GETs | *`, '/s')]),
+      ...['mmap', 'lsm_tree'].flatMap((name) => [
+        [`\`${name}\``, ...served.sides(`served | ${name}, cold GETs | *`, '/s')],
+        ['The first 8,000 of a new process', ...served.sides(`served-first | ${name}, the first 8000 GETs | *`, '/s')],
+      ]),
     ],
   }),
 
