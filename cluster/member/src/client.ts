@@ -115,6 +115,7 @@ export class ClusterClient {
     try {
       this.peers.append(this.peer(node, this.workerOf(node, body[0])), body, caller)
     } catch (error) {
+      // The sender is in the middle of a round, and must finish it before its session ends.
       queueMicrotask(() => caller.onError(error))
     }
   }
