@@ -34,7 +34,12 @@ const table = {
     peers: ['lmdb-js', 'rocksdb-js'],
     seconds: 240,
   },
-  served: { args: 'cold --part served-first,served --keys 1300000 --rounds 3', trialArgs: '--keys 500000', peers: [], seconds: 80 },
+  served: {
+    args: 'cold --part served-first,served --keys 1300000 --rounds 3',
+    trialArgs: '--keys 500000',
+    peers: [],
+    seconds: 80,
+  },
   redis: {
     args: 'redis --part strings,logged,durable --peers valkey --keys 200000 --rounds 3',
     trialArgs: '--keys 10000',
