@@ -3,10 +3,14 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import { hasCode } from '@orbitkv/base'
 import { realDisk } from '@orbitkv/runtime'
 import { filesIn } from '../harness/folders.ts'
 import { type MemoryGroup, makeMemoryGroup } from '../harness/memory-group.ts'
+import { cpuSeconds } from '../harness/process-stats.ts'
+
+const idleCoresMax = 0.1
 
 export interface ColdGroup extends MemoryGroup {
   /** Limits the group's disk reads. 0 removes the limit. */
@@ -72,6 +76,12 @@ function diskOf(folder: string): string {
   const device = execFileSync('findmnt', ['-nro', 'MAJ:MIN', '-T', folder], { encoding: 'utf8' }).trim()
   const path = `/sys/dev/block/${device}`
   return existsSync(`${path}/partition`) ? readFileSync(`${path}/../dev`, 'utf8').trim() : device
+}
+
+/** Waits for the compaction that a store may start when it is opened in less memory than it was filled in. */
+export async function untilIdle(pid: number): Promise<void> {
+  for (let before = Number.NEGATIVE_INFINITY; cpuSeconds(pid) - before > idleCoresMax; await setTimeout(1000))
+    before = cpuSeconds(pid)
 }
 
 /** Evicts the files of a closed store. Their pages would otherwise stay cached at another cgroup's expense. */

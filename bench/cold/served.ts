@@ -27,7 +27,7 @@ import {
   valueBytes,
   valueOf,
 } from './data.ts'
-import { type ColdGroup, diskBytesRead, evictFiles, makeColdGroup } from './limits.ts'
+import { type ColdGroup, diskBytesRead, evictFiles, makeColdGroup, untilIdle } from './limits.ts'
 
 const fileOf = (name: string): string => fileURLToPath(new URL(name, import.meta.url))
 const backends = ['mmap', 'lsm_tree']
@@ -77,14 +77,16 @@ async function run(options: ColdOptions): Promise<Partial<Findings>> {
         const enter = (command: readonly string[]) => group.enter(['env', '-u', 'ORBIT_BENCH_DATA', ...command])
         const start = () =>
           startServer('orbit', { folder: home, durable: false, group: { ...group, enter }, variables })
-        if (isSelected(options, 'served-first')) found.push(await measureFirst({ backend, path }, start, options))
-        if (!isSelected(options, 'served') && !isSelected(options, 'served-neighbour')) continue
         server = await start()
+        await untilIdle(server.pid)
         const subject = { backend, path, server, group }
         // This compiles the server's code, and fills the caches of the store's own index.
         await get(server, inFlight, 2 * roundMs, () => random.below(keys))
         if (isSelected(options, 'served')) found.push(await measureRate(subject, limitBytes, options))
         if (isSelected(options, 'served-neighbour')) found.push(await measureNeighbour(subject, options))
+        await server.stop()
+        server = undefined
+        if (isSelected(options, 'served-first')) found.push(await measureFirst(subject, start, options))
       } finally {
         group.throttle(0)
         await server?.stop()

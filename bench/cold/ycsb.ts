@@ -14,7 +14,7 @@ import { median } from '../harness/statistics.ts'
 import { StepChild } from '../harness/steps.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { type ColdOptions, type ColdParts, limitBytesFor, throttledReadsPerSecond } from './data.ts'
-import { type ColdGroup, diskBytesRead, evictFiles, makeColdGroup } from './limits.ts'
+import { type ColdGroup, diskBytesRead, evictFiles, makeColdGroup, untilIdle } from './limits.ts'
 import type { Mix, Ran, Run } from './ycsb-child.ts'
 
 const childFile = fileURLToPath(new URL('ycsb-child.ts', import.meta.url))
@@ -70,6 +70,7 @@ async function run(options: ColdOptions): Promise<Partial<Findings>> {
       await child.run('import')
       group.add(child.pid)
       await child.run('open', limitBytesFor(keys))
+      await untilIdle(child.pid)
     }
     const comparisons: Comparison[] = []
     const grids: Grid[] = []

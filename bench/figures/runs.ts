@@ -32,13 +32,13 @@ const table = {
   cold: {
     args: 'cold --part ycsb-c,throttled-c,ycsb-e,ycsb-a --keys 1300000 --rounds 3',
     peers: ['lmdb-js', 'rocksdb-js'],
-    seconds: 240,
+    seconds: 400,
   },
   served: {
     args: 'cold --part served-first,served --keys 1300000 --rounds 3',
     trialArgs: '--keys 500000',
     peers: [],
-    seconds: 80,
+    seconds: 200,
   },
   redis: {
     args: 'redis --part strings,logged,durable --peers valkey --keys 200000 --rounds 3',
