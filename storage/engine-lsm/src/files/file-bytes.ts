@@ -13,7 +13,10 @@ import { type Disk, type DiskFile, type Mapping, readOrZeros, readOrZerosAsync }
 import type { Evictable, FileCache } from './file-cache.ts'
 import { blockBytesMax, blockTrailerBytes } from './format.ts'
 
-const openFilesMax = 512
+/** Small memtables make small files, and a read that must reopen its file costs twice as much. */
+const openFilesMax = 2048
+/** Up to this many, a tree may take a quarter of the descriptors that are left. Beyond it, it takes a sixteenth. */
+const fewFiles = 512
 /** After a larger read the kernel reads ahead, and continues to do so on the thread that reads those pages. */
 const partBytesMax = 128 * KiB
 
@@ -29,7 +32,8 @@ export class OpenFiles {
     this.gate = gate
     this.disk = disk
     this.directory = directory
-    this.#countMax = Math.max(8, Math.min(openFilesMax, disk.openFilesLeft() / 4))
+    const left = disk.openFilesLeft()
+    this.#countMax = Math.max(8, Math.min(fewFiles, left / 4), Math.min(openFilesMax, left / 16))
   }
 
   open(file: FileBytes): DiskFile {
