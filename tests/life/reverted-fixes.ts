@@ -24,7 +24,7 @@ export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>>
     'true',
   ],
   'restore-takes-the-longest-log': [
-    { steps: ['lose a majority', 'restore'], seed: 1, violation: /^wrong backup/ },
+    { steps: ['lose a majority', 'restore'], seed: 42, violation: /^wrong backup/ },
     'backup/src/sets.ts',
     'candidateOf({ manifests, unreadable: unreadable[index] ?? [] }, moment)',
     '({ manifests, unreadable: [], started: [], revision: 0 })',

@@ -40,10 +40,13 @@ function stop(site: Site): void {
 test('a drain waits until other nodes have the copies', () =>
   withStandby(async (life, standby) => {
     const client = standby.connect()
+    await client.metadata.refresh()
+    const holders = client.plan.get(0)!
     const added = standby.addMachine()!
-    for (const machine of life.primary.machines) standby.cluster.block(machine, added)
+    for (const other of standby.machines.filter(({ name }) => !holders.includes(name)))
+      for (const machine of life.primary.machines) standby.cluster.block(machine, other)
     await life.until(() => client.metadata.refresh().then(() => client.isLive(added.name)))
-    const [{ name }] = standby.machines
+    const [name] = holders
     await drainNode(client, name)
     await life.clock.sleep(2000)
     assert.notDeepEqual(await shardsLeftOn(client, name), [])
