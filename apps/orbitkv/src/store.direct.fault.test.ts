@@ -157,7 +157,7 @@ test('a stray write to a view does not reach the file when its block is written 
   assert.equal(read(await open({ checkpointBytes: 0 }), 'kept'), 'value')
 })
 
-test('damage to the last block of an opened log is never served, and the next write mends it', async () => {
+test('damage to the last block of an opened log is never served, and the next write repairs it', async () => {
   for (const damage of ['flip', 'sector', 'flip and stray write'] as const) {
     const { disk, open } = machine({ checkpointBytes: 0 })
     const first = await open()

@@ -117,7 +117,7 @@ export class DirectAppender {
     return bytes.subarray(from, blockEnd(end))
   }
 
-  /** After an ordinary write, the block is usually in the page cache. If it is damaged, the next write mends it. */
+  /** After an ordinary write, the block is usually in the page cache. If it is damaged, the next write repairs it. */
   #readTail(from: number): void {
     const { segment } = this
     const inImage = segment.bytes.subarray(from, segment.writtenEnd)
