@@ -112,10 +112,7 @@ async function endureSickness(cluster: SimulatedCluster, name: string): Promise<
     assert.ok(elections <= limit, `${name}: shard ${shard} had ${elections} elections; the limit is ${limit}`)
   }
   for (const { id, problems } of nodes) {
-    // A leader's appends jam its connection to a node that loses large packets. It rightly names that link.
-    const isJammed = (text: string): boolean =>
-      name === 'large packets lost' && [...victims].some((victim) => text.startsWith(`it cannot reach ${victim.name},`))
-    const kinds: string[] = problems.filter(({ text }) => !isJammed(text)).map(({ kind }) => kind)
+    const kinds: string[] = problems.map(({ kind }) => kind)
     if (![...victims].some((victim) => victim.name === id)) assert.deepEqual(kinds, [], `${name}: ${id} is blamed`)
     else if (problem !== undefined) assert.ok(kinds.includes(problem), `${name}: ${id} reports only [${kinds}]`)
   }
