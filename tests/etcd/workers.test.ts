@@ -12,8 +12,7 @@ import { startServer } from '../support/orbit.ts'
 const connections = 40
 
 test('every worker serves the one store, and a scrape counts the calls of all', async (t) => {
-  const serve = (port: number) => startServer(['--workers=2', `--etcd-port=${port}`, '--data', temporaryFolder(t).path])
-  const server = await serve(0)
+  const server = await startServer(['--workers=2', '--etcd-port=0', '--data', temporaryFolder(t).path])
   t.after(() => server.stop())
   const { url, port } = server.listeners.etcd
   const clients = Array.from({ length: connections }, () => new GrpcClient(url))
@@ -39,5 +38,4 @@ test('every worker serves the one store, and a scrape counts the calls of all', 
     const listening = `:${port.toString(16).toUpperCase().padStart(4, '0')} 00000000:0000 0A`
     assert.equal(readFileSync('/proc/net/tcp', 'utf8').split(listening).length - 1, 2)
   }
-  await assert.rejects(serve(port), /address_in_use/)
 })

@@ -5,7 +5,7 @@ import { MiB } from '@orbitkv/base'
 import { EtcdMetrics, etcdService, etcdStoreOptions, listenEtcd, storeFamilies } from '@orbitkv/etcd'
 import type { Family } from '@orbitkv/metrics'
 import { etcdShard } from '@orbitkv/routing'
-import { type Clock, type Connection, supportsSharedPorts, type TlsOptions } from '@orbitkv/runtime'
+import { type Clock, supportsSharedPorts, type TlsOptions } from '@orbitkv/runtime'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { readPem } from '../../config/pem.ts'
@@ -15,7 +15,7 @@ import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, ServiceShard, WorkerContext } from '../component.ts'
 import { etcdCluster } from '../etcd-cluster.ts'
-import { listenerAt } from '../listener.ts'
+import { checkPortIsFree, listenerAt } from '../listener.ts'
 import { machineResources } from '../metrics.ts'
 import { channelOver, type PeerPorts } from '../workers/ports.ts'
 import { limitYoungGeneration } from '../young-generation.ts'
@@ -61,8 +61,7 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
     async listen(first) {
       const host = config.get('etcd.host')
       const port = first?.etcd?.port ?? config.get('etcd.port')
-      // A shared listener would join that of another server, and the two stores would split the clients.
-      if (isShared && first === undefined) await (await worker.network.listen({ host, port }, refuse)).close()
+      if (isShared && first === undefined) await checkPortIsFree(worker.network, { host, port })
       const tls = config.get('etcd.tls_cert_file') === '' ? undefined : readTls(config)
       const scheme = tls ? 'https' : 'http'
       const node = clusterOf(worker)
@@ -117,10 +116,6 @@ function exchangeCounts(port: MessagePort, clock: Clock, own: () => Family[]): (
       }
       channel.call(undefined).then(onAnswer, () => {})
     })
-}
-
-function refuse(connection: Connection): void {
-  connection.destroy()
 }
 
 function quotaBytes(config: Configuration, usedBytes: number): number {

@@ -20,7 +20,7 @@ import { requestRoutes } from '../console/request-routes.ts'
 import { statusRoutes } from '../console/status-routes.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { HttpMetrics } from '../http-metrics.ts'
-import { listenerAt } from '../listener.ts'
+import { checkPortIsFree, listenerAt } from '../listener.ts'
 import { readiness } from '../readiness.ts'
 import { sharedTls } from '../tls.ts'
 
@@ -59,6 +59,7 @@ export function start(worker: WorkerContext): Component {
       if (first !== undefined && !isShared) return {}
       const host = config.get('http.host') || config.get('redis.host')
       const port = first?.http?.port ?? config.get('http.port')
+      if (isShared && first === undefined) await checkPortIsFree(network, { host, port })
       api.add(...extensions.routes)
       return { http: listenerAt(scheme, await api.listen({ network, address: { host, port }, isShared })) }
     },
