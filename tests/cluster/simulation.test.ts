@@ -9,6 +9,10 @@ test('the drills and 100 seeds pass', () => assert.match(simulate(), /^seeds 1 t
 
 test('each sickness is endured', () => assert.match(simulate('--sickness', '--seeds=8'), /^seeds 1 to 8 passed/m))
 
+test('a leader is not blamed when its appends stall the link to a node that loses large packets', () => {
+  assert.match(simulate('--sickness', '--first=11', '--seeds=1'), /^seeds 11 to 11 passed/m)
+})
+
 test('Redis is strictly serializable', () => assert.match(simulate('--redis', '--seeds=5'), /^seeds 1 to 5 passed/m))
 
 test('a seed replays exactly', async () => assert.deepEqual(await randomRun(2), await randomRun(2)))

@@ -186,10 +186,23 @@ export class PeerWatch {
   get cutLinks(): { readonly node: string; readonly witness: string }[] {
     const silent = nodesOf(this.#all, ({ small }) => this.#waitedTicks(small) >= cutTicks)
     return silent.flatMap((node) => {
+      if (this.#losesLargePackets(node)) return []
       const hears = ({ reply, small }: Watched): boolean =>
         typeof reply === 'object' && reply.heard?.includes(node) === true && this.#waitedTicks(small) < retryTicks
       const [witness] = nodesOf(this.#all, hears).filter((other) => other !== node)
       return witness === undefined ? [] : { node, witness }
+    })
+  }
+
+  /**
+   * Whether a peer with a sound link hears a node but cannot call it. Replication then stalls the connection that this
+   * worker's small probes share, and the fault is that node's.
+   */
+  #losesLargePackets(node: string): boolean {
+    return this.#all.some((watched) => {
+      const { reply } = watched
+      if (typeof reply !== 'object' || this.#unansweredTicks(watched) >= retryTicks) return false
+      return reply.heard?.includes(node) && reply.uncalled?.includes(node)
     })
   }
 
