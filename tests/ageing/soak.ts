@@ -131,7 +131,10 @@ async function connectAll(listeners: Listeners): Promise<Clients & { close(): Pr
   }
 }
 
-/** Private memory is the heap, which includes compiled code, and native memory. External memory includes mapped files. */
+/**
+ * Private memory is the main thread's heap, which includes compiled code, and native memory. Native memory is all the
+ * rest, including the archive thread's heap and V8's pools of free pages. External memory includes mapped files.
+ */
 function measure(pid: number): Sample {
   const read = (name: string): string => readFileSync(`/proc/${pid}/${name}`, 'utf8')
   const heap: HeapInfo & { spaces: HeapSpaceInfo[] } = JSON.parse(

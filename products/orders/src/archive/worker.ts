@@ -2,8 +2,9 @@
 
 import { constants, getPriority, setPriority } from 'node:os'
 import { parentPort, workerData } from 'node:worker_threads'
+import { second } from '@orbitkv/base'
 import { Channel, type ChannelMessage } from '@orbitkv/routing'
-import { realClock } from '@orbitkv/runtime'
+import { realClock, shrinkHeap, type Timer } from '@orbitkv/runtime'
 import type { Backend } from './archive.ts'
 import { asArchiveError } from './archiver.ts'
 import { openClickHouse } from './clickhouse.ts'
@@ -23,6 +24,7 @@ try {
 const port = parentPort!
 const calls = new Map<number, AbortController>()
 let opened: Promise<Backend> | undefined
+let shrinking: Timer | undefined
 
 const channel = new Channel<NumberedRequest, unknown>({
   clock: realClock,
@@ -43,7 +45,14 @@ async function serve(request: NumberedRequest): Promise<unknown> {
     throw asArchiveError(error)
   } finally {
     calls.delete(request.call)
+    if (request.kind === 'merge') shrinkAfterLastMerge()
   }
+}
+
+/** A merge holds all rows of a block, which doubles this thread's heap. A pass merges one instrument after another. */
+function shrinkAfterLastMerge(): void {
+  shrinking?.cancel()
+  shrinking = realClock.after(second, () => void shrinkHeap())
 }
 
 function run(archive: Backend, request: NumberedRequest, signal: AbortSignal): unknown {
