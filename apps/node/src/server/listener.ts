@@ -1,18 +1,30 @@
-/** The address and the URL of a listening socket. */
+/** The port and the URL of a listening socket. */
 
 import type { Address, Network } from '@orbitkv/runtime'
-import type { Listener } from './component.ts'
+import type { Listener, WorkerContext } from './component.ts'
 
 export function listenerAt(scheme: string, { host, port }: Address): Listener & { readonly url: string } {
   return { host, port, url: `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}` }
 }
 
 /**
- * Call this before the first worker opens a shared listener. The kernel would let it join the listeners of another
- * server, and the two stores would split the clients. Errors: `network.address_in_use`, `network.address_refused`.
+ * The kernel lets a shared listener join those of another server, and the two stores would split the clients. So the
+ * first worker opens the port alone before it shares it. Two servers that start at the same instant can both pass.
  */
 export async function checkPortIsFree(network: Network, address: Address): Promise<void> {
   if (address.port === 0) return
   const exclusive = await network.listen(address, (connection) => connection.destroy())
   await exclusive.close()
+}
+
+/** Returns the network on which a worker listens. The first worker checks each port before it shares it. */
+export function withPortCheck(network: Network, { index }: WorkerContext): Network {
+  if (index > 0) return network
+  return {
+    ...network,
+    async listen(address, onConnection, options) {
+      if (options?.isShared) await checkPortIsFree(network, address)
+      return network.listen(address, onConnection, options)
+    },
+  }
 }

@@ -6,6 +6,7 @@ import { readPem } from '../config/pem.ts'
 import { cliErrors } from '../errors.ts'
 import { CertificateRenewal, type CertificateSource } from './certificates.ts'
 import type { WorkerContext } from './component.ts'
+import { withPortCheck } from './listener.ts'
 
 const certificatesByWord: Readonly<Record<string, ClientCertificates>> = {
   no: 'none',
@@ -48,7 +49,8 @@ export function sharedTls(worker: WorkerContext): TlsListener {
       renewal.use(options)
     }
   }
-  return { network, port, isOnly: config.get('redis.tls_only'), settings: () => settings, prepare }
+  const isOnly = config.get('redis.tls_only')
+  return { network: withPortCheck(network, worker), port, isOnly, settings: () => settings, prepare }
 }
 
 function optionsOf(settings: Settings): TlsOptions {

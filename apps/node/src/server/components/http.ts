@@ -20,7 +20,7 @@ import { requestRoutes } from '../console/request-routes.ts'
 import { statusRoutes } from '../console/status-routes.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { HttpMetrics } from '../http-metrics.ts'
-import { checkPortIsFree, listenerAt } from '../listener.ts'
+import { listenerAt, withPortCheck } from '../listener.ts'
 import { readiness } from '../readiness.ts'
 import { sharedTls } from '../tls.ts'
 
@@ -29,7 +29,7 @@ export function start(worker: WorkerContext): Component {
   const extensions = worker.shared(httpExtensions)
   const isTls = config.get('http.tls') || config.get('redis.tls_only')
   const scheme = isTls ? 'https' : 'http'
-  const { network } = isTls ? worker.shared(sharedTls) : worker
+  const network = isTls ? worker.shared(sharedTls).network : withPortCheck(worker.network, worker)
   const metrics = new HttpMetrics()
   const api = new HttpApi({
     access: worker.shared(accessRegistry),
@@ -59,7 +59,6 @@ export function start(worker: WorkerContext): Component {
       if (first !== undefined && !isShared) return {}
       const host = config.get('http.host') || config.get('redis.host')
       const port = first?.http?.port ?? config.get('http.port')
-      if (isShared && first === undefined) await checkPortIsFree(network, { host, port })
       api.add(...extensions.routes)
       return { http: listenerAt(scheme, await api.listen({ network, address: { host, port }, isShared })) }
     },

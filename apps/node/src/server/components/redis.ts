@@ -22,7 +22,7 @@ import { clusterOf } from '../cluster/handle.ts'
 import { shareInCluster } from '../cluster/users.ts'
 import type { Component, Listeners, WorkerContext, WorkerShare } from '../component.ts'
 import { jobs } from '../jobs.ts'
-import { checkPortIsFree, listenerAt } from '../listener.ts'
+import { listenerAt, withPortCheck } from '../listener.ts'
 import { shareAmongWorkers } from '../shared-users.ts'
 import { requestStop } from '../stop-request.ts'
 import { sharedTls } from '../tls.ts'
@@ -72,7 +72,6 @@ export async function start(worker: WorkerContext, data: RedisShare): Promise<Co
   return {
     async listen(first) {
       const sharedPort = first?.redis?.port ?? config.get('redis.port')
-      if (hasOwnPort && first === undefined) await checkSharedPorts(worker)
       await server.listen(hasOwnPort && usesSharedPorts(worker) ? sharedPort : undefined)
       const scheme = config.get('redis.tls_only') ? 'rediss' : 'redis'
       return {
@@ -112,11 +111,11 @@ async function startSharded(worker: WorkerContext, data: RedisShare, topology: (
 }
 
 function redisOptions(worker: WorkerContext): HostedRedisOptions {
-  const { config, network, clock, logger } = worker
+  const { config, clock, logger } = worker
   const tls = config.get('redis.tls_port') === 0 ? undefined : worker.shared(sharedTls)
   return {
     version,
-    network,
+    network: withPortCheck(worker.network, worker),
     clock,
     host: config.get('redis.host'),
     port: config.get('redis.port'),
@@ -137,12 +136,6 @@ function redisOptions(worker: WorkerContext): HostedRedisOptions {
 
 function usesSharedPorts({ index }: WorkerContext): boolean {
   return supportsSharedPorts || index === 0
-}
-
-async function checkSharedPorts({ config, network }: WorkerContext): Promise<void> {
-  const host = config.get('redis.host')
-  if (!config.get('redis.tls_only')) await checkPortIsFree(network, { host, port: config.get('redis.port') })
-  await checkPortIsFree(network, { host, port: config.get('redis.tls_port') })
 }
 
 function ownPort({ config, index, layout, workerCount }: WorkerContext): number {
