@@ -195,11 +195,11 @@ export class PeerWatch {
   }
 
   /**
-   * Whether a peer with a sound link hears a node but cannot call it. Replication then stalls the connection that this
-   * worker's small probes share, and the fault is that node's.
+   * Whether a partner with a sound link hears a node but cannot call it at full size. Replication then stalls the
+   * connection that this worker's small probes share, and the fault is that node's.
    */
   #losesLargePackets(node: string): boolean {
-    return this.#all.some((watched) => {
+    return [...this.#partners.values()].some((watched) => {
       const { reply } = watched
       if (typeof reply !== 'object' || this.#unansweredTicks(watched) >= retryTicks) return false
       return reply.heard?.includes(node) && reply.uncalled?.includes(node)
