@@ -5,7 +5,7 @@
 
 /**
  * Collects this thread's garbage and returns its free pages to the system. The thread pauses for several full
- * collections, so it must not be one that serves requests. Does nothing if the inspector is missing or forbidden.
+ * collections, so it must not be one that runs shards. Does nothing if the inspector is missing or forbidden.
  */
 export async function shrinkHeap(): Promise<void> {
   try {

@@ -39,6 +39,7 @@ async function serve(request: NumberedRequest): Promise<unknown> {
   const archive = await opened
   const controller = new AbortController()
   calls.set(request.call, controller)
+  if (request.kind === 'merge') shrinking?.cancel()
   try {
     return await run(archive, request, controller.signal)
   } catch (error) {
@@ -49,7 +50,10 @@ async function serve(request: NumberedRequest): Promise<unknown> {
   }
 }
 
-/** A merge holds all rows of a block, which doubles this thread's heap. A pass merges one instrument after another. */
+/**
+ * A merge holds all rows of a block, which doubles this thread's heap. Look-ups wait while the heap shrinks, so that
+ * happens only once after a pass over the instruments.
+ */
 function shrinkAfterLastMerge(): void {
   shrinking?.cancel()
   shrinking = realClock.after(second, () => void shrinkHeap())
