@@ -114,6 +114,33 @@ for (const survivors of [0, 1]) {
     }))
 }
 
+for (const count of [0, 24]) {
+  test(`a restore reports ${count > 0 ? 'the' : 'no'} lost writes of a shard whose split the parent's backup lacks`, () =>
+    withLife(async (life) => {
+      const { primary: site, clock, clients } = life
+      const { objects } = site.backupTarget(clock).top
+      const parentObjects = async (): Promise<string[]> => {
+        const keys: string[] = []
+        for await (const key of objects.list!('shard-000/')) keys.push(key)
+        return keys
+      }
+      await backUp(life)
+      const kept = await parentObjects()
+      await requestSplit(site.connect(), { parent: 0, first: 1 })
+      await clock.sleep(3000)
+      const sentAt = clock.now()
+      await clients.write(count)
+      const writtenAt = clock.now()
+      await clock.sleep(10_000)
+      stop(site)
+      for (const key of await parentObjects()) if (!kept.includes(key)) await objects.delete!(key)
+      await restore(life)
+      const { droppedFrom } = life.primary
+      if (count === 0) assert.equal(droppedFrom, Number.POSITIVE_INFINITY)
+      else assert.ok(sentAt <= droppedFrom && droppedFrom <= writtenAt, `${droppedFrom} is not the time of the writes`)
+    }))
+}
+
 for (const read of ['sets/', '/manifests/', '/data/']) {
   test(`backups verify although those of a former leader are pruned before a read of ${read}`, () =>
     withLife(async (life) => {

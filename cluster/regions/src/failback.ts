@@ -28,8 +28,15 @@ const hasUserKeys = (keyspace: number): boolean => keyspace === 0 || (64 < keysp
 
 /** Whether a batch has more than the records of transactions, splits, elections and the store's own upkeep. */
 export function holdsUserData({ records }: CommittedBatch): boolean {
-  for (const { keyspace } of records) if ((keyspace === 0 || keyspace > 31) && !isBookkeeping(keyspace)) return true
-  return false
+  let [deletesRange, changesOwnership] = [false, false]
+  for (const { keyspace, kind } of records) {
+    if (keyspace === ownershipKeyspace) changesOwnership = true
+    if ((keyspace !== 0 && keyspace <= 31) || isBookkeeping(keyspace)) continue
+    if (kind !== 'delete-range') return true
+    deletesRange = true
+  }
+  // A shard deletes the slots that it gives up in the batch that changes its ownership.
+  return deletesRange && !changesOwnership
 }
 
 /**

@@ -27,6 +27,8 @@ export class BackupTail implements ShardTail {
   /** The boundaries that no user's write has followed yet. */
   #unwritten: Boundary[] = []
   #time: number
+  /** The first user's write in the log that does not come from the shard's parent. */
+  #firstWrite: ShardPoint | undefined
 
   constructor(shard: number, plan: RestorePlan) {
     this.shard = shard
@@ -52,6 +54,8 @@ export class BackupTail implements ShardTail {
         this.#boundaries.set(revision, boundary)
         this.#unwritten.push(boundary)
       }
+      if (this.#scanner.forkedAt === revision) this.#firstWrite = undefined
+      else if (this.#firstWrite === undefined && holdsUserData(batch)) this.#firstWrite = { revision, time }
       if (this.#unwritten.length > 0 && holdsUserData(batch)) {
         for (const boundary of this.#unwritten) boundary.writtenAt = time
         this.#unwritten = []
@@ -66,6 +70,15 @@ export class BackupTail implements ShardTail {
   /** When the batch with this need was written. */
   timeOf({ at }: Need): number {
     return this.#boundaries.get(at)!.time
+  }
+
+  /**
+   * For a shard that a split made: when it took its first user's write, if that is at or before `revision`. If the log
+   * starts after the split, that write may be older, and the result is the start of the log.
+   */
+  firstWriteTime(revision: number): number | undefined {
+    if (this.#scanner.forkedAt === undefined && this.revisionMin > 0) return this.plan.base.oldest.time
+    return this.#firstWrite !== undefined && this.#firstWrite.revision <= revision ? this.#firstWrite.time : undefined
   }
 
   /** Describes a result of `highestCut`. `droppedFrom` is the time of the first user's write that it leaves out. */

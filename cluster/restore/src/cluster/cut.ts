@@ -106,9 +106,11 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
     contents.flatMap(({ claims }) => claims),
     where,
   )
-  // A shard whose split never completed is dropped. Others may have depended on it, so the rounds start again.
+  // A shard is dropped if its parent's backup lacks the split. Others may have depended on it, so the rounds start again.
   const incomplete = [...proposals.keys()].filter((shard) => shard < serviceShardMin && !slots.shards.includes(shard))
   for (const one of own.filter(({ shard }) => incomplete.includes(shard))) {
+    const since = (await one.tail()).firstWriteTime(revisions.get(one.shard)!)
+    if (since !== undefined) options.onDropped?.(one.shard, since)
     await records.put(`restore/shards/${one.shard}`, { revision: null })
     await one.discard()
   }
