@@ -54,6 +54,25 @@ test('a drain waits until other nodes have the copies', () =>
     assert.ok(await life.until(async () => (await shardsLeftOn(client, name)).length === 0))
   }))
 
+test('a copy that a standby has made is deleted when it moves after the promotion', () =>
+  withStandby(async (life, standby) => {
+    await life.clock.sleep(500)
+    stop(life.primary)
+    const client = standby.connect()
+    await promoteRegion(client)
+    life.primary = standby
+    life.standby = undefined
+    await settle(life)
+    await client.metadata.refresh()
+    const { name, disk, path } = standby.machines.find((one) => client.plan.get(0)!.includes(one.name))!
+    const hasCopy = (): boolean => disk.exists(`${path}/replicas/0/replica.json`)
+    assert.ok(hasCopy())
+    const added = standby.addMachine()!
+    await life.until(() => client.metadata.refresh().then(() => client.isLive(added.name)))
+    await drainNode(client, name)
+    assert.ok(await life.until(() => !hasCopy()))
+  }))
+
 test('a promotion may overtake the round of a node that is cut off', () =>
   withStandby(async (life, standby) => {
     stop(life.primary)

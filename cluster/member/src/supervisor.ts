@@ -361,6 +361,8 @@ export class Supervisor implements ShardScope {
 
   async #retire(): Promise<void> {
     const { replica, shard } = this
+    // A standby opens its replicas without the supervisor, and they stay open through a promotion.
+    this.#hasFiles ||= replica.isOpen
     if (!this.#hasFiles || this.#record?.leader === undefined) return
     // A replica that is ahead of its record stays open, for recovery.
     if (replica.epoch <= this.#record.epoch) await replica.close()
