@@ -1,6 +1,7 @@
 /** A standby region of real processes, as its operator sees it. */
 
 import assert from 'node:assert/strict'
+import { globSync, writeFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { schemas } from '@orbitkv/node'
@@ -66,6 +67,12 @@ test('a standby region', { skip: missingEtcd }, async (t) => {
       await former.start().catch(() => {})
       assert.equal(await former.exited, 4)
       assert.match(former.output, /region\.deposed/)
+      for (const path of globSync(`${former.data}/cluster/replicas/0/store-*/log-*/*.log`)) {
+        writeFileSync(path, 'damaged header', { flag: 'r+' })
+      }
+      const partial = await command('failback', '--data', former.data)
+      assert.notEqual(partial.code, 0)
+      assert.match(partial.stderr, /shard 0: its replica cannot be read.*\nshard 1: \d+ writes? never reached/)
     },
   )
 })

@@ -2,6 +2,7 @@
  * `orbit region failback`: reads the replicas of a stopped node of the former primary. It does not modify their data.
  */
 
+import { OrbitError } from '@orbitkv/base'
 import type { ClusterClient } from '@orbitkv/cluster'
 import { type LostWrite, lostWrites, readRegion, regionErrors } from '@orbitkv/regions'
 import { readStateFile } from '@orbitkv/replication'
@@ -30,15 +31,24 @@ export async function failback(context: Context, client: ClusterClient): Promise
   try {
     const revisions = new Map(cut)
     const local = disk.exists(`${path}/replicas`) ? disk.list(`${path}/replicas`).map(Number) : []
+    let failure: OrbitError | undefined
     for (const shard of local.sort((a, b) => a - b)) {
-      const state = readStateFile<{ store: string }>(disk, `${path}/replicas/${shard}/replica.json`)
-      if (state === undefined) continue
-      await reportShard(context, shard, `${path}/replicas/${shard}/${state.store}`, revisions)
+      try {
+        const state = readStateFile<{ store: string }>(disk, `${path}/replicas/${shard}/replica.json`)
+        if (state === undefined) continue
+        await reportShard(context, shard, `${path}/replicas/${shard}/${state.store}`, revisions)
+      } catch (error) {
+        // The other replicas of this node may hold the only copies of their lost writes.
+        if (!(error instanceof OrbitError)) throw error
+        failure ??= error
+        notes.line(`shard ${shard}: its replica cannot be read (${error.code}); run it on the shard's other nodes`)
+      }
     }
     const others = [...revisions.keys()].filter((shard) => !local.includes(shard))
     if (others.length > 0)
       notes.line(`this node has no replica of shards ${others.join(', ')}; run it on their nodes too`)
     await output.flush()
+    if (failure !== undefined) throw failure
   } finally {
     lock.release()
   }
