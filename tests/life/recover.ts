@@ -49,7 +49,9 @@ export async function recover(life: Life, site: Site): Promise<void> {
     acceptDataLoss = true
     return 'again'
   }
-  const giveUp = async (): Promise<'done'> => {
+  const giveUp = async (): Promise<'again' | 'done'> => {
+    // A restored cluster has no backup of its own yet, so the operator can only try again.
+    if (site === life.primary && site.backups === undefined) return life.untilFaultEnds().then(() => 'again')
     if (site === life.primary) await restore(life)
     else life.scrapStandby()
     return 'done'
