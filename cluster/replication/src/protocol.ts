@@ -135,7 +135,13 @@ export interface Beat {
 }
 
 export interface SalvageReport {
-  readonly lost: readonly { readonly file: string; readonly offset: number; readonly bytes: number }[]
+  readonly lost: readonly {
+    readonly file: string
+    readonly offset: number
+    readonly bytes: number
+    /** For the log: the positions of the batches in this range. */
+    readonly positions?: { readonly first: number; readonly last: number }
+  }[]
   readonly isWritten: boolean
 }
 

@@ -438,7 +438,7 @@ export class Replica implements ReplicaProtocol {
       const { path, head, revision } = copy
       if (!dryRun) {
         if (path === undefined) for (const former of this.#directory.setAside) await this.#directory.keep(former)
-        else await this.#reopen(() => restartFrom(this.#context, this.#directory, path))
+        else await this.#reopen(() => restartFrom(this.#context, this.#directory, path), { mayCut: true })
         if (this.#damaged !== undefined) throw replicationErrors.cannot_salvage({ problem: this.#damaged.reason })
       }
       return { head: { ...head, replica: this.id }, revision, losses, problem }
@@ -548,10 +548,10 @@ export class Replica implements ReplicaProtocol {
     throw this.#notReady()
   }
 
-  async #reopen(whileClosed?: () => Promise<void>): Promise<void> {
+  async #reopen(whileClosed?: () => Promise<void>, options: { mayCut?: boolean } = {}): Promise<void> {
     await this.#closeStore()
     await whileClosed?.()
-    this.#adopt(await this.#directory.open())
+    this.#adopt(await this.#directory.open(options))
   }
 
   #adopt(store: Store | DamagedStore): void {

@@ -5,7 +5,7 @@ import { renameOffLoop } from '@orbitkv/runtime'
 import { compareEntries, type Entry } from './core/epochs.ts'
 import { survey } from './damaged-store.ts'
 import type { ReplicaDirectory } from './directory.ts'
-import type { ReplicaContext } from './protocol.ts'
+import type { ReplicaContext, SalvageReport } from './protocol.ts'
 
 const listedLossesMax = 20
 
@@ -33,7 +33,7 @@ export async function bestCopy(context: ReplicaContext, directory: ReplicaDirect
   let problem: string | undefined
   for (const copy of copies.sort((a, b) => compareEntries(b.head, a.head))) {
     try {
-      return { copy, losses: await lossesOf(context, copy), problem }
+      return { ...(await salvageable(context, copy)), problem }
     } catch (error) {
       problem ??= `${copy.path} reaches revision ${copy.revision}, but cannot be salvaged: ${messageOf(error)}`
     }
@@ -49,9 +49,23 @@ export function restartFrom({ storage }: ReplicaContext, directory: ReplicaDirec
   })
 }
 
-async function lossesOf({ storage, path: replica, newId }: ReplicaContext, { path }: Copy): Promise<string[]> {
-  if (path === undefined || storage.salvage === undefined) return []
+/** What is left of a copy after a salvage, which fills the holes of damage but cuts the log at a hole of a torn write. */
+async function salvageable(context: ReplicaContext, copy: Copy): Promise<Pick<Usable, 'copy' | 'losses'>> {
+  const { storage, path: replica, newId } = context
+  const { path } = copy
+  if (path === undefined || storage.salvage === undefined) return { copy, losses: [] }
   const { lost } = await storage.salvage(path, { target: `${replica}/store-${newId()}`, dryRun: true })
+  const { holes } = await survey(context, path, 'tail')
+  const isFilled = (position: number): boolean =>
+    lost.some(({ positions }) => positions !== undefined && positions.first <= position && position <= positions.last)
+  const torn = holes.find(({ after, next }) => next !== undefined && next.position > after + 1 && !isFilled(after + 1))
+  if (torn === undefined) return { copy, losses: lossesOf(lost) }
+  const head = { epoch: torn.epoch ?? copy.head.epoch, position: torn.after }
+  const cut = `the writes up to revision ${copy.revision}, which follow a hole at the end of its log`
+  return { copy: { path, head, revision: torn.revision }, losses: [cut, ...lossesOf(lost)] }
+}
+
+function lossesOf(lost: SalvageReport['lost']): string[] {
   const losses = lost.map(
     ({ file, offset, bytes }) => `damaged records in ${formatBytes(bytes)} at byte ${offset} of ${file}`,
   )

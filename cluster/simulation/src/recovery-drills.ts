@@ -240,6 +240,23 @@ export const recoveryDrills: Readonly<Record<string, Drill>> = {
     await expectRecovered(cluster, 'second')
   },
 
+  async 'a forced recovery starts from the only copy, whose last writes are torn'(cluster, leader, a, b) {
+    await cluster.clock.sleep(500)
+    b.crash()
+    a.syncDelayMs = 5000
+    for (const value of ['torn1', 'torn2']) await put(leader, value, { acknowledgement: 'one' })
+    await cluster.clock.sleep(50)
+    kill(leader, a)
+    flipText(a, 'torn1')
+    for (const machine of [leader, b]) machine.wipe()
+    cluster.heal()
+    await cluster.clock.sleep(1000)
+    const { node, losses } = await force(cluster)
+    assert.equal(node, a.name)
+    assert.match(losses.join(), /which follow a hole at the end of its log/)
+    await expectRecovered(cluster, 'first')
+  },
+
   async 'nothing is forced while the nodes wait for a lost record of the cluster'(cluster, leader) {
     const { machines, coordinator } = cluster
     for (const { name } of machines) await put(leader, `damaged on ${name}`, { acknowledgement: 'all' })

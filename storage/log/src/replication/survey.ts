@@ -47,6 +47,8 @@ export interface Hole {
   readonly after: number
   /** The epoch of that batch, unless it is no longer in the log. */
   readonly epoch: number | undefined
+  /** The revision of that batch. */
+  readonly revision: number
   readonly gaps: readonly Gap[]
   /** The first valid batch after the hole. Undefined if the hole is at the end of the log. */
   readonly next: Pick<BatchHead, 'position' | 'epoch'> | undefined
@@ -152,15 +154,15 @@ class Scan {
       this.#gaps.every(({ isBlank }) => isBlank) &&
       committed <= last.position &&
       (last.epoch === undefined || !isBeyond(readDurableWatermark(this.#disk, this.#directory), this.#end))
-    if (!isEndCertain) this.#holes.push({ after: last.position, epoch: last.epoch, gaps: this.#gaps, next: undefined })
+    if (!isEndCertain) this.#addHole(last, undefined)
     return { committed, last, isEndCertain, runs: this.#runs, holes: this.#holes, badHeaders: this.#badHeaders }
   }
 
   #add(path: string, seed: number, head: BatchHead): void {
     const { position, revision, epoch, offset: start, batchBytes } = head
-    const after = this.#last?.position
-    if (after !== undefined && (position > after + 1 || this.#gaps.some(({ isBlank }) => !isBlank)))
-      this.#holes.push({ after, epoch: this.#last?.epoch, gaps: this.#gaps, next: { position, epoch } })
+    const last = this.#last
+    if (last !== undefined && (position > last.position + 1 || this.#gaps.some(({ isBlank }) => !isBlank)))
+      this.#addHole(last, { position, epoch })
     const run = this.#runs.at(-1)
     if (run?.path === path && run.end === start && start - run.start < runBytesMax) {
       run.end += batchBytes
@@ -170,6 +172,10 @@ class Scan {
     this.#durable = { segment: head.durableSegment, bytes: head.durableBytes }
     if (this.#gaps.length > 0) this.#gaps = []
     this.#hasSkippedSegment = false
+  }
+
+  #addHole({ position: after, epoch, revision }: LogSurvey['last'], next: Hole['next']): void {
+    this.#holes.push({ after, epoch, revision, gaps: this.#gaps, next })
   }
 
   /** Reads a whole segment. Returns undefined if it cannot be read or belongs to another log. */
