@@ -241,19 +241,17 @@ export const recoveryDrills: Readonly<Record<string, Drill>> = {
   },
 
   async 'a forced recovery starts from the only copy, whose last writes are torn'(cluster, leader, a, b) {
-    await cluster.clock.sleep(500)
     b.crash()
-    a.syncDelayMs = 5000
-    for (const value of ['torn1', 'torn2']) await put(leader, value, { acknowledgement: 'one' })
-    await cluster.clock.sleep(50)
-    kill(leader, a)
-    flipText(a, 'torn1')
-    for (const machine of [leader, b]) machine.wipe()
-    cluster.heal()
+    leader.diskDelayMsMax = a.diskDelayMsMax = 300
+    await Promise.all([put(leader, 'torn'), cluster.clock.sleep(1).then(() => put(leader, 'after the hole'))])
+    for (const machine of [leader, a]) machine.crash('drop-all')
+    flipText(a, 'torn')
+    a.start()
     await cluster.clock.sleep(1000)
     const { node, losses } = await force(cluster)
     assert.equal(node, a.name)
     assert.match(losses.join(), /which follow a hole at the end of its log/)
+    cluster.heal()
     await expectRecovered(cluster, 'first')
   },
 
