@@ -1,3 +1,5 @@
+/** The return of the free pages of V8's heap. */
+
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { test } from 'node:test'
