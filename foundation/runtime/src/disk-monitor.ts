@@ -98,6 +98,11 @@ export class DiskMonitor {
     return { pendingMs, syncMs, recentSyncs: durations.length, errors, lastError }
   }
 
+  /** Forgets the syncs of a worker whose thread has ended. They have returned, but the thread may not have recorded it. */
+  endWorker(worker: number): void {
+    this.#rows[worker].cells[cell.pending] = 0
+  }
+
   /** Unlike `monotonic`, the time since boot has the same origin in every thread. */
   #nowMs(): number {
     return this.#clock.sinceBoot?.() ?? this.#clock.monotonic()

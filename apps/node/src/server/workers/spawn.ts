@@ -9,7 +9,7 @@
 import { MessageChannel, type MessagePort, type Transferable, Worker } from 'node:worker_threads'
 import { formatDuration, second } from '@orbitkv/base'
 import { fromPlainError, type PlainError } from '@orbitkv/routing'
-import type { Timer } from '@orbitkv/runtime'
+import { DiskMonitor, type Timer } from '@orbitkv/runtime'
 import type { Env, Origin } from '../../config/load.ts'
 import { cliErrors } from '../../errors.ts'
 import type { Logger } from '../log.ts'
@@ -106,6 +106,7 @@ export function spawnWorker(
         const killer = isStuck ? clock.after(terminateMsMax, () => process.kill(process.pid, 'SIGKILL')) : undefined
         await thread.terminate()
         killer?.cancel()
+        new DiskMonitor({ clock, memory: setup.diskMemory }).endWorker(setup.index)
       }
     },
   }
