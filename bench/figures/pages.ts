@@ -105,12 +105,14 @@ function chartOf(title: string, bars: readonly Bar[], results: Results, cells: C
   const sources = bars.flatMap(({ run }) => results[run] ?? [])
   const distinct = (texts: readonly string[]): string => [...new Set(texts)].join(', ')
   const flaws = distinct(sources.flatMap(({ flaw }) => flaw ?? []))
+  const machines = [...new Set(sources.map(({ machine }) => machine))]
   return drawChart(title, {
     comparisons,
     command:
       flaws === ''
         ? `npm run figures, at ${distinct(sources.map(({ commit }) => commit))}`
         : `Do not rely on this chart: ${flaws}`,
-    machine: { cpu: distinct(sources.map(({ machine }) => machine)) },
+    // The line has room for the whole description of only one machine.
+    machine: { cpu: machines.length === 1 ? machines[0] : distinct(machines.map((machine) => machine.split(',')[0])) },
   })
 }
