@@ -135,13 +135,9 @@ export interface Beat {
 }
 
 export interface SalvageReport {
-  readonly lost: readonly {
-    readonly file: string
-    readonly offset: number
-    readonly bytes: number
-    /** For the log: the positions of the batches in this range. */
-    readonly positions?: { readonly first: number; readonly last: number }
-  }[]
+  /** The damage that was found. */
+  readonly faults?: readonly unknown[]
+  readonly lost: readonly { readonly file: string; readonly offset: number; readonly bytes: number }[]
   readonly isWritten: boolean
 }
 

@@ -1,6 +1,7 @@
 /** A node's part in a forced recovery: finds the best of its copies of a shard, and starts again from it (rule 10). */
 
 import { formatBytes, messageOf } from '@orbitkv/base'
+import { createCommitMark, logDirectoryOf } from '@orbitkv/log'
 import { renameOffLoop } from '@orbitkv/runtime'
 import { compareEntries, type Entry } from './core/epochs.ts'
 import { survey } from './damaged-store.ts'
@@ -23,6 +24,11 @@ interface Usable {
   readonly problem: string | undefined
 }
 
+interface Salvageable {
+  readonly copy: Copy
+  readonly losses: readonly string[]
+}
+
 /** Finds the most advanced salvageable copy among the current and former stores, without changing any. */
 export async function bestCopy(context: ReplicaContext, directory: ReplicaDirectory, current: Copy): Promise<Usable> {
   const copies = [current]
@@ -30,39 +36,47 @@ export async function bestCopy(context: ReplicaContext, directory: ReplicaDirect
     const { epoch = directory.fence.epoch, position, revision } = (await survey(context, path, 'all')).last
     if (position > 0) copies.push({ path, head: { epoch, position }, revision })
   }
+  let best: Salvageable | undefined
   let problem: string | undefined
   for (const copy of copies.sort((a, b) => compareEntries(b.head, a.head))) {
+    // A salvage may shorten a copy, and a later one may then reach further.
+    if (best !== undefined && compareEntries(copy.head, best.copy.head) <= 0) break
     try {
-      return { ...(await salvageable(context, copy)), problem }
+      const left = await salvageable(context, copy)
+      if (best === undefined || compareEntries(left.copy.head, best.copy.head) > 0) best = left
     } catch (error) {
       problem ??= `${copy.path} reaches revision ${copy.revision}, but cannot be salvaged: ${messageOf(error)}`
     }
   }
-  return { copy: undefined, losses: [], problem }
+  return { copy: undefined, losses: [], ...best, problem }
 }
 
-/** Makes what is intact of a closed copy the replica's store. */
-export function restartFrom({ storage }: ReplicaContext, directory: ReplicaDirectory, path: string): Promise<void> {
+/** Makes what is intact of a closed copy the replica's store. Opening it must be allowed to cut a torn tail. */
+export function restartFrom(context: ReplicaContext, directory: ReplicaDirectory, path: string): Promise<void> {
+  const { storage } = context
   return directory.restartFrom(async (target) => {
     const report = await storage.salvage?.(path, { target, dryRun: false })
-    if (!report?.isWritten) await renameOffLoop(storage.disk, path, target)
+    if (report?.isWritten) return
+    await renameOffLoop(storage.disk, path, target)
+    const { holes, committed } = await survey(context, target, 'tail')
+    // A log that ends before its commit mark would count as damaged.
+    const end = holes.find(({ after, next }) => next?.position !== after + 1)?.after
+    if (end !== undefined && end < committed) await createCommitMark(storage.disk, logDirectoryOf(target), end)
   })
 }
 
-/** What is left of a copy after a salvage, which fills the holes of damage but cuts the log at a hole of a torn write. */
-async function salvageable(context: ReplicaContext, copy: Copy): Promise<Pick<Usable, 'copy' | 'losses'>> {
+/** What is left of a copy after a salvage. A hole that the salvage does not count as damage is a torn tail, and is cut. */
+async function salvageable(context: ReplicaContext, copy: Copy): Promise<Salvageable> {
   const { storage, path: replica, newId } = context
   const { path } = copy
   if (path === undefined || storage.salvage === undefined) return { copy, losses: [] }
-  const { lost } = await storage.salvage(path, { target: `${replica}/store-${newId()}`, dryRun: true })
-  const { holes } = await survey(context, path, 'tail')
-  const isFilled = (position: number): boolean =>
-    lost.some(({ positions }) => positions !== undefined && positions.first <= position && position <= positions.last)
-  const torn = holes.find(({ after, next }) => next !== undefined && next.position > after + 1 && !isFilled(after + 1))
+  const { lost, faults } = await storage.salvage(path, { target: `${replica}/store-${newId()}`, dryRun: true })
+  const holes = faults?.length === 0 ? (await survey(context, path, 'tail')).holes : []
+  const torn = holes.find(({ after, next }) => next !== undefined && next.position > after + 1)
   if (torn === undefined) return { copy, losses: lossesOf(lost) }
   const head = { epoch: torn.epoch ?? copy.head.epoch, position: torn.after }
   const cut = `the writes up to revision ${copy.revision}, which follow a hole at the end of its log`
-  return { copy: { path, head, revision: torn.revision }, losses: [cut, ...lossesOf(lost)] }
+  return { copy: { path, head, revision: torn.revision }, losses: [cut] }
 }
 
 function lossesOf(lost: SalvageReport['lost']): string[] {

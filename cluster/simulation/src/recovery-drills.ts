@@ -240,20 +240,9 @@ export const recoveryDrills: Readonly<Record<string, Drill>> = {
     await expectRecovered(cluster, 'second')
   },
 
-  async 'a forced recovery starts from the only copy, whose last writes are torn'(cluster, leader, a, b) {
-    b.crash()
-    leader.diskDelayMsMax = a.diskDelayMsMax = 300
-    await Promise.all([put(leader, 'torn'), cluster.clock.sleep(1).then(() => put(leader, 'after the hole'))])
-    for (const machine of [leader, a]) machine.crash('drop-all')
-    flipText(a, 'torn')
-    a.start()
-    await cluster.clock.sleep(1000)
-    const { node, losses } = await force(cluster)
-    assert.equal(node, a.name)
-    assert.match(losses.join(), /which follow a hole at the end of its log/)
-    cluster.heal()
-    await expectRecovered(cluster, 'first')
-  },
+  'a forced recovery starts from the only copy, whose last writes are torn': forceFromHole({ isMarked: false }),
+
+  'a forced recovery starts from the only copy, with a hole below its commit mark': forceFromHole({ isMarked: true }),
 
   async 'nothing is forced while the nodes wait for a lost record of the cluster'(cluster, leader) {
     const { machines, coordinator } = cluster
@@ -441,6 +430,24 @@ async function expectNewLeader(cluster: SimulatedCluster, former: Machine, clien
   assert.notEqual(cluster.leaderOf(0)?.name, former.name)
   assert.equal(logged(cluster, ': leading') - before, 1)
   await put(client, 'second'.padEnd(20_000))
+}
+
+function forceFromHole({ isMarked }: { isMarked: boolean }): Drill {
+  return async (cluster, leader, a, b) => {
+    b.crash()
+    leader.diskDelayMsMax = a.diskDelayMsMax = 300
+    await Promise.all([put(leader, 'torn'), cluster.clock.sleep(1).then(() => put(leader, 'after the hole'))])
+    if (isMarked) await cluster.clock.sleep(1000)
+    for (const machine of [leader, a]) machine.crash(isMarked ? 'keep-all' : 'drop-all')
+    flipText(a, 'torn')
+    a.start()
+    await cluster.clock.sleep(1000)
+    const { node, losses } = await force(cluster)
+    assert.equal(node, a.name)
+    assert.match(losses.join(), /which follow a hole at the end of its log/)
+    cluster.heal()
+    await expectRecovered(cluster, 'first')
+  }
 }
 
 /** Runs a forced recovery twice: without consent, which only shows the plan, and then with it. */
