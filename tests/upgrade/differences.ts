@@ -8,19 +8,7 @@ const noPriority =
 const largerBundle = 'No result changes: the actor client is up to 3.2 KB larger, and the plain client 800 bytes.'
 const slightlyLargerBundle = 'No result changes: the client is less than 700 bytes over the limit of the release.'
 
-const newMethodOfClass = 'It is a new method of a class with private fields, which no program can implement.'
-
-const contextOfRuns =
-  'Only inside `defineActor` does a context also have the members of runs. Its result still takes the released context.'
-const subtypeWithRuns = 'The result is a subtype of the released one, with `runs`.'
-
 const mergeRunsAtOnce = '`merge` ran its function after it had returned, so that it need not block on a cold record.'
-
-const dataOfHook =
-  'A second type parameter names what `onOpen` loads. Its default, `unknown`, gives the released types.'
-
-const anyBuffer =
-  'Bytes that are read leave their kind of buffer open, so they take and give the types of every release.'
 
 const since030: Reasons = {
   "tests/orders/clickhouse.test.ts: Debian's ClickHouse": zeroAmount,
@@ -50,35 +38,14 @@ const since040: Reasons = {
   'tests/http/browser.test.ts: with everything, the bundle has under 27500 bytes compressed': slightlyLargerBundle,
 }
 
+const since050: Reasons = {}
+
 /** For the commit of each release, its tests that fail now, each with the wrong result that it expected. */
-export const correctedTests: Readonly<Record<string, Reasons>> = { '91957502': since030, f4e4ee6d: since040 }
+export const correctedTests: Readonly<Record<string, Reasons>> = {
+  '91957502': since030,
+  f4e4ee6d: since040,
+  b22ca691: since050,
+}
 
 /** Declarations that changed since the last release, by the start of their line in the report, each with the reason why no program breaks. */
-export const changedDeclarations: Reasons = {
-  'removed ActorDetails.running:': 'Each entry has one more optional member, the id of its run.',
-  'removed Store.lead(0):': 'It has a third, optional parameter.',
-  'required Router.callAtOnce': newMethodOfClass,
-  'required ShardHost.callAtOnce': newMethodOfClass,
-  'required ShardHost.narrowOwnership': newMethodOfClass,
-  'removed UseActorOptions.onOpen()': dataOfHook,
-  'removed orbitkv/react useActor(': dataOfHook,
-  'removed ActorDefinition.on': contextOfRuns,
-  'removed Methods:': contextOfRuns,
-  'removed orbitkv/actors defineActor': contextOfRuns,
-  'removed orbitkv/actors openActors()': subtypeWithRuns,
-  'removed orbitkv/actors/testing testActors()': subtypeWithRuns,
-  'removed orbitkv/client actorsOf()': subtypeWithRuns,
-  'removed ReadBytes': anyBuffer,
-  'removed Client.get': anyBuffer,
-  'removed Client.history': anyBuffer,
-  'removed Client.page': anyBuffer,
-  'removed Client.range': anyBuffer,
-  'removed Client.watch()': anyBuffer,
-  'removed Reader.get': anyBuffer,
-  'removed Reader.range': anyBuffer,
-  'removed Snapshot.get': anyBuffer,
-  'removed Snapshot.page': anyBuffer,
-  'removed Snapshot.range': anyBuffer,
-  'removed Transaction.get': anyBuffer,
-  'removed Transaction.range': anyBuffer,
-}
+export const changedDeclarations: Reasons = {}
