@@ -17,7 +17,9 @@ export const clusterVersions = {
   third: 3,
   /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 4. */
   fourth: 4,
+  /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 5. */
+  fifth: 5,
 } as const
 
 /** The newest version that this release knows. A standalone server is always at it. */
-export const clusterVersionMax: number = clusterVersions.fourth
+export const clusterVersionMax: number = clusterVersions.fifth
