@@ -7,6 +7,7 @@
  * the chunk it is matched by content, because format version 1 does not store the sequence number of each event.
  */
 
+import type { HistoryStart } from '@orbitkv/engine'
 import type { Book } from './book.ts'
 import {
   endOf,
@@ -34,7 +35,7 @@ import {
   stateOf,
   userOf,
 } from './record.ts'
-import { keysFrom, keyspaces, numberInKey } from './schema.ts'
+import { keyOf, keysFrom, keyspaces, numberInKey } from './schema.ts'
 import type { Execution, Order } from './types.ts'
 import { chunkOf } from './v1.ts'
 
@@ -139,6 +140,34 @@ export class KeptEvents {
       after = key
     }
     return undefined
+  }
+
+  /** The last order that was archived before a history started, and the first archived one that finished since. */
+  archivedAround(instrument: Instrument, history: HistoryStart): { before?: Archived; since?: Archived } {
+    const { number, name, index, counters } = instrument
+    const ordersIn = (view: DataView): Archived[] =>
+      matchesIn(view, isFinished).map((event) => finishedOrderOf(event, name) as Archived)
+    const pruned = index.manifest.pruned ?? 0
+    // Receipts are written in the order of their keys, so a bisection finds the last that is older than the history.
+    let low = pruned
+    for (let high = counters.archived; low < high; ) {
+      const middle = Math.ceil((low + high) / 2)
+      const { key, revision } = this.#chunkAt(instrument, middle)
+      if (revision < history.revision) low = key
+      else high = middle - 1
+    }
+    const nearest = (after: number, last: number, reverse: boolean): Archived | undefined => {
+      const range = { gt: keyOf(number, after), lte: keyOf(number, last), reverse, limit: oldestChunksMax }
+      for (const record of this.#book.owner.range(keyspaces.receipts, range)) {
+        const orders = ordersIn(chunkOf(record, keyspaces.receipts, instrument))
+        const order = reverse ? orders.at(-1) : orders.find(({ time = 0 }) => time > history.time)
+        if (order !== undefined) return order
+      }
+      return undefined
+    }
+    const before = nearest(pruned, low, true)
+    const since = nearest(low, counters.archived, false)
+    return { ...(before && { before }), ...(since && { since }) }
   }
 
   /** Whether `history` or `trades` may find anything for the user. It does not read the store. */
@@ -249,11 +278,11 @@ export class KeptEvents {
     }
   }
 
-  #chunkAt(instrument: Instrument, sequence: number): { view: DataView; key: number } {
+  #chunkAt(instrument: Instrument, sequence: number): { view: DataView; key: number; revision: number } {
     const keyspace = instrument.keyspaceOf(sequence)
     try {
       for (const record of this.#book.owner.range(keyspace, { ...keysFrom(instrument.number, sequence), limit: 1 }))
-        return { view: chunkOf(record, keyspace, instrument), key: numberInKey(record) }
+        return { view: chunkOf(record, keyspace, instrument), key: numberInKey(record), revision: record.revision }
     } catch (error) {
       throw asUnreadable(instrument.name, error)
     }

@@ -12,6 +12,7 @@
  */
 
 import { assert, KiB } from '@orbitkv/base'
+import type { RecordView } from '@orbitkv/engine'
 import type { Book } from './book.ts'
 import {
   chunkBytesMax,
@@ -194,6 +195,8 @@ export class Outbox {
       for (const record of this.#range(keyspaces.receipts, instrument, counters.archived - 1, counters.archived)) {
         const chunk = chunkOf(record, keyspaces.receipts, instrument)
         if (chunk.byteLength > continuedBytesMax) break
+        // A chunk's revision tells on which side of a restore its orders were archived.
+        if (record.revision < (this.#book.histories.at(-1)?.revision ?? 0)) break
         deleteValue(this.#book.batch, keyspaces.receipts, [number, counters.archived])
         return copyWords(chunk, 0, chunk.byteLength, this.#receipts, 0)
       }
@@ -238,7 +241,7 @@ export class Outbox {
       for (const record of this.#range(keyspace, instrument, part.after, part.last, reverse)) yield { keyspace, record }
   }
 
-  #range(keyspace: number, { number }: Instrument, after: number, last: number, reverse = false): Iterable<Stored> {
+  #range(keyspace: number, { number }: Instrument, after: number, last: number, reverse = false): Iterable<RecordView> {
     return this.#book.owner.range(keyspace, { gt: keyOf(number, after), lte: keyOf(number, last), reverse })
   }
 }

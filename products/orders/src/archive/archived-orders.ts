@@ -6,7 +6,7 @@
  */
 
 import { day } from '@orbitkv/base'
-import { Loads } from '@orbitkv/engine'
+import { type HistoryStart, Loads } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
 import { ordersErrors } from '../errors.ts'
@@ -34,6 +34,7 @@ export class ArchivedOrders {
   readonly #read: Read
   /** The look-ups of each instrument's oldest order that are in progress. The missing orders of a page share one. */
   readonly #oldest = new Map<string, Promise<Order | undefined>>()
+  readonly #foreign = new Map<string, Promise<boolean>>()
   #hasWarned = false
 
   constructor(shard: Shard, settings: Settings, read: Read) {
@@ -80,22 +81,40 @@ export class ArchivedOrders {
     if (archiveKeptMs !== undefined) return ageMs < archiveKeptMs
     // Merged files are not as old as their rows, so nothing follows from which of them are left.
     if (archiveMergeIntervalMs !== undefined) return true
-    // A restored store may have been given an archive that never had its orders.
     const histories = await this.#read((book) => book.histories)
-    if (histories.some((history) => history.cause === 'restore' && time <= history.time)) return true
+    const restore = histories.findLast((history) => history.cause === 'restore' && time <= history.time)
+    if (restore && (await shared(this.#foreign, instrument, () => this.#isForeign(instrument, restore)))) return true
     const hasFiles = archive?.mergeBatches !== undefined
     if (time === 0 || !hasFiles) return false
-    if (!this.#oldest.has(instrument))
-      this.#oldest.set(
-        instrument,
-        this.#findOldest(instrument).finally(() => this.#oldest.delete(instrument)),
-      )
-    const oldest = await this.#oldest.get(instrument)
+    const oldest = await shared(this.#oldest, instrument, () => this.#findOldest(instrument))
     return oldest !== undefined && (ageMs < lifecycleAgeMsMin || time - oldest.updatedAt > lifecycleLagMs)
+  }
+
+  /**
+   * Whether a restored store seems to have been given an archive that never had its orders. Such an archive begins
+   * exactly at the restore, whereas a retention rule has either not come that far, or has passed it.
+   */
+  async #isForeign(name: string, restore: HistoryStart): Promise<boolean> {
+    const { before, since } = await this.#read(({ instruments, kept }) =>
+      kept.archivedAround(instruments.loaded(name), restore),
+    )
+    if (before !== undefined && (await this.find(name, before)) !== undefined) return false
+    return since === undefined || (await this.find(name, since)) !== undefined
   }
 
   async #findOldest(name: string): Promise<Order | undefined> {
     const receipt = await this.#read(({ instruments, kept }) => kept.oldestArchived(instruments.loaded(name)))
     return receipt && this.find(name, receipt)
   }
+}
+
+/** Joins the look-up of this instrument that is in progress, or starts one. */
+function shared<Result>(
+  running: Map<string, Promise<Result>>,
+  instrument: string,
+  start: () => Promise<Result>,
+): Promise<Result> {
+  const lookUp = running.get(instrument) ?? start().finally(() => running.delete(instrument))
+  running.set(instrument, lookUp)
+  return lookUp
 }
