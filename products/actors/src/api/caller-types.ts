@@ -254,7 +254,7 @@ export interface StoredType {
  * The interface of both embedded and remote actors. When you give an actor type by name, pass `typeof Definition` as
  * the type argument to get typed methods and events.
  */
-export interface Actors {
+export interface ActorOperations {
   /**
    * Returns a reference whose methods call the actor. The first call activates it, so it need not exist yet.
    *
@@ -322,7 +322,18 @@ export interface ViewQueryOptions extends QueryOptions {
   readonly args?: readonly unknown[] | undefined
 }
 
-/** What `openActors`, `testActors` and `actorsOf` return. */
-export interface ActorsWithRuns extends Actors {
-  readonly runs: Runs
+type AllMembers = ActorOperations & { readonly runs: Runs }
+
+/**
+ * The operations, and the further members that `More` names. The compiler compares two uses of this type by `More` alone. So
+ * `Actors` is accepted wherever a type was inferred from `actorsOf`, although a mock of it needs no `runs`.
+ */
+type OperationsWith<in out More> = {
+  [Name in keyof AllMembers as Name & (keyof ActorOperations | keyof More)]: AllMembers[Name]
 }
+
+/** The `ActorOperations` of embedded or remote actors, or of a test's mock. */
+export interface Actors extends OperationsWith<object> {}
+
+/** What `openActors`, `testActors` and `actorsOf` return: the `ActorOperations`, and `runs`, which has the type `Runs`. */
+export interface ActorsWithRuns extends OperationsWith<{ runs?: true }> {}
