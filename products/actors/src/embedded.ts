@@ -35,8 +35,10 @@ export async function embedActors<OwnStore extends Store>(
     ...settings,
     registry,
     onDeadLetter: onError,
-    // Report only failures of `onDisconnect` and `onError`. The others reach a caller or end as dead letters.
-    onFailure: (_, method, error) => (method === 'onDisconnect' || method === 'onError') && onError(error),
+    // The other failures reach a caller or end as dead letters.
+    onFailure(_, method, error) {
+      if (method === 'onDisconnect' || method === 'onError' || error.details.reminder !== undefined) onError(error)
+    },
   })
   const store = await openStore()
   const host = hostStore(store, clock, onError)

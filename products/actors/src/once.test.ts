@@ -34,7 +34,7 @@ test('a nested call happens once through a downtime of days, and its reply goes 
   assert.equal(actors.store.owner.count(keyspaces.receipts), 0)
 })
 
-test('a reminder commits although it was replaced or cancelled while it waited, and ends with its actor', async (t) => {
+test('a reminder that waits commits if it is replaced, but not if it is cancelled or its actor deleted', async (t) => {
   const { type, script } = scripted({ reentrant: true })
   const world = new World(t)
   const actors = await world.open([type])
@@ -59,10 +59,12 @@ test('a reminder commits although it was replaced or cancelled while it waited, 
     infos.map(({ state, reminders }) => [state, reminders.length]),
     [
       [{ n: 1 }, 1],
-      [{ n: 1 }, 0],
+      [{ n: 0 }, 0],
       [undefined, 0],
     ],
   )
+  assert.equal(signals.cancelled.reason.code, 'actors.cancelled')
+  assert.deepEqual(world.errors, [signals.cancelled.reason])
   assert.equal(signals.deleted.reason.code, 'actors.cancelled')
 })
 

@@ -123,6 +123,15 @@ export class Activation {
     }
   }
 
+  /** Call it after the write that cancels a reminder. If the reminder's method is waiting, it commits nothing. */
+  onReminderCancelled(reminder: string, by: Attempt): void {
+    for (const attempt of this.attempts) {
+      const { guard, method } = attempt.job
+      if (attempt === by || guard?.reminderName !== reminder || attempt.turn === undefined) continue
+      attempt.abort(actorErrors.cancelled({ actor: this.label, method, reminder }))
+    }
+  }
+
   /** Finishes erasing the keys from before a deletion. The caller awaits what this yields, and then calls `resume`. */
   *eraseOldKeys(): Steps {
     const { environment } = this

@@ -29,9 +29,11 @@ export interface Guard {
   readonly isOptional?: boolean
   /**
    * True for the actor's own work, such as a reminder. Once its method has started, it commits even if it was replaced
-   * meanwhile. Only the deletion of the actor ends it.
+   * meanwhile. Only its cancellation or the deletion of the actor ends it.
    */
   readonly isOwnWork?: boolean
+  /** The name of the reminder that the job fires. */
+  readonly reminderName?: string
   /** The outcome of an earlier attempt, if the job must not run again. */
   find(): Outcome | undefined
   recordResult(batch: Batch, result: string): void

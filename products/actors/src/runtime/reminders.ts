@@ -17,6 +17,7 @@ export class Firing implements Guard, AttemptMark {
   readonly identity: string
   readonly dueAt: number
   readonly isOwnWork = true
+  readonly reminderName: string
   readonly #environment: Environment
   readonly #key: Buffer
   readonly #stored: Stored<'timers'>
@@ -31,7 +32,8 @@ export class Firing implements Guard, AttemptMark {
     this.#stored = stored
     this.#reminder = reminder
     this.#address = address
-    this.#source = `reminder ${suffix.slice(reminderTag.length)}`
+    this.reminderName = suffix.slice(reminderTag.length)
+    this.#source = `reminder ${this.reminderName}`
     this.identity = `reminder ${reminder.sequence} ${reminder.at}`
     this.dueAt = reminder.at
   }
@@ -82,7 +84,7 @@ export class Firing implements Guard, AttemptMark {
     batch.put('timers', this.#key, timer, this.#stored.text)
   }
 
-  /** A reminder that was replaced or cancelled while its method waited stays as it is now. */
+  /** A reminder that was replaced while its method waited stays as it is now. */
   recordResult(batch: Batch): void {
     if (this.find() === undefined) this.#advance(batch, following(this.#reminder, batch.now))
   }

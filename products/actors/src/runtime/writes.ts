@@ -96,6 +96,9 @@ function write(attempt: Attempt, batch: Batch, turn: Turn | undefined, changes: 
   for (const { name, to } of effects?.events ?? []) {
     if (name === disconnectEvent) environment.onDismissed(address, to!)
   }
+  for (const [name, change] of effects?.reminders ?? []) {
+    if (change === null) activation.onReminderCancelled(name, attempt)
+  }
   turn?.acknowledgeCalls()
   if (!deletesActor) return
   activation.isActive = false
