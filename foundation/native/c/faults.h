@@ -1,4 +1,4 @@
-/** The file mappings whose SIGBUS the addon handles; see faults.c. Only mapping.c uses it. */
+/** The file mappings whose SIGBUS the addon handles; see faults.c. */
 #ifndef ORBITKV_FAULTS_H
 #define ORBITKV_FAULTS_H
 
@@ -18,6 +18,8 @@ struct guarded_range {
   size_t first_fault_offset;
 };
 
+/** Takes SIGBUS back from libuv. The main thread calls it at the start, and whenever its listeners have changed. */
+void reclaim_faults(void);
 void guard_range(struct guarded_range *range);
 /** Call it before the range is unmapped. */
 void unguard_range(struct guarded_range *range);

@@ -7,6 +7,7 @@
 
 #include "arguments.h"
 #include "crc32c.h"
+#include "faults.h"
 #include "functions.h"
 
 #define FUNCTION(name, callback) \
@@ -17,6 +18,13 @@ static napi_value has_tls(napi_env env, napi_callback_info info) {
   (void)info;
   napi_value result;
   return napi_get_boolean(env, tls_ready(), &result) == napi_ok ? result : NULL;
+}
+
+static napi_value reclaim_bus_errors(napi_env env, napi_callback_info info) {
+  (void)env;
+  (void)info;
+  reclaim_faults();
+  return NULL;
 }
 
 NAPI_MODULE_INIT() {
@@ -36,6 +44,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("mapMemory", map_memory),
       FUNCTION("unmap", unmap_file),
       FUNCTION("firstFault", first_fault),
+      FUNCTION("reclaimBusErrors", reclaim_bus_errors),
       {"mappingFaults", NULL, NULL, NULL, NULL, fault_count, napi_enumerable, NULL},
       FUNCTION("advise", advise),
       FUNCTION("takePages", take_pages),

@@ -34,7 +34,19 @@ export function loadAddon(): unknown {
 }
 
 function open(file: string): unknown {
-  return process.getBuiltinModule('node:module').createRequire(file)(file)
+  const addon = process.getBuiltinModule('node:module').createRequire(file)(file)
+  const { isMainThread } = process.getBuiltinModule('node:worker_threads')
+  if (isMainThread && addon.reclaimBusErrors !== undefined) keepBusErrors(addon.reclaimBusErrors)
+  return addon
+}
+
+/** Node replaces the addon's handler of SIGBUS (c/faults.c) in its own listeners for these events, which run first. */
+function keepBusErrors(reclaim: () => void): void {
+  const onChange = (event: string | symbol): void => {
+    if (event === 'SIGBUS') reclaim()
+  }
+  process.on('newListener', onChange).on('removeListener', onChange)
+  reclaim()
 }
 
 /** The name of this platform's file in prebuilds/. */

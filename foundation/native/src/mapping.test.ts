@@ -41,6 +41,8 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
     fs.rmSync(folder, { recursive: true })
   })
 
+  const childOptions = { encoding: 'utf8', timeout: 120_000, killSignal: 'SIGKILL' } as const
+
   /**
    * Runs `script` in a child process that has the addon, a descriptor of the file and a function that counts its
    * mappings.
@@ -54,7 +56,7 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
       const mapped = () => fs.readFileSync('/proc/self/maps', 'latin1').split('mapped-file').length - 1
       ${script}`
     const options = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning', '--expose-gc']
-    return spawnSync(process.execPath, [...options, '--input-type=module', '-e', text], { encoding: 'utf8' })
+    return spawnSync(process.execPath, [...options, '--input-type=module', '-e', text], childOptions)
   }
 
   const cutShort = `
@@ -71,6 +73,39 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
       console.log(JSON.stringify([...seen, native.firstFault(shared), native.mappingFaults[0]]))`)
     assert.equal(status, 0, stderr)
     assert.deepEqual(JSON.parse(stdout), [-1, 7, 0, 2 ** 17, 2 ** 16, 2])
+  })
+
+  test("a program's listener gets a SIGBUS that is sent, and no fault", { skip: !isLinux }, () => {
+    const { status, stdout, stderr } = runChild(`${cutShort}
+      const bytes = new Uint8Array(native.map(cut, 0, 2 ** 18))
+      fs.ftruncateSync(cut, 0)
+      const heard = new Promise((resolve) => process.once('SIGBUS', resolve))
+      const whileListening = bytes[0]
+      const alive = setInterval(() => {}, 1000)
+      process.kill(process.pid, 'SIGBUS')
+      console.log(JSON.stringify([whileListening, await heard, bytes[2 ** 17], native.mappingFaults[0]]))
+      clearInterval(alive)`)
+    assert.equal(status, 0, stderr)
+    assert.deepEqual(JSON.parse(stdout), [0, 'SIGBUS', 0, 2])
+  })
+
+  test('a listener causes no hang if only a worker has loaded the addon', { skip: !isLinux }, () => {
+    const inWorker = `import(${module}).then(({ native }) => {
+      const fs = require('node:fs')
+      const { parentPort } = require('node:worker_threads')
+      ${cutShort}
+      const bytes = new Uint8Array(native.map(cut, 0, 2 ** 18))
+      fs.ftruncateSync(cut, 0)
+      parentPort.once('message', () => process.exit(40 + bytes[0])).postMessage('mapped')
+    })`
+    const program = `
+      const worker = new (require('node:worker_threads').Worker)(${JSON.stringify(inWorker)}, { eval: true })
+      worker.on('exit', process.exit).on('message', () => {
+        process.on('SIGBUS', () => {})
+        worker.postMessage('read')
+      })`
+    const { status, stderr } = spawnSync(process.execPath, ['--conditions=orbit-source', '-e', program], childOptions)
+    assert.equal(status, 40, stderr)
   })
 
   test('any other SIGBUS still ends the process', { skip: !isLinux }, () => {
