@@ -248,7 +248,12 @@ export class LogEngine extends LogState implements Engine {
 
   get health(): Health {
     if (this.#log.poison !== undefined) return { status: 'failed', reason: this.#log.poison }
-    const fault = this.#faults[0] ?? this.#laterFault ?? this.damage[0] ?? this.#maintenance.scrubFaults[0]
+    const fault =
+      this.#faults[0] ??
+      this.#laterFault ??
+      this.index.trust.fault ??
+      this.damage[0] ??
+      this.#maintenance.scrubFaults[0]
     return fault === undefined ? { status: 'ok', reason: '' } : { status: 'damaged', reason: describeFaults([fault]) }
   }
 
@@ -280,6 +285,7 @@ export class LogEngine extends LogState implements Engine {
 
   scanFiles(keyspace: Keyspace): ScanStep | undefined {
     this.assertOpen()
+    this.index.trust.assertTrusted()
     const { storedBytes } = this
     const keys = this.index.existing(keyspace)?.index.size ?? 0
     if (storedBytes <= shareBytesOf(this.#options.memory) || storedBytes > keys * bytesPerRandomRead) return undefined

@@ -1,6 +1,10 @@
-/** Encodes changes straight into the active segment and enters them in the index, with one lookup per key. */
+/**
+ * Encodes changes straight into the active segment and enters them in the index, with one lookup per key. If a lookup meets
+ * a damaged key, the call throws `engine.corrupt` and none of its changes remains.
+ */
 
-import { assert } from '@orbitkv/base'
+import { assert, hasCode } from '@orbitkv/base'
+import { copyBytes } from '@orbitkv/bytes'
 import { type Change, epochKeyspace } from '@orbitkv/engine'
 import { encodeRecord, type Lineage, LogRecord, type NewestBatch, type RecordWriter } from '@orbitkv/log'
 import type { IndexCap } from './memory/index-cap.ts'
@@ -13,6 +17,9 @@ export class IndexingWriter implements RecordWriter {
   readonly #cap: IndexCap
   readonly #lineage: Lineage = { exists: false, createRevision: 0, previousRevision: 0, version: 0 }
   readonly #record = new LogRecord()
+  /** Pairs of a change's index and the offset of the value that it overwrites. They cannot be undone, so they come last. */
+  readonly #rewrites: number[] = []
+  #rewritesEnd = 0
 
   constructor(index: VersionIndex, cap: IndexCap) {
     this.#index = index
@@ -20,24 +27,52 @@ export class IndexingWriter implements RecordWriter {
   }
 
   admit(changes: readonly Change[]): void {
+    this.#index.trust.assertTrusted()
     // The records that mark a new leadership epoch bypass the index memory limit. Otherwise a full index would prevent
     // the election of a leader, and only a leader can delete keys.
     if (changes[0]?.keyspace !== epochKeyspace) this.#cap.admit(changes)
   }
 
-  write(batch: NewestBatch, offset: number, changes: readonly Change[], revision: number, mayRewrite: boolean): number {
-    for (let i = 0; i < changes.length; i++) {
-      if (!mayRewrite && i % prefetchKeysMax === 0 && changes.length - i >= prefetchKeysMin) {
-        this.#index.prefetch.changes(changes, i, Math.min(prefetchKeysMax, changes.length - i))
+  write(batch: NewestBatch, start: number, changes: readonly Change[], revision: number, mayRewrite: boolean): number {
+    const { trust } = this.#index
+    let offset = start
+    this.#rewritesEnd = 0
+    try {
+      for (let i = 0; i < changes.length; i++) {
+        if (!mayRewrite && i % prefetchKeysMax === 0 && changes.length - i >= prefetchKeysMin) {
+          this.#index.prefetch.changes(changes, i, Math.min(prefetchKeysMax, changes.length - i))
+        }
+        const change = changes[i]
+        trust.mode = 'refuse'
+        if (change.kind === 'delete-range') offset = this.#writeRangeDelete(batch, offset, change, revision)
+        else offset = this.#writeKey(batch, offset, change, revision, mayRewrite ? i : -1)
       }
-      const change = changes[i]
-      if (change.kind === 'delete-range') offset = this.#writeRangeDelete(batch, offset, change, revision)
-      else offset = this.#writeKey(batch, offset, change, revision, mayRewrite)
+    } catch (error) {
+      trust.mode = 'note'
+      if (hasCode(error, 'engine.corrupt')) this.#undoFrom(batch, start)
+      throw error
+    } finally {
+      trust.mode = 'unchecked'
+    }
+    for (let at = 0; at < this.#rewritesEnd; at += 2) {
+      const { value, valueStart, valueEnd } = changes[this.#rewrites[at]]
+      copyBytes(batch.segment.bytes, this.#rewrites[at + 1], value, valueStart, valueEnd)
     }
     return offset
   }
 
   extend(batch: NewestBatch, change: Change, revision: number): number | undefined {
+    const { trust } = this.#index
+    trust.assertTrusted()
+    trust.mode = 'refuse'
+    try {
+      return this.#extend(batch, change, revision)
+    } finally {
+      trust.mode = 'unchecked'
+    }
+  }
+
+  #extend(batch: NewestBatch, change: Change, revision: number): number | undefined {
     const { segment } = batch
     const offset = segment.end
     const { key, keyStart, keyEnd } = change
@@ -53,14 +88,21 @@ export class IndexingWriter implements RecordWriter {
     return batch.add(offset, end)
   }
 
-  #writeKey(batch: NewestBatch, offset: number, change: Change, revision: number, mayRewrite: boolean): number {
+  /** `rewriteIndex` is the change's index if it may overwrite a value in place, and otherwise -1. */
+  #writeKey(batch: NewestBatch, offset: number, change: Change, revision: number, rewriteIndex: number): number {
     const { segment } = batch
     const { key, keyStart, keyEnd } = change
     const isPut = change.kind === 'put'
     const lineage = this.#lineage
     const space = this.#index.space(change.keyspace)
     const found = this.#index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
-    if (mayRewrite && isPut && lineage.previousRevision === revision && this.#index.rewrite(change)) return offset
+    const isRepeated = rewriteIndex >= 0 && isPut && lineage.previousRevision === revision
+    const rewriteOffset = isRepeated ? this.#index.rewriteOffset(change) : undefined
+    if (rewriteOffset !== undefined) {
+      this.#rewrites[this.#rewritesEnd++] = rewriteIndex
+      this.#rewrites[this.#rewritesEnd++] = rewriteOffset
+      return offset
+    }
     const end = encodeRecord(segment, offset, change, revision, lineage)
     this.#index.setNewest(space, found, key, keyStart, keyEnd, segment.number, offset >>> 3, isPut, revision)
     return batch.add(offset, end)
@@ -71,7 +113,15 @@ export class IndexingWriter implements RecordWriter {
     const { segment } = batch
     this.#lineage.exists = false
     const end = encodeRecord(segment, offset, change, revision, this.#lineage)
+    // It is added first, so that a refusal halfway through the range is undone.
+    const next = batch.add(offset, end)
     this.#index.applyDeleteRange(this.#record.moveTo(segment.bytes, segment.words, offset), segment.number)
-    return batch.add(offset, end)
+    return next
+  }
+
+  #undoFrom(batch: NewestBatch, start: number): void {
+    const { bytes, words, number } = batch.segment
+    for (const offset of batch.removeFrom(start))
+      this.#index.history.undo(this.#record.moveTo(bytes, words, offset), number)
   }
 }

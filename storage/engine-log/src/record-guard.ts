@@ -49,7 +49,8 @@ export class RecordGuard {
     }
   }
 
-  readonly #requireKey = (number: number, offset8: number): void => {
+  readonly #requireKey = (number: number, offset8: number, needsValue = false): void => {
+    if (needsValue) this.#requireRecord(number, offset8)
     const segment = this.#log.segment(number)
     if (segment.mapping === undefined) return
     const start = offset8 * 8

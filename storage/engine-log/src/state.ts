@@ -103,6 +103,7 @@ export abstract class LogState {
 
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
     this.assertOpen()
+    if (this.index.trust.failsLookups) this.index.trust.assertTrusted()
     if (at >= 0) this.assertKept(at)
     const record = this.#isGuarded()
       ? this.#getGuarded(keyspace, key, start, end, at)
@@ -138,18 +139,20 @@ export abstract class LogState {
       for (const _ of this.#guard.steps(cursor));
       return
     }
-    this.#guard.run('keys', () => {
+    const readKeys = (): void => {
       const { point } = this.index.parts
       const isLive = point.find(keyspace, key, keyStart, keyEnd) && point.segment < deadBit
       // Only creating or deleting a key changes the ordered index.
       if (isLive === (kind === 'put')) return
       if (!space.index.find(key, keyStart, keyEnd) && kind === 'put') space.index.readForInsert()
-    })
+    }
+    this.#guard.run('keys', () => this.index.trust.run('refuse', readKeys))
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
     this.assertOpen()
-    return this.#guarded(() => this.#reader.deletedAt(keyspace, key))
+    if (this.index.trust.failsLookups) this.index.trust.assertTrusted()
+    return this.#guarded(() => this.index.trust.run('refuse', () => this.#reader.deletedAt(keyspace, key)))
   }
 
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
@@ -193,6 +196,7 @@ export abstract class LogState {
 
   #assertReadable(keyspace: Keyspace, range: Range): void {
     this.assertOpen()
+    this.index.trust.assertTrusted()
     if (range.at !== undefined && range.at >= 0) this.assertKept(range.at)
     this.#lostKeys?.assertRangeComplete(keyspace, range, (key, at) =>
       this.#reader.get(keyspace, key, 0, key.length, at),
@@ -233,9 +237,11 @@ export abstract class LogState {
     this.oldestRevision = Math.max(this.oldestRevision, revision)
     // A running checkpoint needs the versions retained at its start. A later call will drop them.
     if (this.isCheckpointing) return true
-    const { history } = this.index
-    if (this.#isGuarded()) this.#guard.run('keys', () => history.readRetired(this.oldestRevision, retiredPerCall))
-    return history.retire(this.oldestRevision, retiredPerCall)
+    const { history, trust } = this.index
+    return trust.run('note', () => {
+      if (this.#isGuarded()) this.#guard.run('keys', () => history.readRetired(this.oldestRevision, retiredPerCall))
+      return history.retire(this.oldestRevision, retiredPerCall)
+    })
   }
 
   get versionsRetained(): number {
@@ -266,12 +272,13 @@ export abstract class LogState {
   applyBatch(segment: Segment, head: BatchHead): void {
     const end = head.offset + head.batchBytes
     let prefetchedTo = head.recordCount < prefetchKeysMin ? end : 0
-    forEachRecord(segment.bytes, segment.words, head, this.#record, (record) => {
+    const apply = (record: LogRecord): void => {
       if (record.start >= prefetchedTo) {
         prefetchedTo = this.index.prefetch.following(segment, record.start, end, this.index.replay?.avoidsReads(record))
       }
       this.index.applyRecord(record, segment.number)
-    })
+    }
+    this.index.trust.run('note', () => forEachRecord(segment.bytes, segment.words, head, this.#record, apply))
   }
 
   /** Removes the newest batch from the index. The batch must not be visible to readers yet. */
@@ -281,7 +288,8 @@ export abstract class LogState {
     forEachRecord(segment.bytes, segment.words, head, this.#record, (record) => void starts.push(record.start))
     for (const start of starts.reverse()) {
       noteProgress()
-      this.index.history.undo(this.#record.moveTo(segment.bytes, segment.words, start), segment.number)
+      const record = this.#record.moveTo(segment.bytes, segment.words, start)
+      this.index.trust.run('note', () => this.index.history.undo(record, segment.number))
     }
   }
 

@@ -45,6 +45,14 @@ export class NewestBatch {
     return align8(valueEnd)
   }
 
+  /** Forgets the records that were added at or after an offset, and returns their offsets, newest first. */
+  removeFrom(start: number): number[] {
+    const { words } = this.#spans
+    const offsets: number[] = []
+    while (this.#records > 0 && words[2 * (this.#records - 1)] >= start) offsets.push(words[2 * --this.#records])
+    return offsets
+  }
+
   /** Extends the batch over the records added so far. */
   noteEnd(end: number): void {
     const { segment, start } = this

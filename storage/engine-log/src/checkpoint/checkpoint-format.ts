@@ -1,5 +1,5 @@
 /**
- * Byte layout of checkpoint format v2. Spec: docs/formats/checkpoint-v2.md
+ * Byte layout of checkpoint format v3. Spec: docs/formats/checkpoint-v2.md
  *
  * A header is followed by contiguous blocks up to the end of the file. Each block has a header and a payload of 32-bit
  * words; the concatenated payloads of all blocks of one kind form a sequence of items. Numbers are little-endian, and
@@ -14,7 +14,9 @@ import { crc32c, layout, raw, u16, u32, u64 } from '@orbitkv/bytes'
 import { checkpointPath, segmentHeaderBytes } from '@orbitkv/log'
 
 /** Incremented whenever the meaning of an item changes. A checkpoint with a newer version is ignored. */
-export const checkpointVersion = 2
+export const checkpointVersion = 3
+/** The writers of earlier versions let damaged keys into the indexes, and nothing in a checkpoint shows whether they did. */
+export const trustedVersionMin = 3
 
 export const checkpointMagic = 'ORBITCKP'
 

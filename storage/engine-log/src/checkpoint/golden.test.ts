@@ -1,5 +1,5 @@
 /**
- * Checks that the stores in fixtures/checkpoint-v1 and checkpoint-v2 still open, and that all their retained revisions
+ * Checks that the stores in fixtures/checkpoint-v1 to checkpoint-v3 still open, and that all their retained revisions
  * are readable. `ORBIT_WRITE_GOLDEN=1` writes the fixture for the current checkpoint format.
  */
 
@@ -11,9 +11,12 @@ import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { KiB } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
-import { copyKey, deleteChange, deleteRangeChange, putChange } from '@orbitkv/engine'
-import { realDisk } from '@orbitkv/runtime'
+import { copyKey, deleteChange, deleteRangeChange, type Engine, putChange } from '@orbitkv/engine'
+import { findManifest, Log, logDirectoryOf, runAtOnce } from '@orbitkv/log'
+import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { logConfig } from '../config.ts'
 import { openLogEngine } from '../open.ts'
+import { loadEngine } from '../recovery/load.ts'
 import { checkpointVersion } from './checkpoint-format.ts'
 
 const kinds = ['full', 'sparse'] as const
@@ -46,23 +49,50 @@ for (const kind of process.env.ORBIT_WRITE_GOLDEN === '1' ? kinds : []) {
   await engine.close()
 }
 
-for (const version of [1, 2]) {
+function assertRevisions(engine: Engine & { validate(): void }): void {
+  engine.validate()
+  for (const [i, [, keys]] of revisions.entries()) {
+    const found = Array.from(engine.range(0, { at: i + 1 }), (record) => decodeText(copyKey(record)))
+    assert.equal(found.join(''), keys)
+  }
+  engine.retain(revisions.length)
+  assert.equal(engine.stats().keysIndexed, 5)
+  engine.validate()
+}
+
+function assertLoadsForRepair(path: string, kind: string, isUsable: boolean): void {
+  const disk = realDisk()
+  const { storeId } = findManifest(disk, path).manifest
+  const source = { disk, clock: realClock, path, storeId, config: logConfig.parse({ pointIndex: kind === 'full' }) }
+  const log = new Log({ ...source, directory: logDirectoryOf(path), randomUint32: realRandomUint32 })
+  const loaded = runAtOnce(loadEngine({ ...source, log, lock: { release: () => {} }, usesOldCheckpoint: true }))
+  assert.equal(loaded.checkpointFile !== undefined, isUsable)
+  assertRevisions(loaded.engine)
+  log.close()
+}
+
+for (const version of [1, 2, 3]) {
   for (const kind of kinds) {
     test(`a store with a version ${version} checkpoint and a ${kind} point index opens`, async (t) => {
       const path = mkdtempSync(join(tmpdir(), 'orbit-checkpoint-'))
       t.after(() => rmSync(path, { recursive: true }))
       cpSync(fixture(version, kind), path, { recursive: true })
+      assertLoadsForRepair(path, kind, version > 1 || kind === 'full')
       const engine = await open(path, kind)
-      assert.equal(engine.stats().details.openedFromCheckpoint, version > 1 || kind === 'full')
-      engine.validate()
-      for (const [i, [, keys]] of revisions.entries()) {
-        const found = Array.from(engine.range(0, { at: i + 1 }), (record) => decodeText(copyKey(record)))
-        assert.equal(found.join(''), keys)
-      }
-      engine.retain(revisions.length)
-      assert.equal(engine.stats().keysIndexed, 5)
-      engine.validate()
+      assert.equal(engine.stats().details.openedFromCheckpoint, version >= 3)
+      assertRevisions(engine)
       await engine.close()
     })
   }
 }
+
+test('a version 2 checkpoint that missed a put, a delete and a range delete of damaged keys is put right', async (t) => {
+  const path = mkdtempSync(join(tmpdir(), 'orbit-checkpoint-'))
+  t.after(() => rmSync(path, { recursive: true }))
+  cpSync(fixture(2, 'misled'), path, { recursive: true })
+  const engine = await open(path, 'full')
+  const found = Array.from(engine.range(0, {}), (record) => `${decodeText(copyKey(record))} ${record.revision}`)
+  assert.deepEqual(found, ['a 4', 'z 4'])
+  assert.deepEqual((await engine.verify()).faults, [])
+  await engine.close()
+})

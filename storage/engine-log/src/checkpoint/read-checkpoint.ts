@@ -13,7 +13,7 @@ import { PointHash } from '../point/point-hash.ts'
 import { tableCount } from '../point/point-index.ts'
 import { VersionIndex } from '../versions/version-index.ts'
 import { deadBit, newLink, segmentMask } from '../versions/versions.ts'
-import { blockKind, stagedCheckpointPath } from './checkpoint-format.ts'
+import { blockKind, stagedCheckpointPath, trustedVersionMin } from './checkpoint-format.ts'
 import { CheckpointReader, UnusableCheckpoint } from './checkpoint-reader.ts'
 import type { KnownCheckpoint } from './checkpoints.ts'
 import { insertLateEntries, restoreTombstones, upgradeVersion1 } from './complete-index.ts'
@@ -26,6 +26,8 @@ export interface ReadCheckpointOptions {
   readonly log: Log
   readonly storeId: string
   readonly folder: string
+  /** Whether to load a version below `trustedVersionMin`. */
+  readonly usesOldCheckpoint?: boolean | undefined
 }
 
 export interface LoadedCheckpoint {
@@ -63,6 +65,9 @@ export function* readCheckpoint(
       path = stagedCheckpointPath(folder)
       reader = undefined
       reader = new CheckpointReader(disk, path, storeId)
+    }
+    if (reader.version < trustedVersionMin && options.usesOldCheckpoint !== true) {
+      return { problem: `it has version ${reader.version}, so the indexes are rebuilt once` }
     }
     return { ...(yield* new CheckpointLoader(options, reader).run()), path }
   } catch (error) {
@@ -140,7 +145,7 @@ class CheckpointLoader {
       log.adopt(segment)
       log.seal(segment)
     }
-    this.#complete(tailImage)
+    this.#index.trust.run('note', () => this.#complete(tailImage))
     const { number, createdAt, position, revision, time, oldestRevision, tailSegment, tailBytes } = head
     return {
       known: { number, createdAt, position, bytes: fileBytes },

@@ -251,10 +251,12 @@ class CheckpointTask {
     if (!index.select(index.size - 1)) return
     const { segment, offset8 } = index
     const last = records.isIntact(segment, offset8) ? records.keyCopy(segment, offset8) : undefined
+    const copyLeaf = (key: Uint8Array): Uint8Array | undefined =>
+      records.trust.run('refuse', () => index.copyLeaf(key, leaf, this.#snapshot.locateLive))
     let from: Uint8Array | undefined = new Uint8Array(0)
     while (from !== undefined && (last === undefined || compareKeys(from, last) <= 0)) {
       if (!this.#hasTimeLeft()) await this.#slice()
-      const next: Uint8Array | undefined = index.copyLeaf(from, leaf, this.#snapshot.locateLive)
+      const next: Uint8Array | undefined = copyLeaf(from)
       if (leaf.count > 0) {
         const words = leaf.count * leafEntryWords
         writer.item(blockKind.leaves, 3 + wordsOfBytes(leaf.prefix) + wordsOfBytes(from) + words)
@@ -284,7 +286,7 @@ class CheckpointTask {
       const { olderSegment, olderOffset8 } = link
       // Skip a key that was created or recreated after the snapshot. Only a key's first delete since then matters.
       const isRecent = this.#snapshot.isAfter(olderSegment, olderOffset8)
-      if (isRecent && records.keyAt(olderSegment, olderOffset8).createRevision > this.#head.revision) continue
+      if (isRecent && records.read(olderSegment, olderOffset8).createRevision > this.#head.revision) continue
       const entry = this.#snapshot.locateLive(olderSegment, olderOffset8)
       if (entry === undefined) continue
       writer.item(blockKind.lateEntries, 3)
@@ -360,6 +362,7 @@ class CheckpointTask {
   }
 
   #throwIfStopped(): void {
+    this.#options.parts.records.trust.assertTrusted()
     if (this.#options.isStopping() || this.#options.log.cuts !== this.#cutsBefore) throw new Stopped()
   }
 }

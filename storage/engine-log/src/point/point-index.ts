@@ -12,6 +12,7 @@
  */
 
 import { assert } from '@orbitkv/base'
+import type { LogRecord } from '@orbitkv/log'
 import { deadBit, segmentMask } from '../versions/versions.ts'
 import { PointHash } from './point-hash.ts'
 import { belowTag, hashBits, PointTable, type Slots, tagShift } from './point-table.ts'
@@ -201,6 +202,27 @@ export class PointIndex {
     this.#slot = found
     this.#decode(words[2 * found + 1], words[2 * found])
     return true
+  }
+
+  /** Whether an entry with the hash of a record's key passes a test of its location. Leaves the last find as it is. */
+  someWithHash(record: LogRecord, passes: (segment: number, offset8: number) => boolean): boolean {
+    const { segment, offset8 } = this
+    const fullHash = this.#hashes.of(record.keyspace, record.bytes, record.keyStart, record.valueStart)
+    const table = this.#tables[fullHash & (tableCount - 1)]
+    const hash = fullHash >>> tableBits
+    const slots = hash >= table.boundary ? table.current : table.former
+    let hasPassed = false
+    for (let slot = slots.homeOf(hash); !hasPassed; slot--) {
+      const tagged = slots.words[2 * slot + 1]
+      const difference = (tagged - (hash << tagShift)) | 0
+      if (tagged === 0 || difference < 0) break
+      if (difference >>> tagShift !== 0) continue
+      this.#decode(tagged, slots.words[2 * slot])
+      hasPassed = passes(this.segment, this.offset8)
+    }
+    this.segment = segment
+    this.offset8 = offset8
+    return hasPassed
   }
 
   /** Computes a key's hash, which the prefetching methods below take as input. */

@@ -14,6 +14,7 @@ import {
   type LogAddress,
   logFileBytes,
   recoverLogInSteps,
+  type Segment,
   type Steps,
   shardDirectoryOf,
   type Tail,
@@ -44,6 +45,8 @@ export interface LoadOptions
   /** A log with no segments open yet. */
   readonly log: Log
   readonly lock: DiskLock
+  /** Set by a repair, for which even an untrusted checkpoint is the only record of lost deletes. */
+  readonly usesOldCheckpoint?: boolean
   /** Reports loading progress. */
   readonly progress?: ((bytesDone: number, bytesTotal: number) => void) | undefined
   /**
@@ -76,14 +79,14 @@ const uncopiedShare = 1 / 4
 const copiesShare = 0.85
 
 export function* loadEngine(options: LoadOptions): Steps<Loaded> {
-  const { disk, config, path, storeId, log, reader } = options
+  const { disk, config, path, storeId, log, reader, usesOldCheckpoint } = options
   const directory = shardDirectoryOf(path)
   const { contents, faults, gaps } = findSegmentManifest({ disk, directory, logDirectory: log.directory, storeId })
   log.contents = contents
   const checkpoint =
     faults.length > 0 || config.checkpointBytes === 0
       ? { problem: 'checkpoints are disabled, or the segment manifest is damaged' }
-      : yield* readCheckpoint({ disk, config, log, storeId, folder: directory })
+      : yield* readCheckpoint({ disk, config, log, storeId, folder: directory, usesOldCheckpoint })
   const loaded: LoadedCheckpoint | undefined = 'index' in checkpoint ? checkpoint : undefined
   const index = loaded?.index ?? new VersionIndex(log, config)
   const engine = new LogEngine({
@@ -105,6 +108,10 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     copies,
     meanRecordBytes: loaded?.meanRecordBytes,
   })
+  const { trust } = index
+  const isReplayed = ({ kind, number }: Segment): boolean =>
+    loaded === undefined || (kind === 'log' && number >= loaded.tail.segment)
+  trust.isJustVerified = isReplayed
   index.replay = replay
   index.records.copies = copies
   if (loaded === undefined) {
@@ -127,14 +134,14 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     },
   )
   index.prefetch.beforeRecords = undefined
-  index.newKeys?.flush()
+  trust.run('note', () => index.newKeys?.flush())
   const { oldestRevision } = engine
   const hasReadAll = reader === undefined || reader.positionMax === Number.POSITIVE_INFINITY
   // Without all of the log, the state may be older than the oldest that was retained.
   if (hasReadAll) engine.oldestRevision = Math.min(oldestRevision, engine.publishedRevision)
   // Replay may have restored versions that were dropped before the restart. Dropping them again needs their keys.
   while (reader === undefined && !engine.retain(engine.oldestRevision)) yield
-  index.newKeys = index.replay = index.records.copies = undefined
+  index.newKeys = index.replay = index.records.copies = trust.isJustVerified = undefined
   copies?.free()
   // A machine with more memory wrote larger segments. Appending to one would keep all of it in memory.
   const { newestLog } = log
@@ -150,6 +157,11 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   if (faults.length === 0 && lostEnd !== undefined) {
     faults.push(lostEnd)
     gaps.push(unboundedGap(lostEnd))
+  }
+  if (faults.length === 0) {
+    // A page may have become unreadable between its verification and the use of its keys.
+    for (const segment of log.inOrder()) if (isReplayed(segment)) trust.distrust(segment.damage, 'lookups')
+    if (trust.fault !== undefined) faults.push(trust.fault)
   }
   const opening = (): Opening => ({
     checkpoint: loaded?.known,

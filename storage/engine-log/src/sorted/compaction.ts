@@ -541,6 +541,7 @@ class Compaction {
         const { number } = segment
         index.relocation.move(record, this.#moved.segment(moved), this.#moved.offset8(moved), number, linkTag)
       }
+      index.trust.distrust(segment.damage, 'lookups')
     }
   }
 
@@ -583,6 +584,7 @@ class Compaction {
   }
 
   #throwIfStopped(): void {
+    this.#options.index.trust.assertTrusted()
     if (this.#options.isStopping() || this.#options.log.cuts !== this.#cutsBefore) throw new Stopped()
   }
 

@@ -7,6 +7,7 @@
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { engineErrors, type Fault, type Space, type VerifyReport } from '@orbitkv/engine'
 import {
+  checkpointPath,
   HeldFiles,
   type LogAddress,
   Scrub,
@@ -20,6 +21,7 @@ import { Checkpoints, type CheckpointsOptions, type Opening } from '../checkpoin
 import { shareBytesOf, usableBytesOf } from '../memory/memory.ts'
 import { evictSegment } from '../memory/residency.ts'
 import type { ValueMover } from '../tiers/value-mover.ts'
+import { IndexAudit } from '../versions/index-audit.ts'
 import { type Compacted, type CompactionOptions, compactSegments } from './compaction.ts'
 import { inPasses, isBeforeHorizon, pickInputs, reclaimableBytes } from './compaction-policy.ts'
 import { PendingCommit } from './pending-commit.ts'
@@ -77,6 +79,8 @@ export class Maintenance {
   /** How much has been logged since the log became durable up to `after`. */
   #unsynced: { readonly after?: LogAddress; bytes: number } = { bytes: 0 }
   #syncing: Promise<unknown> | undefined
+  /** Whether `verify` has found the indexes wrong, so that the checkpoint may be wrong too. */
+  #hasFailedAudit = false
   #compactions = 0
   #compactedBytes = 0
 
@@ -297,6 +301,7 @@ export class Maintenance {
     how: Pick<CompactionOptions, 'order' | 'mover' | 'pause' | 'isStopping'>,
   ): Promise<Compacted> {
     const { path, disk, clock, log, memory, horizon, keepSpaceForDeletes } = this.#options
+    this.#options.index.trust.assertTrusted()
     const oldestRevision = horizon().revision
     const directory = shardDirectoryOf(path)
     const oldestNow = (): number => horizon().revision
@@ -384,13 +389,22 @@ export class Maintenance {
   }
 
   verify(known: readonly Fault[], progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport> {
-    const { log, path } = this.#options
+    const { log, path, index } = this.#options
     const assertGoesOn = (): void => {
       if (this.#isStopping) throw engineErrors.closed({ path })
     }
-    return this.exclusive(() => {
+    return this.exclusive(async () => {
       assertGoesOn()
-      return verifyLog(log, [...known, ...this.#scrub.faults], { progress, assertGoesOn })
+      const audit = new IndexAudit(log, index.parts, checkpointPath(shardDirectoryOf(path)))
+      const report = await verifyLog(log, [...known, ...this.#scrub.faults], {
+        progress,
+        assertGoesOn,
+        visit: audit.visit,
+      })
+      if (report.faults.length > 0) return report
+      this.#hasFailedAudit ||= audit.fault !== undefined
+      index.trust.distrust(audit.fault, 'lookups')
+      return index.trust.fault === undefined ? report : { ...report, faults: [index.trust.fault] }
     })
   }
 
@@ -408,7 +422,7 @@ export class Maintenance {
 
   /** Writes the final checkpoint. Call after `stop`, once writes have ended. */
   async close(): Promise<void> {
-    await this.#checkpoints.close()
+    await (this.#hasFailedAudit ? this.#checkpoints.forget() : this.#checkpoints.close())
     // If that failed, the last checkpoint is worth more than the pending compactions, which the next open undoes.
     if (this.#options.log.poison === undefined) await this.#pending.removeInputs()
   }

@@ -82,10 +82,11 @@ export class Relocation {
     hasTimeLeft: () => boolean,
   ): Uint8Array | undefined {
     const { index } = space
+    const { records } = this.#parts
     let isEntry: boolean
     if (from === undefined) isEntry = index.toEntry(index.firstLeaf(), 0)
     else {
-      index.find(from, 0, from.length)
+      records.trust.run('refuse', () => index.find(from, 0, from.length))
       isEntry = index.toEntry(index.placeLeaf, index.placeSlot)
     }
     while (isEntry) {
@@ -102,7 +103,7 @@ export class Relocation {
       this.#sweepEntries(space, count, inputs, push)
       if (!isEntry) break
       index.toEntry(placeLeaf, placeSlot)
-      if (!hasTimeLeft()) return this.#parts.records.keyCopy(index.segment, index.offset8)
+      if (!hasTimeLeft()) return records.trust.run('refuse', () => records.keyCopy(index.segment, index.offset8))
     }
     return undefined
   }
@@ -220,12 +221,17 @@ export class Relocation {
     if (point.findAt(keyspace, bytes, keyStart, keyEnd, oldSegment, oldOffset8)) point.replace(segment, offset8)
     else {
       supersede(segment, offset8)
-      if (!point.find(keyspace, bytes, keyStart, keyEnd)) return
+      if (!this.#findMoved(record)) return
       this.#relink(oldSegment, oldOffset8, segment, offset8)
       if (point.segment >= deadBit) return
     }
     const ordered = index.space(keyspace).index
     if (ordered.findAt(bytes, keyStart, keyEnd, oldSegment, oldOffset8)) ordered.replace(segment, offset8)
+  }
+
+  #findMoved({ keyspace, bytes, keyStart, valueStart }: LogRecord): boolean {
+    const { records, point } = this.#parts
+    return records.trust.run('note', () => point.find(keyspace, bytes, keyStart, valueStart))
   }
 
   /**

@@ -1,8 +1,7 @@
 /**
  * Access to the record at an index location. The indexes store no keys and read them through this class.
  *
- * Reads verify a record before they depend on it. Writes and recovery do not, because they cannot fail halfway through
- * a batch; they tolerate a damaged key instead, and the next read of it reports the damage.
+ * Reads verify a record before they depend on it. Updates of the indexes check only its key (key-trust.ts).
  */
 
 import { compareBytes } from '@orbitkv/bytes'
@@ -22,9 +21,11 @@ import type { LearnedIndex } from '../ordered/learned-index.ts'
 import type { PointKeys } from '../point/point-index.ts'
 import type { KeyCopies } from '../recovery/key-copies.ts'
 import type { Aliases } from './aliases.ts'
+import type { KeyTrust } from './key-trust.ts'
 import { segmentMask, type VersionLink } from './versions.ts'
 
 export class Records implements KeySource, PointKeys {
+  readonly trust: KeyTrust
   readonly #segments: readonly (Segment | undefined)[]
   readonly #bytesOf: readonly Uint8Array[]
   readonly #wordsOf: readonly Uint32Array[]
@@ -39,7 +40,7 @@ export class Records implements KeySource, PointKeys {
   /**
    * Called before a record is read. It may throw to avoid a page fault that would block the event loop (record-guard.ts).
    */
-  guard: ((segment: number, offset8: number) => void) | undefined
+  guard: ((segment: number, offset8: number, needsValue?: boolean) => void) | undefined
   /** While the store opens: copies of keys, which are used instead of their records. */
   copies: KeyCopies | undefined
   /** Whether key comparisons verify the record. */
@@ -55,7 +56,8 @@ export class Records implements KeySource, PointKeys {
    */
   touched = false
 
-  constructor(log: Log, aliases: Aliases) {
+  constructor(log: Log, aliases: Aliases, trust: KeyTrust) {
+    this.trust = trust
     this.#segments = log.segments
     this.#bytesOf = log.bytesOf
     this.#wordsOf = log.wordsOf
@@ -148,6 +150,7 @@ export class Records implements KeySource, PointKeys {
     if (entrySegment === this.#expectedSegment && offset8 === this.#expectedOffset8) return 0
     const segment = entrySegment & segmentMask
     this.#beforeKey(segment, offset8)
+    if (this.trust.mode !== 'unchecked') this.trust.check(entrySegment, offset8, 'order')
     this.mismatched = true
     const copy = this.copies?.at(segment, offset8)
     if (copy !== undefined) return compareBytes(copy.bytes, copy.keyStart, copy.valueStart, key, start, end)
@@ -183,15 +186,16 @@ export class Records implements KeySource, PointKeys {
     this.touched = this.#segments[segment]?.isVerified(offset8) === true
     const words = this.#wordsOf[segment]
     const lengths = words[(offset8 << 1) + 2]
-    if ((lengths & 0xffff) !== end - start || words[(offset8 << 1) + 3] !== keyspace) return this.#mismatch()
+    if ((lengths & 0xffff) !== end - start || words[(offset8 << 1) + 3] !== keyspace)
+      return this.#mismatch(entrySegment, entryOffset8)
     const bytes = this.#bytesOf[segment]
     let at = (offset8 << 3) + bytesBeforeKey[(lengths >>> 16) & knownFlags]
-    for (let i = start; i < end; i++, at++) if (bytes[at] !== key[i]) return this.#mismatch()
+    for (let i = start; i < end; i++, at++) if (bytes[at] !== key[i]) return this.#mismatch(entrySegment, entryOffset8)
     return true
   }
 
   /**
-   * Returns a record that contains the key of an index entry, without verifying it. If the entry stands for one key of
+   * Returns a record that contains the key of an index entry, checked as `trust` says. If the entry stands for one key of
    * a range delete (aliases.ts), returns the record that was deleted.
    */
   keyAt(entrySegment: number, entryOffset8: number, into: LogRecord = this.#keyRecord): LogRecord {
@@ -202,6 +206,7 @@ export class Records implements KeySource, PointKeys {
       offset8 = this.#aliases.olderOffset8(entryOffset8)
     }
     this.#beforeKey(segment, offset8)
+    if (this.trust.mode !== 'unchecked') this.trust.check(entrySegment, entryOffset8, 'order')
     const copy = this.copies?.at(segment, offset8)
     if (copy !== undefined) return into.moveTo(copy.bytes, copy.words, copy.start)
     return into.moveTo(this.#bytesOf[segment], this.#wordsOf[segment], offset8 << 3)
@@ -217,7 +222,8 @@ export class Records implements KeySource, PointKeys {
     else if (this.guard !== undefined) this.guard(segment, offset8)
   }
 
-  #mismatch(): false {
+  #mismatch(entrySegment: number, entryOffset8: number): false {
+    if (this.trust.mode !== 'unchecked') this.trust.check(entrySegment, entryOffset8, 'lookups')
     this.mismatched = true
     return false
   }

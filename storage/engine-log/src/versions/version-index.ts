@@ -15,7 +15,6 @@
  * A version link is an entry in the version history (versions.ts). It points from a record to the one that it replaced.
  */
 
-import { copyBytes } from '@orbitkv/bytes'
 import type { At, Change, Keyspace } from '@orbitkv/engine'
 import { inheritFrom, type Lineage, type Log, type LogRecord, recordBytesAt } from '@orbitkv/log'
 import { noteProgress } from '@orbitkv/runtime'
@@ -35,6 +34,7 @@ import { Aliases } from './aliases.ts'
 import { DeletedKeys } from './deleted-keys.ts'
 import { History } from './history.ts'
 import type { IndexParts, KeyspaceIndex } from './index-parts.ts'
+import { KeyTrust } from './key-trust.ts'
 import { LinkSamples } from './link-samples.ts'
 import { Prefetch } from './prefetch.ts'
 import { Records } from './records.ts'
@@ -60,6 +60,7 @@ export class VersionIndex {
   readonly #link: VersionLink = newLink()
 
   readonly parts: IndexParts
+  readonly trust: KeyTrust
   readonly records: Records
   readonly reader: VersionReader
   readonly history: History
@@ -80,7 +81,15 @@ export class VersionIndex {
   constructor(log: Log, { pointIndex }: Pick<LogConfig, 'pointIndex'>) {
     this.#log = log
     this.#wordsOf = log.wordsOf
-    const records = new Records(log, this.#aliases)
+    this.trust = new KeyTrust({
+      log,
+      aliases: this.#aliases,
+      isSparse: !pointIndex,
+      isIndexedAt: (record, segment, offset8) =>
+        this.#point.someWithHash(record, (number, at) => ((number ^ segment) & segmentMask) === 0 && at === offset8),
+      beforeRead: (segment, offset8) => this.records.guard?.(segment, offset8, true),
+    })
+    const records = new Records(log, this.#aliases, this.trust)
     const random = (): number => log.randomUint32()
     this.#point = pointIndex ? new PointIndex(records, random) : new SparsePointIndex(records, this.#spaces, random)
     this.#samples = new LinkSamples(this.#versions, records)
@@ -191,20 +200,23 @@ export class VersionIndex {
   }
 
   /**
-   * Overwrites a record's value in place. Call it after `inherit`, for a key whose newest record is in the batch being
-   * built. Returns false and changes nothing if the value's length or the record's metadata differs.
+   * Returns the offset at which a put may overwrite its key's value in place, or undefined if the value's length or the
+   * record's metadata differs. Call it after `inherit`, for a key whose newest record is in the batch being built.
    */
-  rewrite({ value, valueStart, valueEnd, tag, expiresAt, lease }: Change): boolean {
+  rewriteOffset({ valueStart, valueEnd, tag, expiresAt, lease }: Change): number | undefined {
     const { segment, offset8 } = this.#point
-    if ((segment & deadBit) !== 0) return false
+    if ((segment & deadBit) !== 0) return undefined
     const record = this.records.keyAt(segment, offset8)
-    if (record.valueBytes !== valueEnd - valueStart) return false
-    if (record.tag !== tag || record.expiresAt !== expiresAt || record.lease !== lease) return false
-    copyBytes(record.bytes, record.valueStart, value, valueStart, valueEnd)
-    return true
+    if (record.valueBytes !== valueEnd - valueStart) return undefined
+    return record.tag === tag && record.expiresAt === expiresAt && record.lease === lease
+      ? record.valueStart
+      : undefined
   }
 
-  /** Makes the record at (segment, offset8) the newest of its key. Call it right after `inherit` looked up the key. */
+  /**
+   * Makes the record at (segment, offset8) the newest of its key. Call it right after `inherit` looked up the key. If it
+   * refuses a damaged key, it has changed nothing. Otherwise it leaves `trust` in the mode `note`.
+   */
   setNewest(
     space: KeyspaceIndex,
     found: boolean,
@@ -220,6 +232,12 @@ export class VersionIndex {
     const entrySegment = isPut ? segment : segment | deadBit
     const olderSegment = found ? point.segment : 0
     const olderOffset8 = found ? point.offset8 : 0
+    const wasLive = found && olderSegment < deadBit
+    const ordered = space.index
+    const isOrdered = wasLive
+      ? !isPut && this.#findOrdered(ordered, key, start, end, olderSegment, olderOffset8)
+      : isPut && this.newKeys === undefined && ordered.find(key, start, end)
+    this.trust.mode = 'note'
     if (found) {
       this.#supersede(olderSegment, olderOffset8)
       point.replace(entrySegment, offset8)
@@ -229,14 +247,12 @@ export class VersionIndex {
     if (isPut) this.#superseded.addLive(segment, recordBytesAt(this.#wordsOf[segment], offset8))
     else space.tombstones++
 
-    const wasLive = found && olderSegment < deadBit
     if (isPut === wasLive) return
-    const ordered = space.index
     if (!isPut) {
       this.deletedCount++
-      if (this.#findOrdered(ordered, key, start, end, olderSegment, olderOffset8)) ordered.remove()
+      if (isOrdered) ordered.remove()
     } else if (this.newKeys !== undefined) this.newKeys.add(key, start, end, segment, offset8)
-    else if (ordered.find(key, start, end)) ordered.replace(segment, offset8)
+    else if (isOrdered) ordered.replace(segment, offset8)
     else ordered.insert(key, start, end, segment, offset8)
   }
 
@@ -330,30 +346,27 @@ export class VersionIndex {
       }
       for (let i = 0; i < entries.length; i += 2) {
         if (this.#findEntry(space, entries[i], entries[i + 1])) {
+          const { mode } = this.trust
+          this.trust.mode = 'note'
           this.#deleteFound(space, segment, start >>> 3, revision)
+          this.trust.mode = mode
         } else rank++
       }
     }
+    // An ordered index that is wrong has now chosen the wrong keys to delete.
+    this.trust.distrust(this.trust.fault, 'lookups')
   }
 
   /**
-   * Looks up an ordered index entry's key in the point index and the ordered index. Returns false if the key is
-   * damaged: the entry then stays, and scans over it fail.
+   * Looks up an ordered index entry's key in the point index and the ordered index. Only a damaged key is not found.
    */
   #findEntry({ id, index: ordered }: KeyspaceIndex, segment: number, offset8: number): boolean {
     const { records } = this
     const point = this.#point
     const { bytes, keyStart, valueStart } = records.keyAt(segment, offset8)
     if (!point.find(id, bytes, keyStart, valueStart) || point.segment >= deadBit) return false
-    const isNewest = point.segment === segment && point.offset8 === offset8
     if (!records.findExpected(ordered, bytes, keyStart, valueStart, segment, offset8)) return false
-    if (ordered.segment !== segment || ordered.offset8 !== offset8) return false
-    // Corruption may have turned this entry's key into another existing key, which must not be deleted. Accept the key
-    // only if the point index points to this same record, the record passes its checksum, or the key sorts between its
-    // neighbours.
-    return (
-      isNewest || records.isIntact(segment, offset8) || records.isInOrder(ordered, ordered.placeLeaf, ordered.placeSlot)
-    )
+    return ordered.segment === segment && ordered.offset8 === offset8
   }
 
   /** Deletes the key that `#findEntry` has just found, on behalf of the range delete at (segment, offset8). */

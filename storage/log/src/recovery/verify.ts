@@ -6,19 +6,23 @@
 import type { Fault, VerifyReport } from '@orbitkv/engine'
 import { memoryBytesPerStore } from '@orbitkv/runtime'
 import type { Log } from '../log.ts'
+import type { LogRecord } from '../segments/record.ts'
+import type { Segment } from '../segments/segment.ts'
 import { checkSegment } from './check-segment.ts'
 
 export interface VerifyOptions {
   readonly progress: ((bytesDone: number, bytesTotal: number) => void) | undefined
   /** Called after each read step. Throwing aborts the verification. */
   readonly assertGoesOn: () => void
+  /** Called with each valid record and its place. */
+  readonly visit?: (record: LogRecord, segment: Segment, offset: number) => void
 }
 
 /** Verifies all segments. `known` holds the faults found on open, which are included in the report. */
 export async function verifyLog(
   log: Log,
   known: readonly Fault[],
-  { progress, assertGoesOn }: VerifyOptions,
+  { progress, assertGoesOn, visit }: VerifyOptions,
 ): Promise<VerifyReport> {
   // Verify only what has been written so far, since the log may keep growing.
   const targets = Array.from(log.inOrder(), (segment) => ({ segment, end: segment.writtenEnd }))
@@ -42,6 +46,7 @@ export async function verifyLog(
     }
     const checked = await checkSegment(segment, end, {
       windows: log.windows,
+      visit: (record, offset) => visit?.(record, segment, offset),
       fault,
       step,
       dropsCached: total > memoryBytesPerStore(),
