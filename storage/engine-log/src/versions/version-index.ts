@@ -374,8 +374,8 @@ export class VersionIndex {
     const { segment: olderSegment, offset8: olderOffset8 } = this.#point
     const alias = this.#aliases.add(segment, offset8, olderSegment, olderOffset8, this.#versions.nextNumber)
     this.#supersede(olderSegment, olderOffset8)
-    this.#pushLink(space.id, segment, offset8, true, olderSegment, olderOffset8, revision, alias)
     this.#point.replace(deadBit, alias)
+    this.#pushLink(space.id, segment, offset8, true, olderSegment, olderOffset8, revision, alias)
     space.index.remove()
     space.tombstones++
     this.deletedCount++
