@@ -14,6 +14,9 @@ export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
     ['core/epochs.ts', 'offered.epoch > current.epoch', 'offered.epoch >= current.epoch'],
   ],
   '2-fence-admits-old-epochs': [['core/epochs.ts', 'offered.epoch > current.epoch', 'true']],
+  '2-append-of-any-election': [
+    ['replication/src/replica.ts', 'following?.election !== election', 'following === undefined'],
+  ],
   '3-leader-by-preference': [
     ['core/epochs.ts', 'compareEntries(b, a) || ', ''],
     ['core/epochs.ts', ' && wins(head)', ''],
@@ -30,6 +33,9 @@ export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
     ],
     ['replication/src/replica.ts', 'return log.durable', 'return log.head'],
   ],
+  '5-follower-shows-too-much': [
+    ['replication/src/replica.ts', 'Math.min(committed, log.durable)', 'Math.min(committed + 1, log.durable)'],
+  ],
   '6-no-joint-set': [['replica-change.ts', 'change: { next }', 'change: { members: next, forming: false }']],
   '7-identity-survives-a-wipe': [
     ['replication/src/directory.ts', 'newId()}`, fence: unfenced, store: name', '0}`, fence: unfenced, store: name'],
@@ -37,7 +43,7 @@ export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
   '8-read-without-confirmation': [['core/progress.ts', ' || round > this.confirmed', '']],
 }
 
-/** Breaks of docs/decisions/shards.md, for the simulation with --transactions. */
+/** Breaks of docs/decisions/shards.md. */
 export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> = {
   'participant-takes-no-lock': [
     ['transactions/src/participant.ts', 'locks.acquire(message.slots)', 'locks.acquire([])'],
@@ -47,7 +53,7 @@ export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> =
   'coordinator-takes-no-lock': [['transactions/src/coordinator.ts', 'locks.acquire(part.slots)', 'locks.acquire([])']],
 }
 
-/** Breaks that the Redis workload must catch. */
+/** Breaks of the Redis server's part in those rules. */
 export const brokenRedisRules: Readonly<Record<string, readonly Edit[]>> = {
   'redis-ignores-locks': [['workers/lock-waits.ts', 'locks.isEmpty', 'true']],
 }

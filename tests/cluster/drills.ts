@@ -2,11 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { drainNode } from '@orbitkv/cluster'
-import { type Machine, registerService, SimulatedCluster } from '@orbitkv/simulation'
+import { electAmong, type Machine, registerService, SimulatedCluster } from '@orbitkv/simulation'
 
 type Drill = (cluster: SimulatedCluster, leader: Machine, ...followers: Machine[]) => Promise<Machine>
 
 const put = (machine: Machine, value = 'second') => machine.call(0, 'registers', { key: 'key', value })
+const replicaOn = (machine: Machine) => machine.running!.node.replica(0)
 
 export const drills: Readonly<Record<string, Drill>> = {
   async 'the leader dies'({ admin, clock }, leader, a) {
@@ -50,6 +51,43 @@ export const drills: Readonly<Record<string, Drill>> = {
     leader.running!.process.resume()
     cluster.clock.after(1000, () => cluster.heal())
     return leader
+  },
+  async 'the messages of an old epoch arrive late'(cluster, leader, a, b) {
+    const { fence } = replicaOn(leader).status()
+    leader.crash()
+    await cluster.clock.sleep(5000)
+    await put(a)
+    const follower = replicaOn(cluster.leaderOf(0) === a ? b : a)
+    await assert.rejects(follower.append(fence.election, 0), 'a follower confirmed a deposed leader')
+    await assert.rejects(follower.fence(fence), { code: 'replication.fenced' }, 'a replica admitted an old epoch')
+    return a
+  },
+  async 'a leader with an uncommitted entry returns after two elections'(cluster, leader, a, b) {
+    cluster.isolate(leader)
+    put(leader, 'never committed').catch(() => {})
+    await cluster.clock.sleep(100)
+    leader.crash('keep-all')
+    await cluster.clock.sleep(5000)
+    await put(a)
+    await electAmong(cluster, 0, [a, b])
+    await put(a)
+    cluster.heal()
+    await cluster.untilHealthy()
+    // The end of a process makes the simulation compare the logs.
+    b.crash()
+    return leader
+  },
+  async 'a follower has an entry that has not committed'(cluster, leader, a, b) {
+    await cluster.clock.sleep(500)
+    for (const follower of [a, b]) cluster.block(follower, leader)
+    const { committed } = replicaOn(leader).store.log
+    const { log } = replicaOn(a).store
+    const written = put(leader)
+    while (log.durable <= committed) await cluster.clock.sleep(10)
+    assert.ok(log.committed <= committed, 'a follower shows an entry that has not committed')
+    cluster.heal()
+    await written
+    return a
   },
   async 'all replicas move to nodes that have just fallen behind'(cluster, leader, a, b) {
     const { clock, admin } = cluster

@@ -32,15 +32,26 @@ if (values.break !== undefined) breakRule(values.break)
 const { randomRun, sicknessRun, transactionRun } = await import('@orbitkv/simulation')
 const redis = values.redis ? await import('./redis-run.ts') : undefined
 const { drills, runDrill } = await import('./drills.ts')
+const { lockDrills, runLockDrill } = await import('./lock-drills.ts')
 
-for (const [name, drill] of Object.entries(values.transactions || values.sickness || values.redis ? {} : drills)) {
-  if (!name.includes(values.drills)) continue
-  for (const seed of [1, 2]) {
-    await runDrill(drill, seed).catch((error: Error) => {
-      console.log(`drill "${name}" failed: ${error.message}`)
-      process.exit(1)
-    })
+async function runDrills<Drill>(
+  all: Readonly<Record<string, Drill>>,
+  run: (drill: Drill, seed: number) => Promise<void>,
+): Promise<void> {
+  for (const [name, drill] of Object.entries(all)) {
+    if (!name.includes(values.drills)) continue
+    for (const seed of [1, 2]) {
+      await run(drill, seed).catch((error: Error) => {
+        console.log(`drill "${name}" failed: ${error.message}`)
+        process.exit(1)
+      })
+    }
   }
+}
+
+if (!values.transactions && !values.sickness && !values.redis) {
+  await runDrills(drills, runDrill)
+  await runDrills(lockDrills, runLockDrill)
 }
 
 // Faults raise many errors, whose stacks are a good part of the run time.

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { randomRun } from '@orbitkv/simulation'
+import { openLogStore, type RunResult, randomRun } from '@orbitkv/simulation'
 import { simulate } from './simulate-process.ts'
 
 test('the drills and 100 seeds pass', () => assert.match(simulate(), /^seeds 1 to 100 passed/m))
@@ -16,3 +16,12 @@ test('a leader is not blamed when its appends stall the link to a node that lose
 test('Redis is strictly serializable', () => assert.match(simulate('--redis', '--seeds=5'), /^seeds 1 to 5 passed/m))
 
 test('a seed replays exactly', async () => assert.deepEqual(await randomRun(2), await randomRun(2)))
+
+test('a seed draws the same faults when the nodes draw more ids', async () => {
+  const faultsOf = ({ trace }: RunResult) => trace.flatMap((line) => /FAULT [^:]+/.exec(line) ?? []).slice(0, 6)
+  const openStore: typeof openLogStore = (path, options) => {
+    options.randomUint32()
+    return openLogStore(path, options)
+  }
+  assert.deepEqual(faultsOf(await randomRun(2, { openStore })), faultsOf(await randomRun(2)))
+})

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { KiB } from '@orbitkv/base'
 import { requestTransfer } from '@orbitkv/cluster'
 import { openLogEngine } from '@orbitkv/engine-log'
+import { KvSession } from '@orbitkv/kv'
 import { readWhole } from '@orbitkv/log'
 import { EngineStore, storeConfig } from '@orbitkv/store'
 import type { Machine } from './machine.ts'
@@ -44,6 +45,50 @@ for (const [place, victimIndex] of [
       },
     )
   }
+
+  scenario(
+    `a ${place} that meets damaged keys in writes is repaired, compacts, restarts and leads`,
+    async (cluster, ...nodes) => {
+      const victim = nodes[victimIndex]
+      const storeOf = () => victim.running!.node.replica(0).store
+      const fill = async (): Promise<void> => {
+        for (let round = 0; round < 8; round++)
+          await put(
+            nodes[2],
+            keys.map((key) => key.toUpperCase()),
+          )
+      }
+      const lead = async (machine: Machine): Promise<void> => {
+        await cluster.untilHealthy()
+        await requestTransfer(cluster.admin, 0, machine.name)
+        await until(cluster, () => cluster.leaderOf(0) === machine)
+      }
+      const restart = async (): Promise<void> => {
+        await victim.stop()
+        victim.start()
+        await cluster.clock.sleep(1000)
+      }
+      for (const key of keys) await put(nodes[0], [key])
+      await fill()
+      await restart()
+      await lead(nodes[0])
+      const offsetIn = (path: string): number => Buffer.from(readWhole(victim.disk, path).bytes).indexOf(keys[20])
+      const path = filesOf(victim.disk).find((file) => /\.(log|sorted)$/.test(file) && offsetIn(file) >= 0)!
+      victim.disk.zeroRange(path, offsetIn(path), KiB)
+      const mutations = keys.slice(10).map((key) => ({ op: 'delete' as const, key: Buffer.from(key) }))
+      const remove = () =>
+        nodes[2].request((router) => new KvSession(router).write({ kind: 'write', conditions: [], mutations }))
+      while ((await remove().catch(() => undefined)) === undefined) await cluster.clock.sleep(500)
+      await until(cluster, () => cluster.trace.some((line) => line.includes(`${victim.name}: replica is damaged`)))
+      await cluster.untilHealthy()
+      await fill()
+      await storeOf().compact()
+      await restart()
+      await lead(victim)
+      assert.deepEqual(await present(victim, keys), keys.slice(0, 10))
+      await cluster.verify()
+    },
+  )
 
   scenario(
     `a ${place} on a full copy-on-write disk holds nobody up, and resumes by itself`,

@@ -1,7 +1,7 @@
 /** A whole cluster in one process. The seed decides everything, and time passes only inside `run`. */
 
 import assert from 'node:assert/strict'
-import { hasCode, Random } from '@orbitkv/base'
+import { hasCode, type Random } from '@orbitkv/base'
 import { ClusterClient, type ClusterStatus, clusterStatus, type NodeOptions, verifyShard } from '@orbitkv/cluster'
 import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import type { ServiceDefinition } from '@orbitkv/shard'
@@ -9,6 +9,7 @@ import { BitFlips } from './bit-flips.ts'
 import { SimulatedCoordinator } from './coordinator.ts'
 import { Invariants } from './invariants.ts'
 import { clientSettings, Machine, type OpenStore, openLogStore, type World, withMisses } from './machine.ts'
+import { type RandomStreams, randomStreams } from './random-streams.ts'
 
 export interface SimulationOptions {
   readonly seed: number
@@ -47,6 +48,8 @@ const healingMsMax = 90_000
 export class SimulatedCluster implements World {
   readonly name: string
   readonly clock: SimulatedClock
+  readonly streams: RandomStreams
+  /** The workload's stream. */
   readonly random: Random
   readonly network: SimulatedNetwork
   readonly coordinator: SimulatedCoordinator
@@ -95,10 +98,11 @@ export class SimulatedCluster implements World {
     this.trace = beside?.trace ?? []
     this.#all = beside === undefined ? [] : beside.#all
     this.#all.push(this)
-    this.random = beside?.random ?? new Random(seed)
-    this.flips = new BitFlips(this.random)
+    this.streams = beside?.streams ?? randomStreams(seed)
+    this.random = this.streams.workload
+    this.flips = new BitFlips(this.streams.faults)
     this.network = beside?.network ?? new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048, cutsOneIn: 16 })
-    this.coordinator = new SimulatedCoordinator(clock, this.random)
+    this.coordinator = new SimulatedCoordinator(clock, this.streams.coordinator)
     this.services = services
     this.split = split
     this.workers = workers
@@ -113,7 +117,7 @@ export class SimulatedCluster implements World {
       clock,
       network: this.network,
       coordinator,
-      randomUint32: () => this.random.uint32(),
+      randomUint32: () => this.streams.ids.uint32(),
     })
     for (let index = 0; index < nodes; index++) this.addMachine(node, { isHeld })
   }
@@ -140,7 +144,7 @@ export class SimulatedCluster implements World {
   }
 
   workerCount(): number {
-    return this.workers.length === 1 ? this.workers[0] : this.random.pick(this.workers)
+    return this.workers.length === 1 ? this.workers[0] : this.streams.processes.pick(this.workers)
   }
 
   packetBytesMaxOf(host: string): number {

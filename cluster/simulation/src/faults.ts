@@ -17,24 +17,24 @@ const machinesMax = 6
 
 /** Faults that leave a node running and answering. */
 export const impairments: Readonly<Record<string, Fault>> = {
-  'slow disk': ({ random }, victim) => {
-    victim.syncDelayMs = random.pick([200, 300, 1000])
+  'slow disk': ({ streams }, victim) => {
+    victim.syncDelayMs = streams.faults.pick([200, 300, 1000])
   },
   'hung disk': (_, victim) => {
     victim.syncDelayMs = Number.POSITIVE_INFINITY
   },
   'failing disk': (_, victim) => victim.failSyncs(),
-  'large packets lost': ({ random }, victim) => {
-    victim.packetBytesMax = random.pick([1400, 1400, 8000])
+  'large packets lost': ({ streams }, victim) => {
+    victim.packetBytesMax = streams.faults.pick([1400, 1400, 8000])
   },
 }
 
 export const faults: Readonly<Record<string, Fault>> = {
   kill: (_, victim) => victim.crash('keep-all'),
   'power cut': (_, victim) => victim.crash(),
-  'power cut everywhere': ({ machines, random }) => {
-    for (const machine of machines) machine.crash(random.pick(['random', 'drop-all', 'prefix']))
-    const late = random.pick(machines)
+  'power cut everywhere': ({ machines, streams }) => {
+    for (const machine of machines) machine.crash(streams.faults.pick(['random', 'drop-all', 'prefix']))
+    const late = streams.faults.pick(machines)
     for (const machine of machines) if (machine !== late) machine.start()
   },
   reboot: (_, victim) => {
@@ -42,33 +42,34 @@ export const faults: Readonly<Record<string, Fault>> = {
     victim.start()
   },
   shutdown: (_, victim) => victim.stop(),
-  pause: async ({ clock, random }, { running }) => {
+  pause: async ({ clock, streams }, { running }) => {
     running?.process.pause()
-    await clock.sleep(random.between(500, 5000))
+    await clock.sleep(streams.faults.between(500, 5000))
     running?.process.resume()
   },
-  suspend: async ({ clock, random }, { running }) => {
+  suspend: async ({ clock, streams }, { running }) => {
     running?.process.suspend()
-    await clock.sleep(random.between(500, 5000))
+    await clock.sleep(streams.faults.between(500, 5000))
     running?.process.resume()
   },
-  script: ({ random }, victim) => victim.runScript(random.between(200, 6000)),
+  script: ({ streams }, victim) => victim.runScript(streams.faults.between(200, 6000)),
   'sudden election': (cluster, victim) => {
     cluster.isolate(victim)
     const others = cluster.machines.filter((machine) => machine !== victim)
-    return electAmong(cluster, cluster.random.below(cluster.initial.shards), others)
+    return electAmong(cluster, cluster.streams.faults.below(cluster.initial.shards), others)
   },
-  handover: ({ admin, random, initial }, victim) => requestTransfer(admin, random.below(initial.shards), victim.name),
+  handover: ({ admin, streams, initial }, victim) =>
+    requestTransfer(admin, streams.faults.below(initial.shards), victim.name),
   isolate: (cluster, victim) => cluster.isolate(victim),
   'one-way partition': (cluster, victim) => {
-    const isInbound = cluster.random.chance(2)
-    for (const other of cluster.machines.filter(() => !cluster.random.chance(3))) {
+    const isInbound = cluster.streams.faults.chance(2)
+    for (const other of cluster.machines.filter(() => !cluster.streams.faults.chance(3))) {
       if (isInbound) cluster.block(other, victim)
       else cluster.block(victim, other)
     }
   },
   firewall: (cluster, victim) => {
-    const isInbound = cluster.random.chance(2)
+    const isInbound = cluster.streams.faults.chance(2)
     for (const other of cluster.machines) {
       if (isInbound) cluster.firewall(other, victim)
       else cluster.firewall(victim, other)
@@ -79,11 +80,11 @@ export const faults: Readonly<Record<string, Fault>> = {
   'coordinator outage': ({ coordinator }) => {
     coordinator.isDown = true
   },
-  'clock jump': ({ random }, victim) => {
-    victim.wallOffsetMs = random.between(-60_000, 60_000)
+  'clock jump': ({ streams }, victim) => {
+    victim.wallOffsetMs = streams.faults.between(-60_000, 60_000)
   },
-  'slow disks': ({ machines, random }, victim) => {
-    for (const machine of machines) if (machine !== victim) machine.diskDelayMsMax = random.between(20, 300)
+  'slow disks': ({ machines, streams }, victim) => {
+    for (const machine of machines) if (machine !== victim) machine.diskDelayMsMax = streams.faults.between(20, 300)
   },
   'stalled disk': (_, victim) => {
     victim.diskDelayMsMax = 10_000
@@ -92,22 +93,22 @@ export const faults: Readonly<Record<string, Fault>> = {
   'full coordinator': ({ coordinator }) => {
     coordinator.isFull = true
   },
-  'full disk': ({ random }, victim) => {
-    if (random.chance(2)) victim.copyOnWrite()
-    victim.setFreeBytes(random.pick([0, 8, 24, 64]) * KiB)
+  'full disk': ({ streams }, victim) => {
+    if (streams.faults.chance(2)) victim.copyOnWrite()
+    victim.setFreeBytes(streams.faults.pick([0, 8, 24, 64]) * KiB)
   },
   'bit flip': (cluster, victim) => flip(cluster, victim),
   'bit flip in a reboot': (cluster, victim) => {
-    victim.crash(cluster.random.pick(['keep-all', 'random', 'drop-all']))
+    victim.crash(cluster.streams.faults.pick(['keep-all', 'random', 'drop-all']))
     flip(cluster, victim)
     victim.start()
   },
   'bit flips everywhere': (cluster) => {
-    const { machines, random } = cluster
-    for (const machine of machines) machine.crash(random.pick(['keep-all', 'random', 'drop-all']))
-    const late = random.pick(machines)
+    const { machines, streams } = cluster
+    for (const machine of machines) machine.crash(streams.faults.pick(['keep-all', 'random', 'drop-all']))
+    const late = streams.faults.pick(machines)
     for (const machine of machines) {
-      if (!random.chance(4)) flip(cluster, machine)
+      if (!streams.faults.chance(4)) flip(cluster, machine)
       if (machine !== late) machine.start()
     }
   },
@@ -116,11 +117,11 @@ export const faults: Readonly<Record<string, Fault>> = {
       machines.flatMap(({ workers }) => workers).flatMap(({ host }) => host.shards.map(({ store }) => store.compact())),
     ),
   'add nodes': (cluster) => {
-    const count = Math.min(machinesMax, cluster.machines.length + cluster.random.between(1, 3))
+    const count = Math.min(machinesMax, cluster.machines.length + cluster.streams.faults.between(1, 3))
     while (cluster.machines.length < count) cluster.addMachine()
   },
-  drain: ({ admin, machines, random }, victim) =>
-    Promise.all([undrainNode(admin, random.pick(machines).name), drainNode(admin, victim.name)]),
+  drain: ({ admin, machines, streams }, victim) =>
+    Promise.all([undrainNode(admin, streams.faults.pick(machines).name), drainNode(admin, victim.name)]),
   wipe: (_, victim) => {
     victim.wipe()
     victim.start()
@@ -133,7 +134,8 @@ function flip(cluster: SimulatedCluster, machine: Machine): void {
 
 /** Injects faults for a while, then heals the cluster. Call inside `run`, once the cluster is healthy. */
 export async function injectFaults(cluster: SimulatedCluster, durationMs: number): Promise<void> {
-  const { clock, random, machines, initial } = cluster
+  const { clock, streams, machines, initial } = cluster
+  const random = streams.schedule
   const all: Readonly<Record<string, Fault>> = { ...faults, ...operatorFaults(cluster) }
   // Each run draws on a subset, so that some runs repeat a few faults often.
   let names = Object.keys(all).filter((name) => name === 'isolate' || random.chance(2))
@@ -142,7 +144,9 @@ export async function injectFaults(cluster: SimulatedCluster, durationMs: number
   const endMs = clock.monotonic() + durationMs
   while (clock.monotonic() < endMs) {
     const name = random.pick(names)
-    const victim = (random.chance(2) && cluster.leaderOf(random.below(initial.shards))) || random.pick(machines)
+    // It is drawn even if it is not used, so that the later draws do not depend on whether there is a leader.
+    const anyMachine = random.pick(machines)
+    const victim = (random.chance(2) && cluster.leaderOf(random.below(initial.shards))) || anyMachine
     if (name === 'wipe') names = names.filter((other) => other !== name)
     cluster.note(`FAULT ${name}: ${victim.name}`)
     // An operation may be refused, or be cut short by the next fault.
@@ -159,7 +163,8 @@ export async function injectFaults(cluster: SimulatedCluster, durationMs: number
 }
 
 /** Waits a random time, or until just after an election has begun, when faults do most harm. */
-async function pause({ clock, random, trace }: SimulatedCluster): Promise<void> {
+async function pause({ clock, streams, trace }: SimulatedCluster): Promise<void> {
+  const random = streams.schedule
   if (random.chance(2)) return clock.sleep(random.between(1, random.pick([300, 4000])))
   const seen = trace.length
   const endMs = clock.monotonic() + 3000

@@ -1,6 +1,6 @@
 /** A simulated machine that runs the production cluster node, shard host, router, store and engine. */
 
-import { assert, hasCode, KiB, MiB, type Random } from '@orbitkv/base'
+import { assert, hasCode, KiB, MiB } from '@orbitkv/base'
 import { ClusterNode, GuardedClock, type NodeOptions, WorkerState } from '@orbitkv/cluster'
 import type { Coordinator } from '@orbitkv/coordination'
 import { injectMisses } from '@orbitkv/engine/suite'
@@ -13,6 +13,7 @@ import { type ServiceDefinition, ShardHost } from '@orbitkv/shard'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
 import type { SimulatedCoordinator } from './coordinator.ts'
 import { SimulatedProcess } from './process.ts'
+import type { RandomStreams } from './random-streams.ts'
 
 export const peerPort = 7390
 export const clientSettings = { secret: 'simulation', electionTimeoutMs: 2000 }
@@ -55,7 +56,7 @@ export function withMisses(openStore: OpenStore, share: number): OpenStore {
 
 export interface World {
   readonly clock: Clock
-  readonly random: Random
+  readonly streams: RandomStreams
   readonly network: SimulatedNetwork
   readonly coordinator: SimulatedCoordinator
   readonly services: readonly ServiceDefinition[]
@@ -134,7 +135,7 @@ export class Machine {
   start(): void {
     if (this.running !== undefined || this.#program !== undefined || this.isHeld) return
     const state = new WorkerState(this.#world.workerCount())
-    const clockRate = this.clockRate ?? this.#world.random.between(80, 125) / 100
+    const clockRate = this.clockRate ?? this.#world.streams.processes.between(80, 125) / 100
     const { memory } = new DiskMonitor({ clock: this.#world.clock, workerCount: state.workerCount })
     const workers = Array.from({ length: state.workerCount }, (_, index) =>
       this.#startWorker({ index, state }, clockRate, memory),
@@ -344,7 +345,8 @@ export class Machine {
   }
 
   #nodeOptions(process: SimulatedProcess, diskMonitor: DiskMonitor): Omit<NodeOptions, 'listen' | 'host' | 'onFatal'> {
-    const { random, services, initial, split, openStore } = this.#world
+    const { streams, services, initial, split, openStore } = this.#world
+    const random = streams.ids
     const { name } = this
     const storeClock = new GuardedClock(process)
     return {
@@ -372,7 +374,8 @@ export class Machine {
   }
 
   #newDisk(): SimulatedDisk {
-    const { clock, random } = this.#world
+    const { clock, streams } = this.#world
+    const random = streams.disks
     const schedule = (run: () => void, operation: string): void => {
       const process = this.running?.process ?? this.#program
       if (process === undefined) return

@@ -11,22 +11,22 @@ const farOffMs = 8 * hour
 
 /** Call this once the cluster is healthy. No restore goes back before that point. */
 export function operatorFaults(cluster: SimulatedCluster): Record<string, (_: unknown, victim: Machine) => void> {
-  const { coordinator, random } = cluster
+  const { coordinator, streams } = cluster
   const oldest = coordinator.revision
   // A run always uses the same machine, because the cluster would trust a majority that agrees on a wrong time.
   let farOff: Machine | undefined
   let isWatched = false
   return {
     'coordinator rollback': () => {
-      coordinator.restore(Math.max(oldest, coordinator.revision - random.between(1, revisionsLostMax)))
+      coordinator.restore(Math.max(oldest, coordinator.revision - streams.faults.between(1, revisionsLostMax)))
       if (!isWatched) void followRunbook(cluster)
       isWatched = true
     },
     'clock far off': (_, victim) => {
       farOff ??= victim
-      const needsRestart = random.chance(2)
+      const needsRestart = streams.faults.chance(2)
       if (needsRestart) farOff.crash('keep-all')
-      farOff.wallOffsetMs = random.chance(4) ? -farOffMs : farOffMs
+      farOff.wallOffsetMs = streams.faults.chance(4) ? -farOffMs : farOffMs
       if (needsRestart) farOff.start()
     },
   }
@@ -42,9 +42,9 @@ export function assertNoShardRanAhead({ machines, clock }: SimulatedCluster): vo
 
 /** Runs `orbit cluster recover` whenever the status asks for it, until the simulation ends. */
 async function followRunbook(cluster: SimulatedCluster): Promise<void> {
-  const { admin, clock, random } = cluster
+  const { admin, clock, streams } = cluster
   for (;;) {
-    await clock.sleep(random.between(500, 4000))
+    await clock.sleep(streams.faults.between(500, 4000))
     try {
       const { nodes, shards } = await clusterStatus(admin)
       const advice = [

@@ -14,7 +14,7 @@ export const scenarios = new Map<string, () => Promise<void>>()
 /** Adds a scenario that starts from a healthy cluster with the key-value service. `leader` leads shard 0. */
 export function scenario(name: string, run: Scenario, options: Partial<SimulationOptions> = {}): void {
   scenarios.set(name, async () => {
-    const services = [transactionService({ randomUint32: () => cluster.random.uint32() }), kvService()]
+    const services = [transactionService({ randomUint32: () => cluster.streams.ids.uint32() }), kvService()]
     const cluster: SimulatedCluster = new SimulatedCluster({ seed: 1, services, ...options })
     const start = async (): Promise<void> => {
       await cluster.untilHealthy()

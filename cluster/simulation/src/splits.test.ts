@@ -26,7 +26,7 @@ const slotService: ServiceDefinition = {
 }
 
 function setUp(options: Partial<ConstructorParameters<typeof SimulatedCluster>[0]> = {}) {
-  const services = [transactionService({ randomUint32: () => cluster.random.uint32() }), kvService(), slotService]
+  const services = [transactionService({ randomUint32: () => cluster.streams.ids.uint32() }), kvService(), slotService]
   const cluster: SimulatedCluster = new SimulatedCluster({ seed: 1, services, ...options })
   const use = <Result>(run: (session: KvSession) => Promise<Result>, settings = {}): Promise<Result> =>
     cluster.machines[0].request((router) => run(new KvSession(router, settings)))
