@@ -82,6 +82,14 @@ function withCaller(value: unknown): unknown {
   return clientOrderId === 'buy' && id === undefined && user === undefined ? { ...value!, user: 'default' } : value
 }
 
+/** A server also takes the caller for the user of a placement or a list. */
+function embeddedArguments(call: Call, args: unknown[]): unknown[] {
+  const [first] = args
+  const isOfCaller = /^(place|active|orderHistory|list)/.test(call) && Object(first).user === undefined
+  const mayHaveFields = first === undefined || typeof first === 'object'
+  return isOfCaller && mayHaveFields ? [{ ...first, user: 'default' }] : args.map(withCaller)
+}
+
 /** The result without its times, or the error's code. */
 async function outcomeOf(orders: ConnectedOrders, call: Call, args: unknown[]): Promise<unknown> {
   try {
@@ -119,7 +127,9 @@ test('every call has the same outcome embedded and remote', async (t) => {
           sides.map((side) => placement(side, { instrument: name, user: name, side, expiresAt })),
         ),
       )
-      return Promise.all(trials.map((args) => outcomeOf(orders, call, orders === remote ? args : args.map(withCaller))))
+      return Promise.all(
+        trials.map((args) => outcomeOf(orders, call, orders === remote ? args : embeddedArguments(call, args))),
+      )
     }
     const [expected, actual] = await Promise.all([run(embedded), run(remote)])
     if (call !== 'events' && call !== 'retire') assert.doesNotMatch(String(expected[0]), /^refused/, call)

@@ -32,7 +32,7 @@ import { fromPlainError, type PlainError, routingErrors, toPlainError } from '@o
 import { realClock } from '@orbitkv/runtime'
 import { ordersMethods as methods } from '../messages.ts'
 import { Channel, type SendOptions } from './channel.ts'
-import { assertNamesUser, commandOf, eventOf, present, requestOf, resultOf, rulesOf } from './wire.ts'
+import { commandOf, eventOf, present, requestOf, resultOf, rulesOf } from './wire.ts'
 
 const idempotent = { effect: 'idempotent' } as const
 
@@ -42,8 +42,7 @@ export async function connectOrders(
 ): Promise<RemoteOrders> {
   const channel = new Channel(urls, options)
   await channel.open()
-  const hasCredentials = (options.username ?? options.password ?? options.tls?.cert) !== undefined
-  return remoteOrders(new Calls(channel, hasCredentials))
+  return remoteOrders(new Calls(channel))
 }
 
 function remoteOrders(calls: Calls): ConnectedOrders {
@@ -141,8 +140,6 @@ const isEventual = (options: ReadOptions | undefined): boolean => options?.consi
 /** Batches single commands, sends calls in the order in which they were made, and keeps track of them for `close`. */
 class Calls {
   readonly #channel: Channel
-  /** A client that has logged in may leave out its own user. Any other would trade as `default` by mistake. */
-  readonly #hasCredentials: boolean
   readonly #singles = new CallBatcher(
     (commands) => this.#track(this.#executeSingles(commands)),
     () => realClock.turn(),
@@ -150,8 +147,7 @@ class Calls {
   readonly #running = new Set<Promise<unknown>>()
   #closing: Promise<void> | undefined
 
-  constructor(channel: Channel, hasCredentials: boolean) {
-    this.#hasCredentials = hasCredentials
+  constructor(channel: Channel) {
     this.#channel = channel
   }
 
@@ -180,8 +176,10 @@ class Calls {
     query: unknown,
     options: ReadOptions | undefined,
   ): Promise<Response> {
+    // `active('ann')` has no field `user`, and would list the caller's orders.
+    if ((kind === 'active' || kind === 'list') && typeof (query ?? {}) !== 'object')
+      throw ordersErrors.bad_request({ field: 'the query', expected: 'an object' })
     const request = requestOf(method.request, kind, query)
-    if (!this.#hasCredentials) assertNamesUser(kind, request as Record<string, unknown>)
     return this.send(method, { ...request, eventual: isEventual(options) })
   }
 
@@ -189,9 +187,7 @@ class Calls {
     const refused = new Map<number, Result>()
     const sent = commands.flatMap((command, index) => {
       try {
-        const request = commandOf(command)
-        if (!this.#hasCredentials) assertNamesUser('order', request)
-        return request
+        return commandOf(command)
       } catch (error) {
         const plain = toPlainError(error)
         if (atomic) throw fromPlainError({ ...plain, details: { ...plain.details, index } })

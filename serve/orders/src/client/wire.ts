@@ -59,13 +59,6 @@ function positionOf(after: Fields | undefined): Fields | undefined {
   return { instrument: Buffer.from(after.instrument).toString(), id: Number.isSafeInteger(id) ? id : 2 ** 48 }
 }
 
-/** Throws unless a request names its user wherever the type of its argument requires one. */
-export function assertNamesUser(kind: ArgumentKind, { user, type }: Fields): void {
-  const isList = kind === 'active' || kind === 'list' || kind === 'orderHistory'
-  if (user === undefined && (isList || (kind === 'order' && type === 'place')))
-    throw ordersErrors.bad_request({ field: 'user', expected: 'given, unless connectOrders has credentials' })
-}
-
 /** A count beyond 32 bits limits nothing, and is sent as the largest that fits. */
 export function rulesOf(instrument: string, rules: InstrumentRules): InstrumentRules {
   const problem = problemOf(instrument, rules)
