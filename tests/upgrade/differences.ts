@@ -1,51 +1,90 @@
-/** The accepted differences from the releases. A new baseline starts with empty lists. */
+/**
+ * The accepted differences from the releases. A new baseline starts with empty lists.
+ *
+ * Words excuse no test. behaviour.ts runs the program of each correction on the release, where it must show the wrong result,
+ * and on this code, where it must pass.
+ */
 
-type Reasons = Readonly<Record<string, string>>
+import type { AssertionError } from 'node:assert'
+import { isDeepStrictEqual } from 'node:util'
 
-const zeroAmount = 'ClickHouse 18.16 stored an amount of over 20 digits as 0. The archive now refuses it.'
-const noPriority =
-  'An open order did not show its time priority, so matchers guessed it wrongly. It has one more field.'
-const largerBundle = 'No result changes: the actor client is up to 3.2 KB larger, and the plain client 800 bytes.'
-const slightlyLargerBundle = 'No result changes: the client is less than 700 bytes over the limit of the release.'
-
-const mergeRunsAtOnce = '`merge` ran its function after it had returned, so that it need not block on a cold record.'
-
-const since030: Reasons = {
-  "tests/orders/clickhouse.test.ts: Debian's ClickHouse": zeroAmount,
-  'tests/orders/clickhouse.test.ts: a table of version 1 stays readable and takes wide values, but does not sync':
-    zeroAmount,
-  'tests/orders/clickhouse.test.ts: a user who may not create tables is told what an administrator must run':
-    zeroAmount,
-  'tests/orders/clickhouse.test.ts: a replica that is behind is no mismatch': zeroAmount,
-  'tests/orders/format.test.ts: version 1 opens whole': noPriority,
-  'tests/orders/serve.test.ts: a sharded server over HTTP and gRPC': noPriority,
-  'tests/orders/serve.test.ts: gRPC': noPriority,
-  'tests/orders/serve.test.ts: the archive runs by itself, and depth reads the running server': noPriority,
-  'tests/actors/format.test.ts: a state has the bytes that the format page shows, and a newer format is refused':
-    'No result changes: the test took 3 for an unknown format, and actors-v3 now exists.',
-  'tests/http/access.test.ts: a rate limit binds every interface':
-    'A rate limit locked out an administrator, whose `connect()` failed. The limit still delays the calls that follow.',
-  'tests/http/browser.test.ts: with all codecs, the bundle has under 23500 bytes compressed': largerBundle,
-  'tests/http/browser.test.ts: with actors, the bundle has under 25000 bytes compressed': largerBundle,
-  'tests/http/browser.test.ts: with everything, the bundle has under 25000 bytes compressed': largerBundle,
+export interface Correction {
+  /** The release's tests that expect the wrong result, as `FILE: TITLE`. */
+  readonly tests: readonly string[]
+  /** A file in programs/. */
+  readonly program: string
+  /** How the program fails on the release. */
+  readonly wrongResult: RegExp
 }
 
-const since040: Reasons = {
-  'apps/orbitkv/src/store.cold.test.ts: asynchronous calls on cold data read nothing from disk on the event loop':
-    mergeRunsAtOnce,
-  'tests/http/browser.test.ts: with all codecs, the bundle has under 23600 bytes compressed': slightlyLargerBundle,
-  'tests/http/browser.test.ts: with actors, the bundle has under 25600 bytes compressed': slightlyLargerBundle,
-  'tests/http/browser.test.ts: with everything, the bundle has under 27500 bytes compressed': slightlyLargerBundle,
+/** By the commit of each release. */
+export const corrections: Readonly<Record<string, readonly Correction[]>> = {
+  '91957502': [
+    {
+      tests: [
+        'tests/orders/clickhouse.test.ts: a table of version 1 stays readable and takes wide values, but does not sync',
+        'tests/orders/clickhouse.test.ts: a user who may not create tables is told what an administrator must run',
+        'tests/orders/clickhouse.test.ts: a replica that is behind is no mismatch',
+      ],
+      program: 'wide-amounts.test.ts',
+      wrongResult: /the table has the quantity 0/,
+    },
+    {
+      tests: ['tests/http/access.test.ts: a rate limit binds every interface'],
+      program: 'limited-administrator.test.ts',
+      wrongResult: /limit/,
+    },
+  ],
+  f4e4ee6d: [
+    {
+      tests: [
+        'apps/orbitkv/src/store.cold.test.ts: asynchronous calls on cold data read nothing from disk on the event loop',
+      ],
+      program: 'merge.test.ts',
+      wrongResult: /too late/,
+    },
+  ],
+  b22ca691: [
+    {
+      tests: ['tests/orders/remote-arguments.test.ts: every call has the same outcome embedded and remote'],
+      program: 'order-caller.test.ts',
+      wrongResult: /user must be given/,
+    },
+  ],
 }
 
-const since050: Reasons = {}
+export interface Growth {
+  readonly what: string
+  /** Whether a test failed for this reason alone. */
+  readonly explains: (test: string, error: Partial<AssertionError>) => boolean
+}
 
-/** For the commit of each release, its tests that fail now, each with the wrong result that it expected. */
-export const correctedTests: Readonly<Record<string, Reasons>> = {
-  '91957502': since030,
-  f4e4ee6d: since040,
-  b22ca691: since050,
+/** Failures that change no result, and so correct none. Each is recognized by its error, and printed on every run. */
+export const growth: readonly Growth[] = [
+  {
+    what: "the client has outgrown the release's size budget",
+    explains: (test, { message = '' }) => /the bundle has under \d+ bytes/.test(test) && /^\d+ bytes$/.test(message),
+  },
+  {
+    what: 'an order has the added field `priority`',
+    explains: (test, { operator, actual, expected }) =>
+      test.startsWith('tests/orders/') &&
+      operator === 'deepStrictEqual' &&
+      isDeepStrictEqual(withoutPriority(actual), expected),
+  },
+  {
+    what: 'the format number that the test took for unknown now exists',
+    explains: (test, { expected }) =>
+      test.startsWith('tests/actors/format.test.ts') && Object(expected).code === 'engine.newer_format',
+  },
+]
+
+function withoutPriority(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withoutPriority)
+  if (value?.constructor !== Object) return value
+  const fields = Object.entries(value).filter(([field]) => field !== 'priority')
+  return Object.fromEntries(fields.map(([field, inner]) => [field, withoutPriority(inner)]))
 }
 
 /** Declarations that changed since the last release, by the start of their line in the report, each with the reason why no program breaks. */
-export const changedDeclarations: Reasons = {}
+export const changedDeclarations: Readonly<Record<string, string>> = {}

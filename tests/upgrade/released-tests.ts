@@ -21,10 +21,17 @@ const publicTests = [
   'tests/{actors,orders,http,upgrade/programs}/*.test.ts',
 ]
 
+/** Copies the release and our programs into `folder`, where they import the packages of the checkout `packagesOf`. */
+export function copyRelease(release: string, folder: string, packagesOf: string): void {
+  cpSync(release, folder, { recursive: true, filter: (path) => !generated.has(basename(path)) })
+  symlinkSync(join(packagesOf, 'node_modules'), join(folder, 'node_modules'))
+  // These programs were written for earlier releases, whichever release added them.
+  cpSync(join(root, 'tests/upgrade/programs'), join(folder, 'tests/upgrade/programs'), { recursive: true })
+}
+
 /** Copies the release into `folder`, and returns the test files that can run there. */
 export function graftRelease(release: string, folder: string): string[] {
-  cpSync(release, folder, { recursive: true, filter: (path) => !generated.has(basename(path)) })
-  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'))
+  copyRelease(release, folder, root)
   for (const path of globSync(`${layers}/*/src/**/*.ts`, { cwd: folder })) if (!isTest(path)) rmSync(join(folder, path))
   for (const path of globSync(`${layers}/*/package.json`, { cwd: folder })) {
     const { name, exports } = JSON.parse(readFileSync(join(folder, path), 'utf8'))
@@ -39,8 +46,6 @@ export function graftRelease(release: string, folder: string): string[] {
     rmSync(join(folder, command), { recursive: true, force: true })
     symlinkSync(join(root, command), join(folder, command))
   }
-  // These programs were written for earlier releases, whichever release added them.
-  cpSync(join(root, 'tests/upgrade/programs'), join(folder, 'tests/upgrade/programs'), { recursive: true })
   return globSync(publicTests, { cwd: folder })
     .filter((path) => canLoad(join(folder, path)))
     .sort()
@@ -80,6 +85,7 @@ export async function runReleasedTests(folder: string, files: readonly string[])
   for await (const event of run({ cwd: folder, files, concurrency: 3, forceExit: true, timeout: 240_000, execArgv })) {
     if (event.type !== 'test:pass' && event.type !== 'test:fail') continue
     const name = `${relative(folder, event.data.file ?? folder)}: ${event.data.name}`
+    if (event.type === 'test:fail' && Object(event.data.details.error).failureType === 'subtestsFailed') continue
     if (event.type === 'test:fail') outcomes.failed.set(name, event.data.details.error.cause)
     else if (!event.data.skip) outcomes.passed.push(name)
   }
