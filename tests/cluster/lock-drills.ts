@@ -17,10 +17,10 @@ type LockDrill = (
   keys: readonly Buffer[],
 ) => Promise<{ key: Buffer; written: Promise<unknown> }>
 
-function put({ machines }: SimulatedCluster, keys: readonly Buffer[], value: string, ifAbsent = false) {
+function put(cluster: SimulatedCluster, keys: readonly Buffer[], value: string, ifAbsent = false) {
   const conditions = ifAbsent ? keys.map((key) => ({ key, revisionIn: [0] })) : []
   const mutations = keys.map((key) => ({ op: 'put' as const, key, value: Buffer.from(value) }))
-  return machines[0].request((router) => new KvSession(router).write({ kind: 'write', conditions, mutations }))
+  return cluster.leaderOf(0)!.request((router) => new KvSession(router).write({ kind: 'write', conditions, mutations }))
 }
 
 export const lockDrills: Readonly<Record<string, LockDrill>> = {
@@ -51,20 +51,20 @@ export function runLockDrill(drill: LockDrill, seed: number): Promise<void> {
   })
   return cluster.run(async () => {
     await cluster.untilHealthy()
+    const { slots } = cluster.machines[0].running!.host.router
     const candidates = Array.from({ length: 30 }, (_, index) => Buffer.from(`key-${index}`))
     const keys = [0, 1, 2].map(
-      (shard) =>
-        candidates.find((key) => cluster.admin.config.slots.shardOfSlot(slotOf(key, 0, key.length)) === shard)!,
+      (shard) => candidates.find((key) => slots.shardOfSlot(slotOf(key, 0, key.length)) === shard)!,
     )
-    const unlock = cluster
-      .leaderOf(2)!
-      .running!.host.shard(2)!
-      .locks.take([slotOf(keys[2], 0, keys[2].length)])
+    const { locks } = cluster.leaderOf(2)!.running!.host.shard(2)!
+    const acquire = locks.acquire.bind(locks)
+    const lastVote = Promise.withResolvers<void>()
+    locks.acquire = (wanted) => lastVote.promise.then(() => acquire(wanted))
     const transaction = put(cluster, keys, 'transaction', true)
     await cluster.clock.sleep(200)
     const { key, written } = await drill(cluster, keys)
     await cluster.clock.sleep(300)
-    unlock()
+    lastVote.resolve()
     const [{ failedCondition }] = await Promise.all([transaction, written])
     assert.equal(failedCondition, -1, 'the transaction had not voted yet')
     const entry = await cluster.machines[0].request((router) => new KvSession(router).get(key))

@@ -6,11 +6,11 @@ import { seedsFor } from '@orbitkv/base'
 import { prepareGuards } from '../cluster/broken-rules.ts'
 import { revertedFixes } from './reverted-fixes.ts'
 
-const canarySeedsMax = 40
 // Faults raise many errors, whose stacks are a good part of the run time. `run.ts --trace` shows them.
 Error.stackTraceLimit = 0
 const revert = prepareGuards(revertedFixes)
 const { simulateLife } = await import('./simulate.ts')
+const { drills } = await import('./drills.ts')
 
 for (const seed of seedsFor('life', { kept: [27, 562], fresh: 2 })) {
   test(`the operator keeps the data through ten steps, seed ${seed}`, async () => {
@@ -24,14 +24,15 @@ test('a life replays exactly', async () => {
   assert.deepEqual(await simulateLife(1, script), await simulateLife(1, script))
 })
 
-for (const [fix, [{ steps, seed: first, violation }]] of Object.entries(revertedFixes)) {
+for (const [fix, [{ violation }]] of Object.entries(revertedFixes)) {
   test(`canary: ${fix} is caught`, async (t) => {
     revert(fix)
     t.after(() => revert(undefined))
-    for (let seed = first; seed < first + canarySeedsMax; seed++) {
-      const { failure } = await simulateLife(seed, steps)
-      if (failure !== undefined && violation.test(failure.message)) return
-    }
-    assert.fail(`no seed from ${first} on fails with ${violation}`)
+    const { failure } = await simulateLife(1, [], drills[fix])
+    assert.match(failure?.message ?? 'nothing failed', violation)
   })
 }
+
+test('with every fix in place, the drills pass', async () => {
+  for (const drill of Object.values(drills)) assert.ifError((await simulateLife(1, [], drill)).failure)
+})

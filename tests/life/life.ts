@@ -5,6 +5,7 @@ import type { Clock } from '@orbitkv/runtime'
 import { faults, type SimulatedCluster } from '@orbitkv/simulation'
 import { Bucket } from './bucket.ts'
 import { Clients } from './clients.ts'
+import { type Choices, FixedChoices } from './fixed-choices.ts'
 import { Site, type SiteOptions } from './site.ts'
 import type { Workload } from './workloads/workload.ts'
 
@@ -43,14 +44,17 @@ export class Life {
   standby: Site | undefined
   readonly #bucket: Bucket
   readonly #workloads: readonly Workload[]
+  readonly #hasFaults: boolean
   #fault: Promise<void> | undefined
 
-  constructor(world: SimulatedCluster, workloads: readonly Workload[]) {
+  /** With `choices`, the life has no passing faults. */
+  constructor(world: SimulatedCluster, workloads: readonly Workload[], choices?: Choices) {
     this.world = world
     this.clock = world.clock
-    this.random = world.random
+    this.random = choices === undefined ? world.streams.schedule : new FixedChoices(choices)
+    this.#hasFaults = choices === undefined
     this.clients = new Clients(workloads, world.clock, world.random)
-    this.#bucket = new Bucket(world.random)
+    this.#bucket = new Bucket(world.streams.disks)
     this.#workloads = workloads
     this.tell(`workloads: ${workloads.map(({ name }) => name).join(', ')}`)
     this.primary = this.addSite()
@@ -99,6 +103,7 @@ export class Life {
 
   /** Starts a fault soon, unless one is under way. It ends by itself. */
   strike(site: Site): void {
+    if (!this.#hasFaults) return
     this.#fault ??= this.#runFault(site).finally(() => {
       this.#fault = undefined
     })
@@ -124,7 +129,8 @@ export class Life {
   }
 
   async #runFault(site: Site): Promise<void> {
-    const { clock, random } = this
+    const { clock } = this
+    const random = this.world.streams.faults
     await clock.sleep(random.below(random.pick([30, 200, 1000])))
     if (site.machines.length === 0) return
     const victim = random.pick(site.machines)

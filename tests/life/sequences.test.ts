@@ -17,7 +17,7 @@ import { keys } from './workloads/keys.ts'
 
 async function withLife(scenario: (life: Life) => Promise<void>): Promise<void> {
   const world = new SimulatedCluster({ seed: 1, services: [], nodes: 0 })
-  const life = new Life(world, [await keys(world)])
+  const life = new Life(world, [await keys(world)], {})
   await world.run(async () => {
     await settle(life)
     await life.clients.write(8)

@@ -2,6 +2,7 @@
 
 import { day } from '@orbitkv/base'
 import { SimulatedCluster } from '@orbitkv/simulation'
+import type { Drill } from './drills.ts'
 import { Life } from './life.ts'
 import { settle } from './settle.ts'
 import { steps } from './steps.ts'
@@ -18,8 +19,8 @@ export interface Outcome {
   readonly counts: ReadonlyMap<string, number>
 }
 
-/** With a `script`, the operator takes those steps instead of random ones, and every workload runs. */
-export async function simulateLife(seed: number, script?: readonly string[]): Promise<Outcome> {
+/** With a `script`, the operator takes those steps instead of random ones, and every workload runs. A `drill` follows them. */
+export async function simulateLife(seed: number, script?: readonly string[], drill?: Drill): Promise<Outcome> {
   const world = new SimulatedCluster({ seed, services: [], nodes: 0 })
   // Order ids after a restore follow the time since 2024, when the simulated clock starts.
   world.clock.stepWall(365 * day)
@@ -31,7 +32,7 @@ export async function simulateLife(seed: number, script?: readonly string[]): Pr
   ]) {
     workloads.push(await create(world))
   }
-  const life = new Life(world, workloads)
+  const life = new Life(world, workloads, drill)
   // Each life draws on a subset, so that some lives repeat a few steps often.
   const names = Object.keys(steps).filter((name) => name === 'back up' || !random.chance(3))
   const chosen = script ?? Array.from({ length: stepCount }, () => random.pick(names))
@@ -43,6 +44,11 @@ export async function simulateLife(seed: number, script?: readonly string[]): Pr
       life.tell(`step ${index + 1}: ${name}`)
       life.count(name)
       await steps[name](life)
+      life.check()
+    }
+    for (const step of drill?.steps ?? []) {
+      await life.clients.write(8)
+      await step(life)
       life.check()
     }
     await settle(life, { isFinal: true })

@@ -135,12 +135,6 @@ registerHooks({
         `Array.of(globalThis.brokenGuard === '${name}' ? ${to} : ${from})[0]`,
       )
     }
-    // Only the buffered path can leave a page that merely looks stored, and a simulated store takes it by chance.
-    if (url.endsWith('simulation/src/machine.ts'))
-      loaded.source = String(loaded.source).replace(
-        'randomUint32() % 4 === 0',
-        "$& || globalThis.brokenGuard === 'a failed sync counts later'",
-      )
     return loaded
   },
 })

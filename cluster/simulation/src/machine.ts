@@ -38,9 +38,14 @@ export type OpenStore = (
   options: { disk: Disk; clock: Clock; randomUint32: () => number; createIfMissing: boolean; replica: boolean },
 ) => Promise<Store>
 
-export const openLogStore: OpenStore = async (path, options) => {
+export const openLogStore: OpenStore = (path, options) =>
+  openLogStoreWith(options.randomUint32() % 4 === 0 ? 'off' : 'on', path, options)
+
+export async function openLogStoreWith(
+  directCommits: 'on' | 'off',
+  ...[path, options]: Parameters<OpenStore>
+): Promise<Store> {
   const { clock, randomUint32 } = options
-  const directCommits = randomUint32() % 4 === 0 ? 'off' : 'on'
   const engine = await openLogEngine(path, { ...options, config: { ...engineSettings, directCommits } })
   return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
 }
