@@ -5,7 +5,7 @@ import { second } from '@orbitkv/base'
 import { drainNode, removeNode, requestSplit, shardsOn } from '@orbitkv/cluster'
 import { hostRedis } from '@orbitkv/redis'
 import { etcdShard, Router, SlotMap } from '@orbitkv/routing'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { ShardHost } from '@orbitkv/shard'
 import { type Machine, SimulatedCluster } from '@orbitkv/simulation'
 import { RedisClient, serveRedis } from '../cluster/simulated-redis.ts'
@@ -26,7 +26,7 @@ export interface Deployment {
 export type Deploy = (world: SimulatedCluster, products: Products) => Promise<Deployment>
 
 export const alone: Deploy = async ({ clock, network, random }, products) => {
-  const disk = watchDisk(new SimulatedDisk({ schedule: (run) => void clock.after(1, run) }))
+  const disk = watchDisk(simulatedServerDisk({ schedule: (run) => void clock.after(1, run) }))
   const router = new Router({ slots: SlotMap.even(1), locate: () => host }, clock)
   const host: ShardHost = new ShardHost({ clock, router, onError: assert.ifError })
   const options = { disk, clock, randomUint32: () => random.uint32(), createIfMissing: true, replica: false }

@@ -29,7 +29,7 @@ engineSuite('queued btree', async () => {
 }, [1])
 
 const skip =
-  (disk.queuesWrites !== true && 'it needs the addon') ||
+  (disk.kind !== 'native' && 'it needs the addon') ||
   (spawnSync('strace', ['-V']).status !== 0 && 'strace is not installed')
 
 test("a commit that fails on LMDB's thread loses no batch, and is repeated", { skip }, () => {

@@ -9,7 +9,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { KiB, Random, seedsFor } from '@orbitkv/base'
-import { type CrashMode, SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type CrashMode, eitherDisk, SimulatedClock, type SimulatedDisk } from '@orbitkv/runtime/simulated'
 import type { Durability, Store } from '@orbitkv/store'
 import { open } from './index.ts'
 
@@ -128,7 +128,7 @@ describe('power cuts', () => {
     const fresh = durability === 'always' ? runs : 100
     test(`${fresh} histories with durability ${durability}`, async () => {
       for (const seed of seedsFor(`crash-${durability}`, { kept: [], fresh })) {
-        const disk = new SimulatedDisk({ seed })
+        const disk = eitherDisk({ seed })
         disk.syncsInline = seed % 2 === 0
         await run(seed, durability, disk).catch((error: unknown) => {
           throw new Error(`seed ${seed} (ORBIT_SEED=${seed} runs it alone)`, { cause: error })
@@ -140,7 +140,7 @@ describe('power cuts', () => {
   test('canary: a disk that ignores syncs fails them', async () => {
     let caught = 0
     for (let seed = 1; seed <= 50; seed++) {
-      const disk = new SimulatedDisk({ seed })
+      const disk = eitherDisk({ seed })
       disk.syncLies = true
       await run(seed, 'always', disk).catch(() => caught++)
     }

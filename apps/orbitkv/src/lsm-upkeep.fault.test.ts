@@ -8,7 +8,7 @@ import { copyValue, type Engine, type OpenTable, putChange } from '@orbitkv/engi
 import { lsmTable } from '@orbitkv/engine-lsm'
 import { openTableEngine } from '@orbitkv/engine-table'
 import { realClock } from '@orbitkv/runtime'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { open as openStore } from './index.ts'
 
 const keysPerBatch = 100
@@ -35,7 +35,7 @@ async function insert(engine: Engine, keys: number): Promise<void> {
 }
 
 test('checkpoints and reclaiming the log use the flushes of full memtables, and a power cut then loses nothing', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const engine = await open(disk)
   await insert(engine, 7500)
   assert.equal(flushesOf(engine), 2)
@@ -56,7 +56,7 @@ test('checkpoints and reclaiming the log use the flushes of full memtables, and 
 })
 
 test('verify reads the table once', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const engine = await open(disk)
   await insert(engine, 7500)
   disk.readsAreResident = false
@@ -71,7 +71,7 @@ test('unsynced writers wait for a table that is behind, so that their changes do
   let behind: PromiseWithResolvers<void> | undefined = Promise.withResolvers()
   const table: OpenTable = async (context) => Object.assign(await lsmTable()(context), { ready: () => behind?.promise })
   const options = { backend: 'lsm_tree', durability: 'none', segmentBytes: 8 * MiB } as const
-  const store = await openStore('/store', { ...options, disk: new SimulatedDisk(), table })
+  const store = await openStore('/store', { ...options, disk: simulatedServerDisk(), table })
   let written = 0
   const writing = (async () => {
     for (; written < 16; written++) await store.put(keyOf(written), new Uint8Array(256 * KiB))

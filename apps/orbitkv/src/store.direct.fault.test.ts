@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { KiB, Random, seedsFor } from '@orbitkv/base'
 import { readWhole } from '@orbitkv/log'
 import { DiskMonitor } from '@orbitkv/runtime'
-import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { eitherDisk, SimulatedClock, type SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { type OpenOptions, open } from './index.ts'
 import { entriesOf, read, smallSegments } from './store-suite.ts'
 
@@ -13,7 +13,7 @@ const path = '/data/store'
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
 function machine(settings: OpenOptions = {}, seed = 1) {
-  const [disk, clock] = [new SimulatedDisk({ seed }), new SimulatedClock()]
+  const [disk, clock] = [eitherDisk({ seed }), new SimulatedClock()]
   const options = { ...smallSegments, directCommits: 'on', syncOnLoop: false, disk, clock, ...settings } as const
   return { disk, clock, open: (more: OpenOptions = {}) => open(path, { ...options, ...more }) }
 }

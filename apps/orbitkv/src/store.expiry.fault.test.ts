@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
-import { type CrashMode, SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type CrashMode, eitherDisk, SimulatedClock, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { open, type Store } from './index.ts'
 import { entriesOf, expiryKeyspace, smallSegments, turn } from './store-suite.ts'
 
@@ -57,7 +57,7 @@ function check(store: Store, now: number, { put, acknowledged }: Keys): void {
 /** Returns whether a power cut happened while only some of the expired keys had been removed. */
 async function run(seed: number): Promise<boolean> {
   const random = new Random(seed)
-  const disk = new SimulatedDisk({ seed })
+  const disk = eitherDisk({ seed })
   disk.syncsInline = seed % 2 === 0
   const clock = new SimulatedClock()
   const options = { ...smallSegments, disk, clock }
@@ -99,7 +99,7 @@ test('power cuts while keys expire', async () => {
 
 for (const damaged of ['record', 'due entry']) {
   test(`a damaged ${damaged} of an expired key fails neither the process nor any write, with every read checked`, async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const clock = new SimulatedClock()
     const store = await open('/store', { ...smallSegments, imageBytesMax: 0, checksums: 'always', disk, clock })
     await store.put('session', 'v', { ttl: 1000 })

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { KiB, OrbitError } from '@orbitkv/base'
 import { diskErrors } from '@orbitkv/runtime'
-import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { type OpenOptions, open, repairStore, type Store } from './index.ts'
 import { entriesOf, read, smallSegments } from './store-suite.ts'
 
@@ -17,7 +17,7 @@ const path = '/srv/data/store'
 const valueOf = (round: number): string => String(round).padEnd(5 * KiB, '.')
 
 function machine(settings: OpenOptions) {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const options = { ...smallSegments, historyRevisionsMax: 1, ...settings }
   let lives = 0
   /** Opens the store as a new process. The background work of earlier ones can no longer reach the disk. */
@@ -123,7 +123,7 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
 }
 
 test('the watermarks of batches that a repair has moved do not hide a later failed sync', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const options = { ...smallSegments, segmentBytes: 128 * KiB, checkpointBytes: 0, disk, clock: new SimulatedClock() }
   const damaged = await open('/damaged', options)
   for (const key of ['lost', 'kept']) await damaged.put(key, key === 'lost' ? 'v'.repeat(40 * KiB) : 'v')

@@ -3,8 +3,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
-import type { DiskFile, OpenMode } from '@orbitkv/runtime'
-import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { eitherDisk, SimulatedClock, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { open, type Store } from './index.ts'
 import { read, type Setup, smallSegments, stateOf, storeTest, turn } from './store-suite.ts'
 
@@ -105,24 +104,8 @@ storeTest(
   { settings: { directCommits: 'on' } },
 )
 
-/** Like a server's disk, it reports a failed truncation only at the file's next sync. */
-class QueuingDisk extends SimulatedDisk {
-  readonly queuesWrites = true
-  refusesTruncation = false
-
-  override open(path: string, mode: OpenMode): DiskFile {
-    const file = super.open(path, mode)
-    const truncate = file.truncate.bind(file)
-    file.truncate = (size) => {
-      if (this.refusesTruncation) this.fail({ operation: 'sync', error: 'full', pathEnd: path })
-      else truncate(size)
-    }
-    return file
-  }
-}
-
 test('a replica does not report a truncation as durable if the disk has refused it', async () => {
-  const disk = new QueuingDisk()
+  const disk = simulatedServerDisk()
   const store = await open('/store', { ...smallSegments, disk, clock: new SimulatedClock(), replica: true })
   store.lead(1, { settle() {} })
   const lost = assert.rejects(store.put('uncommitted', 'v'), { code: 'store.leadership_lost' })
@@ -130,14 +113,14 @@ test('a replica does not report a truncation as durable if the disk has refused 
   await store.log.sync()
   store.follow()
   await lost
-  disk.refusesTruncation = true
+  disk.fail({ operation: 'truncate', error: 'full' })
   await assert.rejects(store.log.truncateAfter(store.log.committed), { code: 'engine.poisoned' })
   await Promise.allSettled([store.close()])
 })
 
 async function refuseAtRandom(seed: number, backend: 'mmap' | 'lsm_tree'): Promise<void> {
   const random = new Random(seed)
-  const disk = new SimulatedDisk({ seed })
+  const disk = eitherDisk({ seed })
   const clock = new SimulatedClock()
   disk.syncsInline = random.chance(2)
   const reserveBytes = random.pick([0, 32 * KiB])

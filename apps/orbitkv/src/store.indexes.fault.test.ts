@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hasCode, Random, seedsFor } from '@orbitkv/base'
-import { type CrashMode, SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type CrashMode, eitherDisk, SimulatedClock } from '@orbitkv/runtime/simulated'
 import { jsonOf, open, type Store, type TypedKeyspace, u32 } from './index.ts'
 import { smallSegments, turn } from './store-suite.ts'
 
@@ -48,7 +48,7 @@ async function write(keyspace: Items, random: Random, turns: number): Promise<vo
 
 async function run(seed: number): Promise<{ cutWhileBuilding: boolean }> {
   const random = new Random(seed)
-  const disk = new SimulatedDisk({ seed })
+  const disk = eitherDisk({ seed })
   const options = { ...smallSegments, disk, clock: new SimulatedClock() }
   const first = await open('/store', options)
   await fill(first, random)

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { hasCode, KiB, MiB, Random } from '@orbitkv/base'
-import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { type OpenOptions, open, type Store } from './index.ts'
 
 const sizes = { segmentBytes: 1 * MiB, zeroAheadBytes: 64 * KiB, reserveBytes: 256 * KiB }
@@ -33,7 +33,7 @@ function takeRest(disk: SimulatedDisk): void {
 }
 
 /** A store with at least `count` values, on a full disk. */
-async function fullStore(t: TestContext, count: number, settings: OpenOptions = {}, disk = new SimulatedDisk()) {
+async function fullStore(t: TestContext, count: number, settings: OpenOptions = {}, disk = simulatedServerDisk()) {
   const store = await open('/store', { ...sizes, ...settings, disk, clock: new SimulatedClock() })
   t.after(() => store.close())
   const keys = await fill(store, 'old', count)
@@ -65,7 +65,7 @@ test('a delete works while the output of a compaction occupies the reserve', asy
   let outputs = 0
   for (let liveCount = 15; liveCount <= 30; liveCount++) {
     let beforeSync: (() => Promise<void>) | undefined
-    const disk = new SimulatedDisk({
+    const disk = simulatedServerDisk({
       schedule(run, operation, path) {
         const isOutput = operation === 'sync' && path.endsWith('.sorted')
         void Promise.resolve(isOutput && beforeSync?.()).then(run)
@@ -86,7 +86,7 @@ test('a delete works while the output of a compaction occupies the reserve', asy
 })
 
 test('a compaction that only drops a segment may use the reserve for its manifest', async (t) => {
-  const [disk, clock] = [new SimulatedDisk(), new SimulatedClock()]
+  const [disk, clock] = [simulatedServerDisk(), new SimulatedClock()]
   const store = await open('/store', { ...sizes, garbageBytesMin: MiB / 2, disk, clock })
   t.after(() => store.close())
   await deleteAll(store, await fill(store, 'old', 110))
@@ -116,7 +116,7 @@ async function deleteLongKeys(store: Store, key: string): Promise<void> {
 }
 
 test('stores that share a reserve take little space while they are nearly empty', async (t) => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const freeBytes = disk.freeBytes('/')
   for (const store of await openMany(t, disk, 10, shared)) await store.put('key', 'value')
   const eachBytes = (freeBytes - disk.freeBytes('/') - shared.reserveBytes) / 10
@@ -125,7 +125,7 @@ test('stores that share a reserve take little space while they are nearly empty'
 
 for (const backend of ['mmap', 'lsm_tree'] as const) {
   test(`${backend}: every store that shares a reserve can delete, whoever takes what the others free`, async (t) => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const stores = await openMany(t, disk, 8, { ...shared, backend })
     for (const store of stores) await store.put('key', 'value')
     await fill(stores[0], 'old', 80)
@@ -145,7 +145,7 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
 }
 
 test('puts leave alone the space that another store has released from a shared reserve', async (t) => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const [compacting, other] = await openMany(t, disk, 2, shared)
   await fill(compacting, 'old', 80)
   takeRest(disk)
@@ -155,7 +155,7 @@ test('puts leave alone the space that another store has released from a shared r
 })
 
 test('the reserves of existing stores pass to a shared one, on a full disk too', async (t) => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   for (const store of await openMany(t, disk, 3, { reserveBytes: shared.reserveBytes, zeroAheadBytes: 4 * KiB })) {
     await store.put('key', 'value')
     await store.close()

@@ -11,7 +11,7 @@ import { describe, test } from 'node:test'
 import { hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
 import { readWhole } from '@orbitkv/log'
 import { realDisk } from '@orbitkv/runtime'
-import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { open, repairStore, type Store, verifyStore } from './index.ts'
 import { entriesOf, read, smallSegments, storeTest } from './store-suite.ts'
 
@@ -35,7 +35,7 @@ function filesOf(disk: SimulatedDisk, path: string): string[] {
 
 /** Returns the files of a closed store with compacted data, overwritten values and a log. */
 async function build(backend: Backend, seed: number, model: Model): Promise<Map<string, Uint8Array>> {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const random = new Random(seed)
   const store = await open('/store', { ...optionsOf(disk), backend })
   for (let write = 0; write < 150; write++) {
@@ -54,7 +54,7 @@ async function build(backend: Backend, seed: number, model: Model): Promise<Map<
 }
 
 function diskWith(files: Map<string, Uint8Array>): SimulatedDisk {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   for (const [path, bytes] of files) {
     disk.makeDirectory(path.slice(0, path.lastIndexOf('/')))
     const file = disk.open(path, 'create')
@@ -175,7 +175,7 @@ describe('a block that becomes unreadable', () => {
 
   /** Fills several segments, and reads every key, so that each record counts as verified. */
   async function filled(): Promise<{ disk: SimulatedDisk; store: Store; model: Model }> {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const store = await open('/store', { ...optionsOf(disk), directCommits: 'off' })
     const model: Model = new Map(Array.from({ length: 60 }, (_, index) => [`key-${index}`, valueOf(index)]))
     for (const [key, value] of model) await store.put(key, value!)

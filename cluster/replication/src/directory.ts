@@ -13,7 +13,7 @@
 import { dirname } from 'node:path'
 import { assert, hasCode } from '@orbitkv/base'
 import { entriesOf } from '@orbitkv/log'
-import { type Disk, makeDurableDirectory, removeOffLoop, renameOffLoop } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { compareEntries, type Entry, type Fence, unbounded } from './core/epochs.ts'
 import type { ReplicaId } from './core/quorum.ts'
@@ -164,7 +164,7 @@ export class ReplicaDirectory {
     const { storage, path, newId, report } = this.#context
     if (!storage.disk.exists(from)) return
     const to = `${path}.kept-${newId()}`
-    await renameOffLoop(storage.disk, from, to)
+    await storage.disk.replace(from, to)
     await storage.disk.syncDirectory(dirname(path))
     report('warn', 'kept a copy that may hold lost writes; delete it when it is no longer needed', { path: to })
   }
@@ -231,7 +231,7 @@ export class ReplicaDirectory {
 
   async #putAside(names: readonly string[]): Promise<void> {
     const { storage, path, newId } = this.#context
-    for (const name of names) await renameOffLoop(storage.disk, this.#pathOf(name), this.#pathOf(`damaged-${newId()}`))
+    for (const name of names) await storage.disk.replace(this.#pathOf(name), this.#pathOf(`damaged-${newId()}`))
     await storage.disk.syncDirectory(path)
   }
 
@@ -243,7 +243,7 @@ export class ReplicaDirectory {
   async #removeState(): Promise<void> {
     const { storage, path } = this.#context
     if (!storage.disk.exists(this.#statePath)) return
-    await removeOffLoop(storage.disk, this.#statePath)
+    await storage.disk.discard(this.#statePath)
     await storage.disk.syncDirectory(path)
   }
 

@@ -10,7 +10,6 @@
 import { assert, hasCode, Mutex } from '@orbitkv/base'
 import type { BatchCopy, Remains } from '@orbitkv/log'
 import { clusterVersions } from '@orbitkv/routing'
-import { renameOffLoop } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { catchUp } from './catch-up.ts'
 import {
@@ -447,7 +446,7 @@ export class Replica implements ReplicaProtocol {
 
   /** For a forced recovery: makes the closed store at `path` its store, under a new identity. */
   restartFrom(path: string): Promise<void> {
-    const move = async (target: string): Promise<void> => renameOffLoop(this.#context.storage.disk, path, target)
+    const move = async (target: string): Promise<void> => this.#context.storage.disk.replace(path, target)
     return this.#mutex.run(() => this.#reopen(() => this.#directory.restartFrom(move)))
   }
 

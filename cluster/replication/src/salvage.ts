@@ -2,7 +2,6 @@
 
 import { formatBytes, messageOf } from '@orbitkv/base'
 import { createCommitMark, logDirectoryOf } from '@orbitkv/log'
-import { renameOffLoop } from '@orbitkv/runtime'
 import { compareEntries, type Entry } from './core/epochs.ts'
 import { survey } from './damaged-store.ts'
 import type { ReplicaDirectory } from './directory.ts'
@@ -57,7 +56,7 @@ export function restartFrom(context: ReplicaContext, directory: ReplicaDirectory
   return directory.restartFrom(async (target) => {
     const report = await storage.salvage?.(path, { target, dryRun: false })
     if (report?.isWritten) return
-    await renameOffLoop(storage.disk, path, target)
+    await storage.disk.replace(path, target)
     const { holes, committed } = await survey(context, target, 'tail')
     // A log that ends before its commit mark would count as damaged.
     const end = holes.find(({ after, next }) => next?.position !== after + 1)?.after

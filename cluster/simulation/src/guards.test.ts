@@ -61,7 +61,7 @@ const guards: Readonly<Record<string, Guard>> = {
   'a failed sync counts later': [
     'a follower whose sync has failed',
     'log/src/log-writer.ts',
-    'rewriteTail(this.#log, uncertain)',
+    'rewriteTail(this.#log, tail, isBlocking)',
     'undefined',
   ],
   'a lease never ends': ['until its lease ends', 'core/lease.ts', 'nowMs < this.#endsAtMs', 'true'],

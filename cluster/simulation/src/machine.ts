@@ -8,7 +8,12 @@ import { openLogEngine, repairStore } from '@orbitkv/engine-log'
 import { installSnapshot } from '@orbitkv/log'
 import { type CallOptions, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
 import { type Clock, type Disk, DiskMonitor } from '@orbitkv/runtime'
-import { type CrashMode, SimulatedDisk, type SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import {
+  type CrashMode,
+  type SimulatedDisk,
+  type SimulatedNetwork,
+  simulatedServerDisk,
+} from '@orbitkv/runtime/simulated'
 import { type ServiceDefinition, ShardHost } from '@orbitkv/shard'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
 import type { SimulatedCoordinator } from './coordinator.ts'
@@ -386,12 +391,13 @@ export class Machine {
       if (process === undefined) return
       const extraMs = operation.startsWith('sync') ? this.syncDelayMs : 0
       if (extraMs === Number.POSITIVE_INFINITY) return void this.#hung.push(() => schedule(run, operation))
-      const delayMs = extraMs + (random.between(1, 100) * this.diskDelayMsMax) / 100
+      // A write only reaches the page cache.
+      const delayMs = extraMs + (random.between(1, 100) * this.diskDelayMsMax) / (operation === 'write' ? 400 : 100)
       // One paused worker must not stall the disk for the others.
       if (this.workers.length > 1) clock.after(delayMs, () => void (process.isAlive && run()))
       else process.after(delayMs, run)
     }
-    return new SimulatedDisk({ seed: random.uint32(), capacityBytes: diskBytes, schedule })
+    return simulatedServerDisk({ seed: random.uint32(), capacityBytes: diskBytes, schedule })
   }
 }
 

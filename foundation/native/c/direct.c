@@ -1,7 +1,7 @@
 /**
  * Durable writes that bypass the page cache, through Linux AIO. The writes that an event loop starts in one iteration
  * share an io_submit, and an eventfd on that loop reports their completion. Elsewhere, direct_open returns -1.
- * io_submit blocks on a frozen file system, so a loop that has a queue of writes (writes.c) leaves the call to that.
+ * io_submit blocks on a frozen file system, so a file that has a queue of writes (writes.c) leaves the call to that.
  *
  * Invariants:
  * 1. A file has at most one write at a time.
@@ -67,6 +67,8 @@ static struct iocb invalid_request = {.aio_reserved2 = 1};
 
 struct direct_file {
   bool is_open;
+  /** The queue that submits its writes, or 0. */
+  int queue;
   /** The errno value of the last write, or 0. */
   int error;
   /** The errno value with which io_submit has refused the write, until that is settled. */
@@ -81,6 +83,7 @@ struct direct_file {
 /** The writes that share an io_submit. */
 struct batch {
   struct direct_writer *writer;
+  int queue;
   int count;
   struct iocb *requests[FILES_MAX + PADDING];
 };
@@ -136,7 +139,7 @@ static void submit(void) {
   if (batch->count == 0) return;
   for (int i = 0; i < PADDING; i++) batch->requests[batch->count + i] = &invalid_request;
   size_t used_bytes = (size_t)((char *)(batch->requests + batch->count + PADDING) - (char *)batch);
-  if (!queue_call(submit_batch, batch, used_bytes)) submit_batch(batch);
+  if (!queue_call(batch->queue, submit_batch, batch, used_bytes)) submit_batch(batch);
   batch->count = 0;
 }
 
@@ -199,7 +202,7 @@ static void close_iteration(uv_handle_t *handle) {
 static void on_thread_end(napi_async_cleanup_hook_handle hook, void *data) {
   (void)hook, (void)data;
   writer->batch.count = 0;
-  drain_writes();
+  for (int slot = 0; slot < FILES_MAX; slot++) drain_writes(writer->files[slot].queue);
   // This waits for the running writes.
   syscall(SYS_io_destroy, writer->aio);
   for (struct direct_file *file = writer->files; file < writer->files + FILES_MAX; file++) {
@@ -261,11 +264,13 @@ static bool is_asynchronous(int fd) {
   return true;
 }
 
-/** directOpen(fd): returns a slot, or -1 if the file cannot be written directly. The caller still owns the descriptor. */
+/** directOpen(fd, queue): returns a slot, or -1 if the file cannot be written directly. The caller still owns the descriptor. */
 napi_value direct_open(napi_env env, napi_callback_info info) {
-  napi_value values[1];
+  napi_value values[2];
   int fd;
-  if (!read_arguments(env, info, 1, values) || !read_descriptor(env, values[0], &fd)) return NULL;
+  int32_t queue = 0;
+  if (!read_arguments(env, info, 2, values) || !read_descriptor(env, values[0], &fd)) return NULL;
+  napi_get_value_int32(env, values[1], &queue);
   int flags = fcntl(fd, F_GETFL);
   if (flags < 0 || (flags & O_DSYNC) == 0 || !is_asynchronous(fd)) return slot_value(env, -1);
   if (writer == NULL) writer = create_writer(env);
@@ -275,7 +280,7 @@ napi_value direct_open(napi_env env, napi_callback_info info) {
   int slot = 0;
   while (writer->files[slot].is_open) slot++;
   struct direct_file *file = &writer->files[slot];
-  *file = (struct direct_file){.is_open = true};
+  *file = (struct direct_file){.is_open = true, .queue = queue};
   file->request = (struct iocb){.aio_data = (uint64_t)slot,
                                 .aio_lio_opcode = IOCB_CMD_PWRITEV,
                                 .aio_fildes = (uint32_t)fd,
@@ -320,6 +325,8 @@ napi_value direct_write(napi_env env, napi_callback_info info) {
   file->parts[0] = (struct iovec){memcpy(copy, source.data, (size_t)length), (size_t)length};
   file->parts[1] = (struct iovec){zeros, (size_t)zero_bytes};
   file->request.aio_offset = offset;
+  if (writer->batch.queue != file->queue) submit();
+  writer->batch.queue = file->queue;
   writer->batch.requests[writer->batch.count++] = &file->request;
   if (writer->unsettled++ == 0) uv_ref(writer->completions);
   // If every file has a write, no other can join these.
@@ -330,7 +337,7 @@ napi_value direct_write(napi_env env, napi_callback_info info) {
 static void wait_for(struct direct_file *file) {
   if (file->deferred == NULL) return;
   submit();
-  drain_writes();
+  drain_writes(file->queue);
   settle_refusals();
   while (file->deferred != NULL) reap(1);
 }

@@ -57,10 +57,10 @@ napi_value thread_disk_reads(napi_env env, napi_callback_info info);
 napi_value is_resident(napi_env env, napi_callback_info info);
 
 /* writes.c */
-/** Has this thread's queue run `call` with a copy of `data`. Returns false if there is no queue or no memory. */
-bool queue_call(void (*call)(void *data), const void *data, size_t data_bytes);
-/** Blocks until this thread's queue is empty. */
-void drain_writes(void);
+/** Has a queue of this thread run `call` with a copy of `data`. Returns false if `queue` is 0 or there is no memory. */
+bool queue_call(int queue, void (*call)(void *data), const void *data, size_t data_bytes);
+/** Blocks until a queue is empty. */
+void drain_writes(int queue);
 napi_value start_writes(napi_env env, napi_callback_info info);
 napi_value queue_write(napi_env env, napi_callback_info info);
 napi_value writes_done(napi_env env, napi_callback_info info);

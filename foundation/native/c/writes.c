@@ -1,11 +1,11 @@
 /**
  * Changes files on a thread of their own, so that an event loop goes on while its file system is frozen or its disk hangs.
- * foundation/runtime/src/queued-disk.ts says how they are used. Only Linux has the queue.
+ * foundation/runtime/src/write-threads.ts says how they are used. Only Linux has the queues.
  *
  * Invariants:
- * 1. Each event loop has one thread, which runs its jobs in order.
+ * 1. A queue belongs to one event loop. It has one thread, which runs its jobs in order.
  * 2. A job owns a copy of its bytes. The caller keeps the descriptor open until the job is done.
- * 3. Only a barrier wakes the event loop. The first failure of each descriptor is kept until it is taken.
+ * 3. Only a job with a promise wakes the event loop. The first failure of each descriptor is kept until it is taken.
  */
 
 #include "system.h"
@@ -17,10 +17,13 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 
+#define QUEUES_MAX 64
 #define STACK_BYTES (128 * 1024)
 #define ZEROS_BYTES (64 * 1024)
 /** How often a job is tried while the kernel answers EAGAIN or EINTR. */
@@ -28,9 +31,15 @@
 #define BRIEF_WAIT_NS 1000000
 #define NS_PER_SECOND 1000000000
 
-/** The first four are numbered as in src/index.ts. */
-enum kind { JOB_WRITE, JOB_ALLOCATE, JOB_TRUNCATE, JOB_CREATE, JOB_CALL, JOB_BARRIER };
-static const char *const operations[] = {"write", "fallocate", "ftruncate", "open"};
+/** They are numbered as in src/index.ts. Those from JOB_BARRIER to JOB_LINK have a promise. */
+enum kind {
+  JOB_WRITE, JOB_ALLOCATE, JOB_TRUNCATE, JOB_CREATE,
+  JOB_BARRIER, JOB_REMOVE, JOB_RENAME, JOB_MAKE_DIRECTORY, JOB_REMOVE_DIRECTORY, JOB_LINK,
+  JOB_CALL,
+};
+static const char *const operations[] = {
+    "write", "fallocate", "ftruncate", "open", "write", "unlink", "rename", "mkdir", "rmdir", "symlink",
+};
 
 struct job {
   struct job *next;
@@ -47,9 +56,9 @@ struct job {
 };
 
 struct write_queue {
-  /** Only the loop uses `barriers`. `completions` keeps the loop alive while it is above 0. */
+  /** Only the loop uses `promises`. `completions` keeps the loop alive while it is above 0. */
   napi_threadsafe_function completions;
-  size_t barriers;
+  size_t promises;
   pthread_t thread;
   /** Guards the fields below. */
   pthread_mutex_t lock;
@@ -67,7 +76,8 @@ struct write_queue {
   bool is_closing;
 };
 
-static _Thread_local struct write_queue *queue;
+static _Thread_local struct write_queue *queues[QUEUES_MAX];
+static _Thread_local int queue_count;
 
 /** The new file takes over the descriptor that the caller has reserved for it. */
 static int create_file(const struct job *job) {
@@ -110,6 +120,18 @@ static int change_file(const struct job *job) {
   return write_all(job->fd, job->data, job->data_bytes, job->offset);
 }
 
+/** Returns 0 or the errno value. The job's data are two paths. */
+static int change_name(const struct job *job) {
+  const char *first = (const char *)job->data, *second = first + strlen(first) + 1;
+  int result = 0;
+  if (job->kind == JOB_REMOVE) result = unlink(first);
+  if (job->kind == JOB_RENAME) result = rename(first, second);
+  if (job->kind == JOB_MAKE_DIRECTORY) result = mkdir(first, 0777);
+  if (job->kind == JOB_REMOVE_DIRECTORY) result = rmdir(first);
+  if (job->kind == JOB_LINK) result = symlink(first, second);
+  return result < 0 ? errno : 0;
+}
+
 /** The link to a descriptor's failed job, or to the end of the list. The caller holds the lock. */
 static struct job **failure_of(struct write_queue *own, int fd) {
   struct job **link = &own->failed;
@@ -120,13 +142,13 @@ static struct job **failure_of(struct write_queue *own, int fd) {
 static void run_job(struct write_queue *own, struct job *job) {
   if (job->kind == JOB_CALL) job->call(job->data);
   for (int attempts = 0; job->kind < JOB_CALL && attempts < ATTEMPTS_MAX; attempts++) {
-    job->error = change_file(job);
+    job->error = job->deferred == NULL ? change_file(job) : change_name(job);
     if (job->error != EAGAIN && job->error != EINTR) break;
   }
   pthread_mutex_lock(&own->lock);
   own->held_bytes -= job->data_bytes;
   bool is_drained = ++own->done == own->queued;
-  bool is_kept = job->error != 0 && *failure_of(own, job->fd) == NULL;
+  bool is_kept = job->error != 0 && job->deferred == NULL && *failure_of(own, job->fd) == NULL;
   if (is_kept) {
     struct job *smaller = realloc(job, sizeof *job);
     if (smaller != NULL) job = smaller;
@@ -136,8 +158,7 @@ static void run_job(struct write_queue *own, struct job *job) {
   pthread_mutex_unlock(&own->lock);
   if (is_drained) pthread_cond_signal(&own->drained);
   if (is_kept) return;
-  if (job->kind == JOB_BARRIER) napi_call_threadsafe_function(own->completions, job->deferred, napi_tsfn_nonblocking);
-  free(job);
+  if (job->deferred == NULL || napi_call_threadsafe_function(own->completions, job, napi_tsfn_nonblocking) != napi_ok) free(job);
 }
 
 static void *run_thread(void *data) {
@@ -154,12 +175,16 @@ static void *run_thread(void *data) {
   }
 }
 
-/** Resolves a barrier's promise, on the event loop. If `env` is NULL, the loop has ended. */
-static void settle_barrier(napi_env env, napi_value unused, void *context, void *deferred) {
-  (void)unused, (void)context;
-  if (env == NULL || queue == NULL) return;
-  if (--queue->barriers == 0) napi_unref_threadsafe_function(env, queue->completions);
-  settle_system_call(env, deferred, "write", 0);
+/** Settles a job's promise, on the event loop. If `env` is NULL, the loop has ended. */
+static void settle_job(napi_env env, napi_value unused, void *slot, void *data) {
+  (void)unused;
+  struct write_queue *queue = *(struct write_queue **)slot;
+  struct job *job = data;
+  if (env != NULL && queue != NULL) {
+    if (--queue->promises == 0) napi_unref_threadsafe_function(env, queue->completions);
+    settle_system_call(env, job->deferred, operations[job->kind], job->error);
+  }
+  free(job);
 }
 
 /** Finishes the queued jobs. Node runs cleanup hooks in reverse order of registration, so `completions` still exists. */
@@ -172,7 +197,7 @@ static void close_queue(void *data) {
   pthread_join(own->thread, NULL);
   for (struct job *job; (job = own->failed) != NULL; free(job)) own->failed = job->next;
   free(own);
-  queue = NULL;
+  queues[--queue_count] = NULL;
 }
 
 static bool start_thread(struct write_queue *own) {
@@ -189,9 +214,10 @@ static bool start_thread(struct write_queue *own) {
   return is_started;
 }
 
-static bool start_queue(napi_env env) {
+static void start_queue(napi_env env) {
+  struct write_queue **slot = &queues[queue_count];
   struct write_queue *own = malloc(sizeof *own);
-  if (own == NULL) return false;
+  if (own == NULL) return;
   *own = (struct write_queue){.lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER};
   pthread_condattr_t monotonic;
   pthread_condattr_init(&monotonic);
@@ -199,18 +225,17 @@ static bool start_queue(napi_env env) {
   pthread_cond_init(&own->drained, &monotonic);
   napi_value name;
   if (napi_create_string_utf8(env, "write", NAPI_AUTO_LENGTH, &name) != napi_ok ||
-      napi_create_threadsafe_function(env, NULL, NULL, name, 0, 1, NULL, NULL, NULL, settle_barrier, &own->completions) != napi_ok ||
+      napi_create_threadsafe_function(env, NULL, NULL, name, 0, 1, NULL, NULL, slot, settle_job, &own->completions) != napi_ok ||
       napi_unref_threadsafe_function(env, own->completions) != napi_ok || !start_thread(own)) {
     free(own);
-    return false;
+    return;
   }
-  queue = own;
+  queues[queue_count++] = own;
   napi_add_env_cleanup_hook(env, close_queue, own);
-  return true;
 }
 
 /** Queues a copy of `job` and of its data. Returns its number, or 0 if there is no queue or no memory. */
-static int64_t push(struct job job, const void *data) {
+static int64_t push(struct write_queue *queue, struct job job, const void *data) {
   struct job *copy = queue == NULL ? NULL : malloc(sizeof job + job.data_bytes);
   if (copy == NULL) return 0;
   *copy = job;
@@ -226,91 +251,113 @@ static int64_t push(struct job job, const void *data) {
   return number;
 }
 
-bool queue_call(void (*call)(void *data), const void *data, size_t data_bytes) {
-  return push((struct job){.kind = JOB_CALL, .call = call, .data_bytes = data_bytes}, data) > 0;
+static struct write_queue *queue_at(int number) { return number > 0 && number <= queue_count ? queues[number - 1] : NULL; }
+
+bool queue_call(int queue, void (*call)(void *data), const void *data, size_t data_bytes) {
+  return push(queue_at(queue), (struct job){.kind = JOB_CALL, .call = call, .data_bytes = data_bytes}, data) > 0;
 }
 
-void drain_writes(void) {
+static void drain(struct write_queue *queue) {
   if (queue == NULL) return;
   pthread_mutex_lock(&queue->lock);
   while (queue->done < queue->queued) pthread_cond_wait(&queue->drained, &queue->lock);
   pthread_mutex_unlock(&queue->lock);
 }
 
+void drain_writes(int queue) { drain(queue_at(queue)); }
+
 static napi_value number_value(napi_env env, int64_t number) {
   napi_value result;
   return napi_create_double(env, (double)number, &result) == napi_ok ? result : NULL;
 }
 
-/** startWrites(): whether this thread has a queue, which it starts if necessary. */
-napi_value start_writes(napi_env env, napi_callback_info info) {
-  (void)info;
-  napi_value result;
-  return napi_get_boolean(env, queue != NULL || start_queue(env), &result) == napi_ok ? result : NULL;
+/** Reads `count` arguments, of which the first is a queue. Returns that, or throws and returns NULL. */
+static struct write_queue *read_queue(napi_env env, napi_callback_info info, size_t count, napi_value *values) {
+  int64_t number;
+  if (!read_arguments(env, info, count, values) || !read_integer(env, values[0], "queue", QUEUES_MAX, &number)) return NULL;
+  if (queue_at((int)number) == NULL) throw_argument(env, "queue", "a number returned by startWrites");
+  return queue_at((int)number);
 }
 
-/** queueWrite(kind, fd, data, offset, length, heldBytesMax): the job's number. Blocks first if the queue holds too much. */
+/** startWrites(): the number of a new queue. If none can be started, that of the newest, or 0. */
+napi_value start_writes(napi_env env, napi_callback_info info) {
+  (void)info;
+  if (queue_count < QUEUES_MAX) start_queue(env);
+  return number_value(env, queue_count);
+}
+
+/** queueWrite(queue, kind, fd, data, offset, length, heldBytesMax): the job's number. Blocks first if the queue holds too much. */
 napi_value queue_write(napi_env env, napi_callback_info info) {
-  napi_value values[6];
+  napi_value values[7];
   struct job job = {0};
   struct bytes data;
   int64_t kind, held_bytes_max;
-  if (!read_arguments(env, info, 6, values) || !read_integer(env, values[0], "kind", JOB_CREATE, &kind) ||
-      !read_descriptor(env, values[1], &job.fd) || !read_bytes(env, values[2], "data", &data) ||
-      !read_integer(env, values[3], "offset", SAFE_INTEGER_MAX, &job.offset) ||
-      !read_integer(env, values[4], "length", SAFE_INTEGER_MAX, &job.length) ||
-      !read_integer(env, values[5], "heldBytesMax", SAFE_INTEGER_MAX, &held_bytes_max)) {
+  struct write_queue *queue = read_queue(env, info, 7, values);
+  if (queue == NULL || !read_integer(env, values[1], "kind", JOB_CREATE, &kind) ||
+      !read_descriptor(env, values[2], &job.fd) || !read_bytes(env, values[3], "data", &data) ||
+      !read_integer(env, values[4], "offset", SAFE_INTEGER_MAX, &job.offset) ||
+      !read_integer(env, values[5], "length", SAFE_INTEGER_MAX, &job.length) ||
+      !read_integer(env, values[6], "heldBytesMax", SAFE_INTEGER_MAX, &held_bytes_max)) {
     return NULL;
   }
-  if (queue == NULL) return throw_internal(env, "queueWrite needs startWrites"), NULL;
   if (kind == JOB_CREATE && (data.length == 0 || data.data[data.length - 1] != 0)) {
     return throw_argument(env, "data", "a path that ends with a zero byte"), NULL;
   }
   pthread_mutex_lock(&queue->lock);
   bool is_full = queue->held_bytes > (size_t)held_bytes_max;
   pthread_mutex_unlock(&queue->lock);
-  if (is_full) drain_writes();
+  if (is_full) drain(queue);
   job.kind = (enum kind)kind;
   job.data_bytes = data.length;
-  int64_t number = push(job, data.data);
+  int64_t number = push(queue, job, data.data);
   return number > 0 ? number_value(env, number) : (throw_system(env, operations[kind], ENOMEM), NULL);
 }
 
-/** writesDone(): the number of the last job that is done. */
+/** writesDone(queue): the number of the last job that is done. */
 napi_value writes_done(napi_env env, napi_callback_info info) {
-  (void)info;
-  if (queue == NULL) return number_value(env, 0);
+  napi_value values[1];
+  struct write_queue *queue = read_queue(env, info, 1, values);
+  if (queue == NULL) return NULL;
   pthread_mutex_lock(&queue->lock);
   int64_t done = queue->done;
   pthread_mutex_unlock(&queue->lock);
   return number_value(env, done);
 }
 
-/** afterWrites(): a promise, resolved once the jobs that are queued now are done. */
+/** afterWrites(queue, kind, paths): a promise of a job that runs after those that are queued now. */
 napi_value after_writes(napi_env env, napi_callback_info info) {
-  (void)info;
-  napi_value promise;
-  struct job barrier = {.kind = JOB_BARRIER};
-  if (napi_create_promise(env, &barrier.deferred, &promise) != napi_ok) return NULL;
-  if (push(barrier, NULL) == 0) {
-    drain_writes();
-    settle_system_call(env, barrier.deferred, "write", 0);
-  } else if (queue->barriers++ == 0) {
+  napi_value values[3], promise;
+  struct bytes paths;
+  int64_t kind;
+  struct write_queue *queue = read_queue(env, info, 3, values);
+  if (queue == NULL || !read_integer(env, values[1], "kind", JOB_LINK, &kind) || !read_bytes(env, values[2], "paths", &paths)) {
+    return NULL;
+  }
+  size_t zeros = 0;
+  for (size_t i = 0; i < paths.length; i++) zeros += paths.data[i] == 0;
+  if (zeros != 2) return throw_argument(env, "paths", "two paths that each end with a zero byte"), NULL;
+  struct job job = {.kind = (enum kind)kind, .data_bytes = paths.length};
+  if (napi_create_promise(env, &job.deferred, &promise) != napi_ok) return NULL;
+  if (push(queue, job, paths.data) == 0) {
+    drain(queue);
+    settle_system_call(env, job.deferred, operations[kind], kind == JOB_BARRIER ? 0 : ENOMEM);
+  } else if (queue->promises++ == 0) {
     napi_ref_threadsafe_function(env, queue->completions);
   }
   return promise;
 }
 
-/** waitForWrites(): blocks until all jobs are done. */
+/** waitForWrites(queue): blocks until all jobs are done. */
 napi_value wait_for_writes(napi_env env, napi_callback_info info) {
-  (void)env, (void)info;
-  drain_writes();
+  napi_value values[1];
+  drain(read_queue(env, info, 1, values));
   return NULL;
 }
 
-/** waitBrieflyForWrites(): blocks for up to a millisecond, unless a job for which it has waited in vain is still queued. */
+/** waitBrieflyForWrites(queue): blocks for up to a millisecond, unless a job for which it has waited in vain is still queued. */
 napi_value wait_briefly_for_writes(napi_env env, napi_callback_info info) {
-  (void)env, (void)info;
+  napi_value values[1];
+  struct write_queue *queue = read_queue(env, info, 1, values);
   if (queue == NULL) return NULL;
   struct timespec end;
   clock_gettime(CLOCK_MONOTONIC, &end);
@@ -324,11 +371,12 @@ napi_value wait_briefly_for_writes(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
-/** takeWriteError(fd): the first error of the descriptor's jobs since the last call, or undefined. */
+/** takeWriteError(queue, fd): the first error of the descriptor's jobs since the last call, or undefined. */
 napi_value take_write_error(napi_env env, napi_callback_info info) {
-  napi_value values[1];
+  napi_value values[2];
   int fd;
-  if (!read_arguments(env, info, 1, values) || !read_descriptor(env, values[0], &fd) || queue == NULL) return NULL;
+  struct write_queue *queue = read_queue(env, info, 2, values);
+  if (queue == NULL || !read_descriptor(env, values[1], &fd)) return NULL;
   pthread_mutex_lock(&queue->lock);
   struct job **link = failure_of(queue, fd), *job = *link;
   if (job != NULL) *link = job->next;

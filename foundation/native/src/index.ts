@@ -28,6 +28,9 @@ export interface TlsContext {
  */
 export const writeJob = { write: 0, allocate: 1, truncate: 2, create: 3 } as const
 
+/** What a job with a promise does with its two paths. A barrier does nothing. */
+export const nameJob = { barrier: 4, remove: 5, rename: 6, makeDirectory: 7, removeDirectory: 8, link: 9 } as const
+
 export interface NativeBinding {
   /**
    * Maps a range within the file. `offset` must be a multiple of the page size. The mapping is private and writable, so
@@ -80,29 +83,37 @@ export interface NativeBinding {
   isResident(bytes: Uint8Array, start: number, length: number): boolean | undefined
   /** Repeats pwrite until everything is written. A partial write is not undone on error. */
   write(fd: number, source: Uint8Array, start: number, length: number, offset: number): void
-  /** Starts this thread's queue of writes, which also submits its direct writes from then on. It needs Linux. */
-  startWrites(): boolean | undefined
+  /** Starts a queue for this thread and returns its number. If it cannot, it returns the newest of its 64, or 0. It needs Linux. */
+  startWrites(): number | undefined
   /** Queues a job and returns its number. It first waits for the queue if that holds more than `heldBytesMax`. */
-  queueWrite(kind: number, fd: number, data: Uint8Array, offset: number, length: number, heldBytesMax: number): number
+  queueWrite(
+    queue: number,
+    kind: number,
+    fd: number,
+    data: Uint8Array,
+    offset: number,
+    length: number,
+    heldBytesMax: number,
+  ): number
   /** The number of the last job that is done. */
-  writesDone(): number
-  /** Resolves once the jobs that are queued now are done, whether or not they failed. */
-  afterWrites(): Promise<void>
+  writesDone(queue: number): number
+  /** Runs a `nameJob` after the queued jobs, whether or not they failed. Each of its two paths ends with a zero byte. */
+  afterWrites(queue: number, kind: number, paths: Uint8Array): Promise<void>
   /** Blocks until all jobs are done. */
-  waitForWrites(): void
+  waitForWrites(queue: number): void
   /** Like `waitForWrites`, for up to a millisecond. After one such wait in vain, it returns at once until those jobs are done. */
-  waitBrieflyForWrites(): void
+  waitBrieflyForWrites(queue: number): void
   /** The first error of a descriptor's jobs since the last call. */
-  takeWriteError(fd: number): Error | undefined
+  takeWriteError(queue: number, fd: number): Error | undefined
   /** Syncs a file on a thread outside libuv's pool. The descriptor must stay open until the promise settles. */
   fdatasync(fd: number): Promise<void>
   /** Like `fdatasync`, on the calling thread. */
   fdatasyncNow(fd: number): void
   /**
    * Returns a slot for direct writes to a descriptor that was opened with O_DSYNC, or -1 if they are unsupported or this
-   * thread already has 256 such files. The descriptor must stay open until `directClose`.
+   * thread already has 256 such files. The descriptor must stay open until `directClose`. A `queue` submits the writes.
    */
-  directOpen(fd: number): number
+  directOpen(fd: number, queue?: number): number
   /** Durably writes a copy of `source[0, length)`, and then up to 1 MiB of zeros. All sizes are multiples of 4 KiB. */
   directWrite(slot: number, source: Uint8Array, length: number, offset: number, zeroBytes: number): Promise<void>
   /** Blocks until the slot's last write has ended, and throws if it failed. */

@@ -6,10 +6,13 @@ import type { DirectFile } from './disk.ts'
 import { diskFailure, systemCall } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 
-export function openDirectFile(native: NativeBinding, path: string): DirectFile | undefined {
+/** The files that this thread has open for direct writes. */
+export const directPaths: Set<string> = new Set()
+
+export function openDirectFile(native: NativeBinding, path: string, queue = 0): DirectFile | undefined {
   if (process.platform !== 'linux') return undefined
   const fd = systemCall('opening', path, () => fs.openSync(path, fs.constants.O_WRONLY | fs.constants.O_DSYNC))
-  const slot = allocates(native, fd) ? native.directOpen(fd) : -1
+  const slot = allocates(native, fd) ? native.directOpen(fd, queue) : -1
   if (slot >= 0) return new NativeDirectFile(native, path, fd, slot)
   fs.closeSync(fd)
   return undefined
@@ -45,6 +48,7 @@ class NativeDirectFile implements DirectFile {
     this.#path = path
     this.#fd = fd
     this.#slot = slot
+    directPaths.add(path)
   }
 
   allocate(offset: number, length: number): void {
@@ -67,6 +71,7 @@ class NativeDirectFile implements DirectFile {
   close(): void {
     if (!this.#isOpen) return
     this.#isOpen = false
+    directPaths.delete(this.#path)
     this.#native.directClose(this.#slot)
     this.#closing.resolve()
     // Node closes the descriptors that a worker has opened when the worker ends, unless it has seen them closed.

@@ -9,8 +9,15 @@ import { posix } from 'node:path'
 import { after, before, beforeEach, describe, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import fc from 'fast-check'
-import { type Disk, type DiskFile, type MapAdvice, type Mapping, mapAlignmentBytes, mappingsSeeWrites } from './disk.ts'
-import { blocking } from './queued-disk.ts'
+import {
+  changeNow,
+  type Disk,
+  type DiskFile,
+  type MapAdvice,
+  type Mapping,
+  mapAlignmentBytes,
+  mappingsSeeWrites,
+} from './disk.ts'
 
 export interface DiskUnderTest {
   readonly disk: Disk
@@ -209,8 +216,8 @@ export function diskSuite(name: string, make: () => DiskUnderTest): void {
       assert.throws(() => file.read(bytes, 0, 1, 0.5), assertion)
       assert.throws(() => file.read(bytes, 0, 1, 2 ** 53), assertion)
       await assert.rejects(file.readAsync(bytes, 0, 11, 0), assertion)
-      assert.throws(() => blocking(() => file.write(bytes, 0, 10, 2 ** 52)), code('failed'))
-      assert.throws(() => blocking(() => file.truncate(2 ** 52)), code('failed'))
+      assert.throws(() => changeNow(file, () => file.write(bytes, 0, 10, 2 ** 52)), code('failed'))
+      assert.throws(() => changeNow(file, () => file.truncate(2 ** 52)), code('failed'))
       assert.equal(file.size(), 10)
       file.close()
     })

@@ -5,8 +5,13 @@
  * `MemoryDisk`, and `SimulatedDisk` (simulated/disk.ts), which loses, tears and reorders unsynced writes. All pass
  * disk-suite.ts.
  *
- * Invariants: data is durable only once a `sync` that began after its `write` has resolved. A directory entry is durable
- * only after `syncDirectory` on its parent. Offsets and lengths are in bytes. Errors are `disk.*` (errors.ts).
+ * The contract, which is the same for every disk:
+ * 1. The creation, writes and resizing of a file may be queued (queued-disk.ts). The caller sees them at once, but a call
+ *    that returns has not succeeded yet: the file's next `sync` reports a failure that the call did not throw.
+ * 2. Data is durable only once a `sync` that began after its `write` has resolved.
+ * 3. A directory entry is durable only after `syncDirectory` on its parent.
+ *
+ * Offsets and lengths are in bytes. Errors are `disk.*` (errors.ts).
  */
 
 export type OpenMode =
@@ -23,7 +28,7 @@ export interface Disk {
    * `memory`, the first mapping at offset 0 aliases the file, so stray writes reach it, and other mappings are copies.
    */
   readonly kind: 'native' | 'javascript' | 'memory' | 'simulated'
-  /** Whether files are created and changed on another thread, so that only a sync reports a failure (queued-disk.ts). */
+  /** @deprecated Nothing reads it, because any disk may queue its changes. */
   readonly queuesWrites?: boolean
   open(path: string, mode: OpenMode): DiskFile
   /** Opens an existing file for direct writes. Returns undefined where the system or the file system lacks them. */
@@ -35,7 +40,7 @@ export interface Disk {
   list(directory: string): string[]
   /** Creates a directory and its parents. An existing directory is not an error. */
   makeDirectory(path: string): void
-  /** These three run off the event loop, and only a disk that queues writes provides them. The parent must exist. */
+  /** These three run off the event loop. The parent must exist. */
   makeDirectoryAsync?(path: string): Promise<void>
   removeDirectoryAsync?(emptyDirectory: string): Promise<void>
   linkAsync?(target: string, path: string): Promise<void>
@@ -83,7 +88,7 @@ export interface DiskFile {
   /** Resolves once the descriptor is closed, which a read or sync in progress delays. Only real files provide it. */
   readonly closed?: Promise<void> | undefined
   size(): number
-  /** Writes all of `source[start, start + length)` at `offset`, or throws. */
+  /** Writes all of `source[start, start + length)` at `offset`. The caller may then reuse `source`. */
   write(source: Uint8Array, start: number, length: number, offset: number): void
   /** Reads up to `length` bytes into `target` at `start`. Returns the count, which is short only at the end of the file. */
   read(target: Uint8Array, start: number, length: number, offset: number): number
@@ -100,10 +105,12 @@ export interface DiskFile {
    */
   allocate(offset: number, length: number): void
   /**
-   * On a disk that queues writes, resolves once the operating system has the earlier changes. It resolves to false if one
-   * may have failed, which a sync reports.
+   * Resolves once the operating system has the earlier changes, or to false if one may have failed, which a sync reports.
+   * A file that has nothing to wait for may leave out this method and the next.
    */
   written?(): Promise<boolean>
+  /** Call it through `changeNow`. */
+  blocking?(change: () => void): void
   /** Makes every earlier write durable. After a failure the caller must treat unsynced bytes as lost. */
   sync(): Promise<void>
   /**
@@ -124,12 +131,21 @@ export interface DiskFile {
 }
 
 /**
+ * Blocks until the file's earlier changes are made, and runs `change`, whose changes of the file are made at once or throw.
+ * Use it where another process must see a write at once, or where a full disk must be found before anything else changes.
+ */
+export function changeNow(file: DiskFile, change: () => void): void {
+  if (file.blocking === undefined) change()
+  else file.blocking(change)
+}
+
+/**
  * A file for writes that bypass the page cache and are durable when they end. While one runs, other writes to the file,
  * through any handle, must lie beyond its end.
  */
 export interface DirectFile {
   readonly closed?: Promise<void> | undefined
-  /** Like `DiskFile.allocate`. It may block until the running write has ended. */
+  /** @deprecated Use `DiskFile.allocate`, which may be queued. */
   allocate(offset: number, length: number): void
   /**
    * Writes a copy of `source[0, length)` and then `zeroBytes` zeros, within the file's size. All three numbers are

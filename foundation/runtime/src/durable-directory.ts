@@ -14,8 +14,7 @@ export async function makeDurableDirectory(disk: Disk, path: string): Promise<vo
   if (!disk.exists(path)) {
     // Levels are created one at a time, so only the deepest that exists can be unsynced.
     if (parent !== path) await makeDurableDirectory(disk, parent)
-    if (disk.makeDirectoryAsync === undefined) disk.makeDirectory(path)
-    else await disk.makeDirectoryAsync(path)
+    await makeDirectoryOffLoop(disk, path)
     return disk.syncDirectory(parent)
   }
   try {
@@ -24,4 +23,9 @@ export async function makeDurableDirectory(disk: Disk, path: string): Promise<vo
     // Someone else made the directory if this user may not open its parent, or if the parent cannot be synced at all.
     if (!hasCode(error, 'disk.read_only') && !isErrno((error as Error).cause, 'EINVAL')) throw error
   }
+}
+
+/** Creates a directory in an existing one, off the event loop if the disk can. The caller must sync the parent. */
+export function makeDirectoryOffLoop(disk: Disk, path: string): Promise<void> {
+  return disk.makeDirectoryAsync?.(path) ?? Promise.resolve(disk.makeDirectory(path))
 }

@@ -31,8 +31,5 @@ export async function commitFile(disk: Disk, path: string, staged: string = stag
 /** Creates or replaces a file atomically; it is durable once this resolves. Calls for one path must not overlap. */
 export async function replaceFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   await writeFileSynced(disk, stagedPathOf(path), bytes)
-  if (disk.queuesWrites === true) return commitFile(disk, path)
-  // Renaming a small file is quick, so only a server moves it off the event loop.
-  disk.rename(stagedPathOf(path), path)
-  await disk.syncDirectory(dirname(path))
+  await commitFile(disk, path)
 }

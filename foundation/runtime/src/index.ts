@@ -3,7 +3,9 @@
 export { AcceptGate } from './accept-gate.ts'
 export { noteLoadedStore } from './addon-warning.ts'
 export { awaited, type Clock, realClock, type Timer, type TimerOptions } from './clock.ts'
+export { blocking, removeOffLoop, renameOffLoop } from './deprecated.ts'
 export {
+  changeNow,
   type DirectFile,
   type Disk,
   type DiskFile,
@@ -18,11 +20,12 @@ export {
 export { isTemporary, isUnreadable } from './disk-failure.ts'
 export { DiskMonitor, type DiskProgress } from './disk-monitor.ts'
 export { type DiskProblem, diskProblem } from './disk-verdict.ts'
-export { makeDurableDirectory } from './durable-directory.ts'
+export { makeDirectoryOffLoop, makeDurableDirectory } from './durable-directory.ts'
 export { commitFile, replaceFile, stagedPathOf, writeFileSynced } from './durable-file.ts'
 export { diskErrors, networkErrors, packageErrors } from './errors.ts'
 export { IndexTotal } from './index-total.ts'
 export { removeUnverifiedLocks } from './lock-entries.ts'
+export { lockOffLoop } from './lock-file.ts'
 export type { Log, LogLevel } from './log.ts'
 export { MemoryDisk } from './memory-disk.ts'
 export {
@@ -37,14 +40,12 @@ export {
 } from './memory-info.ts'
 export { MemoryShare, memoryBytesPerStore, shareOfBudget } from './memory-share.ts'
 export type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
-export { lockOffLoop, makeDirectoryOffLoop, removeOffLoop, renameOffLoop } from './off-loop.ts'
 export { openFilesLeft } from './open-files.ts'
 export { isRealDisk, OwnedDirectory, resolvePath } from './owned-directory.ts'
 export { handOver } from './ownership.ts'
 export { pause } from './pause.ts'
 export { assertPeerVersion } from './peers.ts'
 export { noteProgress, onProgress, stepsPerProgressReport } from './progress.ts'
-export { blocking } from './queued-disk.ts'
 export { type RandomUint32, realRandomUint32 } from './randomness.ts'
 export { fileBytes, withFile } from './read-file.ts'
 export { realDisk } from './real-disk.ts'

@@ -3,7 +3,7 @@
 import fs from 'node:fs'
 import { dirname } from 'node:path'
 import type { NativeBinding } from '@orbitkv/native'
-import { openDirectFile } from './direct-file.ts'
+import { directPaths, openDirectFile } from './direct-file.ts'
 import {
   type DirectFile,
   type DiskFile,
@@ -168,7 +168,8 @@ export class NativeFile extends RealFile {
   protected override allocateIn(fd: number, offset: number, length: number): boolean {
     try {
       this.#native.fallocate(fd, offset, length)
-      this.#window.allocated(offset, length)
+      // The window would not know of direct writes, and would put its zeros over them.
+      if (!directPaths.has(this.path)) this.#window.allocated(offset, length)
       return true
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException

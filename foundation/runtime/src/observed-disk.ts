@@ -53,14 +53,7 @@ function observeDirectFile(file: DirectFile, observer: DiskObserver): DirectFile
     closed: file.closed,
     write: (source, length, offset, zeroBytes) =>
       observeSync(observer, () => file.write(source, length, offset, zeroBytes)),
-    allocate(offset, length) {
-      try {
-        file.allocate(offset, length)
-      } catch (error) {
-        observer.fail(error)
-        throw error
-      }
-    },
+    allocate: (offset, length) => file.allocate(offset, length),
     wait: () => file.wait(),
     close: () => file.close(),
   }
@@ -70,12 +63,16 @@ function observeDirectFile(file: DirectFile, observer: DiskObserver): DirectFile
 class ObservedFile implements DiskFile {
   readonly path: string
   readonly closed: Promise<void> | undefined
+  declare readonly written?: () => Promise<boolean>
+  declare readonly blocking?: (change: () => void) => void
   readonly #file: DiskFile
   readonly #observer: DiskObserver
 
   constructor(file: DiskFile, observer: DiskObserver) {
     this.path = file.path
     this.closed = file.closed
+    if (file.written !== undefined) this.written = file.written.bind(file)
+    if (file.blocking !== undefined) this.blocking = file.blocking.bind(file)
     this.#file = file
     this.#observer = observer
   }
@@ -87,10 +84,6 @@ class ObservedFile implements DiskFile {
       this.#observer.fail(error)
       throw error
     }
-  }
-
-  written(): Promise<boolean> {
-    return this.#file.written?.() ?? Promise.resolve(true)
   }
 
   sync(): Promise<void> {

@@ -6,8 +6,8 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { changeNow } from './disk.ts'
 import { diskSuite } from './disk-suite.ts'
-import { blocking } from './queued-disk.ts'
 import { realDisk } from './real-disk.ts'
 
 const disk = realDisk({ queuesWrites: true })
@@ -19,20 +19,16 @@ function folderOf(t: TestContext): string {
   return folder
 }
 
-test('writes are queued wherever the addon can do so', () => {
-  assert.equal(disk.queuesWrites === true, disk.kind === 'native' && process.platform === 'linux')
-})
-
-if (disk.queuesWrites === true) {
+if (disk.kind === 'native' && process.platform === 'linux') {
   diskSuite('queued', () => {
     const root = fs.mkdtempSync(join(tmpdir(), 'orbit-queued-'))
     return { disk, root, remove: () => fs.rmSync(root, { recursive: true }) }
   })
 
-  test('a failed write is reported by the next sync, and at once within `blocking`', async () => {
+  test('a failed write is reported by the next sync, and at once within `changeNow`', async () => {
     const device = disk.open('/dev/full', 'write')
     device.write(bytes, 0, bytes.length, 0)
-    assert.throws(() => blocking(() => device.write(bytes, 0, 1, 0)), { code: 'disk.full' })
+    assert.throws(() => changeNow(device, () => device.write(bytes, 0, 1, 0)), { code: 'disk.full' })
     await assert.rejects(device.sync(), { code: 'disk.full' }, 'the blocking write did not take the earlier failure')
     device.close()
   })

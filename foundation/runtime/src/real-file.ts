@@ -91,7 +91,7 @@ export abstract class RealFile implements DiskFile {
   async readAsync(target: Uint8Array, start: number, length: number, offset: number): Promise<number> {
     const fd = this.#descriptor()
     checkSpan(target, start, length, offset)
-    // `whilePending` would cost a second promise for each read.
+    // `#whilePending` would cost a second promise for each read.
     this.#pending++
     try {
       return await this.readAsyncFrom(fd, target, start, length, offset)
@@ -129,7 +129,7 @@ export abstract class RealFile implements DiskFile {
 
   async sync(): Promise<void> {
     const fd = this.#descriptor()
-    await this.whilePending('sync', () => this.syncData(fd))
+    await this.#whilePending('sync', () => this.syncData(fd))
   }
 
   trySync(): boolean {
@@ -140,17 +140,13 @@ export abstract class RealFile implements DiskFile {
 
   async dropCached(offset: number, length: number): Promise<void> {
     const fd = this.#descriptor()
-    await this.whilePending('advising', () => this.dropFrom(fd, offset, length))
+    await this.#whilePending('advising', () => this.dropFrom(fd, offset, length))
   }
 
   truncate(size: number): void {
     const fd = this.#descriptor()
     this.#assertWritable()
-    systemCall('resizing', this.path, () => this.resizeTo(fd, size))
-  }
-
-  protected resizeTo(fd: number, size: number): void {
-    fs.ftruncateSync(fd, size)
+    systemCall('resizing', this.path, () => fs.ftruncateSync(fd, size))
   }
 
   map(offset: number, length: number): Mapping {
@@ -179,8 +175,7 @@ export abstract class RealFile implements DiskFile {
   }
 
   /** Keeps the descriptor open until `run` has settled. */
-  protected async whilePending<Result>(operation: string, run: () => Promise<Result>): Promise<Result> {
-    if (!this.#open) throw diskErrors.closed({ path: this.path })
+  async #whilePending<Result>(operation: string, run: () => Promise<Result>): Promise<Result> {
     this.#pending++
     try {
       return await run()

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { day, hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
-import { type CrashMode, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type CrashMode, eitherDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { backUp } from './backup.ts'
 import { assertSameState, Fixture, PowerCut, type State, stateOf } from './fixture-suite.ts'
 import type { Moment } from './plan.ts'
@@ -39,8 +39,8 @@ async function assertRestores(
 async function makeWorld(random: Random): Promise<{ fixture: Fixture; cut: PowerCut; storeId: string }> {
   const cut = new PowerCut()
   const { schedule } = cut
-  const disk = new SimulatedDisk({ seed: random.uint32(), schedule })
-  const targetDisk = new SimulatedDisk({ seed: random.uint32(), schedule })
+  const disk = eitherDisk({ seed: random.uint32(), schedule })
+  const targetDisk = eitherDisk({ seed: random.uint32(), schedule })
   const fixture = new Fixture({ random, disk, targetDisk })
   await fixture.open()
   await fixture.writes(20)
@@ -55,7 +55,7 @@ async function makeWorld(random: Random): Promise<{ fixture: Fixture; cut: Power
 test('a restore that is resumed after a failed sync survives a power cut', async () => {
   const { fixture } = await makeWorld(new Random(1))
   for (let nth = 1; ; nth++) {
-    const disk = new SimulatedDisk({ seed: nth })
+    const disk = eitherDisk({ seed: nth })
     disk.fail({ operation: 'sync', nth, error: 'failed' })
     const first = await restoreTo(fixture, '/restored', undefined, disk).catch(() => undefined)
     if (first !== undefined) break
@@ -128,7 +128,7 @@ for (const seed of seedsFor('backup crashes', { kept: [], fresh: 1 })) {
     let ended = false
     for (let operations = 0; !ended; operations += random.between(1, 4)) {
       const cut = new PowerCut()
-      const disk = new SimulatedDisk({ seed: random.uint32(), schedule: cut.schedule })
+      const disk = eitherDisk({ seed: random.uint32(), schedule: cut.schedule })
       ended = await cut.after(operations, () => restoreTo(fixture, '/deep/restored', undefined, disk))
       disk.crash({ mode: random.pick(modes) })
       if (disk.exists('/deep/restored/orbit.json')) {
@@ -255,7 +255,7 @@ test('a malformed, misplaced or newer manifest is reported', async () => {
 
 test('a full target fails the backup, without affecting older backups or the store', async () => {
   const random = new Random(14)
-  const targetDisk = new SimulatedDisk({ capacityBytes: 100 * KiB })
+  const targetDisk = simulatedServerDisk({ capacityBytes: 100 * KiB })
   const fixture = new Fixture({ random, targetDisk })
   await fixture.open()
   await fixture.writes(20)
@@ -284,7 +284,7 @@ test('a restore refuses a non-empty directory', async () => {
 
 test('too little space, no backup, an unknown store and several stores each have their own error', async () => {
   const { fixture, storeId } = await makeWorld(new Random(16))
-  const small = new SimulatedDisk({ capacityBytes: 20 * KiB })
+  const small = simulatedServerDisk({ capacityBytes: 20 * KiB })
   await assert.rejects(restoreTo(fixture, '/restored', undefined, small), (error) => hasCode(error, 'backup.no_room'))
   const { vault } = fixture
   await assert.rejects(pickStore(fixture.repositoryAt('/nothing'), undefined), (error) => hasCode(error, 'backup.none'))

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { KiB, type Random } from '@orbitkv/base'
 import { type LogConfig, openLogEngine } from '@orbitkv/engine-log'
 import { FolderObjects } from '@orbitkv/objects'
-import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { eitherDisk, SimulatedClock, type SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
 import { type BackupReport, backUp } from './backup.ts'
 import type { BackupKind } from './manifest.ts'
@@ -58,8 +58,8 @@ export class Fixture {
   constructor(options: FixtureOptions) {
     this.#options = options
     this.random = options.random
-    this.disk = options.disk ?? new SimulatedDisk({ seed: this.random.uint32() })
-    this.targetDisk = options.targetDisk ?? new SimulatedDisk({ seed: this.random.uint32() })
+    this.disk = options.disk ?? eitherDisk({ seed: this.random.uint32() })
+    this.targetDisk = options.targetDisk ?? eitherDisk({ seed: this.random.uint32() })
     this.vault = this.repositoryAt('/target')
   }
 

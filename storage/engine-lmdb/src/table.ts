@@ -24,7 +24,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { loadLibrary, tableError, withLongKeys } from '@orbitkv/engine-table'
-import { assertPeerVersion, type DiskFile, mappingsSeeWrites, removeOffLoop, renameOffLoop } from '@orbitkv/runtime'
+import { assertPeerVersion, type DiskFile, mappingsSeeWrites } from '@orbitkv/runtime'
 import type { RootDatabase, Transaction } from 'lmdb'
 import { defaultLayout, type Layout, legacyLayout, pageBytes } from './pages.ts'
 import { flushedMeta, openReadOnly, requireLayout } from './read-only-table.ts'
@@ -62,7 +62,7 @@ export function lmdbTable(): OpenTable {
     try {
       if (context.readOnly) return withLongKeys(await openReadOnly(context))
       const table = await LmdbTable.open(binding, context)
-      return withLongKeys(context.disk.queuesWrites === true ? writingBehind(table) : table)
+      return withLongKeys(table.isBehindQueue ? writingBehind(table) : table)
     } catch (error) {
       throw tableError('btree', context.directory, error)
     }
@@ -119,7 +119,7 @@ class LmdbTable implements OffLoopTable {
     const isNew = !isCreated(disk, directory)
     for (const name of disk.list(directory)) {
       if (isNew ? name !== stagedRootName : name.startsWith(checkpointPrefix))
-        await removeOffLoop(disk, `${directory}/${name}`)
+        await disk.discard(`${directory}/${name}`)
     }
     const root = isNew
       ? disk.open(stagedPath, disk.exists(stagedPath) ? 'write' : 'create')
@@ -146,14 +146,14 @@ class LmdbTable implements OffLoopTable {
       const reader: TreeReader = new TreeReader(data, meta, { isMapped, gate })
       if (!isNew) restoreRoot(readRoot(disk, directory), data)
       // LMDB reads the file by itself, and would miss a queued rollback.
-      if (disk.queuesWrites === true) await data.sync()
+      await data.sync()
       dataForBlockingSyncs = disk.open(dataPath, 'write')
       table = new LmdbTable(binding, context, { data, dataForBlockingSyncs, root, reader })
       reader.moveTo(table.#meta)
       // This also updates a second copy of the root that a crash left stale.
       await table.#saveRoot()
       if (isNew) {
-        await renameOffLoop(disk, stagedPath, rootPath)
+        await disk.replace(stagedPath, rootPath)
         await disk.syncDirectory(directory)
       }
       return table
@@ -215,6 +215,11 @@ class LmdbTable implements OffLoopTable {
       throw this.#error(error)
     }
     this.#onCommitted(batch)
+  }
+
+  /** LMDB bypasses the disk. Where that keeps its writes off the event loop, LMDB must do so too. */
+  get isBehindQueue(): boolean {
+    return this.#data.written !== undefined
   }
 
   get mayWriteOffLoop(): boolean {
@@ -304,7 +309,7 @@ class LmdbTable implements OffLoopTable {
     const release = async (): Promise<void> => {
       if (!this.#held.delete(reader)) return
       reader.done()
-      await removeOffLoop(disk, path)
+      await disk.discard(path)
     }
     // The file's reader may not know of a queued write.
     await file.closed

@@ -14,6 +14,7 @@ import {
   engineErrors,
   type Fault,
   type FilesHold,
+  type FlushLevel,
   type Health,
   type Keyspace,
   type LogReplication,
@@ -180,9 +181,10 @@ export class LogEngine extends LogState implements Engine {
     return this.#batches.write()
   }
 
-  writeOffLoop(): Promise<number> | undefined {
+  flush(level: FlushLevel): number | Promise<number> {
+    if (level === 'durable') return this.sync()
     this.assertWritable()
-    return this.#batches.writeOffLoop()
+    return this.#batches.flush(level)
   }
 
   async sync(): Promise<number> {

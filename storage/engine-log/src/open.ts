@@ -16,7 +16,7 @@ import {
   syncStoreDirectories,
   WatermarkPublisher,
 } from '@orbitkv/log'
-import { lockOffLoop, makeDirectoryOffLoop, realClock, realRandomUint32, removeOffLoop } from '@orbitkv/runtime'
+import { lockOffLoop, makeDirectoryOffLoop, realClock, realRandomUint32 } from '@orbitkv/runtime'
 import { keepCheckpoint } from './checkpoint/read-checkpoint.ts'
 import { type LogConfig, logConfig } from './config.ts'
 import { configureBuffers, segmentIndexOf } from './memory/memory.ts'
@@ -67,7 +67,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
       await syncStoreDirectories(disk, path)
-      for (const orphan of [...leftovers, ...orphans]) await removeOffLoop(disk, orphan)
+      for (const orphan of [...leftovers, ...orphans]) await disk.discard(orphan)
       await keepCheckpoint(disk, shard, checkpointFile)
       await log.start(cut, unsynced, segmentIndexOf(index, memory))
       await log.finish()

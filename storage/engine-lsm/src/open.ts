@@ -1,7 +1,7 @@
 /** Opens a tree: reads or creates the manifest, and removes what an interrupted flush or compaction left behind. */
 
 import { engineErrors, type OpenTable, type TableContext } from '@orbitkv/engine'
-import { commitFile, removeOffLoop, stagedPathOf } from '@orbitkv/runtime'
+import { commitFile, stagedPathOf } from '@orbitkv/runtime'
 import { filesOf } from './compaction/policy.ts'
 import { type LsmConfig, type LsmSizes, lsmConfig } from './config.ts'
 import { copyManifest, type Manifest, manifestName, readManifest, writeManifest } from './manifest.ts'
@@ -37,7 +37,7 @@ async function recover(context: TableContext): Promise<Manifest> {
   const live = new Set(filesOf(manifest.runs).map(({ name }) => name))
   for (const name of disk.list(directory)) {
     if (isSortedFile(name) ? !live.has(name) : name.startsWith(`${manifestName}.`))
-      await removeOffLoop(disk, `${directory}/${name}`)
+      await disk.discard(`${directory}/${name}`)
   }
   await copyManifest(disk, directory, manifest)
   return manifest

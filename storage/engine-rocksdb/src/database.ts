@@ -5,15 +5,7 @@ import { hasCode, messageOf, unlessCode } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import { engineErrors, type TableContext, type TableRange } from '@orbitkv/engine'
 import { loadLibrary, tableError } from '@orbitkv/engine-table'
-import {
-  assertPeerVersion,
-  type Disk,
-  type DiskFile,
-  fileBytes,
-  readOrZeros,
-  removeOffLoop,
-  withFile,
-} from '@orbitkv/runtime'
+import { assertPeerVersion, type Disk, type DiskFile, fileBytes, readOrZeros, withFile } from '@orbitkv/runtime'
 import type { Entries } from './cursor.ts'
 import { findRecyclableRecord } from './manifest.ts'
 
@@ -69,7 +61,7 @@ export function assertManifestReadable({ disk, directory }: DatabaseFiles): void
 
 /** Outside a server, only the binding can remove a directory. */
 export async function removeDatabase(binding: Binding, { disk, directory }: DatabaseFiles): Promise<void> {
-  for (const name of disk.list(directory)) await removeOffLoop(disk, `${directory}/${name}`)
+  for (const name of disk.list(directory)) await disk.discard(`${directory}/${name}`)
   await (disk.removeDirectoryAsync?.(directory) ?? binding.RocksDatabase.open(directory).destroy())
 }
 

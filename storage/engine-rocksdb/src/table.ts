@@ -19,7 +19,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { withLongKeys } from '@orbitkv/engine-table'
-import { fileBytes, removeOffLoop } from '@orbitkv/runtime'
+import { fileBytes } from '@orbitkv/runtime'
 import { type RocksdbConfig, rocksdbConfig } from './config.ts'
 import { type Entries, SkippingCursor } from './cursor.ts'
 import {
@@ -77,7 +77,7 @@ async function removeLeftovers(binding: Binding, context: TableContext): Promise
   const names = disk.list(directory)
   if (!hasDatabase(context)) {
     for (const name of names)
-      if (/^(CURRENT|MANIFEST-\d+|\d+\.log)$/.test(name)) await removeOffLoop(disk, `${directory}/${name}`)
+      if (/^(CURRENT|MANIFEST-\d+|\d+\.log)$/.test(name)) await disk.discard(`${directory}/${name}`)
   }
   assertManifestReadable(context)
   for (const name of names) {

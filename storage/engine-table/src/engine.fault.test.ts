@@ -18,7 +18,7 @@ import {
   putChange,
   retryCold,
 } from '@orbitkv/engine'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { fileTable } from './file-table-suite.ts'
 import { section, undoStart } from './keys.ts'
 import { loadLibrary } from './library.ts'
@@ -31,7 +31,7 @@ const puts = (from: number, to: number) => Array.from({ length: to - from }, (_,
 
 /** While `table.isCold` is set, each key and each range is on the disk until an attempt has loaded it. */
 function setUp(settings = {}) {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const table = {
     gets: 0,
     steps: 0,
@@ -301,7 +301,7 @@ test('a table that implements warm is read only after its fetch', async () => {
     warm: ({ start }) =>
       fetched.has(start.join()) ? undefined : Promise.resolve().then(() => void fetched.add(start.join())),
   })
-  const engine = await openTableEngine('/store', { disk: new SimulatedDisk(), backend: 'file', openTable, config })
+  const engine = await openTableEngine('/store', { disk: simulatedServerDisk(), backend: 'file', openTable, config })
   commit(engine, puts(0, 600))
   fetched.clear()
   assert.equal((await engine.getAsync(0, encodeText(keyOf(1))))?.valueBytes, 1)

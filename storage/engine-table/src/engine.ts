@@ -17,6 +17,7 @@ import {
   engineErrors,
   type Fault,
   type FilesHold,
+  type FlushLevel,
   type Health,
   Loads,
   type LogReplication,
@@ -232,16 +233,17 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     return this.#batches.write()
   }
 
-  writeOffLoop(): Promise<number> | undefined {
+  flush(level: FlushLevel): number | Promise<number> {
+    if (level === 'durable') return this.sync()
     this.assertWritable()
-    return this.#batches.writeOffLoop()
+    return this.#batches.flush(level)
   }
 
   async sync(): Promise<number> {
     this.assertWritable()
     const position = await this.#batches.sync()
     // A drain may have waited for the log.
-    if (this.#log.queuesWrites) this.#drainIfReady()
+    this.#drainIfReady()
     const { backlog } = this
     if (backlog !== undefined) await backlog
     return position

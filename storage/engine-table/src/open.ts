@@ -37,7 +37,6 @@ import {
   makeDirectoryOffLoop,
   realClock,
   realRandomUint32,
-  removeOffLoop,
 } from '@orbitkv/runtime'
 import { TableEngine, type TableEngineOptions } from './engine.ts'
 import { readOnlyTable } from './read-only.ts'
@@ -215,8 +214,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   if (faults.length === 0 && mayWrite) {
     if (engine.appendedPosition < meta.position) return restartLog(options)
     const stale = disk.list(log.directory).filter((name) => (segmentNumberOf(name) ?? logStart) < logStart)
-    for (const orphan of [...stale.map((name) => `${log.directory}/${name}`), ...orphans])
-      await removeOffLoop(disk, orphan)
+    for (const orphan of [...stale.map((name) => `${log.directory}/${name}`), ...orphans]) await disk.discard(orphan)
     await log.start(cut, unsynced)
     await log.finish()
   } else if (engine.appendedPosition < meta.position) engine.recoverBase(meta)

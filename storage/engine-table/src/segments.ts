@@ -116,7 +116,8 @@ export class SegmentSummaries {
       if (file.size() < end) throw corrupt(`it has ${file.size()} bytes, not ${end}`)
       const segment = new Segment(header, file, image, end)
       Object.assign(segment.lastBatch, lastBatch)
-      segment.durableEnd = segment.unverifiedEnd = end
+      segment.markDurable(end)
+      segment.unverifiedEnd = end
       if (isMapped) log.map(segment)
       return segment
     } catch (error) {

@@ -240,6 +240,9 @@ export interface Health {
   readonly reason: string
 }
 
+/** `written` bytes are with the operating system, and survive the end of the process. `durable` ones survive a power loss. */
+export type FlushLevel = 'written' | 'durable'
+
 /** The ordered, durable sequence of batches. */
 export interface Log {
   /** Position and revision of the newest batch, published or not; 0 in an empty engine. */
@@ -270,11 +273,14 @@ export interface Log {
    * key wins. A put overwrites the batch's earlier put in place if both have the same size, tag, expiry and lease.
    */
   join(changes: readonly Change[], time: number): boolean
-  /** Writes all appended bytes to the operating system, and returns the highest written position. */
+  /**
+   * Brings what was appended before the call to `level`, and gives the highest position that has reached it. It returns a
+   * promise if it must wait for the disk. Fails with `engine.poisoned`.
+   */
+  flush(level: FlushLevel): number | Promise<number>
+  /** A `written` flush that blocks. It does not report that the write of an earlier flush has failed. */
   write(): number
-  /** Like `write`, on another thread. Returns undefined if the disk has no such thread, in which case use `write`. */
-  writeOffLoop?(): Promise<number> | undefined
-  /** Makes what was appended before the call durable; resolves to the highest durable position. Fails with `engine.poisoned`. */
+  /** A `durable` flush. */
   sync(): Promise<number>
   /**
    * Like `sync`, but blocks. For a caller with nothing else to do, when handing off to a thread costs more than the wait.

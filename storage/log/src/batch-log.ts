@@ -7,8 +7,14 @@
  */
 
 import { assert, MiB } from '@orbitkv/base'
-import { type Batch, type Change, type CommittedBatch, engineErrors, type StatePlace } from '@orbitkv/engine'
-import { blocking } from '@orbitkv/runtime'
+import {
+  type Batch,
+  type Change,
+  type CommittedBatch,
+  engineErrors,
+  type FlushLevel,
+  type StatePlace,
+} from '@orbitkv/engine'
 import { checkBatch, fitsLimits, mayUseReserve } from './batch-limits.ts'
 import { LogFollower } from './follow.ts'
 import type { Log, LogAddress } from './log.ts'
@@ -95,7 +101,7 @@ export class BatchLog {
   /** The newest batch, for as long as it accepts more changes. */
   #open: NewestBatch | undefined
   /** The running sync or truncation. Only one runs at a time. */
-  #running: Promise<void> | undefined
+  #running: Promise<unknown> | undefined
   /** The sync that starts when the running one ends. */
   #nextSync: Promise<number> | undefined
   #isTruncating = false
@@ -176,7 +182,6 @@ export class BatchLog {
     else this.#hide(segment, head)
   }
 
-  readonly #write = (): void => this.#log.write()
   readonly #seal = (): void => this.seal()
 
   /** Computes the open batch's checksums, after which it accepts no more changes. */
@@ -189,22 +194,24 @@ export class BatchLog {
 
   write(): number {
     this.seal()
-    blocking(this.#write)
+    this.#log.flushNow('written')
     if (this.#unannounced !== undefined) this.#announce(this.#unannounced)
     return this.#state.appendedPosition
   }
 
-  /** See `Log.writeOffLoop` of @orbitkv/engine. */
-  writeOffLoop(): Promise<number> | undefined {
-    if (!this.#log.queuesWrites) return undefined
+  flush(level: FlushLevel): number | Promise<number> {
+    if (level === 'durable') return this.sync()
     const position = this.#state.appendedPosition
     this.seal()
-    return this.#log.writeOffLoop().then((isWritten) => (isWritten ? position : this.sync()))
+    const outcome = this.#log.flush(level)
+    return outcome === true
+      ? position
+      : Promise.resolve(outcome).then((isWritten) => (isWritten ? position : this.sync()))
   }
 
-  /** Whether `writePublished` would make a server wait for the disk. A sync ends that. */
+  /** Whether `writePublished` would wait for the disk. A sync ends that. */
   get isDiskBehind(): boolean {
-    return this.#unannounced !== undefined && this.#log.queuesWrites
+    return this.#unannounced !== undefined
   }
 
   /** Ensures that the published batches are in the file. Unlike `write`, it rarely has to wait for a direct commit. */
@@ -230,7 +237,7 @@ export class BatchLog {
   async #syncNow(): Promise<number> {
     const position = this.#state.appendedPosition
     this.seal()
-    this.#running = this.#log.sync(this.#seal)
+    this.#running = Promise.resolve(this.#log.flush('durable', this.#seal))
     try {
       await this.#running
     } finally {
@@ -252,7 +259,7 @@ export class BatchLog {
   trySync(): number | undefined {
     if (this.#running !== undefined) return undefined
     this.seal()
-    if (!this.#log.trySync()) return undefined
+    if (!this.#log.flushNow('durable')) return undefined
     return this.#synced(this.#state.appendedPosition)
   }
 

@@ -31,6 +31,7 @@ const blockEnd = (offset: number): number => blockStart(offset + directBlockByte
 export class DirectAppender {
   readonly segment: Segment
   readonly #file: DirectFile
+  readonly #assertInPlace: (() => void) | undefined
   /** The file's last, partly filled block, up to offset `#tailEnd`. */
   readonly #tail = new Uint8Array(directBlockBytes)
   #tailEnd = -1
@@ -39,9 +40,10 @@ export class DirectAppender {
   /** The offset up to which the running write covers the segment; 0 if there is none. */
   #runningEnd = 0
 
-  constructor(segment: Segment, file: DirectFile) {
+  constructor(segment: Segment, file: DirectFile, assertInPlace: (() => void) | undefined) {
     this.segment = segment
     this.#file = file
+    this.#assertInPlace = assertInPlace
   }
 
   /** Whether the unwritten bytes can be written as whole blocks, within the allocated space. */
@@ -54,12 +56,9 @@ export class DirectAppender {
     return this.#runningEnd > 0
   }
 
-  allocate(offset: number, length: number): void {
-    this.#file.allocate(offset, length)
-  }
-
   /** Writes the unwritten bytes durably. Everything before them must be durable. */
-  commit(): Promise<void> {
+  sync(): Promise<void> {
+    this.#assertInPlace?.()
     const segment = this.segment
     const { end, writtenEnd, zeroedEnd } = segment
     assert(!this.isRunning, 'commits do not overlap')
@@ -75,6 +74,13 @@ export class DirectAppender {
     return written.then(() => {
       if (this.#runningEnd === end) this.#endRunning()
     })
+  }
+
+  trySync(): boolean {
+    // `wait` throws the same error.
+    this.sync().catch(() => {})
+    this.wait()
+    return true
   }
 
   /** Blocks until the running write has ended, and throws if it failed. */
@@ -101,7 +107,9 @@ export class DirectAppender {
   }
 
   #endRunning(): void {
-    if (this.isRunning) this.segment.writtenEnd = this.segment.durableEnd = this.#runningEnd
+    if (!this.isRunning) return
+    this.segment.markWritten(this.#runningEnd)
+    this.segment.markDurable(this.#runningEnd)
     this.#runningEnd = 0
   }
 

@@ -8,7 +8,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import { crc32c, layout, u32 } from '@orbitkv/bytes'
-import { commitFile, type Disk, readOrZeros, removeOffLoop, stagedPathOf, writeFileSynced } from '@orbitkv/runtime'
+import { commitFile, type Disk, readOrZeros, stagedPathOf, writeFileSynced } from '@orbitkv/runtime'
 import { durableWatermarkPath } from './layout.ts'
 import type { LogAddress } from './log.ts'
 
@@ -36,7 +36,7 @@ export async function writeDurableWatermark(disk: Disk, directory: string, addre
     await writeFileSynced(disk, staged, bytes)
   } catch (error) {
     if (!hasCode(error, 'disk.full')) throw error
-    if (disk.exists(staged)) await removeOffLoop(disk, staged)
+    if (disk.exists(staged)) await disk.discard(staged)
     return
   }
   await commitFile(disk, path)
@@ -49,7 +49,7 @@ export async function writeDurableWatermark(disk: Disk, directory: string, addre
 export async function retractDurableWatermark(disk: Disk, directory: string, cut: LogAddress): Promise<void> {
   const { segment, bytes } = readDurableWatermark(disk, directory)
   if (segment < cut.segment || (segment === cut.segment && bytes <= cut.bytes)) return
-  await removeOffLoop(disk, durableWatermarkPath(directory))
+  await disk.discard(durableWatermarkPath(directory))
   await disk.syncDirectory(directory)
 }
 

@@ -6,7 +6,7 @@
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
 import { engineErrors, type QuotaShare } from '@orbitkv/engine'
-import { blocking, type Disk, directBlockBytes } from '@orbitkv/runtime'
+import { changeNow, type Disk, type DiskFile, directBlockBytes } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { type DiskBudget, diskBudget } from './disk-budget.ts'
 import { ReserveFile, reservePieceBytes } from './reserve-file.ts'
@@ -114,8 +114,8 @@ export class LogSpace {
       const target = Math.min(stepEnd, Math.ceil(wanted / directBlockBytes) * directBlockBytes)
       const bytes = target - segment.zeroedEnd
       if (bytes <= 0) return 0
-      extend(segment.zeroedEnd, bytes)
-      segment.zeroedEnd = target
+      this.change(segment.file, () => extend(segment.zeroedEnd, bytes))
+      segment.markZeroed(target)
       return bytes
     })
   }
@@ -129,7 +129,7 @@ export class LogSpace {
     if (!deletesOnly && !this.reserveFile.take()) throw engineErrors.full({ path: this.#options.directory })
     for (;;) {
       try {
-        return this.#mayQueue ? run() : blocking(run)
+        return run()
       } catch (error) {
         if (!hasCode(error, 'disk.full')) throw error
         const hasFreed = deletesOnly && this.reserveFile.release()
@@ -138,12 +138,10 @@ export class LogSpace {
     }
   }
 
-  /** A queued allocation fails only at the next sync, when its batch can no longer be refused. So it needs ample space. */
-  get #mayQueue(): boolean {
-    const { disk, config } = this.#options
-    return (
-      disk.queuesWrites === true && this.reserveFile.isHeld && this.#freeBytes >= ampleSegments * config.segmentBytes
-    )
+  /** Makes a change that needs space. A queued one would fail when its batch can no longer be refused, so that needs ample space. */
+  readonly change = (file: DiskFile, change: () => void): void => {
+    if (this.reserveFile.isHeld && this.#freeBytes >= ampleSegments * this.#options.config.segmentBytes) change()
+    else changeNow(file, change)
   }
 
   /** The most that one step of preallocation adds, unless a batch needs more. */

@@ -6,17 +6,15 @@
  *
  * Invariants:
  * 1. Bytes are appended only to space that `reserve` has allocated, so a full disk fails a write before anything changes.
- * 2. A segment's batches are written only after all earlier segments have been. Those in `#full` may be incomplete.
- * 3. Bytes that recovery found above the last known sync are written again before they count as durable.
+ * 2. Bytes that recovery found above the last known sync are written again before they count as durable.
  */
 
 import { assert, KiB, OrbitError } from '@orbitkv/base'
 import { align8, freeBuffer } from '@orbitkv/bytes'
-import { engineErrors, isRefusal } from '@orbitkv/engine'
+import { engineErrors, type FlushLevel, isRefusal } from '@orbitkv/engine'
 import { type Clock, type Disk, type DiskFile, diskErrors, mappingsSeeWrites, noteLoadedStore } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { retractDurableWatermark, writeDurableWatermark } from './durable-watermark.ts'
-import { FullSegments } from './full-segments.ts'
 import { segmentFileName } from './layout.ts'
 import { LogSpace } from './log-space.ts'
 import { LogWriter } from './log-writer.ts'
@@ -101,7 +99,6 @@ export class Log {
   /** The copies of live records that have outlasted their segments' images, indexed by segment number. */
   readonly copyOf: readonly (LiveCopy | undefined)[]
   #active: Segment | undefined
-  readonly #full: FullSegments
   /** The segment manifest. Compaction replaces it once the new one is durable. */
   contents: SegmentManifest = emptySegmentManifest
   /** Tells readers in other processes and threads how far they may read. Absent if this log was opened by a reader. */
@@ -112,15 +109,12 @@ export class Log {
   #isFreed = false
   #nextNumber = 1
   #cuts = 0
-  /** Whether the disk was too full to complete recovery, and nothing has been appended since. */
-  #awaitsSpace = false
 
   constructor(options: LogOptions) {
     this.#options = options
     this.directory = options.directory
     this.space = new LogSpace(options, this)
     this.#writer = new LogWriter(options, this)
-    this.#full = new FullSegments(options.disk, this, this.#writer)
     const { segmentBytes, unpackedBytesMax, checksums, compression, imageBytesMax, residentBytesMax } = options.config
     // On the in-memory disk a mapping is the file itself, so keeping an image gains nothing.
     const keepsImages = residentBytesMax === 0 && options.disk.kind !== 'memory'
@@ -183,7 +177,7 @@ export class Log {
 
   /** Registers the callback that receives the duration of each sync of a segment. */
   observeSyncs(observe: (ms: number) => void): void {
-    this.#writer.observeSyncs(observe)
+    this.#writer.observeSync = observe
   }
 
   /** Truncations since the log was opened. */
@@ -270,35 +264,19 @@ export class Log {
     this.#index = index
     this.space.reserveFile.take()
     this.#active = this.newestLog
-    this.#writer.uncertain = unsynced
-    await this.#unlessFull(async () => this.#writer.catchUp())
-    if (tornAt !== undefined) await this.#unlessFull(() => this.cut(tornAt))
+    if (unsynced !== undefined) await this.#writer.unlessFull(() => this.#writer.rewriteRecovered(unsynced))
+    if (tornAt !== undefined) await this.#writer.unlessFull(() => this.cut(tornAt))
     const newest = this.#active
     if (newest === undefined || newest.mapping !== undefined || newest.end + segmentHeaderBytes > newest.capacity) {
       this.#startSegment(0, true)
     } else this.#writer.begin(newest, false)
     this.keepSpaceForDeletes()
-    await this.#unlessFull(() => this.sync())
-  }
-
-  /** A store on a full disk opens for reads. Its first append completes recovery. */
-  async #unlessFull(step: () => Promise<void>): Promise<void> {
-    try {
-      await step()
-    } catch (error) {
-      if (!isRefusal(error) || this.#options.isReplica === true) throw error
-      this.#awaitsSpace = true
-    }
+    await this.#writer.unlessFull(() => this.flush('durable'))
   }
 
   /** Ensures that `bytes` can be appended to the active segment, or throws `engine.full` and changes nothing. */
   reserve(bytes: number, deletesOnly: boolean): void {
-    this.#writer.assertHealthy()
-    if (this.#writer.isBehind) {
-      this.#writer.catchUp()
-      this.write()
-      this.#writer.isBehind = this.#awaitsSpace = false
-    }
+    this.#writer.catchUp()
     if (!deletesOnly && !this.space.reserveFile.take()) throw engineErrors.full({ path: this.directory })
     const segment = this.active
     if (segment.end + bytes <= segment.zeroedEnd) return
@@ -322,7 +300,7 @@ export class Log {
    * While a direct write runs, new space costs a buffered commit. So before one starts, this allocates for the appends that
    * may arrive meanwhile, as long as space is plentiful. Otherwise `reserve` allocates, and enforces the limits.
    */
-  #preallocateAhead(): void {
+  preallocateAhead(): void {
     const { end, writtenEnd, zeroedEnd, capacity } = this.active
     const bytes = Math.min(Math.max(2 * (end - writtenEnd), Math.min(end, aheadBytesMin)), capacity - end)
     if (end + bytes <= zeroedEnd || this.space.lacksRoom || this.poison !== undefined) return
@@ -384,48 +362,39 @@ export class Log {
 
   /** Whether `bytes` more can be appended without allocating. */
   hasRoom(bytes: number): boolean {
-    return this.space.reserveFile.isHeld && !this.#writer.isBehind && this.active.end + bytes <= this.active.zeroedEnd
-  }
-
-  /** Like `write`, on a disk that queues writes. Resolves to false if the caller must sync instead. */
-  writeOffLoop(): Promise<boolean> {
-    return this.#full.writeOffLoop()
-  }
-
-  get queuesWrites(): boolean {
-    return this.#options.disk.queuesWrites === true
-  }
-
-  /** Writes all appended bytes to the file, without syncing. Blocks while a direct write is running. */
-  write(): void {
-    this.#full.write()
-    this.#writer.write()
+    return (
+      this.space.reserveFile.isHeld &&
+      this.#writer.state === 'sound' &&
+      this.active.end + bytes <= this.active.zeroedEnd
+    )
   }
 
   /**
-   * Makes every byte appended before the call durable. Calls must not overlap. If the disk refuses, `seal` must complete what
-   * was appended meanwhile, and one more attempt follows, through the page cache and with the space of the reserve file.
+   * Brings all appended bytes to `level` without blocking. The outcome is false if only a `durable` flush can do that, or say
+   * why not. Those must not overlap, and call `seal` before a second attempt, to complete what was appended meanwhile.
    */
-  async sync(seal?: () => void): Promise<void> {
-    for (let isRetry = false; ; isRetry = true) {
-      try {
-        this.#full.write()
-        if (this.#writer.isDirect) this.#preallocateAhead()
-        await this.#writer.sync()
-        this.#full.seal()
-        return
-      } catch (error) {
-        if (!isRefusal(error)) throw error
-        if (isRetry) throw this.#options.isReplica === true ? this.poisonWith(error) : error
-        seal?.()
-      }
-    }
+  flush(level: FlushLevel, seal?: () => void): boolean | Promise<boolean> {
+    return this.#writer.flush(level, seal)
   }
 
-  /** A synchronous `sync`. Returns false, without advancing `durable`, if that is impossible or would block for long. */
+  /** Like `flush`, but blocks. It returns false for a sync that cannot block, or would do so for long. */
+  flushNow(level: FlushLevel): boolean {
+    return this.#writer.flushNow(level)
+  }
+
+  /** @deprecated Use `flushNow`. */
+  write(): void {
+    this.flushNow('written')
+  }
+
+  /** @deprecated Use `flushNow`. */
   trySync(): boolean {
-    this.#full.write()
-    return this.#writer.trySync()
+    return this.flushNow('durable')
+  }
+
+  /** @deprecated Use `flush`. */
+  async sync(seal?: () => void): Promise<void> {
+    await this.flush('durable', seal)
   }
 
   /** Truncates the log at an address, in memory and on disk. Resolves once that is durable. */
@@ -434,7 +403,6 @@ export class Log {
     const segment = this.segment(address.segment)
     assert(address.bytes <= segment.end, 'the truncation point is within the segment')
     this.#cuts++
-    this.#full.forgetFrom(address.segment)
     const laterPaths: string[] = []
     for (let number = this.segments.length - 1; number > address.segment; number--) {
       const later = this.segments[number]
@@ -458,15 +426,10 @@ export class Log {
       this.#publishImage(segment)
     }
     this.#sealed.forget(segment)
-    segment.end = address.bytes
-    segment.unverifiedEnd = Math.min(segment.unverifiedEnd, address.bytes)
+    segment.cutAt(address.bytes)
     this.#active = segment
+    this.#writer.rewind(segment)
     if (this.poison !== undefined) return
-    segment.writtenEnd = Math.min(segment.writtenEnd, address.bytes)
-    segment.zeroedEnd = address.bytes
-    segment.durableEnd = 0
-    if (this.durable.segment >= address.segment) this.#writer.durable = { segment: address.segment, bytes: 0 }
-    this.#writer.begin(segment, true)
     try {
       await retractDurableWatermark(disk, this.directory, address)
       // Newest first and one at a time, so that a crash leaves a prefix of the log and never a gap.
@@ -482,12 +445,12 @@ export class Log {
         mapping.release()
         segment.file.truncate(address.bytes)
       }
-      // A queued truncation fails only at a sync. The one below would retry, and keep the removed batches.
-      if (disk.queuesWrites === true) await segment.file.sync()
+      // A truncation may fail only at a sync. The flush below would retry, and keep the removed batches.
+      await segment.file.sync()
     } catch (error) {
       throw this.poisonWith(error)
     }
-    await this.sync()
+    await this.flush('durable')
   }
 
   /** Seals the active segment, unless it is empty, so that it can be compacted. */
@@ -498,8 +461,8 @@ export class Log {
 
   /** Syncs the log and records the durable watermark. */
   async finish(): Promise<void> {
-    if (this.#awaitsSpace) return
-    await this.sync()
+    if (this.#writer.state === 'unrecovered') return
+    await this.flush('durable')
     await writeDurableWatermark(this.#options.disk, this.directory, this.durable)
   }
 
@@ -510,7 +473,6 @@ export class Log {
 
   close(): void {
     this.#isFreed = !this.isReadAfterClose
-    this.#full.forgetFrom(0)
     this.#writer.close()
     this.#sealed.close(this.#isFreed)
     this.publisher?.close()
@@ -525,9 +487,13 @@ export class Log {
 
   /** Starts a new segment with room for `bytes`, and seals the active one as soon as that does not block. */
   #startSegment(bytes: number, deletesOnly: boolean): void {
-    const { disk, clock, config, storeId, randomUint32 } = this.#options
     const full = this.#active?.mapping === undefined ? this.#active : undefined
-    if (full !== undefined && !this.#writer.isWritingDirectly) this.write()
+    if (full === undefined) this.#writer.begin(this.#addSegment(bytes, deletesOnly), true)
+    else this.#writer.moveOn(full, () => this.#addSegment(bytes, deletesOnly))
+  }
+
+  #addSegment(bytes: number, deletesOnly: boolean): Segment {
+    const { disk, clock, config, storeId, randomUint32 } = this.#options
     if (!deletesOnly && disk.openFilesLeft() <= reservedDescriptors) {
       throw diskErrors.too_many_open_files({ path: `a new segment in ${this.directory}` })
     }
@@ -536,16 +502,13 @@ export class Log {
     const capacity = Math.max(config.segmentBytes, align8(segmentHeaderBytes + bytes))
     const path = `${this.directory}/${segmentFileName(number)}`
     const image = this.images.take(capacity)
-    const segment = this.space.allocate(deletesOnly, () =>
-      createSegment(disk, path, { kind: 'log', number, image, createdAt: clock.now(), storeId, seed: randomUint32() }),
-    )
+    const header = { kind: 'log', number, image, createdAt: clock.now(), storeId, seed: randomUint32() } as const
+    const segment = this.space.allocate(deletesOnly, () => createSegment(disk, path, header, this.space.change))
     this.segments[number] = segment
     this.#index?.begin(segment)
     this.#publishImage(segment)
     this.#active = segment
-    if (full === undefined) this.#writer.begin(segment, true)
-    else this.#full.add(full)
-    if (!this.#writer.isWritingDirectly) this.#full.write()
+    return segment
   }
 
   /** Whether sealed segments are read from their in-memory images: temporarily, or always if files cannot be mapped. */

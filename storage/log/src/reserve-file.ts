@@ -8,7 +8,7 @@
  */
 
 import { hasCode, KiB } from '@orbitkv/base'
-import { blocking, type Disk, type DiskFile, writeZeros } from '@orbitkv/runtime'
+import { changeNow, type Disk, type DiskFile, type OpenMode, writeZeros } from '@orbitkv/runtime'
 import { reservePath } from './layout.ts'
 
 /** How much of a shared reserve a delete takes at a time. */
@@ -62,7 +62,7 @@ export class ReserveFile {
     }
     return this.#withFile((file) => {
       const size = file.size()
-      blocking(() => file.truncate(Math.max(0, size - sharedBytes)))
+      changeNow(file, () => file.truncate(Math.max(0, size - sharedBytes)))
       return size > 0 && sharedBytes > 0
     })
   }
@@ -93,8 +93,8 @@ export class ReserveFile {
       disk.makeDirectory(this.#directory)
       // With less free space than this, puts would find the disk full again at once.
       if (!isMoving && size + disk.freeBytes(this.#directory) < 2 * this.#bytes) return false
-      if (!disk.exists(this.#path)) blocking(() => disk.open(this.#path, 'create').close())
-      blocking(() => this.#withFile((file) => writeZeros(file, size, this.#bytes - size)))
+      const fill = (file: DiskFile): void => changeNow(file, () => writeZeros(file, size, this.#bytes - size))
+      this.#withFile(fill, disk.exists(this.#path) ? 'write' : 'create')
       return true
     } catch (error) {
       if (hasCode(error, 'disk.exists') && disk.exists(this.#path)) return this.#fill()
@@ -103,8 +103,8 @@ export class ReserveFile {
     }
   }
 
-  #withFile<Result>(use: (file: DiskFile) => Result): Result {
-    const file = this.#disk.open(this.#path, 'write')
+  #withFile<Result>(use: (file: DiskFile) => Result, mode: OpenMode = 'write'): Result {
+    const file = this.#disk.open(this.#path, mode)
     try {
       return use(file)
     } finally {

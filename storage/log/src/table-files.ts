@@ -11,7 +11,7 @@ import {
   type Pace,
   type TableCheckpoint,
 } from '@orbitkv/engine'
-import { type Disk, makeDurableDirectory, type RandomUint32, renameOffLoop } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory, type RandomUint32 } from '@orbitkv/runtime'
 import { segmentFileName, shardDirectoryOf, tableDirectoryOf } from './layout.ts'
 
 /**
@@ -66,7 +66,7 @@ export async function installTableFiles(disk: Disk, path: string, { names }: Hel
     } finally {
       file.close()
     }
-    await renameOffLoop(disk, received, `${directory}/${name}`)
+    await disk.replace(received, `${directory}/${name}`)
   }
   await disk.syncDirectory(directory)
 }

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hasCode, MiB, Random, seedsFor } from '@orbitkv/base'
-import { type CrashMode, SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type CrashMode, SimulatedClock, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { FolderObjects } from './folder.ts'
 
 const modes: readonly CrashMode[] = ['random', 'prefix', 'drop-all', 'keep-all']
@@ -24,7 +24,7 @@ for (const seed of seedsFor('folder objects', { kept: [], fresh: 2 })) {
     const random = new Random(seed)
     for (let run = 0; run < 100; run++) {
       let left = random.below(60)
-      const disk = new SimulatedDisk({
+      const disk = simulatedServerDisk({
         seed: random.uint32(),
         schedule: (end) => {
           if (left-- > 0) queueMicrotask(end)
@@ -70,7 +70,7 @@ for (const seed of seedsFor('folder objects', { kept: [], fresh: 2 })) {
 }
 
 test('canary: acknowledged objects are lost on a disk that ignores syncs', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   disk.syncLies = true
   const objects = openOn(disk, new Random(9))
   await objects.put('one', Buffer.from('x'))
@@ -79,7 +79,7 @@ test('canary: acknowledged objects are lost on a disk that ignores syncs', async
 })
 
 test('on a full disk the put fails, leaves no file behind, and keeps other objects', async () => {
-  const disk = new SimulatedDisk({ capacityBytes: 3 * MiB })
+  const disk = simulatedServerDisk({ capacityBytes: 3 * MiB })
   const objects = openOn(disk, new Random(1))
   await objects.put('small', new Uint8Array(1 * MiB))
   await assert.rejects(objects.put('large', new Uint8Array(4 * MiB)), (error) => hasCode(error, 'disk.full'))
@@ -91,7 +91,7 @@ test('on a full disk the put fails, leaves no file behind, and keeps other objec
 
 test('any flipped bit in the file is detected', async () => {
   const random = new Random(2)
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const objects = openOn(disk, random)
   const body = random.bytes(200)
   const fileBytes = 200 + 4 + 24
@@ -103,7 +103,7 @@ test('any flipped bit in the file is detected', async () => {
 })
 
 test('the worked example of docs/formats/backup-v1.md', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   await openOn(disk, new Random(1)).put('greeting', Buffer.from('hello'))
   const file = disk.open('/objects/greeting.object', 'read')
   const bytes = Buffer.alloc(file.size())
@@ -113,7 +113,7 @@ test('the worked example of docs/formats/backup-v1.md', async () => {
 })
 
 test('a truncated file is detected', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const objects = openOn(disk, new Random(3))
   for (const left of [0, 10, 100, 203, 227]) {
     await objects.put('one', new Uint8Array(200))
@@ -123,7 +123,7 @@ test('a truncated file is detected', async () => {
 })
 
 test('of two concurrent creates of one object, one wins', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const one = openOn(disk, new Random(4))
   const other = openOn(disk, new Random(5))
   await one.put('first', Buffer.from('x'))
@@ -138,7 +138,7 @@ test('of two concurrent creates of one object, one wins', async () => {
 })
 
 test('a create that is waiting for the lock can be aborted', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const objects = new FolderObjects('/objects', { disk, clock: new SimulatedClock(), randomUint32: () => 7 })
   await objects.put('first', Buffer.from('x'))
   const lock = disk.lock('/objects/lock')
@@ -150,7 +150,7 @@ test('a create that is waiting for the lock can be aborted', async () => {
 })
 
 test('unrelated files in the folder are not listed as objects', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const objects = openOn(disk, new Random(6))
   await objects.put('a/b', Buffer.from('x'))
   for (const name of ['/objects/readme', '/objects/a/notes.txt', '/objects/a/c.object.new'])
@@ -161,7 +161,7 @@ test('unrelated files in the folder are not listed as objects', async () => {
 })
 
 test('a new object whose name could not be synced is absent', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const objects = openOn(disk, new Random(1))
   await objects.put('first', Buffer.from('1'))
   disk.fail({ operation: 'syncDirectory', error: 'failed' })

@@ -19,8 +19,6 @@ import {
   type RandomUint32,
   readOrZeros,
   readOrZerosAsync,
-  removeOffLoop,
-  renameOffLoop,
 } from '@orbitkv/runtime'
 import { blockBytes, blockCount, findDamage, makeChecksums, objectBytesMax } from './checksums.ts'
 import { objectsErrors } from './errors.ts'
@@ -93,8 +91,8 @@ export class FolderObjects implements ObjectStore {
       for (let at = 0; at < body.length; at += stepBytes) {
         if (signal?.aborted === true) throw objectsErrors.stopped({ operation: 'writing', key, where: this.where })
         file.write(body, at, Math.min(stepBytes, body.length - at), at)
-        // A server's commits share the queue of writes, and must not wait behind a whole object.
-        if (disk.queuesWrites === true) await file.written?.()
+        // A server's commits may share the queue of writes, and must not wait behind a whole object.
+        await file.written?.()
         await clock.turn()
       }
       file.write(tail, 0, tail.length, body.length)
@@ -103,17 +101,17 @@ export class FolderObjects implements ObjectStore {
       await file.dropCached(0, body.length)
     } catch (error) {
       file.close()
-      if (disk.exists(staged)) await removeOffLoop(disk, staged)
+      if (disk.exists(staged)) await disk.discard(staged)
       throw error
     }
     file.close()
     const isNew = !disk.exists(path)
-    await renameOffLoop(disk, staged, path)
+    await disk.replace(staged, path)
     try {
       await disk.syncDirectory(dirname(path))
     } catch (error) {
       // The name may not survive a power loss, so a later backup must not find the object and build on it.
-      if (isNew) await removeOffLoop(disk, path)
+      if (isNew) await disk.discard(path)
       throw error
     }
   }

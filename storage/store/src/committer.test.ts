@@ -27,7 +27,7 @@ class PacedEngine {
     return this.appendedPosition
   }
 
-  async sync(): Promise<number> {
+  async flush(): Promise<number> {
     this.threaded++
     return this.appendedPosition
   }
@@ -64,7 +64,7 @@ test('the slower an inline sync was, the more of the following syncs use the thr
 
 test('a blocking write does not acknowledge a batch whose queued write has failed', async () => {
   const queued = Promise.withResolvers<number>()
-  const engine = Object.assign(new PacedEngine(), { writeOffLoop: () => queued.promise, async truncateAfter() {} })
+  const engine = Object.assign(new PacedEngine(), { flush: () => queued.promise, async truncateAfter() {} })
   const committer = new Committer(engine as unknown as Engine, engine.clock, {} as StoreConfig)
   const commit = (): Promise<Error | undefined> => {
     engine.appendedPosition++

@@ -8,8 +8,8 @@
  * until it accepts the batches, but their writers wait for a limited time.
  */
 
-import { AssertionError, hasCode } from '@orbitkv/base'
-import { engineErrors, isRefusal, type Log } from '@orbitkv/engine'
+import { AssertionError, assert, hasCode } from '@orbitkv/base'
+import { engineErrors, type FlushLevel, isRefusal, type Log } from '@orbitkv/engine'
 import { awaited, type Clock, type Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
@@ -68,11 +68,12 @@ export class Committer {
    */
   #queue: Waiter[] = []
   #scheduled = false
-  #syncing: Promise<void> | undefined
-  #isWriting = false
+  /** The batches that arrive during a flush share the next one of that level. */
+  readonly #isFlushing: Record<FlushLevel, boolean> = { written: false, durable: false }
   #written = 0
   #durable = 0
   #unsyncedWrites = 0
+  #suspensions = 0
   /** How many more fast syncs in the thread pool are required before syncs may run on the event loop. */
   #syncsOffLoop: number
   /** Writes acknowledged since the last known turn of the event loop. */
@@ -164,6 +165,7 @@ export class Committer {
   /** Stops committing and returns the waiters. Their batches stay in the log. */
   suspend(): Done[] {
     this.stop()
+    this.#suspensions++
     this.#unsyncedWrites = 0
     return this.#queue.splice(0).map(({ done }) => done)
   }
@@ -200,7 +202,7 @@ export class Committer {
     // If the first waiter needs a sync, the others wait for it too. The sync then writes for all of them, and can do so
     // directly.
     const needsWrite = this.#queue[0]?.onDisk === false
-    if (this.#syncing !== undefined && !needsWrite) return
+    if (this.#isFlushing.durable && !needsWrite) return
     try {
       if (needsWrite) this.#startWrite()
       if (mayWait) this.#syncInline()
@@ -209,38 +211,16 @@ export class Committer {
       return
     }
     this.#advance()
-    const awaitsSync = this.#isWriting ? this.#queue[0]?.onDisk === true : this.#queue.length > 0
+    const awaitsSync = this.#isFlushing.written ? this.#queue[0]?.onDisk === true : this.#queue.length > 0
     if (awaitsSync || this.#unsyncedWrites >= this.#config.syncIntervalWrites) {
       if (!mayWait && this.#maySyncInline) this.#syncAtEndOfTurn()
       else this.#startSync()
     } else if (this.#unsyncedWrites > 0) this.#startTimer()
   }
 
-  /** A server writes on another thread. The batches that arrive meanwhile share the next write. */
-  #startWrite(): void {
-    if (this.#isWriting || this.#log.appendedPosition <= this.#written) return
-    const writing = this.#log.writeOffLoop?.()
-    this.#isWriting = writing !== undefined
-    if (writing === undefined) this.#written = this.#log.write()
-    void writing?.then(
-      (written) => {
-        this.#isWriting = false
-        // After `suspend` nobody waits, and the log may have been truncated.
-        if (this.#queue.length === 0) return
-        this.#written = Math.max(this.#written, written)
-        this.#advance()
-        this.#run(false)
-      },
-      (error: unknown) => {
-        this.#isWriting = false
-        this.#fail(error)
-      },
-    )
-  }
-
   /** Whether a write is waiting for a sync and the disk is fast enough to sync on the event loop. */
   get #maySyncInline(): boolean {
-    return this.#syncsOffLoop === 0 && this.#syncing === undefined && this.#queue.at(-1)?.onDisk === true
+    return this.#syncsOffLoop === 0 && !this.#isFlushing.durable && this.#queue.at(-1)?.onDisk === true
   }
 
   /** Schedules a sync for the end of this turn, so that all writes of the turn share it. */
@@ -259,7 +239,7 @@ export class Committer {
     const startedMs = this.#clock.monotonic()
     const durable = this.#log.trySync()
     if (durable !== undefined) {
-      this.#written = this.#durable = durable
+      this.#noteFlushed('durable', durable)
       this.#unsyncedWrites = 0
     }
     const tookMs = this.#clock.monotonic() - startedMs
@@ -291,28 +271,47 @@ export class Committer {
   }
 
   #startSync(): void {
-    if (this.#syncing !== undefined) return
+    if (this.#isFlushing.durable) return
     this.#unsyncedWrites = 0
     this.#timer?.cancel()
     this.#timer = undefined
+    void this.#awaitFlush('durable', this.#log.flush('durable'))
+  }
+
+  #startWrite(): void {
+    if (this.#isFlushing.written || this.#log.appendedPosition <= this.#written) return
+    const written = this.#log.flush('written')
+    if (typeof written === 'number') this.#written = written
+    else void this.#awaitFlush('written', written)
+  }
+
+  async #awaitFlush(level: FlushLevel, flushed: number | Promise<number>): Promise<void> {
     const startedMs = this.#clock.monotonic()
-    this.#syncing = this.#log.sync().then(
-      (durable) => {
-        this.#syncing = undefined
-        const wasQuick = this.#clock.monotonic() - startedMs <= inlineSyncMsMax
-        if (wasQuick && this.#syncsOffLoop > 0) this.#syncsOffLoop--
-        this.#refusals = 0
-        this.#durable = durable
-        this.#written = Math.max(this.#written, durable)
-        this.#advance()
-        // Writes that arrived during the sync need another sync, or a timer for one.
-        if (this.#queue.length > 0 || this.#unsyncedWrites > 0) this.#run(false)
-      },
-      (error: unknown) => {
-        this.#syncing = undefined
-        this.#fail(error)
-      },
-    )
+    const suspensions = this.#suspensions
+    let position: number
+    this.#isFlushing[level] = true
+    try {
+      position = await flushed
+    } catch (error) {
+      this.#isFlushing[level] = false
+      return this.#fail(error)
+    }
+    this.#isFlushing[level] = false
+    if (level === 'durable') {
+      if (this.#syncsOffLoop > 0 && this.#clock.monotonic() - startedMs <= inlineSyncMsMax) this.#syncsOffLoop--
+      this.#refusals = 0
+    }
+    // After `suspend` or a failure, the log may have been truncated.
+    if (suspensions === this.#suspensions && this.#failure === undefined) this.#noteFlushed(level, position)
+    this.#advance()
+    // Writes that arrived meanwhile need another flush, or a timer for one.
+    if (this.#queue.length > 0 || this.#unsyncedWrites > 0) this.#run(false)
+  }
+
+  #noteFlushed(level: FlushLevel, position: number): void {
+    assert(position <= this.#log.appendedPosition, 'only appended batches are flushed')
+    if (level === 'durable') this.#durable = position
+    this.#written = Math.max(this.#written, position)
   }
 
   #startTimer(): void {

@@ -9,7 +9,7 @@ import { basename, dirname, resolve } from 'node:path'
 import { assert, hasCode, MiB } from '@orbitkv/base'
 import { type EngineTiers, engineErrors, type Pause } from '@orbitkv/engine'
 import { dataDirectoryNames } from '@orbitkv/log/layout'
-import { type Disk, makeDurableDirectory, readOrZerosAsync, removeOffLoop, renameOffLoop } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory, readOrZerosAsync } from '@orbitkv/runtime'
 import { isCopied, readCatalog } from './catalog.ts'
 import { tierErrors } from './errors.ts'
 
@@ -101,7 +101,7 @@ export class WarmTier {
     await this.#tiers.replaceFile(
       file,
       () => this.#disk.rename(staged, file),
-      () => renameOffLoop(this.#disk, staged, file),
+      () => this.#disk.replace(staged, file),
     )
     await this.#disk.syncDirectory(dirname(file))
     await this.#freshStagedPath()
@@ -109,7 +109,7 @@ export class WarmTier {
 
   async #freshStagedPath(): Promise<string> {
     // `exists` would follow a link, so list the directory instead.
-    if (this.#disk.list(this.#path).includes(stagedName)) await removeOffLoop(this.#disk, `${this.#path}/${stagedName}`)
+    if (this.#disk.list(this.#path).includes(stagedName)) await this.#disk.discard(`${this.#path}/${stagedName}`)
     return `${this.#path}/${stagedName}`
   }
 

@@ -9,10 +9,12 @@ import { isUnreadable } from '../disk-failure.ts'
 import { diskSuite, testSeed } from '../disk-suite.ts'
 import { mappingFaults, readOrZeros, readOrZerosAsync } from '../unreadable.ts'
 import { type CrashMode, SimulatedDisk } from './disk.ts'
+import { simulatedServerDisk } from './server-disk.ts'
 
 const code = (name: string) => ({ code: `disk.${name}` })
 const sectorBytes = 512
 
+diskSuite('simulated server', () => ({ disk: simulatedServerDisk(), root: '/', remove: () => {} }))
 diskSuite('simulated', () => ({ disk: new SimulatedDisk(), root: '/', remove: () => {} }))
 
 /** A disk with one file of these contents. The file and its directory entry are synced. */

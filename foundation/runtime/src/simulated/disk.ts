@@ -100,6 +100,8 @@ export class SimulatedDisk implements Disk {
    * Counts crashes. A file or lock is valid only while this has the value that it had when the file or lock was opened.
    */
   #life = 0
+  /** While the caller of `withinLife` resumes, the life in which it made the call. */
+  #callerLife: number | undefined
   #usedBytes = 0
 
   constructor(options: SimulatedDiskOptions = {}) {
@@ -175,6 +177,10 @@ export class SimulatedDisk implements Disk {
     }
   }
 
+  makeDirectoryAsync(path: string): Promise<void> {
+    return this.withinLife(() => this.makeDirectory(path))
+  }
+
   remove(path: string): void {
     this.#step('remove', path)
     const image = this.#names.file(path)
@@ -182,8 +188,8 @@ export class SimulatedDisk implements Disk {
     this.#freeIfUnused(image)
   }
 
-  async discard(path: string): Promise<void> {
-    this.remove(path)
+  discard(path: string): Promise<void> {
+    return this.withinLife(() => this.remove(path))
   }
 
   rename(from: string, to: string): void {
@@ -199,16 +205,17 @@ export class SimulatedDisk implements Disk {
     if (target !== undefined) this.#freeIfUnused(target)
   }
 
-  async replace(from: string, to: string): Promise<void> {
-    this.rename(from, to)
+  replace(from: string, to: string): Promise<void> {
+    return this.withinLife(() => this.rename(from, to))
   }
 
   async syncDirectory(path: string): Promise<void> {
+    this.#checkLife(this.#callerLife ?? this.#life, 'sync', path)
     this.counts.directorySyncs++
     const fault = this.#faults.next('syncDirectory', path)
     const folder = this.#names.folder(path)
     const order = this.#order
-    await this.#later('syncDirectory', path, () => {
+    await this.later('syncDirectory', path, () => {
       if (fault !== undefined) throw faultError(fault, path)
       this.#names.commit(folder, order)
     })
@@ -375,7 +382,7 @@ export class SimulatedDisk implements Disk {
       resize: (size) => this.#resize(path, image, size),
       sync: () => this.#sync(path, image),
       trySync: () => this.#trySync(path, image),
-      later: (operation, run) => this.#later(operation, path, run),
+      later: (operation, run) => this.later(operation, path, run),
       close: () => this.#close(image),
     }
   }
@@ -443,7 +450,7 @@ export class SimulatedDisk implements Disk {
     this.counts.syncs++
     const fault = this.#faults.next('sync', path)
     const order = this.#order
-    await this.#later('sync', path, () => this.#commit(path, image, order, fault))
+    await this.later('sync', path, () => this.#commit(path, image, order, fault))
   }
 
   #trySync(path: string, image: FileImage): boolean {
@@ -490,7 +497,25 @@ export class SimulatedDisk implements Disk {
     if (this.#life !== life) throw powerCut(operation, path)
   }
 
-  #later<Result>(operation: DiskOperation, path: string, run: () => Result): Promise<Result> {
+  /** Whoever awaits the result may resume after a crash that has undone its changes. Its sync of a directory then fails. */
+  withinLife(run: () => unknown): Promise<void> {
+    const life = this.#life
+    const setCallerLife = (value?: number): void =>
+      queueMicrotask(() => {
+        this.#callerLife = value
+      })
+    return new Promise((resolve, reject) => {
+      this.#checkLife(this.#callerLife ?? life, 'a change', '/')
+      Promise.resolve(run()).then(() => {
+        setCallerLife(life)
+        resolve()
+        setCallerLife()
+      }, reject)
+    })
+  }
+
+  /** Runs `run` when the schedule says so. It rejects if the process ends first. */
+  later<Result>(operation: DiskOperation, path: string, run: () => Result): Promise<Result> {
     return new Promise((resolve, reject) => {
       const finish = (): void => {
         try {

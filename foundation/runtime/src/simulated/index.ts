@@ -3,3 +3,4 @@
 export { SimulatedClock } from './clock.ts'
 export { type CrashMode, SimulatedDisk, type SimulatedDiskOptions, type SyncHold } from './disk.ts'
 export { SimulatedNetwork } from './network.ts'
+export { eitherDisk, simulatedServerDisk } from './server-disk.ts'

@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { eitherDisk } from '@orbitkv/runtime/simulated'
 import { PastOwner } from '../commands/orbit/past-owner.ts'
 import { RandomCommands } from '../server/random-commands-suite.ts'
 import { encode, startTestServer, type TestServer } from '../server/server-suite.ts'
@@ -65,7 +65,7 @@ for (const seed of seedsFor('redis commands and power cuts', { kept: [3], fresh 
   test(`no command is partially applied after a power cut, ORBIT_SEED=${seed}`, async () => {
     const random = new Random(seed)
     const anything = new RandomCommands(random, ({ isWrite, flags }) => isWrite && !flags.includes('blocking'))
-    const disk = new SimulatedDisk({ seed })
+    const disk = eitherDisk({ seed })
     /** The valid outcomes: the acknowledged state and every later one, each with the command that produced it. */
     let possible = new Map([['', 'nothing']])
     let acknowledgedRevision = 0

@@ -10,7 +10,7 @@ import type { AccessSettings } from '@orbitkv/access'
 import { injectMisses } from '@orbitkv/engine/suite'
 import { openLogEngine } from '@orbitkv/engine-log'
 import type { Connection, LogLevel } from '@orbitkv/runtime'
-import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, type SimulatedDisk, SimulatedNetwork, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
 import { type Durability, EngineStore, storeConfig } from '@orbitkv/store'
 import type { RedisLimits } from '../config.ts'
@@ -109,7 +109,7 @@ export async function startTestServer(options: TestOptions = {}): Promise<TestSe
   } = options
   const history = options.historyMs === undefined ? {} : { historyMs: options.historyMs }
   const clock = new SimulatedClock()
-  const disk = options.disk ?? new SimulatedDisk({ seed, ...(capacityBytes === undefined ? {} : { capacityBytes }) })
+  const disk = options.disk ?? simulatedServerDisk({ seed, ...(capacityBytes === undefined ? {} : { capacityBytes }) })
   const network = new SimulatedNetwork({ clock, seed, windowBytes })
   const config = {
     segmentBytes: 4 * 1024 * 1024,

@@ -9,7 +9,7 @@ import { KiB, MiB, Random } from '@orbitkv/base'
 import { openLogEngine } from '@orbitkv/engine-log'
 import { Router, SlotMap } from '@orbitkv/routing'
 import type { Address, Connection } from '@orbitkv/runtime'
-import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, type SimulatedDisk, SimulatedNetwork, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { ShardHost } from '@orbitkv/shard'
 import { type AckLevel, EngineStore, storeConfig } from '@orbitkv/store'
 import { transactionService } from '@orbitkv/transactions'
@@ -183,7 +183,7 @@ export class TestCluster {
       },
     })
     await server.listen()
-    this.nodes[name] = { host, server, disk: new SimulatedDisk(), stores: [], peer: peer.address }
+    this.nodes[name] = { host, server, disk: simulatedServerDisk(), stores: [], peer: peer.address }
     if (replicas.includes(name)) for (const { id } of shards) await this.open(name, id)
   }
 

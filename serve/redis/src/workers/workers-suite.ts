@@ -9,7 +9,7 @@ import { openLogEngine } from '@orbitkv/engine-log'
 import { dealShards, Router, SlotMap, shardOfSlot, slotOf, type Topology } from '@orbitkv/routing'
 import type { Doorbell } from '@orbitkv/routing/streams'
 import { Crossing, newRings } from '@orbitkv/routing/streams'
-import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, type SimulatedDisk, SimulatedNetwork, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { ShardHost } from '@orbitkv/shard'
 import { type Durability, EngineStore, storeConfig } from '@orbitkv/store'
 import { transactionService } from '@orbitkv/transactions'
@@ -53,7 +53,7 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
   const { seed = 1, workers = 2, shards = workers, limits = {}, durability = 'always' } = options
   const clock = new SimulatedClock()
   clock.turn = () => clock.sleep(turnMs)
-  const disks = options.disks ?? Array.from({ length: shards }, (_, i) => new SimulatedDisk({ seed: seed + i }))
+  const disks = options.disks ?? Array.from({ length: shards }, (_, i) => simulatedServerDisk({ seed: seed + i }))
   const network = new SimulatedNetwork({ clock, seed })
   const dealt = dealShards(shards, workers)
   const rings = newRings(workers, options.ringBytes)

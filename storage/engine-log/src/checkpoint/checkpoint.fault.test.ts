@@ -8,7 +8,7 @@ import { describe, test } from 'node:test'
 import { KiB, Random, seedsFor } from '@orbitkv/base'
 import { copyKey, copyValue, deleteRangeChange, type Engine, putChange } from '@orbitkv/engine'
 import { type Clock, type Disk, diskErrors, realClock } from '@orbitkv/runtime'
-import { type CrashMode, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type CrashMode, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { assertRefusal, closeCrashed } from '../crashed-engine-suite.ts'
 import { openLogEngine } from '../open.ts'
 
@@ -106,12 +106,12 @@ async function assertOpens(
 
 describe('checkpoint faults', () => {
   test('a valid checkpoint is used', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     await assertOpens(disk, await closedStore(disk), { openedFromCheckpoint: true })
   })
 
   test('a checkpoint with any flipped bit is ignored', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const store = await closedStore(disk)
     const valid = fileOf(disk)
     for (const seed of seedsFor('checkpoint-bits', { kept: [], fresh: 150 })) {
@@ -129,7 +129,7 @@ describe('checkpoint faults', () => {
   })
 
   test('a truncated checkpoint, or one with trailing bytes, is ignored', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const store = await closedStore(disk)
     const valid = fileOf(disk)
     const longer = new Uint8Array(valid.length + 8)
@@ -142,7 +142,7 @@ describe('checkpoint faults', () => {
   })
 
   test('a checkpoint of an older manifest generation is ignored', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     await closedStore(disk)
     const older = fileOf(disk)
     const engine = await open(disk)
@@ -155,7 +155,7 @@ describe('checkpoint faults', () => {
   })
 
   test('an older checkpoint of the same generation is used, with a longer replay', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     await closedStore(disk)
     const older = fileOf(disk)
     const engine = await open(disk)
@@ -168,7 +168,7 @@ describe('checkpoint faults', () => {
   })
 
   test('a checkpoint of a log that has since diverged is ignored and removed', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const put = (engine: Engine, from: number, to: number, fill: number): void => {
       for (let i = from; i < to; i++) {
         const change = putChange(0, Uint8Array.of(i), new Uint8Array(100).fill(fill))
@@ -194,9 +194,9 @@ describe('checkpoint faults', () => {
   })
 
   test('a checkpoint of another store is ignored', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const store = await closedStore(disk)
-    const other = new SimulatedDisk()
+    const other = simulatedServerDisk()
     const engine = await open(other, config, new Random(2))
     write(engine, new Random(3), 300)
     await engine.close()
@@ -205,7 +205,7 @@ describe('checkpoint faults', () => {
   })
 
   test('a covered segment that has changed is read in full and reported', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     await closedStore(disk)
     const [sorted] = disk.list('/store/shard-000').filter((name) => name.endsWith('.sorted'))
     const file = `/store/shard-000/${sorted}`
@@ -219,7 +219,7 @@ describe('checkpoint faults', () => {
   })
 
   test('a missing covered segment is reported', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     await closedStore(disk)
     const [sorted] = disk.list('/store/shard-000').filter((name) => name.endsWith('.sorted'))
     disk.remove(`/store/shard-000/${sorted}`)
@@ -231,7 +231,7 @@ describe('checkpoint faults', () => {
   })
 
   test('a damaged batch before the tail, in the tail segment, is reported', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     await closedStore(disk)
     const file = `/store/log-00/${disk
       .list('/store/log-00')
@@ -246,7 +246,7 @@ describe('checkpoint faults', () => {
   })
 
   test('opening does not read covered segments, and verify finds damage in them', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     await closedStore(disk)
     const [sorted] = disk.list('/store/shard-000').filter((name) => name.endsWith('.sorted'))
     const file = `/store/shard-000/${sorted}`
@@ -260,7 +260,7 @@ describe('checkpoint faults', () => {
 
   for (const operation of ['read', 'open'] as const) {
     test(`a failed ${operation} only slows opening`, async () => {
-      const disk = new SimulatedDisk()
+      const disk = simulatedServerDisk()
       const store = await closedStore(disk)
       disk.fail({ operation, pathEnd: '/checkpoint', error: 'failed' })
       await assertOpens(disk, store, { openedFromCheckpoint: false, openingProblem: /failed/ })
@@ -269,7 +269,7 @@ describe('checkpoint faults', () => {
 
   for (const operation of ['open', 'write', 'sync', 'rename'] as const) {
     test(`a failed ${operation} while writing a checkpoint keeps the previous one`, async () => {
-      const disk = new SimulatedDisk()
+      const disk = simulatedServerDisk()
       await closedStore(disk)
       const before = fileOf(disk)
       const engine = await open(disk)
@@ -285,7 +285,7 @@ describe('checkpoint faults', () => {
   }
 
   test('an unexpected error while writing a checkpoint is reported, and the store keeps working', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     let isBroken = true
     const broken = new Proxy(disk, {
       get(target, name) {
@@ -319,7 +319,7 @@ describe('checkpoint faults', () => {
   })
 
   test('a full disk skips the checkpoint', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const engine = await open(disk)
     disk.fail({ operation: 'write', pathEnd: 'checkpoint.new', error: 'full', lasting: true })
     write(engine, new Random(6), 200)
@@ -342,7 +342,7 @@ describe('checkpoint faults', () => {
  * the store recovers. Returns false if the workload finished before the cut.
  */
 async function cutPowerAfter(operations: number, mode: CrashMode): Promise<boolean> {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   await closedStore(disk)
   let left = Number.POSITIVE_INFINITY
   const gone = (operation: string): never => {

@@ -141,7 +141,8 @@ function openSegment(
   if (!isMapped && readOrZeros(file, image, 0, end, 0) < end)
     throw new UnusableCheckpoint(`${file.path} could not be read completely`)
   Object.assign(segment.lastBatch, lastBatch)
-  segment.durableEnd = segment.unverifiedEnd = end
+  segment.markDurable(end)
+  segment.unverifiedEnd = end
   segment.checkedAt = checkedAt
   if (kind === 'sorted') {
     if (entry === undefined || entry.bytes !== size || size !== end + sortedFooterBytes) {

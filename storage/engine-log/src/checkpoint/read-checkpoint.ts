@@ -6,7 +6,7 @@
 import { hasCode } from '@orbitkv/base'
 import { freeBuffer } from '@orbitkv/bytes'
 import { BatchDirectory, checkpointPath, type Log, type LogBase, type Steps, type Tail } from '@orbitkv/log'
-import { type Disk, removeOffLoop, renameOffLoop } from '@orbitkv/runtime'
+import type { Disk } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import { LeafCopy, leafEntriesMax, leafEntryWords } from '../ordered/leaf-copy.ts'
 import { PointHash } from '../point/point-hash.ts'
@@ -89,8 +89,8 @@ export async function keepCheckpoint(disk: Disk, folder: string, loaded: string 
   const path = checkpointPath(folder)
   const staged = stagedCheckpointPath(folder)
   const unused = [path, staged].filter((file) => file !== loaded && disk.exists(file))
-  if (loaded === staged) await renameOffLoop(disk, staged, path)
-  else for (const file of unused) await removeOffLoop(disk, file)
+  if (loaded === staged) await disk.replace(staged, path)
+  else for (const file of unused) await disk.discard(file)
   if (unused.length > 0) await disk.syncDirectory(folder)
 }
 

@@ -9,7 +9,7 @@ import { KiB } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import { type Change, deleteChange, deleteRangeChange, type Engine, putChange } from '@orbitkv/engine'
 import { lineageBytes, recordHeaderBytes, Segment } from '@orbitkv/log'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import type { LogConfig } from '../config.ts'
 import { openLogEngine } from '../open.ts'
 
@@ -31,7 +31,7 @@ function commit(engine: Engine, changes: Change[]): void {
 
 /** Creates and closes a store that has `changes` at revision 2. Later writes fill that segment and start another. */
 async function filled(changes: Change[], settings: Partial<LogConfig> = {}): Promise<SimulatedDisk> {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const engine = await open(disk, settings)
   commit(engine, [put('account1', 'older'), put('account3', 'other'), put('unrelated', 'x')])
   commit(engine, changes)

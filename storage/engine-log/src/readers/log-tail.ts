@@ -103,7 +103,7 @@ export class LogTail {
     const head = this.#head
     while (this.position < positionMax && readBatchHead(bytes, words, seed, segment.end, end, head)) {
       if (head.position !== this.position + 1) return
-      segment.end = segment.writtenEnd = head.offset + head.batchBytes
+      segment.markStored(head.offset + head.batchBytes)
       this.position = head.position
       this.#options.take(segment, head)
     }
@@ -129,7 +129,7 @@ export class LogTail {
     }
     if (next === undefined) return false
     if (current !== undefined && current.mapping === undefined) {
-      current.writtenEnd = current.zeroedEnd = current.end
+      current.markStored(current.end)
       log.seal(current)
     }
     log.adopt(next)

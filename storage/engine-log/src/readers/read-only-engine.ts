@@ -423,6 +423,10 @@ export class ReadOnlyEngine implements Engine {
     return this.#current.publishedPosition
   }
 
+  flush(): number {
+    return this.#current.publishedPosition
+  }
+
   async sync(): Promise<number> {
     return this.#current.publishedPosition
   }

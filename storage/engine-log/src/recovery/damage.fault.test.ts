@@ -10,7 +10,7 @@ import { hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { copyKey, copyValue, type Engine, putChange } from '@orbitkv/engine'
 import { batchHeaderBytes, recordHeaderBytes } from '@orbitkv/log'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { openLogEngine } from '../open.ts'
 
 const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0, imageBytesMax: 0 }
@@ -24,7 +24,7 @@ function open(disk: SimulatedDisk): Promise<Engine> {
  * Creates and closes a store of several segments. Keys `k0` to `k99` each have their own batch and a 600-byte value.
  */
 async function filled(): Promise<SimulatedDisk> {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const engine = await open(disk)
   for (let i = 0; i < batches; i++) {
     const value = encodeText(`value ${i} `.padEnd(600, '.'))
@@ -112,7 +112,7 @@ describe('damage', () => {
   })
 
   test('a torn second segment is not corruption if the first is empty', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     // Create an empty store. It records that only the header of its first segment is known to be on disk.
     await (await open(disk)).close()
     const second = disk.open('/store/log-00/0000000002.log', 'create')

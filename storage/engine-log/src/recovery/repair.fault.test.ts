@@ -17,7 +17,7 @@ import {
   putChange,
 } from '@orbitkv/engine'
 import type { RepairReport } from '@orbitkv/log'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { openLogEngine } from '../open.ts'
 import { repairStore } from './repair.ts'
 
@@ -27,7 +27,7 @@ const keysInLog = 60
 
 /** A closed store: `k0` to `k59` in sorted segments, `k60` to `k119` in the log, `gone` deleted; one batch each. */
 async function filled(): Promise<SimulatedDisk> {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const engine = await openLogEngine('/store', { disk, config })
   const put = (i: number): void => {
     const revision = engine.appendedRevision + 1
@@ -168,7 +168,7 @@ describe('repair', () => {
       assert.deepEqual(missing(keysOf(engine)), [])
       await engine.close()
     }
-    await assert.rejects(repairStore('/nowhere', { disk: new SimulatedDisk(), target: '/repaired' }), {
+    await assert.rejects(repairStore('/nowhere', { disk: simulatedServerDisk(), target: '/repaired' }), {
       code: 'disk.not_found',
     })
   })

@@ -139,7 +139,7 @@ function readSegment(
     return undefined
   }
   const segment = new Segment(header, file, image, expectedBytes - sortedFooterBytes)
-  segment.durableEnd = segment.end
+  segment.markDurable(segment.end)
   segment.minRevision = minRevision
   segment.maxRevision = maxRevision
   segment.madeRevision = madeRevision

@@ -23,7 +23,7 @@ import {
   shardDirectoryOf,
   surveyLog,
 } from '@orbitkv/log'
-import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { openLogEngine } from '../open.ts'
 
 const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0, checkpointBytes: 0 }
@@ -40,7 +40,7 @@ const survey = (disk: SimulatedDisk, path: string) => runAtOnce(surveyLog(disk, 
 
 /** Creates and closes two replicas, /a and /b, with the same committed batches in at least three segments each. */
 async function twoReplicas() {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const random = new Random(1)
   const [a, b] = [await open(disk, '/a'), await open(disk, '/b')]
   for (let index = 0; index < batchCount; index++) {

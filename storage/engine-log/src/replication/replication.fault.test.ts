@@ -9,7 +9,7 @@ import { KiB, Random, seedsFor } from '@orbitkv/base'
 import { copyKey, copyValue, deleteChange, deleteRangeChange, latest, published, putChange } from '@orbitkv/engine'
 import { type ReplicaEngine, replicaSuite, ship, snapshotOf } from '@orbitkv/engine/suite'
 import { installSnapshot } from '@orbitkv/log'
-import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { eitherDisk, SimulatedClock, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { openLogEngine } from '../open.ts'
 import { exportStore } from './export-store.ts'
 
@@ -21,7 +21,7 @@ async function open(disk: SimulatedDisk, path = '/store', clock = new SimulatedC
 }
 
 replicaSuite('log engine', () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   return {
     open: (name) => open(disk, `/${name}`),
     install: (name, chunks) => installSnapshot(disk, `/${name}`, chunks),
@@ -44,9 +44,9 @@ function contents(engine: ReplicaEngine, at: number): unknown[] {
 for (const seed of seedsFor('replication', { kept: [1, 2, 3], fresh: 2 })) {
   test(`a follower keeps what it synced and shows only what was committed, seed ${seed}`, async () => {
     const random = new Random(seed)
-    const disk = new SimulatedDisk({ seed })
+    const disk = eitherDisk({ seed })
     const clock = new SimulatedClock()
-    const leader = await open(new SimulatedDisk())
+    const leader = await open(simulatedServerDisk())
     let path = '/store'
     let follower = await open(disk, path, clock)
     const restart = async (keptPosition: number, crashes = random.chance(2)): Promise<void> => {
@@ -98,7 +98,7 @@ for (const seed of seedsFor('replication', { kept: [1, 2, 3], fresh: 2 })) {
 }
 
 test('a replica with a damaged segment reports it instead of sending it', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const engine = await open(disk)
   propose(engine, new Random(1), 30)
   engine.publish(await engine.sync())
@@ -109,7 +109,7 @@ test('a replica with a damaged segment reports it instead of sending it', async 
 })
 
 test('a replica that lost committed batches opens as damaged', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const first = await open(disk)
   propose(first, new Random(1), 3)
   first.publish(await first.sync())
@@ -122,7 +122,7 @@ test('a replica that lost committed batches opens as damaged', async () => {
 })
 
 test('exportStore seeds a replica and leaves its source standalone', async () => {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const write = async (revision: number): Promise<void> => {
     const source = await openLogEngine('/source', { disk, config })
     source.append({ changes: [putChange(0, Uint8Array.of(revision), Uint8Array.of(1))], revision, time: 0 })

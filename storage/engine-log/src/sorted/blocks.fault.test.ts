@@ -5,7 +5,7 @@ import { describe, test } from 'node:test'
 import { hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { copyKey, copyValue, type Engine, putChange } from '@orbitkv/engine'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import type { LogConfig } from '../config.ts'
 import { openLogEngine } from '../open.ts'
 import { repairStore } from '../recovery/repair.ts'
@@ -30,7 +30,7 @@ function valueOf(key: string): string {
 
 /** Creates and closes a store whose keys are all in one compressed segment. Returns that segment's path and size. */
 async function filled(settings = config): Promise<{ disk: SimulatedDisk; path: string; size: number }> {
-  const disk = new SimulatedDisk()
+  const disk = simulatedServerDisk()
   const engine = await open(disk, settings)
   for (let i = 0; i < keys; i++) {
     const key = `k${i + 1000}`

@@ -18,7 +18,7 @@ import {
 } from '@orbitkv/engine'
 import { compareEngines, ReferenceModel, repeating } from '@orbitkv/engine/suite'
 import { type Clock, diskErrors, realClock } from '@orbitkv/runtime'
-import { type CrashMode, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type CrashMode, eitherDisk, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { closeCrashed } from '../crashed-engine-suite.ts'
 import { openLogEngine } from '../open.ts'
 
@@ -96,7 +96,7 @@ function retain(engine: Engine, model: ReferenceModel, random: Random): void {
  */
 async function cutPower(seed: number): Promise<void> {
   const random = new Random(seed)
-  const disk = new SimulatedDisk({ seed })
+  const disk = eitherDisk({ seed })
   const model = new ReferenceModel()
   const settings = { ...config, compression: seed % 2 === 0 ? 'zstd' : 'none' }
   let life = killableDisk(disk)
@@ -193,7 +193,7 @@ describe('faults during compaction', () => {
   })
 
   test('a full disk leaves the store unchanged', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const engine = await withGarbage(disk)
     for (const nth of [1, 2]) {
       disk.fail({ operation: 'write', nth, pathEnd: '.sorted', error: 'full', lasting: true })
@@ -209,7 +209,7 @@ describe('faults during compaction', () => {
 
   test('compaction uses the reserve on a full disk', async () => {
     const settings = { ...config, reserveBytes: 64 * KiB }
-    const disk = new SimulatedDisk({ capacityBytes: 256 * KiB })
+    const disk = simulatedServerDisk({ capacityBytes: 256 * KiB })
     const engine = await withGarbage(disk, settings)
     const key = (i: number): Uint8Array => encodeText(`key ${i % 40}`)
     assert.throws(
@@ -236,7 +236,7 @@ describe('faults during compaction', () => {
 
   for (const operation of ['write', 'sync'] as const) {
     test(`a failed ${operation} of an output leaves the store unchanged`, async () => {
-      const disk = new SimulatedDisk()
+      const disk = simulatedServerDisk()
       const engine = await withGarbage(disk)
       disk.fail({ operation, pathEnd: '.sorted', error: 'failed' })
       await assert.rejects(engine.compact('all'), { code: 'disk.failed' })
@@ -245,7 +245,7 @@ describe('faults during compaction', () => {
   }
 
   test('a failed replacement of the segment manifest leaves the store unchanged', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const engine = await withGarbage(disk)
     disk.fail({ operation: 'sync', pathEnd: 'contents.new', error: 'failed' })
     await assert.rejects(engine.compact('all'), { code: 'disk.failed' })
@@ -259,7 +259,7 @@ describe('faults during compaction', () => {
 
   test('a segment manifest that may or may not be durable is not rolled back', async () => {
     for (const mode of modes) {
-      const disk = new SimulatedDisk()
+      const disk = simulatedServerDisk()
       const engine = await withGarbage(disk)
       await engine.compact('all')
       engine.append({ changes: [putChange(0, encodeText('more'), encodeText('more'))], revision: 121, time: 0 })
@@ -281,7 +281,7 @@ describe('faults during compaction', () => {
   })
 
   test('a read error in an input leaves the store unchanged', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const engine = await withGarbage(disk)
     disk.fail({ operation: 'read', pathEnd: '0000000002.log', error: 'failed' })
     await assert.rejects(engine.compact('all'), { code: 'disk.failed' })
@@ -292,7 +292,7 @@ describe('faults during compaction', () => {
   })
 
   test('a flipped bit in an input is reported, and nothing is compacted', async () => {
-    const disk = new SimulatedDisk()
+    const disk = simulatedServerDisk()
     const engine = await withGarbage(disk)
     disk.flipBit('/store/log-00/0000000002.log', 3000, 2)
     const error = await engine.compact('all').catch((reason: unknown) => reason)

@@ -7,7 +7,7 @@
  */
 
 import { crc32c, layout, readUint64, u32, u64, writeUint64 } from '@orbitkv/bytes'
-import { type Disk, type DiskFile, type Mapping, mappingsSeeWrites, readOrZeros } from '@orbitkv/runtime'
+import { changeNow, type Disk, type DiskFile, type Mapping, mappingsSeeWrites, readOrZeros } from '@orbitkv/runtime'
 import { readersFolder } from '../layout.ts'
 
 /** Relative to the store's directory. */
@@ -79,18 +79,21 @@ export class WatermarkWriter {
     this.previousWriter = this.#words[fields.writer / 4]
   }
 
-  write({ writer, updateMode, position, generation, segment, bytes, capacity }: PublishedWatermark): void {
+  write({ writer, updateMode: mode, position, generation, segment, bytes, capacity }: PublishedWatermark): void {
     const words = this.#words
     words[fields.magic / 4] = magic
     words[fields.writer / 4] = writer
-    words[fields.updateMode / 4] = updateMode
+    words[fields.updateMode / 4] = mode
     writeUint64(words, fields.position / 4, position)
     writeUint64(words, fields.generation / 4, generation)
     words[fields.segment / 4] = segment
     words[fields.bytes / 4] = bytes
     words[fields.capacity / 4] = capacity
     words[fields.checksum / 4] = crc32c(0, this.#bytes, fields.writer, fileBytes)
-    this.#file.write(this.#bytes, 0, fileBytes, 0)
+    const write = (): void => this.#file.write(this.#bytes, 0, fileBytes, 0)
+    // A registered reader must see a batch before its writer is acknowledged.
+    if (mode === updateMode.immediate) changeNow(this.#file, write)
+    else write()
   }
 
   close(): void {

@@ -7,7 +7,7 @@
  */
 
 import { OrbitError } from '@orbitkv/base'
-import { blocking, type Clock, type Disk, every, type Timer } from '@orbitkv/runtime'
+import { type Clock, type Disk, every, type Timer } from '@orbitkv/runtime'
 import { readersFolder } from '../layout.ts'
 import type { Log, LogAddress } from '../log.ts'
 import { updateMode, WatermarkWriter } from './published-watermark.ts'
@@ -125,7 +125,7 @@ export class WatermarkPublisher {
       this.#file ??= new WatermarkWriter(disk, path)
       this.#writer ||= (this.#file.previousWriter + 1) >>> 0
       const capacity = log.segments[segment]?.capacity ?? 0
-      const watermark = {
+      this.#file.write({
         writer: this.#writer,
         updateMode: this.#updateMode,
         position,
@@ -133,11 +133,7 @@ export class WatermarkPublisher {
         segment,
         bytes: end,
         capacity,
-      }
-      const file = this.#file
-      // A registered reader must see a batch before its writer is acknowledged.
-      if (this.#updateMode !== updateMode.immediate) file.write(watermark)
-      else blocking(() => file.write(watermark))
+      })
       this.#written = this.#published
       this.#writtenGeneration = generation
     } catch (error) {

@@ -141,7 +141,7 @@ function* recoverSegments(
         // Anything further may be partly written, and is not evidence of damage.
         if (segment !== undefined && at > segmentHeaderBytes) {
           adoptOnce(log, segment)
-          segment.writtenEnd = segment.zeroedEnd = segment.end
+          segment.markStored(segment.end)
         }
         return { ...faults.finish(closedAt), cut: undefined, orphans: [] }
       }
@@ -172,7 +172,7 @@ function* recoverSegments(
           return { ...faults.finish(closedAt), cut: undefined, orphans: paths(log, [number, ...rest]) }
         }
         adoptOnce(log, segment)
-        segment.end = segment.writtenEnd = segment.zeroedEnd = at
+        segment.markStored(at)
         return { ...faults.finish(closedAt), cut: address, orphans: paths(log, rest) }
       }
       const found = segment !== undefined && findBatch(segment.bytes, segment.words, segment.seed, at, size, head)
@@ -189,7 +189,7 @@ function* recoverSegments(
       position = head.position - 1
     }
     if (segment !== undefined) {
-      segment.writtenEnd = segment.zeroedEnd = segment.end
+      segment.markStored(segment.end)
       if (rest.length > 0 && log.segments[number] === segment) log.seal(segment)
     }
     done(number === tail?.segment ? size - tail.bytes : size)

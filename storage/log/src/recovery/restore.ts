@@ -10,7 +10,7 @@
 import { assert } from '@orbitkv/base'
 import { align8, crc32c, writeUint64 } from '@orbitkv/bytes'
 import { engineErrors, type HeldContents, type HeldFile, type HistoryStart, historyChange } from '@orbitkv/engine'
-import { type Clock, type Disk, type RandomUint32, readOrZeros, removeOffLoop } from '@orbitkv/runtime'
+import { type Clock, type Disk, type RandomUint32, readOrZeros } from '@orbitkv/runtime'
 import { logDirectoryOf, segmentFileName, segmentNumberOf, shardDirectoryOf } from '../layout.ts'
 import { newStoreId, writeManifest } from '../manifest.ts'
 import { commitSegmentManifest, type LogBase, stageSegmentManifest } from '../segment-manifest.ts'
@@ -108,7 +108,7 @@ async function truncateLog(directory: string, options: RestoreStoreOptions): Pro
     if (number === undefined) continue
     const path = `${directory}/${name}`
     if (isPastTarget) {
-      await removeOffLoop(disk, path)
+      await disk.discard(path)
       continue
     }
     const corrupt = (offset: number, problem: string): Error => engineErrors.corrupt({ file: path, offset, problem })

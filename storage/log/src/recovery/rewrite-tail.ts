@@ -8,7 +8,7 @@
  */
 
 import { align8, freeBuffer } from '@orbitkv/bytes'
-import { diskErrors } from '@orbitkv/runtime'
+import { changeNow, diskErrors } from '@orbitkv/runtime'
 import type { Log, LogAddress } from '../log.ts'
 import { segmentHeaderBytes } from '../segments/format.ts'
 import { newBatchHead, readBatchHead } from '../segments/scan.ts'
@@ -22,15 +22,21 @@ export interface UnsyncedTail {
 }
 
 /** Rewrites every log segment from `durable` on. The caller must sync them. */
-export function rewriteTail(log: Pick<Log, 'inOrder' | 'space'>, { durable, replayedFrom }: UnsyncedTail): void {
+export function rewriteTail(
+  log: Pick<Log, 'inOrder' | 'space'>,
+  { durable, replayedFrom }: UnsyncedTail,
+  isBlocking: boolean,
+): void {
+  const change = isBlocking ? changeNow : log.space.change
   for (const segment of log.inOrder()) {
     if (segment.kind !== 'log' || segment.number < durable.segment) continue
     const from = segment.number === durable.segment ? durable.bytes : 0
     if (from >= segment.writtenEnd) continue
     const checkedFrom = segment.number === replayedFrom?.segment ? replayedFrom.bytes : 0
     const bytes = segment.mapping === undefined ? segment.bytes : readAgain(segment, checkedFrom)
+    const write = (): void => segment.file.write(bytes, from, segment.writtenEnd - from, from)
     // A copy-on-write file system needs space even for an overwrite.
-    log.space.allocate(true, () => segment.file.write(bytes, from, segment.writtenEnd - from, from))
+    log.space.allocate(true, () => change(segment.file, write))
     if (segment.mapping !== undefined) freeBuffer(bytes as Uint8Array<ArrayBuffer>)
   }
 }

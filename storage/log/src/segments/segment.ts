@@ -11,7 +11,15 @@
 import { assert, MiB } from '@orbitkv/base'
 import { crc32c, readUint64, writeUint64 } from '@orbitkv/bytes'
 import { engineErrors, type Fault } from '@orbitkv/engine'
-import { type Disk, type DiskFile, type MapAdvice, type Mapping, mappingFaults, noteUnreadable } from '@orbitkv/runtime'
+import {
+  changeNow,
+  type Disk,
+  type DiskFile,
+  type MapAdvice,
+  type Mapping,
+  mappingFaults,
+  noteUnreadable,
+} from '@orbitkv/runtime'
 import type { SegmentKind } from '../layout.ts'
 import {
   blocksFormatVersion,
@@ -41,6 +49,9 @@ export interface SegmentHeader {
  */
 const verifiedBytesMax = 128 * MiB
 let verifiedBytes = 0
+
+/** Trailing zeros up to this fraction of a full segment are not worth truncating. */
+const zerosLeftShare = 1 / 256
 
 /** The smallest page of any system. */
 const pageBytes = 4096
@@ -76,12 +87,6 @@ export class Segment {
    * When the segment was last fully verified, in milliseconds since 1970. 0 until the scrub (scrub.ts) first sees it.
    */
   checkedAt = 0
-  /** The file matches `bytes` up to this offset. */
-  writtenEnd: number
-  /** The file is allocated up to this offset, and reads as zeros from `writtenEnd` on. */
-  zeroedEnd: number
-  /** The file is durable up to this offset. */
-  durableEnd: number
   /** Whether direct writes have left parts of the file out of the page cache. */
   isUncached = false
   mapping: Mapping | undefined
@@ -89,6 +94,9 @@ export class Segment {
   unverifiedEnd = 0
   /** Receives the bytes that `isReadable` touches, so that the compiler does not eliminate those loads. */
   touched = 0
+  #writtenEnd: number
+  #zeroedEnd: number
+  #durableEnd = 0
   #damage: Fault | undefined
   /** The value of `mappingFaults` when the mapping was last asked about unreadable pages. */
   #faultsSeen = 0
@@ -106,9 +114,62 @@ export class Segment {
     this.words = wordsOf(image)
     this.view = viewOf(image)
     this.end = end
-    this.writtenEnd = end
-    this.zeroedEnd = end
-    this.durableEnd = 0
+    this.#writtenEnd = end
+    this.#zeroedEnd = end
+  }
+
+  /** The file is durable up to this offset. Always, `durableEnd <= writtenEnd <= end <= zeroedEnd`. */
+  get durableEnd(): number {
+    return this.#durableEnd
+  }
+
+  /** The file matches `bytes` up to this offset, once its queued changes are made. */
+  get writtenEnd(): number {
+    return this.#writtenEnd
+  }
+
+  /** The file is allocated up to this offset, and reads as zeros from `writtenEnd` on. */
+  get zeroedEnd(): number {
+    return this.#zeroedEnd
+  }
+
+  markZeroed(end: number): void {
+    assert(end > this.#zeroedEnd, 'an allocation extends the file')
+    this.#zeroedEnd = end
+  }
+
+  markWritten(end: number): void {
+    assert(end >= this.#writtenEnd, 'a segment is written in order')
+    assert(end <= this.end, 'only appended bytes are written')
+    assert(end <= this.#zeroedEnd, 'bytes are written to allocated space')
+    this.#writtenEnd = end
+  }
+
+  markDurable(end: number): void {
+    assert(end >= this.#durableEnd, 'durable bytes stay durable')
+    assert(end <= this.#writtenEnd, 'only written bytes become durable')
+    this.#durableEnd = end
+  }
+
+  /** Records that the file holds the whole segment, which ends at `end`. */
+  markStored(end: number): void {
+    assert(end >= this.#durableEnd, 'a segment includes its durable bytes')
+    this.end = this.#writtenEnd = this.#zeroedEnd = end
+  }
+
+  /** Forgets the bytes from `end` on. Nothing counts as durable until the caller has truncated and synced the file. */
+  cutAt(end: number): void {
+    this.end = this.#zeroedEnd = end
+    this.#writtenEnd = Math.min(this.#writtenEnd, end)
+    this.#durableEnd = 0
+    this.unverifiedEnd = Math.min(this.unverifiedEnd, end)
+  }
+
+  /** Truncates a full segment's trailing zeros, but only if there are many: on some systems truncation blocks on the disk. */
+  truncateZeros(): void {
+    if (this.#zeroedEnd - this.end <= this.capacity * zerosLeftShare) return
+    this.file.truncate(this.end)
+    this.#zeroedEnd = this.end
   }
 
   get capacity(): number {
@@ -237,16 +298,17 @@ export function createSegment(
   disk: Disk,
   path: string,
   options: SegmentHeader & { readonly image: Uint8Array },
+  change: typeof changeNow = changeNow,
 ): Segment {
   const file = disk.open(path, 'create')
   try {
     const { image } = options
     encodeHeader(image, options)
-    file.write(image, 0, segmentHeaderBytes, 0)
+    change(file, () => file.write(image, 0, segmentHeaderBytes, 0))
     return new Segment(options, file, image, segmentHeaderBytes)
   } catch (error) {
     file.close()
-    disk.remove(path)
+    if (disk.exists(path)) disk.remove(path)
     throw error
   }
 }

@@ -56,6 +56,7 @@ export class SortedWriter {
   #from = 0
   #end = segmentHeaderBytes
   #checkedEnd = segmentHeaderBytes
+  #writtenEnd = 0
   #recordCount = 0
   #minRevision = Number.MAX_SAFE_INTEGER
   #maxRevision = 0
@@ -77,7 +78,6 @@ export class SortedWriter {
     const versioned = packs ? { version: blocksFormatVersion, ...header } : header
     encodeHeader(image, versioned)
     this.segment = new Segment(versioned, file, image, segmentHeaderBytes)
-    this.segment.writtenEnd = 0
   }
 
   get recordCount(): number {
@@ -162,7 +162,8 @@ export class SortedWriter {
     words[(end + sortedFooter.checksum) >>> 2] = crc32c(seed, bytes, end, end + sortedFooter.checksum)
     segment.file.write(bytes, end, sortedFooterBytes, this.#end)
     await segment.file.sync()
-    segment.end = segment.writtenEnd = segment.zeroedEnd = segment.durableEnd = this.#end
+    segment.markStored(this.#end)
+    segment.markDurable(this.#end)
     segment.maxRevision = bounds.maxRevision
     return bounds
   }
@@ -174,11 +175,12 @@ export class SortedWriter {
   }
 
   #write(): void {
-    const { bytes, seed, file, writtenEnd } = this.segment
+    const { bytes, seed, file } = this.segment
+    const writtenEnd = this.#writtenEnd
     crc32cMany(seed, bytes, this.#spans, this.#spanCount)
     this.#spanCount = 0
     file.write(bytes, writtenEnd - this.#from, this.#end - writtenEnd, writtenEnd)
-    this.segment.writtenEnd = this.#checkedEnd = this.#end
+    this.#writtenEnd = this.#checkedEnd = this.#end
     if (bytes.length < this.#capacity) this.#from = this.#end
   }
 
