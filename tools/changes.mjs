@@ -4,6 +4,8 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
+import { isCore } from './core-tests.mjs'
+import { isSlow } from './suite.mjs'
 import { root, ToolError, workspacePackages } from './toolchain.mjs'
 
 /** A change to one of these files can affect any package. */
@@ -32,34 +34,32 @@ export function changedFiles(since, folder = root) {
 }
 
 /**
- * The folders of the changed packages and of their direct dependants. A package whose tests or README alone have
- * changed does not affect its dependants.
+ * The folders of the changed packages.
  * @param {readonly string[]} changed
  */
 export function affectedFolders(changed) {
   const packages = workspacePackages()
   const isShared = changed.some((path) => sharedFiles.includes(path))
-  const code = changed.filter((path) => !/\.test\.ts$|\.md$/.test(path))
-  const names = packages.filter(({ folder }) => hasFileIn(code, folder)).map(({ name }) => name)
-  const dependants = packages.filter((one) => [...one.needs, ...one.testNeeds].some((name) => names.includes(name)))
   return [...packages.map(({ folder }) => folder), 'bench', 'tools'].filter(
-    (folder) => isShared || hasFileIn(changed, folder) || dependants.some((one) => one.folder === folder),
+    (folder) => isShared || hasFileIn(changed, folder),
   )
 }
 
 /**
- * Selects the tidy rules, the tests in the affected folders, and the tests that name a changed page, example or fixture.
+ * Selects the core tests, the tests in the affected folders, and the tests that name a changed page, example or fixture.
  * @param {readonly string[]} tests
  * @param {readonly string[]} changed
  */
 export function affectedTests(tests, changed) {
-  const folders = [...affectedFolders(changed), 'tools/tidy']
+  const folders = affectedFolders(changed)
   const names = changed.flatMap((path) => {
     if (path.startsWith('fixtures/')) return 'fixtures/'
     if (path.startsWith('examples/')) return path.split('/', 2).join('/')
     return /^docs\/|^README\.md$/.test(path) ? basename(path) : []
   })
   return tests.filter((path) => {
+    if (isCore(path)) return true
+    if (isSlow(path)) return false
     if (folders.some((folder) => hasFileIn([path], folder))) return true
     const text = readFileSync(join(root, path), 'utf8')
     return names.some((name) => text.includes(name))

@@ -7,10 +7,11 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { temporaryFolder } from '../tests/support/files.ts'
 import { affectedFolders, affectedTests, changedFiles } from './changes.mjs'
-import { findTests } from './suite.mjs'
+import { coreTests, isCore } from './core-tests.mjs'
+import { findTests, isSlow } from './suite.mjs'
 import { workspacePackages } from './toolchain.mjs'
 
-const tests = findTests({ slow: false })
+const tests = findTests({ slow: true })
 const foldersOf = (paths: string[]) => [...new Set(paths.map((path) => path.split('/', 2).join('/')))]
 
 test('committed, uncommitted, untracked and moved files have changed; ignored files and newer commits of main have not', (t) => {
@@ -37,27 +38,37 @@ test('committed, uncommitted, untracked and moved files have changed; ignored fi
   assert.throws(() => changedFiles('missing', path), /git cannot compare with missing/)
 })
 
-test('a change to a package selects all of its tests and those of its direct dependants', () => {
-  const selected = affectedTests(tests, ['serve/grpc/src/index.ts'])
-  const wanted = tests.filter((path) => /^(serve\/(grpc|etcd|orders)|tools\/tidy)\//.test(path))
-  assert.deepEqual(selected, wanted)
+test('every entry of the core tests names a test, and they run without a change', () => {
+  for (const start of Object.values(coreTests).flat())
+    assert.ok(
+      tests.some((path) => path.startsWith(start)),
+      start,
+    )
+  assert.deepEqual(affectedTests(tests, []), tests.filter(isCore))
 })
 
-test('a package that needs another only for its tests is a dependant', () => {
-  assert.ok(affectedFolders(['cluster/simulation/src/index.ts']).includes('cluster/regions'))
+test('a change to a package adds all of its tests', () => {
+  const wanted = tests.filter((path) => isCore(path) || path.startsWith('serve/grpc/'))
+  assert.deepEqual(affectedTests(tests, ['serve/grpc/src/index.ts']), wanted)
 })
 
-test('a change to tests or a README alone selects no dependant, and no package with a longer name', () => {
+test('a change selects no package with a longer name', () => {
   assert.deepEqual(affectedFolders(['storage/engine/src/some.test.ts', 'storage/engine/README.md']), ['storage/engine'])
 })
 
-test('a change to the lockfile selects everything', () => {
+test('a change to the lockfile selects every package', () => {
   assert.equal(affectedFolders(['package-lock.json']).length, workspacePackages().length + 2)
-  assert.deepEqual(affectedTests(tests, ['package-lock.json']), tests)
+  assert.deepEqual(
+    affectedTests(tests, ['package-lock.json']),
+    tests.filter((path) => isCore(path) || !isSlow(path)),
+  )
 })
 
-test('a changed page or fixture selects the tests that read it, and the tidy rules always run', () => {
-  assert.ok(foldersOf(affectedTests(tests, ['docs/redis-compatibility.md'])).includes('serve/redis'))
+test('a changed page or fixture selects the tests that read it', () => {
+  assert.ok(
+    foldersOf(affectedTests(tests, ['docs/redis-compatibility.md']).filter((path) => !isCore(path))).includes(
+      'serve/redis',
+    ),
+  )
   assert.ok(affectedTests(tests, ['fixtures/log-v1/some.bin']).some((path) => /^storage.*golden/.test(path)))
-  assert.deepEqual(foldersOf(affectedTests(tests, [])), ['tools/tidy'])
 })

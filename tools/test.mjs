@@ -8,7 +8,7 @@
  *   npm test -- --shard=2/3         the second third of the tests, without types and lint
  *   npm test -- --record-times      everything, and records each file's time for --shard
  *   npm run test:unit  (--unit)     every test but the slow ones in tests/, without types and lint
- *   npm run check  (--check)        types, and the lint and tests of what has changed (see changes.mjs), with one seed
+ *   npm run check  (--check)        types, the tests of core-tests.mjs, and the lint and tests of what has changed
  *   npm run check -- --since=HEAD~3 the same for the changes since a commit other than main
  *
  * Every step runs even if one before it failed, so that one run shows every failure; the exit code is 0 only
@@ -41,14 +41,14 @@ await runTool(async () => {
   if (flags.has('--record-times') && args.length > 1) throw new ToolError('--record-times needs a run of all tests')
 
   const changed = isOfChanges ? changedFiles(since?.slice('--since='.length)) : undefined
-  const found = findTests({ slow: !isFast, ...(filter === undefined ? {} : { filter }) })
+  const found = findTests({ slow: !isFast || isOfChanges, ...(filter === undefined ? {} : { filter }) })
   const selected = changed ? affectedTests(found, changed) : found
   if (selected.length === 0) throw new ToolError(`no test file has "${filter}" in its path`)
   const files = shard === undefined ? selected : shardOf(selected, shard.slice('--shard='.length))
   const folders = changed ? affectedFolders(changed) : ['.']
   if (changed) console.log(`test: ${changed.length} changed files affect ${folders.join(', ') || 'no package'}`)
   const linted = [...folders, ...(changed ?? []).filter((path) => existsSync(join(root, path)))]
-  const seeds = flags.has('--all') ? { TEST_SEEDS: 'new' } : changed && { ORBIT_SEED: process.env.ORBIT_SEED ?? '1' }
+  const seeds = flags.has('--all') ? { TEST_SEEDS: 'new' } : changed && { TEST_SEEDS: 'few' }
 
   /** @type {string[]} */
   const failures = []
@@ -80,8 +80,8 @@ await runTool(async () => {
   try {
     await setup({ forTests: !isFast, dist: false })
     const steps = await Promise.all([
-      // Only the slow tests use the built packages; all others run from source.
-      files.some(isSlow) ? buildStep() : [],
+      // Only the slow tests use the built packages; all others, and the core tests, run from source.
+      !isFast && files.some(isSlow) ? buildStep() : [],
       filter === undefined && shard === undefined && !flags.has('--unit') ? staticChecks(linted) : [],
     ])
     failures.push(...steps.flat())

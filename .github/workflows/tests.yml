@@ -32,8 +32,23 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [all, upgrade, kills, backends, nodes, simulation, restore, alerts, install, git-install]
+        suite: [all, upgrade, kills, backends, nodes, restore, alerts, install, git-install, soak]
     uses: ./.github/workflows/on-debian.yml
     with:
       command: node tools/setup.mjs --test && npm run test:${{ matrix.suite }}
+      minutes: 300
+  nightly-seeds:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        run:
+          - simulation -- --seeds 5000
+          - simulation -- --seeds 2000 --transactions
+          - simulation -- --seeds 2000 --redis
+          - simulation -- --seeds 1000 --sickness
+          - life -- --seeds 1500
+    uses: ./.github/workflows/on-debian.yml
+    with:
+      command: TEST_SEEDS=new npm run test:${{ matrix.run }} --keep-going
       minutes: 300

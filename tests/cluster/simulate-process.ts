@@ -1,11 +1,11 @@
-/** Runs the drills and 100 seeds in a process of their own, so that a broken rule affects no other test. */
+/** Runs the drills and seeds in a process of their own, so that a broken rule affects no other test. */
 
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { sourceFlags, testFlags } from '../../tools/toolchain.mjs'
 
 export function simulate(...args: string[]): string {
-  const command = [...sourceFlags, ...testFlags, join(import.meta.dirname, 'simulate.ts'), '--seeds=100', ...args]
+  const command = [...sourceFlags, ...testFlags, join(import.meta.dirname, 'simulate.ts'), '--first=1', ...args]
   const { stdout, stderr } = spawnSync(process.execPath, command, { encoding: 'utf8' })
   return stdout + stderr
 }

@@ -11,11 +11,12 @@
  */
 
 import { parseArgs } from 'node:util'
+import { firstSeed } from '../support/first-seed.ts'
 import { breakRule } from './broken-rules.ts'
 
 const { values } = parseArgs({
   options: {
-    first: { type: 'string', default: '1' },
+    first: { type: 'string' },
     seeds: { type: 'string', default: '5000' },
     trace: { type: 'boolean' },
     transactions: { type: 'boolean' },
@@ -56,7 +57,7 @@ if (!values.transactions && !values.sickness && !values.redis) {
 
 // Faults raise many errors, whose stacks are a good part of the run time.
 if (!values.trace) Error.stackTraceLimit = 0
-const first = Number(values.first)
+const first = firstSeed(values.first)
 const last = first + Number(values.seeds) - 1
 const events = {
   faults: 'FAULT',
