@@ -27,6 +27,11 @@ static inline bool read_arguments(napi_env env, napi_callback_info info, size_t 
   return napi_get_cb_info(env, info, &given, values, NULL, NULL) == napi_ok;
 }
 
+static inline napi_value number_value(napi_env env, double number) {
+  napi_value result;
+  return napi_create_double(env, number, &result) == napi_ok ? result : NULL;
+}
+
 void throw_argument(napi_env env, const char *name, const char *expected);
 /** Throws a Node-style system error for the errno value `number`. */
 void throw_system(napi_env env, const char *operation, int number);

@@ -14,11 +14,7 @@
 
 #include "arguments.h"
 #include "functions.h"
-
-static napi_value slot_value(napi_env env, int slot) {
-  napi_value result;
-  return napi_create_int32(env, slot, &result) == napi_ok ? result : NULL;
-}
+#include "pool.h"
 
 #if defined(__linux__) && __has_include(<linux/aio_abi.h>)
 
@@ -119,8 +115,7 @@ static void settle(struct direct_file *file, int64_t result) {
  * If the disk completes a write before io_submit has finished with it, io_submit itself flushes the disk, and blocks.
  * Given a longer list, Linux holds the writes back until the call ends. It stops at the padding, and counts only the writes.
  */
-static void submit_batch(void *data) {
-  struct batch *batch = data;
+static void submit_batch(struct batch *batch) {
   struct direct_writer *own = batch->writer;
   for (int done = 0, retries = 0; done < batch->count;) {
     long count = syscall(SYS_io_submit, own->aio, (long)(batch->count + PADDING - done), batch->requests + done);
@@ -134,12 +129,19 @@ static void submit_batch(void *data) {
   }
 }
 
+static int run_batch(struct job *job) { return submit_batch((struct batch *)job->data), 0; }
+
+static void drain_writes(int queue) {
+  if (pool_of_queue(queue) != NULL) drain_pool(pool_of_queue(queue));
+}
+
 static void submit(void) {
   struct batch *batch = &writer->batch;
   if (batch->count == 0) return;
   for (int i = 0; i < PADDING; i++) batch->requests[batch->count + i] = &invalid_request;
   size_t used_bytes = (size_t)((char *)(batch->requests + batch->count + PADDING) - (char *)batch);
-  if (!queue_call(batch->queue, submit_batch, batch, used_bytes)) submit_batch(batch);
+  struct pool *pool = pool_of_queue(batch->queue);
+  if (pool == NULL || !push_job(pool, (struct job){.run = run_batch, .data_bytes = used_bytes}, batch)) submit_batch(batch);
   batch->count = 0;
 }
 
@@ -272,10 +274,10 @@ napi_value direct_open(napi_env env, napi_callback_info info) {
   if (!read_arguments(env, info, 2, values) || !read_descriptor(env, values[0], &fd)) return NULL;
   napi_get_value_int32(env, values[1], &queue);
   int flags = fcntl(fd, F_GETFL);
-  if (flags < 0 || (flags & O_DSYNC) == 0 || !is_asynchronous(fd)) return slot_value(env, -1);
+  if (flags < 0 || (flags & O_DSYNC) == 0 || !is_asynchronous(fd)) return number_value(env, -1);
   if (writer == NULL) writer = create_writer(env);
   if (writer == NULL || writer->open_files == FILES_MAX || fcntl(fd, F_SETFL, flags | O_DIRECT) != 0) {
-    return slot_value(env, -1);
+    return number_value(env, -1);
   }
   int slot = 0;
   while (writer->files[slot].is_open) slot++;
@@ -289,7 +291,7 @@ napi_value direct_open(napi_env env, napi_callback_info info) {
                                 .aio_flags = IOCB_FLAG_RESFD,
                                 .aio_resfd = (uint32_t)writer->event_fd};
   writer->open_files++;
-  return slot_value(env, slot);
+  return number_value(env, slot);
 }
 
 /** Reads `count` arguments, of which the first is a slot. Returns its file, or throws and returns NULL. */
@@ -367,7 +369,7 @@ napi_value direct_close(napi_env env, napi_callback_info info) {
 
 static napi_value refuse(napi_env env) { return throw_argument(env, "slot", "a slot returned by directOpen"), NULL; }
 
-napi_value direct_open(napi_env env, napi_callback_info info) { return (void)info, slot_value(env, -1); }
+napi_value direct_open(napi_env env, napi_callback_info info) { return (void)info, number_value(env, -1); }
 napi_value direct_write(napi_env env, napi_callback_info info) { return (void)info, refuse(env); }
 napi_value direct_wait(napi_env env, napi_callback_info info) { return (void)info, refuse(env); }
 napi_value direct_close(napi_env env, napi_callback_info info) { return (void)info, refuse(env); }

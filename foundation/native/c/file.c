@@ -2,13 +2,13 @@
  * File I/O, allocation and locking by file descriptor.
  *
  * The caller owns the descriptor and must keep it open until any pending promise settles. Otherwise its number could be
- * reused for another file.
+ * reused for another file. Syncs have their own pool: in libuv's, all commits of a process would compete for four threads.
  */
 
 #include "system.h"
 
-#include "arguments.h"
 #include "functions.h"
+#include "pool.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -37,11 +37,6 @@ static bool read_transfer(napi_env env, napi_callback_info info, const char *nam
   out->data = bytes.data + start;
   out->offset = (off_t)offset;
   return true;
-}
-
-static napi_value number_value(napi_env env, double number) {
-  napi_value result;
-  return napi_create_double(env, number, &result) == napi_ok ? result : NULL;
 }
 
 /**
@@ -90,94 +85,79 @@ napi_value read_no_wait(napi_env env, napi_callback_info info) {
 #endif
 }
 
+int write_all(int fd, const uint8_t *source, size_t length, int64_t offset) {
+  for (size_t done = 0; done < length;) {
+    ssize_t count = pwrite(fd, source + done, length - done, (off_t)offset + (off_t)done);
+    // A file write makes progress or fails. Treat 0 as an error to avoid an endless loop.
+    if (count == 0) return EIO;
+    if (count > 0) done += (size_t)count;
+    else if (errno != EINTR) return errno;
+  }
+  return 0;
+}
+
 /** write(fd, source, start, length, offset): writes everything or throws. A partial write is not undone. */
 napi_value write_file(napi_env env, napi_callback_info info) {
   struct transfer transfer;
   if (!read_transfer(env, info, "source", &transfer)) return NULL;
-  size_t done = 0;
-  while (done < transfer.length) {
-    ssize_t count = pwrite(transfer.fd, transfer.data + done, transfer.length - done, transfer.offset + (off_t)done);
-    if (count < 0) {
-      if (errno == EINTR) continue;
-      throw_system(env, "write", errno);
-      return NULL;
-    }
-    // A file write makes progress or fails. Treat 0 as an error to avoid an endless loop.
-    if (count == 0) {
-      throw_system(env, "write", EIO);
-      return NULL;
-    }
-    done += (size_t)count;
-  }
+  int error = write_all(transfer.fd, transfer.data, transfer.length, transfer.offset);
+  if (error != 0) throw_system(env, "write", error);
   return NULL;
 }
 
-/** A system call that runs in the libuv thread pool, and its promise. */
-struct file_work {
-  const char *operation;
-  int fd;
-  off_t offset;
-  off_t length;
-  int error;
-  napi_deferred deferred;
-  napi_async_work work;
-};
+/** Flushes a file to stable storage. Returns 0 on success, or the errno value. */
+static int run_sync(struct job *job) {
+  int result;
+  do {
+#if defined(__APPLE__)
+    // On macOS, fsync does not flush the drive's own cache.
+    result = fcntl(job->fd, F_FULLFSYNC);
+    // Network and FUSE file systems lack F_FULLFSYNC, so fall back to fsync there. An I/O error must not be retried,
+    // because a second sync could hide lost writes.
+    if (result < 0 && (errno == ENOTSUP || errno == EINVAL || errno == ENOTTY)) result = fsync(job->fd);
+#else
+    result = fdatasync(job->fd);
+#endif
+  } while (result < 0 && errno == EINTR);
+  return result < 0 ? errno : 0;
+}
 
-static void run_drop(napi_env env, void *data) {
-  (void)env, (void)data;
+/** fdatasync(fd): a promise, resolved once every write that was complete before the call is on the disk. */
+napi_value sync_data(napi_env env, napi_callback_info info) {
+  napi_value values[1];
+  struct job job = {.run = run_sync, .operation = "fdatasync"};
+  if (!read_arguments(env, info, 1, values) || !read_descriptor(env, values[0], &job.fd)) return NULL;
+  return promise_job(env, pool_of_call(env, info), job, NULL);
+}
+
+/** fdatasyncNow(fd): syncs on the calling thread. */
+napi_value sync_data_now(napi_env env, napi_callback_info info) {
+  napi_value values[1];
+  int fd;
+  if (!read_arguments(env, info, 1, values) || !read_descriptor(env, values[0], &fd)) return NULL;
+  int error = run_sync(&(struct job){.fd = fd});
+  if (error != 0) throw_system(env, "fdatasync", error);
+  return NULL;
+}
+
+static int run_drop(struct job *job) {
 #ifdef POSIX_FADV_DONTNEED
-  struct file_work *drop = data;
-  drop->error = posix_fadvise(drop->fd, drop->offset, drop->length, POSIX_FADV_DONTNEED);
+  return posix_fadvise(job->fd, job->offset, job->length, POSIX_FADV_DONTNEED);
+#else
+  return (void)job, 0;
 #endif
 }
 
-/**
- * Settles the promise and frees the work item. This also runs while a terminated worker is torn down, when the promise
- * can no longer be settled but the memory must still be freed.
- */
-static void finish_work(napi_env env, napi_status status, void *data) {
-  struct file_work *work = data;
-  settle_system_call(env, work->deferred, work->operation, status == napi_ok ? work->error : EIO);
-  napi_delete_async_work(env, work->work);
-  free(work);
-}
-
-/** Queues the work and returns its promise, or throws and returns NULL. */
-static napi_value start_work(napi_env env, struct file_work wanted, napi_async_execute_callback run) {
-  struct file_work *work = calloc(1, sizeof *work);
-  if (work == NULL) {
-    throw_system(env, wanted.operation, ENOMEM);
-    return NULL;
-  }
-  *work = wanted;
-  napi_value name, promise;
-  if (napi_create_string_utf8(env, wanted.operation, NAPI_AUTO_LENGTH, &name) != napi_ok ||
-      napi_create_async_work(env, NULL, name, run, finish_work, work, &work->work) != napi_ok) {
-    free(work);
-    throw_internal(env, "could not queue work on the thread pool");
-    return NULL;
-  }
-  if (napi_create_promise(env, &work->deferred, &promise) != napi_ok ||
-      napi_queue_async_work(env, work->work) != napi_ok) {
-    napi_delete_async_work(env, work->work);
-    free(work);
-    throw_internal(env, "could not queue work on the thread pool");
-    return NULL;
-  }
-  return promise;
-}
-
-static void run_trim(napi_env env, void *data) {
-  (void)env, (void)data;
+static int run_trim(struct job *job) {
 #ifdef __GLIBC__
   malloc_trim(0);
 #endif
+  return (void)job, 0;
 }
 
 /** trimAllocator(): a promise. Only glibc's allocator keeps the free pages inside its heaps. */
 napi_value trim_allocator(napi_env env, napi_callback_info info) {
-  (void)info;
-  return start_work(env, (struct file_work){.operation = "malloc_trim"}, run_trim);
+  return promise_job(env, pool_of_call(env, info), (struct job){.run = run_trim, .operation = "malloc_trim"}, NULL);
 }
 
 #ifdef __APPLE__
@@ -193,19 +173,22 @@ static int fallocate(int fd, int mode, off_t offset, off_t length) {
 }
 #endif
 
+/** Reads the arguments (fd, offset, length). */
+static bool read_range(napi_env env, napi_callback_info info, struct job *out) {
+  napi_value values[3];
+  return read_arguments(env, info, 3, values) && read_descriptor(env, values[0], &out->fd) &&
+         read_integer(env, values[1], "offset", SAFE_INTEGER_MAX, &out->offset) &&
+         read_integer(env, values[2], "length", SAFE_INTEGER_MAX, &out->length);
+}
+
 /** fallocate(fd, offset, length): allocates disk blocks for the range, so that later writes cannot fail with ENOSPC. */
 napi_value allocate_file(napi_env env, napi_callback_info info) {
-  napi_value values[3];
-  if (!read_arguments(env, info, 3, values)) return NULL;
-  int fd;
-  int64_t offset, length;
-  if (!read_descriptor(env, values[0], &fd)) return NULL;
-  if (!read_integer(env, values[1], "offset", SAFE_INTEGER_MAX, &offset)) return NULL;
-  if (!read_integer(env, values[2], "length", SAFE_INTEGER_MAX, &length)) return NULL;
+  struct job range;
+  if (!read_range(env, info, &range)) return NULL;
 #if defined(__linux__) || defined(__APPLE__) || defined(_WIN32)
   int result;
   do {
-    result = fallocate(fd, 0, (off_t)offset, (off_t)length);
+    result = fallocate(range.fd, 0, (off_t)range.offset, (off_t)range.length);
   } while (result < 0 && errno == EINTR);
   if (result < 0) throw_system(env, "fallocate", errno);
 #else
@@ -219,15 +202,8 @@ napi_value allocate_file(napi_env env, napi_callback_info info) {
  * It runs off the event loop, because Linux first waits for every CPU to drain its page lists.
  */
 napi_value drop_cached(napi_env env, napi_callback_info info) {
-  napi_value values[3];
-  if (!read_arguments(env, info, 3, values)) return NULL;
-  int fd;
-  int64_t offset, length;
-  if (!read_descriptor(env, values[0], &fd)) return NULL;
-  if (!read_integer(env, values[1], "offset", SAFE_INTEGER_MAX, &offset)) return NULL;
-  if (!read_integer(env, values[2], "length", SAFE_INTEGER_MAX, &length)) return NULL;
-  const struct file_work work = {.operation = "fadvise", .fd = fd, .offset = (off_t)offset, .length = (off_t)length};
-  return start_work(env, work, run_drop);
+  struct job job = {.run = run_drop, .operation = "fadvise"};
+  return read_range(env, info, &job) ? promise_job(env, pool_of_call(env, info), job, NULL) : NULL;
 }
 
 /**

@@ -26,6 +26,8 @@ napi_value node_of(napi_env env, napi_callback_info info);
 /* file.c */
 napi_value read_file(napi_env env, napi_callback_info info);
 napi_value read_no_wait(napi_env env, napi_callback_info info);
+/** Returns 0 or the errno value. */
+int write_all(int fd, const uint8_t *source, size_t length, int64_t offset);
 napi_value write_file(napi_env env, napi_callback_info info);
 napi_value allocate_file(napi_env env, napi_callback_info info);
 napi_value drop_cached(napi_env env, napi_callback_info info);
@@ -36,12 +38,6 @@ napi_value is_locked(napi_env env, napi_callback_info info);
 napi_value unlock_file(napi_env env, napi_callback_info info);
 napi_value duplicate_descriptor(napi_env env, napi_callback_info info);
 napi_value descriptors_max(napi_env env, napi_callback_info info);
-
-/* syncs.c */
-/**
- * Creates this event loop's thread pool for `sync_data`, which receives it as callback data. Returns NULL on failure.
- */
-struct sync_pool *prepare_syncs(napi_env env);
 napi_value sync_data(napi_env env, napi_callback_info info);
 napi_value sync_data_now(napi_env env, napi_callback_info info);
 
@@ -57,14 +53,12 @@ napi_value thread_disk_reads(napi_env env, napi_callback_info info);
 napi_value is_resident(napi_env env, napi_callback_info info);
 
 /* writes.c */
-/** Has a queue of this thread run `call` with a copy of `data`. Returns false if `queue` is 0 or there is no memory. */
-bool queue_call(int queue, void (*call)(void *data), const void *data, size_t data_bytes);
-/** Blocks until a queue is empty. */
-void drain_writes(int queue);
+/** The pool that changes the files of a queue of this thread; NULL for queue 0, or once the loop is ending. */
+struct pool *pool_of_queue(int queue);
 napi_value start_writes(napi_env env, napi_callback_info info);
 napi_value queue_write(napi_env env, napi_callback_info info);
 napi_value writes_done(napi_env env, napi_callback_info info);
-napi_value after_writes(napi_env env, napi_callback_info info);
+napi_value promise_write_job(napi_env env, napi_callback_info info);
 napi_value wait_for_writes(napi_env env, napi_callback_info info);
 napi_value wait_briefly_for_writes(napi_env env, napi_callback_info info);
 napi_value take_write_error(napi_env env, napi_callback_info info);

@@ -1,7 +1,7 @@
 /**
  * The addon's entry point, using Node-API version 9. src/index.ts has the types and documentation of its functions.
  *
- * It may be loaded in any number of workers. All state is per thread (mapping.c, syncs.c), except for the CRC-32C tables,
+ * It may be loaded in any number of workers. All state is per thread (mapping.c, pool.c), except for the CRC-32C tables,
  * the handler of SIGBUS (faults.c) and the function pointers to OpenSSL (tls.c) and libuv (sockets.c).
  */
 
@@ -9,6 +9,7 @@
 #include "crc32c.h"
 #include "faults.h"
 #include "functions.h"
+#include "pool.h"
 
 #define FUNCTION(name, callback) \
   { name, NULL, callback, NULL, NULL, NULL, napi_enumerable, NULL }
@@ -30,7 +31,7 @@ static napi_value reclaim_bus_errors(napi_env env, napi_callback_info info) {
 NAPI_MODULE_INIT() {
   if (!bind_imports()) return NULL;
   crc32c_prepare();
-  struct sync_pool *syncs = prepare_syncs(env);
+  struct pool *syncs = create_pool(env, "orbit-sync", POOL_THREADS_MAX);
   if (syncs == NULL || !prepare_mappings(env)) {
     throw_internal(env, "no memory to load the addon");
     return NULL;
@@ -49,7 +50,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("advise", advise),
       FUNCTION("takePages", take_pages),
       FUNCTION("discardPages", discard_pages),
-      FUNCTION("trimAllocator", trim_allocator),
+      {"trimAllocator", NULL, trim_allocator, NULL, NULL, NULL, napi_enumerable, syncs},
       FUNCTION("residentBytes", resident_bytes),
       FUNCTION("preferNode", prefer_node),
       FUNCTION("nodeOf", node_of),
@@ -61,19 +62,21 @@ NAPI_MODULE_INIT() {
       FUNCTION("write", write_file),
       {"fdatasync", NULL, sync_data, NULL, NULL, NULL, napi_enumerable, syncs},
       FUNCTION("fdatasyncNow", sync_data_now),
+#ifdef __linux__
       FUNCTION("startWrites", start_writes),
       FUNCTION("queueWrite", queue_write),
       FUNCTION("writesDone", writes_done),
-      FUNCTION("afterWrites", after_writes),
+      FUNCTION("promiseJob", promise_write_job),
       FUNCTION("waitForWrites", wait_for_writes),
       FUNCTION("waitBrieflyForWrites", wait_briefly_for_writes),
       FUNCTION("takeWriteError", take_write_error),
+#endif
       FUNCTION("directOpen", direct_open),
       FUNCTION("directWrite", direct_write),
       FUNCTION("directWait", direct_wait),
       FUNCTION("directClose", direct_close),
       FUNCTION("fallocate", allocate_file),
-      FUNCTION("dropCached", drop_cached),
+      {"dropCached", NULL, drop_cached, NULL, NULL, NULL, napi_enumerable, syncs},
       FUNCTION("lock", lock_file),
       FUNCTION("lockDirectory", lock_directory),
       FUNCTION("isLocked", is_locked),

@@ -14,13 +14,12 @@
 
 #include "arguments.h"
 #include "functions.h"
+#include "pool.h"
 
 #ifdef __linux__
 
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
@@ -30,7 +29,6 @@
 #define BATCH_READS_MAX 16
 /** A larger read is probably part of a sequence. It runs alone, with the kernel's read-ahead. */
 #define SMALL_READ_BYTES_MAX (128 * 1024)
-#define STACK_BYTES (128 * 1024)
 
 struct read {
   struct read *next;
@@ -111,17 +109,9 @@ static void wake_thread(struct read_pool *pool) {
     pthread_cond_signal(&pool->wake);
     return;
   }
-  pthread_attr_t attributes;
-  if (pool->thread_count == THREADS_MAX || pthread_attr_init(&attributes) != 0) return;
-  pthread_attr_setstacksize(&attributes, STACK_BYTES);
-  // Block all signals in the new thread, so that Node's threads receive them.
-  sigset_t all, previous;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &previous);
-  pool->is_waking = pthread_create(&pool->threads[pool->thread_count], &attributes, run_thread, pool) == 0;
+  if (pool->thread_count == THREADS_MAX) return;
+  pool->is_waking = start_thread(&pool->threads[pool->thread_count], run_thread, pool);
   if (pool->is_waking) pool->thread_count++;
-  pthread_sigmask(SIG_SETMASK, &previous, NULL);
-  pthread_attr_destroy(&attributes);
 }
 
 static void *run_thread(void *data) {

@@ -28,7 +28,7 @@ export interface TlsContext {
  */
 export const writeJob = { write: 0, allocate: 1, truncate: 2, create: 3 } as const
 
-/** What a job with a promise does with its two paths. A barrier does nothing. */
+/** What a job with a promise does with its two paths. A barrier only waits for the queued jobs, even if they fail. */
 export const nameJob = { barrier: 4, remove: 5, rename: 6, makeDirectory: 7, removeDirectory: 8, link: 9 } as const
 
 export interface NativeBinding {
@@ -83,8 +83,8 @@ export interface NativeBinding {
   isResident(bytes: Uint8Array, start: number, length: number): boolean | undefined
   /** Repeats pwrite until everything is written. A partial write is not undone on error. */
   write(fd: number, source: Uint8Array, start: number, length: number, offset: number): void
-  /** Starts a queue for this thread and returns its number. If it cannot, it returns the newest of its 64, or 0. It needs Linux. */
-  startWrites(): number | undefined
+  /** Starts a queue for this thread and returns its number. After 64 it returns the last. Only Linux has the queues' functions. */
+  startWrites(): number
   /** Queues a job and returns its number. It first waits for the queue if that holds more than `heldBytesMax`. */
   queueWrite(
     queue: number,
@@ -97,8 +97,8 @@ export interface NativeBinding {
   ): number
   /** The number of the last job that is done. */
   writesDone(queue: number): number
-  /** Runs a `nameJob` after the queued jobs, whether or not they failed. Each of its two paths ends with a zero byte. */
-  afterWrites(queue: number, kind: number, paths: Uint8Array): Promise<void>
+  /** Runs a `nameJob`. Each of its two paths ends with a zero byte. */
+  promiseJob(queue: number, kind: number, paths: Uint8Array): Promise<void>
   /** Blocks until all jobs are done. */
   waitForWrites(queue: number): void
   /** Like `waitForWrites`, for up to a millisecond. After one such wait in vain, it returns at once until those jobs are done. */

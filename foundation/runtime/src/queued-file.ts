@@ -107,7 +107,6 @@ export class QueuedFile implements DiskFile {
   }
 
   blocking(change: () => void): void {
-    const state = this.#state
     // Another process may see this change, and then look for those of other files.
     this.#now(this.#target.queue.last)
     // An earlier failure belongs to the next sync, and must not be taken for that of this change.
@@ -116,7 +115,7 @@ export class QueuedFile implements DiskFile {
     try {
       change()
     } finally {
-      this.#state = state
+      this.#state = 'queuing'
     }
   }
 

@@ -1,9 +1,4 @@
-/**
- * The queues of a real server's disk (queued-disk.ts), as threads of the addon (foundation/native/c/writes.c).
- *
- * An event loop has two for each file system. One changes files. The other changes names, because freeing a large file
- * would delay commits on the first, and a frozen volume could take all of libuv's threads.
- */
+/** The queues of a real server's disk (queued-disk.ts), as threads of the addon (foundation/native/c/writes.c). */
 
 import fs from 'node:fs'
 import { dirname } from 'node:path'
@@ -43,7 +38,7 @@ export function threadedDisk(native: NativeBinding): Disk | undefined {
 
   async function changeName(kind: number, operation: string, first: string, second = first): Promise<void> {
     try {
-      await native.afterWrites(threadOf(dirname(second)).namesQueue, kind, Buffer.from(`${first}\0${second}\0`))
+      await native.promiseJob(threadOf(dirname(second)).number, kind, Buffer.from(`${first}\0${second}\0`))
     } catch (error) {
       throw diskFailure(error, operation, first)
     }
@@ -55,7 +50,7 @@ export function threadedDisk(native: NativeBinding): Disk | undefined {
   }
 
   const disk = overrideDisk<Disk>(plain, {
-    openDirect: (path) => openDirectFile(native, path, threadOf(dirname(path)).filesQueue),
+    openDirect: (path) => openDirectFile(native, path, threadOf(dirname(path)).number),
     discard: (path) => changeName(nameJob.remove, 'removal', path),
     replace: (from, to) => changeName(nameJob.rename, 'renaming', from, to),
     removeDirectoryAsync: (path) => changeName(nameJob.removeDirectory, 'removal', path),
@@ -76,16 +71,13 @@ export function waitForWriteThreads(): void {
 }
 
 class WriteThread implements WriteQueue {
-  readonly filesQueue: number
-  readonly namesQueue: number
+  readonly number: number
   last: Job | undefined
   readonly #native: NativeBinding
 
   constructor(native: NativeBinding) {
     this.#native = native
-    this.filesQueue = native.startWrites() ?? 0
-    this.namesQueue = native.startWrites() ?? 0
-    if (this.filesQueue === 0) throw new Error('no thread for writes could be started; set server.write_thread = false')
+    this.number = native.startWrites()
   }
 
   open(path: string, mode: 'write' | 'create'): JobTarget {
@@ -94,7 +86,7 @@ class WriteThread implements WriteQueue {
     const reserve = (): number => fs.openSync('/dev/null', 'r')
     const fd = needsCreation ? systemCall('opening', path, reserve) : openDescriptor(path, mode)
     // An earlier file with this descriptor may have left one.
-    this.#native.takeWriteError(this.filesQueue, fd)
+    this.#native.takeWriteError(this.number, fd)
     const target = {
       queue: this,
       file: new NativeFile(this.#native, path, 'write', fd),
@@ -106,7 +98,7 @@ class WriteThread implements WriteQueue {
         return this.#push(kind, fd, Buffer.from(`${path}\0`), uid, gid)
       },
       takeFailure: (): unknown => {
-        const error: NodeJS.ErrnoException | undefined = this.#native.takeWriteError(this.filesQueue, fd)
+        const error: NodeJS.ErrnoException | undefined = this.#native.takeWriteError(this.number, fd)
         target.needsCreation ||= error?.syscall === 'open'
         return error && diskFailure(error, 'write', path)
       },
@@ -115,22 +107,22 @@ class WriteThread implements WriteQueue {
   }
 
   done(): number {
-    return this.#native.writesDone(this.filesQueue)
+    return this.#native.writesDone(this.number)
   }
 
   wait(): void {
-    this.#native.waitForWrites(this.filesQueue)
+    this.#native.waitForWrites(this.number)
   }
 
   after(isForReply: boolean): Promise<void> {
     // With several workers no core is idle, so waiting briefly is cheaper than deferring the reply.
-    if (isForReply && !isMainThread) this.#native.waitBrieflyForWrites(this.filesQueue)
-    return isQueued(this.last) ? this.#native.afterWrites(this.filesQueue, nameJob.barrier, noPaths) : Promise.resolve()
+    if (isForReply && !isMainThread) this.#native.waitBrieflyForWrites(this.number)
+    return isQueued(this.last) ? this.#native.promiseJob(this.number, nameJob.barrier, noPaths) : Promise.resolve()
   }
 
   #push(kind: JobKind, fd: number, data: Uint8Array, offset: number, length: number): Job {
     const bytesMax = Math.min(heldBytesMax, comfortBytes())
-    const number = this.#native.queueWrite(this.filesQueue, writeJob[kind], fd, data, offset, length, bytesMax)
+    const number = this.#native.queueWrite(this.number, writeJob[kind], fd, data, offset, length, bytesMax)
     this.last = { queue: this, number }
     return this.last
   }
