@@ -1,5 +1,5 @@
 /**
- * The golden stores of formats 1 to 4 (docs/formats/actors-v4.md): every kind of record still means what it did.
+ * The golden stores of formats 1 to 5 (docs/formats/actors-v4.md and actors-v5.md): every kind of record still means what it did.
  */
 
 import assert from 'node:assert/strict'
@@ -9,13 +9,14 @@ import { test } from 'node:test'
 import { day } from '@orbitkv/base'
 import { copyValue, putChange } from '@orbitkv/engine'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { openActors } from 'orbitkv/actors'
+import { openActors, runsOf } from 'orbitkv/actors'
 import { root, temporaryFolder } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 import { Golden, goldenTime } from './golden.ts'
 import { Lobby } from './golden-v2.ts'
 import { Hall } from './golden-v3.ts'
 import { outside, Purchase } from './golden-v4.ts'
+import { Courier, Parcel } from './golden-v5.ts'
 import { Counter, take } from './harness.ts'
 
 function copyOfFixture(t: Parameters<typeof temporaryFolder>[0], name = 'actors-v1'): string {
@@ -106,4 +107,21 @@ test('the golden store of format 4 opens whole, and its sleeping and its failed 
   outside.isUp = true
   assert.equal(await actors.deadLetters.resend((await actors.deadLetters.list()).letters[0]), true)
   await eventually(() => clock.advanceAwaiting(0).then(() => outside.charges === 1))
+})
+
+test('the runs of the golden store of format 4 are listed', async (t) => {
+  const clock = new SimulatedClock(goldenTime + 1000)
+  const actors = await openActors(copyOfFixture(t, 'actors-v4'), { actors: [Purchase, Counter], store: { clock } })
+  t.after(() => actors.close())
+  assert.deepEqual(await runsOf(actors).count(), { running: 0, waiting: 1, failed: 1, done: 0, cancelled: 0 })
+})
+
+test('the golden store of format 5 opens whole, and its parent run gets the result of its child', async (t) => {
+  const clock = new SimulatedClock(goldenTime + day / 2)
+  const actors = await openActors(copyOfFixture(t, 'actors-v5'), { actors: [Parcel, Courier], store: { clock } })
+  t.after(() => actors.close())
+  const runs = runsOf(actors)
+  await eventually(() => clock.advanceAwaiting(0).then(async () => (await runs.count()).done === 3))
+  const run = await runs.find({ type: 'parcel', actor: 'a', id: 'ship' })
+  assert.deepEqual(run?.result, [true, ['slow', 'quick'], goldenTime, 0])
 })

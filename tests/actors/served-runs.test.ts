@@ -59,7 +59,11 @@ test('an operator sees why a run failed, retries it, signals it and cancels anot
     else {
       const browser = await launch()
       t.after(() => browser.close())
-      const { page, problems } = await openPage(browser, `${url}/#/actors?type=order&id=7`)
+      const { page, problems } = await openPage(browser, `${url}/#/actors?type=order`)
+      await page.getByRole('link', { name: 'failed 1' }).click()
+      await page.getByRole('table', { name: 'Runs' }).waitFor()
+      await assertAccessible(page)
+      await page.getByRole('link', { name: '7 / checkout' }).click()
       await page.getByRole('table', { name: 'Steps of checkout' }).getByText('{"items":2}').waitFor()
       await assertAccessible(page)
       await page.getByRole('button', { name: 'Retry' }).click()
@@ -70,9 +74,12 @@ test('an operator sees why a run failed, retries it, signals it and cancels anot
     await actors.call('order', '8', 'place')
     await eventually(async () => (await runOf('8'))?.step?.name === 'shipped')
     assert.match(await command('inspect', 'order', '8'), /checkout: checkout, waiting at signal shipped until/)
+    assert.match(await command('runs', 'order', '--status', 'waiting'), /order +8 .* signal shipped.*\n2 waiting/)
+    assert.match(await command('runs', '--older-than', '24h'), /no runs/)
     await command('signal', 'order', '7', 'checkout', 'shipped', 'parcel-1')
     await command('cancel', 'order', '8', 'checkout')
     await eventually(async () => (await runOf('7')) === undefined && (await runOf('8')) === undefined)
+    assert.match(await command('runs', 'order', '7', 'checkout'), /checkout, done\n.*parcel-1/s)
     assert.deepEqual(
       (await actors.query('order')).actors.map(({ value }) => value),
       [{ parcel: 'parcel-1' }, { parcel: '' }],

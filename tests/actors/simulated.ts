@@ -1,12 +1,13 @@
 /** The fault workload on a simulated cluster. Run it for many seeds with `node tools/run.mjs tests/actors/simulated.ts FIRST COUNT`. */
 
 import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
+import { compareProgram, programTypes, RecordedOutside, type Subject } from '@orbitkv/actors/suite'
 import { Random } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
 import { injectFaults, SimulatedCluster, type SimulationOptions } from '@orbitkv/simulation'
 import * as bank from './bank.ts'
 import { Sagas } from './sagas.ts'
-import { type Surroundings, Workload } from './workload.ts'
+import { retried, type Surroundings, Workload } from './workload.ts'
 
 const attemptMs = 3000
 
@@ -34,17 +35,30 @@ export function simulatedActors(
   }
 }
 
-/** Runs the sagas while `faults` last, deploys a new version of them every few seconds, and then checks them. */
+/** Runs sagas and generated programs while `faults` last, deploys a new version of the sagas every few seconds, and then checks them. */
 export async function checkSagas(world: ReturnType<typeof simulatedActors>, faults: Promise<unknown>): Promise<void> {
   const sagas = new Sagas(world)
+  const outside = new RecordedOutside(world.sleep)
+  const programs = Object.values(programTypes(outside))
+  const subject: Subject = {
+    ask: (request) => retried(world, request),
+    effectsOf: (actor) => outside.effectsOf(actor),
+    delay: world.sleep,
+  }
   let isOver = false
+  const compare = async (): Promise<void> => {
+    for (let count = 0; !isOver; count++) {
+      await compareProgram(world.random.uint32(), `${count}`, subject)
+      await world.sleep(500)
+    }
+  }
   const deploy = async (): Promise<void> => {
     for (let version = 1; !isOver; version++) {
-      world.registry.replace([...Object.values(bank), sagas.typeAt(version)])
+      world.registry.replace([...Object.values(bank), ...programs, sagas.typeAt(version)])
       await world.sleep(500 + world.random.below(3000))
     }
   }
-  await Promise.all([deploy(), sagas.runDuring(faults).finally(() => (isOver = true))])
+  await Promise.all([deploy(), compare(), sagas.runDuring(faults).finally(() => (isOver = true))])
   await sagas.check()
 }
 

@@ -15,7 +15,7 @@ import { realClock } from '@orbitkv/runtime'
 import { type OpenOptions, open } from './open.ts'
 import type { Store } from './store.ts'
 
-export { actorLimits, defineActor, PublicError, publicErrorOf, TerminalError } from '@orbitkv/actors'
+export { actorLimits, defineActor, PublicError, publicErrorOf, runsOf, TerminalError } from '@orbitkv/actors'
 export type * from '@orbitkv/actors/types'
 export { hasCode, OrbitError } from '@orbitkv/base'
 

@@ -21,6 +21,7 @@ import {
   decodeValue,
   encodeArguments,
   encodeValue,
+  type FoundRun,
   type ListOptions,
   type OnOutput,
   type OutputInfo,
@@ -29,9 +30,10 @@ import {
   packBytes,
   proxyTo,
   type QueryPage,
+  type RunFinder,
   type RunInfo,
+  type RunListOptions,
   type RunName,
-  type Runs,
   type StoredType,
   type SubscribeOptions,
   type TypeInfo,
@@ -96,7 +98,7 @@ export function actorsOf(client: Client, { credentials }: RemoteActorsOptions = 
 
 class RemoteActors implements ActorsWithRuns {
   readonly deadLetters: DeadLetters
-  readonly runs: Runs
+  readonly runs: RunFinder
   readonly #api: Api
   readonly #credentials: Credentials | undefined
   readonly #traffic: Traffic
@@ -325,13 +327,20 @@ function remoteDeadLetters(api: Api): DeadLetters {
   }
 }
 
-function remoteRuns(api: Api): Runs {
+function remoteRuns(api: Api): RunFinder {
   const runPath = ({ type, actor, id }: RunName): string =>
     `${pathOf(type, actor, 'runs')}/${encodePathSegment(id, 'id')}`
   const change = async (run: RunName, action: string, body?: object): Promise<boolean> =>
     (await api.write<{ found: boolean }>({ method: 'POST', path: `${runPath(run)}/${action}`, key: run.actor, body }))
       .found
+  const search = async <Reply>(path: string, { type, ...filter }: RunListOptions = {}): Promise<Reply> =>
+    api.call({ method: 'GET', path, query: { ...filter, type: type && typeNameOf(type) } })
   return {
+    list: (options) => search('/v1/runs', options),
+    count: (filter) => search('/v1/run-counts', filter),
+    find: async (run) =>
+      unpackBytes(await api.call<{ run?: FoundRun }>({ method: 'GET', path: `${runPath(run)}/latest`, key: run.actor }))
+        .run,
     get: async (run) => (await api.call<{ run?: RunInfo }>({ method: 'GET', path: runPath(run), key: run.actor })).run,
     signal: async (run, name, value) =>
       change(run, 'signal', packBytes({ name, value: decodeValue(encodeValue(value, 'a signal')) })),

@@ -2,7 +2,7 @@
 
 import './node-version.ts'
 
-export { publicErrorOf } from '@orbitkv/actors/api'
+export { publicErrorOf, runsOf } from '@orbitkv/actors/api'
 export type {
   ActorCallOptions,
   ActorConnection,

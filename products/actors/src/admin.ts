@@ -1,18 +1,20 @@
 /**
- * Administrative operations across shards: managing dead letters, and purging the data of types that are no longer
+ * Administrative operations across shards: managing dead letters, finding runs, and purging the data of types that are no longer
  * defined.
  */
 
 import { clusterVersions, type Router } from '@orbitkv/routing'
 import { actorErrors } from './api/errors.ts'
 import { checkId, checkInteger, typeNameOf } from './api/reference.ts'
-import type { DeadLetter } from './api/types.ts'
+import { runStatuses } from './api/run-finder.ts'
+import type { DeadLetter, RunFilter, RunListOptions, RunPage, RunStatus } from './api/types.ts'
 import {
   type ActorName,
   type ActorRequest,
   type CensusReply,
   type LettersReply,
   type PurgeReply,
+  type RunsReply,
   type SettleRequest,
   serviceName,
 } from './protocol.ts'
@@ -39,23 +41,66 @@ export interface DeadLetterList {
 
 type CallShard = <Value>(request: ActorRequest) => Promise<Value>
 
-const lettersMax = 1000
+const pageItemsMax = 1000
 
 export async function listDeadLetters(router: Router, filter: DeadLetterFilter = {}): Promise<DeadLetterList> {
   const { type, id, cursor, limit = 100 } = filter
   if (id !== undefined && type === undefined)
     throw actorErrors.bad_argument({ name: 'id', expected: 'given with a type' })
-  if (cursor !== undefined && !/^([0-9a-f]{2}){1,1024}$/.test(cursor)) {
-    throw actorErrors.bad_argument({ name: 'cursor', expected: 'that of the previous page' })
-  }
   const request = {
     kind: 'letters',
     type: type === undefined ? undefined : typeNameOf(type),
     id: id === undefined ? undefined : checkId(id),
-    after: cursor,
-    limit: checkInteger(limit, 'limit', 1, lettersMax),
+    after: checkCursor(cursor),
+    limit: checkInteger(limit, 'limit', 1, pageItemsMax),
   } as const
   const pages = await onEveryShard(router, 'listing dead letters', (call) => call<LettersReply>(request))
+  const { items, ...rest } = mergePages<DeadLetterList['letters'][number]>(pages, limit)
+  return { letters: items, ...rest }
+}
+
+export async function listRuns(
+  router: Router,
+  { cursor, limit = 100, ...filter }: RunListOptions = {},
+): Promise<RunPage> {
+  const pages = await searchRuns(router, filter, checkInteger(limit, 'limit', 1, pageItemsMax), checkCursor(cursor))
+  const { items, ...rest } = mergePages<RunPage['runs'][number]>(pages, limit)
+  return { runs: items, ...rest }
+}
+
+export async function countRuns(router: Router, filter: RunFilter = {}): Promise<Record<RunStatus, number>> {
+  const totals = { running: 0, waiting: 0, failed: 0, done: 0, cancelled: 0 }
+  for (const { counts } of await searchRuns(router, filter, 0, undefined)) {
+    for (const status of runStatuses) totals[status] += counts[status] ?? 0
+  }
+  return totals
+}
+
+function searchRuns(router: Router, filter: RunFilter, limit: number, after: string | undefined): Promise<RunsReply[]> {
+  const { status, olderThan } = filter
+  const type = filter.type === undefined ? undefined : typeNameOf(filter.type)
+  if (status !== undefined && !runStatuses.includes(status)) {
+    throw actorErrors.bad_argument({ name: 'status', expected: `one of ${runStatuses.join(', ')}` })
+  }
+  if (olderThan !== undefined) checkInteger(olderThan, 'olderThan', 0, Number.MAX_SAFE_INTEGER)
+  if (router.clusterVersion < clusterVersions.fifth) throw actorErrors.not_upgraded({ what: 'finding runs' })
+  return onEveryShard(router, 'finding runs', async (call) => {
+    for (;;) {
+      const reply = await call<RunsReply>({ kind: 'runs', type, status, olderThan, limit, after })
+      if (!reply.isIndexing) return reply
+    }
+  })
+}
+
+function checkCursor(cursor: string | undefined): string | undefined {
+  if (cursor === undefined || /^([0-9a-f]{2}){1,2048}$/.test(cursor)) return cursor
+  throw actorErrors.bad_argument({ name: 'cursor', expected: 'that of the previous page' })
+}
+
+function mergePages<Item>(
+  pages: readonly LettersReply[],
+  limit: number,
+): { items: Item[]; cursor: string | undefined } {
   // A shard that returned a partial page may have more keys that sort before other shards' rows. The merged page
   // therefore ends at the lowest `last` key of those shards.
   const end = pages
@@ -66,8 +111,8 @@ export async function listDeadLetters(router: Router, filter: DeadLetterFilter =
     .flatMap((page) => page.rows)
     .filter(([key]) => end === undefined || key <= end)
     .sort(([a], [b]) => (a < b ? -1 : 1))
-  const letters = rows.slice(0, limit).map(([, letter]) => JSON.parse(letter))
-  return { letters, cursor: rows.length > limit ? rows[limit - 1][0] : end }
+  const items = rows.slice(0, limit).map(([, item]) => JSON.parse(item))
+  return { items, cursor: rows.length > limit ? rows[limit - 1][0] : end }
 }
 
 /**

@@ -7,9 +7,10 @@
  */
 
 import type { PlainError } from '@orbitkv/routing'
-import type { AccessRequest, KeyListOptions, RunSummary, StepInfo, TypeInfo } from './api/types.ts'
+import type { AccessRequest, KeyListOptions, RunSummary, TypeInfo } from './api/types.ts'
 import type { HostedType } from './hosted-type.ts'
-import type { ActorName, Outcome } from './protocol.ts'
+import type { Checkpoint, Continuation, NestedCall, RunStart } from './journal-types.ts'
+import type { ActorName } from './protocol.ts'
 import type { Reader } from './protocol-clients.ts'
 import type { NewReminder } from './schedule.ts'
 
@@ -85,42 +86,9 @@ export interface TurnStart {
   readonly access?: Access | undefined
   readonly stored: StoredState | undefined
   /** Present if the turn continues a stored run. */
-  readonly run?:
-    | { readonly id: string; readonly version: number; readonly journal: readonly JournalEntry[] }
-    | undefined
-}
-
-/** A step, sleep or wait. It is pending while it has no outcome. */
-export interface JournalEntry extends Pick<StepInfo, 'kind' | 'name'>, Observations {
-  readonly outcome?: Outcome | undefined
-}
-
-/** What the code between the previous entry and this one saw. A replay shows it the same. */
-export interface Observations {
-  /** Absent if it is the state of the previous entry. */
-  readonly state?: StoredState | undefined
-  readonly calls: readonly { readonly callee: string; readonly outcome: Outcome }[]
-}
-
-export interface EntryRequest extends Pick<StepInfo, 'kind' | 'name'> {
-  /** The length of a sleep, or the timeout of a wait. */
-  readonly durationMs?: number | undefined
-  readonly isOnce?: boolean | undefined
-  readonly attempts?: number | undefined
-}
-
-/** The changes that a run commits without ending. Without `next`, it ends the running step with `changes.result`. */
-export interface Checkpoint {
-  readonly changes: TurnResult
-  readonly next?: (EntryRequest & Observations & { readonly index: number }) | undefined
-}
-
-export interface Continuation {
-  readonly stored: StoredState | undefined
-  /** Absent if the entry is a step that must run now. */
-  readonly outcome: Outcome | undefined
-  /** The step's idempotency key. */
-  readonly key: string
+  readonly run?: RunStart | undefined
+  /** Whether a journal must have format 4, because some node of the cluster knows no later one. */
+  readonly isFormat4?: true | undefined
 }
 
 export interface RunningTurn {
@@ -217,8 +185,12 @@ export interface TurnHost extends KeySource {
   loadKeys(reads: readonly (string | KeyRange)[]): Promise<void>
   /** Resolves to undefined if the turn ends here: its run continues later, or the checkpoint has failed. */
   checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined>
-  stream(text: string): void
-  call(message: OutgoingMessage): Promise<string>
+  /** Resolves to true at this time, or when the run gets a signal or is cancelled. A later call resolves it to false. */
+  untilDue(time: number | null): Promise<boolean>
+  /** `step` is the index of the step that sends it. */
+  stream(text: string, step?: number): void
+  /** `times` become those of `RunStart` before the call is sent. */
+  call(message: NestedCall, times?: readonly number[]): Promise<string>
   /** Releases the actor's lock, so that its other calls can run while a reentrant method waits. */
   suspend(): void
   /**

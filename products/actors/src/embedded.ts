@@ -37,7 +37,10 @@ export async function embedActors<OwnStore extends Store>(
     onDeadLetter: onError,
     // The other failures reach a caller or end as dead letters.
     onFailure(_, method, error) {
-      if (method === 'onDisconnect' || method === 'onError' || error.details.reminder !== undefined) onError(error)
+      const { code, details } = error
+      const isInDoubt = code === 'actors.run_cancelled' && details.isInDoubt
+      const isLoss = code === 'actors.signals_dropped' || details.reminder !== undefined || isInDoubt
+      if (method === 'onDisconnect' || method === 'onError' || isLoss) onError(error)
     },
   })
   const store = await openStore()

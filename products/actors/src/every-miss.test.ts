@@ -45,6 +45,7 @@ const samples: { readonly [Key in Kind]: Omit<ActorRequest & { kind: Key }, 'kin
   resend: {},
   drop: {},
   run: { run: 'job', action: { name: 'approval', value: '"yes"' }, idempotency },
+  runs: { limit: 10, after: undefined, status: undefined, olderThan: undefined },
   census: {},
   purge: { cursor: undefined },
 }

@@ -10,7 +10,15 @@ import {
   type SlotMap,
 } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import { dropDeadLetter, listDeadLetters, purgeType, resendDeadLetter, storedTypes } from './admin.ts'
+import {
+  countRuns,
+  dropDeadLetter,
+  listDeadLetters,
+  listRuns,
+  purgeType,
+  resendDeadLetter,
+  storedTypes,
+} from './admin.ts'
 import { actorErrors } from './api/errors.ts'
 import { decodeValue, encodeArguments, encodeValue } from './api/json.ts'
 import { actorLimits } from './api/limits.ts'
@@ -38,18 +46,20 @@ import type {
   Credentials,
   DeadLetters,
   EventOf,
+  FoundRun,
   ListOptions,
   OnOutput,
   PublicReference,
   QueryPage,
+  RunFinder,
   RunName,
-  Runs,
   StoredType,
   SubscribeOptions,
   TypeInfo,
   ViewQueryOptions,
 } from './api/types.ts'
 import type { ActorCode } from './code.ts'
+import { digest, randomKey } from './digest.ts'
 import { type EventStep, Feeds, outputStep } from './feeds.ts'
 import { requestMethod } from './hosted-type.ts'
 import {
@@ -66,9 +76,8 @@ import {
 import type { OutputReply } from './protocol-clients.ts'
 import type { PlainRequest, PlainResponse } from './runner/request.ts'
 import { assertSendable, callActor, hasFormat4, sendCall } from './runtime/environment.ts'
-import { digest } from './runtime/receipt.ts'
 import { slotOfActor } from './storage/keys.ts'
-import { followEvents, randomKey, type Steps, Subscription } from './subscription.ts'
+import { followEvents, type Steps, Subscription } from './subscription.ts'
 
 export interface SenderOptions {
   readonly credentials?: Credentials | undefined
@@ -104,7 +113,7 @@ const idempotencyKeyCharsMax = 1024
 
 export class ActorGateway implements ActorsWithRuns {
   readonly deadLetters: DeadLetters
-  readonly runs: Runs
+  readonly runs: RunFinder
   readonly #router: Router
   readonly #code: ActorCode
   readonly #onlyShard: Endpoint | undefined
@@ -141,6 +150,14 @@ export class ActorGateway implements ActorsWithRuns {
     }
     this.runs = {
       get: (run) => this.manageRun(run, 'get'),
+      list: async (options) => listRuns(this.#openRouter(), options),
+      count: async (filter) => countRuns(this.#openRouter(), filter),
+      find: async (run) => {
+        if (router.clusterVersion < clusterVersions.fifth)
+          return this.runs.get(run).then((info) => info && { ...run, ...info })
+        const found = await this.manageRun<FoundRun | undefined>(run, 'find')
+        return found && { ...found, result: decodeValue(found.result as string) }
+      },
       signal: async (run, name, value) => this.manageRun(run, { name, value }),
       cancel: (run) => this.manageRun(run, 'cancel'),
       retry: (run) => this.manageRun(run, 'retry'),

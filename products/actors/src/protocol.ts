@@ -1,6 +1,7 @@
 /** Requests to the actor service of a shard, and its replies. Users' values travel as JSON text. */
 
 import { fromPlainError, type PlainError } from '@orbitkv/routing'
+import type { RunStatus } from './api/types.ts'
 import type { ClientRequest } from './protocol-clients.ts'
 
 export const serviceName = 'actors'
@@ -24,6 +25,11 @@ export interface Idempotency {
    * retry or cancellation is from the same caller, whatever its credentials have become. Only at cluster version 4.
    */
   readonly isSecret?: boolean | undefined
+  /**
+   * Counts the failures of the calling run, if this call came last before the latest. A reply from an earlier round is not reused if
+   * the call changed nothing. Only at cluster version 5.
+   */
+  readonly round?: number | undefined
 }
 
 /** The sender of an external request. */
@@ -57,6 +63,14 @@ export interface Origin {
   /** The calling actors that stay locked until this call returns, outermost first. This is used to detect deadlocks. */
   readonly chain: readonly ActorName[]
   readonly depth: number
+  /** Only at cluster version 5. */
+  readonly parent?: Parent | undefined
+}
+
+/** A run that waits without memory if its call becomes a run. The reply is then `runMarker`, and `signal` follows at the end. */
+export interface Parent extends ActorName {
+  readonly run: string
+  readonly signal: string
 }
 
 /** Deletes an actor. The reply is the text `true` or `false`, for whether it existed. */
@@ -175,8 +189,22 @@ export interface SettleRequest extends ActorName {
 export interface RunRequest extends ActorName {
   readonly kind: 'run'
   readonly run: string
-  readonly action: 'get' | 'cancel' | 'retry' | { readonly name: string; readonly value: string }
+  /** `find` needs cluster version 5. Its reply has the result as text. */
+  readonly action: 'get' | 'find' | 'cancel' | 'retry' | { readonly name: string; readonly value: string }
   readonly idempotency?: Idempotency | undefined
+}
+
+/** Asks for a page of the shard's runs, or with a limit of 0 for their counts. Only at cluster version 5. */
+export interface RunsRequest extends Pick<LettersRequest, 'type' | 'after' | 'limit'> {
+  readonly kind: 'runs'
+  readonly status: RunStatus | undefined
+  readonly olderThan: number | undefined
+}
+
+export interface RunsReply extends LettersReply {
+  readonly counts: Partial<Record<RunStatus, number>>
+  /** The shard has indexed some runs of format 4 instead. Ask again. */
+  readonly isIndexing?: true
 }
 
 export interface CensusRequest {
@@ -214,6 +242,7 @@ export type ActorRequest =
   | LettersRequest
   | SettleRequest
   | RunRequest
+  | RunsRequest
   | CensusRequest
   | PurgeRequest
 

@@ -204,11 +204,10 @@ test('slips in the use of runs fail with their cause, and a failed run is delete
   let actors = await world.open([type])
   let works = 0
   const slips: [Script, RegExp][] = [
-    [(ctx) => Promise.all([ctx.sleep(1), ctx.sleep(1)]), /one at a time/],
-    [(ctx) => ctx.step('outer', () => ctx.sleep(1)), /step outer .* one at a time/],
+    [(ctx) => ctx.step('outer', () => ctx.sleep(1)), /step outer .* outside any step/],
     [(ctx) => void ctx.sleep(1), /awaited before the method returns/],
     [(ctx) => ctx.sleep(Number.NaN), /a duration must be/],
-    [(ctx) => ctx.step('date', () => new Date(works++)), /cannot be stored as JSON/],
+    [(ctx) => ctx.step('fetch', () => new Response(`${works++}`)), /cannot be stored as JSON/],
     [(ctx) => ctx.step('stop', () => Promise.reject(new TerminalError(`refused ${works++}`))), /refused/],
     [(ctx) => ctx.notify('absent', 'go'), /has no run absent/],
     [(ctx) => [ctx.start('run'), ctx.start('run')].length, /has an unfinished run/],

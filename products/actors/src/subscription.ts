@@ -3,12 +3,12 @@
  */
 
 import { second } from '@orbitkv/base'
-import { realRandomUint32 } from '@orbitkv/runtime'
 import { actorErrors } from './api/errors.ts'
 import { decodeValue } from './api/json.ts'
 import { checkPosition } from './api/reference.ts'
 import type { ActorEvent, ActorSubscription, ConnectionStatus, OnOutput, SubscribeOptions } from './api/types.ts'
 import { disconnectEvent } from './code.ts'
+import { randomKey } from './digest.ts'
 import { type Cursor, type EventStep, type Feed, type Feeds, type Page, type PageReader, pageOf } from './feeds.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import type { ConnectReply, Reader } from './protocol-clients.ts'
@@ -40,10 +40,6 @@ export function followEvents(feeds: Feeds, actor: ActorName, options: FollowOpti
   const from = checkPosition(options.from)
   const after = from === 'start' ? from : from === undefined ? 'now' : Number(from)
   return new Follower(feeds, actor, options, signal, { after, mark: options.outputFrom })
-}
-
-export function randomKey(): string {
-  return Array.from({ length: 4 }, () => realRandomUint32().toString(36)).join('-')
 }
 
 /**

@@ -7,7 +7,14 @@ import { type Disk, MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
-import { type ActorContext, type ActorsWithRuns, type ActorType, defineActor, type RunContext } from './api/index.ts'
+import {
+  type ActorContext,
+  type ActorsWithRuns,
+  type ActorType,
+  defineActor,
+  type RandomContext,
+  type RunContext,
+} from './api/index.ts'
 import type { ActorsConfig } from './config.ts'
 import { type Embedded, embedActors } from './embedded.ts'
 import { ActorGateway } from './gateway.ts'
@@ -135,12 +142,12 @@ export async function take<Item>(items: AsyncIterable<Item>, count: number): Pro
 }
 
 export type State = { n: number; value?: unknown }
-export type Script = (ctx: ActorContext<State> & RunContext) => unknown
+export type Script = (ctx: ActorContext<State> & RunContext & RandomContext) => unknown
 
 /** An actor whose methods run functions that the test supplies. */
 export function scripted(options: object = {}) {
   const scripts: Script[] = []
-  const run = (ctx: ActorContext<State> & RunContext, index: number): unknown => scripts[index](ctx)
+  const run = (ctx: ActorContext<State> & RunContext & RandomContext, index: number): unknown => scripts[index](ctx)
   const type = defineActor({ name: 's', state: (): State => ({ n: 0 }), methods: { run, other: run }, ...options })
   return { type, script: (script: Script) => scripts.push(script) - 1 }
 }

@@ -107,7 +107,7 @@ export type Command =
 
 export type Read = 'getKey' | 'listKeys' | 'connections' | 'reminders' | 'runId' | 'runs'
 /** Unlike a read, a question does not block the runner. */
-export type Question = 'call' | 'resume' | 'checkpoint' | 'loadKeys'
+export type Question = 'call' | 'resume' | 'checkpoint' | 'loadKeys' | 'untilDue'
 
 export type Report =
   | { readonly kind: 'loaded'; readonly types: readonly TypeManifest[]; readonly sources: Sources }
@@ -122,7 +122,7 @@ export type Report =
       readonly args: readonly unknown[]
     }
   | { readonly kind: 'suspend'; readonly task: number }
-  | { readonly kind: 'stream'; readonly task: number; readonly text: string }
+  | { readonly kind: 'stream'; readonly task: number; readonly text: string; readonly step: number | undefined }
   /** Reports an unhandled rejection, an uncaught exception or a call to `process.exit`. */
   | { readonly kind: 'stray'; readonly reason: string; readonly location: CodeLocation }
   /** Reports that another task's code is about to run. Sent only while tracing, which follows an unexplained crash. */

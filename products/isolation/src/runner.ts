@@ -243,7 +243,7 @@ export class Runner {
         .then((answer) => this.#send({ kind: 'answer', question: report.question, answer }))
     } else if (this.#tasks.has(task)) {
       if (kind === 'suspend') host().suspend()
-      else host().stream(report.text)
+      else host().stream(report.text, report.step)
     }
   }
 

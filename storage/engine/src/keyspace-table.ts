@@ -43,6 +43,9 @@ export const keyspaceTable = {
     steps: 364,
     observations: 365,
     signals: 366,
+    pages: 367,
+    finishedRuns: 368,
+    runIndex: 369,
   },
   records: { catalog: 384, records: 385 },
   orders: {

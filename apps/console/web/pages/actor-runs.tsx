@@ -25,7 +25,11 @@ export interface Run {
   readonly step?: Step
   readonly steps: readonly Step[]
   readonly error?: string
+  readonly endedAt?: number
+  readonly result?: unknown
 }
+
+const resultCharsMax = 2000
 
 /** `path` is that of the actor's runs. */
 export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onChanged(): void }) {
@@ -46,11 +50,17 @@ export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onC
           Retry
         </button>
       )}
-      <button type="button" class="small danger" onClick={() => change('cancel')}>
-        {removal}
-      </button>
+      {run.endedAt === undefined && (
+        <button type="button" class="small danger" onClick={() => change('cancel')}>
+          {removal}
+        </button>
+      )}
     </span>
   )
+  const progress =
+    run.endedAt === undefined
+      ? { 'Waits for': waitOf(run) }
+      : { Ended: dateTime(run.endedAt), Result: JSON.stringify(run.result)?.slice(0, resultCharsMax) ?? '–' }
   const rows = steps.map((step, index) => [
     `${stepCount - steps.length + index + 1}. ${step.kind === 'step' ? step.name : `${step.kind} ${step.name}`}`,
     <Badge key="status" state={step.status} />,
@@ -61,14 +71,14 @@ export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onC
     <Card title={`Run ${id}`} aside={aside}>
       <Problem error={error} />
       {run.error !== undefined && <p class="notice warn">{run.error}</p>}
-      <Facts items={{ Method: method, Version: version, 'Waits for': waitOf(run) }} />
+      <Facts items={{ Method: method, Version: version, ...progress }} />
       {rows.length > 0 && <Table label={`Steps of ${id}`} head={['Step', 'Status', 'Started', 'Result']} rows={rows} />}
     </Card>
   )
 }
 
-function waitOf({ status, step }: Run): string {
-  if (status !== 'waiting' || step === undefined) return '–'
+export function waitOf({ status, step }: Run): string {
+  if (status !== 'waiting' || step?.status !== 'waiting') return '–'
   const what = {
     step: `the next attempt of ${step.name}`,
     sleep: 'the end of a sleep',

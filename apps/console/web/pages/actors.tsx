@@ -21,6 +21,7 @@ import { ActorCall } from './actor-call.tsx'
 import { ActorDetails, type Details } from './actor-details.tsx'
 import { ActorRun } from './actor-runs.tsx'
 import { DeadLetters } from './dead-letters.tsx'
+import { ChosenRun, RunList } from './run-list.tsx'
 
 interface ActorType {
   readonly name: string
@@ -86,11 +87,12 @@ function ActorBrowser({ types, params }: { types: ActorType[]; params: Params })
             Calls: count(total(metrics, 'orbit_actor_calls_total') ?? 0),
             'Failed calls': count(total(metrics, 'orbit_actor_calls_total', { outcome: 'error' }) ?? 0),
             'Waiting calls': count(total(metrics, 'orbit_actor_mailbox_calls') ?? 0),
-            'Dead letters': count(total(metrics, 'orbit_actor_dead_letters_total') ?? 0),
+            'Dead letters': count(total(metrics, 'orbit_actor_stored_dead_letters') ?? 0),
           }}
         />
       )}
       <DeadLetters scope={id === undefined ? {} : { type, id }} />
+      {id === undefined && type !== undefined && <RunList type={type} params={params} />}
       <div class="split">
         <section class="card browser short" aria-label="Actor list">
           <Tabs label="Actor types" names={names} current={type} href={(name) => link('actors', { type: name })} />
@@ -108,7 +110,7 @@ function ActorBrowser({ types, params }: { types: ActorType[]; params: Params })
           {id === undefined ? (
             <Empty>Select an actor.</Empty>
           ) : (
-            <ActorDetail title={`${type} / ${id}`} path={`${typePath}/${encodeURIComponent(id)}`} />
+            <ActorDetail chosen={params.run} title={`${type} / ${id}`} path={`${typePath}/${encodeURIComponent(id)}`} />
           )}
           {methods.length > 0 && (
             <ActorCall
@@ -125,7 +127,8 @@ function ActorBrowser({ types, params }: { types: ActorType[]; params: Params })
   )
 }
 
-function ActorDetail({ title, path }: { title: string; path: string }) {
+function ActorDetail({ title, path, chosen }: { title: string; path: string; chosen: string | undefined }) {
+  const runsPath = path.replace('v1/actors/', 'v1/runs/')
   const query = useQuery(() => api<Actor>(path), [path], pollMs)
   return (
     <Loaded query={query}>
@@ -153,9 +156,12 @@ function ActorDetail({ title, path }: { title: string; path: string }) {
               <Empty>No state is stored yet.</Empty>
             )}
           </section>
-          {details?.runs?.map((run) => (
-            <ActorRun key={run.id} run={run} path={path.replace('v1/actors/', 'v1/runs/')} onChanged={query.reload} />
-          ))}
+          {chosen !== undefined && <ChosenRun path={runsPath} id={chosen} />}
+          {details?.runs
+            ?.filter(({ id }) => id !== chosen)
+            .map((run) => (
+              <ActorRun key={run.id} run={run} path={runsPath} onChanged={query.reload} />
+            ))}
           {details && <ActorDetails details={details} keys={keys} outbox={outbox} />}
           {reminders.length > 0 && (
             <Card title="Reminders">

@@ -6,12 +6,12 @@
  * definition.
  */
 
-import { messageOf } from '@orbitkv/base'
+import { hasCode, messageOf } from '@orbitkv/base'
 import { toBase64 } from '@orbitkv/bytes/portable'
 import { SuperJSON } from 'superjson'
 import { bytesMarker } from './bytes.ts'
 import { actorErrors } from './errors.ts'
-import { assertJson, checkSize, decodeValue, encodeJson } from './json.ts'
+import { assertJson, checkSize, decodeValue, encodeJson, encodeValue } from './json.ts'
 import type { ActorCodec } from './types.ts'
 
 const marker = '~'
@@ -42,6 +42,24 @@ export function encodeStored(value: unknown, what: string, codec: ActorCodec | u
   return checkSize(isExtended ? marker + stringify(value, what) : JSON.stringify(value), what)
 }
 
+/**
+ * Encodes a value that only a run's own code reads again. Besides what either codec stores, it may hold undefined, any number, a URL,
+ * and an Error, of which the name and message are kept.
+ */
+export function encodeResult(value: unknown, what: string): string {
+  try {
+    return encodeValue(value, what)
+  } catch (error) {
+    if (!hasCode(error, 'actors.not_json')) throw error
+  }
+  assertJson(value, what, (member) => {
+    const isLeaf =
+      member === undefined || typeof member === 'number' || member instanceof URL || member instanceof Error
+    return isLeaf ? [] : partsOf(member)
+  })
+  return checkSize(marker + stringify(value, what), what)
+}
+
 export function decodeStored(text: string): unknown {
   return text[0] === marker ? superjson.parse(text.slice(1)) : decodeValue(text)
 }
@@ -61,6 +79,7 @@ export function storedAsJson(text: string): string {
  */
 function partsOf(value: unknown): unknown[] | undefined {
   if (typeof value === 'bigint') return []
+  if (value === undefined) return undefined
   const prototype: unknown = Object.getPrototypeOf(value)
   if (prototype === Map.prototype || prototype === Set.prototype) return [...(value as Iterable<unknown>)]
   if (prototype === Date.prototype) return Number.isNaN((value as Date).getTime()) ? undefined : []

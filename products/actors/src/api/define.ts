@@ -13,6 +13,7 @@ import type {
   DirectMethods,
   Literals,
   Methods,
+  RandomContext,
   RunContext,
   StateCheck,
   Views,
@@ -82,7 +83,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
  */
 export function defineActor<
   State,
-  M extends Methods<State, Caller, Types, RunContext>,
+  M extends Methods<State, Caller, Types, RunContext & RandomContext>,
   V extends Views<State> = Views<State>,
   Caller = unknown,
   Types extends DeclaredTypes = DeclaredTypes,
@@ -92,7 +93,7 @@ export function defineActor<
   // This is inferred only from where the result goes, so a new definition fits a list of those with another name.
   ExpectedName extends string = Name,
 >(
-  definition: ActorDefinition<State, M, V, Caller, Types, RunContext> &
+  definition: ActorDefinition<State, M, V, Caller, Types, RunContext & RandomContext> &
     Literals<Name, Internal, Codec> &
     NoInfer<DefinitionCheck<State, M, Types, Codec>>,
 ): ActorDefinition<State, M & DirectMethods<M, ActorContext<State, Caller, Types>>, V, Caller, Types> &

@@ -45,6 +45,11 @@ export const actorErrors = defineErrors('actors', {
     retry: 'no',
     text: 'run {run} of {actor} recorded {recorded}, but its code now reaches {found}; deploy code with the same steps, and retry the run',
   },
+  entangled_steps: {
+    retry: 'no',
+    text: 'step {step} of {actor} made changes and then failed beside other steps, so the changes of all were discarded; make changes after the step, and retry the run: {reason}',
+  },
+  signals_dropped: { retry: 'no', text: 'run {run} of {actor} ended without taking {count} of its signals: {names}' },
   run_cancelled: { retry: 'no', text: 'run {run} of {actor} was cancelled; its finished steps remain' },
   run_exists: { retry: 'no', text: '{actor} has an unfinished run {run}; nothing was changed' },
   no_such_run: { retry: 'no', text: '{actor} has no run {run}; nothing was changed' },

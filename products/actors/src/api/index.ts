@@ -18,5 +18,6 @@ export {
   timeOf,
   typeNameOf,
 } from './reference.ts'
+export { runStatuses, runsOf } from './run-finder.ts'
 export { TerminalError } from './terminal-error.ts'
 export type * from './types.ts'

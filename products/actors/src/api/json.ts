@@ -76,9 +76,10 @@ export function encodeArguments(args: readonly unknown[]): string {
 
 function problemIn(value: unknown, depth: number, partsOf: PartsOf | undefined): Problem | undefined {
   if (typeof value === 'string' || typeof value === 'boolean' || value === null) return undefined
-  if (typeof value === 'number') return Number.isFinite(value) ? undefined : { found: String(value), path: [] }
-  const parts = value === undefined ? undefined : partsOf?.(value)
+  if (Number.isFinite(value)) return undefined
+  const parts = partsOf?.(value)
   if (parts !== undefined) return problemIn(parts, depth, partsOf)
+  if (typeof value === 'number') return { found: String(value), path: [] }
   if (typeof value !== 'object') return { found: value === undefined ? 'undefined' : `a ${typeof value}`, path: [] }
   if (depth === valueDepthMax) return { found: `circular or nested more than ${valueDepthMax} deep`, path: [] }
   if (Array.isArray(value)) {

@@ -25,7 +25,7 @@ export const actorLimits = {
   runsMax: 10_000,
   /** The steps, sleeps and waits of one run, and also the signals that it has not taken yet. */
   stepsMax: 1000,
-  /** The total size of a run's results, and of the copies of the state that its replay needs. */
+  /** The total size of a run's results, and of the reads and changes of the state that its replay needs. */
   journalBytesMax: 32 * MiB,
   outboxMax: 100_000,
   /** The total size of the arguments in all mailboxes of a shard. */

@@ -1,6 +1,6 @@
 /** The public types of runs: methods that take steps, sleep or wait for signals, and so outlast their process. */
 
-import type { KeyListOptions } from './types.ts'
+import type { ActorType, KeyListOptions } from './types.ts'
 
 export interface StepOptions {
   /**
@@ -10,6 +10,13 @@ export interface StepOptions {
   readonly once?: boolean
   /** How many times the function is tried. Default: the method's `attempts`. */
   readonly attempts?: number
+  /** How long each attempt may run, up to a day. Default: the type's `timeout`. */
+  readonly timeout?: number
+  /**
+   * The delay after the first failed attempt, up to a day. One below a minute doubles with each attempt, up to a minute. Default:
+   * the method's `retryDelay`.
+   */
+  readonly retryDelay?: number
 }
 
 export interface StepContext {
@@ -68,6 +75,14 @@ export interface RunContext {
   runs(): RunSummary[]
 }
 
+/** A method's context also has these. A run gets the same values in each replay, and a step in each attempt. */
+export interface RandomContext {
+  /** Returns a random number from 0 up to, but not including, 1. */
+  random(): number
+  /** Returns a random UUID of version 4. */
+  uuid(): string
+}
+
 export interface StepInfo {
   readonly kind: 'step' | 'sleep' | 'signal'
   /** The name of the step or signal. A sleep has none. */
@@ -118,6 +133,49 @@ export interface Runs {
   signal(run: RunName, name: string, value?: unknown): Promise<boolean>
   /** Cancels a stored run or a running method, or deletes a failed run. Resolves to whether there was one. */
   cancel(run: RunName): Promise<boolean>
-  /** Continues a failed run, and tries its last step again if that failed. Resolves to whether it had failed. */
+  /** Continues a failed run, and tries the steps or the call that made it fail again. Resolves to whether it had failed. */
   retry(run: RunName): Promise<boolean>
+}
+
+export type RunStatus = RunSummary['status'] | 'done' | 'cancelled'
+
+export interface RunFilter {
+  readonly type?: ActorType | string | undefined
+  readonly status?: RunStatus | undefined
+  /** Selects the runs that started at least this many milliseconds ago. */
+  readonly olderThan?: number | undefined
+}
+
+export interface RunListOptions extends RunFilter {
+  /** The most runs in a page, up to 1,000. Default: 100. */
+  readonly limit?: number | undefined
+  readonly cursor?: string | undefined
+}
+
+export interface ListedRun extends RunName, Omit<RunSummary, 'status'> {
+  readonly status: RunStatus
+  readonly endedAt?: number | undefined
+}
+
+/** More runs may follow whenever `cursor` is present. */
+export interface RunPage {
+  readonly runs: ListedRun[]
+  readonly cursor?: string | undefined
+}
+
+export interface FoundRun extends ListedRun {
+  /** Oldest first. A finished run keeps as many of its last steps as fit in one value. */
+  readonly steps: StepInfo[]
+  /** What the method returned, once the run is done. */
+  readonly result?: unknown
+}
+
+/** Finds runs across actors. Finished runs are kept for the setting `runRetention`. */
+export interface RunFinder extends Runs {
+  /** Lists one page of runs, grouped by status and type, and oldest first within each group. */
+  list(options?: RunListOptions): Promise<RunPage>
+  /** Counts the runs of each status. */
+  count(filter?: RunFilter): Promise<Record<RunStatus, number>>
+  /** Like `get`, but if no run with this id is unfinished, it finds the last finished one. */
+  find(run: RunName): Promise<FoundRun | undefined>
 }

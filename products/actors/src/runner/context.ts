@@ -16,6 +16,7 @@ import type {
   EmitOptions,
   KeyListOptions,
   MessageReference,
+  RandomContext,
   ReminderInfo,
   ReminderOptions,
   RunContext,
@@ -24,13 +25,14 @@ import type {
   StepContext,
   StepOptions,
 } from '../api/types.ts'
-import { disconnectEvent } from '../code.ts'
+import { disconnectEvent, type ReminderChange } from '../code.ts'
 import { shownCharsMax } from '../failure.ts'
 import { describeReminder, isSameReminder, reminderOf } from '../schedule.ts'
+import { stepRequest, waitRequest } from './entry-requests.ts'
 import { Keys, keyRangeOf } from './keys.ts'
 import type { Turn } from './turn.ts'
 
-export class Context implements ActorContext<unknown>, RunContext {
+export class Context implements ActorContext<unknown>, RunContext, RandomContext {
   readonly id: string
   readonly caller: unknown
   readonly connection: string | undefined
@@ -50,7 +52,7 @@ export class Context implements ActorContext<unknown>, RunContext {
 
   get keys(): ActorKeys & RunContext['keys'] {
     const turn = this.#turn
-    const reader = (): Keys => new Keys(turn.host, this.id, turn.effects.keys)
+    const reader = (): Keys => new Keys(turn, this.id, turn.changedKeys)
     const set = (key: string, value: unknown): void => {
       const { effects, instance } = turn
       const what = 'the value of a key'
@@ -63,10 +65,12 @@ export class Context implements ActorContext<unknown>, RunContext {
       list: (options) => reader().list(options),
       set,
       delete: (key) => set(key, undefined),
-      load: async (keys) =>
-        turn.host.loadKeys(
-          Array.isArray(keys) ? keys.map((key) => checkId(key, 'a key')) : [keyRangeOf(keys as KeyListOptions)],
-        ),
+      load: async (keys) => {
+        const reads = Array.isArray(keys)
+          ? keys.map((key) => checkId(key, 'a key'))
+          : [keyRangeOf(keys as KeyListOptions)]
+        return turn.journal.load(turn.host.loadKeys(reads))
+      },
     }
   }
 
@@ -76,7 +80,8 @@ export class Context implements ActorContext<unknown>, RunContext {
 
   get lease(): ActorLease {
     const { node, shard, epoch, grantedAt, idleTimeoutMs } = this.#turn.instance.actor
-    return { node, shard, epoch, grantedAt, expiresAt: this.#turn.host.now() + idleTimeoutMs }
+    const expiresAt = this.#turn.host.now() + idleTimeoutMs
+    return { ...this.#turn.observe('lease', () => ({ node, shard, epoch, grantedAt, expiresAt })) }
   }
 
   get signal(): AbortSignal {
@@ -93,24 +98,25 @@ export class Context implements ActorContext<unknown>, RunContext {
     work: (step: StepContext) => Value | PromiseLike<Value>,
     options?: StepOptions,
   ): Promise<Value> {
-    return this.#turn.journal.step(name, work, options) as Promise<Value>
+    return this.#turn.journal.enter(() => stepRequest(name, work, options), work) as Promise<Value>
   }
 
-  async sleep(ms: number): Promise<void> {
-    await this.#turn.journal.wait('sleep', '', ms)
+  sleep(ms: number): Promise<void> {
+    return this.#turn.journal.enter(() => waitRequest('sleep', '', ms)) as Promise<void>
   }
 
   waitFor<Value>(signal: string, options: { readonly timeout?: number } = {}): Promise<Value | undefined> {
     if (typeof options !== 'object' || options === null) {
       throw actorErrors.bad_argument({ name: 'the options of waitFor', expected: 'an object, such as { timeout }' })
     }
-    return this.#turn.journal.wait('signal', checkId(signal, 'the name of a signal'), options.timeout) as Promise<Value>
+    const name = checkId(signal, 'the name of a signal')
+    return this.#turn.journal.enter(() => waitRequest('signal', name, options.timeout)) as Promise<Value>
   }
 
   start(id: string, { method = id, args = [] }: StartOptions = {}): void {
     const { effects, instance } = this.#turn
     const run = checkId(id, 'the id of a run')
-    instance.type.assertMethod(method)
+    if (!this.#turn.isReplaying) instance.type.assertMethod(method)
     effects.runs.push({ kind: 'start', run, method, args: effects.admit(encodeArguments(args)) })
   }
 
@@ -128,53 +134,61 @@ export class Context implements ActorContext<unknown>, RunContext {
 
   runs(): RunSummary[] {
     this.#turn.assertRunning()
-    return this.#turn.host.runs()
+    return structuredClone(this.#turn.observe('runs', () => this.#turn.host.runs()))
   }
 
   now(): number {
     this.#turn.assertRunning()
-    return this.#turn.host.now()
+    return this.#turn.now()
+  }
+
+  random(): number {
+    return this.#turn.draw().readUIntBE(0, 6) / 2 ** 48
+  }
+
+  uuid(): string {
+    const bytes = this.#turn.draw()
+    bytes[6] = (bytes[6] & 0x0f) | 0x40
+    bytes[8] = (bytes[8] & 0x3f) | 0x80
+    return bytes.toString('hex', 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')
   }
 
   call<Type extends ActorType>(type: Type, id: string): ActorReference<Type> {
     const turn = this.#turn
     const target = { type: typeNameOf(type), id: checkId(id) }
-    const call = async (method: string, args: string): Promise<unknown> => {
-      turn.assertRunning()
-      return decodeValue(await turn.journal.call({ target, method, args }))
-    }
-    return referenceTo(type, (method, args) => turn.wait(call(method, encodeArguments(args))))
+    return referenceTo(type, (method, args) => turn.call({ target, method, args: encodeArguments(args) }))
   }
 
   send<Type extends ActorType>(type: Type, id: string): MessageReference<Type> {
     const target = { type: typeNameOf(type), id: checkId(id) }
-    const hosted = this.#turn.instance.code.get(target.type)
+    const { code } = this.#turn.instance
+    if (!this.#turn.isReplaying) code.get(target.type)
     return referenceTo(type, (method, args) => {
       const { effects } = this.#turn
-      hosted.assertMethod(method)
+      if (!this.#turn.isReplaying) code.get(target.type).assertMethod(method)
       effects.messages.push({ target, method, args: effects.admit(encodeArguments(args)) })
     })
   }
 
   remind(name: string, options: ReminderOptions): void {
-    const { effects, instance, host } = this.#turn
+    const { effects, instance } = this.#turn
     const { method = name, args = [] } = options ?? {}
     checkId(name, 'the name of a reminder')
-    instance.type.assertMethod(method)
+    if (!this.#turn.isReplaying) instance.type.assertMethod(method)
     const reminder = reminderOf(method, options ?? {}, this.now())
     const change = { reminder, args: encodeArguments(args) }
     // A reminder activates its actor, so restarting its schedule in `onActivate` would keep it from ever firing.
     const { keep = reminder.cron !== undefined || (reminder.every !== undefined && this.#isHook('onActivate')) } =
       options
-    const stored = keep && !effects.reminders.has(name) ? host.reminders(name).at(0)?.[1] : undefined
+    const stored = keep && !effects.reminders.has(name) ? this.#storedReminders(name).at(0)?.[1] : undefined
     if (stored !== undefined && isSameReminder(stored, change)) return
     effects.admit(change.args)
     effects.reminders.set(name, change)
   }
 
   reminders(): ReminderInfo[] {
-    const { effects, host } = this.#turn
-    return [...new Map([...host.reminders(), ...effects.reminders])]
+    const { effects } = this.#turn
+    return [...new Map([...this.#storedReminders(), ...effects.reminders])]
       .flatMap(([name, change]) => (change === null ? [] : describeReminder([name, change])))
       .sort((a, b) => Buffer.from(a.name).compare(Buffer.from(b.name)))
   }
@@ -194,12 +208,12 @@ export class Context implements ActorContext<unknown>, RunContext {
 
   stream(data: unknown): void {
     this.#turn.assertRunning()
-    if (!this.#turn.isReplaying) this.#turn.host.stream(encodeValue(data, 'the output'))
+    if (!this.#turn.isReplaying) this.#turn.host.stream(encodeValue(data, 'the output'), this.#turn.step?.index)
   }
 
   connections(): ConnectionInfo[] {
     this.#turn.assertRunning()
-    return JSON.parse(this.#turn.host.connections())
+    return JSON.parse(this.#turn.observe('connections', () => this.#turn.host.connections()))
   }
 
   disconnect(connection: string, reason = 'no reason was given'): void {
@@ -217,6 +231,10 @@ export class Context implements ActorContext<unknown>, RunContext {
   delete(): void {
     this.#turn.assertRunning()
     this.#turn.deletesActor = true
+  }
+
+  #storedReminders(name?: string): [string, ReminderChange][] {
+    return this.#turn.observe(`reminders ${name ?? ''}`, () => this.#turn.host.reminders(name))
   }
 
   #isHook(name: string): boolean {

@@ -1,159 +1,437 @@
 /**
- * The steps, sleeps and waits of a run, on the side of the user's code. runtime/stored-run.ts is the shard's side.
+ * Drives a method that awaits entries (steps, sleeps and waits) or nested calls. runtime/stored-run.ts is the shard's side.
  *
- * A run continues by replay: its method starts again, and each entry that has an outcome returns it at once. The code
- * between recorded entries sees the state and the replies of nested calls that it saw the first time, and its changes
- * are discarded, since they were committed then.
+ * The method sees one outcome at a time, and runs until none of its promises can go on. That is a stretch. The order of the outcomes
+ * is recorded, with all that each stretch reads. A run continues by replay: its method starts again, and is shown the same things in
+ * the same order, so concurrent branches and races go as they went. Its changes are discarded, since they were committed then.
  *
- * Invariant: the method sees only outcomes that are recorded. Any other failure ends the turn, and the promise that the
- * method awaits never settles, so that no `catch` or `finally` of its own runs.
+ * Invariants:
+ * 1. The method sees only those outcomes of entries that are stored. Any other failure ends the turn, and the promise that the
+ *    method awaits never settles, so that no `catch` or `finally` of its own runs.
+ * 2. A checkpoint has the changes of the method or those of steps, never both, since a replay repeats only the first.
  */
 
-import { day } from '@orbitkv/base'
-import { toPlainError } from '@orbitkv/routing'
+import { nextTick } from 'node:process'
 import { actorErrors } from '../api/errors.ts'
-import { decodeValue, encodeValue } from '../api/json.ts'
-import { checkId, checkInteger } from '../api/reference.ts'
-import type { StepContext, StepOptions } from '../api/types.ts'
-import type {
-  Checkpoint,
-  Continuation,
-  EntryRequest,
-  JournalEntry,
-  Observations,
-  OutgoingMessage,
-  StoredState,
-} from '../code.ts'
+import { decodeValue } from '../api/json.ts'
+import type { OutgoingMessage, TurnResult } from '../code.ts'
 import { asTerminal, failureOf } from '../failure.ts'
-import { labelOf, type Outcome, resultOf } from '../protocol.ts'
+import { type Checkpoint, type EntryRequest, type NestedCall, type Observation, runMarker } from '../journal-types.ts'
+import { type Outcome, resultOf } from '../protocol.ts'
+import { describe, misuse } from './entry-requests.ts'
+import { calleeOf, NestedCalls, type PendingCall, placed, settle } from './nested-calls.ts'
+import { Replay } from './replay.ts'
+import { RunState } from './run-state.ts'
+import { RunningSteps, type Work } from './running-steps.ts'
 import type { Turn } from './turn.ts'
+import { WatchedPromise } from './watched-promise.ts'
 
-const durationMsMax = 100 * 365 * day
+/** An entry whose outcome the method has not seen. */
+interface OpenEntry extends PromiseWithResolvers<unknown> {
+  readonly index: number
+  readonly request: EntryRequest
+  readonly work: Work | undefined
+  readonly promise: WatchedPromise<unknown>
+  /** The number of the stretch that began it. */
+  readonly stretch: number
+}
 
 export class Journal {
+  readonly steps: RunningSteps
+  readonly calls: NestedCalls
   readonly #turn: Turn
-  readonly #entries: readonly JournalEntry[]
-  /** The number of entries that the method has reached. */
-  #index = 0
-  #phase: 'between' | 'entering' | 'step' = 'between'
-  /** The state that the current stretch of code started with, and the latest one that the journal has. */
-  #state: StoredState
-  #recordedState: StoredState | undefined
-  #calls: Promise<Observations['calls'][number]>[] = []
+  #state: RunState | undefined
+  #replay: Replay | undefined
+  readonly #open = new Map<number, OpenEntry>()
+  /** The number of entries that the method has reached, and that of those in the stored journal up to this point. */
+  #reached = 0
+  #stored = 0
+  readonly #outcomes: (readonly [index: number, outcome: Outcome])[] = []
+  /** The unsettled uses of `ctx.wait` in a reentrant method, and the settled ones of the method and of its steps. */
+  #waits = 0
+  readonly #resumptions: (() => void)[] = []
+  readonly #stepResumptions: (() => void)[] = []
+  readonly #loads: (() => Promise<void>)[] = []
+  #stretch = 0
+  #isInStretch = true
+  /** Whether the method has gone on since the last checkpoint, or else whether an entry may have become due. */
+  #news: 'none' | 'due' | 'stretch' = 'stretch'
+  #dueAt = Infinity
+  #alarmAt: number | undefined
+  #isCancelled = false
+  /** Set once the method of a stored run has returned or thrown. */
+  #ending: { readonly isFailure: boolean; readonly end: () => void } | undefined
+  #wake = (): void => {}
 
-  constructor(turn: Turn, state: StoredState) {
+  constructor(turn: Turn) {
+    const { run } = turn.start
     this.#turn = turn
-    this.#entries = turn.start.run?.journal ?? []
-    this.#state = state
-    this.#recordedState = this.#entries.at(0)?.state
-  }
-
-  get isReplaying(): boolean {
-    return this.#index < this.#entries.length
-  }
-
-  async step(name: string, work: (step: StepContext) => unknown, options: StepOptions = {}): Promise<unknown> {
-    const { once, attempts } = options
-    if (typeof work !== 'function') throw actorErrors.bad_argument({ name: 'a step', expected: 'a function' })
-    if (attempts !== undefined) checkInteger(attempts, 'attempts', 1, once ? 1 : 1_000_000)
-    const request = {
-      kind: 'step',
-      name: checkId(name, 'the name of a step'),
-      isOnce: Boolean(once),
-      attempts,
-    } as const
-    const { outcome, key } = await this.#guarded(() => this.#enter(request))
-    return valueOf(outcome ?? (await this.#guarded(() => this.#work(work, key))))
-  }
-
-  async wait(kind: 'sleep' | 'signal', name: string, ms: number | undefined): Promise<unknown> {
-    const durationMs = kind === 'signal' && ms === undefined ? ms : durationMsOf(ms)
-    const { outcome } = await this.#guarded(() => this.#enter({ kind, name, durationMs }))
-    return valueOf(outcome!)
-  }
-
-  /** Makes a nested call. Outside a step, its outcome is recorded with the next entry. */
-  call(message: OutgoingMessage): Promise<string> {
-    const { host } = this.#turn
-    if (this.#phase === 'step') return host.call(message)
-    const callee = `a call of ${message.method} of ${labelOf(message.target)}`
-    const obtain = async (): Promise<string> => {
-      if (!this.isReplaying) return host.call(message)
-      const entry = this.#entries[this.#index]
-      const recorded = entry.calls.at(this.#calls.length)
-      if (recorded?.callee === callee) return resultOf(recorded.outcome)
-      return this.#abandon(this.#diverged(recorded?.callee ?? describe(entry), callee))
+    this.steps = new RunningSteps(turn, () => this.#wake())
+    this.calls = new NestedCalls(turn, () => this.#wake())
+    if (run !== undefined) this.#state = new RunState(turn)
+    const first = run?.observations.at(0)
+    if (first?.kind === 'state') {
+      turn.recording.restore(first)
+      this.#replay = new Replay(run!.observations.slice(1))
     }
-    const reply = obtain()
-    this.#calls.push(
-      reply.then(
-        (result) => ({ callee, outcome: { result } }),
-        (error: unknown) => ({ callee, outcome: { error: toPlainError(error) } }),
-      ),
-    )
-    return reply
+    this.#drive().catch((error: unknown) => turn.fail(error))
+  }
+
+  /** Present in a stored run. */
+  get state(): RunState | undefined {
+    return this.#state
+  }
+
+  get replay(): Replay | undefined {
+    return this.#replay
+  }
+
+  /** An error of `requestOf` rejects the promise. */
+  enter(requestOf: () => EntryRequest, work?: Work): Promise<unknown> {
+    let request: EntryRequest
+    try {
+      request = requestOf()
+    } catch (error) {
+      return Promise.reject(error)
+    }
+    const refusal = this.#refusalOf(request)
+    if (refusal !== undefined) return this.#abandon(refusal)
+    const index = this.#reached++
+    const pending = Promise.withResolvers<unknown>()
+    const promise = new WatchedPromise(pending.promise, () => this.#onDue()).handled()
+    this.#open.set(index, { ...pending, promise, index, request, work, stretch: this.#stretch })
+    if (this.#replay === undefined) this.#turn.recording.add({ kind: 'entry' })
+    this.#isInStretch = true
+    return promise
+  }
+
+  call(message: OutgoingMessage): Promise<unknown> {
+    const step = this.steps.current
+    if (step === undefined) return new WatchedPromise(this.#call(message), ignore).handled()
+    return this.wait(this.#turn.host.call(placed(message, `${step.index + 1} true`, step.callCounts)).then(decodeValue))
+  }
+
+  /** Implements `ctx.wait` in a stored run. */
+  wait<Value>(promise: PromiseLike<Value>): Promise<Value> {
+    const step = this.steps.current
+    if (!this.#turn.isReentrant || this.steps.alone !== undefined) return this.#turn.unlockFor(promise)
+    const count = (by: number): void => {
+      if (step === undefined) this.#waits += by
+      else step.waits += by
+      this.#wake()
+    }
+    const { promise: resumed, resolve } = Promise.withResolvers<Value>()
+    const queue = step === undefined ? this.#resumptions : this.#stepResumptions
+    count(1)
+    void Promise.allSettled([promise]).then(() => {
+      queue.push(() => resolve(promise))
+      count(-1)
+    })
+    resumed.catch(ignore)
+    return resumed
+  }
+
+  /** Waits for the disk within the current stretch, so that the order of the method's branches does not depend on what is cached. */
+  load(loading: Promise<void>): Promise<void> {
+    if (this.steps.current !== undefined) return loading
+    loading.catch(ignore)
+    this.#wake()
+    return new Promise((resolve, reject) => this.#loads.push(() => loading.then(resolve, reject)))
+  }
+
+  /** Call it when the method of a stored run has returned or thrown. It resolves once the turn may end. */
+  untilOver(isFailure: boolean): Promise<void> | undefined {
+    if (isFailure && this.steps.running.size + this.steps.ended.length === 0) return undefined
+    if (isFailure) this.#turn.discardChanges()
+    this.#wake()
+    return new Promise((end) => {
+      this.#ending = { isFailure, end }
+    })
   }
 
   /** Throws unless the method may end here. */
   assertComplete(): void {
-    if (this.#phase !== 'between') throw misuse('awaited before the method returns')
-    if (this.isReplaying) throw this.#diverged(describe(this.#entries[this.#index]), 'its end')
-  }
-
-  async #enter(request: EntryRequest): Promise<Pick<Continuation, 'outcome' | 'key'>> {
-    const turn = this.#turn
-    if (turn.start.isHook) throw misuse('taken in a method, not in a hook')
-    if (this.#phase !== 'between') throw misuse('awaited one at a time; use Promise.all inside one step')
-    this.#phase = 'entering'
-    const calls = await Promise.all(this.#calls.splice(0))
-    await turn.untilLocked()
-    const index = this.#index++
-    const recorded = this.#entries.at(index)
-    if (recorded !== undefined) {
-      if (describe(recorded) !== describe(request)) throw this.#diverged(describe(recorded), describe(request))
-      this.#recordedState = this.#entries.at(index + 1)?.state ?? this.#recordedState
-      this.#state = turn.continueWith(this.isReplaying ? this.#recordedState : turn.start.stored)
-      if (recorded.outcome !== undefined) {
-        this.#phase = 'between'
-        return { outcome: recorded.outcome, key: '' }
-      }
+    for (const { index, request, promise } of this.#open.values()) {
+      const isNew = index >= this.#stored
+      const isDropped = request.kind === 'step' ? isNew || !promise.isUsed : isNew && !promise.isUsed
+      if (isDropped) throw misuse('awaited before the method returns')
     }
-    const isNew = recorded === undefined && this.#state.text !== this.#recordedState?.text
-    if (isNew) this.#recordedState = this.#state
-    return this.#checkpoint(this.#changes(''), { ...request, index, calls, state: isNew ? this.#state : undefined })
   }
 
-  async #work(work: (step: StepContext) => unknown, key: string): Promise<Outcome> {
+  get #awaited(): OpenEntry[] {
+    return [...this.#open.values()].filter(({ promise }) => promise.isAwaited)
+  }
+
+  get #isAwaitingEntry(): boolean {
+    return [...this.#open.values()].findLast(({ promise }) => promise.isAwaited) !== undefined
+  }
+
+  #refusalOf(request: EntryRequest): Error | undefined {
+    const { isHook, isFormat4, run } = this.#turn.start
+    if (isHook) return misuse('taken in a method, not in a hook')
+    if (this.steps.current !== undefined)
+      return misuse('begun outside any step, and not after an outside promise beside one')
+    if (isFormat4 && this.#open.size > 0) return actorErrors.not_upgraded({ what: 'a run with concurrent steps' })
+    // The journal does not have the moment at which an outside promise settled, so a replay could swap the entries.
+    if (!this.#isInStretch && this.#isAwaitingEntry) {
+      return misuse(
+        'begun without an outside promise before it, while others are pending; await that promise in a step',
+      )
+    }
+    if (this.#replay === undefined) return undefined
+    const recorded = run!.entries.at(this.#reached)
+    const expected = recorded === undefined ? 'no further step there' : describe(recorded)
+    return expected === describe(request) ? undefined : this.#diverged(expected, describe(request))
+  }
+
+  /** If the callee becomes a run, this run waits for the signal of its end, and then asks again for the stored reply. */
+  async #call(given: OutgoingMessage): Promise<unknown> {
+    let message: NestedCall = this.#turn.start.run === undefined ? given : this.calls.identify(given, this.#reached)
+    for (;;) {
+      const call = this.#addCall(message)
+      if (call instanceof Error) return this.#abandon(call)
+      const reply = await call.promise
+      if (reply !== runMarker) return decodeValue(reply)
+      message = call.message
+      await this.enter(() => ({ kind: 'signal', name: message.signal! }))
+    }
+  }
+
+  #addCall(message: NestedCall): PendingCall | Error {
+    const replay = this.#replay
+    const recorded = replay?.takeCall(calleeOf(message), message.args)
+    this.#wake()
+    if (replay === undefined || recorded !== undefined) return this.calls.add(message, recorded)
+    return this.#diverged(replay.missingCall?.callee ?? this.#nextRecorded, calleeOf(message))
+  }
+
+  async #drive(): Promise<void> {
     const turn = this.#turn
-    const value = await work({ key, signal: turn.signal })
-    await turn.untilLocked()
-    let changes: Checkpoint['changes']
+    // From a promise continuation, the next tick comes when no promise can go on.
+    await undefined
+    for (;;) {
+      await new Promise((resolve) => nextTick(resolve))
+      if (turn.isEnded) return
+      const load = this.#loads.shift()
+      if (load === undefined) this.#isInStretch = false
+      await (load?.() ?? (this.#replay === undefined ? this.#act() : this.#replaySome(this.#replay)))
+    }
+  }
+
+  /** Goes through the observations until the method can go on, or until it must reach something first. */
+  #replaySome(replay: Replay): Promise<void> | undefined {
+    const stretch = this.#stretch
+    for (; replay.next !== undefined; replay.advance()) {
+      if (stretch !== this.#stretch) return undefined
+      if (this.#repeat(replay.next)) continue
+      if (this.#resume()) return undefined
+      if (this.#waits > 0 || (this.#ending === undefined && !this.#isAwaitingEntry)) return this.#untilWoken()
+      throw this.#diverged(this.#nextRecorded, this.#ending ? 'its end' : 'a wait for an earlier one')
+    }
+    const { run, stored } = this.#turn.start
+    this.#replay = undefined
+    this.calls.count = this.#turn.recording.callCount = replay.callCount
+    this.#state!.follow(stored)
+    for (const index of run!.unseen) this.#outcomes.push([index, run!.entries[index].outcome!])
+    return undefined
+  }
+
+  /** Returns false if the method has not come this far. Changed code may leave out a call or a `ctx.wait`. */
+  #repeat(observation: Observation): boolean {
+    const { kind } = observation
+    if (kind === 'state') this.#state!.replay(observation)
+    else if (kind === 'links') this.#state!.link(observation.index, observation.links)
+    else if (kind === 'commit') this.#turn.discardEffects()
+    else if (kind === 'resume') return this.#resume() || this.#waits === 0
+    else if (kind === 'outcome') {
+      this.#show(observation.index, this.#turn.start.run!.entries[observation.index].outcome!)
+    } else if (kind === 'reply') {
+      if (!this.calls.replay(observation.call, observation.outcome)) return this.#isAwaitingEntry
+      this.#beginStretch()
+    } else if (kind === 'entry') {
+      if (this.#reached === this.#stored) return false
+      this.#stored++
+    }
+    return true
+  }
+
+  /** Does the next thing that the turn can do, or waits for one. */
+  #act(): Promise<void> | undefined {
+    const { steps, calls } = this
+    const { run, isFormat4 } = this.#turn.start
+    if (this.#ending !== undefined && this.#isOver(this.#ending.isFailure)) {
+      this.#ending.end()
+      return never()
+    }
+    if (steps.running.size > 0) {
+      if (this.#news === 'stretch') return this.#checkpoint()
+      const resumptions = this.#stepResumptions.splice(0)
+      for (const resume of resumptions) resume()
+      if (resumptions.length > 0) return undefined
+      if (steps.alone !== undefined) return this.#untilWoken()
+      if (this.#turn.isChanged) return this.#idle(false)
+    }
+    if (steps.ended.length > 0) return this.#checkpoint()
+    if (this.#ending?.isFailure) return this.#idle(true)
+    // A later turn could not ask again for the reply to a call of a job that was no run yet. Format 4 has no pending calls.
+    const awaitsReplies = isFormat4 ? calls.isBusy : run === undefined && calls.inFlight + calls.replies.length > 0
+    if (this.#reached > this.#stored && !awaitsReplies) return this.#checkpoint()
+    if (this.#showNext()) return undefined
+    if (this.#news !== 'none' && !awaitsReplies && this.#isAwaitingEntry) return this.#checkpoint()
+    return this.#idle(true)
+  }
+
+  /** A run ends when no branch of its method awaits a step. After a cancellation, every branch runs to its end. */
+  #isOver(isFailure: boolean): boolean {
+    const { steps } = this
+    if (isFailure) return steps.running.size + steps.ended.length === 0
+    if (this.#turn.deletesActor) return true
+    if (steps.running.size > 0 && this.#news !== 'stretch' && this.#turn.isChanged) return false
+    if (this.#isCancelled) return !this.#isAwaitingEntry && !this.calls.isBusy
+    return !this.#awaited.some(({ request }) => request.kind === 'step')
+  }
+
+  #showNext(): boolean {
+    const { calls } = this
+    const { isReentrant, start } = this.#turn
+    // A reentrant method that went on with changes could not release the lock again for its other waits.
+    const isWaiting = isReentrant && start.run !== undefined && calls.inFlight + this.#waits > 0
+    if (this.#outcomes.length > 0) this.#show(...this.#outcomes.shift()!)
+    else if (isWaiting && !this.#isAwaitingEntry) return false
+    else if (calls.replies.length === 0) return this.#resume()
+    else {
+      this.#beginStretch()
+      calls.replies.shift()!()
+    }
+    return true
+  }
+
+  #show(index: number, outcome: Outcome): void {
+    const entry = this.#open.get(index)!
+    this.#open.delete(index)
+    this.#beginStretch()
+    if (this.#replay === undefined) this.#turn.recording.add({ kind: 'outcome', index })
+    if ('error' in outcome && outcome.error.code === 'actors.run_cancelled') this.#isCancelled = true
+    settle(entry, () => this.#state!.resultOf(index, resultOf(outcome)))
+  }
+
+  #resume(): boolean {
+    const resume = this.#resumptions.shift()
+    if (resume === undefined) return false
+    if (this.#replay === undefined) this.#turn.recording.add({ kind: 'resume' })
+    this.#beginStretch()
+    this.#isInStretch = false
+    resume()
+    return true
+  }
+
+  #beginStretch(): void {
+    this.#stretch++
+    this.#isInStretch = true
+    this.#news = 'stretch'
+    this.#state?.beforeMethod()
+  }
+
+  /** A reentrant run releases the lock if all of its code waits through `ctx`. */
+  #idle(mayUnlock: boolean): Promise<void> {
+    const { steps, calls } = this
+    const turn = this.#turn
+    calls.send()
+    if (turn.start.run === undefined) return this.#untilWoken()
+    if (this.#open.size > 0) this.#setAlarm(Math.min(this.#dueAt, steps.deadline))
+    const isWaiting =
+      steps.running.size > 0 ? [...steps.running].every(({ waits }) => waits > 0) : calls.inFlight + this.#waits > 0
+    return mayUnlock && isWaiting ? turn.unlockFor(this.#untilWoken()) : this.#untilWoken()
+  }
+
+  #setAlarm(time: number): void {
+    if (time === this.#alarmAt) return
+    this.#alarmAt = time
+    this.#turn.host.untilDue(time === Infinity ? null : time).then((isDue) => {
+      if (!isDue) return
+      this.#alarmAt = undefined
+      this.#dueAt = Infinity
+      this.steps.enforceDeadlines()
+      this.#onDue()
+    }, ignore)
+  }
+
+  #onDue(): void {
+    if (this.#news === 'none') this.#news = 'due'
+    this.#wake()
+  }
+
+  #untilWoken(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve
+    })
+  }
+
+  async #checkpoint(): Promise<void> {
+    const { steps } = this
+    const turn = this.#turn
+    if (turn.isUnlocked) return turn.untilLocked()
+    const continuation = await turn.host.checkpoint(this.#takeCheckpoint())
+    if (continuation === undefined || turn.isEnded) return never()
+    const { stored, outcomes, starts, isAlone, dueAt = Infinity } = continuation
+    turn.onCommitted(stored)
+    this.#dueAt = dueAt
+    this.#outcomes.push(...outcomes)
+    if (starts.length > 0 && steps.running.size + steps.ended.length === 0) this.#state!.beforeSteps()
+    for (const start of starts) {
+      const { request, work } = this.#open.get(start.index)!
+      steps.start(start, request.name, work!, isAlone)
+    }
+  }
+
+  #takeCheckpoint(): Checkpoint {
+    const turn = this.#turn
+    const { recording, loaded } = turn
+    const ended = this.steps.ended.splice(0)
+    const changes = this.#takeChanges(ended.length > 0)
+    this.#state ??= new RunState(turn)
+    this.#state.record(changes.state !== undefined, ended)
+    if (this.steps.running.size > 0) this.#state.beforeSteps()
+    recording.add({ kind: 'commit' })
+    const requests = [...this.#open.values()].flatMap(({ index, request }) => (index < this.#stored ? [] : request))
+    // An older wait for the same signal may have lost a race within an async function, where that cannot be seen.
+    const awaited = this.#awaited.sort((a, b) => b.stretch - a.stretch).map(({ index }) => index)
+    const activity = this.#activity
+    this.#stored = this.#reached
+    this.#news = 'none'
+    this.calls.onCheckpoint()
+    return {
+      changes,
+      observations: activity === 'failing' ? [] : recording.take(),
+      requests: activity === 'failing' ? [] : requests,
+      seed: turn.seed,
+      ends: ended.map(({ parts: _, ...end }) => end),
+      awaited,
+      activity,
+      base: turn.start.isFormat4 ? loaded : undefined,
+    }
+  }
+
+  #takeChanges(endsStep: boolean): TurnResult {
+    const turn = this.#turn
+    if (turn.deletesActor) throw misuse('taken before ctx.delete')
     try {
-      changes = this.#changes(encodeValue(value, 'the result of a step'))
+      return turn.takeChanges()
     } catch (error) {
-      // The work has succeeded, so it must not be repeated.
-      throw asTerminal(failureOf(error, turn.instance.actor, turn.start.method))
+      // The step's work has succeeded, so it must not be repeated.
+      throw endsStep ? asTerminal(failureOf(error, turn.instance.actor, turn.start.method)) : error
     }
-    await this.#checkpoint(changes, undefined)
-    return { result: changes.result }
   }
 
-  #changes(result: string): Checkpoint['changes'] {
-    if (this.#turn.deletesActor) throw misuse('taken before ctx.delete')
-    return this.#turn.changes(result, true)
+  get #activity(): Checkpoint['activity'] {
+    if (this.#ending?.isFailure) return 'failing'
+    if (this.#outcomes.length + this.calls.replies.length + this.#resumptions.length > 0) return 'ready'
+    return this.calls.isBusy || this.steps.running.size + this.#waits > 0 || !this.#isAwaitingEntry ? 'busy' : 'idle'
   }
 
-  async #checkpoint(changes: Checkpoint['changes'], next: Checkpoint['next']): Promise<Continuation> {
-    const turn = this.#turn
-    const continuation = await turn.host.checkpoint({ changes, next })
-    if (continuation === undefined) return never()
-    this.#state = turn.continueWith(continuation.stored)
-    this.#phase = continuation.outcome === undefined ? 'step' : 'between'
-    return continuation
-  }
-
-  #guarded<Value>(run: () => Promise<Value>): Promise<Value> {
-    return run().catch((error: unknown) => this.#abandon(error))
+  get #nextRecorded(): string {
+    const entry = this.#turn.start.run!.entries.at(this.#reached)
+    return entry === undefined ? 'other calls' : describe(entry)
   }
 
   #abandon(error: unknown): Promise<never> {
@@ -162,30 +440,14 @@ export class Journal {
   }
 
   #diverged(recorded: string, found: string): Error {
-    const { instance, start } = this.#turn
-    return actorErrors.diverged({ actor: labelOf(instance.actor), run: start.run?.id ?? '', recorded, found })
+    const { details, start } = this.#turn
+    return actorErrors.diverged({ actor: details.actor, run: start.run!.id, recorded, found })
   }
-}
-
-/** A duration that is computed from a deadline is negative in a replay after that deadline. */
-function durationMsOf(ms: unknown): number {
-  if (typeof ms === 'number' && ms <= durationMsMax) return Math.max(0, Math.ceil(ms))
-  throw actorErrors.bad_argument({ name: 'a duration', expected: 'a number of milliseconds, up to 100 years' })
-}
-
-function describe({ kind, name }: Pick<JournalEntry, 'kind' | 'name'>): string {
-  return kind === 'sleep' ? 'a sleep' : `${kind === 'step' ? 'step' : 'a wait for'} ${name}`
-}
-
-function misuse(expected: string): Error {
-  return asTerminal(actorErrors.bad_argument({ name: 'a step, sleep or wait', expected }))
-}
-
-function valueOf(outcome: Outcome): unknown {
-  return decodeValue(resultOf(outcome))
 }
 
 /** Each is a new promise, so that what waits for it can be collected. */
 function never(): Promise<never> {
   return new Promise(() => {})
 }
+
+function ignore(): void {}

@@ -6,34 +6,40 @@
  * never while a reentrant method has released the lock to wait.
  */
 
-import { decodeStored } from '../api/codec.ts'
+import { hash } from 'node:crypto'
+import { isAsyncFunction } from 'node:util/types'
+import { hasCode } from '@orbitkv/base'
+import { toPlainError } from '@orbitkv/routing'
+import { decodeStored, encodeResult } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { encodeValue } from '../api/json.ts'
-import { actorLimits } from '../api/limits.ts'
 import type {
   Access,
   ActorCode,
-  Effects,
-  EmittedEvent,
   Instance,
   InstanceStart,
+  KeyEntry,
+  KeyRange,
+  KeySource,
   OutgoingMessage,
-  ReminderChange,
-  RunChange,
   RunningTurn,
   StoredState,
   TurnHost,
   TurnResult,
   TurnStart,
 } from '../code.ts'
+import { randomKey } from '../digest.ts'
 import { failureOf, migrationFailureOf } from '../failure.ts'
+import { cancelledMarker } from '../journal-types.ts'
 import { labelOf } from '../protocol.ts'
 import { assertAuthorized } from './authorize.ts'
 import { Context } from './context.ts'
-import { HeldState } from './held-state.ts'
 import { Journal } from './journal.ts'
 import { Keys } from './keys.ts'
 import type { LoadedType } from './loaded-type.ts'
+import { PendingEffects } from './pending-effects.ts'
+import { Recording } from './recording.ts'
+import type { RunningStep } from './running-steps.ts'
 
 export class LocalInstance implements Instance {
   readonly code: ActorCode
@@ -74,7 +80,7 @@ interface Pause {
   readonly end: () => void
 }
 
-export class Turn {
+export class Turn implements KeySource {
   readonly instance: LocalInstance
   readonly start: TurnStart
   readonly host: TurnHost
@@ -87,7 +93,13 @@ export class Turn {
   #storedVersion: number | undefined
   #effects: PendingEffects | undefined
   #journal: Journal | undefined
-  #held: HeldState | undefined
+  #recording: Recording | undefined
+  /** The keys that a checkpoint is writing, which steps may read meanwhile. */
+  #committingKeys: ReadonlyMap<string, string> | undefined
+  /** Holds the state: the context, unless `watchState` has replaced its property. */
+  #holder: { state: unknown }
+  #seed: string | undefined
+  #draws = 0
   #lifetime: AbortController | undefined
   #pause: Pause | undefined
   #reject: ((error: unknown) => void) | undefined
@@ -97,23 +109,74 @@ export class Turn {
     this.start = start
     this.host = host
     this.#context = new Context(this)
+    this.#holder = this.#context
   }
 
   /** The turn's buffered side effects. Throws `actors.call_ended` once the turn has ended. */
   get effects(): PendingEffects {
     this.assertRunning()
+    this.#journal?.steps.onUse()
     this.#effects ??= new PendingEffects()
     return this.#effects
   }
 
   get journal(): Journal {
     this.assertRunning()
-    this.#journal ??= new Journal(this, this.#loaded)
+    this.#journal ??= new Journal(this)
     return this.#journal
   }
 
   get isReplaying(): boolean {
-    return this.#journal?.isReplaying === true
+    return this.#journal?.replay !== undefined
+  }
+
+  get isEnded(): boolean {
+    return this.#isEnded
+  }
+
+  get isReentrant(): boolean {
+    return !this.start.isHook && this.instance.type.isReentrant(this.start.method)
+  }
+
+  get isUnlocked(): boolean {
+    return this.#pause !== undefined
+  }
+
+  /** Whether it has changes that are not committed. */
+  get isChanged(): boolean {
+    return this.summarizeChanges() !== `0 ${this.#loadedText}`
+  }
+
+  get state(): unknown {
+    return this.#holder.state
+  }
+
+  set state(state: unknown) {
+    this.#holder.state = state
+  }
+
+  get changedKeys(): ReadonlyMap<string, string> | undefined {
+    this.assertRunning()
+    const keys = this.#effects?.keys
+    return this.#committingKeys?.size ? new Map([...this.#committingKeys, ...(keys ?? [])]) : keys
+  }
+
+  get recording(): Recording {
+    if (this.#recording === undefined) {
+      this.#recording = new Recording()
+      if (!this.start.run?.observations.length) this.#recording.addState(this.loaded)
+    }
+    return this.#recording
+  }
+
+  /** The step whose code is running. */
+  get step(): RunningStep | undefined {
+    return this.#journal?.steps.current
+  }
+
+  get seed(): string {
+    this.#seed ??= this.start.run?.seed ?? randomKey()
+    return this.#seed
   }
 
   get signal(): AbortSignal {
@@ -124,34 +187,122 @@ export class Turn {
 
   run(): TurnResult | RunningTurn {
     const { type } = this.instance
-    const { isHook, method, args, access, stored } = this.start
+    const { isHook, method, access, stored, run } = this.start
     try {
-      if (this.start.run === undefined) this.#context.state = this.#load(stored)
-      else this.#journal = new Journal(this, this.continueWith(this.start.run.journal.at(0)?.state ?? stored))
-      const run = isHook ? type.hook(method) : type.method(method)
-      const values = type.argumentsFor(method, args)
+      const first = run?.observations.at(0)
+      this.state = decodeStored(this.load(first?.kind === 'state' ? first : stored).text)
+      if (run !== undefined) this.#journal = new Journal(this)
+      const code = isHook ? type.hook(method) : type.method(method)
+      const recorded = run?.observations.find(({ kind }) => kind === 'args')
+      const isRecorded = recorded?.kind === 'args'
+      const values = isRecorded
+        ? (decodeStored(recorded.text) as unknown[])
+        : type.argumentsFor(method, this.start.args)
       if (access !== undefined && type.definition.authorize !== undefined) this.#authorize(access, values)
-      const value = run(this.#context, ...values)
-      return isThenable(value) || this.#pause !== undefined ? this.#finishLater(value) : this.#finish(value)
+      const hasSchemas = first === undefined && type.definition.inputs?.[method] !== undefined
+      // An async method may change its arguments before it returns. Any other is rarely a run, and should not pay for one.
+      if (hasSchemas && isAsyncFunction(code)) this.#recordArguments(values)
+      const value = code(this.#context, ...values)
+      if (hasSchemas && isThenable(value) && !isAsyncFunction(code)) this.#recordArguments(values)
+      if (isThenable(value) || run !== undefined) return this.#finishLater(value)
+      this.#journal?.calls.send()
+      return this.#pause === undefined ? this.#finish(value) : this.#finishLater(value)
     } catch (error) {
-      throw this.fail(error)
+      throw this.#failMethod(error)
     }
   }
 
-  /** Discards the changes made so far, and shows the method this state. Returns it in the current version. */
-  continueWith(stored: StoredState | undefined): StoredState {
-    this.#held ??= new HeldState()
-    this.#context.state = this.#held.update(this.#context.state, this.#load(stored))
-    this.#effects = undefined
-    return this.#loaded
+  /** Reads something that may be different next time. Outside a step, a replay gets the same value, which nobody may change. */
+  observe<Value>(name: string, read: () => Value): Value {
+    const replay = this.#journal?.replay
+    if (replay !== undefined) return replay.read(name, read)
+    const value = read()
+    if (this.step === undefined) this.recording.addRead(name, value)
+    return value
   }
 
-  /** The changes made so far. With `isStored`, the actor gets a state record even if nothing has changed. */
-  changes(result: string, isStored: boolean): TurnResult {
-    this.assertRunning()
-    const { deletesActor } = this
-    const state = deletesActor ? undefined : this.#stateToStore(isStored)
-    return { result, state, effects: this.#effects?.finish(), deletesActor }
+  getKey(id: string, key: string): string {
+    return this.observe(`key ${key}`, () => this.host.getKey(id, key))
+  }
+
+  listKeys(id: string, range: KeyRange): KeyEntry[] {
+    const { prefix, after = '', reverse, limit } = range
+    return this.observe(`keys ${limit} ${reverse} ${prefix}\0${after}`, () => this.host.listKeys(id, range))
+  }
+
+  now(): number {
+    const isBetweenSteps = this.start.run !== undefined && this.step === undefined && !this.isReplaying
+    return this.observe('now', () => (isBetweenSteps ? this.journal.calls : this.host).now())
+  }
+
+  /** Returns 32 random bytes, which follow from the seed and the place of the draw. */
+  draw(): Buffer {
+    const { step } = this
+    if (this.start.isFormat4) throw actorErrors.not_upgraded({ what: 'ctx.random or ctx.uuid' })
+    const place = step === undefined ? this.#draws++ : `${step.index} ${step.draws++}`
+    return hash('sha256', `${this.seed} ${place}`, 'buffer')
+  }
+
+  call(message: OutgoingMessage): Promise<unknown> {
+    return this.#isEnded
+      ? this.unlockFor(Promise.reject(actorErrors.call_ended(this.details)))
+      : this.journal.call(message)
+  }
+
+  /** Calls `onUse` before each later use of `ctx.state`. */
+  watchState(onUse: () => void): void {
+    if (this.#holder !== this.#context) return
+    this.#holder = { state: this.state }
+    Object.defineProperty(this.#context, 'state', {
+      get: () => {
+        onUse()
+        return this.state
+      },
+      set: (state: unknown) => {
+        onUse()
+        this.state = state
+      },
+    })
+  }
+
+  /** Returns a text that differs after any further change. */
+  summarizeChanges(): string {
+    try {
+      return `${this.#effects?.count ?? 0} ${this.#encodeState()}`
+    } catch {
+      return 'a state that cannot be stored'
+    }
+  }
+
+  /** Whether the state has this encoding. It is quicker than encoding it, since it does not check what JSON would alter. */
+  hasState(text: string): boolean {
+    const { codec } = this.instance.type.definition
+    return (codec === 'superjson' ? this.#encodeState() : JSON.stringify(this.state)) === text
+  }
+
+  /** Returns the changes made so far for a checkpoint, and counts them as stored. */
+  takeChanges(): TurnResult {
+    const changes = this.#changes('', true)
+    this.#committingKeys = this.#effects?.keys
+    this.#effects = undefined
+    this.#loadedText = changes.state ?? this.#loadedText
+    this.#storedVersion = this.instance.type.version
+    return changes
+  }
+
+  onCommitted(stored: StoredState | undefined): void {
+    this.#committingKeys = undefined
+    if (stored?.text !== this.#loadedText || stored.version !== this.#storedVersion) this.#refresh(stored)
+  }
+
+  discardEffects(): void {
+    this.#effects = undefined
+  }
+
+  discardChanges(): void {
+    this.discardEffects()
+    this.deletesActor = false
+    this.#journal?.state?.follow(this.loaded)
   }
 
   /** The method may go on without awaiting a `ctx.wait` or `ctx.call`. The lock must be reacquired before it writes. */
@@ -160,13 +311,22 @@ export class Turn {
   }
 
   assertRunning(): void {
-    if (this.#isEnded) throw actorErrors.call_ended(this.#details)
+    if (this.#isEnded) throw actorErrors.call_ended(this.details)
+  }
+
+  /** Implements `ctx.wait`. */
+  wait<Value>(promise: PromiseLike<Value>): Promise<Value> {
+    if (this.#isEnded || !this.isReentrant) return this.unlockFor(promise)
+    if (this.start.run !== undefined) return this.journal.wait(promise)
+    const result = this.unlockFor(promise)
+    const record = (): void => this.recording.add({ kind: 'resume' })
+    result.then(record, record)
+    return result
   }
 
   /** In a reentrant method, lets other calls run until the promise settles. */
-  wait<Value>(promise: PromiseLike<Value>): Promise<Value> {
-    const { isHook, method } = this.start
-    const suspends = !isHook && !this.#isEnded && !this.isReplaying && this.instance.type.isReentrant(method)
+  unlockFor<Value>(promise: PromiseLike<Value>): Promise<Value> {
+    const suspends = !this.#isEnded && this.isReentrant
     const result = suspends ? this.#suspendFor(promise) : Promise.resolve(promise)
     // Avoid an unhandled rejection, which would end the process, if the method does not await a nested call that fails.
     result.catch(() => {})
@@ -182,22 +342,65 @@ export class Turn {
   #finishLater(pending: unknown): RunningTurn {
     const finished = new Promise<TurnResult>((resolve, reject) => {
       this.#reject = reject
-      const finish = async (value: unknown): Promise<void> => {
+      if (this.#isEnded) reject(this.#endReason)
+      const finish = async (value: unknown, cancellation?: unknown): Promise<void> => {
+        if (this.start.run !== undefined) await this.#journal!.untilOver(false)
+        if (!this.#isEnded) this.#journal?.calls.send()
         if (this.#pause !== undefined) await this.untilLocked()
-        if (!this.#isEnded) resolve(this.#finish(value))
+        if (!this.#isEnded) resolve(this.#finish(value, cancellation))
+      }
+      const onError = async (error: unknown): Promise<void> => {
+        // A run that lets its cancellation pass has not failed, so the changes of its `finally` commit.
+        if (this.#isOwnCancellation(error)) return finish(undefined, error)
+        if (this.start.run !== undefined && !this.#isEnded) await this.#journal!.untilOver(true)
+        this.#failMethod(error)
       }
       Promise.resolve(pending)
-        .then(finish)
+        .then(finish, onError)
         .catch((error: unknown) => this.fail(error))
     })
     return { finished, isHeldUp: false, abort: (reason) => this.#end(reason) }
   }
 
-  #finish(value: unknown): TurnResult {
+  #finish(value: unknown, cancellation?: unknown): TurnResult {
     this.#journal?.assertComplete()
-    const changes = this.changes(this.start.isHook ? '' : encodeValue(value, 'the result'), false)
+    const result = this.start.isHook ? '' : encodeValue(value, 'the result')
+    const changes = this.#changes(
+      cancellation ? cancelledMarker + JSON.stringify(toPlainError(cancellation)) : result,
+      false,
+    )
     this.#end(undefined)
     return changes
+  }
+
+  /** The changes made so far. With `isStored`, the actor gets a state record even if nothing has changed. */
+  #changes(result: string, isStored: boolean): TurnResult {
+    this.assertRunning()
+    this.#journal?.state?.held.assertNothingLost()
+    const { deletesActor } = this
+    const state = deletesActor ? undefined : this.#stateToStore(isStored)
+    return { result, state, effects: this.#effects?.finish(), deletesActor }
+  }
+
+  #isOwnCancellation(error: unknown): boolean {
+    if (!hasCode(error, 'actors.run_cancelled')) return false
+    const { actor, run } = Object(Object(error).details)
+    return run === this.start.run?.id && actor === this.details.actor
+  }
+
+  /** Records the outputs of the method's schemas. If they cannot be stored, a replay has to apply the schemas again. */
+  #recordArguments(values: readonly unknown[]): void {
+    try {
+      this.recording.add({ kind: 'args', text: encodeResult(values, 'the argument list') })
+    } catch (error) {
+      if (!hasCode(error, 'actors.not_json') && !hasCode(error, 'actors.too_large')) throw error
+    }
+  }
+
+  /** A nested call takes effect even if the method throws right after making it. */
+  #failMethod(error: unknown): Error {
+    if (!this.#isEnded && !this.isReplaying) this.#journal?.calls.send()
+    return this.fail(error)
   }
 
   fail(error: unknown): Error {
@@ -213,6 +416,8 @@ export class Turn {
     this.#pause?.end()
     this.#pause = undefined
     this.#lifetime?.abort(reason)
+    this.#journal?.steps.abort(reason)
+    this.#journal?.state?.held.release()
   }
 
   async #suspendFor<Value>(promise: PromiseLike<Value>): Promise<Value> {
@@ -250,12 +455,17 @@ export class Turn {
    * changes too.
    */
   #refresh(stored: StoredState | undefined): void {
-    const context = this.#context
     const isChanged = this.#encodeState() !== this.#loadedText
-    if (isChanged || this.deletesActor || this.#effects?.keys.size) throw actorErrors.conflict(this.#details)
-    const [old, fresh] = [context.state, this.#load(stored)]
-    if (this.#held !== undefined) context.state = this.#held.update(old, fresh)
-    else if (!isPlainObject(old) || !isPlainObject(fresh)) context.state = fresh
+    if (isChanged || this.deletesActor || this.#effects?.keys.size) throw actorErrors.conflict(this.details)
+    const { recording, state: old } = this
+    const runState = this.#journal?.state
+    if (runState !== undefined) {
+      runState.follow(stored)
+      return
+    }
+    recording.addState(this.load(stored))
+    const fresh = decodeStored(this.#loadedText)
+    if (!isPlainObject(old) || !isPlainObject(fresh)) this.state = fresh
     else {
       // Update in place, since the method may hold the object in a variable.
       for (const name of Object.keys(old)) delete old[name]
@@ -263,14 +473,15 @@ export class Turn {
     }
   }
 
-  #load(stored: StoredState | undefined): unknown {
+  /** Makes this the state from which changes are counted, and returns it in the current version. */
+  load(stored: StoredState | undefined): StoredState {
     const { type, actor } = this.instance
     this.#storedVersion = stored?.version
     // Copy a new or migrated state by encoding it, in case the user's function returns the same object each time.
     if (stored === undefined) this.#loadedText = type.encode(type.definition.state(actor.id), 'the state')
     else if (stored.version === type.version) this.#loadedText = stored.text
     else this.#loadedText = this.#migrate(stored)
-    return decodeStored(this.#loadedText)
+    return this.loaded
   }
 
   #migrate({ version, text }: StoredState): string {
@@ -312,14 +523,14 @@ export class Turn {
   }
 
   #encodeState(): string {
-    return this.instance.type.encode(this.#context.state, 'the state')
+    return this.instance.type.encode(this.state, 'the state')
   }
 
-  get #loaded(): StoredState {
+  get loaded(): StoredState {
     return { version: this.instance.type.version, text: this.#loadedText }
   }
 
-  get #details(): { actor: string; method: string } {
+  get details(): { actor: string; method: string } {
     return { actor: labelOf(this.instance.actor), method: this.start.method }
   }
 }
@@ -335,45 +546,4 @@ function isThenable(value: unknown): boolean {
 
 function isPlainObject(value: unknown): value is Record<string, unknown> {
   return Object.prototype.toString.call(value) === '[object Object]'
-}
-
-const { effectsMax, effectBytesMax } = actorLimits
-
-/** Collects a call's side effects other than its new state, and enforces the per-call limits. */
-export class PendingEffects {
-  readonly keys = new Map<string, string>()
-  readonly reminders = new Map<string, ReminderChange | null>()
-  readonly messages: OutgoingMessage[] = []
-  readonly events: EmittedEvent[] = []
-  readonly runs: RunChange[] = []
-  #count = 0
-  #bytes = 0
-
-  /**
-   * Whether these effects store data under the actor. If so, it needs a state record even if its state is unchanged, so
-   * that it can be listed and deleted.
-   */
-  get createsActor(): boolean {
-    const setsReminder = [...this.reminders.values()].some((change) => change !== null)
-    const startsRun = this.runs.some(({ kind }) => kind === 'start')
-    return setsReminder || startsRun || this.events.length > 0 || [...this.keys.values()].some((text) => text !== '')
-  }
-
-  /** Counts one more effect against the limits of a call, and returns its text. */
-  admit(text: string): string {
-    const what = 'the sum of keys, messages, reminders and events of one call'
-    if (this.#count === effectsMax) throw actorErrors.too_large({ what, max: effectsMax, unit: 'items' })
-    const bytes = this.#bytes + Buffer.byteLength(text)
-    if (bytes > effectBytesMax) throw actorErrors.too_large({ what, max: effectBytesMax, unit: 'bytes' })
-    this.#count++
-    this.#bytes = bytes
-    return text
-  }
-
-  /** Returns the collected effects, or undefined if there are none. */
-  finish(): Effects | undefined {
-    if (this.#count === 0) return undefined
-    const { messages, events, runs } = this
-    return { keys: [...this.keys], reminders: [...this.reminders], messages, events, runs }
-  }
 }

@@ -16,6 +16,7 @@ import { attempts } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import { type Instance, TurnLost, type TurnResult } from '../code.ts'
+import { digest } from '../digest.ts'
 import type { HookName, HostedType } from '../hosted-type.ts'
 import { labelOf, type Outcome, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
@@ -25,7 +26,6 @@ import { deleteActor } from './effects.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import type { Permits } from './permits.ts'
-import { digest } from './receipt.ts'
 import { Turn } from './turn.ts'
 import { Parked, writeOutcome } from './writes.ts'
 
@@ -135,7 +135,7 @@ export class Attempt {
     const { activation, job, turn } = this
     const actor = activation.label
     if (turn !== undefined) {
-      const { timeoutMs } = turn.type
+      const { timeoutMs } = turn
       const runningMs = turn.runningMs(nowMs)
       if (runningMs >= timeoutMs)
         this.#interrupt?.(actorErrors.deadline_exceeded({ actor, method: turn.method, timeoutMs }))

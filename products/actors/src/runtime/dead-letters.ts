@@ -6,6 +6,7 @@ import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { DeadLetter } from '../api/types.ts'
+import { digest } from '../digest.ts'
 import { traceOf } from '../failure.ts'
 import { type ActorName, type LettersReply, type LettersRequest, labelOf, type SettleRequest } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
@@ -13,7 +14,6 @@ import { ActorAddress, sequenceOf } from '../storage/keys.ts'
 import { addMessage } from '../storage/outbox.ts'
 import { encodeRecord, type Headers, type Stored } from '../storage/records.ts'
 import type { Environment } from './environment.ts'
-import { digest } from './receipt.ts'
 
 /**
  * The reserved method name of the message that runs `onDeadLetter`. It is not valid in a definition. The message's

@@ -19,7 +19,7 @@ import {
 import { addMessage } from '../storage/outbox.ts'
 import type { Headers, Records } from '../storage/records.ts'
 import type { Environment } from './environment.ts'
-import { changeRuns, endRuns } from './stored-run.ts'
+import { changeRuns, StoredRun } from './stored-run.ts'
 
 const { outboxMax, remindersMax, effectsMax, pageBytesMax } = actorLimits
 /** How long the last events of a deleted actor stay, for the subscribers that have not read them yet. */
@@ -82,7 +82,7 @@ export function deleteActor(
   lastEvents: readonly EmittedEvent[] = [],
 ): void {
   const { records } = environment
-  endRuns(environment, batch, address)
+  StoredRun.deleteAll(environment, batch, address)
   if (records.has('states', address.prefix)) {
     batch.delete('states', address.prefix)
     batch.unindex(directoryKeyspace, address.directoryKey)

@@ -5,11 +5,7 @@ import type { Access } from '../code.ts'
 import type { Origin, Outcome, Trace } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { RunReceipt } from '../storage/records.ts'
-
-/**
- * Starts the result of a job that has become a stored run, and is followed by the run's id. No value starts with it.
- */
-export const runMarker = '\0'
+import type { LastCalls } from './last-calls.ts'
 
 /**
  * Deduplicates a job, so that it takes effect once. `find` is checked before the job runs, and again just before its
@@ -36,7 +32,8 @@ export interface Guard {
   readonly reminderName?: string
   /** The outcome of an earlier attempt, if the job must not run again. */
   find(): Outcome | undefined
-  recordResult(batch: Batch, result: string): void
+  /** `isRead` says that the job changed nothing and called nobody. */
+  recordResult(batch: Batch, result: string, isRead?: boolean): void
   recordFailure(batch: Batch, error: OrbitError): void
   /** Records that a call has become a run, whose end completes the returned receipt. Other jobs just end there. */
   recordRun?(batch: Batch, run: string): RunReceipt
@@ -59,7 +56,7 @@ export interface Job extends Trace {
   /** Present for a message, a reminder or `onDisconnect`: no caller waits for it, and its attempts are counted. */
   readonly mark?: AttemptMark | undefined
   /** Present for a turn of a stored run. */
-  readonly run?: { readonly id: string; readonly version: number } | undefined
+  readonly run?: { readonly id: string; readonly lastCalls: LastCalls } | undefined
   readonly origin?: Origin | undefined
   /** The result of `authenticate`, as JSON text. */
   readonly caller?: string | undefined

@@ -37,6 +37,7 @@ import {
 import { callActor, type Environment, hasFormat4, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import { postponementMs } from './scheduler.ts'
+import { childMessage, StoredRun } from './stored-run.ts'
 
 const { messageMs, pageBytesMax } = actorLimits
 const messagesPerDeliveryMax = 100
@@ -66,7 +67,10 @@ export async function deliverChannel(
   const type = environment.registry.find(target.type)
   // If this node's module lacks the method, wait for a reload. The receiver's node may already have the method, but
   // this node will get the same module.
-  if (method !== undefined && (type === undefined || !(type.hasMethod(method) || method === hookMessage))) {
+  if (
+    method !== undefined &&
+    (type === undefined || !(type.hasMethod(method) || method === hookMessage || method === childMessage))
+  ) {
     environment.onParked(`messages for method ${method} of type ${target.type}`)
     return 'parked'
   }
@@ -229,6 +233,10 @@ class Delivery implements Guard, AttemptMark {
   }
 
   recordResult(batch: Batch): void {
+    if (this.#message.method === childMessage) {
+      const [run, signal] = JSON.parse(this.#message.args)
+      StoredRun.find(this.#environment, batch, this.#address, run)?.signal(signal, '')
+    }
     batch.put('inbox', this.#key, { sequence: this.#message.sequence, attempts: 0 }, '', inboxMs)
   }
 
@@ -243,6 +251,7 @@ class Delivery implements Guard, AttemptMark {
 
   #work(): Pick<Job, 'kind' | 'method' | 'args'> {
     const { method, args } = this.#message
+    if (method === childMessage) return { kind: 'hook', method: '', args }
     if (method !== hookMessage) return { kind: 'method', method, args }
     const letter = findDeadLetter(this.#environment, this.#address, JSON.parse(args)[0])
     // If the letter has since been resent or dropped, the empty hook name makes the job do nothing.

@@ -3,20 +3,16 @@
  * again.
  */
 
-import { hash } from 'node:crypto'
 import type { OrbitError } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
+import { digest } from '../digest.ts'
+import { runMarker } from '../journal-types.ts'
 import { type Idempotency, labelOf, type Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { ActorAddress } from '../storage/keys.ts'
 import type { Records, RunReceipt } from '../storage/records.ts'
-import { type Guard, type Job, runMarker } from './job.ts'
-
-/** 132 bits of SHA-256. */
-export function digest(text: string): string {
-  return hash('sha256', text, 'base64').slice(0, 22)
-}
+import type { Guard, Job } from './job.ts'
 
 function fingerprintOf({ method, args }: Job, caller: string | undefined): string {
   return digest(`${method} ${args}${caller ? ` ${caller}` : ''}`)
@@ -27,12 +23,18 @@ export class Receipt implements Guard {
   readonly fingerprint: string
   readonly retainMs: number
   readonly isOptional: boolean
+  readonly round: number
   readonly #records: Records
   readonly #address: ActorAddress
   readonly #key: Buffer
   readonly #job: Job
 
-  constructor(records: Records, address: ActorAddress, job: Job, { key, retainMs, isAutomatic }: Idempotency) {
+  constructor(
+    records: Records,
+    address: ActorAddress,
+    job: Job,
+    { key, retainMs, isAutomatic, round = 0 }: Idempotency,
+  ) {
     this.identity = digest(key)
     this.#records = records
     this.#address = address
@@ -41,12 +43,13 @@ export class Receipt implements Guard {
     this.fingerprint = fingerprintOf(job, job.owner)
     this.isOptional = isAutomatic === true
     this.retainMs = retainMs
+    this.round = round
     this.#job = job
   }
 
   find(): Outcome | undefined {
     const stored = this.#records.get('receipts', this.#key)
-    if (stored === undefined) return undefined
+    if (stored === undefined || (stored.header.readIn ?? Infinity) < this.round) return undefined
     const { fingerprint, error, run } = stored.header
     // A receipt from before an upgrade, or from before the type had `callerId`, names the whole caller.
     const isSame = fingerprint === this.fingerprint || fingerprint === fingerprintOf(this.#job, this.#job.caller)
@@ -54,15 +57,23 @@ export class Receipt implements Guard {
     return { error: toPlainError(actorErrors.idempotency_mismatch({ actor: labelOf(this.#address) })) }
   }
 
-  recordResult(batch: Batch, result: string): void {
-    batch.put('receipts', this.#key, { fingerprint: this.fingerprint }, result, this.retainMs)
+  recordResult(batch: Batch, result: string, isRead = false): void {
+    const readIn = isRead && this.#job.origin !== undefined ? this.round : undefined
+    batch.put('receipts', this.#key, { fingerprint: this.fingerprint, readIn }, result, this.retainMs)
   }
 
   /** The receipt does not expire while the run lasts. */
   recordRun(batch: Batch, run: string): RunReceipt {
     const { identity, fingerprint, retainMs } = this
     batch.put('receipts', this.#key, { fingerprint, run })
-    return { identity, fingerprint, retainMs, owner: this.#job.owner }
+    return {
+      identity,
+      fingerprint,
+      retainMs,
+      owner: this.#job.owner,
+      parent: this.#job.origin?.parent,
+      round: this.round,
+    }
   }
 
   /**

@@ -1,7 +1,7 @@
 /** Describes stored runs, for `ctx.runs`, `inspect` and `runs.get`. */
 
 import { storedAsJson } from '../api/codec.ts'
-import type { RunInfo, StepInfo } from '../api/types.ts'
+import type { FoundRun, RunInfo, StepInfo } from '../api/types.ts'
 import type { ActorAddress } from '../storage/keys.ts'
 import type { Records, Run, Stored } from '../storage/records.ts'
 
@@ -24,7 +24,7 @@ export function describeRun(records: Records, address: ActorAddress, id: string,
   const gte = address.key(`${id}\0`, Math.max(0, stepCount - stepsMax))
   const steps = Array.from(records.range('steps', { gte, lt }), describeStep)
   const step = steps.at(-1)
-  const status = step?.status === 'waiting' ? 'waiting' : 'running'
+  const status = run.listedAs ?? (step?.status === 'waiting' ? 'waiting' : 'running')
   return {
     id,
     method,
@@ -36,6 +36,22 @@ export function describeRun(records: Records, address: ActorAddress, id: string,
     error: failure?.message,
     steps,
   }
+}
+
+/** Describes an unfinished or a finished run, with its result as text. */
+export function findRun(
+  records: Records,
+  address: ActorAddress,
+  id: string,
+  table: 'runs' | 'finishedRuns',
+  stepsMax: number,
+): (FoundRun & { readonly result: string }) | undefined {
+  const stored = records.get(table, address.key(id))
+  if (stored === undefined) return undefined
+  const { header, text } = stored
+  const name = { type: address.type, actor: address.id, id }
+  if ('steps' in header) return { ...name, ...header, step: header.steps.at(-1), result: text }
+  return { ...name, ...describeRun(records, address, id, header, stepsMax), result: '' }
 }
 
 function describeStep({ header, text }: Stored<'steps'>): StepInfo {

@@ -7,8 +7,10 @@ import { routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
-import type { RunInfo } from '../api/types.ts'
+import type { FoundRun, RunInfo } from '../api/types.ts'
+import { digest } from '../digest.ts'
 import { asTerminal } from '../failure.ts'
+import { cancelledMarker, runMarker } from '../journal-types.ts'
 import { type ActorName, labelOf, type Outcome, type RunRequest, resultOf, type SettleRequest } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import { ActorAddress } from '../storage/keys.ts'
@@ -17,10 +19,12 @@ import type { Activations } from './activations.ts'
 import type { Attempt } from './attempt.ts'
 import { type Environment, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
+import { LastCalls } from './last-calls.ts'
+import { interruptions } from './open-entries.ts'
 import { Receipt } from './receipt.ts'
-import { describeRun } from './run-reads.ts'
+import { describeRun, findRun } from './run-reads.ts'
 import { postponementMs } from './scheduler.ts'
-import { lastStep, runSource, StoredRun } from './stored-run.ts'
+import { runSource, StoredRun } from './stored-run.ts'
 
 /** Longer than a client waits for one call. */
 const callerWaitMs = 10 * minute
@@ -79,7 +83,8 @@ export class Runs {
     const actor = labelOf(address)
     const outcome = await loadAndRun(shard, () => {
       const run = records.get('runs', address.key(id))?.header
-      return run !== undefined && run.failure === undefined ? this.#endOf(address, id) : guard?.find()
+      if (run === undefined || run.failure !== undefined) return guard?.find()
+      return run.receipt?.parent === undefined ? this.#endOf(address, id) : { result: runMarker }
     })
     if (outcome === undefined) throw actorErrors.run_cancelled({ actor, run: id })
     if (outcome instanceof Error) throw outcome
@@ -90,7 +95,22 @@ export class Runs {
     for (const caller of this.#callers.get(`${labelOf(actor)}\0${id}`) ?? []) caller.answer(outcome)
   }
 
-  /** Aborts the turn of a cancelled run: at once, or unless it soon reaches a checkpoint. */
+  /** Retries the failed run that a nested call has become, once for each retry of its parent. */
+  retryChild(address: ActorAddress, { identity, fingerprint, round }: Receipt): void {
+    this.#change(address, digest(`${identity} ${fingerprint}`), (run) => {
+      const { receipt } = run.header
+      if (receipt?.parent === undefined || (receipt.round ?? 0) >= round) return
+      run.update({ receipt: { ...receipt, round } })
+      run.retry()
+    })
+  }
+
+  /** Tells the run's turn, if it has one, that one of its entries may end. */
+  nudge(actor: ActorName, id: string): void {
+    this.#attemptOf(actor, id)?.turn?.ring(true)
+  }
+
+  /** Aborts the turn of a cancelled run: at once, or unless it soon reaches a checkpoint. Its nested calls end first. */
   interrupt(actor: ActorName, id: string, reason: OrbitError, isUrgent: boolean): void {
     const attempt = this.#attemptOf(actor, id)
     const turn = attempt?.turn
@@ -98,7 +118,9 @@ export class Runs {
     else if (turn !== undefined) {
       const { checkpoints } = turn
       this.#environment.shard.clock.after(cancelGraceMs, () => {
-        if (attempt?.turn === turn && turn.checkpoints === checkpoints) attempt.abort(reason)
+        if (attempt?.turn !== turn || turn.checkpoints !== checkpoints) return
+        if (turn.callees.length > 0) this.interrupt(actor, id, reason, false)
+        else attempt.abort(reason)
       })
     }
   }
@@ -111,13 +133,16 @@ export class Runs {
     return receipt !== undefined && receipt.owner === owner && this.#change(address, id!, (run) => run.cancel())
   }
 
-  manage(request: RunRequest): RunInfo | undefined | boolean {
+  manage(request: RunRequest): RunInfo | FoundRun | undefined | boolean {
     const { records } = this.#environment
     const { run: id, action, idempotency } = request
     const address = new ActorAddress(request)
     if (action === 'get') {
       const stored = records.get('runs', address.key(id))
       return stored && describeRun(records, address, id, stored.header, Infinity)
+    }
+    if (action === 'find') {
+      return findRun(records, address, id, 'runs', Infinity) ?? findRun(records, address, id, 'finishedRuns', Infinity)
     }
     const job: Job = { kind: 'method', method: 'run()', args: JSON.stringify([id, action]) }
     const receipt = idempotency && new Receipt(records, address, job, idempotency)
@@ -220,14 +245,14 @@ class NextTurn implements Guard, AttemptMark {
   readonly #sequence: number
 
   constructor(environment: Environment, address: ActorAddress, id: string, stored: Stored<'runs'>, dueAt: number) {
-    const { sequence, method, version, caller, connection } = stored.header
+    const { sequence, method, caller, connection } = stored.header
     this.#environment = environment
     this.#address = address
     this.#id = id
     this.#sequence = sequence
     this.identity = `run ${sequence}`
     this.dueAt = dueAt
-    const run = { id, version }
+    const run = { id, lastCalls: new LastCalls() }
     this.job = {
       kind: 'method',
       method,
@@ -247,9 +272,8 @@ class NextTurn implements Guard, AttemptMark {
   }
 
   isMarked(): boolean {
-    const { records } = this.#environment
-    const { header } = records.get('runs', this.#address.key(this.#id))!
-    return header.isRunning === true || lastStep(records, this.#address, this.#id, header)?.header.status === 'running'
+    const run = this.#runIn(new Batch(this.#environment))
+    return run !== undefined && (run.header.isRunning === true || run.entries.with('running').length > 0)
   }
 
   setMark(batch: Batch, isMarked: boolean): void {
@@ -257,11 +281,13 @@ class NextTurn implements Guard, AttemptMark {
   }
 
   recordResult(batch: Batch, result: string): void {
-    this.#runIn(batch)?.end({ result })
+    this.#runIn(batch)?.end(result[0] === cancelledMarker ? { error: JSON.parse(result.slice(1)) } : { result })
   }
 
   recordFailure(batch: Batch, error: OrbitError): void {
-    this.#runIn(batch)?.recordFailure(error)
+    const run = this.#runIn(batch)
+    if (!interruptions.includes(error.code)) run?.repeatCalls(this.job.run!.lastCalls.keys)
+    run?.recordFailure(error)
     batch.afterWrite(() => {
       this.hasFailed = true
     })

@@ -6,7 +6,9 @@ import { loadAndRun, type Service, type ServiceDefinition, type Shard, type Swee
 import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
+import { digest } from '../digest.ts'
 import { requestMethod } from '../hosted-type.ts'
+import { runMarker } from '../journal-types.ts'
 import {
   type ActorName,
   type ActorRequest,
@@ -29,14 +31,15 @@ import { Connections, listConnections } from './connections.ts'
 import { listDeadLetters, settleDeadLetter } from './dead-letters.ts'
 import { type ActorObserver, type Environment, resume } from './environment.ts'
 import { EventPolls } from './events.ts'
-import { type Job, runMarker } from './job.ts'
+import type { Job } from './job.ts'
 import { KeyReads } from './key-reads.ts'
 import { deliverChannel, isPending, receive } from './messages.ts'
 import { inspect, query } from './reads.ts'
-import { digest, Receipt } from './receipt.ts'
+import { Receipt } from './receipt.ts'
 import { RecentCalls } from './recent-calls.ts'
 import { Firing } from './reminders.ts'
 import { census, purge } from './retired.ts'
+import { RunSearch } from './run-search.ts'
 import { Runs } from './runs.ts'
 import { Scheduler } from './scheduler.ts'
 
@@ -101,6 +104,7 @@ const restartableKinds = new Set([
   'acknowledge',
   'pending',
   'run',
+  'runs',
 ])
 
 export class ActorService implements Service<ActorRequest> {
@@ -112,6 +116,7 @@ export class ActorService implements Service<ActorRequest> {
   readonly #order: CallOrder
   readonly #polls: EventPolls
   readonly #runs: Runs
+  readonly #runSearch: RunSearch
   readonly #scheduler: Scheduler
   readonly #trace: TraceCall | undefined
 
@@ -174,6 +179,7 @@ export class ActorService implements Service<ActorRequest> {
     this.#connections = new Connections(this.#activations)
     this.#polls = new EventPolls(environment)
     this.#runs = new Runs(this.#activations)
+    this.#runSearch = new RunSearch(environment)
     this.#scheduler = new Scheduler(environment, async (key, stored) => {
       const { reminder, isErasure, run } = stored.header
       if (run !== undefined) return this.#runs.fire(ActorAddress.parse(key).address, run, stored.header)
@@ -229,6 +235,8 @@ export class ActorService implements Service<ActorRequest> {
         return this.#runs.settleLetter(request) || settleDeadLetter(this.#environment, request)
       case 'run':
         return this.#runs.manage(request)
+      case 'runs':
+        return this.#runSearch.search(request)
       case 'census':
         return census(this.#environment)
       case 'purge':
@@ -267,9 +275,15 @@ export class ActorService implements Service<ActorRequest> {
     this.#scheduler.onScheduled(dueKeyOf(0, Buffer.alloc(0)))
   }
 
-  stats(): { active: number; mailbox: number; outbox: number } {
+  stats(): { active: number; mailbox: number; outbox: number; deadLetters: number } {
     const { size, totals } = this.#activations
-    return { active: size, mailbox: totals.calls, outbox: this.#environment.records.count('outbox') }
+    const { records } = this.#environment
+    return {
+      active: size,
+      mailbox: totals.calls,
+      outbox: records.count('outbox'),
+      deadLetters: records.count('deadLetters'),
+    }
   }
 
   tick(): void {
@@ -346,8 +360,19 @@ export class ActorService implements Service<ActorRequest> {
       tracestate,
       traceHops,
     }
+    if (origin?.parent !== undefined && request.idempotency?.round !== undefined) return this.#repeatCall(request, job)
     if (predecessor === undefined) return this.#submit(request, job)
     return this.#order.after(request, predecessor, () => this.#submit(request, job))
+  }
+
+  async #repeatCall(request: CallRequest, job: Job): Promise<string> {
+    const { shard, records } = this.#environment
+    const address = new ActorAddress(request)
+    await loadAndRun(shard, () =>
+      this.#runs.retryChild(address, new Receipt(records, address, job, request.idempotency!)),
+    )
+    resume(this.#environment)
+    return this.#submit(request, job)
   }
 
   #cancel(request: CancelRequest, caller: string | undefined): boolean | Promise<boolean> {

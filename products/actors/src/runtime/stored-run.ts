@@ -1,53 +1,65 @@
 /**
- * A stored run and its journal of steps, sleeps and waits. Spec: docs/formats/actors-v4.md
+ * A stored run, and its changes in one batch. Spec: docs/formats/actors-v5.md
  *
  * Invariants:
- * 1. Only the last entry of the journal can be without an outcome.
- * 2. A run has a timer, unless it waits for a signal without a timeout. A turn that starts too early only waits again.
- * 3. A step's `running` status is committed before its function starts. A turn that finds it so knows of an
- *    interruption.
- * 4. A run ends in one batch with its receipt. One that fails stays, with its journal, for as long as its dead letter.
+ * 1. A run has a timer, unless it waits only for signals without a timeout. A turn that starts too early only waits again.
+ * 2. A run ends in one batch with its receipt. One that fails stays, with its journal, for as long as its dead letter.
+ * 3. A signal is taken by a wait, passed to the run that starts anew under the same id, or reported.
  */
 
-import { assert, type OrbitError } from '@orbitkv/base'
-import { toPlainError } from '@orbitkv/routing'
+import type { OrbitError } from '@orbitkv/base'
+import { clusterVersions, toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import type { Checkpoint, JournalEntry, RunChange } from '../code.ts'
+import type { RunChange } from '../code.ts'
+import { digest, randomKey } from '../digest.ts'
+import { shownCharsMax } from '../failure.ts'
+import type { Checkpoint, Continuation } from '../journal-types.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
+import { addFormat4, pagesOf, stepKey } from '../storage/journal.ts'
 import { type ActorAddress, keyspaces, runTag } from '../storage/keys.ts'
-import type { Records, Run, Step, Stored } from '../storage/records.ts'
+import { addMessage } from '../storage/outbox.ts'
+import type { Run, Stored } from '../storage/records.ts'
 import { addDeadLetter, retryDelayMs } from './dead-letters.ts'
 import type { Environment } from './environment.ts'
-import { digest } from './receipt.ts'
+import { interruptions, OpenEntries } from './open-entries.ts'
+import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
 
-type Next = NonNullable<Checkpoint['next']>
-type NewRun = Pick<Run, 'method' | 'version' | 'caller' | 'connection' | 'receipt'>
+type NewRun = Pick<Run, 'method' | 'version' | 'caller' | 'connection' | 'receipt' | 'seed'>
+type Signal = Stored<'signals'> & { readonly key: Buffer }
+
+/** Whether a turn `stays` after its checkpoint, `finishes` what it has begun and starts no step, or `leaves` at once. */
+export type Tenure = 'stays' | 'finishes' | 'leaves'
 
 export const runSource = 'run '
+/** The reserved method name of the message by which a run tells its parent of its end. Its arguments are a run and a signal. */
+export const childMessage = 'onChildEnd()'
 const { runsMax, stepsMax, journalBytesMax, messageMs } = actorLimits
 /** A run fails after this many interruptions in a row outside its steps. */
 const interruptionsMax = 10
-const interruptions = ['actors.interrupted', 'actors.crashed', 'actors.deadline_exceeded']
 
 /** The runs that each batch has read or changed, so that its later changes see its earlier ones. */
-const runsOfBatch = new WeakMap<Batch, Map<string, StoredRun | undefined>>()
+const runsOfBatch = new WeakMap<Batch, Map<string, StoredRun>>()
 
 export class StoredRun {
+  readonly environment: Environment
+  readonly batch: Batch
+  readonly address: ActorAddress
   readonly id: string
   header: Run
-  last: Stored<'steps'> | undefined
-  readonly #environment: Environment
-  readonly #batch: Batch
-  readonly #address: ActorAddress
   readonly #args: string
+  #entries: OpenEntries | undefined
+  #change: 'none' | 'updated' | 'removed' = 'none'
+  #outcome: Outcome | undefined
+  /** The signals that this batch adds. Once the run is removed, all that it has not taken. */
+  #signals: Signal[] = []
 
-  /** Reads a run in order to change it. A batch may have the runs of one actor only. */
+  /** Reads a run in order to change it. */
   static find(environment: Environment, batch: Batch, address: ActorAddress, id: string): StoredRun | undefined {
-    const known = runsOfBatch.get(batch) ?? new Map()
-    runsOfBatch.set(batch, known)
-    if (known.has(id)) return known.get(id)
+    if (!runsOfBatch.has(batch)) runsOfBatch.set(batch, new Map())
+    const known = runsOfBatch.get(batch)!.get(`${labelOf(address)}\0${id}`)
+    if (known !== undefined) return known.#change === 'removed' ? undefined : known
     const stored = environment.records.get('runs', address.key(id))
     return stored && new StoredRun(environment, batch, address, id, stored)
   }
@@ -63,6 +75,7 @@ export class StoredRun {
   ): StoredRun {
     const actor = labelOf(address)
     const old = StoredRun.find(environment, batch, address, id)
+    const previous = runsOfBatch.get(batch)!.get(`${actor}\0${id}`)
     if (old !== undefined && old.header.failure === undefined) throw actorErrors.run_exists({ actor, run: id })
     if (old !== undefined) old.#remove()
     else if (environment.records.count('runs', address.range()) + runsOfBatch.get(batch)!.size >= runsMax) {
@@ -70,6 +83,7 @@ export class StoredRun {
     }
     const header = {
       ...run,
+      seed: run.seed ?? randomKey(),
       trace: batch.trace,
       sequence: batch.nextSequence(),
       startedAt: batch.now,
@@ -78,8 +92,19 @@ export class StoredRun {
       interruptions: 0,
     }
     const created = new StoredRun(environment, batch, address, id, { header, text: args })
+    if (previous !== undefined && 'result' in (previous.#outcome ?? {})) created.#signals = previous.#signals.splice(0)
     created.wake(batch.now)
     return created
+  }
+
+  /** Ends the runs of a deleted actor, and keeps nothing of them. Their callers learn that they were cancelled. */
+  static deleteAll(environment: Environment, batch: Batch, address: ActorAddress): void {
+    for (const key of environment.records.keys(keyspaces.runs, address.range())) {
+      const run = StoredRun.find(environment, batch, address, key.toString('utf8', address.prefix.length))
+      run?.end({ error: toPlainError(run.cancellation) })
+    }
+    for (const run of runsOfBatch.get(batch)?.values() ?? []) run.#outcome = undefined
+    deleteFinishedRuns(environment.records, batch, address)
   }
 
   private constructor(
@@ -89,247 +114,281 @@ export class StoredRun {
     id: string,
     stored: Stored<'runs'>,
   ) {
-    this.#environment = environment
-    this.#batch = batch
-    this.#address = address
+    this.environment = environment
+    this.batch = batch
+    this.address = address
     this.id = id
     this.header = stored.header
     this.#args = stored.text
-    this.last = lastStep(environment.records, address, id, stored.header)
-    runsOfBatch.get(batch)!.set(id, this)
+    runsOfBatch.get(batch)!.set(`${labelOf(address)}\0${id}`, this)
+    batch.beforeWrite(() => this.#write())
   }
 
-  /** The idempotency key of the last step. */
-  get stepKey(): string {
-    const { sequence, startedAt, stepCount } = this.header
-    const key = digest(`${labelOf(this.#address)} ${this.id} ${sequence} ${startedAt} ${stepCount}`)
-    return Buffer.from(key, 'base64').toString('hex')
+  get entries(): OpenEntries {
+    this.#entries ??= new OpenEntries(this)
+    return this.#entries
   }
 
-  /**
-   * Records that the method has reached an entry, and gives that its outcome if it has one by now. Returns whether the
-   * turn goes on. Otherwise the run's timer continues it.
-   */
-  reach(next: Next, mayGoOn: boolean): boolean {
-    const { now } = this.#batch
-    if (next.index === this.header.stepCount) this.#append(next)
-    const { kind, name, status, until } = this.last!.header
-    assert(next.index === this.header.stepCount - 1, 'a run continues at its last entry')
-    assert(status === 'waiting', 'an entry is reached while it waits')
-    const signal = kind === 'signal' ? this.#firstSignal(name, until) : undefined
-    if (this.header.isCancelled) {
-      this.update({ isCancelled: undefined })
-      this.#setStep({ status: 'failed', endedAt: now, error: toPlainError(this.cancellation) })
-    } else if (kind === 'step') {
-      if (mayGoOn) this.#setStep({ status: 'running', until: undefined })
-    } else if (signal !== undefined) {
-      this.#batch.delete('signals', signal.key)
-      this.finishStep(signal.text)
-    } else if (until !== undefined && until <= now) this.finishStep('')
-    else {
-      this.wake(until)
-      return false
+  get cancellation(): OrbitError {
+    return actorErrors.run_cancelled({ actor: labelOf(this.address), run: this.id })
+  }
+
+  /** Adds a checkpoint to the journal. */
+  append({ observations, requests, ends, base, activity }: Checkpoint, isFormat4: boolean): void {
+    const { batch, address, id, entries } = this
+    const { stepCount, pages = 0, cancelled } = this.header
+    const what = `run ${id} of ${labelOf(address)}`
+    let { journalBytes } = this.header
+    if (!isFormat4) {
+      const texts = pagesOf(observations, this.environment.shard.store.valueBytesMax)
+      for (const [index, text] of texts.entries()) {
+        batch.put('pages', stepKey(address, id, pages + index), null, text)
+        journalBytes += text.length
+      }
+      this.update({ pages: pages + texts.length })
+    } else if (requests.length > 0)
+      journalBytes += addFormat4(batch, stepKey(address, id, stepCount), base, observations)
+    if (stepCount + requests.length > stepsMax) throw actorErrors.too_large({ what, max: stepsMax, unit: 'steps' })
+    // The end of a step is stored even so, since its work is done.
+    if (journalBytes > journalBytesMax && ends.length === 0) {
+      throw actorErrors.too_large({ what, max: journalBytesMax, unit: 'bytes' })
     }
-    if (!mayGoOn) this.wake(now)
-    return mayGoOn
+    for (const one of observations) if (one.kind === 'outcome') entries.close(one.index)
+    for (const [index, request] of requests.entries()) entries.add(stepCount + index, request)
+    this.update({ stepCount: stepCount + requests.length, journalBytes })
+    if (activity !== 'failing') this.update({ times: undefined })
+    if (requests.length + ends.length > 0) this.update({ interruptions: 0 })
+    // A loop that has come back to what was cancelled is no longer compensating.
+    if (requests.some(({ kind, name }) => name !== '' && cancelled?.includes(`${kind} ${name}`))) {
+      this.update({ cancelled: undefined })
+    }
   }
 
-  finishStep(result: string): void {
-    this.update({ journalBytes: this.header.journalBytes + result.length, interruptions: 0 })
-    this.#setStep({ status: 'done', endedAt: this.#batch.now, error: undefined }, result)
+  /** Ends and starts the entries that are due. Returns undefined if the turn ends here, and the run's timer continues it. */
+  advance(
+    { ends, awaited, activity }: Checkpoint,
+    tenure: Tenure,
+    timeoutMs: number,
+  ): Omit<Continuation, 'stored'> | undefined {
+    const { entries, batch } = this
+    const { outcomes } = entries
+    const isOn = tenure !== 'leaves' && activity !== 'failing' && !this.header.isCancelled
+    entries.settle(ends, isOn ? awaited : undefined, activity !== 'ready')
+    // Every branch of the method must be at an entry, or one would go on without learning of the cancellation.
+    if (this.header.isCancelled && activity === 'idle' && outcomes.length === 0) {
+      const cancelled = new Set(entries.with('waiting').map(([, { kind, name }]) => `${kind} ${name}`))
+      this.update({ isCancelled: undefined, cancelled: [...cancelled] })
+      entries.cancel()
+    }
+    const starts = (isOn && tenure === 'stays' ? entries.start() : []).map(([index, step]) => ({
+      index,
+      key: this.#keyOf(index),
+      timeoutMs: step.timeoutMs ?? timeoutMs,
+    }))
+    if (tenure === 'leaves' || (activity === 'idle' && outcomes.length + starts.length === 0)) {
+      this.wake(activity === 'idle' ? entries.dueAt(awaited, true) : batch.now)
+      return undefined
+    }
+    const dueAt = isOn ? entries.dueAt(awaited, tenure === 'stays') : Infinity
+    const isAlone = activity === 'idle' && entries.indexes.length === 1
+    return { outcomes, starts, isAlone, dueAt: dueAt === Infinity ? undefined : dueAt }
   }
 
-  /** Counts a failed turn against the step that was running, or else ends the run. */
+  /** Counts a failed turn against the steps that were running, or else fails the run. */
   recordFailure(error: OrbitError): void {
-    if (this.last?.header.status === 'running') this.#failStep(error)
-    else if (error.code === 'actors.run_cancelled' && error.details.run === this.id)
+    const { entries, batch } = this
+    const running = entries.with('running')
+    const isEntangled = error.code === 'actors.entangled_steps'
+    for (const [index] of running) entries.failStep(index, error, isEntangled || undefined)
+    if (running.length > 0 && !isEntangled) {
+      this.wake(entries.indexes.length > 1 ? batch.now : (entries.with('waiting').at(0)?.[1].until ?? batch.now))
+    } else if (error.code === 'actors.run_cancelled' && error.details.run === this.id) {
       this.end({ error: toPlainError(error) })
-    else if (interruptions.includes(error.code) && this.header.interruptions + 1 < interruptionsMax) {
+    } else if (interruptions.includes(error.code) && this.header.interruptions + 1 < interruptionsMax) {
       this.update({ interruptions: this.header.interruptions + 1 })
-      this.wake(this.#retryAt(this.header.interruptions, error))
+      this.wake(this.retryAt(this.header.interruptions, error))
     } else {
-      const given = { source: runSource + this.id, method: this.header.method, args: this.#args }
-      const letter = addDeadLetter(this.#environment, this.#batch, this.#address, given, error)
+      const { method, receipt } = this.header
+      const given = { source: runSource + this.id, method, args: this.#args }
+      const letter = addDeadLetter(this.environment, batch, this.address, given, error)
       this.#answer({ error: toPlainError(error) })
-      this.update({ failure: { message: error.message, letter }, receipt: undefined, isCancelled: undefined })
-      this.wake(this.#batch.now + messageMs)
+      // A parent that is retried gets the outcome of this run's retry.
+      const kept = receipt?.parent === undefined ? undefined : receipt
+      this.update({ failure: { message: error.message, letter }, receipt: kept, isCancelled: undefined })
+      this.wake(batch.now + messageMs)
     }
   }
 
-  /** Continues later without counting an attempt. A step that runs at most once cannot be taken back. */
+  /** Has the next attempt make these nested calls anew, if they changed nothing. */
+  repeatCalls(calls: readonly string[]): void {
+    if (calls.length > 0) this.update({ repeats: { round: (this.header.repeats?.round ?? 0) + 1, calls } })
+  }
+
+  /** Continues later without counting an attempt. */
   postpone(ms: number, delays: number): void {
-    if (this.last?.header.status === 'running' && !this.last.header.isOnce) this.#setStep({ status: 'waiting' })
-    this.wake(this.#batch.now + ms, delays)
+    this.entries.postpone()
+    this.wake(this.batch.now + ms, delays)
   }
 
   end(outcome: Outcome): void {
+    this.#outcome = outcome
     this.#answer(outcome)
     this.#remove()
   }
 
   /** Deletes a failed run once its dead letter has expired. */
   expire(): void {
-    const timer = this.#environment.records.get('timers', this.#address.key(runTag + this.id))
-    if (timer !== undefined && timer.header.dueAt <= this.#batch.now) this.#remove()
+    if (this.#isDue) this.#remove()
   }
 
-  signal(name: string, value: string): void {
-    const batch = this.#batch
-    if (this.#environment.records.count('signals', this.#address.range(`${this.id}\0`)) >= stepsMax) {
-      throw actorErrors.too_large({ what: `run ${this.id}`, max: stepsMax, unit: 'signals that it has not taken' })
+  /** The signal of a child's end has no value. */
+  signal(name: string, text: string): void {
+    const { environment, batch, address, id } = this
+    if (text !== '' && environment.records.count('signals', address.range(`${id}\0`)) >= stepsMax) {
+      throw actorErrors.too_large({ what: `run ${id}`, max: stepsMax, unit: 'signals that it has not taken' })
     }
-    batch.put('signals', this.#address.key(`${this.id}\0${name}\0`, batch.nextSequence()), { time: batch.now }, value)
-    if (this.#isWaiting && this.last?.header.kind === 'signal' && this.last.header.name === name) this.wake(batch.now)
+    this.#signals.push({
+      key: address.key(`${id}\0${name}\0`, batch.nextSequence()),
+      header: { time: batch.now },
+      text,
+    })
+    if (this.entries.with('waiting').some(([, step]) => step.kind === 'signal' && step.name === name)) this.#rouse()
   }
 
-  /** The method learns of it at its pending or next entry. A run that has no code to tell ends at once. */
+  /**
+   * The method learns of it at its pending or next entries, and is then left to compensate. A run that has no code to tell ends at
+   * once.
+   */
   cancel(): void {
-    const { registry, runs } = this.#environment
-    const { failure, method, stepCount } = this.header
+    const { registry, runs } = this.environment
+    const { failure, method, stepCount, cancelled } = this.header
     const { cancellation } = this
-    const isOver = failure !== undefined || stepCount === 0 || !registry.find(this.#address.type)?.hasMethod(method)
+    const isOver = failure !== undefined || stepCount === 0 || !registry.find(this.address.type)?.hasMethod(method)
     if (isOver) {
       this.#dropLetter()
       this.end({ error: toPlainError(cancellation) })
-    } else if (this.#isWaiting) {
+    } else if (cancelled === undefined) {
       this.update({ isCancelled: true })
-      this.wake(this.#batch.now)
-      return
-    } else this.update({ isCancelled: true })
-    const isUrgent = isOver || this.last?.header.status === 'running'
-    this.#batch.afterWrite(() => runs.interrupt(this.#address, this.id, cancellation, isUrgent))
+      this.#rouse()
+    } else return
+    const isUrgent = isOver || this.entries.with('running').length > 0
+    this.batch.afterWrite(() => runs.interrupt(this.address, this.id, cancellation, isUrgent))
   }
 
   /** Returns false unless the run has failed. */
   retry(): boolean {
-    if (this.header.failure === undefined) return false
+    const { failure, receipt } = this.header
+    if (failure === undefined) return false
     this.#dropLetter()
-    if (this.last?.header.error?.code === 'actors.step_failed' && this.last.header.status === 'failed') {
-      this.#setStep({ status: 'waiting', attempts: 0, endedAt: undefined })
+    this.entries.retry()
+    if (receipt !== undefined) {
+      this.batch.put('receipts', this.address.key(receipt.identity), { fingerprint: receipt.fingerprint, run: this.id })
     }
     this.update({ failure: undefined, interruptions: 0 })
-    this.wake(this.#batch.now)
+    this.wake(this.batch.now)
     return true
-  }
-
-  get cancellation(): OrbitError {
-    return actorErrors.run_cancelled({ actor: labelOf(this.#address), run: this.id })
   }
 
   update(change: Partial<Run>): void {
     this.header = { ...this.header, ...change }
-    this.#batch.put('runs', this.#address.key(this.id), this.header, this.#args)
+    if (this.#change === 'none') this.#change = 'updated'
   }
 
-  /** Sets the time of the run's next turn. Without one, only a signal or a cancellation continues it. */
-  wake(dueAt: number | undefined, delays = 0): void {
+  /** Sets the time of the run's next turn. With Infinity, only a signal or a cancellation continues it. */
+  wake(dueAt: number, delays = 0): void {
     this.update({ isRunning: undefined })
-    this.#batch.setTimer(
-      this.#address.key(runTag + this.id),
-      dueAt === undefined ? dueAt : { dueAt, delays, run: this.id },
-    )
+    this.batch.setTimer(this.#timerKey, dueAt === Infinity ? undefined : { dueAt, delays, run: this.id })
   }
 
-  get #isWaiting(): boolean {
-    return this.header.failure === undefined && this.last?.header.status === 'waiting'
-  }
-
-  #append({ index, kind, name, durationMs, isOnce, attempts, state, calls }: Next): void {
-    const { now } = this.#batch
-    const journalBytes = this.header.journalBytes + (state?.text.length ?? 0) + JSON.stringify(calls).length
-    const what = `run ${this.id} of ${labelOf(this.#address)}`
-    if (index === stepsMax) throw actorErrors.too_large({ what, max: stepsMax, unit: 'steps' })
-    if (journalBytes > journalBytesMax) throw actorErrors.too_large({ what, max: journalBytesMax, unit: 'bytes' })
-    this.update({ stepCount: index + 1, journalBytes, interruptions: 0 })
-    if (state !== undefined || calls.length > 0) {
-      this.#batch.put(
-        'observations',
-        stepKey(this.#address, this.id, index),
-        { version: state?.version, calls },
-        state?.text,
-      )
-    }
-    const until = durationMs === undefined ? undefined : now + durationMs
-    const attemptsMax = isOnce ? 1 : attempts
-    this.last = {
-      header: { kind, name, status: 'waiting', attempts: 0, startedAt: now, until, isOnce, attemptsMax },
-      text: '',
-    }
-    this.#setStep({})
-  }
-
-  #setStep(change: Partial<Step>, text = ''): void {
-    this.last = { header: { ...this.last!.header, ...change }, text }
-    this.#batch.put('steps', stepKey(this.#address, this.id, this.header.stepCount - 1), this.last.header, text)
-  }
-
-  #failStep(cause: OrbitError): void {
-    const { now } = this.#batch
-    const { name, attemptsMax, attempts: earlier } = this.last!.header
-    const { reason = cause.message, terminal, publicData } = cause.details
-    const code = cause.code === 'actors.method_failed' ? cause.details.code : cause.code
-    const isInDoubt = interruptions.includes(cause.code)
-    const failure = actorErrors.step_failed({
-      actor: labelOf(this.#address),
-      step: name,
-      reason: isInDoubt ? `it was interrupted, and may have taken effect (${reason})` : reason,
-      ...(code !== undefined && { code }),
-      ...(isInDoubt && { isInDoubt }),
-      ...(publicData !== undefined && { publicData }),
-    })
-    const error = toPlainError(failure)
-    const attempts = earlier + 1
-    const allowed = attemptsMax ?? this.#environment.registry.find(this.#address.type)?.attemptsOf(this.header.method)
-    let until: number | undefined
-    if (this.header.isCancelled) this.#setStep({ status: 'waiting' })
-    else if (terminal === true || attempts >= (allowed ?? Infinity))
-      this.#setStep({ status: 'failed', attempts, error, endedAt: now })
-    else {
-      until = this.#retryAt(attempts, cause)
-      this.#setStep({ status: 'waiting', attempts, error, until })
-    }
-    this.wake(until ?? now)
-  }
-
-  #retryAt(attempts: number, error: OrbitError): number {
+  retryAt(attempts: number, error: OrbitError): number {
     const job = { identity: this.id, method: this.header.method }
-    return this.#batch.now + retryDelayMs(this.#environment, this.#address, job, attempts, error)
+    return this.batch.now + retryDelayMs(this.environment, this.address, job, attempts, error)
   }
 
-  /** A signal that came after the timeout is left for a later wait, even if the run was late to notice. */
-  #firstSignal(name: string, until = Infinity): { key: Buffer; text: string } | undefined {
-    const [signal] = this.#environment.records.range('signals', {
-      ...this.#address.range(`${this.id}\0${name}\0`),
-      limit: 1,
-    })
-    return signal?.header.time <= until ? signal : undefined
+  /** Reports what no caller and no dead letter would show. */
+  report(error: OrbitError): void {
+    this.batch.afterWrite(() => this.environment.onFailure(this.address, this.header.method, error))
+  }
+
+  get #timerKey(): Buffer {
+    return this.address.key(runTag + this.id)
+  }
+
+  get #isDue(): boolean {
+    return (this.environment.records.get('timers', this.#timerKey)?.header.dueAt ?? Infinity) <= this.batch.now
+  }
+
+  /** Tells the run's turn that an entry may end, or starts a turn. The timer stays due while a turn lasts. */
+  #rouse(): void {
+    if (this.header.failure !== undefined) return
+    if (!this.#isDue || this.batch.setsTimer(this.#timerKey)) this.wake(this.batch.now)
+    this.batch.afterWrite(() => this.environment.runs.nudge(this.address, this.id))
+  }
+
+  /** The idempotency key of a step. */
+  #keyOf(index: number): string {
+    const { sequence, startedAt } = this.header
+    const key = digest(`${labelOf(this.address)} ${this.id} ${sequence} ${startedAt} ${index + 1}`)
+    return Buffer.from(key, 'base64').toString('hex')
   }
 
   #answer(outcome: Outcome): void {
+    const { environment, batch, address } = this
     const { receipt } = this.header
     if (receipt !== undefined) {
-      const { identity, fingerprint, retainMs } = receipt
-      const key = this.#address.key(identity)
-      if ('error' in outcome) this.#batch.put('receipts', key, { fingerprint, ...outcome }, '', retainMs)
-      else this.#batch.put('receipts', key, { fingerprint }, outcome.result, retainMs)
+      const { identity, fingerprint, retainMs, parent } = receipt
+      const key = address.key(identity)
+      if ('error' in outcome) batch.put('receipts', key, { fingerprint, ...outcome }, '', retainMs)
+      else batch.put('receipts', key, { fingerprint }, outcome.result, retainMs)
+      if (parent !== undefined) {
+        const args = JSON.stringify([parent.run, parent.signal])
+        addMessage(batch, environment.records, address, { target: parent, method: childMessage, args })
+      }
     }
-    this.#batch.afterWrite(() => this.#environment.runs.onEnded(this.#address, this.id, outcome))
+    batch.afterWrite(() => environment.runs.onEnded(address, this.id, outcome))
   }
 
   #dropLetter(): void {
     const { failure } = this.header
-    if (failure !== undefined) this.#batch.delete('deadLetters', this.#address.key('', failure.letter))
+    if (failure !== undefined) this.batch.delete('deadLetters', this.address.key('', failure.letter))
   }
 
   #remove(): void {
-    const batch = this.#batch
-    batch.delete('runs', this.#address.key(this.id))
-    for (const table of ['steps', 'observations', 'signals'] as const) {
-      for (const key of this.#environment.records.keys(keyspaces[table], this.#address.range(`${this.id}\0`)))
-        batch.delete(table, key)
+    const { batch, address } = this
+    const { records } = this.environment
+    const range = address.range(`${this.id}\0`)
+    this.#change = 'removed'
+    this.#signals = [...records.range('signals', range), ...this.#signals].filter(({ text }) => text !== '')
+    batch.delete('runs', address.key(this.id))
+    for (const table of ['steps', 'observations', 'pages', 'signals'] as const) {
+      for (const key of records.keys(keyspaces[table], range)) batch.delete(table, key)
     }
-    batch.setTimer(this.#address.key(runTag + this.id), undefined)
-    runsOfBatch.get(batch)!.set(this.id, undefined)
+    batch.setTimer(this.#timerKey, undefined)
+    relist(this, undefined)
+  }
+
+  #write(): void {
+    const { batch, address, id } = this
+    const isListed = batch.clusterVersion >= clusterVersions.fifth
+    if (this.#change === 'removed') {
+      if (isListed && this.#outcome !== undefined) addFinishedRun(this, this.#outcome)
+      if (this.#signals.length > 0) this.#reportSignals()
+      return
+    }
+    for (const { key, header, text } of this.#signals) batch.put('signals', key, header, text)
+    if (this.#change === 'none') return
+    const { entries } = this
+    const isWaiting = entries.with('waiting').length > 0 && entries.with('running').length === 0
+    if (isListed) relist(this, this.header.failure ? 'failed' : isWaiting ? 'waiting' : 'running')
+    if (this.header.pages !== undefined) this.update({ open: entries.indexes })
+    batch.put('runs', address.key(id), this.header, this.#args)
+  }
+
+  #reportSignals(): void {
+    const { address, id } = this
+    const all = new Set(this.#signals.map(({ key }) => key.toString('utf8', address.prefix.length).split('\0')[1]))
+    const names = [...all].join(', ').slice(0, shownCharsMax)
+    this.report(actorErrors.signals_dropped({ actor: labelOf(address), run: id, count: this.#signals.length, names }))
   }
 }
 
@@ -351,40 +410,4 @@ export function changeRuns(
     else if (run !== undefined) run.signal(change.name, change.value)
     else throw actorErrors.no_such_run({ actor: labelOf(address), run: change.run })
   }
-}
-
-/** Ends the runs of a deleted actor. Their callers learn that they were cancelled. */
-export function endRuns(environment: Environment, batch: Batch, address: ActorAddress): void {
-  for (const key of environment.records.keys(keyspaces.runs, address.range())) {
-    const run = StoredRun.find(environment, batch, address, key.toString('utf8', address.prefix.length))
-    run?.end({ error: toPlainError(run.cancellation) })
-  }
-}
-
-export function readJournal(records: Records, address: ActorAddress, id: string): JournalEntry[] {
-  const range = address.range(`${id}\0`)
-  const seen = new Map(Array.from(records.range('observations', range), (one) => [one.key.toString('latin1'), one]))
-  return Array.from(records.range('steps', range), (step) => {
-    const { kind, name } = step.header
-    const { header: { version, calls } = { calls: [] }, text = '' } = seen.get(step.key.toString('latin1')) ?? {}
-    return { kind, name, calls, state: version === undefined ? undefined : { version, text }, outcome: outcomeOf(step) }
-  })
-}
-
-export function outcomeOf({ header: { status, error }, text }: Stored<'steps'>): Outcome | undefined {
-  if (status === 'failed') return { error: error! }
-  return status === 'done' ? { result: text } : undefined
-}
-
-export function lastStep(
-  records: Records,
-  address: ActorAddress,
-  id: string,
-  { stepCount }: Run,
-): Stored<'steps'> | undefined {
-  return stepCount === 0 ? undefined : records.get('steps', stepKey(address, id, stepCount - 1))
-}
-
-function stepKey(address: ActorAddress, id: string, index: number): Buffer {
-  return address.key(`${id}\0`, index)
 }

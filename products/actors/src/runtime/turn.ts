@@ -6,37 +6,38 @@
  * committed. A turn that has ended changes nothing, even if its code keeps running.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { day, hasCode } from '@orbitkv/base'
 import { load } from '@orbitkv/engine'
+import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { RunSummary } from '../api/types.ts'
 import type {
-  Checkpoint,
-  Continuation,
   Instance,
-  JournalEntry,
   KeyEntry,
   KeyRange,
-  OutgoingMessage,
   ReminderChange,
   RunningTurn,
   StoredState,
   TurnHost,
   TurnResult,
 } from '../code.ts'
+import { digest } from '../digest.ts'
 import type { HostedType } from '../hosted-type.ts'
+import { type Checkpoint, type Continuation, type NestedCall, type RunStart, runMarker } from '../journal-types.ts'
 import { type ActorName, type CallRequest, type Idempotency, labelOf } from '../protocol.ts'
+import { Batch } from '../storage/batch.ts'
+import { readJournal } from '../storage/journal.ts'
+import type { Run } from '../storage/records.ts'
 import type { Activation } from './activation.ts'
 import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
 import { assertSendable, type Environment, hasFormat4, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
 import { CallInputs } from './key-patterns.ts'
-import { digest } from './receipt.ts'
 import { describeRuns } from './run-reads.ts'
-import { readJournal } from './stored-run.ts'
+import { StoredRun } from './stored-run.ts'
 import { Parked, writeCheckpoint } from './writes.ts'
 
 /**
@@ -57,6 +58,10 @@ export class Turn implements TurnHost {
   wasCurrent = true
   /** How many checkpoints it has written. */
   checkpoints = 0
+  /** How long its code may run until the next checkpoint. */
+  timeoutMs: number
+  isFormat4: boolean
+  repeats: Run['repeats']
   readonly #attempt: Attempt
   readonly #activation: Activation
   readonly #environment: Environment
@@ -71,12 +76,18 @@ export class Turn implements TurnHost {
   #startedMs = 0
   /** The activation's write count when the turn was last suspended, to detect writes by other calls. */
   #writes = 0
-  /** The output since the last checkpoint. */
-  #output: { readonly attempt: string; count: number } | undefined
-  #journal: JournalEntry[] | undefined
-  /** For a stored run: the number of entries that it has reached, and the step that is running. */
-  #entries = 0
-  #step: string | undefined
+  /** The output of each running step, and under undefined that of the method since the last checkpoint. */
+  #outputs: Map<number | undefined, { readonly attempt: string; count: number }> | undefined
+  #journal: RunStart | undefined
+  /** For a stored run: the names of its entries, and the timeouts of its running steps. */
+  #names: string[] | undefined
+  #steps: Map<number, number> | undefined
+  /** The text of the last state that it has stored in a journal of format 4. */
+  #baseText: string | undefined
+  /** How many of the times that it has read since its last checkpoint are stored. */
+  #storedTimes = 0
+  /** Answers `untilDue`, or is true if the next call has its answer already. */
+  #alarm: ((isDue: boolean) => void) | boolean = false
   #isAtCheckpoint = false
   /** How many times each distinct nested call has been made, so that identical calls get different idempotency keys. */
   #nestedCounts: Map<string, number> | undefined
@@ -90,6 +101,8 @@ export class Turn implements TurnHost {
     this.#activation = attempt.activation
     this.#environment = attempt.activation.environment
     this.#job = job
+    this.timeoutMs = type.timeoutMs
+    this.isFormat4 = this.#environment.shard.router.clusterVersion < clusterVersions.fifth
   }
 
   get isOutdated(): boolean {
@@ -111,12 +124,22 @@ export class Turn implements TurnHost {
 
   run(instance: Instance, stored: StoredState | undefined): TurnResult | RunningTurn {
     const { kind, method, args, caller, connection, access } = this.#job
-    const run = this.#job.run && { ...this.#job.run, journal: this.#journal! }
+    const run = this.#journal
     this.#journal = undefined
     this.#instance = instance
     this.wasCurrent = !this.isOutdated
     const started = instance.run(
-      { isHook: kind === 'hook', method, args, caller, connection, access, stored, run },
+      {
+        isHook: kind === 'hook',
+        method,
+        args,
+        caller,
+        connection,
+        access,
+        stored,
+        run,
+        isFormat4: this.isFormat4 || undefined,
+      },
       this,
     )
     if ('finished' in started) {
@@ -144,7 +167,9 @@ export class Turn implements TurnHost {
   end(reason?: unknown): void {
     if (!this.#isEnded && reason !== undefined) this.#running?.abort(reason)
     this.#isEnded = true
+    this.#steps?.clear()
     this.#endOutput()
+    this.ring(false)
   }
 
   now(): number {
@@ -175,7 +200,7 @@ export class Turn implements TurnHost {
     return [...readReminders(this.#environment.records, this.#activation.address, name)]
   }
 
-  stream(text: string): void {
+  stream(text: string, step?: number): void {
     if (this.#isEnded || this.#job.access === 'subscribe') return
     try {
       assertSendable(this.#environment.shard.router, text)
@@ -184,9 +209,11 @@ export class Turn implements TurnHost {
       this.#attempt.abort(error)
       return
     }
-    this.#output ??= { attempt: digest(this.#environment.uniqueKey()), count: 0 }
-    const { attempt } = this.#output
-    const output = { call: this.runId(), attempt, step: this.#step, index: this.#output.count++, text }
+    this.#outputs ??= new Map()
+    const sent = this.#outputs.get(step) ?? { attempt: digest(this.#environment.uniqueKey()), count: 0 }
+    this.#outputs.set(step, sent)
+    const name = step === undefined ? undefined : this.#names?.[step]
+    const output = { call: this.runId(), attempt: sent.attempt, step: name, index: sent.count++, text }
     this.#environment.onOutput(this.#activation.address, output)
   }
 
@@ -217,7 +244,29 @@ export class Turn implements TurnHost {
     }
   }
 
-  async call({ target, method, args }: OutgoingMessage): Promise<string> {
+  async untilDue(time: number | null): Promise<boolean> {
+    const { shard, owner } = this.#environment
+    this.#enter()
+    const isDue = this.#alarm === true
+    this.ring(false)
+    if (isDue) return true
+    // No turn lasts longer than its deadline without a checkpoint, so a later time needs no timer of that length.
+    const delayMs = Math.min(Math.max(1, (time ?? Infinity) - owner.now()), 2 * day)
+    const timer = shard.clock.after(delayMs, () => this.ring(true))
+    return new Promise<boolean>((resolve) => {
+      this.#alarm = resolve
+    }).finally(() => timer.cancel())
+  }
+
+  /** Answers the pending or next `untilDue`. */
+  ring(isDue: boolean): void {
+    const alarm = this.#alarm
+    this.#alarm = typeof alarm !== 'function' && isDue
+    if (typeof alarm === 'function') alarm(isDue)
+  }
+
+  async call(call: NestedCall, times: readonly number[] = []): Promise<string> {
+    const { target, method, args, place = '', signal } = call
     const { shard, owner, registry } = this.#environment
     const { type, id } = this.#activation.address
     const { chain = [], depth = 0 } = this.#job.origin ?? {}
@@ -225,8 +274,13 @@ export class Turn implements TurnHost {
     if (depth === actorLimits.callDepthMax) {
       throw actorErrors.too_large({ what: 'the chain of nested calls', max: depth, unit: 'calls' })
     }
-    const idempotency = this.#idempotencyOf(`${labelOf(target)} ${method} ${args}`)
-    const origin = { chain: this.isReentrant ? chain : [...chain, { type, id }], depth: depth + 1 }
+    const idempotency = this.#idempotencyOf(call)
+    const parent = signal === undefined ? undefined : { type, id, run: this.runId(), signal }
+    const origin = {
+      chain: this.isReentrant ? chain : [...chain, { type, id }],
+      depth: depth + 1,
+      ...(parent && { parent }),
+    }
     const { traceparent, tracestate, traceHops } = this.#job
     const trace = { traceparent, tracestate, traceHops }
     const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, ...trace }
@@ -234,9 +288,10 @@ export class Turn implements TurnHost {
     this.callees.push(target)
     this.#attempt.releasePermit()
     try {
+      if (times.length > 0 && !this.isFormat4) await loadAndRun(shard, () => this.#storeTimes(times))
       await (owner.settled ? undefined : shard.commit())
-      const result = await sendCall(shard.router, request, { timeoutMs: this.type.timeoutMs + deadlineSlackMs })
-      if (idempotency !== undefined && idempotency.retainMs > actorLimits.nestedReceiptMs) {
+      const result = await sendCall(shard.router, request, { timeoutMs: this.timeoutMs + deadlineSlackMs })
+      if (idempotency !== undefined && idempotency.retainMs > actorLimits.nestedReceiptMs && result !== runMarker) {
         this.#unacknowledged ??= []
         this.#unacknowledged.push({ target, key: idempotency.key })
       }
@@ -246,6 +301,7 @@ export class Turn implements TurnHost {
       const isAboutCall = isAhead && Object(error).details.name === method
       throw isAboutCall ? actorErrors.not_deployed({ actor: labelOf(target), method }) : error
     } finally {
+      this.#job.run?.lastCalls.onReply(place)
       this.callees.splice(this.callees.indexOf(target), 1)
       if (!this.#isEnded) await this.#attempt.retakePermit()
     }
@@ -288,33 +344,58 @@ export class Turn implements TurnHost {
   }
 
   readJournal(): void {
-    this.#journal = readJournal(this.#environment.records, this.#activation.address, this.runId())
-    this.#entries = this.#journal.length
+    const { records } = this.#environment
+    const { address } = this.#activation
+    const header = records.get('runs', address.key(this.runId()))?.header
+    if (header === undefined) throw actorErrors.run_cancelled({ actor: this.#activation.label, run: this.runId() })
+    this.#journal = readJournal(records, address, this.runId(), header)
+    this.#names = this.#journal.entries.map(({ name }) => name)
+    this.#steps = new Map()
+    this.repeats = header.repeats
+    this.isFormat4 &&= header.pages === undefined
+    for (const one of this.#journal.observations) if (one.kind === 'state' && !one.kept) this.#baseText = one.text
+  }
+
+  #storeTimes(times: readonly number[]): void {
+    this.#enter()
+    if (times.length === this.#storedTimes) return
+    const batch = new Batch(this.#environment)
+    StoredRun.find(this.#environment, batch, this.#activation.address, this.runId())?.update({ times })
+    batch.write()
+    this.#storedTimes = times.length
   }
 
   async #passCheckpoint(checkpoint: Checkpoint): Promise<Continuation> {
     const { shard } = this.#environment
-    const { next } = checkpoint
+    const { requests, ends } = checkpoint
+    const base = checkpoint.base?.text === this.#baseText ? undefined : checkpoint.base
     const written = await loadAndRun(shard, () => {
       this.#enter()
       if (this.#attempt.isAborted) throw this.#ended
-      const continuation = writeCheckpoint(this.#attempt, this, checkpoint)
+      const continuation = writeCheckpoint(this.#attempt, this, { ...checkpoint, base })
       this.checkpoints++
       // Abort in the step of the write, so that nothing is taken for a failure of the turn after it.
       if (continuation instanceof Parked) this.#attempt.abort(continuation)
       return continuation
     })
     if (written instanceof Parked) throw written
+    const steps = this.#steps!
+    if (requests.length > 0) this.#baseText = checkpoint.base?.text
+    this.#names!.push(...requests.map(({ name }) => name))
+    for (const { index } of ends) steps.delete(index)
     this.#endOutput()
     this.#runningMs = 0
-    this.#nestedCounts = undefined
-    this.#entries = next === undefined ? this.#entries : next.index + 1
-    this.#step = written.outcome === undefined ? next?.name : undefined
-    if (this.#step !== undefined) {
-      // The step may act outside, so its start must be committed. Meanwhile other calls have their turn.
-      this.suspend()
+    this.#storedTimes = 0
+    const mayUnlock = steps.size === 0
+    for (const { index, timeoutMs } of written.starts) steps.set(index, timeoutMs)
+    // The code enforces the deadlines of steps that run beside others, so that one's timeout does not interrupt the rest.
+    const slackMs = written.isAlone ? 0 : deadlineSlackMs
+    this.timeoutMs = steps.size === 0 ? this.type.timeoutMs : Math.max(...steps.values()) + slackMs
+    if (written.starts.length > 0) {
+      // A step may act outside, so its start must be committed. Meanwhile other calls have their turn.
+      if (mayUnlock) this.suspend()
       await shard.commit()
-      await this.resume()
+      if (mayUnlock) await this.resume()
     }
     return loadAndRun(shard, () => {
       this.#enter()
@@ -322,9 +403,14 @@ export class Turn implements TurnHost {
     })
   }
 
+  /** Ends all output but that of the running steps. */
   #endOutput(): void {
-    if (this.#output !== undefined) this.#environment.onOutputEnd(this.#activation.address, this.#output.attempt)
-    this.#output = undefined
+    if (this.#outputs === undefined) return
+    for (const [step, { attempt }] of this.#outputs) {
+      if (step !== undefined && this.#steps?.has(step)) continue
+      this.#environment.onOutputEnd(this.#activation.address, attempt)
+      this.#outputs.delete(step)
+    }
   }
 
   get #ended(): Error {
@@ -342,7 +428,7 @@ export class Turn implements TurnHost {
    * recorded replies. Reads need this too: a different reply could change the arguments of later calls, which would
    * then take effect a second time.
    */
-  #idempotencyOf(call: string): Idempotency | undefined {
+  #idempotencyOf({ target, method: called, args, place, count: given }: NestedCall): Idempotency | undefined {
     const { shard, uniqueKey } = this.#environment
     const { guard, mark, method } = this.#job
     const isRetried = mark !== undefined && hasFormat4(shard)
@@ -350,11 +436,14 @@ export class Turn implements TurnHost {
     // A job without a guard is never rerun after a nested call. Only a cluster's router can then repeat the nested
     // call, so a standalone store (epoch 0) needs no key.
     if (guard === undefined) return shard.epoch === 0 ? undefined : { key: uniqueKey(), retainMs, isAutomatic: true }
-    // A replay skips the calls before its last entry, so each stretch of a run counts its own.
-    const name = digest(this.#job.run === undefined ? call : `${this.#entries} ${this.#step !== undefined} ${call}`)
+    const call = `${labelOf(target)} ${called} ${args}`
+    const name = digest(place === undefined ? call : `${place} ${call}`)
     this.#nestedCounts ??= new Map()
-    const count = (this.#nestedCounts.get(name) ?? 0) + 1
+    const count = given ?? (this.#nestedCounts.get(name) ?? 0) + 1
     this.#nestedCounts.set(name, count)
-    return { key: `\0${this.#activation.label}\0${guard.identity}\0${name}\0${count}`, retainMs }
+    const key = `\0${this.#activation.label}\0${guard.identity}\0${name}\0${count}`
+    if (place === undefined || this.isFormat4) return { key, retainMs }
+    this.#job.run?.lastCalls.onCall(place, digest(key))
+    return { key, retainMs, round: this.repeats?.calls.includes(digest(key)) ? this.repeats.round : undefined }
   }
 }

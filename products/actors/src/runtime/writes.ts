@@ -4,14 +4,15 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { type Checkpoint, type Continuation, disconnectEvent, type TurnResult } from '../code.ts'
+import { disconnectEvent, type TurnResult } from '../code.ts'
+import { type Checkpoint, type Continuation, runMarker } from '../journal-types.ts'
 import { resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Attempt } from './attempt.ts'
 import { addChanges } from './effects.ts'
 import { assertSendable, type Environment, hasFormat4 } from './environment.ts'
-import { type Job, runMarker } from './job.ts'
-import { outcomeOf, StoredRun } from './stored-run.ts'
+import type { Job } from './job.ts'
+import { StoredRun } from './stored-run.ts'
 import type { Turn } from './turn.ts'
 
 /** Without a limit, a reminder that sets itself again would be traced forever. */
@@ -38,9 +39,10 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: Turn | undefined,
   if (recorded !== undefined) return resultOf(recorded)
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
   const batch = batchOf(environment, job)
-  if (!(isRead && attempt.isOnlyCopy)) guard?.recordResult(batch, result)
+  if (!(isRead && attempt.isOnlyCopy)) guard?.recordResult(batch, result, isRead)
   else if (guard !== undefined) environment.order.onUnrecorded(guard.identity)
   write(attempt, batch, turn, outcome)
+  turn?.acknowledgeCalls()
   return result
 }
 
@@ -51,7 +53,7 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: Turn | undefined,
 export function writeCheckpoint(
   attempt: Attempt,
   turn: Turn,
-  { changes, next }: Checkpoint,
+  checkpoint: Checkpoint,
 ): Omit<Continuation, 'stored'> | Parked {
   const { activation, job, runId } = attempt
   const { environment, address } = activation
@@ -64,16 +66,20 @@ export function writeCheckpoint(
   else {
     const receipt = guard?.recordRun?.(batch, runId)
     if (receipt === undefined) guard?.recordResult(batch, '')
-    const header = { method, version: turn.type.version, caller, connection, receipt }
+    const header = { method, version: turn.type.version, caller, connection, receipt, seed: checkpoint.seed }
     run = StoredRun.create(environment, batch, address, runId, header, args)
   }
   // Between its steps, a run moves to a new module, and lets its shard stop.
   const mustLeave = activation.owner.isDraining || (turn.checkpoints > 0 && turn.isOutdated)
-  if (next === undefined) run.finishStep(changes.result)
-  const goesOn = next === undefined || run.reach(next, job.run !== undefined && !mustLeave)
-  const continuation = { outcome: outcomeOf(run.last!), key: run.stepKey }
-  write(attempt, batch, turn, changes)
-  return goesOn ? continuation : new Parked(runMarker + runId)
+  const tenure = job.run === undefined ? 'leaves' : mustLeave ? 'finishes' : 'stays'
+  run.append(checkpoint, turn.isFormat4)
+  if (checkpoint.ends.some(({ outcome }) => 'error' in outcome)) run.repeatCalls(job.run!.lastCalls.keys)
+  const continuation = run.advance(checkpoint, tenure, turn.type.timeoutMs)
+  write(attempt, batch, turn, checkpoint.changes)
+  turn.repeats = run.header.repeats
+  // Otherwise a step or a reply that this checkpoint does not have may still need its nested calls.
+  if (checkpoint.activity === 'idle' && !run.entries.hasFailures) turn.acknowledgeCalls()
+  return continuation ?? new Parked(runMarker + runId)
 }
 
 function batchOf(environment: Environment, { traceparent, tracestate, traceHops = 0 }: Job): Batch {
@@ -99,7 +105,6 @@ function write(attempt: Attempt, batch: Batch, turn: Turn | undefined, changes: 
   for (const [name, change] of effects?.reminders ?? []) {
     if (change === null) activation.onReminderCancelled(name, attempt)
   }
-  turn?.acknowledgeCalls()
   if (!deletesActor) return
   activation.isActive = false
   activation.onDeleted(attempt)

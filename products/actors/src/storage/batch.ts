@@ -33,6 +33,7 @@ const formats: Readonly<Record<number, { readonly clusterVersion: number; readon
   2: { clusterVersion: clusterVersions.second, what: 'a value of the codec, or an event for one connection,' },
   3: { clusterVersion: clusterVersions.third, what: 'a value with bytes, or ctx.disconnect,' },
   4: { clusterVersion: clusterVersions.fourth, what: 'a run' },
+  5: { clusterVersion: clusterVersions.fifth, what: 'this run' },
 }
 const empty = new Uint8Array(0)
 
@@ -44,6 +45,7 @@ export class Batch {
   /** Pending timer changes by key. If a timer is set twice, the last change wins. */
   #timers: Map<string, TimerChange> | undefined
   #sequences = 0
+  #completions: (() => void)[] | undefined
   #announcements: (() => void)[] | undefined
 
   constructor(target: BatchTarget) {
@@ -87,8 +89,10 @@ export class Batch {
     this.#changes.push(deleteRangeChange(keyspaces[table], range.gte, range.lt))
   }
 
-  index(keyspace: number, key: Buffer): void {
-    this.#changes.push(putChange(keyspace, key, empty))
+  index(keyspace: number, key: Buffer, ttlMs?: number): void {
+    this.#changes.push(
+      putChange(keyspace, key, empty, ttlMs === undefined ? undefined : { expiresAt: this.now + ttlMs }),
+    )
   }
 
   unindex(keyspace: number, key: Buffer): void {
@@ -101,6 +105,16 @@ export class Batch {
     this.#timers.set(key.toString('latin1'), { key, timer, text })
   }
 
+  setsTimer(key: Buffer): boolean {
+    return this.#timers?.has(key.toString('latin1')) === true
+  }
+
+  /** Calls `complete` at the start of `write`, to add a record that has been changed several times. */
+  beforeWrite(complete: () => void): void {
+    this.#completions ??= []
+    this.#completions.push(complete)
+  }
+
   /** Calls `announce` once the batch is written. A batch that has to wait for the disk is dropped, and built again. */
   afterWrite(announce: () => void): void {
     this.#announcements ??= []
@@ -110,6 +124,7 @@ export class Batch {
   /** Appends the batch. If the store refuses it, this throws the store's error and changes nothing. */
   write(): void {
     const { owner } = this.#target
+    if (this.#completions !== undefined) for (const complete of this.#completions) complete()
     const scheduled = this.#timers && [...this.#timers.values()].flatMap((change) => this.#applyTimer(change) ?? [])
     if (this.#changes.length === 0) return
     owner.endBatch()

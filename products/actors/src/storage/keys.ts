@@ -3,8 +3,8 @@
  *
  *   u16 slot | type 00 | id 00 | suffix
  *
- * The keys of the two indexes (of actors, and of timers by due time) do not start with a slot. A shard split therefore
- * copies both whole, and sweep.ts then removes the stale entries. An entry is valid only while its record exists.
+ * The keys of the indexes (of actors, of runs, and of timers by due time) do not start with a slot. A shard split therefore
+ * copies them whole, and sweep.ts then removes the stale entries. An entry is valid only while its record exists.
  */
 
 import { keyspaceTable } from '@orbitkv/engine'
@@ -12,13 +12,15 @@ import { slotOf } from '@orbitkv/routing'
 import type { KeyspaceDescription } from '@orbitkv/store'
 import type { ActorName } from '../protocol.ts'
 
-const { directory, due, ...bySlot } = keyspaceTable.actors
+const { directory, due, runIndex, ...bySlot } = keyspaceTable.actors
 /** The keyspaces whose keys start with a slot. */
 export const keyspaces = bySlot
 /** The index of actors. It has the key `type 00 id` for every actor that has a stored state. */
 export const directoryKeyspace = directory
 /** The index of timers by due time. It has the key `u64 time | timer key` for every timer. */
 export const dueKeyspace = due
+/** The index of runs by status, type and age. */
+export const runIndexKeyspace = runIndex
 
 /**
  * The first byte of a timer key's suffix, for a reminder, a channel of messages to one receiver, an erasure or a run.
@@ -107,11 +109,24 @@ export function parseDueKey(key: Buffer): { dueAt: number; timerKey: Buffer } {
   return { dueAt: Number(key.readBigUInt64BE(0)), timerKey: key.subarray(u64Bytes) }
 }
 
+export function runIndexKey(status: string, { type, id }: ActorName, startedAt: number, run: string): Buffer {
+  return Buffer.from([status, type, String(Math.floor(startedAt)).padStart(15, '0'), id, run].join('\0'))
+}
+
+export function parseRunIndexKey(key: Buffer): { status: string; address: ActorAddress; id: string } {
+  const [status, type, , actor, id] = key.toString().split('\0')
+  return { status, address: new ActorAddress({ type, id: actor }), id }
+}
+
 export function describeKeyspace(keyspace: number): KeyspaceDescription {
   const typeStart = keyspace === directoryKeyspace ? 0 : slotBytes + (keyspace === dueKeyspace ? u64Bytes : 0)
   return {
     kind: 'actors',
     nameOf(key) {
+      if (keyspace === runIndexKeyspace) {
+        const [, type, , id = ''] = key.toString('latin1').split('\0')
+        return [`actor:${type}:`, id]
+      }
       const [type, id = ''] = key.toString('latin1', typeStart).split('\0')
       return [`actor:${type}:`, id]
     },

@@ -9,15 +9,15 @@ import { type At, engineErrors, type Range, type RecordView } from '@orbitkv/eng
 import type { PlainError } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
 import { bytesMarker } from '../api/bytes.ts'
-import type { StepInfo } from '../api/types.ts'
-import { disconnectEvent, type Observations } from '../code.ts'
-import type { Trace } from '../protocol.ts'
+import type { FoundRun, RunName, RunSummary, StepInfo } from '../api/types.ts'
+import { disconnectEvent } from '../code.ts'
+import type { Outcome, Parent, Trace } from '../protocol.ts'
 import { keyspaces } from './keys.ts'
 
 /**
- * The tables that exist only in format 4. Timers and receipts may have that format too, and other records at most 3.
+ * The tables that exist only from format 4 on. Timers and receipts may have format 4 too, and other records at most 3.
  */
-const runTables: ReadonlySet<string> = new Set(['runs', 'steps', 'observations', 'signals'])
+const runTables: ReadonlySet<string> = new Set(['runs', 'steps', 'observations', 'signals', 'pages', 'finishedRuns'])
 
 /** A reminder, the next delivery of the messages from one sender to one receiver, an erasure of keys, or a run. */
 export interface Timer {
@@ -66,6 +66,18 @@ export interface Run {
   readonly isRunning?: true | undefined
   /** The run has been cancelled, and its method has not been told yet. */
   readonly isCancelled?: true | undefined
+  /** The kinds and names of the entries at which the method was told. While it compensates, it is not told again. */
+  readonly cancelled?: readonly string[] | undefined
+  readonly seed?: string | undefined
+  /** The number of its pages of observations. Absent in format 4, as is `open`. */
+  readonly pages?: number
+  /** The entries whose outcomes the method has not seen. */
+  readonly open?: readonly number[]
+  readonly times?: readonly number[] | undefined
+  /** The digests of the keys of the last nested calls before its latest failure, and the number of such failures. */
+  readonly repeats?: { readonly round: number; readonly calls: readonly string[] }
+  /** Its status in the index of runs. */
+  readonly listedAs?: RunSummary['status'] | undefined
   /** Why the run has failed, and the id of its dead letter. */
   readonly failure?: { readonly message: string; readonly letter: number } | undefined
 }
@@ -75,11 +87,22 @@ export interface RunReceipt {
   readonly fingerprint: string
   readonly retainMs: number
   readonly owner?: string | undefined
+  readonly parent?: Parent | undefined
+  /** The latest round of the parent's retries that has reached this run. */
+  readonly round?: number | undefined
 }
+
+export type FinishedRun = Omit<FoundRun, keyof RunName | 'step' | 'result'>
 
 export interface Step extends Omit<StepInfo, 'error' | 'preview'> {
   readonly attemptsMax?: number | undefined
   readonly isOnce?: boolean | undefined
+  readonly timeoutMs?: number | undefined
+  readonly retryDelayMs?: number | undefined
+  /** A cancellation has interrupted this step, which runs at most once. */
+  readonly isInDoubt?: boolean | undefined
+  /** Its work has succeeded, but its result could not be stored. */
+  readonly isSpent?: boolean | undefined
   readonly error?: PlainError | undefined
 }
 
@@ -94,11 +117,22 @@ export interface Headers {
    * and whether an attempt is in progress.
    */
   readonly inbox: { readonly sequence: number; readonly attempts: number; readonly isRunning?: true }
-  readonly receipts: { readonly fingerprint: string; readonly error?: PlainError; readonly run?: string }
+  readonly receipts: {
+    readonly fingerprint: string
+    readonly error?: PlainError
+    readonly run?: string
+    /** For a nested call that changed nothing: the round of its caller's retries in which it ran. */
+    readonly readIn?: number | undefined
+  }
   readonly runs: Run
   readonly steps: Step
-  /** `version` is that of the state in the payload, if there is one. */
-  readonly observations: { readonly version?: number | undefined; readonly calls: Observations['calls'] }
+  /** Format 4 only. `version` is that of the state in the payload, if there is one. */
+  readonly observations: {
+    readonly version?: number | undefined
+    readonly calls: readonly { readonly callee: string; readonly outcome: Outcome }[]
+  }
+  readonly pages: null
+  readonly finishedRuns: FinishedRun
   readonly signals: { readonly time: number }
   readonly events: {
     readonly name: string
@@ -139,10 +173,12 @@ export interface Stored<Name extends Table> {
 
 /**
  * Returns the lowest format version whose readers understand the record. A superjson value or an event for one
- * connection needs 2, and bytes, an erasure or the event that ends a connection need 3. Runs need 4.
+ * connection needs 2, and bytes, an erasure or the event that ends a connection need 3. Runs need 4, or 5 once they have pages.
  */
 export function formatOf(table: Table, header: Headers[Table], text: string): number {
-  const { name, to, isErasure, run } = (header ?? {}) as Partial<Headers['events'] & Timer>
+  const { name, to, isErasure, run, pages } = (header ?? {}) as Partial<Headers['events'] & Timer & Run>
+  if (pages !== undefined || table === 'pages' || table === 'finishedRuns') return 5
+  if (table === 'steps' && text[0] === '~') return 5
   if (run !== undefined || runTables.has(table)) return 4
   if (text[0] === bytesMarker || isErasure || name === disconnectEvent) return 3
   return text[0] === '~' || to !== undefined ? 2 : 1
@@ -196,7 +232,7 @@ export function keyOf({ bytes, keyStart, keyBytes }: RecordView): Buffer {
 }
 
 function decodeRecord<Name extends Table>(table: Name, { bytes, valueStart, valueBytes }: RecordView): Stored<Name> {
-  const formatMax = table === 'timers' || table === 'receipts' || runTables.has(table) ? 4 : 3
+  const formatMax = runTables.has(table) ? 5 : table === 'timers' || table === 'receipts' ? 4 : 3
   if (bytes[valueStart] < 1 || bytes[valueStart] > formatMax) {
     throw engineErrors.newer_format({ path: 'an actor record', found: bytes[valueStart], known: formatMax })
   }

@@ -3,13 +3,14 @@
 import type { Range } from '@orbitkv/engine'
 import { attempts, type Shard } from '@orbitkv/shard'
 import { Batch, type BatchTarget } from './batch.ts'
-import { directoryKeyspace, dueKeyspace, parseDueKey, slotOfActor } from './keys.ts'
+import { directoryKeyspace, dueKeyspace, parseDueKey, parseRunIndexKey, runIndexKeyspace, slotOfActor } from './keys.ts'
 
 const entriesPerStep = 2000
 
 const slotOfEntry: readonly (readonly [keyspace: number, slotOf: (key: Buffer) => number])[] = [
   [directoryKeyspace, (key) => slotOfActor(key.toString('utf8', key.indexOf(0) + 1))],
   [dueKeyspace, (key) => parseDueKey(key).timerKey.readUInt16BE(0)],
+  [runIndexKeyspace, (key) => parseRunIndexKey(key).address.slot],
 ]
 
 export function* sweepIndexes(shard: Shard, target: BatchTarget): Iterable<Promise<void> | undefined> {

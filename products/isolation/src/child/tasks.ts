@@ -13,7 +13,7 @@ import {
   type KeyEntry,
   type KeyRange,
   labelOf,
-  type OutgoingMessage,
+  type NestedCall,
   type Registry,
   type RunningTurn,
   type TurnHost,
@@ -225,12 +225,16 @@ class Task implements TurnHost {
     return this.#ask('checkpoint', [checkpoint])
   }
 
-  stream(text: string): void {
-    this.#tasks.link.sendNow({ kind: 'stream', task: this.origin.task, text })
+  untilDue(time: number | null): Promise<boolean> {
+    return this.#ask('untilDue', [time])
   }
 
-  call(message: OutgoingMessage): Promise<string> {
-    return this.#ask('call', [message])
+  stream(text: string, step?: number): void {
+    this.#tasks.link.sendNow({ kind: 'stream', task: this.origin.task, text, step })
+  }
+
+  call(message: NestedCall, times: readonly number[] = []): Promise<string> {
+    return this.#ask('call', [message, times])
   }
 
   suspend(): void {

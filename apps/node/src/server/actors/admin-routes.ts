@@ -3,7 +3,15 @@
  * permission to call an actor does not grant any of them.
  */
 
-import { type ActorGateway, type DeadLetterName, type RunName, type TypeInfo, unpackBytes } from '@orbitkv/actors'
+import {
+  type ActorGateway,
+  type DeadLetterName,
+  packBytes,
+  type RunName,
+  runStatuses,
+  type TypeInfo,
+  unpackBytes,
+} from '@orbitkv/actors'
 import { type ApiRequest, fields, type Route, route } from '@orbitkv/http'
 import {
   authorized,
@@ -90,7 +98,48 @@ export function runRoutes(gateway: ActorGateway): Route[] {
     authorized(request, 'orbit.actor', 'write')
     return { json: { found: await gateway.manageRun(runOf(request, 'del'), action, callOptionsOf(request)) } }
   }
+  const filter = {
+    type: optionalText,
+    status: v.optional(v.picklist(runStatuses)),
+    olderThan: v.optional(fields.queryInteger(0, Number.MAX_SAFE_INTEGER)),
+  }
+  const listed = v.object({ type: v.string(), actor: v.string(), id: v.string(), status: v.string() })
   return [
+    route({
+      method: 'GET',
+      path: '/v1/runs',
+      name: 'listRuns',
+      summary: 'List runs by type, status and age',
+      query: v.strictObject({ ...filter, cursor: optionalText, limit: v.optional(fields.queryInteger(1, 1000)) }),
+      reply: v.object({ runs: v.array(listed), cursor: optionalText }),
+      statuses,
+      async handle({ caller, query }) {
+        caller.authorizePrefix('get', query.type === undefined ? allActors : keyOf(query.type))
+        return { json: await gateway.runs.list(query) }
+      },
+    }),
+    route({
+      method: 'GET',
+      path: '/v1/run-counts',
+      name: 'countRuns',
+      summary: 'Count the runs of each status',
+      query: v.strictObject(filter),
+      reply: v.object(Object.fromEntries(runStatuses.map((status) => [status, v.number()]))),
+      statuses,
+      async handle({ caller, query }) {
+        caller.authorizePrefix('get', query.type === undefined ? allActors : keyOf(query.type))
+        return { json: await gateway.runs.count(query) }
+      },
+    }),
+    route({
+      method: 'GET',
+      path: `${path}/latest`,
+      name: 'findRun',
+      summary: 'Show the steps of a run, or the steps and result of the last finished run with its id',
+      reply: v.object({ run: v.optional(listed), bytes }),
+      statuses,
+      handle: async (request) => ({ json: packBytes({ run: await gateway.runs.find(runOf(request, 'get')) }) }),
+    }),
     route({
       method: 'GET',
       path,

@@ -47,6 +47,7 @@ export class ActorMetrics implements ActorObserver {
       gauge('orbit_actors_active', 'Actors in memory.', total(stats, 'active')),
       gauge('orbit_actor_mailbox_calls', 'Calls waiting for a busy actor.', total(stats, 'mailbox')),
       gauge('orbit_actor_outbox_messages', 'Messages whose delivery is not yet confirmed.', total(stats, 'outbox')),
+      gauge('orbit_actor_stored_dead_letters', 'Dead letters that are stored now.', total(stats, 'deadLetters')),
       counter(
         'orbit_actor_activations_total',
         'Actor activations.',

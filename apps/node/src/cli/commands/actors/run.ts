@@ -9,7 +9,7 @@ import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { type Action, type Outcome, parseArgument, printable, required, tableOf } from './action.ts'
 import { deadLetters, purge, reload, settle } from './repair.ts'
-import { changeRun, showRun, summaryOf } from './runs.ts'
+import { changeRun, findRuns, showRun, summaryOf } from './runs.ts'
 
 const actions: Readonly<Record<string, Action>> = {
   list,
@@ -18,6 +18,7 @@ const actions: Readonly<Record<string, Action>> = {
   'dead-letters': deadLetters,
   resend: settle('resend'),
   drop: settle('drop'),
+  runs: findRuns,
   run: showRun,
   signal: changeRun('signal'),
   cancel: changeRun('cancel'),

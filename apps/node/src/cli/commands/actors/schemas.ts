@@ -54,6 +54,16 @@ export const actorSchemas = {
     where,
     fields: { letters: field('number', 'Dead letters that were resent or dropped.') },
   },
+  actorsRuns: {
+    name: 'actors runs',
+    where,
+    fields: {
+      runs: optional('any', 'The type, actor, id, method, status, startedAt and latest step of each.'),
+      counts: optional('any', 'The number of matching runs of each status.'),
+      cursor: optional('text', 'Value for --after, if there may be more results.'),
+      run: optional('any', 'With TYPE, ID and a run: that run, with its steps and result.'),
+    },
+  },
   actorsRun: {
     name: 'actors run',
     where,

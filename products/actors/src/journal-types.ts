@@ -1,0 +1,129 @@
+/** What a run's code (runner/journal.ts) and its shard (runtime/stored-run.ts) exchange. Spec: docs/formats/actors-v5.md */
+
+import type { StepInfo } from './api/types.ts'
+import type { OutgoingMessage, StoredState, TurnResult } from './code.ts'
+import type { Outcome } from './protocol.ts'
+
+/** Starts the result of a job that has become a stored run, and is followed by the run's id. No value starts with it. */
+export const runMarker = '\0'
+/** Starts the result of a run that has let its cancellation pass, and is followed by that error as JSON. */
+export const cancelledMarker = '\x01'
+
+export interface RunStart {
+  readonly id: string
+  readonly version: number
+  readonly seed: string
+  readonly entries: readonly JournalEntry[]
+  readonly observations: readonly Observation[]
+  /** The entries that have an outcome which the method has not seen, in the order in which they ended. */
+  readonly unseen: readonly number[]
+  /** What `ctx.now()` has returned since the last checkpoint, before a nested call. */
+  readonly times: readonly number[]
+}
+
+/** A step, sleep or wait. It is pending while it has no outcome. */
+export interface JournalEntry extends Pick<StepInfo, 'kind' | 'name'> {
+  readonly outcome?: Outcome | undefined
+}
+
+/** Something that a run's method saw or did outside its steps. A replay goes through these in order. */
+export type Observation =
+  | StateObservation
+  | CallObservation
+  | { readonly kind: 'args'; readonly text: string }
+  | { readonly kind: 'read'; readonly name: string; readonly value: unknown; count: number }
+  | { readonly kind: 'entry' | 'resume' | 'commit' }
+  | { readonly kind: 'outcome'; readonly index: number }
+  | { readonly kind: 'reply'; readonly call: number; readonly outcome: Outcome }
+  | { readonly kind: 'links'; readonly index: number; readonly links: readonly Link[] }
+
+/** A part of a step's result that is a part of the state, by the numbers of both. */
+export type Link = readonly [inResult: number, inState: number]
+
+export interface StateObservation extends StoredState {
+  readonly kind: 'state'
+  /** How many characters of the previous state's text come before and after `text`. */
+  readonly kept?: readonly [head: number, tail: number]
+  /** Absent if other calls made the change. */
+  readonly lineage?: Lineage | undefined
+}
+
+/** Which objects of a state were already in the state before. Parts are numbered as by `partsOf`. */
+export interface Lineage {
+  /** The number of parts before the change. */
+  readonly count: number
+  readonly spans: readonly (readonly [from: number, to: number, length: number])[]
+  /** The parts that were both changed and removed, with their last contents. */
+  readonly removed?: readonly (readonly [part: number, text: string])[]
+}
+
+export interface CallObservation {
+  readonly kind: 'call'
+  readonly callee: string
+  /** The digest of the arguments. Format 4 has none. */
+  readonly digest?: string
+  /** Present if a later turn may have to send the call again. */
+  readonly message?: NestedCall | undefined
+}
+
+export interface NestedCall extends OutgoingMessage {
+  /** In a stored run: where the call is made, and its number among the identical calls there. */
+  readonly place?: string
+  readonly count?: number
+  /** If the callee becomes a run, the reply is `runMarker`, and the caller gets this signal when that run ends. */
+  readonly signal?: string | undefined
+}
+
+export interface EntryRequest extends Pick<StepInfo, 'kind' | 'name'> {
+  /** The length of a sleep, or the timeout of a wait. */
+  readonly durationMs?: number | undefined
+  readonly isOnce?: boolean | undefined
+  readonly attempts?: number | undefined
+  readonly timeoutMs?: number | undefined
+  readonly retryDelayMs?: number | undefined
+}
+
+export interface StepEnd {
+  readonly index: number
+  readonly outcome: Outcome
+  readonly time: number
+  /** The step's work succeeded, but its result cannot be stored. */
+  readonly isSpent?: boolean
+}
+
+/** The changes that a run commits without ending. */
+export interface Checkpoint {
+  readonly changes: TurnResult
+  readonly observations: readonly Observation[]
+  readonly seed: string
+  /** The entries that the method has reached since the last checkpoint. */
+  readonly requests: readonly EntryRequest[]
+  readonly ends: readonly StepEnd[]
+  /** The entries that the method awaits, in the order in which they may take a signal. */
+  readonly awaited: readonly number[]
+  /**
+   * An `idle` method can go on only when an entry ends. A `busy` one also waits for something in this turn, and a `ready` one has
+   * outcomes to see. A `failing` one has thrown, and only records the ends of its steps.
+   */
+  readonly activity: 'idle' | 'busy' | 'ready' | 'failing'
+  /** For format 4: the state before `changes`. */
+  readonly base?: StoredState | undefined
+}
+
+export interface StepStart {
+  readonly index: number
+  /** The step's idempotency key. */
+  readonly key: string
+  readonly timeoutMs: number
+}
+
+export interface Continuation {
+  readonly stored: StoredState | undefined
+  /** The entries that have ended, in order. */
+  readonly outcomes: readonly (readonly [index: number, outcome: Outcome])[]
+  readonly starts: readonly StepStart[]
+  /** Whether nothing else of the run can happen until the one step in `starts` has ended. */
+  readonly isAlone: boolean
+  /** When the next sleep, timeout or retry is due. */
+  readonly dueAt: number | undefined
+}

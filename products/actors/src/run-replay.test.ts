@@ -1,0 +1,182 @@
+/** What generated programs leave out: races, the policies of steps, refusals, the cost of a replay, and journals of format 4. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { day } from '@orbitkv/base'
+import { clusterVersions } from '@orbitkv/routing'
+import { runsOf, TerminalError } from './api/index.ts'
+import { hang, job, runWorld } from './run-suite.ts'
+import { keyspaces } from './storage/keys.ts'
+import { Counter, type Script, scripted, World } from './world-suite.ts'
+
+test('a race goes to what was due first, also beside a step and after downtime', async (t) => {
+  const { world, start, runs, outcome, restart } = await runWorld(t)
+  const signals: AbortSignal[] = []
+  await start(async (ctx) => {
+    const after = (ms: number) => ctx.sleep(ms).then(() => ms)
+    const first = await Promise.race([after(2 * day), after(day), ctx.waitFor('never')])
+    const slow = ctx.step('slow', ({ signal }) => signals.push(signal) && hang())
+    return [first, await Promise.race([slow, after(100)]), await Promise.race([slow, ctx.waitFor('stop')])]
+  })
+  await restart(3 * day)
+  await world.pass(200)
+  await runs().signal(job, 'stop', 'stopped')
+  assert.deepEqual([await outcome(), signals.map(({ aborted }) => aborted)], [[day, 100, 'stopped'], [true]])
+})
+
+test('a wait that has lost a race takes no signal, unless it is awaited again', async (t) => {
+  const { world, start, runs, outcome } = await runWorld(t)
+  await start(async (ctx) => {
+    const seen: unknown[] = []
+    const stop = ctx.waitFor('stop')
+    while (seen.at(-1) !== 'stop') {
+      seen.push(await Promise.race([stop, ctx.waitFor('a'), ctx.waitFor('b').then(String)]))
+      await ctx.sleep(100)
+    }
+    return seen.join()
+  })
+  for (const name of ['a', 'b', 'b', 'a', 'stop'])
+    await runs()
+      .signal(job, name, name)
+      .then(() => world.pass(10))
+  assert.deepEqual([await outcome(1000), world.errors], ['a,b,b,a,stop', []])
+})
+
+test('a step has its own timeout and delay, which do not disturb the steps beside it', async (t) => {
+  const { world, start, outcome } = await runWorld(t, { timeout: 200 })
+  const starts: number[] = []
+  let slowStarts = 0
+  await start(async (ctx) => {
+    const slow = () => ctx.step('slow', () => world.clock.sleep(++slowStarts && 1500), { timeout: 2000 })
+    const options = { timeout: 100, attempts: 2, retryDelay: 700 }
+    const stuck = ctx.step('stuck', () => starts.push(ctx.now()) && hang(), options)
+    const [code] = await Promise.all([stuck.catch((error) => error.details.code), slow()])
+    await slow()
+    return code
+  })
+  assert.deepEqual([await outcome(4000), slowStarts, starts.length], ['actors.deadline_exceeded', 2, 2])
+  assert.ok(starts[1] - starts[0] >= 800)
+})
+
+test('a run that fails lets its other steps end, so that its retry does not repeat them', async (t) => {
+  const { world, start, runs, outcome, state } = await runWorld(t)
+  const starts: string[] = []
+  await start(async (ctx) => {
+    try {
+      return await Promise.all([
+        ctx.step('quick', () => (starts.push('quick') > 1 ? 0 : Promise.reject(new TerminalError('no')))),
+        ctx.step('slow', () => world.clock.sleep(100 * starts.push('slow')).then(() => ++ctx.state.n)),
+      ])
+    } finally {
+      ctx.state.n += 10
+    }
+  })
+  assert.match(String(await outcome()), /step quick of s\/a failed: no/)
+  await runs().retry(job)
+  assert.deepEqual([await outcome(), starts, await state()], [[0, 1], ['quick', 'slow', 'quick'], { n: 11 }])
+})
+
+test('what cannot be kept exactly fails with its cause', async (t) => {
+  const state = () => ({ n: 0, value: { list: [{ n: 0 }], map: new Map() } })
+  const { world, start, call, outcome } = await runWorld(t, { state, codec: 'superjson' })
+  const holding =
+    (use: (element: { n: number }, map: Map<number, number>) => unknown): Script =>
+    (ctx) => {
+      const { list, map } = Object(ctx.state.value)
+      const [element] = list
+      return ctx.sleep(100).then(() => use(element, map))
+    }
+  const slips: [Script, RegExp][] = [
+    [holding((element) => element.n), /look it up in ctx.state again/],
+    [holding((_, map) => map.set(1, 1).size), /look it up in ctx.state again/],
+    [
+      (ctx) => Promise.all([ctx.step('a', hang), ctx.step('b', () => Promise.reject(ctx.state.n++))]),
+      /step b .* made changes and then failed beside other steps/,
+    ],
+    [
+      (ctx) => Promise.all([ctx.step('a', hang), ctx.step('b', hang), world.clock.sleep(1).then(() => ctx.sleep(1))]),
+      /await that promise in a step/,
+    ],
+  ]
+  for (const [index, [slip, message]] of slips.entries()) {
+    await start(slip, `${index}`)
+    const change = call((ctx) => (ctx.state.value = { list: [{ n: 1 }] }), `${index}`)
+    assert.match(String(await outcome(500, `${index}`)), message)
+    await change
+  }
+})
+
+test('a constant that a run puts into its state is not changed for other actors', async (t) => {
+  const { start, call, outcome, state } = await runWorld(t)
+  const empty = { items: [] }
+  for (const actor of 'ab') {
+    await start(async (ctx) => {
+      ctx.state.value = empty
+      await ctx.step('add', () => Object(ctx.state.value).items.push(actor))
+      await ctx.sleep(100)
+      Object(ctx.state.value).items.push('last')
+    }, actor)
+    await call((ctx) => Object(ctx.state.value).items.push('other'), actor)
+    await outcome()
+    assert.deepEqual([await state(actor), empty], [{ n: 0, value: { items: [actor, 'other', 'last'] } }, { items: [] }])
+  }
+})
+
+test('the schemas of a run decide once, and its random values differ and last', async (t) => {
+  let checks = 0
+  const validate = (value: unknown) => (checks++ === 0 ? { value } : { issues: [{ message: 'expired' }] })
+  const { world, call } = await runWorld(t, { inputs: { run: [{ '~standard': { version: 1, validate } }] } })
+  const ids = new Set<string>()
+  const result = call(async (ctx) => {
+    ids.add(ctx.uuid()).add(ctx.uuid())
+    await ctx.step('flaky', () => Promise.reject(ids.add(`${ctx.random()}`)), { attempts: 3 }).catch(String)
+    return ids.size
+  })
+  await world.pass(1000)
+  assert.deepEqual([await result, checks], [3, 1])
+  assert.match([...ids][0], /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/)
+})
+
+test('a wake-up does not decode a state for each step, and the journal does not copy it', async (t) => {
+  const value = '😀'.repeat(200_000)
+  const { world, start, runs, outcome } = await runWorld(t, { state: () => ({ n: 0, value }) })
+  await start(async (ctx) => {
+    for (let page = 0; page < 20; page++) ctx.state.n += await ctx.step('upload', () => 1)
+    await ctx.waitFor('go')
+    return ctx.state.value === value
+  })
+  await world.pass(100)
+  const sizes = Array.from(world.actors.store.owner.range(keyspaces.pages, {}), ({ valueBytes }) => valueBytes)
+  assert.ok(sizes.reduce((a, b) => a + b) < 820_000)
+  const parse = t.mock.method(JSON, 'parse')
+  await runs().signal(job, 'go')
+  assert.equal(await outcome(1), true)
+  assert.equal(parse.mock.calls.filter(({ arguments: [text] }) => text.length > value.length).length, 2)
+})
+
+test('before cluster version 5 a run keeps format 4, and it goes on in format 5', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  const { actors, router } = await world.host([type, Counter])
+  let version: number = clusterVersions.fourth
+  Object.defineProperty(router, 'clusterVersion', { get: () => version })
+  const result = actors.get(type, 'a').run(
+    script(async (ctx) => {
+      const seen = [ctx.state.n++, await ctx.call(Counter, 'c').add(1), await ctx.step('add', () => ++ctx.state.n)]
+      seen.push(...(await Promise.all([ctx.call(Counter, 'c').add(1), ctx.sleep(100).then(() => ctx.state.n++)])))
+      await ctx.sleep(100)
+      await Promise.all([ctx.sleep(100), ctx.step('add', () => ++ctx.state.n)])
+      return [...seen, ctx.state.n]
+    }),
+  )
+  await world.pass(600)
+  const formats = Object.values(keyspaces).flatMap((keyspace) =>
+    Array.from(actors.store.owner.range(keyspace, {}), ({ bytes, valueStart }) => bytes[valueStart]),
+  )
+  assert.deepEqual([Math.max(...formats), actors.store.owner.count(keyspaces.steps)], [4, 3])
+  await assert.rejects(runsOf(actors).count(), { code: 'actors.not_upgraded' })
+  version = clusterVersions.fifth
+  assert.equal((await runsOf(actors).list()).runs.length, 1)
+  await world.pass(2000)
+  assert.deepEqual(await result, [0, 1, 2, 2, 2, 4])
+})

@@ -1,0 +1,97 @@
+/** Collects what a method observes until its next checkpoint. Any method may become a run, so adding to it must be cheap. */
+
+import { actorErrors } from '../api/errors.ts'
+import { actorLimits } from '../api/limits.ts'
+import type { StoredState } from '../code.ts'
+import { digest } from '../digest.ts'
+import { type Lineage, type Observation, runMarker, type StateObservation } from '../journal-types.ts'
+
+const { journalBytesMax } = actorLimits
+/** About the size of an observation without its texts. */
+const observationBytes = 32
+
+export class Recording {
+  /** The last state that was added or restored, and the one before that. */
+  base: StoredState | undefined
+  #earlierBase: StoredState | undefined
+  /** The number of calls that the stored journal has. */
+  callCount = 0
+  #observations: Observation[] = []
+  #bytes = 0
+
+  /** Past the limit of a journal it keeps nothing, and the method can no longer reach a checkpoint. */
+  add(observation: Observation, bytes = 0): void {
+    this.#bytes += observationBytes + bytes
+    if (this.#bytes <= journalBytesMax) this.#observations.push(observation)
+    else this.#observations.length = 0
+  }
+
+  addRead(name: string, value: unknown): void {
+    const last = this.#observations.at(-1)
+    if (last?.kind === 'read' && last.value === value && last.name === name) last.count++
+    else this.add({ kind: 'read', name, value, count: 1 }, name.length + bytesOf(value))
+  }
+
+  addState({ version, text }: StoredState, lineage?: Lineage): void {
+    const last = this.#observations.at(-1)
+    // A reentrant step may see any number of states, of which a replay needs only the last.
+    if (
+      lineage === undefined &&
+      this.#earlierBase !== undefined &&
+      last?.kind === 'state' &&
+      last.lineage === undefined
+    ) {
+      this.#observations.pop()
+      this.#bytes -= observationBytes + last.text.length
+      this.base = this.#earlierBase
+    }
+    const state = this.#shorten({ kind: 'state', version, text, lineage })
+    this.add(state, state.text.length)
+  }
+
+  /** Returns the observations in their stored form, and starts anew. Throws `actors.too_large`. */
+  take(): Observation[] {
+    if (this.#bytes > journalBytesMax) {
+      throw actorErrors.too_large({ what: 'what a run reads outside its steps', max: journalBytesMax, unit: 'bytes' })
+    }
+    const observations = this.#observations.splice(0)
+    this.#bytes = 0
+    const answered = new Set<number>()
+    for (const one of observations) {
+      if (one.kind === 'reply' && !('result' in one.outcome && one.outcome.result === runMarker)) answered.add(one.call)
+    }
+    return observations.map((one) => {
+      if (one.kind !== 'call') return one
+      const message = answered.has(this.callCount++) ? undefined : one.message
+      return { ...one, digest: digest(one.message!.args), message }
+    })
+  }
+
+  #shorten(state: StateObservation): StateObservation {
+    this.#earlierBase = this.base
+    this.base = state
+    if (this.#earlierBase === undefined) return state
+    const old = this.#earlierBase.text
+    const { text } = state
+    const shorter = Math.min(old.length, text.length)
+    let head = 0
+    let tail = 0
+    while (head < shorter && old.charCodeAt(head) === text.charCodeAt(head)) head++
+    while (head + tail < shorter && old.charCodeAt(old.length - 1 - tail) === text.charCodeAt(text.length - 1 - tail))
+      tail++
+    // A mere slice would keep the whole text in memory.
+    return { ...state, text: structuredClone(text.slice(head, text.length - tail)), kept: [head, tail] }
+  }
+
+  /** Reverses the shortening of the next stored state. */
+  restore({ version, text, kept: [head, tail] = [0, 0] }: StateObservation): StoredState {
+    const old = this.base?.text ?? ''
+    this.base = { version, text: old.slice(0, head) + text + old.slice(old.length - tail) }
+    return this.base
+  }
+}
+
+function bytesOf(value: unknown): number {
+  if (Array.isArray(value)) return value.reduce((bytes: number, member) => bytes + bytesOf(member), 0)
+  return typeof value === 'string' ? value.length : observationBytes
+}

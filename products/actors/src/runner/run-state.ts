@@ -1,0 +1,108 @@
+/** Records the changes to a stored run's state, and repeats them in a replay. */
+
+import { decodeStored } from '../api/codec.ts'
+import type { StoredState } from '../code.ts'
+import type { Link, StateObservation } from '../journal-types.ts'
+import { HeldState, lineageOf, type Snapshot, snapshotOf, unmoved } from './held-state.ts'
+import { contentsOf, isPart, partsOf, setContents } from './parts.ts'
+import type { RunningSteps } from './running-steps.ts'
+import type { Turn } from './turn.ts'
+
+export class RunState {
+  readonly held: HeldState
+  readonly #turn: Turn
+  /** The state before the uncommitted changes of steps. */
+  #snapshot: Snapshot | undefined
+  /** By entry: the parts of its result that its step has added to the state, by their numbers in the result. */
+  readonly #links = new Map<number, Map<number, object>>()
+  /** Whether the parts of the replayed state have their recorded numbers, which a migration may change. */
+  #hasRecordedParts = true
+
+  constructor(turn: Turn) {
+    this.#turn = turn
+    this.held = new HeldState(turn, turn.start.run !== undefined)
+  }
+
+  /** Call it when steps go on from a committed state. */
+  beforeSteps(): void {
+    this.#snapshot = snapshotOf(this.#turn.state)
+  }
+
+  /** Call it when the method goes on from a committed state. */
+  beforeMethod(): void {
+    this.#snapshot = undefined
+  }
+
+  /** Records the state that the run is committing. */
+  record(isChanged: boolean, ended: RunningSteps['ended']): void {
+    const { recording, loaded, state } = this.#turn
+    const snapshot = this.#snapshot
+    if (!isChanged && snapshot === undefined) return
+    const parts = partsOf(state)
+    if (!isChanged && parts.every((part, index) => part === snapshot!.parts[index])) return
+    recording.addState(loaded, snapshot === undefined ? unmoved(parts.length) : lineageOf(snapshot, parts))
+    this.held.adopt(loaded.text)
+    const added = new Map(parts.map((part, index) => [part, index]))
+    for (const part of snapshot?.parts ?? []) added.delete(part)
+    for (const { index, parts } of ended) {
+      const links = parts.flatMap((part, number): Link[] => (added.has(part) ? [[number, added.get(part)!]] : []))
+      if (links.length === 0) continue
+      recording.add({ kind: 'links', index, links })
+      this.link(index, links)
+    }
+  }
+
+  /** Shows the run a state that it has not made itself. */
+  follow(stored: StoredState | undefined): void {
+    const turn = this.#turn
+    const { version, text } = turn.loaded
+    const { base } = turn.recording
+    const loaded = turn.load(stored)
+    if (!turn.hasState(loaded.text)) this.held.follow(loaded.text)
+    if (loaded.text !== text || base?.version !== version) turn.recording.addState(loaded)
+    if (this.#snapshot !== undefined) this.beforeSteps()
+    this.#hasRecordedParts = true
+  }
+
+  replay(observation: StateObservation): void {
+    const turn = this.#turn
+    const { lineage } = observation
+    const recorded = turn.recording.restore(observation)
+    const { text } = turn.load(recorded)
+    this.#hasRecordedParts =
+      text === recorded.text || shapeOf(decodeStored(text)) === shapeOf(decodeStored(recorded.text))
+    const isInPlace = lineage === undefined || lineage.spans.at(0)?.[2] === lineage.count
+    if (isInPlace && turn.hasState(text)) this.held.adopt(text)
+    else if (lineage !== undefined && this.#hasRecordedParts) this.held.replay(text, lineage)
+    else this.held.follow(text)
+  }
+
+  link(index: number, links: readonly Link[]): void {
+    const parts = this.#hasRecordedParts ? partsOf(this.#turn.state) : []
+    this.#links.set(index, new Map(links.map(([inResult, inState]) => [inResult, parts[inState]])))
+  }
+
+  /** Decodes the result of an entry. An object that its step has added to the state is that object, and not a copy. */
+  resultOf(index: number, text: string): unknown {
+    const value = decodeStored(text)
+    const links = this.#links.get(index)
+    if (links === undefined) return value
+    const parts = partsOf(value)
+    const linked = new Map(parts.map((part, number) => [part, links.get(number) ?? part]))
+    for (const [number, part] of parts.entries()) {
+      const contents = contentsOf(part)
+      setContents(part, { ...contents, values: contents.values.map((one) => (isPart(one) && linked.get(one)) || one) })
+      // After a migration the object cannot be found, and a change to the copy would be lost.
+      if (links.has(number) && !ArrayBuffer.isView(part)) Object.freeze(part)
+    }
+    return linked.get(parts[0])
+  }
+}
+
+/** Describes where a value has parts, and their ids. */
+function shapeOf(value: unknown): string {
+  if (!isPart(value)) return ''
+  const { keys, values } = contentsOf(value)
+  const members = values.flatMap((member, index) => (isPart(member) ? `${keys?.[index]}${shapeOf(member)}` : []))
+  return `(${Reflect.get(value, 'id')} ${members})`
+}

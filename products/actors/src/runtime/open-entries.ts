@@ -1,0 +1,211 @@
+/**
+ * The steps, sleeps and waits of a stored run whose outcomes its method has not seen, and their changes in one batch.
+ *
+ * Invariants:
+ * 1. Entries end in the order of the times at which they were due, however late the run notices.
+ * 2. A step's `running` status is committed before its function starts. A turn that finds it so knows of an interruption.
+ * 3. A wait takes a signal only if the method sees that next, so that the loser of a race takes none.
+ */
+
+import { assert, backoffMs, minute, type OrbitError, second } from '@orbitkv/base'
+import { fromPlainError, toPlainError } from '@orbitkv/routing'
+import { actorErrors } from '../api/errors.ts'
+import type { EntryRequest, StepEnd } from '../journal-types.ts'
+import { labelOf, type Outcome } from '../protocol.ts'
+import { openOf, outcomeOf, stepKey } from '../storage/journal.ts'
+import { sequenceOf } from '../storage/keys.ts'
+import type { Step, Stored } from '../storage/records.ts'
+import { isFailure } from './environment.ts'
+import type { StoredRun } from './stored-run.ts'
+
+export const interruptions = ['actors.interrupted', 'actors.crashed', 'actors.deadline_exceeded']
+/** The delay of a step that an outage has stopped, which uses none of its attempts. */
+const postponedMs = second
+
+/** Something that ends an entry. */
+interface Ending {
+  readonly time: number
+  readonly signal?: Buffer
+  apply(): void
+}
+
+export class OpenEntries {
+  /** The entries that this batch ends, in order. */
+  readonly outcomes: [index: number, outcome: Outcome][] = []
+  readonly #run: StoredRun
+  readonly #entries = new Map<number, Stored<'steps'>>()
+
+  constructor(run: StoredRun) {
+    const { environment, address, id, header } = run
+    this.#run = run
+    for (const index of openOf(header)) {
+      this.#entries.set(index, environment.records.get('steps', stepKey(address, id, index))!)
+    }
+  }
+
+  get indexes(): number[] {
+    return [...this.#entries.keys()]
+  }
+
+  get hasFailures(): boolean {
+    return [...this.#entries.values()].some(({ header }) => header.error !== undefined)
+  }
+
+  with(status: Step['status']): [index: number, step: Step][] {
+    return [...this.#entries].flatMap(([index, { header }]) => (header.status === status ? [[index, header]] : []))
+  }
+
+  /** When the first entry is due, or Infinity. A wait that is not awaited is never due. */
+  dueAt(awaited: readonly number[], withSteps: boolean): number {
+    const times = this.with('waiting').map(([index, { kind, until }]) => {
+      if (kind === 'step') return withSteps ? (until ?? this.#run.batch.now) : Infinity
+      return kind === 'sleep' || awaited.includes(index) ? (until ?? Infinity) : Infinity
+    })
+    return Math.min(...times)
+  }
+
+  close(index: number): void {
+    assert(outcomeOf(this.#entries.get(index)!) !== undefined, 'the method sees only stored outcomes')
+    this.#entries.delete(index)
+  }
+
+  add(index: number, { durationMs, attempts, ...request }: EntryRequest): void {
+    const { now } = this.#run.batch
+    const { kind, name, isOnce, timeoutMs, retryDelayMs } = request
+    const until = durationMs === undefined ? undefined : now + durationMs
+    const policy = { isOnce, attemptsMax: isOnce ? 1 : attempts, timeoutMs, retryDelayMs }
+    this.#set(index, { kind, name, status: 'waiting', attempts: 0, startedAt: now, until, ...policy })
+  }
+
+  /** Records the ends of steps and, if `awaited` is given, ends the sleeps and waits that are due. */
+  settle(ends: readonly StepEnd[], awaited: readonly number[] | undefined, mayTakeSignal: boolean): void {
+    const endings: Ending[] = ends.map((end) => ({ time: end.time, apply: () => this.#endStep(end) }))
+    for (const index of awaited === undefined ? [] : new Set([...awaited, ...this.indexes])) {
+      const ending = this.#endingOf(index, awaited!.includes(index))
+      if (ending !== undefined) endings.push(ending)
+    }
+    const rankOf = ({ signal }: Ending): number => (signal ? sequenceOf(signal) : Number.MAX_SAFE_INTEGER)
+    const stepEnds = new Set(endings.slice(0, ends.length))
+    let isHeldBack = false
+    for (const ending of endings.sort((a, b) => a.time - b.time || rankOf(a) - rankOf(b))) {
+      isHeldBack ||= ending.signal !== undefined && (!mayTakeSignal || this.outcomes.length > 0)
+      if (!isHeldBack || stepEnds.has(ending)) ending.apply()
+    }
+  }
+
+  /** Marks the steps that are due as running, and returns them. */
+  start(): [index: number, step: Step][] {
+    const due = this.with('waiting').filter(
+      ([, { kind, until = 0 }]) => kind === 'step' && until <= this.#run.batch.now,
+    )
+    for (const [index] of due) this.#set(index, { status: 'running', until: undefined })
+    return due
+  }
+
+  /** Fails every pending entry with the run's cancellation. */
+  cancel(): void {
+    const { cancellation } = this.#run
+    const pending = this.with('waiting')
+    const doubted = pending.flatMap(([, { name, isInDoubt }]) => (isInDoubt ? name : []))
+    if (doubted.length > 0) {
+      const message = `${cancellation.message}; step ${doubted.join(', ')} was interrupted, and may have taken effect`
+      Object.assign(cancellation, { message, details: { ...cancellation.details, isInDoubt: true } })
+      this.#run.report(cancellation)
+    }
+    for (const [index] of pending) this.#end(index, { error: toPlainError(cancellation) })
+  }
+
+  /** Lets the running steps start again without counting an attempt. One that runs at most once cannot be taken back. */
+  postpone(): void {
+    for (const [index, { isOnce }] of this.with('running')) if (!isOnce) this.#set(index, { status: 'waiting' })
+  }
+
+  retry(): void {
+    for (const [index, { error, isSpent }] of this.with('failed')) {
+      if (isSpent) this.#end(index, { result: '' })
+      else if (error?.code === 'actors.step_failed')
+        this.#set(index, { status: 'waiting', attempts: 0, endedAt: undefined })
+    }
+  }
+
+  /** Counts a failed attempt of a running step. */
+  failStep(index: number, cause: OrbitError, isFinal = cause.details.terminal === true): void {
+    const { environment, address, header, batch } = this.#run
+    const { name, attemptsMax, attempts: earlier, isOnce, retryDelayMs, isSpent } = this.#entries.get(index)!.header
+    const { reason = cause.message, publicData } = cause.details
+    const code = cause.code === 'actors.method_failed' ? cause.details.code : cause.code
+    const isInDoubt = interruptions.includes(cause.code)
+    const advice = isSpent ? '; its work is done, so a retry of the run goes on with undefined as its result' : ''
+    const failure = actorErrors.step_failed({
+      actor: labelOf(address),
+      step: name,
+      reason: isInDoubt ? `it was interrupted, and may have taken effect (${reason})` : reason + advice,
+      ...(code !== undefined && { code }),
+      ...(isInDoubt && { isInDoubt }),
+      ...(publicData !== undefined && { publicData }),
+    })
+    const error = toPlainError(failure)
+    const attempts = earlier + 1
+    const allowed = attemptsMax ?? environment.registry.find(address.type)?.attemptsOf(header.method)
+    if (header.isCancelled) this.#set(index, { status: 'waiting', isInDoubt: isOnce })
+    else if (isFinal || attempts >= (allowed ?? Infinity)) this.#end(index, { error }, { attempts })
+    else {
+      const ownMs = retryDelayMs && backoffMs(earlier, retryDelayMs, Math.max(retryDelayMs, minute))
+      const until = ownMs === undefined ? this.#run.retryAt(attempts, cause) : batch.now + ownMs
+      this.#set(index, { status: 'waiting', attempts, error, until })
+    }
+  }
+
+  #endStep({ index, outcome, isSpent }: StepEnd): void {
+    const { environment, address, header, batch } = this.#run
+    const { status, isOnce } = this.#entries.get(index)!.header
+    assert(status === 'running', 'a step ends while it runs')
+    if ('result' in outcome) {
+      this.#end(index, outcome)
+      return
+    }
+    const error = fromPlainError(outcome.error)
+    const details = { actor: labelOf(address), method: header.method, reason: error.message }
+    if (isSpent) this.#set(index, { isSpent })
+    if (isFailure(error)) {
+      this.failStep(index, error)
+      batch.afterWrite(() => environment.onFailure(address, header.method, error))
+    } else if (isOnce) this.failStep(index, actorErrors.interrupted(details))
+    else this.#set(index, { status: 'waiting', until: batch.now + postponedMs })
+  }
+
+  #endingOf(index: number, isAwaited: boolean): Ending | undefined {
+    const { environment, address, id, batch } = this.#run
+    const { kind, name, status, until = Infinity } = this.#entries.get(index)!.header
+    if (status !== 'waiting' || kind === 'step' || (kind === 'signal' && !isAwaited)) return undefined
+    const first = { ...address.range(`${id}\0${name}\0`), limit: 1 }
+    const [signal] = kind === 'signal' ? environment.records.range('signals', first) : []
+    // A signal that came after the timeout is left for a later wait, even if the run was late to notice.
+    if (signal === undefined || signal.header.time > until) {
+      return until <= batch.now ? { time: until, apply: () => this.#end(index, { result: '' }) } : undefined
+    }
+    const apply = (): void => {
+      batch.delete('signals', signal.key)
+      this.#end(index, { result: signal.text })
+    }
+    return { time: signal.header.time, signal: signal.key, apply }
+  }
+
+  #end(index: number, outcome: Outcome, change: Partial<Step> = {}): void {
+    const ended = { ...change, endedAt: this.#run.batch.now }
+    if ('error' in outcome) this.#set(index, { ...ended, status: 'failed', error: outcome.error })
+    else this.#set(index, { ...ended, status: 'done', error: undefined }, outcome.result)
+    const entry = this.#entries.get(index)!
+    this.#entries.delete(index)
+    this.#entries.set(index, entry)
+    this.outcomes.push([index, outcome])
+    this.#run.update({ journalBytes: this.#run.header.journalBytes + entry.text.length })
+  }
+
+  #set(index: number, change: Partial<Step>, text = ''): void {
+    const { address, id, batch } = this.#run
+    const header = { ...this.#entries.get(index)?.header, ...change } as Step
+    this.#entries.set(index, { header, text })
+    batch.put('steps', stepKey(address, id, index), header, text)
+  }
+}
