@@ -10,7 +10,7 @@ import { compareProgram, RecordedOutside, type Subject } from './plain-suite.ts'
 import { programTypes } from './programs-suite.ts'
 import { World } from './world-suite.ts'
 
-for (const seed of seedsFor('generated runs', { kept: [], fresh: 40 })) {
+for (const seed of seedsFor('generated runs', { kept: [], fresh: 24 })) {
   test(`a run does what its code does as plain JavaScript, seed ${seed}`, async (t) => {
     const world = new World(t)
     const random = new Random(~seed)

@@ -29,6 +29,7 @@ export interface JournalEntry extends Pick<StepInfo, 'kind' | 'name'> {
 /** Something that a run's method saw or did outside its steps. A replay goes through these in order. */
 export type Observation =
   | StateObservation
+  | EditsObservation
   | CallObservation
   | { readonly kind: 'args'; readonly text: string }
   | { readonly kind: 'read'; readonly name: string; readonly value: unknown; count: number }
@@ -46,6 +47,14 @@ export interface StateObservation extends StoredState {
   readonly kept?: readonly [head: number, tail: number]
   /** Absent if other calls made the change. */
   readonly lineage?: Lineage | undefined
+}
+
+export type Edit = readonly [path: readonly (string | number)[], text: string]
+
+export interface EditsObservation {
+  readonly kind: 'edits'
+  readonly edits: readonly Edit[]
+  readonly by: 'method' | 'steps'
 }
 
 /** Which objects of a state were already in the state before. Parts are numbered as by `partsOf`. */

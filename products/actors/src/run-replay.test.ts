@@ -138,20 +138,20 @@ test('the schemas of a run decide once, and its random values differ and last', 
 })
 
 test('a wake-up does not decode a state for each step, and the journal does not copy it', async (t) => {
-  const value = '😀'.repeat(200_000)
+  const value = '😀'.repeat(170_000)
   const { world, start, runs, outcome } = await runWorld(t, { state: () => ({ n: 0, value }) })
   await start(async (ctx) => {
-    for (let page = 0; page < 20; page++) ctx.state.n += await ctx.step('upload', () => 1)
+    for (let page = 0; page < 8; page++) ctx.state.n = 1 + (await ctx.step('upload', () => ++ctx.state.n))
     await ctx.waitFor('go')
     return ctx.state.value === value
   })
   await world.pass(100)
   const sizes = Array.from(world.actors.store.owner.range(keyspaces.pages, {}), ({ valueBytes }) => valueBytes)
-  assert.ok(sizes.reduce((a, b) => a + b) < 820_000)
+  assert.ok(sizes.reduce((a, b) => a + b) < 700_000)
   const parse = t.mock.method(JSON, 'parse')
   await runs().signal(job, 'go')
   assert.equal(await outcome(1), true)
-  assert.equal(parse.mock.calls.filter(({ arguments: [text] }) => text.length > value.length).length, 2)
+  assert.equal(parse.mock.calls.filter(({ arguments: [text] }) => text.length > value.length).length, 3)
 })
 
 test('before cluster version 5 a run keeps format 4, and it goes on in format 5', async (t) => {

@@ -38,7 +38,7 @@ export class HeldState {
   /** Takes in the objects that the run has added to the state, whose encoding is `text`. */
   adopt(text: string): void {
     const parts = partsOf(this.#owner.state)
-    if (!this.#claim(parts)) this.replay(text, unmoved(parts.length))
+    if (!this.claim(parts)) this.replay(text, unmoved(parts.length))
   }
 
   /** Changes the state as the run itself once did. */
@@ -49,7 +49,7 @@ export class HeldState {
       this.follow(text)
       return
     }
-    this.#claim(before)
+    this.claim(before)
     for (const [index, last] of removed) {
       const part = decodeStored(last)
       this.#write(partsOf(part), matchParts(before[index], part).origins)
@@ -66,11 +66,11 @@ export class HeldState {
   }
 
   /** Changes the state to one that other calls have left. */
-  follow(text: string): void {
+  follow(text: string, isUnmoved = false): void {
     const before = partsOf(this.#owner.state)
-    this.#claim(before)
+    this.claim(before)
     const fresh = decodeStored(text)
-    const { origins, doubts } = matchParts(this.#owner.state, fresh)
+    const { origins, doubts } = matchParts(this.#owner.state, fresh, isUnmoved)
     this.#owner.state = this.#write(partsOf(fresh), origins) ?? fresh
     const kept = new Set(origins.values())
     for (const part of before) if (!kept.has(part) && this.#writable.delete(part)) this.#detach(part, doubts.get(part))
@@ -89,7 +89,7 @@ export class HeldState {
   }
 
   /** Returns whether all of the parts may be changed. */
-  #claim(parts: readonly object[]): boolean {
+  claim(parts: readonly object[]): boolean {
     const added = parts.filter((part) => !this.#writable.has(part))
     for (const part of added) {
       if (everAdopted.has(part) || !Object.isExtensible(part)) continue

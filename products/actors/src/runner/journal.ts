@@ -240,6 +240,7 @@ export class Journal {
   #repeat(observation: Observation): boolean {
     const { kind } = observation
     if (kind === 'state') this.#state!.replay(observation)
+    else if (kind === 'edits') this.#state!.replayEdits(observation)
     else if (kind === 'links') this.#state!.link(observation.index, observation.links)
     else if (kind === 'commit') this.#turn.discardEffects()
     else if (kind === 'resume') return this.#resume() || this.#waits === 0

@@ -13,7 +13,8 @@ export interface Matches {
   readonly doubts: Map<object, object>
 }
 
-export function matchParts(old: unknown, fresh: unknown): Matches {
+/** With `isUnmoved`, elements are known to be in their old places. */
+export function matchParts(old: unknown, fresh: unknown, isUnmoved = false): Matches {
   const matches: Matches = { origins: new Map(), doubts: new Map() }
   const successors = new Map<object, object>()
   function match(before: unknown, after: unknown): void {
@@ -26,7 +27,8 @@ export function matchParts(old: unknown, fresh: unknown): Matches {
     const { keys, values } = contentsOf(after)
     if (!values.some(isPart)) return
     const byKey = new Map(was.keys?.map((key, index) => [key, was.values[index]]))
-    const members = keys?.map((key) => byKey.get(key)) ?? matchElements(was.values, values, matches.doubts)
+    const members =
+      keys?.map((key) => byKey.get(key)) ?? (isUnmoved ? was.values : matchElements(was.values, values, matches.doubts))
     for (const [index, value] of values.entries()) {
       const isReplaced = idOf(value) && idOf(members[index]) && !isDeepStrictEqual(idOf(value), idOf(members[index]))
       if (!isReplaced) match(members[index], value)

@@ -1,8 +1,9 @@
 /** Records the changes to a stored run's state, and repeats them in a replay. */
 
-import { decodeStored } from '../api/codec.ts'
+import { decodeStored, encodeResult, encodeStored } from '../api/codec.ts'
 import type { StoredState } from '../code.ts'
-import type { Link, StateObservation } from '../journal-types.ts'
+import type { Edit, EditsObservation, Link, StateObservation } from '../journal-types.ts'
+import { applyEdit, editsOf, valueAt } from './edits.ts'
 import { HeldState, lineageOf, type Snapshot, snapshotOf, unmoved } from './held-state.ts'
 import { contentsOf, isPart, partsOf, setContents } from './parts.ts'
 import type { RunningSteps } from './running-steps.ts'
@@ -11,8 +12,12 @@ import type { Turn } from './turn.ts'
 export class RunState {
   readonly held: HeldState
   readonly #turn: Turn
-  /** The state before the uncommitted changes of steps. */
+  /** The state before its uncommitted changes, and whose those are. */
   #snapshot: Snapshot | undefined
+  #by: EditsObservation['by'] = 'method'
+  /** In a replay: a copy of the last recorded state, once one is needed, and the edits that it lacks. */
+  #copy: unknown
+  #edits: Edit[] = []
   /** By entry: the parts of its result that its step has added to the state, by their numbers in the result. */
   readonly #links = new Map<number, Map<number, object>>()
   /** Whether the parts of the replayed state have their recorded numbers, which a migration may change. */
@@ -25,23 +30,28 @@ export class RunState {
 
   /** Call it when steps go on from a committed state. */
   beforeSteps(): void {
-    this.#snapshot = snapshotOf(this.#turn.state)
+    this.#snapshot ??= snapshotOf(this.#turn.state)
+    this.#by = 'steps'
   }
 
-  /** Call it when the method goes on from a committed state. */
+  /** Call it when the method goes on. */
   beforeMethod(): void {
-    this.#snapshot = undefined
+    this.#by = 'method'
   }
 
   /** Records the state that the run is committing. */
   record(isChanged: boolean, ended: RunningSteps['ended']): void {
     const { recording, loaded, state } = this.#turn
     const snapshot = this.#snapshot
-    if (!isChanged && snapshot === undefined) return
+    const by = this.#by
     const parts = partsOf(state)
-    if (!isChanged && parts.every((part, index) => part === snapshot!.parts[index])) return
-    recording.addState(loaded, snapshot === undefined ? unmoved(parts.length) : lineageOf(snapshot, parts))
+    if (!isChanged && (snapshot === undefined || parts.every((part, index) => part === snapshot.parts[index]))) return
+    const edits = snapshot && recording.base?.version === loaded.version ? editsOf(snapshot, state) : undefined
+    if (edits !== undefined) recording.add({ kind: 'edits', edits, by })
+    else recording.addState(loaded, by === 'method' ? unmoved(parts.length) : lineageOf(snapshot!, parts))
     this.held.adopt(loaded.text)
+    this.#snapshot = snapshotOf(this.#turn.state)
+    if (ended.every(({ parts }) => parts.length === 0)) return
     const added = new Map(parts.map((part, index) => [part, index]))
     for (const part of snapshot?.parts ?? []) added.delete(part)
     for (const { index, parts } of ended) {
@@ -55,26 +65,40 @@ export class RunState {
   /** Shows the run a state that it has not made itself. */
   follow(stored: StoredState | undefined): void {
     const turn = this.#turn
-    const { version, text } = turn.loaded
+    const { version, text } = this.#edits.length === 0 ? turn.loaded : turn.load(this.#edited())
     const { base } = turn.recording
     const loaded = turn.load(stored)
     if (!turn.hasState(loaded.text)) this.held.follow(loaded.text)
     if (loaded.text !== text || base?.version !== version) turn.recording.addState(loaded)
-    if (this.#snapshot !== undefined) this.beforeSteps()
+    this.#snapshot = snapshotOf(turn.state)
     this.#hasRecordedParts = true
   }
 
   replay(observation: StateObservation): void {
     const turn = this.#turn
     const { lineage } = observation
-    const recorded = turn.recording.restore(observation)
-    const { text } = turn.load(recorded)
-    this.#hasRecordedParts =
-      text === recorded.text || shapeOf(decodeStored(text)) === shapeOf(decodeStored(recorded.text))
+    const text = this.#load(turn.recording.restore(observation))
+    this.#copy = undefined
+    this.#edits = []
     const isInPlace = lineage === undefined || lineage.spans.at(0)?.[2] === lineage.count
     if (isInPlace && turn.hasState(text)) this.held.adopt(text)
     else if (lineage !== undefined && this.#hasRecordedParts) this.held.replay(text, lineage)
     else this.held.follow(text)
+  }
+
+  /** The method has made its own edits again, unless it depends on something that is not recorded. */
+  replayEdits({ edits, by }: EditsObservation): void {
+    const { state, recording, loaded } = this.#turn
+    const isRepeated = (edit: Edit): boolean => {
+      if (by === 'steps' && !applyEdit(state, edit)) return false
+      const value = valueAt(state, edit[0])
+      return (by === 'steps' || encodeResult(value, 'the state') === edit[1]) && this.held.claim(partsOf(value))
+    }
+    this.#edits.push(...edits)
+    if (recording.base!.version === loaded.version && edits.every(isRepeated)) return
+    const text = this.#load(this.#edited())
+    if (by === 'method' && this.#hasRecordedParts) this.held.replay(text, unmoved(partsOf(this.#copy).length))
+    else this.held.follow(text, true)
   }
 
   link(index: number, links: readonly Link[]): void {
@@ -96,6 +120,21 @@ export class RunState {
       if (links.has(number) && !ArrayBuffer.isView(part)) Object.freeze(part)
     }
     return linked.get(parts[0])
+  }
+
+  /** The recorded state at this point of the replay. */
+  #edited(): StoredState {
+    const { version, text } = this.#turn.recording.base!
+    this.#copy ??= decodeStored(text)
+    for (const edit of this.#edits.splice(0)) applyEdit(this.#copy, edit)
+    return { version, text: encodeStored(this.#copy, 'the state', 'superjson') }
+  }
+
+  #load(recorded: StoredState): string {
+    const { text } = this.#turn.load(recorded)
+    this.#hasRecordedParts =
+      text === recorded.text || shapeOf(decodeStored(text)) === shapeOf(decodeStored(recorded.text))
+    return text
   }
 }
 
