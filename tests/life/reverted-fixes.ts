@@ -26,8 +26,8 @@ export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>>
   'restore-takes-the-longest-log': [
     { steps: ['lose a majority', 'restore'], seed: 42, violation: /^wrong backup/ },
     'backup/src/sets.ts',
-    'candidateOf({ manifests, unreadable: unreadable[index] ?? [] }, moment)',
-    '({ manifests, unreadable: [], started: [], revision: 0 })',
+    'candidateOf(history, moment)',
+    '({ ...history, started: [], revision: 0 })',
   ],
   'lost-shard-blocks-the-others': [
     { steps: ['lose a shard'], seed: 3, violation: /^no way back: the loss of shard \d+ keeps other shards down/ },

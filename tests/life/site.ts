@@ -10,6 +10,8 @@ import {
   backupServiceName,
   type ClusterRestoreOptions,
   shardBackups,
+  UnarchivedLog,
+  unarchivedLogName,
 } from '@orbitkv/restore'
 import { routingErrors, SlotMap, shardName } from '@orbitkv/routing'
 import type { Address, Clock } from '@orbitkv/runtime'
@@ -186,6 +188,7 @@ export class Site {
         if (level === 'warn') options.report('warn', text, { reason: String(fields) })
       }
       return new BackupService(shard, {
+        target,
         top: target.top,
         vault: target.at(directory),
         directory,
@@ -201,8 +204,12 @@ export class Site {
         }),
       })
     }
-    host.register({ name: backupServiceName(0), start })
-    for (const shard of this.serviceShards) host.register({ name: backupServiceName(shard), shard, start })
+    const keepLog = (shard: Shard): UnarchivedLog => new UnarchivedLog(shard, backupSettings)
+    for (const id of [0, ...this.serviceShards]) {
+      const place = id === 0 ? {} : { shard: id }
+      host.register({ name: backupServiceName(id), ...place, start })
+      host.register({ name: unarchivedLogName(id), ...place, onFollowers: true, start: keepLog })
+    }
     const region = new Region(node, { ...options, primary: this.#options.primary?.addresses ?? [] })
     return {
       join: () => region.join(),

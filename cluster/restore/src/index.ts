@@ -1,5 +1,6 @@
 /** Backs up, verifies, prunes and restores the shards of a directory or cluster as one set. */
 
+export { backupServiceName } from '@orbitkv/shard'
 export { type BackupSet, listSets, pickSet } from './catalog.ts'
 export {
   type ClusterProgress,
@@ -8,6 +9,8 @@ export {
   type ClusterRestoreReport,
 } from './cluster/restore.ts'
 export type { RestoredShardOptions } from './cluster/shard.ts'
+export { describeLoss, type Loss } from './cut.ts'
+export { restoreDirectory } from './directory.ts'
 export {
   checkSet,
   claimsOf,
@@ -22,12 +25,13 @@ export { pruneSet } from './prune.ts'
 export {
   BackupService,
   backUpAll,
-  backupServiceName,
   describeBackup,
   type RequestedKind,
   type StoreBackup,
 } from './service.ts'
 export { shardBackups } from './shard-backups.ts'
+export { holdShard } from './shard-state.ts'
 export { BackupTail } from './tail.ts'
 export { BackupTarget } from './target.ts'
+export { UnarchivedLog, unarchivedLogName } from './unarchived-log.ts'
 export { type RestorePoint, verifySet } from './verify.ts'

@@ -1,9 +1,22 @@
 /** Chooses the backups from which the shards of a set are restored, and finds the slots that the restored shards own. */
 
-import { type BackupRepository, backupErrors, type Moment, planShard, type RestorePlan } from '@orbitkv/backup'
+import {
+  type BackupRepository,
+  backupErrors,
+  endOf,
+  type History,
+  holds,
+  type LogPart,
+  type Moment,
+  planFork,
+  planShard,
+  type RestorePlan,
+  reaches,
+  seenIn,
+} from '@orbitkv/backup'
 import { hasCode } from '@orbitkv/base'
 import { highestCut } from '@orbitkv/regions'
-import { type SlotAssignment, SlotMap, serviceShardMin, slotCount } from '@orbitkv/routing'
+import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, slotCount } from '@orbitkv/routing'
 import { readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { BackupSet } from './catalog.ts'
@@ -25,7 +38,7 @@ export interface PlannedStore {
   readonly plan: RestorePlan
 }
 
-/** The revision to which each shard is restored. Throws `backup.unrecorded_recovery`. */
+/** @deprecated Use `cutAlone`, which also chooses the backups and lists the losses. */
 export function cutOfTails(tails: readonly BackupTail[], where: string): Map<number, number> {
   const suspects = new Map(tails.map((tail) => [tail.shard, suspectEndOf(tail)]))
   for (const tail of tails) assertNoLostNeeds(tail, (shard) => suspects.get(shard), where)
@@ -80,26 +93,83 @@ export function checkSet(set: BackupSet, moment: Moment, where: string): void {
   if (missing !== undefined) throw backupErrors.shard_missing({ where, shard: missing })
 }
 
+export function newestSlotsOf({ members }: BackupSet): SlotMapData | undefined {
+  return members.flatMap(({ slots }) => slots ?? []).sort((a, b) => b.version - a.version)[0]
+}
+
+/** The shard from which one was split off: the nearest older one before it. Undefined for an original shard. */
+export function parentOf(shard: number, { version, ranges }: SlotMapData): number | undefined {
+  if (shard <= ranges.length - version) return undefined
+  const index = ranges.findIndex((range) => range.shard === shard)
+  return ranges.slice(0, Math.max(0, index)).findLast((range) => range.shard < shard)?.shard
+}
+
+/** The backups of each replica that has led a shard. */
+export function historiesOf({ repository, set }: Omit<RestoreSource, 'moment'>, shard: number): Promise<History[]> {
+  const members = set.members.filter((member) => member.shard === shard)
+  return Promise.all(members.map(({ directory, storeId }) => repository.at(directory).history(storeId)))
+}
+
+/** The log part with which a shard that was split off begins, if that was before the restore point. */
+export function forkOf(histories: readonly History[], moment: Moment): LogPart | undefined {
+  return histories.flatMap(({ parts = [] }) => parts).find(({ isFork, end }) => isFork && holds(end, moment))
+}
+
+/** Whether an error says that no backup was made of a point, rather than that one is damaged. */
+export function isAbsent(error: unknown): boolean {
+  return hasCode(error, 'backup.none') || hasCode(error, 'backup.not_covered')
+}
+
 /** Plans the restore of a shard of the set. Resolves to undefined if it is not `required` and has no such backup. */
 export async function planStore(
-  { repository, set, moment }: RestoreSource,
+  source: RestoreSource,
   shard: number,
   required: readonly number[],
 ): Promise<PlannedStore | undefined> {
-  const members = set.members.filter((member) => member.shard === shard)
-  const { directory } = members[0]
+  const { repository, set, moment } = source
+  const directory = set.members.find((member) => member.shard === shard)?.directory
+  if (directory === undefined) return undefined
   const vault = repository.at(directory)
-  const all = await Promise.all(members.map(({ storeId }) => vault.history(storeId)))
-  const histories = await withoutAbandoned(vault, all, moment)
+  const histories = await withoutAbandoned(vault, await historiesOf(source, shard), moment)
   const replicas = histories.map(({ manifests }) => manifests)
   const unreadable = histories.map((history) => history.unreadable)
+  const parts = histories.map((history) => history.parts ?? [])
+  let own: RestorePlan | undefined
+  let absence: unknown
   try {
-    return { shard, directory, vault, plan: planShard(replicas, moment, vault.where, unreadable) }
+    own = planShard(replicas, moment, vault.where, unreadable, parts)
   } catch (error) {
-    // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
-    // `slotsOf` fails because its slots have no owner.
-    const isAbsent = hasCode(error, 'backup.none') || hasCode(error, 'backup.not_covered')
-    if (!isAbsent || required.includes(shard) || shard >= serviceShardMin) throw error
+    if (!isAbsent(error)) throw error
+    absence = error
+  }
+  const planned = (await planFromParent(source, shard, histories, own)) ?? (own && { vault, plan: own })
+  if (planned) return { shard, directory, vault: planned.vault, plan: { ...planned.plan, ...seenIn(histories) } }
+  // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
+  // `slotsOf` fails because its slots have no owner.
+  if (required.includes(shard) || shard >= serviceShardMin) throw absence
+  return undefined
+}
+
+/** Resolves to undefined unless the parent's backups and the shard's log parts come closer to the point than `own`. */
+async function planFromParent(
+  source: RestoreSource,
+  shard: number,
+  histories: readonly History[],
+  own: RestorePlan | undefined,
+): Promise<Pick<PlannedStore, 'vault' | 'plan'> | undefined> {
+  const { set, moment } = source
+  const fork = forkOf(histories, moment)
+  const parentShard = fork && parentOf(shard, newestSlotsOf(set)!)
+  if (fork === undefined || parentShard === undefined) return undefined
+  const parts = histories.flatMap((history) => (forkOf([history], moment) ? history.parts! : []))
+  const isFurther = (plan: RestorePlan): boolean =>
+    parts.some(({ history, end }) => history === fork.history && end.revision > endOf(plan).revision)
+  if (own !== undefined && (reaches(endOf(own), moment) || !isFurther(own))) return undefined
+  const parent = await planStore({ ...source, moment: { revision: fork.end.revision } }, parentShard, [])
+  try {
+    return parent && { vault: parent.vault, plan: planFork(parent.plan, fork, parts, moment) }
+  } catch (error) {
+    if (!isAbsent(error)) throw error
     return undefined
   }
 }

@@ -16,11 +16,16 @@ import {
   type ScheduleEvent,
   type SetMember,
 } from '@orbitkv/backup'
-import { hour, messageOf } from '@orbitkv/base'
+import { hour, messageOf, OrbitError } from '@orbitkv/base'
 import type { FilesHold } from '@orbitkv/engine'
-import { type Router, serviceShardMin } from '@orbitkv/routing'
-import type { Disk, Log, LogLevel } from '@orbitkv/runtime'
-import type { Service, Shard } from '@orbitkv/shard'
+import { clusterVersions, type Router, serviceShardMin } from '@orbitkv/routing'
+import type { Disk, Log, LogLevel, Timer } from '@orbitkv/runtime'
+import { type BackedUp, backupServiceName, type Service, type Shard } from '@orbitkv/shard'
+import { keepMsOf } from './prune.ts'
+import { ShardArchive } from './shard-archive.ts'
+import { holdShard } from './shard-state.ts'
+import type { BackupTarget } from './target.ts'
+import { ArchiveProgress } from './unarchived-log.ts'
 
 export type RequestedKind = 'full' | 'incremental'
 
@@ -39,6 +44,8 @@ export interface BackupRequest {
 export interface BackupServiceOptions {
   readonly top: BackupRepository
   readonly vault: BackupRepository
+  /** The whole target. With it, pruning keeps what the shards that were split off this one still need. */
+  readonly target?: BackupTarget
   readonly directory: string
   readonly config: BackupConfig
   /** The disk of the shard's store. */
@@ -59,7 +66,7 @@ const requestsKeptMax = 16
 /** How often the store's member record is rewritten in the backup target, in case it was lost or has expired. */
 const recordMs = hour
 
-export class BackupService implements Service<BackupRequest> {
+export class BackupService implements Service<BackupRequest>, BackedUp {
   readonly shard: Shard
   readonly schedule: BackupSchedule
   failures = 0
@@ -68,6 +75,9 @@ export class BackupService implements Service<BackupRequest> {
   readonly #recording = new AbortController()
   #member: SetMember | undefined
   #recordDueAt = 0
+  /** Takes the log while the store's own archive waits for a backup. */
+  #archive: ShardArchive | undefined
+  #archiveTimer: Timer | undefined
 
   constructor(shard: Shard, options: BackupServiceOptions) {
     this.shard = shard
@@ -79,6 +89,9 @@ export class BackupService implements Service<BackupRequest> {
       clock: shard.clock,
       config: options.config,
       tell: (event) => this.#onEvent(event),
+      onWaiting: (isWaiting) => this.#onWaiting(isWaiting),
+      onArchived: ArchiveProgress.of(shard.store).advance,
+      keepMs: () => this.#keepMs(),
     })
     this.schedule.start()
   }
@@ -93,13 +106,61 @@ export class BackupService implements Service<BackupRequest> {
     return report ? describeBackup(this.#options.directory, report) : undefined
   }
 
+  get restorableUpTo(): number {
+    return ArchiveProgress.of(this.shard.store).time
+  }
+
+  /** Archives the rest of the log at a clean shutdown. Call it after `stop`. */
+  async archiveRest(signal: AbortSignal): Promise<void> {
+    try {
+      await this.#archive?.catchUp(signal)
+    } finally {
+      await this.schedule.archiveRest(signal)
+    }
+  }
+
   stop(): void {
+    this.#archiveTimer?.cancel()
     this.#recording.abort()
     this.schedule.stop().catch((error: unknown) => this.shard.reportError(error))
   }
 
+  #onWaiting(isWaiting: boolean): void {
+    const member = this.#member
+    if (!isWaiting) this.#archive = undefined
+    else if (this.#archive === undefined && member !== undefined && this.shard.epoch > 0) {
+      const onArchived = ArchiveProgress.of(this.shard.store).advance
+      this.#archive = new ShardArchive(this.shard, { ...this.#options, member, onArchived })
+      this.#archiveTimer?.cancel()
+      void this.#continueArchive(this.#archive)
+    }
+  }
+
+  async #continueArchive(archive: ShardArchive): Promise<void> {
+    const { clock, router } = this.shard
+    const { signal } = this.#recording
+    try {
+      if (router.clusterVersion >= clusterVersions.fifth) await archive.catchUp(signal)
+    } catch (error) {
+      if (signal.aborted) return
+      if (error instanceof OrbitError) this.#onEvent({ kind: 'failed', error })
+      else this.shard.reportError(error)
+    }
+    if (signal.aborted || archive !== this.#archive) return
+    this.#archiveTimer = clock.after(this.#options.config.archiveEvery, () => void this.#continueArchive(archive))
+  }
+
+  async #keepMs(): Promise<number> {
+    const { target, config } = this.#options
+    const { clock, router } = this.shard
+    if (target === undefined || this.#member === undefined) return config.keep
+    return keepMsOf(target, this.#member, router.slots.toJSON(), { clock, keepMs: config.keep })
+  }
+
   async #holdFiles(): Promise<FilesHold> {
-    const hold = await this.shard.store.holdFiles()
+    const { id, store, router } = this.shard
+    const isAlone = this.#options.directory === '' || id >= serviceShardMin
+    const hold = await (isAlone ? store.holdFiles() : holdShard(id, store, router.slots))
     try {
       const now = this.shard.clock.now()
       const member = now >= this.#recordDueAt ? await this.#options.member(hold.storeId) : undefined
@@ -139,12 +200,12 @@ export class BackupService implements Service<BackupRequest> {
   }
 
   async #pruneFormerLeaders(): Promise<void> {
-    const { top, config, logger } = this.#options
+    const { top, logger } = this.#options
     const own = this.#member
     if (own === undefined || this.shard.epoch === 0) return
     try {
       const members = (await top.members()).filter(({ set, shard }) => set === own.set && shard === own.shard)
-      await removeSuperseded(this.#options, members, this.shard.clock.now() - config.keep)
+      await removeSuperseded(this.#options, members, this.shard.clock.now() - (await this.#keepMs()))
     } catch (error) {
       logger.tell('warn', 'cannot remove the backups of former leaders', { reason: messageOf(error) })
     }
@@ -154,10 +215,6 @@ export class BackupService implements Service<BackupRequest> {
 export function describeBackup(directory: string, { manifest, because }: BackupReport): StoreBackup {
   const { pieces: _pieces, files: _files, contents: _contents, ...summary } = manifest!
   return { directory, manifest: summary, because }
-}
-
-export function backupServiceName(shard: number): string {
-  return shard < serviceShardMin ? 'backup' : `backup/${shard}`
 }
 
 /** Backs up every shard of keys, and the given service shards. */

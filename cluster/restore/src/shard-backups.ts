@@ -1,10 +1,10 @@
 /** Restores one shard of a running cluster from its newest backup, for `orbit cluster recover --restore`. */
 
-import { backupErrors, isBeingRestored, stageRestore } from '@orbitkv/backup'
+import { backupErrors, endOf, isBeingRestored, stageRestore } from '@orbitkv/backup'
 import type { ShardBackups } from '@orbitkv/cluster'
 import { pickSet } from './catalog.ts'
-import type { RestoreMachine } from './cluster/shard.ts'
 import { type PlannedStore, planStore } from './plan.ts'
+import type { RestoreMachine } from './planned-shard.ts'
 import type { BackupTarget } from './target.ts'
 
 /** Each call opens the target with `open`, and closes it. */
@@ -26,7 +26,7 @@ export function shardBackups(open: () => Promise<BackupTarget>, machine: Restore
   }
   return {
     newest: (cluster, shard) =>
-      withPlan(cluster, shard, ({ plan: { last } }) => ({ revision: last.end.revision, time: last.end.time })),
+      withPlan(cluster, shard, ({ plan }) => ({ revision: endOf(plan).revision, time: endOf(plan).time })),
     restore: (cluster, shard, path) =>
       withPlan(cluster, shard, async ({ plan, vault }) => {
         // The files of a completed store are no longer those of the backup.

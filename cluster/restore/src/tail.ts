@@ -4,7 +4,9 @@ import type { RestorePlan } from '@orbitkv/backup'
 import type { ShardPoint } from '@orbitkv/cluster'
 import type { CommittedBatch } from '@orbitkv/engine'
 import { holdsUserData, type Need, NeedScanner, type ShardTail } from '@orbitkv/regions'
-import { serviceShardMin } from '@orbitkv/routing'
+import { type SlotRange, serviceShardMin } from '@orbitkv/routing'
+import { ownershipKeyspace } from '@orbitkv/shard'
+import { slotsIn } from './shard-state.ts'
 
 /** A batch before which a cut may fall. */
 interface Boundary {
@@ -26,6 +28,7 @@ export class BackupTail implements ShardTail {
   readonly #boundaries = new Map<number, Boundary>()
   /** The boundaries that no user's write has followed yet. */
   #unwritten: Boundary[] = []
+  readonly #owned: { readonly revision: number; readonly slots: SlotRange }[] = []
   #time: number
   /** The first user's write in the log that does not come from the shard's parent. */
   #firstWrite: ShardPoint | undefined
@@ -54,6 +57,9 @@ export class BackupTail implements ShardTail {
         this.#boundaries.set(revision, boundary)
         this.#unwritten.push(boundary)
       }
+      for (const record of batch.records) {
+        if (record.keyspace === ownershipKeyspace) this.#owned.push({ revision, slots: slotsIn(this.shard, record) })
+      }
       if (this.#scanner.forkedAt === revision) this.#firstWrite = undefined
       else if (this.#firstWrite === undefined && holdsUserData(batch)) this.#firstWrite = { revision, time }
       if (this.#unwritten.length > 0 && holdsUserData(batch)) {
@@ -65,6 +71,24 @@ export class BackupTail implements ShardTail {
       this.#time = time
     }
     return this
+  }
+
+  /** The slots that the shard owns at a revision. Undefined if nothing shows that it has been part of a split. */
+  slotsAt(revision: number): SlotRange | undefined {
+    // A split begins with a record that changes no slots, so the first record also tells what was owned before it.
+    const record = this.#owned.findLast((one) => one.revision <= revision) ?? this.#owned[0]
+    return record?.slots ?? this.plan.base.shardState?.slots
+  }
+
+  /** A shard of which even the oldest state of the base backup needs more than the cut has. */
+  lackOfBase(cut: ReadonlyMap<number, number>): number | undefined {
+    const { revision: recordedAt = 0, needs: recorded = [] } = this.plan.base.shardState ?? {}
+    const since = this.needs.filter(({ at }) => this.revisionMin < at && at <= recordedAt)
+    const raised = new Set(since.map(({ shard }) => shard))
+    return [
+      ...this.needs.filter(({ at }) => at <= this.revisionMin),
+      ...recorded.flatMap(([shard, revision]) => (raised.has(shard) ? [] : { shard, revision })),
+    ].find(({ shard, revision }) => shard !== this.shard && revision > (cut.get(shard) ?? 0))?.shard
   }
 
   /** When the batch with this need was written. */

@@ -1,11 +1,12 @@
 /** Checks that every listed restore point of a backup set can be restored, and finds the state that a restore would give. */
 
-import { type BackupFault, type BackupVerifyReport, readLog, verifyBackups } from '@orbitkv/backup'
+import { type BackupFault, type BackupVerifyReport, endOf, verifyBackups } from '@orbitkv/backup'
 import { hasCode, OrbitError } from '@orbitkv/base'
-import { serviceShardMin } from '@orbitkv/routing'
+import { serviceShardMin, shardName } from '@orbitkv/routing'
 import { type BackupSet, expectedDirectories } from './catalog.ts'
-import { cutOfTails, type PlannedStore, planStore, slotMapOf } from './plan.ts'
-import { BackupTail } from './tail.ts'
+import { cutAlone, describeLoss, type Loss } from './cut.ts'
+import { planStore, slotMapOf } from './plan.ts'
+import { PlannedShard } from './planned-shard.ts'
 import type { BackupTarget } from './target.ts'
 
 export type StoreReport = BackupVerifyReport & { readonly directory: string }
@@ -25,6 +26,8 @@ export interface RestorePoint {
 export interface SetReport {
   /** Empty if an object is damaged or missing. */
   readonly points: readonly RestorePoint[]
+  /** What a restore of the newest state leaves out. */
+  readonly losses?: readonly Loss[]
   readonly reports: readonly StoreReport[]
   readonly faults: readonly BackupFault[]
 }
@@ -48,52 +51,60 @@ export async function verifySet(
   for (const { directory, storeId } of set.members) {
     const vault = repository.at(directory)
     // A leader that was replaced during its first backup leaves a store with no backups.
-    if ((await vault.manifestKeys(storeId)).length === 0) continue
+    const isEmpty = async (): Promise<boolean> =>
+      (await vault.manifestKeys(storeId)).length === 0 && (await vault.parts(storeId)).length === 0
+    if (await isEmpty()) continue
     const progress = startProgress?.(vault.where)
     const report = await verifyBackups(vault, storeId, progress?.update).catch((error: unknown) => {
       if (!hasCode(error, 'backup.none')) throw error
     })
     progress?.finish()
     // Pruning may have deleted all backups of a former leader meanwhile.
-    if (report === undefined || (report.faults.length > 0 && (await vault.manifestKeys(storeId)).length === 0)) continue
+    if (report === undefined || (report.faults.length > 0 && (await isEmpty()))) continue
     reports.push({ ...report, directory })
   }
   const faults = faultsOf(set, reports)
   if (faults.length > 0) return { reports, faults, points: [] }
   try {
-    const points = await restorePoints(repository, set)
-    const dropping = points.filter(({ droppedFrom }) => droppedFrom !== undefined && droppedFrom < archivedBy)
-    return { reports, faults: dropping.map(dropFault), points }
+    const { points, losses } = await planNewest(repository, set)
+    const overdue = losses.filter(({ since }) => since < archivedBy)
+    return { reports, faults: overdue.map((loss) => dropFault(loss, points)), points, losses }
   } catch (error) {
     if (!(error instanceof OrbitError) || !error.code.startsWith('backup.')) throw error
     return { reports, faults: [{ object: set.id, file: '', problem: error.message }], points: [] }
   }
 }
 
-/** Plans and cuts as a restore does. */
-async function restorePoints(repository: BackupTarget, set: BackupSet): Promise<RestorePoint[]> {
-  const planned: PlannedStore[] = []
-  for (const shard of new Set(set.members.map(({ shard }) => shard))) {
-    const store = await planStore({ repository, set, moment: undefined }, shard, slotMapOf(set)?.shards ?? [0])
-    if (store !== undefined) planned.push(store)
+async function planNewest(
+  repository: BackupTarget,
+  set: BackupSet,
+): Promise<Required<Pick<SetReport, 'points' | 'losses'>>> {
+  const source = { repository, set, moment: undefined }
+  const base = slotMapOf(set)
+  const directories = new Map(set.members.map(({ shard, directory }) => [shard, directory]))
+  const ofKeys = [...directories.keys()].filter((shard) => base !== undefined && shard < serviceShardMin)
+  const planned = new Map(ofKeys.map((shard) => [shard, new PlannedShard(source, shard)]))
+  const cut = base && (await cutAlone([...planned.values()], base, repository.where))
+  const points: RestorePoint[] = []
+  for (const [shard, directory] of directories) {
+    if (!planned.has(shard)) {
+      const { revision, time } = endOf((await planStore(source, shard, [shard]))!.plan)
+      points.push({ shard, directory, revision, time, revisionHeld: revision })
+    } else if (cut?.revisions.has(shard)) {
+      const { revision, time } = (await planned.get(shard)!.tail()).pointAt(cut.revisions.get(shard)!)
+      const loss = cut.losses.find((one) => one.shard === shard)
+      const revisionHeld = cut.held.get(shard)!
+      points.push({ shard, directory, revision, time, revisionHeld, ...(loss && { droppedFrom: loss.since }) })
+    }
   }
-  const tails: BackupTail[] = []
-  for (const { shard, directory, vault, plan } of planned) {
-    if (directory === '' || shard >= serviceShardMin) continue
-    const tail = new BackupTail(shard, plan)
-    for await (const batches of readLog(vault, plan)) tail.add(batches)
-    tails.push(tail)
-  }
-  const cut = cutOfTails(tails, repository.where)
-  return planned.map(({ shard, directory, plan }) => {
-    const { revision, time } = plan.last.end
-    const isLowered = (cut.get(shard) ?? revision) < revision
-    const lowered = isLowered && tails.find((tail) => tail.shard === shard)!.pointAt(cut.get(shard)!)
-    return { shard, directory, revision, time, revisionHeld: revision, ...lowered }
-  })
+  return { points, losses: cut?.losses ?? [] }
 }
 
-function dropFault({ directory, revision, revisionHeld, droppedFrom }: RestorePoint): BackupFault {
+function dropFault(loss: Loss, points: readonly RestorePoint[]): BackupFault {
+  const point = points.find(({ shard }) => shard === loss.shard)
+  if (point === undefined)
+    return { object: shardName(loss.shard), file: '', problem: `${describeLoss(loss)}; back up again` }
+  const { directory, revision, revisionHeld, droppedFrom } = point
   const problem =
     `a restore would drop revisions ${revision + 1} to ${revisionHeld}, with the writes since ` +
     `${new Date(droppedFrom!).toISOString()}, because the backup of another shard is behind; back up again`

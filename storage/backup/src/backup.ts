@@ -32,9 +32,11 @@ import { PieceIndex } from './pieces.ts'
 import { RateLimit } from './rate.ts'
 import type { BackupRepository } from './repository.ts'
 
+type BackupHold = TieredHold & Pick<Manifest, 'shardState'>
+
 /** The open store to back up. */
 export interface BackupSource {
-  holdFiles(): Promise<TieredHold>
+  holdFiles(): Promise<BackupHold>
 }
 
 export interface BackupOptions {
@@ -62,6 +64,8 @@ export interface BackupOptions {
    * when the backup is pruned. Those of any other backup are kept until an operator releases them.
    */
   readonly isScheduled?: boolean
+  /** Called when a full or incremental backup starts to copy, also in place of an archive. */
+  readonly onBase?: () => void
 }
 
 export interface BackupReport {
@@ -88,14 +92,14 @@ export async function backUp(source: BackupSource, options: BackupOptions): Prom
 }
 
 class Backup {
-  readonly #hold: TieredHold
+  readonly #hold: BackupHold
   readonly #options: BackupOptions
   readonly #startedAt: number
   /** The requested kind, or `full` if an object of the existing chain turns out to be lost. */
   #kind: BackupKind
   #coldObjects: readonly HeldColdObject[] | undefined = []
 
-  constructor(hold: TieredHold, options: BackupOptions) {
+  constructor(hold: BackupHold, options: BackupOptions) {
     this.#hold = hold
     this.#options = options
     this.#kind = options.kind
@@ -137,6 +141,7 @@ class Backup {
   }
 
   async #make(chain: Chain, kind: BackupKind, how: Continuation, because: string): Promise<BackupReport> {
+    if (kind !== 'archive') this.#options.onBase?.()
     const sequence = nextSequence(kind, chain.sequence)
     const known = kind === 'full' ? new PieceIndex() : chain.pieces
     const missing = this.#missing(known, kind === 'archive')
@@ -278,6 +283,7 @@ class Backup {
       oldest: isArchive ? (chain.manifests.findLast(isComplete)?.oldest ?? hold.oldest) : hold.oldest,
       ...(hold.histories && { histories: hold.histories }),
       ...(isArchive ? {} : { contents: hold.contents, coldObjects }),
+      ...(!isArchive && hold.shardState && { shardState: hold.shardState }),
       files: files.map(describeFile),
       pieces,
       bytesCopied: pieces.reduce((sum, piece) => sum + (piece.sequence === sequence ? piece.to - piece.from : 0), 0),

@@ -3,7 +3,7 @@
 import { dirname } from 'node:path'
 import { forEachConcurrently, MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
-import { dataDirectoryNames, decodeHeader, entriesOf, storeFilePath } from '@orbitkv/log'
+import { dataDirectoryNames, decodeHeader, entriesOf, readWhole, segmentHeaderBytes, storeFilePath } from '@orbitkv/log'
 import {
   type Clock,
   type Disk,
@@ -11,8 +11,10 @@ import {
   fileBytes,
   makeDurableDirectory,
   readOrZerosAsync,
+  writeFileSynced,
 } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
+import { seek, segmentsOf } from './log-parts.ts'
 import type { Piece } from './manifest.ts'
 import type { PlannedFile, RestorePlan } from './plan.ts'
 import { ReadResults } from './read-results.ts'
@@ -44,6 +46,35 @@ export async function download(first: RestorePlan, options: DownloadOptions): Pr
     if (isWhole && revised.base === plan.base) return plan
     plan = revised
   }
+}
+
+/** Continues the downloaded log with the plan's log parts. Resolves to the paths of all log segments, in order. */
+export async function appendParts(plan: RestorePlan, { disk, path }: DownloadOptions): Promise<string[]> {
+  const { parts = [], base, storeId } = plan
+  const pathOf = (number: number): string => storeFilePath(path, 'log', number)
+  const logs = plan.files.map(({ file }) => file).filter(({ kind }) => kind === 'log')
+  // The log of a parent shard goes on after the fork.
+  while (parts[0]?.after < plan.last.end.position && logs.length > 0) {
+    const { number, seed } = logs.at(-1)!
+    const { bytes } = readWhole(disk, pathOf(number))
+    const { offset, count } = seek(bytes, seed, segmentHeaderBytes, parts[0].after)
+    disk.remove(pathOf(number))
+    if (count > 0) {
+      await writeFileSynced(disk, pathOf(number), bytes.subarray(0, offset))
+      break
+    }
+    logs.pop()
+  }
+  const paths = logs.map(({ number }) => pathOf(number))
+  let next = [...logs, ...base.contents.sorted].reduce(
+    (most, { number }) => Math.max(most, number + 1),
+    base.contents.logStart,
+  )
+  for await (const segment of segmentsOf(parts, storeId, next)) {
+    paths.push(pathOf(next++))
+    await writeFileSynced(disk, paths.at(-1)!, segment)
+  }
+  return paths
 }
 
 /** Removes files that are not in the plan, and checks that there is space for the rest. */

@@ -5,8 +5,16 @@ export { Chain } from './chain.ts'
 export { parseKey } from './cipher.ts'
 export { type BackupConfig, backupConfig } from './config.ts'
 export { backupErrors } from './errors.ts'
-export { type BackupKind, type History, isComplete, type Manifest, type Unreadable } from './manifest.ts'
-export type { Moment, RestorePlan } from './plan.ts'
+export { historyOf, type LogPart, partsAfter, writePart } from './log-parts.ts'
+export {
+  type BackupKind,
+  type History,
+  isComplete,
+  type Manifest,
+  type ShardState,
+  type Unreadable,
+} from './manifest.ts'
+export { endOf, endsOf, holds, type Moment, planFork, type RestorePlan, reaches, seenIn } from './plan.ts'
 export { type PruneOptions, type PruneReport, pruneBackups } from './prune.ts'
 export { readLog } from './read-log.ts'
 export {

@@ -9,6 +9,7 @@
  */
 
 import type { HeldColdObject, HeldContents, HistoryStart } from '@orbitkv/engine'
+import type { LogPart } from './log-parts.ts'
 
 export const formatVersion = 1
 
@@ -45,6 +46,14 @@ export interface LogEnd {
   readonly tail: number
 }
 
+/** What a shard owned and needed of other shards at a revision, which a backup's log may no longer show. */
+export interface ShardState {
+  readonly revision: number
+  readonly needs: readonly (readonly [shard: number, revision: number])[]
+  /** Absent if the shard has never been part of a split. */
+  readonly slots?: { readonly first: number; readonly last: number } | undefined
+}
+
 export interface Manifest {
   readonly format: number
   readonly storeId: string
@@ -65,6 +74,8 @@ export interface Manifest {
   readonly oldest: { readonly revision: number; readonly time: number }
   /** The histories that the store had started by `end`, oldest first. Release 0.4.0 and earlier omit it. */
   readonly histories?: readonly HistoryStart[]
+  /** In a full or incremental backup of a shard. Release 0.5.0 and earlier omit it. */
+  readonly shardState?: ShardState | undefined
   /** The store's own manifest. Absent in an archive, which holds only part of the log. */
   readonly contents?: HeldContents
   /** All files of the store or, in an archive, the log segments that it copied from. */
@@ -91,6 +102,8 @@ export interface Unreadable {
 export interface History {
   readonly manifests: readonly Manifest[]
   readonly unreadable: readonly Unreadable[]
+  /** The log with which later leaders have continued the store's archive. */
+  readonly parts?: readonly LogPart[]
 }
 
 const malformed = 'it is not a manifest'

@@ -3,11 +3,14 @@
  *
  * A full or incremental backup holds every state from its `oldest` to its end. The logs of later manifests extend that range
  * for as long as they have no gap. The planner picks the newest backup that reaches the requested point, because it needs
- * the least log. If that backup has lost an object, an older one with a longer log may still give the same state.
+ * the least log. If that backup has lost an object, an older one with a longer log may still give the same state. Where the
+ * manifests end, the log parts of later leaders go on.
  */
 
 import type { HeldColdObject } from '@orbitkv/engine'
+import type { LogBase } from '@orbitkv/log'
 import { backupErrors } from './errors.ts'
+import { historyOf, type LogPart, type PlannedPart, partsAfter } from './log-parts.ts'
 import {
   type BackedUpFile,
   type CompleteManifest,
@@ -34,14 +37,18 @@ export interface PlannedFile {
 export interface RestorePlan {
   readonly storeId: string
   readonly base: CompleteManifest
-  /** The newest manifest that the plan uses. */
+  /** The manifest that reaches furthest among those that the plan uses. */
   readonly last: Manifest
   readonly files: readonly PlannedFile[]
+  /** The log that follows the files. It replaces whatever they hold from its first position on. */
+  readonly parts?: readonly PlannedPart[]
   readonly bytes: number
   /** The objects of the cold tier that the files may point to. */
   readonly coldObjects: readonly HeldColdObject[]
   /** The highest revision that any backup of the store has seen. */
   readonly revisionSeen: number
+  /** When that revision was written. */
+  readonly timeSeen?: number
   /** Plans the same restore again, given the results of reading its pieces. Throws like `planRestore`. */
   revise(results: ReadResults): RestorePlan
 }
@@ -55,11 +62,12 @@ export function planRestore(history: History, moment: Moment, where: string, res
   const bases = manifests.filter(isComplete).toReversed()
   let failure: Error | undefined
   for (const base of bases) {
-    const taken = holds(base.oldest, moment) ? manifestsFor(manifests, base, moment) : undefined
-    if (taken === undefined) continue
-    const last = taken.at(-1) ?? base
+    const log = holds(base.oldest, moment) ? logFor(history, base, moment) : undefined
+    if (log === undefined) continue
+    const { taken, parts, gap } = log
+    const last = furthest(taken)
     assertNoneNewer(history, last, moment, where)
-    const files = filesOf(history, base, taken, results, where)
+    const files = gap ? backupErrors.log_gap({ ...gap, where }) : filesOf(history, base, taken, results, where)
     if (files instanceof Error) {
       failure ??= files
       continue
@@ -69,11 +77,12 @@ export function planRestore(history: History, moment: Moment, where: string, res
       base,
       last,
       files,
-      bytes: files.reduce((sum, { file }) => sum + file.bytes, 0),
+      parts,
+      bytes: files.reduce((sum, { file }) => sum + file.bytes, bytesOf(parts)),
       coldObjects: manifests
         .filter(({ chain, sequence }) => chain === base.chain && sequence <= base.sequence)
         .flatMap(({ coldObjects = [] }) => coldObjects),
-      revisionSeen: Math.max(...manifests.map(({ end }) => end.revision)),
+      ...seenIn([history]),
       revise: (known) => planRestore(history, moment, where, known),
     }
   }
@@ -83,6 +92,50 @@ export function planRestore(history: History, moment: Moment, where: string, res
     unreadable.at(-1)?.error ??
     backupErrors.not_covered({ asked: describe(moment), where, ranges: ranges(manifests) })
   )
+}
+
+/**
+ * Plans the restore of a shard that was split off, from its parent's plan for the revision of the fork and its own log
+ * parts. Throws `backup.not_covered` or `backup.log_gap`.
+ */
+export function planFork(parent: RestorePlan, fork: LogPart, own: readonly LogPart[], moment: Moment): RestorePlan {
+  const { where } = fork.vault
+  const last = fork.end.position
+  const after = Math.max(fork.after, parent.base.contents.base.position)
+  const { parts: later, gap, isCovered } = partsFor(own, fork.history, fork.end, moment)
+  if (gap !== undefined) throw backupErrors.log_gap({ ...gap, where })
+  if (after > last || (!isCovered && moment !== undefined && 'revision' in moment))
+    throw backupErrors.not_covered({ asked: describe(moment), where, ranges: 'no backup of its own' })
+  const shared = (parent.parts ?? []).filter((one) => one.after < after)
+  const parts = [
+    ...shared.map((one) => ({ ...one, last: Math.min(one.last, after) })),
+    { part: fork, after, last },
+    ...later,
+  ]
+  const revise = (results: ReadResults): RestorePlan => planFork(parent.revise(results), fork, own, moment)
+  return { ...parent, parts, bytes: parent.bytes + bytesOf(later), revise }
+}
+
+/** The last batch that a plan reads. */
+export function endOf({ last, parts }: RestorePlan): LogBase {
+  return parts?.at(-1)?.part.end ?? last.end
+}
+
+/** Where each manifest and log part of a store ends. */
+export function endsOf({ manifests, parts = [] }: History): LogBase[] {
+  return [...manifests, ...parts].map(({ end }) => end)
+}
+
+export function seenIn(histories: readonly History[]): { revisionSeen: number; timeSeen: number } {
+  const none = { position: 0, revision: 0, time: 0 }
+  const newest = histories.flatMap(endsOf).reduce((best, end) => (end.revision > best.revision ? end : best), none)
+  return { revisionSeen: newest.revision, timeSeen: newest.time }
+}
+
+/** Whether a log that ends here includes the restore point. Several batches may share a time, so it must be later. */
+export function reaches(end: Manifest['oldest'], moment: Moment): boolean {
+  if (moment === undefined) return false
+  return 'revision' in moment ? end.revision >= moment.revision : end.time > moment.time
 }
 
 /** Throws if an unreadable newer manifest may hold writes that belong to the restore point. */
@@ -96,13 +149,70 @@ export function assertNoneNewer(history: History, last: Manifest, moment: Moment
   throw backupErrors.damaged({ object: newer.key, where, problem }, newer.error)
 }
 
-function holds({ revision, time }: Manifest['oldest'], moment: Moment): boolean {
+/** Whether the restore point is not older than this state. */
+export function holds({ revision, time }: Manifest['oldest'], moment: Moment): boolean {
   if (moment === undefined) return true
   return 'revision' in moment ? revision <= moment.revision : time <= moment.time
 }
 
-/** The manifests from `base` to the first that contains the restore point, or undefined if the log does not reach it. */
-function manifestsFor(manifests: readonly Manifest[], base: Manifest, moment: Moment): Manifest[] | undefined {
+interface PlannedLog {
+  readonly parts: PlannedPart[]
+  /** The positions that are missing before further parts. */
+  readonly gap?: { readonly first: number; readonly last: number } | undefined
+}
+
+/** The manifests and log parts that lead from `base` to the restore point, or undefined if they do not reach it. */
+function logFor(history: History, base: Manifest, moment: Moment): (PlannedLog & { taken: Manifest[] }) | undefined {
+  const { manifests } = history
+  const { taken, outcome } = manifestsFor(manifests, base, moment)
+  if (outcome === 'covered' && taken.length === 1) return { taken, parts: [] }
+  // The archives that were made while the base was being copied have lower numbers, but reach further. A new chain
+  // copies their log again, and relies on them only until then.
+  const before = base.follows ? manifests.slice(0, manifests.indexOf(base)) : []
+  const beside = before.slice(
+    before.findLastIndex((one) => isComplete(one) || one.end.position <= base.end.position) + 1,
+  )
+  const { position } = furthest(taken).end
+  const isNeeded = base.kind !== 'full' || (outcome !== 'covered' && beside.some(({ end }) => end.position > position))
+  if (isNeeded) taken.splice(1, 0, ...beside)
+  if (outcome === 'covered') return { taken, parts: [] }
+  const { histories, end } = furthest(taken)
+  const rest = partsFor(history.parts ?? [], histories && historyOf(histories), end, moment)
+  // If nothing extends past the restore point, the whole log gives the newest state, which also serves for a time after
+  // the last known write. A later revision cannot be restored.
+  const isNewest = outcome === 'ended' && (moment === undefined || 'time' in moment)
+  return rest.isCovered || isNewest ? { taken, ...rest } : undefined
+}
+
+function partsFor(
+  all: readonly LogPart[],
+  history: number | undefined,
+  from: LogBase,
+  moment: Moment,
+): PlannedLog & { isCovered: boolean } {
+  const parts = reaches(from, moment) ? [] : partsAfter(all, history, from.position, (end) => reaches(end, moment))
+  const end = parts.at(-1)?.part.end ?? from
+  if (reaches(end, moment)) return { parts, isCovered: true }
+  const [next] = all
+    .filter((one) => one.history === history && one.after > end.position)
+    .sort((a, b) => a.after - b.after)
+  return { parts, isCovered: false, gap: next && { first: end.position + 1, last: next.after } }
+}
+
+function furthest(manifests: readonly Manifest[]): Manifest {
+  return manifests.reduce((best, one) => (one.end.position >= best.end.position ? one : best))
+}
+
+function bytesOf(parts: readonly PlannedPart[]): number {
+  return parts.reduce((sum, { part }) => sum + part.bytes, 0)
+}
+
+/** The manifests from `base` to the first that contains the restore point, or to where their log breaks or ends. */
+function manifestsFor(
+  manifests: readonly Manifest[],
+  base: Manifest,
+  moment: Moment,
+): { taken: Manifest[]; outcome: 'covered' | 'broken' | 'ended' } {
   // Detects a backup made while the shard's clock ran ahead: a later backup ends at an earlier time, because an
   // operator has since reset the shard's time.
   const wasAhead = ({ sequence, end }: Manifest): boolean =>
@@ -113,16 +223,12 @@ function manifestsFor(manifests: readonly Manifest[], base: Manifest, moment: Mo
   for (const manifest of manifests.slice(manifests.indexOf(base))) {
     // If a chain's full backup is lost, its other manifests may belong to a diverged log, so they are not used.
     const isLinked = manifest.kind === 'full' || manifest.chain === taken.at(-1)?.chain
-    if (manifest !== base && !(manifest.follows && isLinked)) return undefined
+    if (manifest !== base && !(manifest.follows && isLinked)) return { taken, outcome: 'broken' }
     taken.push(manifest)
-    const { revision, time } = manifest.end
-    // Several batches may share a time, so only a strictly later one proves that the point is covered.
-    if (moment === undefined) continue
-    if ('revision' in moment ? revision >= moment.revision : time > moment.time && !wasAhead(manifest)) return taken
+    if (reaches(manifest.end, moment) && ('revision' in moment! || !wasAhead(manifest)))
+      return { taken, outcome: 'covered' }
   }
-  // No backup extends past the restore point. All manifests together give the newest state, which also serves for a
-  // time after the last known write. A later revision cannot be restored.
-  return moment === undefined || 'time' in moment ? taken : undefined
+  return { taken, outcome: 'ended' }
 }
 
 /**
@@ -136,8 +242,10 @@ function filesOf(
   results: ReadResults,
   where: string,
 ): PlannedFile[] | Error {
-  const last = taken.at(-1) ?? base
-  const isUsed = (sequence: number): boolean => sequence >= base.chain && sequence <= last.sequence
+  const last = furthest(taken)
+  const from = taken.reduce((least, { sequence }) => Math.min(least, sequence), base.chain)
+  const to = taken.reduce((most, { sequence }) => Math.max(most, sequence), 0)
+  const isUsed = (sequence: number): boolean => sequence >= from && sequence <= to
   const pieces = manifests.filter(({ sequence }) => isUsed(sequence)).flatMap(({ pieces }) => pieces)
   const index = new PieceIndex(pieces.filter((piece) => results.lossOf(piece) === undefined))
   const lostManifest = unreadable.find(({ key }) => isUsed(sequenceOf(key)))

@@ -33,7 +33,7 @@ export interface PruneReport {
 
 /** Deletes expired backups and unused pieces. If an unreadable manifest remains afterwards, throws its read error. */
 export async function pruneBackups({ vault, clock, storeId, keepMs, signal }: PruneOptions): Promise<PruneReport> {
-  const { manifests, unreadable } = await vault.history(storeId)
+  const { manifests, unreadable, parts = [] } = await vault.history(storeId)
   const newer = unreadable.find(({ error }) => hasCode(error, 'backup.newer_format'))
   if (newer !== undefined) throw newer.error
   const oldestWanted = firstKept(manifests, clock.now() - keepMs)
@@ -69,7 +69,11 @@ export async function pruneBackups({ vault, clock, storeId, keepMs, signal }: Pr
   let piecesRetained = 0
   for (const folder of [manifestPrefix(storeId), dataPrefix(storeId)]) await vault.objects.sweep(folder)
   if (!isStopped()) {
-    const unneeded: string[] = []
+    const revisionKept = kept.find(({ sequence }) => sequence === oldestKept)?.end.revision ?? 0
+    const unneeded = parts
+      .filter(({ end, isFork }) => end.revision < revisionKept + Number(isFork))
+      .sort((a, b) => a.after - b.after)
+      .map(({ key }) => key)
     for await (const key of vault.objects.list(dataPrefix(storeId))) {
       if (sequenceOf(key) <= newest && !needed.has(key) && !mayBeNeeded(sequenceOf(key))) unneeded.push(key)
     }

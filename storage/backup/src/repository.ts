@@ -10,6 +10,7 @@ import { tryDelete, tryReplace } from '@orbitkv/objects/write-once'
 import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 import { Cipher, isEncrypted } from './cipher.ts'
 import { backupErrors } from './errors.ts'
+import { type LogPart, parsePart, partsPrefix } from './log-parts.ts'
 import {
   dataPrefix,
   formatVersion,
@@ -93,7 +94,18 @@ export class BackupRepository {
     const { values, unreadable } = await readEach(keys ?? (await this.manifestKeys(storeId)), read)
     const locked = unreadable.find(({ error }) => isKeyError(error))
     if (locked !== undefined && values.length === 0 && !(await this.#hasKeyOf(storeId))) throw locked.error
-    return { manifests: values, unreadable: keys === undefined ? await this.#stillListed(unreadable) : unreadable }
+    if (keys !== undefined) return { manifests: values, unreadable }
+    return { manifests: values, unreadable: await this.#stillListed(unreadable), parts: await this.parts(storeId) }
+  }
+
+  async parts(storeId: string): Promise<LogPart[]> {
+    return (await this.#keys(partsPrefix(storeId))).flatMap((key) => parsePart(this, key) ?? [])
+  }
+
+  /** The ids of the stores that have a member record for this shard of a set. */
+  async storesOf(member: SetMember): Promise<string[]> {
+    const prefix = memberKey({ ...member, storeId: '' })
+    return (await this.#keys(prefix)).map((key) => key.slice(prefix.length)).filter((id) => storeIdPattern.test(id))
   }
 
   /**
@@ -144,7 +156,8 @@ export class BackupRepository {
     const pieces = await this.#keys(dataPrefix(storeId))
     // The pieces of an unfinished backup are the youngest objects, so their retention ends last.
     const isUnfinished = (key: string): boolean => sequenceOf(key) > sequenceOf(manifests[0] ?? '/0')
-    for (const key of new Set([...pieces.filter(isUnfinished), ...manifests, ...pieces, storeKey(storeId)])) {
+    const parts = (await this.parts(storeId)).sort((a, b) => b.after - a.after).map(({ key }) => key)
+    for (const key of new Set([...parts, ...pieces.filter(isUnfinished), ...manifests, ...pieces, storeKey(storeId)])) {
       if (!(await tryDelete(this.objects, key))) return false
     }
     return true
@@ -199,6 +212,15 @@ export class BackupRepository {
     return bytes
   }
 
+  /** Writes an object whose key determines its meaning, so that one which the bucket retains may stay. */
+  async writeObject(key: string, bytes: Uint8Array, signal: AbortSignal): Promise<void> {
+    await tryReplace(this.objects, key, await this.#seal(key, bytes), { signal })
+  }
+
+  async readObject(key: string): Promise<Uint8Array> {
+    return this.#open(key, await this.#reads.get(key))
+  }
+
   async #keys(prefix: string, shallow = false): Promise<string[]> {
     const keys: string[] = []
     for await (const key of this.#reads.list(prefix, { shallow })) keys.push(key)
@@ -234,7 +256,7 @@ export class BackupRepository {
   }
 
   async #readJson(key: string): Promise<unknown> {
-    const text = decodeText(await this.#open(key, await this.#reads.get(key)))
+    const text = decodeText(await this.readObject(key))
     let parsed: { format: number; checksum?: number } | null
     try {
       parsed = JSON.parse(text)

@@ -9,16 +9,21 @@
 
 import { encodeText } from '@orbitkv/bytes'
 import { type CommittedBatch, historyRevisionStep, shardsFileName } from '@orbitkv/engine'
-import { decodeSegment, entriesOf, manifestName, restoreStore, storeFilePath } from '@orbitkv/log'
+import { decodeSegment, entriesOf, manifestName, restoreStore } from '@orbitkv/log'
 import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFileSynced } from '@orbitkv/runtime'
 import { createRestoredCatalog } from '@orbitkv/tiering'
-import { download } from './download.ts'
+import { appendParts, download } from './download.ts'
 import { backupErrors } from './errors.ts'
 import { type Moment, planRestore, type RestorePlan } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
 
 /** The marker file of an unfinished restore. */
 const markerName = 'restore.unfinished'
+/** The rate at which the first revision of a restore grows with the age of the backups, for about three days. */
+const revisionsPerMs = 128
+const ageStepMax = 2 ** 35
+/** Actors number their events at 1,024 for each revision, so revisions must stay below 2^43. */
+const ageStepRevisionMax = 2 ** 42
 
 export interface RestoreOptions {
   readonly vault: BackupRepository
@@ -68,13 +73,12 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
 
 /** Downloads the files of a plan. */
 export async function stageRestore(first: RestorePlan, options: RestoreOptions): Promise<StagedRestore> {
-  const { disk, clock, randomUint32, path, moment, revisionStep = historyRevisionStep } = options
+  const { disk, clock, randomUint32, path, moment, revisionStep } = options
   await claimDirectory(disk, path)
   const plan = await download(first, options)
+  const segments = await appendParts(plan, options)
   function* allBatches(): Generator<CommittedBatch> {
-    for (const { file } of plan.files) {
-      if (file.kind === 'log') yield* decodeSegment(disk, storeFilePath(path, 'log', file.number))
-    }
+    for (const segment of segments) yield* decodeSegment(disk, segment)
   }
   const limit = {
     revision: Number.POSITIVE_INFINITY,
@@ -91,7 +95,7 @@ export async function stageRestore(first: RestorePlan, options: RestoreOptions):
     },
     async finish(revisionMax = limit.revision) {
       if (plan.coldObjects.length > 0) await createRestoredCatalog(disk, path, plan.coldObjects, randomUint32)
-      const revisionNext = first.revisionSeen + revisionStep
+      const revisionNext = first.revisionSeen + (revisionStep ?? stepAt(clock.now(), first))
       const { storeId, revision, time } = await restoreStore(path, {
         disk,
         clock,
@@ -107,6 +111,17 @@ export async function stageRestore(first: RestorePlan, options: RestoreOptions):
       return { sourceId: plan.storeId, storeId, revision, time, revisionNext, ...counts }
     },
   }
+}
+
+/**
+ * How many revisions a restore skips. It cannot know whether the same backups were restored before, since it may not
+ * write to the target. It therefore skips what such a store may have issued by now. Spec: docs/formats/histories-v1.md
+ */
+function stepAt(now: number, { revisionSeen, timeSeen = now }: RestorePlan): number {
+  const ageStepLimit = revisionSeen < ageStepRevisionMax ? ageStepMax : historyRevisionStep
+  const ageStep = (Math.max(0, Math.floor(now - timeSeen)) * revisionsPerMs) % ageStepLimit
+  // A promotion or a forced recovery that the backups have missed starts between these two ranges.
+  return (ageStep < 2 * historyRevisionStep ? 1 : 21) * historyRevisionStep + ageStep
 }
 
 /**

@@ -41,6 +41,12 @@ export interface ScheduleOptions {
   readonly clock: Clock
   readonly config: BackupConfig
   readonly tell: (event: ScheduleEvent) => void
+  /** Told when the store's own log archive has to wait for a backup, and when it has caught up. */
+  readonly onWaiting?: (isWaiting: boolean) => void
+  /** Told when the target has all writes up to a revision and a time. */
+  readonly onArchived?: (revision: number, time: number) => void
+  /** Resolves to the retention period, which other shards may extend. Default: that of `config`. */
+  readonly keepMs?: () => Promise<number>
 }
 
 interface Pin {
@@ -153,6 +159,7 @@ export class BackupSchedule {
             kind: 'archive',
             chain: this.#chain,
             archiveMsMax: config.archiveEvery * archiveShare,
+            onBase: () => this.#options.onWaiting?.(true),
           }),
         )
         this.#chain = report.chain
@@ -160,6 +167,8 @@ export class BackupSchedule {
         this.#archived = pin
         if (!isCopying || startedAt - this.#copyBegunAt > config.archiveLag) this.#copied?.close()
         this.#copiedAt = startedAt
+        this.#options.onArchived?.(report.chain.newest!.end.revision, startedAt)
+        if ((report.manifest?.kind ?? 'archive') === 'archive') this.#options.onWaiting?.(false)
         this.#reportMade(report)
       } catch (error) {
         pin.close()
@@ -179,6 +188,7 @@ export class BackupSchedule {
     const report = await backUp(source, { ...this.#common, kind, chain: this.#chain, exclusive })
     this.#chain = report.chain
     this.#copiedAt = Math.max(this.#copiedAt, startedAt)
+    this.#options.onArchived?.(report.manifest!.end.revision, startedAt)
     this.#reportMade(report)
     if (report.manifest?.kind === 'full') await this.#prune(report.manifest.storeId)
     return report
@@ -220,7 +230,8 @@ export class BackupSchedule {
     const { vault, clock, config, tell } = this.#options
     const { signal } = this.#stop
     try {
-      const report = await pruneBackups({ vault, clock, storeId, keepMs: config.keep, signal })
+      const keepMs = (await this.#options.keepMs?.()) ?? config.keep
+      const report = await pruneBackups({ vault, clock, storeId, keepMs, signal })
       if (report.backupsRemoved + report.piecesRemoved > 0 || 'backupsRetained' in report)
         tell({ kind: 'pruned', ...report })
     } catch (error) {

@@ -8,8 +8,9 @@
 
 import type { HistoryStart } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
+import type { LogPart } from './log-parts.ts'
 import type { History, Manifest, Unreadable } from './manifest.ts'
-import { assertNoneNewer, type Moment, planRestore, type RestorePlan } from './plan.ts'
+import { assertNoneNewer, endsOf, type Moment, planRestore, type RestorePlan, reaches, seenIn } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
 
 export interface SetMember {
@@ -64,33 +65,36 @@ interface Candidate extends History {
 
 /**
  * Plans the restore of one shard from the backups of its replicas. It follows the history that the shard was in at the
- * restore point, however far an abandoned one reaches. `unreadable` has the unreadable manifests of each replica.
+ * restore point, however far an abandoned one reaches. `unreadable` and `parts` have the unreadable manifests and the
+ * log parts of each replica.
  */
 export function planShard(
   replicas: readonly (readonly Manifest[])[],
   moment: Moment,
   where: string,
   unreadable: readonly (readonly Unreadable[])[] = [],
+  parts: readonly (readonly LogPart[])[] = [],
 ): RestorePlan {
-  const all = replicas.map((manifests, index) =>
-    candidateOf({ manifests, unreadable: unreadable[index] ?? [] }, moment),
-  )
+  const histories = replicas.map((manifests, index) => ({
+    manifests,
+    unreadable: unreadable[index] ?? [],
+    parts: manifests.length > 0 ? (parts[index] ?? []) : [],
+  }))
+  const all = histories.map((history) => candidateOf(history, moment))
   const positionOf = ({ manifests }: History): number => Math.max(0, ...manifests.map(({ end }) => end.position))
   const newestFirst = all
     .filter((one) => !all.some((other) => supersedes(other.started, one.started)))
     .sort((a, b) => b.revision - a.revision || Number(!b.parting) - Number(!a.parting) || positionOf(b) - positionOf(a))
   // A replica whose backups end before the restore point may lack the last writes up to it.
   const reaching = newestFirst.filter(
-    ({ manifests, parting }) =>
-      manifests.some(({ end }) => reaches(end, moment)) && (!parting || reaches(parting, moment)),
+    (one) => endsOf(one).some((end) => reaches(end, moment)) && (!one.parting || reaches(one.parting, moment)),
   )
-  const revisionSeen = replicas.flat().reduce((seen, { end }) => Math.max(seen, end.revision), 0)
   let failure: unknown
   for (const history of reaching.length > 0 ? reaching : [newestFirst[0] ?? { manifests: [], unreadable: [] }]) {
     try {
       const plan = planRestore(history, moment, where)
       for (const other of all) assertNoneNewer(other, plan.last, moment, where)
-      return { ...plan, revisionSeen }
+      return { ...plan, ...seenIn(all) }
     } catch (error) {
       failure ??= error
     }
@@ -104,7 +108,7 @@ function candidateOf(history: History, moment: Moment): Candidate {
     moment !== undefined && ('revision' in moment ? revision > moment.revision : time > moment.time)
   const count = starts.findLastIndex((start) => !isLater(start)) + 1
   const parting = starts[count]?.parent
-  const revision = parting?.revision ?? Math.max(-1, ...history.manifests.map(({ end }) => end.revision))
+  const revision = parting?.revision ?? endsOf(history).reduce((most, end) => Math.max(most, end.revision), -1)
   return { ...history, started: starts.slice(0, count), parting, revision }
 }
 
@@ -115,11 +119,6 @@ function supersedes(newer: readonly HistoryStart[], older: readonly HistoryStart
   if (has(older, newer.at(-1))) return false
   // Neither descends from the other if a second recovery started from a copy that had missed the first.
   return has(newer, older.at(-1)) || newer.at(-1)!.time > older.at(-1)!.time
-}
-
-function reaches(end: HistoryStart['parent'], moment: Moment): boolean {
-  if (moment === undefined) return false
-  return 'revision' in moment ? end.revision >= moment.revision : end.time > moment.time
 }
 
 /**
@@ -136,12 +135,19 @@ export async function removeSuperseded(
   const manifests = histories.map((history) => history.manifests)
   const anchors = manifests.flat().filter(({ kind, finishedAt }) => kind === 'full' && finishedAt <= keepFrom)
   const anchorAt = Math.max(0, ...anchors.map(({ startedAt }) => startedAt))
+  const anchor = anchors.find(({ startedAt }) => startedAt === anchorAt)
+  const { revisionSeen } = seenIn(histories.filter((_, index) => members[index].storeId === anchor?.storeId))
   const remaining: SetMember[] = []
   for (const [index, member] of members.entries()) {
     const own = manifests[index]
     // A member without a manifest may be making its first backup, and an unreadable manifest may be a recent one.
     const isUncertain = own.length === 0 || histories[index].unreadable.length > 0
-    const isNeeded = isUncertain || own.some(({ finishedAt }) => finishedAt >= anchorAt)
+    // The log that was archived beside the anchor is needed until the anchor's own chain has it.
+    const { parts = [] } = histories[index]
+    const isAhead = parts.some(({ end }) => end.revision > revisionSeen || end.time >= keepFrom)
+    if (own.length === 0 && histories[index].unreadable.length === 0 && !isAhead)
+      for (const { key } of parts.toSorted((a, b) => b.after - a.after)) await tryDelete(vault.objects, key)
+    const isNeeded = isUncertain || isAhead || own.some(({ finishedAt }) => finishedAt >= anchorAt)
     if (isNeeded || !(await vault.removeStore(member.storeId))) remaining.push(member)
     else for (const key of [memberCopyKey(member), memberKey(member)]) await tryDelete(top.objects, key)
   }

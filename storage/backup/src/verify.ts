@@ -5,9 +5,10 @@
 import { forEachConcurrently, messageOf } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
 import { backupErrors } from './errors.ts'
+import { readPart } from './log-parts.ts'
 import { fileId, fileName, type History, isComplete, type Manifest, manifestKey, type Piece } from './manifest.ts'
 import { planRestore } from './plan.ts'
-import { ReadResults } from './read-results.ts'
+import { isKeyError, isLoss, ReadResults } from './read-results.ts'
 import type { BackupRepository } from './repository.ts'
 
 /** A problem with an object, and the store's file that the object is part of. */
@@ -49,7 +50,8 @@ export async function verifyBackups(
   const piecesOf = ({ manifests }: History): Map<string, Piece> =>
     new Map(manifests.flatMap((one) => one.pieces.map((piece) => [repository.pieceKey(storeId, piece), piece])))
   const listed = await repository.history(storeId)
-  if (isEmpty(listed)) throw backupErrors.none({ where: repository.where })
+  const { parts = [] } = listed
+  if (isEmpty(listed) && parts.length === 0) throw backupErrors.none({ where: repository.where })
   const results = await readPieces(repository, storeId, [...piecesOf(listed).values()], progress)
   const history = await withoutPruned(repository, storeId, listed)
   const { manifests, unreadable } = history
@@ -59,6 +61,15 @@ export async function verifyBackups(
     const loss = results.lossOf(piece)
     if (loss !== undefined) faults.push({ object, file: fileName(piece), problem: loss.message })
   }
+  await forEachConcurrently(parts, concurrentReadsMax, async (part) => {
+    try {
+      await readPart(part)
+    } catch (error) {
+      if (!isLoss(error) && !isKeyError(error)) throw error
+      const isPruned = (await repository.parts(storeId)).every(({ key }) => key !== part.key)
+      if (!isPruned) faults.push({ object: part.key, file: '', problem: error.message })
+    }
+  })
   const lost: number[] = []
   for (const [index, manifest] of manifests.entries()) {
     const problem = whyLost(history, manifest, manifests[index - 1], results, repository.where)
@@ -74,8 +85,8 @@ export async function verifyBackups(
     coldObjects: [...coldObjects.values()],
     backupsUnchecked: manifests.filter((one) => isComplete(one) && one.coldObjects === undefined).length,
     backupsChecked: manifests.length,
-    piecesChecked: pieces.size,
-    bytesChecked: bytesOf(pieces.values()),
+    piecesChecked: pieces.size + parts.length,
+    bytesChecked: parts.reduce((sum, { bytes }) => sum + bytes, bytesOf(pieces.values())),
   }
 }
 

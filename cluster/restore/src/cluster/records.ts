@@ -33,12 +33,16 @@ export interface Agreement {
 export interface ShardProposal {
   /** Where the shard is cut. It only falls. Null: the shard does not exist at the restore point. */
   readonly revision: number | null
+  /** The newest revision that the backups hold at the restore point. */
+  readonly held?: number | undefined
+  /** The time from which writes that the backups hold are left out. */
+  readonly droppedFrom?: number | undefined
   /** The fingerprint of the last cut that met this shard's needs. */
-  readonly accepts?: string
+  readonly accepts?: string | undefined
   /** Present if the shard's backup may follow a forced recovery that left no record. */
   readonly suspect?: SuspectEnd | undefined
   /** Present once the shard's store is restored to that cut. */
-  readonly contents?: ShardContents
+  readonly contents?: ShardContents | undefined
 }
 
 /** What the other nodes must know of a restored store. */

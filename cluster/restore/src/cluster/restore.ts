@@ -24,11 +24,12 @@ import type { Store } from '@orbitkv/store'
 import { abortUndecided } from '@orbitkv/transactions'
 import { randomId } from '@orbitkv/transport'
 import { type BackupSet, pickSet } from '../catalog.ts'
-import { checkSet, planStore, slotMapOf } from '../plan.ts'
+import { agreeOnCut, type FinalCut } from '../cut.ts'
+import { checkSet, slotMapOf } from '../plan.ts'
+import type { RestoreMachine } from '../planned-shard.ts'
 import type { BackupTarget } from '../target.ts'
-import { agreeOnCut, type FinalCut } from './cut.ts'
 import { type Agreement, type NodeProgress, RestoreRecords } from './records.ts'
-import { isRestoredReplica, RestoredShard, type RestoredShardOptions, type RestoreMachine } from './shard.ts'
+import { isRestoredReplica, RestoredShard, type RestoredShardOptions } from './shard.ts'
 
 const reportMs = 5 * second
 /** The time left follows from the rate in this many reports. */
@@ -185,29 +186,33 @@ export class ClusterRestore {
     const isOwn = (shard: number): boolean => plan.get(shard)![0] === node.id && this.#isPending(shard, id)
     const own = agreement.shards.filter(isOwn).map(
       (shard, _, { length }) =>
-        new RestoredShard({
-          machine: this.#options,
-          shard,
-          id,
-          path: `${this.#replicasPath}/${shard}`,
-          plan: (moment, isRequired) =>
-            planStore({ repository, set, moment }, shard, isRequired ? [shard] : base.shards),
-          open: (store) => open(store, length),
-        }),
+        new RestoredShard(
+          { repository, set, moment: agreement.moment },
+          {
+            machine: this.#options,
+            shard,
+            id,
+            path: `${this.#replicasPath}/${shard}`,
+            open: (store) => open(store, length),
+          },
+        ),
     )
     this.#own = own
     await this.#keepReplicas(own.map(({ shard }) => shard))
     const waitFor = (shards: readonly number[]): Promise<void> =>
       this.#wait([...new Set(shards.map((shard) => plan.get(shard)![0]))].sort().join(', '))
     const cut = await agreeOnCut({
-      records: this.#records,
-      agreement,
+      records: {
+        get: (shard) => this.#records.get(`restore/shards/${shard}`),
+        set: (shard, proposal) => this.#records.put(`restore/shards/${shard}`, proposal),
+      },
+      shards: agreement.shards,
       own,
       base,
       where: repository.where,
-      onDropped: this.#options.onDropped,
       waitFor,
     })
+    for (const { shard, since } of cut.losses) this.#options.onDropped?.(shard, since)
     await this.#createCluster(agreement, cut)
     const restored = own.filter(({ shard }) => cut.revisions.has(shard))
     for (const one of restored) await this.#createShard(one, agreement, cut, plan.get(one.shard)!.slice(1))

@@ -2,7 +2,7 @@
 
 import type { Moment } from '@orbitkv/backup'
 import { formatBytes, messageOf } from '@orbitkv/base'
-import { pickSet } from '@orbitkv/restore'
+import { describeLoss, type Loss, pickSet } from '@orbitkv/restore'
 import { countUserKeys } from '@orbitkv/store'
 import { type Store, tiersOf } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
@@ -32,10 +32,13 @@ export async function restore(context: Context): Promise<number> {
   const target = repository.where
   const progress = byteProgress(context, `restoring ${path}`)
   const open = (location: StoreLocation): Promise<Store> => openFolder(context, 'change', location)
+  const losses: Loss[] = []
+  const onLoss = (loss: Loss): number => losses.push(loss)
   const stores = await pickSet(repository, args.text('store'))
-    .then((set) => restoreSet({ repository, set, moment, path, clock, open, progress: progress.update }))
+    .then((set) => restoreSet({ repository, set, moment, path, clock, open, onLoss, progress: progress.update }))
     .finally(() => repository.close())
   progress.finish()
+  for (const loss of losses) context.progress.write(`${describeLoss(loss)}\n`)
   const checks = await eachStore(context, { path, stores }, 'change', (store) => check(context, store))
   const keys = checks.map((one) => one.keys)
   const unchecked = [...new Set(checks.flatMap((one) => one.unchecked))]
@@ -51,6 +54,7 @@ export async function restore(context: Context): Promise<number> {
       ...totals,
       ...(all.length > 1 ? { stores: all } : {}),
       ...(unchecked.length > 0 ? { unchecked } : {}),
+      ...(losses.length > 0 && { losses }),
       seconds,
     })
     return exitCodes.ok.code

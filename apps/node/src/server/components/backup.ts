@@ -8,7 +8,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { SetMember } from '@orbitkv/backup'
 import { counter, type Family, gauge } from '@orbitkv/metrics'
-import { BackupService, backUpAll, backupServiceName } from '@orbitkv/restore'
+import { BackupService, backUpAll, backupServiceName, UnarchivedLog, unarchivedLogName } from '@orbitkv/restore'
 import { realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
@@ -35,6 +35,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
     const service = new BackupService(shard, {
       top: repository.top,
       vault: repository.at(directory),
+      target: repository,
       directory,
       config: scheduleConfig(config),
       disk: realDisk(),
@@ -50,6 +51,12 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.onStop(() => Promise.all(Array.from(services.values(), (one) => stopService(worker, one, lastArchiveMs))))
   host.register({ name: backupServiceName(0), start: startService })
   for (const id of serviceShards) host.register({ name: backupServiceName(id), shard: id, start: startService })
+  const startLog = (shard: Shard): UnarchivedLog => new UnarchivedLog(shard, scheduleConfig(config))
+  host.register({ name: unarchivedLogName(0), onFollowers: true, start: startLog })
+  for (const id of serviceShards)
+    host.register({ name: unarchivedLogName(id), shard: id, onFollowers: true, start: startLog })
+  const logs = (): UnarchivedLog[] =>
+    host.shards.flatMap((shard) => (shard.service(unarchivedLogName(shard.id)) as UnarchivedLog | undefined) ?? [])
   worker.shared(jobs).backUp = async (kind) => ({
     path: config.get('persistence.mmap.data_dir'),
     target: repository.where,
@@ -63,7 +70,11 @@ export async function start(worker: WorkerContext): Promise<Component> {
     async drain(deadlineMs) {
       lastArchiveMs = deadlineMs
     },
-    metrics: () => metricsOf([...services.values()].filter(({ shard }) => !shard.signal.aborted)),
+    metrics: () =>
+      metricsOf(
+        [...services.values()].filter(({ shard }) => !shard.signal.aborted),
+        logs(),
+      ),
   }
 }
 
@@ -95,20 +106,29 @@ async function stopService(worker: WorkerContext, service: BackupService, timeou
   await service.schedule.stop()
   if (timeoutMs === undefined || worker.host.shard(id)?.store !== store) return
   try {
-    await service.schedule.archiveRest(AbortSignal.timeout(Math.max(timeoutMs, lastArchiveMsMin)))
+    await service.archiveRest(AbortSignal.timeout(Math.max(timeoutMs, lastArchiveMsMin)))
   } catch (error) {
     worker.logger.log('warn', `the last writes of shard ${id} were not archived`, error)
   }
 }
 
-function metricsOf(services: readonly BackupService[]): Family[] {
+function metricsOf(services: readonly BackupService[], logs: readonly UnarchivedLog[]): Family[] {
+  // Followers report for a leader that has no backup target.
+  const reported = logs.filter(({ shard, isNeglected }) => shard.role === 'leader' || isNeglected)
+  const ofLogs = (valueOf: (log: UnarchivedLog) => number): Family['samples'] =>
+    reported.map((log) => ({ labels: { shard: String(log.shard.id) }, value: valueOf(log) }))
   const samples = (valueOf: (service: BackupService) => number): Family['samples'] =>
     services.map((service) => ({ labels: { shard: String(service.shard.id) }, value: valueOf(service) }))
   return [
     gauge(
       'orbit_backup_age_seconds',
-      'Time since the log was last archived, or since this node began to lead the shard.',
-      samples(({ shard, schedule }) => (shard.clock.now() - schedule.copiedAt) / 1000),
+      'Time since the point up to which the shard is restorable or, while none is known, since this replica took its role.',
+      ofLogs(({ shard, progress, startedAt }) => (shard.clock.now() - (progress.time || startedAt)) / 1000),
+    ),
+    gauge(
+      'orbit_backup_restorable_timestamp_seconds',
+      'The backup target has every write of the shard before this Unix time. It is 0 while no backup is known.',
+      ofLogs(({ progress }) => progress.time / 1000),
     ),
     gauge(
       'orbit_backup_working',

@@ -2,7 +2,7 @@
 
 import { backUp, backupErrors } from '@orbitkv/backup'
 import { formatBytes, hasCode } from '@orbitkv/base'
-import { describeBackup, type StoreBackup } from '@orbitkv/restore'
+import { describeBackup, holdShard, type StoreBackup } from '@orbitkv/restore'
 import { realDisk } from '@orbitkv/runtime'
 import type { Repository } from '../../../directory/backup/repository.ts'
 import { pathOf, readDirectory, total } from '../../../directory/stores.ts'
@@ -30,7 +30,9 @@ export async function backUpDirectory(context: Context, repository: Repository):
     const slots = sharded && { slots: sharded.slots.toJSON() }
     if (location.directory !== '') await repository.top.writeMember({ set, ...location, storeId, ...slots })
     const progress = byteProgress(context, `backing up ${store.path}`)
-    const report = await backUp(store, {
+    const hasSlots = sharded?.slots.shards.includes(location.shard)
+    const source = hasSlots ? { holdFiles: () => holdShard(location.shard, store, sharded!.slots) } : store
+    const report = await backUp(source, {
       vault: repository.at(location.directory),
       disk: realDisk(),
       clock,

@@ -5,7 +5,13 @@ import { hostname } from 'node:os'
 import type { Moment } from '@orbitkv/backup'
 import { formatBytes, formatDuration, messageOf } from '@orbitkv/base'
 import { etcdStoreOptions } from '@orbitkv/etcd'
-import { type ClusterProgress, ClusterRestore, type RestoredShardOptions } from '@orbitkv/restore'
+import {
+  type ClusterProgress,
+  ClusterRestore,
+  describeLoss,
+  type Loss,
+  type RestoredShardOptions,
+} from '@orbitkv/restore'
 import { etcdShard } from '@orbitkv/routing'
 import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { tierErrors } from '@orbitkv/tiering'
@@ -33,6 +39,7 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
   const node = config.get('node.id') || hostname()
   const peer = { host: config.get('cluster.advertise') || config.get('cluster.host'), port: config.get('cluster.port') }
   const unchecked = new Set<string>()
+  const losses: Loss[] = []
   const startedMs = clock.monotonic()
   const repository = await Repository.open(context, '--from', { isPatient: true })
   const { coordinator } = await clientOptions(config, clock, endpoints)
@@ -58,8 +65,8 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     open: (store, count) => openRestored(context, store, count, unchecked),
     warn: (error) => progress.write(`${error.message}; trying again\n`),
     onDropped(shard, since) {
-      const loss = `shard ${shard} is restored without its writes since ${new Date(since).toISOString()}`
-      progress.write(`${loss}, because they follow a transaction or split that another shard's backup lacks\n`)
+      losses.push({ shard, since })
+      progress.write(`${describeLoss({ shard, since })}\n`)
     },
     report: (state) => progress.write(`${progressLine(state)}\n`),
   })
@@ -78,6 +85,7 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
       shards,
       bytes,
       ...(unchecked.size > 0 && { unchecked: [...unchecked] }),
+      ...(losses.length > 0 && { losses }),
       seconds,
     })
   else if (shards.length === 0)

@@ -7,7 +7,7 @@ import type { BackupFault } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
 import { openObjects, waitingOutFailures } from '@orbitkv/objects'
-import { pickSet, type RestorePoint, verifySet } from '@orbitkv/restore'
+import { describeLoss, pickSet, type RestorePoint, verifySet } from '@orbitkv/restore'
 import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { checkColdObjects } from '@orbitkv/tiering'
 import { storeOptions } from '../../../config/store-options.ts'
@@ -26,7 +26,7 @@ export async function verify(context: Context, repository: Repository): Promise<
   // Shards archive their logs at different moments, so the newest transactions of a running server are incomplete.
   const archivedBy = context.clock.now() - 2 * scheduleConfig(context.config).archiveEvery
   const verified = await verifySet(repository, set, (where) => byteProgress(context, `checking ${where}`), archivedBy)
-  const { reports, points } = verified
+  const { reports, points, losses = [] } = verified
   const coldObjects = new Map(reports.flatMap((report) => report.coldObjects.map((object) => [object.id, object])))
   const cold = await verifyCold(context, [...coldObjects.values()])
   const faults = [...verified.faults, ...cold.faults]
@@ -49,6 +49,7 @@ export async function verify(context: Context, repository: Repository): Promise<
       ok,
       faults,
       points,
+      ...(losses.length > 0 && { losses }),
       ...notes,
       backupsChecked,
       piecesChecked,
@@ -71,6 +72,7 @@ export async function verify(context: Context, repository: Repository): Promise<
   await output.lines([
     `${verdict}: ${target}, ${counted(backupsChecked, 'backup')}, ${counted(piecesChecked, 'object')}, ${formatBytes(bytesChecked)}`,
     ...points.map(pointLine),
+    ...losses.map(describeLoss),
   ])
   return exitCodes.ok.code
 }

@@ -1,0 +1,214 @@
+/**
+ * The plan of a restore: a backup and a revision for each shard, and every loss. Design: docs/decisions/backup.md
+ *
+ * The nodes of a cluster agree on it without a leader. A verification, and a restore onto one machine, take the same
+ * steps as a single node.
+ *
+ * Each node proposes a revision for each of its shards, and lowers it until the proposals of the others meet that
+ * shard's needs. The cut is final when every shard accepts it, and the restored shards own each slot exactly once.
+ *
+ * Invariants:
+ * 1. A proposal only falls, so the rounds end, at the cut that a single machine would have chosen.
+ * 2. Each step follows from the records alone. A node may be killed at any time, and may return with an empty disk.
+ */
+
+import { createHash } from 'node:crypto'
+import { backupErrors } from '@orbitkv/backup'
+import { highestCut, type ShardTail } from '@orbitkv/regions'
+import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
+import type { ShardProposal } from './cluster/records.ts'
+import { slotsOf } from './plan.ts'
+import type { PlannedShard } from './planned-shard.ts'
+import { assertNoLostNeeds, suspectEndOf } from './unrecorded.ts'
+
+/** Each shard downloads three files at a time. */
+const concurrentShardsMax = 4
+
+export interface CutOptions {
+  /** The proposals of all nodes, by shard. */
+  readonly records: {
+    get(shard: number): ShardProposal | undefined
+    set(shard: number, proposal: ShardProposal): unknown
+  }
+  readonly shards: readonly number[]
+  readonly own: readonly PlannedShard[]
+  /** The slot map from before any split. */
+  readonly base: SlotMap
+  readonly where: string
+  /** Pauses until the records may have changed, and refreshes them. */
+  readonly waitFor: (shards: readonly number[]) => Promise<void>
+}
+
+/** Writes that the backups hold, and that a restore leaves out. */
+export interface Loss {
+  readonly shard: number
+  readonly since: number
+}
+
+export interface FinalCut {
+  readonly revisions: ReadonlyMap<number, number>
+  /** The newest revision of each shard that the backups hold. */
+  readonly held: ReadonlyMap<number, number>
+  readonly losses: readonly Loss[]
+  readonly slots: SlotMap
+  readonly decided: ReadonlySet<string>
+}
+
+type Proposals = ReadonlyMap<number, ShardProposal & { readonly revision: number }>
+
+export function describeLoss({ shard, since }: Loss): string {
+  const loss = `shard ${shard} is restored without its writes since ${new Date(since).toISOString()}`
+  return `${loss}, because they follow a transaction or split that another shard's backup lacks`
+}
+
+/** The plan of a machine that has all shards. */
+export function cutAlone(own: readonly PlannedShard[], base: SlotMap, where: string): Promise<FinalCut> {
+  const shards = own.map(({ shard }) => shard)
+  return agreeOnCut({ records: new Map(), shards, own, base, where, waitFor: async () => {} })
+}
+
+export async function agreeOnCut(options: CutOptions): Promise<FinalCut> {
+  const { records, shards, waitFor } = options
+  await propose(options)
+  for (;;) {
+    const all = shards.map((shard) => [shard, records.get(shard)] as const)
+    const silent = all.filter(([, proposal]) => proposal === undefined).map(([shard]) => shard)
+    const proposals = new Map(all.filter(([, proposal]) => proposal?.revision !== null)) as Proposals
+    const outcome = silent.length > 0 ? silent : await step(options, proposals)
+    if ('slots' in outcome) return outcome
+    await waitFor(outcome)
+  }
+}
+
+/** Reads the logs of this node's shards. One that an earlier process has proposed is planned for exactly that revision. */
+async function propose({ records, own }: CutOptions): Promise<void> {
+  const fresh: PlannedShard[] = []
+  await inParallel(own, async (one) => {
+    const { revision } = records.get(one.shard) ?? {}
+    if (revision === null) await one.discard()
+    else if (revision !== undefined) await one.plan(revision)
+    else if (await one.plan()) fresh.push(one)
+    else await records.set(one.shard, { revision: null, droppedFrom: await one.forkTime() })
+  })
+  await inParallel(fresh, async (one) => {
+    const tail = await one.tail()
+    await records.set(one.shard, { revision: tail.revisionMax, held: tail.revisionMax, suspect: suspectEndOf(tail) })
+  })
+}
+
+/** Takes this node's next step. Resolves to the final cut, or to the shards of others that it must wait for. */
+async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut | number[]> {
+  const { records, shards, where } = options
+  const own = options.own.filter(({ shard }) => proposals.has(shard))
+  const revisions = new Map(Array.from(proposals, ([shard, { revision }]) => [shard, revision]))
+  const accepts = fingerprintOf(revisions)
+  const shardsWhere = (test: (proposal: ShardProposal) => boolean): number[] =>
+    [...proposals].filter(([, proposal]) => test(proposal)).map(([shard]) => shard)
+
+  const undecided = shardsWhere((proposal) => proposal.accepts !== accepts)
+  if (own.some(({ shard }) => undecided.includes(shard))) return lower(options, own, revisions).then(() => [])
+  if (undecided.length > 0) return undecided
+
+  await inParallel(own, async (one) => {
+    const proposal = proposals.get(one.shard)!
+    const contents = await one.contentsAt(revisions)
+    if (proposal.contents !== undefined || (await avoidLack(options, one, contents.lacks))) return
+    await records.set(one.shard, { ...proposal, contents })
+  })
+  const unfinished = shardsWhere(({ contents }) => contents === undefined)
+  if (unfinished.length > 0) return unfinished.filter((shard) => !own.some((one) => one.shard === shard))
+
+  const contents = Array.from(proposals, ([shard, proposal]) => ({ shard, ...proposal.contents! }))
+  const slots = slotsOf(
+    contents.flatMap(({ claims }) => claims),
+    where,
+  )
+  // A shard is dropped if its parent's backup lacks the split. Others may have depended on it, so the rounds start again.
+  const incomplete = [...proposals.keys()].filter((shard) => shard < serviceShardMin && !slots.shards.includes(shard))
+  for (const one of own.filter(({ shard }) => incomplete.includes(shard))) await drop(options, one)
+  if (incomplete.length > 0) return incomplete
+  const broken = contents.find(({ lacks }) => lacks !== undefined)
+  if (broken !== undefined) throw backupErrors.inconsistent({ where, shard: broken.shard, other: broken.lacks })
+  const losses = shards.flatMap((shard) => {
+    const since = records.get(shard)!.droppedFrom
+    return since === undefined ? [] : { shard, since }
+  })
+  const held = new Map(shards.map((shard) => [shard, records.get(shard)!.held ?? 0]))
+  return { revisions, held, losses, slots, decided: new Set(contents.flatMap(({ decided }) => decided)) }
+}
+
+/** Lowers this node's proposals as far as those of the others require. */
+async function lower(
+  options: CutOptions,
+  own: readonly PlannedShard[],
+  cut: ReadonlyMap<number, number>,
+): Promise<void> {
+  const { records, where } = options
+  const tails = new Map<number, ShardTail>()
+  for (const [shard, revision] of cut) tails.set(shard, { revisionMin: revision, revisionMax: revision, needs: [] })
+  await inParallel(own, async (one) => {
+    const tail = await one.tail()
+    assertNoLostNeeds(tail, (shard) => records.get(shard)?.suspect, where)
+    tails.set(one.shard, { revisionMin: tail.revisionMin, revisionMax: cut.get(one.shard)!, needs: tail.needs })
+  })
+  const lowered = highestCut(tails)
+  for (const one of own) {
+    const tail = await one.tail()
+    if (await avoidLack(options, one, tail.lackOfBase(lowered))) continue
+    const revision = lowered.get(one.shard)!
+    await fallTo(options, one, revision, tail.pointAt(revision).droppedFrom, fingerprintOf(lowered))
+  }
+}
+
+/**
+ * A base backup cannot be cut. If it holds part of a transaction that the shard `lacks` does not reach, this goes back
+ * to the base before it. Resolves to whether it has lowered the proposal.
+ */
+async function avoidLack(options: CutOptions, one: PlannedShard, lacks: number | undefined): Promise<boolean> {
+  // After an unrecorded recovery, that would discard all that the cluster has written since.
+  if (lacks === undefined || options.records.get(lacks)?.suspect !== undefined) return false
+  if (await one.planOlder()) {
+    const tail = await one.tail()
+    await fallTo(options, one, tail.revisionMax, tail.pointAt(tail.revisionMax).time)
+  } else if (options.base.shards.includes(one.shard)) return false
+  else await drop(options, one)
+  return true
+}
+
+async function drop(options: CutOptions, one: PlannedShard): Promise<void> {
+  const since = (await one.tail()).firstWriteTime(options.records.get(one.shard)!.revision!)
+  await fallTo(options, one, null, since)
+  await one.discard()
+}
+
+async function fallTo(
+  { records }: CutOptions,
+  { shard }: PlannedShard,
+  revision: number | null,
+  since: number | undefined,
+  accepts?: string,
+): Promise<void> {
+  const { held, suspect, droppedFrom } = records.get(shard)!
+  await records.set(shard, { revision, held, suspect, droppedFrom: since ?? droppedFrom, accepts })
+}
+
+function fingerprintOf(cut: ReadonlyMap<number, number>): string {
+  return createHash('sha256')
+    .update(JSON.stringify([...cut]))
+    .digest('hex')
+    .slice(0, 16)
+}
+
+/** After a failure, starts nothing more, and rejects once the running tasks have ended. */
+async function inParallel(shards: readonly PlannedShard[], run: (shard: PlannedShard) => Promise<void>): Promise<void> {
+  const queue = [...shards]
+  const work = async (): Promise<void> => {
+    try {
+      while (queue.length > 0) await run(queue.shift()!)
+    } finally {
+      queue.length = 0
+    }
+  }
+  const ended = await Promise.allSettled(Array.from({ length: concurrentShardsMax }, work))
+  for (const result of ended) if (result.status === 'rejected') throw result.reason
+}

@@ -1,0 +1,207 @@
+/**
+ * One shard's side of the cut (cut.ts). A `PlannedShard` only reads the target, and a `StagedShard` also builds the store.
+ * Each method does whatever its result still needs, so it may be called again.
+ */
+
+import {
+  endsOf,
+  isBeingRestored,
+  type Moment,
+  type RestorePlan,
+  type RestoreReport,
+  readLog,
+  type StagedRestore,
+  stageRestore,
+} from '@orbitkv/backup'
+import { SlotMap, serviceShardMin } from '@orbitkv/routing'
+import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
+import type { Store } from '@orbitkv/store'
+import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
+import type { ShardContents } from './cluster/records.ts'
+import { claimsOf, forkOf, historiesOf, type PlannedStore, planStore, type RestoreSource, slotMapOf } from './plan.ts'
+import { BackupTail } from './tail.ts'
+
+/** The machine that restores. */
+export interface RestoreMachine {
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly randomUint32: RandomUint32
+  /** Deletes a directory with its contents, if it exists. */
+  readonly remove: (path: string) => Promise<void>
+}
+
+export class PlannedShard {
+  readonly shard: number
+  protected planned: (PlannedStore & { readonly moment: Moment }) | undefined
+  /** The slot map from before any split. */
+  protected readonly base: SlotMap
+  readonly #source: RestoreSource
+  #tail: BackupTail | undefined
+
+  constructor(source: RestoreSource, shard: number) {
+    this.shard = shard
+    this.base = slotMapOf(source.set) ?? SlotMap.even(1)
+    this.#source = source
+  }
+
+  get bytesTotal(): number {
+    return this.planned?.plan.bytes ?? 0
+  }
+
+  /** Chooses the backup for the restore point, or for exactly this revision. Resolves to false if the shard did not exist. */
+  async plan(revision?: number): Promise<boolean> {
+    if (revision !== undefined) return this.#plan({ revision }, [this.shard])
+    return this.planned !== undefined || this.#plan(this.#source.moment, this.base.shards)
+  }
+
+  /** Chooses the newest state that is older than the planned base backup. Resolves to false if there is none. */
+  async planOlder(): Promise<boolean> {
+    const { revisionMin } = await this.tail()
+    if (await this.#plan({ revision: revisionMin - 1 }, [])) return true
+    const ends = (await historiesOf(this.#source, this.shard)).flatMap(endsOf)
+    const revision = ends.reduce((most, end) => (end.revision < revisionMin ? Math.max(most, end.revision) : most), -1)
+    return this.#plan({ revision }, [])
+  }
+
+  /** When the shard was split off, if its archive shows that this was before the restore point. */
+  async forkTime(): Promise<number | undefined> {
+    return forkOf(await historiesOf(this.#source, this.shard), this.#source.moment)?.end.time
+  }
+
+  /** What the planned log needs of other shards. */
+  async tail(): Promise<BackupTail> {
+    this.#tail ??= await this.readTail()
+    return this.#tail
+  }
+
+  async contentsAt(cut: ReadonlyMap<number, number>): Promise<ShardContents> {
+    const { shard } = this
+    const tail = await this.tail()
+    const slots = tail.slotsAt(cut.get(shard)!)
+    const lacks = tail.lackOfBase(cut)
+    if (slots !== undefined) return { claims: [{ shard, ...slots }], decided: [], lacks }
+    // Of a backup by release 0.5.0 or earlier, only the member record tells what compaction has removed from the log.
+    const { shardState, contents, storeId } = tail.plan.base
+    const isKnown = shardState !== undefined || contents.base.position === 0
+    const recorded = this.#source.set.members.find((member) => member.storeId === storeId)?.slots
+    return { claims: (isKnown || !recorded ? this.base : new SlotMap(recorded)).rangesOf(shard), decided: [], lacks }
+  }
+
+  /** Leaves the shard out of the restore. */
+  async discard(): Promise<void> {
+    this.planned = undefined
+  }
+
+  protected async readTail(): Promise<BackupTail> {
+    const { vault, plan, moment } = this.planned!
+    const tail = new BackupTail(this.shard, plan)
+    const last = moment !== undefined && 'revision' in moment ? moment.revision : Number.POSITIVE_INFINITY
+    for await (const batches of readLog(vault, plan)) {
+      for (const batch of batches) if (batch.revision <= last) tail.add([batch])
+    }
+    return tail
+  }
+
+  async #plan(moment: Moment, required: readonly number[]): Promise<boolean> {
+    const store = await planStore({ ...this.#source, moment }, this.shard, required)
+    if (store === undefined) return false
+    this.planned = { ...store, moment }
+    this.#tail = undefined
+    return true
+  }
+}
+
+export interface StagedShardOptions {
+  readonly machine: RestoreMachine
+  /** The store's directory. */
+  readonly path: string
+  readonly open: (store: Pick<RestorePlan, 'coldObjects'> & { shard: number; path: string }) => Promise<Store>
+  readonly onProgress?: () => void
+}
+
+export class StagedShard extends PlannedShard {
+  bytesDone = 0
+  /** Set while the directory holds a store that this process has completed. */
+  report: RestoreReport | undefined
+  readonly #options: StagedShardOptions
+  #staged: { readonly plan: RestorePlan; readonly restore: StagedRestore } | undefined
+  #completeAt: number | undefined
+  #store: Store | undefined
+
+  constructor(source: RestoreSource, shard: number, options: StagedShardOptions) {
+    super(source, shard)
+    this.#options = options
+  }
+
+  /** The store shows all that compaction has moved out of the log, also in the backups of earlier releases. */
+  override async contentsAt(cut: ReadonlyMap<number, number>): Promise<ShardContents> {
+    const store = await this.storeAt(cut.get(this.shard)!)
+    if (this.shard >= serviceShardMin) return { claims: [], decided: [] }
+    return {
+      claims: claimsOf(this.shard, store, this.base),
+      decided: readDecisions(store.owner).map(({ id }) => id),
+      lacks: [...dependenciesOf(store)].find(([other, needed]) => needed > (cut.get(other) ?? 0))?.[0],
+    }
+  }
+
+  /** Completes the store at a revision, by default at the restore point. */
+  async complete(revision?: number): Promise<void> {
+    if (revision === undefined || this.completeAt() !== revision) {
+      this.report = await (await this.#stage()).finish(revision)
+      this.#staged = undefined
+      await this.setCompleteAt(revision)
+    }
+    this.bytesDone = this.bytesTotal
+  }
+
+  /** Completes the store at a revision, and opens it. */
+  async storeAt(revision: number): Promise<Store> {
+    const { path, open } = this.#options
+    await this.complete(revision)
+    this.#store ??= await open({ shard: this.shard, path, coldObjects: this.planned!.plan.coldObjects })
+    return this.#store
+  }
+
+  override async discard(): Promise<void> {
+    await this.close()
+    await super.discard()
+    this.bytesDone = 0
+    await this.#options.machine.remove(this.#options.path)
+  }
+
+  async close(): Promise<void> {
+    const store = this.#store
+    this.#store = undefined
+    await store?.close()
+  }
+
+  /** The revision at which the store is complete. */
+  protected completeAt(): number | undefined {
+    return this.#completeAt
+  }
+
+  protected async setCompleteAt(revision: number | undefined): Promise<void> {
+    this.#completeAt = revision
+  }
+
+  protected override async readTail(): Promise<BackupTail> {
+    const staged = await this.#stage()
+    return new BackupTail(this.shard, staged.plan).add(staged.batches())
+  }
+
+  async #stage(): Promise<StagedRestore> {
+    const { vault, plan, moment } = this.planned!
+    if (this.#staged?.plan === plan) return this.#staged.restore
+    const { machine, path, onProgress } = this.#options
+    await this.close()
+    await this.setCompleteAt(undefined)
+    // The files of a completed store are no longer those of the backup.
+    if (!isBeingRestored(machine.disk, path)) await machine.remove(path)
+    const progress = (bytesDone: number): void => {
+      this.bytesDone = bytesDone
+      onProgress?.()
+    }
+    this.#staged = { plan, restore: await stageRestore(plan, { ...machine, vault, path, moment, progress }) }
+    return this.#staged.restore
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * Continues a shard's log archive where the previous leader left it, for as long as this leader's own backups cannot
+ * take the log. A shard that was split off starts at the last batch that it shares with its parent.
+ * Spec: docs/formats/backup-log-v1.md
+ *
+ * Invariant: only committed batches are archived, so a deposed leader that goes on does no harm.
+ */
+
+import { type BackupRepository, historyOf, partsAfter, type SetMember, writePart } from '@orbitkv/backup'
+import { hasCode, MiB } from '@orbitkv/base'
+import { readAllHistories, retryCold } from '@orbitkv/engine'
+import { decodeShipped, type LogBase } from '@orbitkv/log'
+import { NeedScanner } from '@orbitkv/regions'
+import type { Shard } from '@orbitkv/shard'
+
+const partBytesMax = 4 * MiB
+
+export interface ShardArchiveOptions {
+  readonly top: BackupRepository
+  readonly vault: BackupRepository
+  readonly member: SetMember
+  /** Told when the target has all writes up to a revision and a time. */
+  readonly onArchived: (revision: number, time: number) => void
+}
+
+interface ArchiveEnd {
+  /** The store whose backups the archive continues. */
+  readonly storeId: string
+  end: LogBase
+}
+
+export class ShardArchive {
+  readonly #shard: Shard
+  readonly #options: ShardArchiveOptions
+  #archive: ArchiveEnd | undefined
+
+  constructor(shard: Shard, options: ShardArchiveOptions) {
+    this.#shard = shard
+    this.#options = options
+  }
+
+  /**
+   * Archives all that has committed. It does nothing if the shard's history has no archive yet, and throws
+   * `engine.compacted` if this replica no longer has the log that the archive lacks.
+   */
+  async catchUp(signal: AbortSignal): Promise<void> {
+    const { store, clock } = this.#shard
+    const { vault, onArchived } = this.#options
+    const history = historyOf(await retryCold(() => readAllHistories(store.owner)))
+    this.#archive ??= (await this.#findEnd(history)) ?? (await this.#fork(history, signal))
+    const archive = this.#archive
+    if (archive === undefined) return
+    const startedAt = clock.now()
+    const last = store.log.committed
+    while (archive.end.position < last) {
+      const after = archive.end.position
+      const { bytes } = await retryCold(() => store.log.read(after, partBytesMax)!)
+      archive.end = await writePart(vault, archive.storeId, { history, after, last, isFork: false }, bytes, signal)
+    }
+    onArchived(archive.end.revision, startedAt)
+  }
+
+  async #findEnd(history: number): Promise<ArchiveEnd | undefined> {
+    const { top, vault, member, onArchived } = this.#options
+    let furthest: ArchiveEnd | undefined
+    for (const storeId of await top.storesOf(member)) {
+      // The archive before the newest backup may have been made beside it, and reach further.
+      const { manifests } = await vault.history(storeId, (await vault.manifestKeys(storeId)).slice(-2))
+      const parts = await vault.parts(storeId)
+      const current = manifests.filter(({ histories }) => histories !== undefined && historyOf(histories) === history)
+      for (const start of [...current, ...parts.filter((part) => part.isFork && part.history === history)]) {
+        const { end } = partsAfter(parts, history, start.end.position).at(-1)?.part ?? start
+        if (end.position > (furthest?.end.position ?? -1)) furthest = { storeId, end }
+      }
+      for (const { end, startedAt } of current) onArchived(end.revision, startedAt)
+    }
+    return furthest
+  }
+
+  /** The first epoch of a shard that was split off follows its parent's freeze. */
+  async #fork(history: number, signal: AbortSignal): Promise<ArchiveEnd | undefined> {
+    const { id, store, ownership } = this.#shard
+    const { vault, member } = this.#options
+    if (ownership === undefined) return undefined
+    const scanner = new NeedScanner(id)
+    try {
+      for (const { start } of store.log.epochs().toReversed()) {
+        if (start < 2) break
+        const { bytes, last } = await retryCold(() => store.log.read(start - 2, 1)!)
+        const [batch] = decodeShipped(bytes)
+        if (batch.revision < history) break
+        scanner.add(batch)
+        if (scanner.forkedAt === undefined) continue
+        const fork = { history, after: last - 1, last, isFork: true }
+        return { storeId: member.storeId, end: await writePart(vault, member.storeId, fork, bytes, signal) }
+      }
+    } catch (error) {
+      if (!hasCode(error, 'engine.compacted')) throw error
+    }
+    return undefined
+  }
+}

@@ -1,0 +1,98 @@
+/**
+ * Keeps the log that is not archived yet on every replica, so that whichever leads next can continue the archive.
+ * Followers ask the leader how far the archive has come. No log is kept for longer than `archiveLag`.
+ */
+
+import type { BackupConfig } from '@orbitkv/backup'
+import { hasCode } from '@orbitkv/base'
+import { clusterVersions } from '@orbitkv/routing'
+import { backupServiceName, type Service, type Shard } from '@orbitkv/shard'
+import type { Store } from '@orbitkv/store'
+
+type ArchivedPoint = Pick<ArchiveProgress, 'revision' | 'time'>
+
+const progressByStore = new WeakMap<Store, ArchiveProgress>()
+
+/** What a replica knows of its shard's archive. It outlasts the services, which end with each change of role. */
+export class ArchiveProgress {
+  /** The target has all writes up to this revision and time. Both are 0 while nothing is known. */
+  revision = 0
+  time = 0
+  readonly #store: Store
+  readonly #pins: { readonly snapshot: ReturnType<Store['snapshot']>; readonly atMs: number }[] = []
+
+  private constructor(store: Store) {
+    this.#store = store
+  }
+
+  static of(store: Store): ArchiveProgress {
+    if (!progressByStore.has(store)) progressByStore.set(store, new ArchiveProgress(store))
+    return progressByStore.get(store)!
+  }
+
+  readonly advance = (revision: number, time: number): void => {
+    this.revision = Math.max(this.revision, revision)
+    this.time = Math.max(this.time, time)
+    while (this.#pins[1]?.snapshot.revision <= this.revision) this.#pins.shift()!.snapshot.close()
+  }
+
+  /** Pins the newest revision, and the oldest one after a restart. Compaction keeps the log after a pin. */
+  pin(nowMs: number, lagMsMax: number): void {
+    const store = this.#store
+    const pins = this.#pins
+    const oldest = pins.length === 0 ? [Math.min(store.stats().oldestRevision, store.publishedRevision)] : []
+    for (const revision of [...oldest, store.publishedRevision]) {
+      if (revision !== pins.at(-1)?.snapshot.revision)
+        pins.push({ snapshot: store.snapshot({ name: 'backup', revision }), atMs: nowMs })
+    }
+    while (nowMs - pins[1]?.atMs > lagMsMax) pins.shift()!.snapshot.close()
+  }
+}
+
+export function unarchivedLogName(shard: number): string {
+  return `${backupServiceName(shard)}/log`
+}
+
+/** Register it with `onFollowers`. */
+export class UnarchivedLog implements Service {
+  readonly shard: Shard
+  readonly progress: ArchiveProgress
+  readonly startedAt: number
+  /** Whether the leader has answered that it makes no backups. */
+  isNeglected = false
+  readonly #config: BackupConfig
+  #dueAtMs = 0
+
+  constructor(shard: Shard, config: BackupConfig) {
+    this.shard = shard
+    this.progress = ArchiveProgress.of(shard.store)
+    this.startedAt = shard.clock.now()
+    this.#config = config
+  }
+
+  call(): ArchivedPoint {
+    return { revision: this.progress.revision, time: this.progress.time }
+  }
+
+  isRead(): boolean {
+    return true
+  }
+
+  tick(): void {
+    const { id, role, epoch, clock, router } = this.shard
+    // A standby's replicas are in epoch 0, and have no leader.
+    if (clock.monotonic() < this.#dueAtMs || epoch === 0 || router.clusterVersion < clusterVersions.fifth) return
+    this.#dueAtMs = clock.monotonic() + this.#config.archiveEvery
+    this.progress.pin(clock.monotonic(), this.#config.archiveLag)
+    if (role === 'leader') return
+    router.call<ArchivedPoint>(id, unarchivedLogName(id), undefined, { idempotent: true }).then(
+      ({ value }) => {
+        this.isNeglected = false
+        this.progress.advance(value.revision, value.time)
+      },
+      (error: unknown) => {
+        this.isNeglected ||= hasCode(error, 'routing.no_such_service')
+      },
+    )
+  }
+}
