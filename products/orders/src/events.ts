@@ -19,6 +19,7 @@ import {
 import { TextInput } from './draft.ts'
 import { ordersErrors } from './errors.ts'
 import type { Instrument } from './instruments.ts'
+import type { Span } from './outbox.ts'
 import { hasUser } from './record.ts'
 import { deleteValue, keyOf, keysFrom, keyspaces, numberInKey, putValue } from './schema.ts'
 import { type EventPage, type EventQuery, limits, type OrderEvent } from './types.ts'
@@ -63,11 +64,12 @@ export function readEvents({ owner, instruments }: Book, query: EventQuery): Eve
 /**
  * Deletes some old chunks of the history, keeping the newest `eventCount` events and all that recovery needs.
  * Executions and order-finishing events that are not yet archived move to the archive's queue (the outbox). Returns the
- * cost in bytes, or 0 if there is nothing to do.
+ * cost in bytes, or 0 if there is nothing to do. `gaps` remembers the jumps in the numbers between calls.
  */
-export function trimEvents(book: Book, instrument: Instrument, eventCount: number): number {
+export function trimEvents(book: Book, instrument: Instrument, eventCount: number, gaps: Span[] = []): number {
   const { sequence, trimmed, checkpointed } = instrument.counters
-  const limit = Math.min(sequence - eventCount, checkpointed)
+  if (Math.min(sequence - eventCount, checkpointed) - trimmed < chunkEventsMax) return 0
+  const limit = Math.min(countBack(book, instrument, eventCount, gaps), checkpointed)
   if (limit - trimmed < chunkEventsMax) return 0
   return book.write(() => {
     let bytes = 0
@@ -82,6 +84,31 @@ export function trimEvents(book: Book, instrument: Instrument, eventCount: numbe
     }
     return bytes
   })
+}
+
+/** The sequence number after which there are `eventCount` events. The numbers that a history has skipped do not count. */
+function countBack(book: Book, instrument: Instrument, eventCount: number, gaps: Span[]): number {
+  const { sequence, trimmed } = instrument.counters
+  let limit = sequence - eventCount
+  for (let index = 0; index < book.histories.length && limit > trimmed; index++) {
+    const gap = gaps.find(({ after, last }) => after < limit && limit <= last) ?? gapAt(book, instrument, limit)
+    if (gap === undefined) break
+    if (!gaps.includes(gap)) gaps.push(gap)
+    limit -= gap.last - gap.after
+  }
+  return limit
+}
+
+/** The skipped numbers that include this one. */
+function gapAt({ owner }: Book, instrument: Instrument, sequence: number): Span | undefined {
+  const { number, counters } = instrument
+  const [first = 0] = Array.from(owner.range(keyspaces.events, { ...keysFrom(number, sequence), limit: 1 }), (record) =>
+    sequenceOf(chunkOf(record, keyspaces.events, instrument), firstEvent),
+  )
+  if (first <= sequence) return undefined
+  const before = { gt: keyOf(number, counters.trimmed), lt: keyOf(number, sequence), reverse: true, limit: 1 }
+  const [after = counters.trimmed] = Array.from(owner.range(keyspaces.events, before), numberInKey)
+  return { after, last: first - 1 }
 }
 
 function moveToOutbox(book: Book, instrument: Instrument, chunk: DataView, last: number): void {

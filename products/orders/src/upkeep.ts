@@ -16,6 +16,7 @@ import { asUnreadable, isUnreadable } from './errors.ts'
 import { trimEvents } from './events.ts'
 import { flushEntries, flushEntriesMin, IndexWriter } from './index/index-writer.ts'
 import type { Instrument } from './instruments.ts'
+import type { Span } from './outbox.ts'
 import { Pruner } from './pruning.ts'
 import { Eviction, Purge } from './retirement.ts'
 
@@ -169,7 +170,8 @@ export class Upkeep {
       return bytes
     }
     const { eventsKept, receiptsKeptMs } = this.#retention
-    const trim = (): number => trimEvents(this.#book, instrument, eventsKept)
+    const gaps: Span[] = []
+    const trim = (): number => trimEvents(this.#book, instrument, eventsKept, gaps)
     const steps = [flush, () => index.backfill(), () => index.merge(), () => checkpoint.step(), trim]
     if (receiptsKeptMs !== undefined) {
       const pruner = new Pruner(this.#book, instrument, index, receiptsKeptMs)

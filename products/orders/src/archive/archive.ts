@@ -16,6 +16,11 @@ export interface ArchiveBatch {
   readonly orders: readonly Order[]
   /** The batch's executions, including those of orders that are still open. */
   readonly executions?: readonly Execution[]
+  /**
+   * When the store was last restored or recovered. The archive may already have executions up to that time, from a batch
+   * with another id, and must not store them twice.
+   */
+  readonly restoredAt?: number | undefined
 }
 
 export interface ArchiveLocation {

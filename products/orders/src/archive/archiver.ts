@@ -216,6 +216,7 @@ export class Archiver {
   ): Promise<{ round: Map<Instrument, Span>; batches: ArchiveBatch[] }> {
     const sizesMax = this.#archive.sizesMax ?? sizesMaxDefault
     const isTransferable = consumesBatches(this.#archive)
+    const restoredAt = this.#book.histories.at(-1)?.time
     const round = new Map<Instrument, Span>()
     const batches: ArchiveBatch[] = []
     let room = sizesMax.round
@@ -229,7 +230,7 @@ export class Archiver {
         }
         const { after, last, chunks } = batch
         if (chunks.length > 0)
-          batches.push(lazyBatch({ instrument: instrument.name, id: last, chunks, isTransferable }))
+          batches.push(lazyBatch({ instrument: instrument.name, id: last, chunks, isTransferable, restoredAt }))
         round.set(instrument, { after, last })
         room -= Math.min(instrument.counters.finished + instrument.counters.executions, last - after)
       } catch (error) {

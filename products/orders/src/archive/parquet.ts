@@ -23,7 +23,8 @@ import { batchKey, blockOf, isMerged, listBlocks } from './parquet-keys.ts'
 import { mergeFiles } from './parquet-merge.ts'
 import { loadPicker } from './parquet-picker.ts'
 import { assertDecodesTo, loadDecoder } from './parquet-reader.ts'
-import { type ParquetTable, tablesOf } from './parquet-tables.ts'
+import { unstoredExecutions } from './parquet-repeats.ts'
+import { type ParquetTable, tableOfRows, tablesOf } from './parquet-tables.ts'
 
 /** A look-up gives up after merges have changed its files this many times. */
 const listingsMax = 20
@@ -69,12 +70,14 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     await putChecked(objects, key, file, { signal })
   }
 
-  function storeBatch(batch: ArchiveBatch, signal: AbortSignal): Promise<unknown> {
+  async function storeBatch(batch: ArchiveBatch, signal: AbortSignal): Promise<unknown> {
     const key = batchKey(batch.instrument, batch.id)
     const { orders, executions } = tablesOf(batch)
+    const rows = await unstoredExecutions(objects, decode, batch, signal)
+    const table = rows === batch.executions ? executions : tableOfRows(executionRelation, rows)
     return allOf([
       storeFile(orderRelation, key, orders, batch.orders, signal),
-      storeFile(executionRelation, `executions/${key}`, executions, batch.executions ?? [], signal),
+      storeFile(executionRelation, `executions/${key}`, table, rows, signal),
     ])
   }
 

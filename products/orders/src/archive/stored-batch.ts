@@ -9,7 +9,7 @@ import { viewOfBytes } from '../schema.ts'
 import type { Execution, Order } from '../types.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
 
-export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id'> {
+export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id' | 'restoredAt'> {
   readonly chunks: readonly Uint8Array<ArrayBuffer>[]
   /**
    * Whether the archive's thread may take ownership of the chunks, which leaves the batch empty here. Cloning them
@@ -59,6 +59,7 @@ export function lazyBatch(packed: PackedBatch): ArchiveBatch {
   const batch = {
     instrument: packed.instrument,
     id: packed.id,
+    ...(packed.restoredAt !== undefined && { restoredAt: packed.restoredAt }),
     get orders() {
       return contents().orders
     },
