@@ -3,10 +3,12 @@
  * work that is unacknowledged. A shard collects acknowledgements for a few seconds, and sends them once. If one is
  * lost, the record stays until its own expiry.
  *
- * Invariant: an acknowledgement leaves only after the write that ends the repeats has committed.
+ * Invariant: an acknowledgement leaves only after the write that ends the repeats has committed. In a cluster with
+ * backups it also waits until that write is archived, because the shard may be restored without the others.
  */
 
 import { second } from '@orbitkv/base'
+import { restorableUpTo } from '@orbitkv/shard'
 import { actorLimits } from '../api/limits.ts'
 import { type AcknowledgeRequest, type ActorName, labelOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
@@ -30,10 +32,15 @@ export const rememberedMs = 20 * second
 const collectMs = 5 * second
 /** This many acknowledgements are sent without further delay. */
 const collectedMax = 1000
+/** Beyond this many acknowledgements that wait for the log archive, the oldest are sent all the same. */
+const heldMax = 200_000
 
 export class Acknowledgements {
   readonly #environment: Environment
   #collected = new Map<string, Collected>()
+  /** Committed, and waiting for the log archive. The oldest come first. */
+  readonly #held: { readonly all: readonly Collected[]; readonly count: number; readonly committedAt: number }[] = []
+  #heldCount = 0
   #count = 0
   #sinceMs = 0
   #isDraining = false
@@ -54,6 +61,7 @@ export class Acknowledgements {
 
   tick(): void {
     if (this.#count > 0 && this.#environment.shard.clock.monotonic() - this.#sinceMs >= collectMs) this.#send()
+    if (this.#held.length > 0) this.#release()
   }
 
   /** Stops collecting before a planned change of leader, since the next leader would not know what to acknowledge. */
@@ -78,14 +86,26 @@ export class Acknowledgements {
     const all = [...this.#collected.values()]
     this.#collected = new Map()
     this.#count = 0
-    const send = ({ receiver, messages, calls }: Collected): Promise<void> => {
-      const request = { kind: 'acknowledge', ...receiver, messages: [...messages.values()], calls } as const
-      return callActor(shard.router, request, { idempotent: true })
+    const count = all.reduce((sum, { messages, calls }) => sum + messages.size + calls.length, 0)
+    const hold = (): void => {
+      this.#held.push({ all, count, committedAt: shard.clock.now() })
+      this.#heldCount += count
+      this.#release()
     }
-    shard
-      .commit()
-      .then(() => Promise.all(all.map(send)))
-      .catch(() => {})
+    shard.commit().then(hold, () => {})
+  }
+
+  /** Sends one collection, so that an archive does not release a burst. */
+  #release(): void {
+    const { shard } = this.#environment
+    const archivedAt = shard.epoch > 0 ? restorableUpTo(shard) : undefined
+    if (archivedAt !== undefined && archivedAt <= this.#held[0].committedAt && this.#heldCount <= heldMax) return
+    const { all, count } = this.#held.shift()!
+    this.#heldCount -= count
+    for (const { receiver, messages, calls } of all) {
+      const request = { kind: 'acknowledge', ...receiver, messages: [...messages.values()], calls } as const
+      callActor(shard.router, request, { idempotent: true }).catch(() => {})
+    }
   }
 }
 

@@ -125,6 +125,12 @@ export class EventPolls {
     return after > 0 && starts.some((start) => after < start && start <= sequence)
   }
 
+  /** Whether a subscriber has seen an event that this store never had, as when it is an older copy. */
+  #isUnreached(address: ActorAddress, after: number): boolean {
+    const { records, owner } = this.#environment
+    return after > (newestSequence(records, address) || (owner.revision + 1) * sequencesPerRevision)
+  }
+
   /**
    * Reads a page of events. A deleted actor's last events are returned only to subscribers that were already following
    * it.
@@ -150,6 +156,8 @@ export class EventPolls {
       const count = events.push({ sequence, name: header.name, time: header.time, data: text, to: header.to })
       if (bytes >= pageBytesMax || count === pageEventsMax) break
     }
+    if (after !== 'start' && events.length === 0 && this.#isUnreached(address, after))
+      throw actorErrors.events_expired({ actor: labelOf(address), from: after })
     if (after !== 'start') return { after, events }
     return {
       after: events.length > 0 ? events[0].sequence - 1 : newestSequence(this.#environment.records, address),
