@@ -18,6 +18,10 @@ export const routingErrors = defineErrors('routing', {
   overloaded: { retry: 'later', text: 'more than {max} requests are in flight; the request was not run' },
   disconnected: { retry: 'now', text: 'the connection is closed ({reason}); the request was not run' },
   no_such_service: { retry: 'no', text: 'shard {shard} does not run the service {service}' },
+  session_lost: {
+    retry: 'no',
+    text: 'the session has seen revision {revision} of shard {shard}, which a restore or a failure has lost; start a new session',
+  },
   bad_slot_map: { retry: 'no', text: 'invalid slot map: {problem}' },
 })
 

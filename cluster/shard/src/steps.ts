@@ -23,6 +23,7 @@ import { Loads, load, missed, retryCold } from '@orbitkv/engine'
 import { type Call, type Reply, routingErrors, StepTimes } from '@orbitkv/routing'
 import type { AckLevel, CommittedReads, Durability, Owner } from '@orbitkv/store'
 import type { Service, Shard } from './service.ts'
+import { assertSessionHolds } from './session.ts'
 
 /** The most calls of one shard that wait for a load, or behind a call that does. */
 export const waitingCallsMax = 16_384
@@ -89,6 +90,7 @@ class Request {
   readonly loads = new Loads()
   readonly #shard: Shard
   readonly #call: Call
+  readonly #isOfSession: boolean
   readonly #times: StepTimes | undefined
   #stepStartedMs = 0
   #mark = 0
@@ -98,6 +100,7 @@ class Request {
   constructor(shard: Shard, call: Call) {
     // Only the leader can tell a future revision from a lost one, so a read ahead of this replica becomes strong.
     this.#call = call.minRevision > shard.store.publishedRevision ? { ...call, consistency: 'strong' } : call
+    this.#isOfSession = call.consistency === 'session'
     this.#shard = shard
     this.service = admit(shard, this.#call)
     for (const slot of call.slots ?? []) shard.load.noteSlot(slot)
@@ -128,6 +131,7 @@ class Request {
     owner.beginTurn()
     this.#mark = markOf(owner)
     try {
+      if (this.#isOfSession) assertSessionHolds(this.#shard, call.minRevision)
       if (owner.mayMiss) this.service.load?.(call.request)
       this.#result = this.service.call!(call.request, call)
     } catch (error) {
