@@ -1,7 +1,7 @@
 /** What a node tells `orbit cluster status`, the console and its own metrics about itself. Spec: docs/formats/peer-v1.md */
 
 import type { Replica } from '@orbitkv/replication'
-import type { Ownership, Shard, ShardHost, ShardRole } from '@orbitkv/shard'
+import { type Ownership, restorableUpTo, type Shard, type ShardHost, type ShardRole } from '@orbitkv/shard'
 import type { GuardedClock } from './guarded-clock.ts'
 import type { NodeProblem } from './health/problems.ts'
 
@@ -14,11 +14,15 @@ export interface ReplicaCondition {
   readonly ownership: Ownership | undefined
   /** How far the shard's time is ahead of the cluster's, or 0 if that is within the allowed clock offset. */
   readonly timeAheadMs: number
+  /** Set if it leads the shard and backs it up. Cluster version 5. */
+  readonly restorableUpTo?: number | undefined
 }
 
 export interface NodeCondition {
   readonly problems: readonly NodeProblem[]
   readonly replicas: ReadonlyMap<number, ReplicaCondition>
+  /** Whether the node has a backup target. Cluster version 5. */
+  readonly hasBackups?: boolean
 }
 
 export function replicaConditions(
@@ -31,7 +35,13 @@ export function replicaConditions(
     if (!replica.isOpen) continue
     const shard = host.shard(id)
     const aheadMs = shard?.role === 'leader' ? timeAheadMs(shard, clock) : 0
-    conditions.set(id, { epoch: replica.epoch, role: shard?.role, ownership: shard?.ownership, timeAheadMs: aheadMs })
+    conditions.set(id, {
+      epoch: replica.epoch,
+      role: shard?.role,
+      ownership: shard?.ownership,
+      timeAheadMs: aheadMs,
+      restorableUpTo: shard && restorableUpTo(shard),
+    })
   }
   return conditions
 }
@@ -43,6 +53,7 @@ export function mergeConditions(workers: readonly NodeCondition[]): NodeConditio
   return {
     problems: workers.flatMap(({ problems }) => problems).filter(isFirst),
     replicas: new Map(workers.flatMap(({ replicas }) => [...replicas])),
+    hasBackups: workers.some(({ hasBackups }) => hasBackups),
   }
 }
 

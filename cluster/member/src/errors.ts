@@ -39,6 +39,11 @@ export const clusterErrors = defineErrors('cluster', {
     retry: 'later',
     text: 'shard {shard} has no reachable majority among {nodes}; start the missing nodes, or run orbit cluster recover --accept-data-loss',
   },
+  node_alive: {
+    retry: 'later',
+    text: 'shard {shard} was not forced, because node {node} is alive: {evidence}; give this command the secret and network access of the nodes, or stop that node',
+  },
+  not_serving: { retry: 'later', text: 'shard {shard} was recovered, but has no leader yet; see orbit cluster status' },
   cannot_split: { retry: 'no', text: 'cannot split shard {shard}: {reason}' },
   cannot_transfer: { retry: 'no', text: 'cannot transfer shard {shard} to {node}: {reason}' },
   cannot_reset_time: { retry: 'no', text: 'cannot reset the time of shard {shard}: {reason}' },

@@ -88,6 +88,8 @@ export class ClusterNode implements Locator {
   readonly nodeCondition: () => Promise<NodeCondition>
   /** The cluster's time. */
   readonly storeClock: GuardedClock
+  /** Runs when the node stops, as the last step in which it can answer calls. It must not reject. */
+  beforeDisconnect?: () => Promise<void>
   readonly #options: NodeOptions
   readonly #coordinator: RelayedCoordinator
   readonly #busy: BusySignal
@@ -316,6 +318,7 @@ export class ClusterNode implements Locator {
     this.#timer?.cancel()
     // If the lease cannot be revoked, it expires by itself.
     await this.#membership.leave({ isClean: false }).catch(() => {})
+    await this.beforeDisconnect?.()
     await this.client.close()
     await this.health.close()
     await this.#membership.close().catch(() => {})
@@ -434,7 +437,8 @@ export class ClusterNode implements Locator {
   /** A quota is left out: all replicas reach it together, and it must not hold up a transfer, a split or an upgrade. */
   #conditionWith(found: readonly NodeProblem[]): NodeCondition {
     const problems = found.filter(({ kind }) => kind !== 'quota')
-    return { problems, replicas: replicaConditions(this.#supervisors.values(), this.#options.host, this.storeClock) }
+    const replicas = replicaConditions(this.#supervisors.values(), this.#options.host, this.storeClock)
+    return { problems, replicas, hasBackups: this.#options.backups !== undefined }
   }
 
   /** A local replica knows its leader even when the coordinator is out of reach. */

@@ -1,19 +1,22 @@
 /** A standby's connection to its primary, through any one of the configured addresses. */
 
-import { hasCode, messageOf, type OrbitError } from '@orbitkv/base'
-import type { ClientOptions } from '@orbitkv/cluster'
+import { hasCode, messageOf } from '@orbitkv/base'
+import { type ClientOptions, isSilence } from '@orbitkv/cluster'
 import type { Address } from '@orbitkv/runtime'
 import { Peers } from '@orbitkv/transport'
 import { regionErrors } from './errors.ts'
+import { FarewellListener } from './farewell.ts'
 import type { Call, PrimaryDescription, SignOfLife } from './protocol.ts'
 
 export class PrimaryLink {
+  readonly farewells: FarewellListener
   readonly #peers: Peers
   readonly #addresses: readonly Address[]
   #index: number
 
   constructor(options: Omit<ClientOptions, 'coordinator'>, addresses: readonly Address[]) {
     this.#peers = new Peers({ ...options, timeoutMs: options.electionTimeoutMs })
+    this.farewells = new FarewellListener(this.#peers, options.clock)
     this.#addresses = addresses
     this.#index = options.randomUint32()
   }
@@ -61,12 +64,4 @@ export class PrimaryLink {
 /** Whether an open connection timed out. A node that is stopped closes its connections instead. */
 export function hasFallenSilent(error: unknown): boolean {
   return hasCode(error, 'routing.outcome_unknown') && messageOf(error).includes('not responding')
-}
-
-/** Whether a call failed without any reply from the peer, not even in the TLS or peer handshake. */
-function isSilence(error: Error): boolean {
-  if (hasCode(error, 'routing.outcome_unknown')) return true
-  if (!hasCode(error, 'routing.disconnected')) return false
-  const { code = '', details } = (error.cause ?? {}) as Partial<OrbitError>
-  return !code.startsWith('peer.') && !/SSL|TLS|CERT|SIGNATURE/.test(String(details?.reason))
 }

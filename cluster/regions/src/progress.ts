@@ -79,7 +79,7 @@ export function inconsistencyOf(reports: Reports, slots: SlotMapData, shards: re
 
 /**
  * Whether a shard's replicas have seen a sign that the primary wrote past the cut. A primary that is stopped after its
- * clients gives none. Neither does one that takes writes after the link was closed, which only the operator can know.
+ * clients gives none. Neither does one that takes writes after the link was closed, which farewell.ts rules out.
  */
 export function mayLoseWrites(cut: number, replicas: readonly ReplicaReport[]): boolean {
   if (replicas.some(({ revisionMax }) => revisionMax > cut)) return true

@@ -9,6 +9,7 @@
 import type { ClusterClient } from '@orbitkv/cluster'
 import { historyRevisionStep } from '@orbitkv/engine'
 import { regionErrors } from './errors.ts'
+import { provesEnd } from './farewell.ts'
 import {
   byShard,
   cutOf,
@@ -20,7 +21,7 @@ import {
   mostPublished,
   type Reports,
 } from './progress.ts'
-import { callAll, type RegionRecord, readRegion, regionDocument, writeRegion } from './protocol.ts'
+import { callAll, type Farewell, type RegionRecord, readRegion, regionDocument, writeRegion } from './protocol.ts'
 
 /**
  * Skips epochs that the former primary may have used but never sent. A random addition keeps the epochs of two promoted
@@ -34,6 +35,8 @@ const settleRoundsMax = 64
 export interface PromoteOptions {
   /** Starts a new history even if the standby has seen no sign of lost writes. */
   readonly newHistory?: boolean
+  /** The operator vouches that the primary has stopped, so only a sign of lost writes starts a new history. */
+  readonly sameHistory?: boolean
 }
 
 /** If it throws `region.not_standby`, `region.primary_alive` or `region.incomplete`, the region is not promoted. */
@@ -44,8 +47,8 @@ export async function promoteRegion(client: ClusterClient, options: PromoteOptio
   if (region.role !== 'standby' && region.role !== 'promoting')
     throw regionErrors.not_standby({ cluster: client.config.id })
   if (region.cut === undefined) {
-    await begin(client)
-    await chooseCut(client, options)
+    const farewells = await begin(client)
+    await chooseCut(client, options, options.sameHistory ? undefined : farewells)
   }
   await createShards(client)
   if (client.config.seed)
@@ -54,17 +57,25 @@ export async function promoteRegion(client: ClusterClient, options: PromoteOptio
   return readRegion(client)
 }
 
-/** Checks that the primary is down. A resumed promotion checks again, since the primary may have come back. */
-async function begin(client: ClusterClient): Promise<void> {
+/**
+ * Checks that the primary is down. A resumed promotion checks again, since the primary may have come back. Resolves to
+ * its farewells, or to undefined if a region runs a release without them.
+ */
+async function begin(client: ClusterClient): Promise<Farewell[] | undefined> {
   const probes = [...(await callAll(client, 'region.probe')).values()].filter((probe) => probe !== undefined)
   const [signOfLife] = probes.flatMap((probe) => probe.signOfLife ?? [])
   const role = probes.length > 0 && signOfLife === undefined ? 'promoting' : 'standby'
   if (readRegion(client).role !== role) await change(client, { role })
   if (signOfLife !== undefined) throw regionErrors.primary_alive({ ...signOfLife })
   if (probes.length === 0) throw regionErrors.incomplete({ problem: 'no node that has region.primary set answers' })
+  return probes.every(({ farewells }) => farewells) ? probes.flatMap(({ farewells }) => farewells!) : undefined
 }
 
-async function chooseCut(client: ClusterClient, { newHistory = false }: PromoteOptions): Promise<void> {
+async function chooseCut(
+  client: ClusterClient,
+  { newHistory = false }: PromoteOptions,
+  farewells: readonly Farewell[] | undefined,
+): Promise<void> {
   const sequence = (): number | undefined => client.metadata.get('shared', regionDocument)?.sequence
   const sealedAt = sequence()
   const reports = await settle(client)
@@ -78,7 +89,9 @@ async function chooseCut(client: ClusterClient, { newHistory = false }: PromoteO
     throw regionErrors.incomplete({ problem })
   }
   const cut = shards.map((shard) => [shard, mostPublished(reports.get(shard)!).revisionMin] as const)
-  const startsHistory = newHistory || cut.some(([shard, revision]) => mayLoseWrites(revision, reports.get(shard)!))
+  const isUnproved = farewells !== undefined && !cut.every(([shard, revision]) => provesEnd(farewells, shard, revision))
+  const startsHistory =
+    newHistory || isUnproved || cut.some(([shard, revision]) => mayLoseWrites(revision, reports.get(shard)!))
   await change(client, { cut, startsHistory })
 }
 
@@ -102,6 +115,8 @@ async function settle(client: ClusterClient): Promise<Reports> {
 async function createShards(client: ClusterClient): Promise<void> {
   const reports = byShard(await callAll(client, 'region.cut'))
   const gap = epochGapMin + Number.parseInt(client.newId().slice(0, 7), 16)
+  // Two standbys may be promoted from the same cut, so the random addition keeps their revisions apart too.
+  const step = revisionStep + 8 * (gap - epochGapMin)
   const { cut, startsHistory } = readRegion(client)
   for (const [shard, revision] of cut!) {
     if (client.metadata.get('shards', shard) !== undefined) continue
@@ -114,7 +129,7 @@ async function createShards(client: ClusterClient): Promise<void> {
       epoch: lastEpoch + gap,
       // A history is dated to the last epoch of the log, so that another standby in that epoch needs no snapshot.
       ...(startsHistory && { forcedAt: lastEpoch }),
-      forcedRevision: startsHistory ? revision + revisionStep : revision,
+      forcedRevision: startsHistory ? revision + step : revision,
       election: client.newId(),
       members: replicas.map(({ replica }) => replica),
       learners: [],

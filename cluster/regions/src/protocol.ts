@@ -54,6 +54,12 @@ export interface SignOfLife {
   readonly answer: string
 }
 
+export interface Probe {
+  readonly signOfLife: SignOfLife | undefined
+  /** Those since the primary last served. Absent if either region runs a release without them. */
+  readonly farewells?: readonly Farewell[] | undefined
+}
+
 export interface ReadRequest {
   /** The replica that asks. */
   readonly replica: string
@@ -62,6 +68,19 @@ export interface ReadRequest {
   /** The last position of the standby's log. */
   readonly head: number
   readonly epochs: readonly EpochStart[]
+  /** The revision at that position. Older nodes omit it. */
+  readonly revision?: number
+}
+
+/** The reason for a snapshot that replaces what may be the last copy of some writes. */
+export const divergedReason = 'it has writes that the primary lacks'
+
+/** The last message of a primary's node that stops cleanly. */
+export interface Farewell {
+  /** The shards that have no majority without the nodes that have stopped. */
+  readonly ended: readonly number[]
+  /** The revisions of its replicas. */
+  readonly revisions: readonly (readonly [shard: number, revision: number])[]
 }
 
 export type ReadReply =
@@ -99,20 +118,22 @@ export interface Publication {
 }
 
 export interface Methods {
-  /** Any node of the primary answers this call and the next four. */
+  /** Any node of the primary answers this call and the next five. */
   'region.describe'(): PrimaryDescription
   'region.read'(request: ReadRequest & { readonly isForwarded?: boolean }): ReadReply
   /** Cluster version 4. */
   'region.poll'(request: { readonly origin: string; readonly ends: readonly LogEnd[] }): PolledChange[]
   'region.chunk'(request: { readonly node: string; readonly transfer: string }): Uint8Array | undefined
   'region.depose'(request: { readonly cluster: string; readonly successor: string }): undefined
+  /** If `waits`, it answers when the node stops, or after a while. `unknown`: the cluster is below version 5. */
+  'region.farewell'(request: { readonly waits: boolean }): Farewell | 'running' | 'unknown'
   /** The nodes of a standby answer this call and those below. */
   'region.report'(): ReplicaReport[]
   /** The shards that wait for a round. Cluster version 4. */
   'region.pending'(): number[]
   'region.publish'(publication: Publication): undefined
   /** Checks whether the primary answers. Returns undefined if the node has no addresses for it. */
-  'region.probe'(): { readonly signOfLife: SignOfLife | undefined } | undefined
+  'region.probe'(): Probe | undefined
   /** Waits until the node has stopped pulling, then publishes `cut` if given. The record must say `promoting`. */
   'region.seal'(cut: Publication['cut'] | undefined): ReplicaReport[]
   /** Truncates each log that extends past the record's cut. */

@@ -17,7 +17,7 @@ import { NeedScanner } from './cut.ts'
 import { holdsUserData } from './failback.ts'
 import { type Answer, type IdlePoll, pollMs } from './idle-poll.ts'
 import { hasFallenSilent } from './primary-link.ts'
-import type { Call, ReadReply, ReplicaReport } from './protocol.ts'
+import { type Call, divergedReason, type ReadReply, type ReplicaReport } from './protocol.ts'
 
 export interface PullerOptions {
   readonly shard: number
@@ -194,7 +194,9 @@ export class Puller {
     const polled = this.#isIdle ? await idlePoll.ask(origin, [shard, head, epochs.at(-1)?.epoch ?? 0]) : undefined
     if (polled !== undefined) return polled
     const askedAt = clock.now()
-    return { reply: await callPrimary('region.read', { replica: replica.id, origin, shard, head, epochs }), askedAt }
+    const revision = this.#unpublished.at(-1)?.revision ?? replica.store.publishedRevision
+    const request = { replica: replica.id, origin, shard, head, epochs, revision }
+    return { reply: await callPrimary('region.read', request), askedAt }
   }
 
   /** Resolves to whether the next pull may start at once, because the primary has more or the idle poll sets the pace. */
@@ -236,7 +238,7 @@ export class Puller {
   async #resync(offer: ReadReply & { kind: 'snapshot' }): Promise<void> {
     this.#options.onResync(offer.reason)
     this.#state = 'snapshot'
-    await this.#options.replica.seed(this.#chunks(offer))
+    await this.#options.replica.seed(this.#chunks(offer), { keepsOld: offer.reason === divergedReason })
   }
 
   async *#chunks({ node, transfer }: ReadReply & { kind: 'snapshot' }): AsyncGenerator<Uint8Array> {

@@ -4,6 +4,7 @@ import { AssertionError, hasCode, messageOf } from '@orbitkv/base'
 import { type ClientOptions, type ClusterNode, firstVersionFor, type NodeOptions } from '@orbitkv/cluster'
 import type { Address } from '@orbitkv/runtime'
 import { regionErrors } from './errors.ts'
+import { serveFarewell } from './farewell.ts'
 import { PrimaryLink } from './primary-link.ts'
 import {
   type RegionRecord,
@@ -45,8 +46,11 @@ export class Region {
     this.#standby = new Standby(node, options, this.#link, this.#warn)
     this.#source.serve()
     this.#standby.serve()
+    serveFarewell(node)
     node.handle('region.probe', async () =>
-      options.primary.length > 0 ? { signOfLife: await this.#link.probe() } : undefined,
+      options.primary.length > 0
+        ? { signOfLife: await this.#link.probe(), farewells: this.#link.farewells.heard }
+        : undefined,
     )
   }
 
@@ -79,6 +83,8 @@ export class Region {
       if (this.#options.host.router.locator === this.#standby) this.#reconcile()
     })
     if (this.record.peer === undefined) return
+    const listens = (): boolean => !this.#isStopped && this.#node.workers.index === 0 && this.record.cut === undefined
+    for (const address of this.#options.primary) void this.#link.farewells.listen(address, listens)
     void this.#repeat(roundMs, async () => {
       if (this.#options.host.router.locator === this.#standby) this.#reconcile()
       if (this.record.role === 'standby' && this.#isFirstNode) await this.#standby.runRound()

@@ -5,7 +5,7 @@
  */
 
 import { AssertionError, hasCode, KiB, MiB, minute } from '@orbitkv/base'
-import { type ClusterNode, waitFor } from '@orbitkv/cluster'
+import { type ClusterNode, type StandbyCopy, standbyCopyMethod, waitFor } from '@orbitkv/cluster'
 import { versionOfCluster } from '@orbitkv/coordination'
 import { type LogSnapshot, readHistories, retryCold } from '@orbitkv/engine'
 import { commonPosition, nodeOf } from '@orbitkv/replication'
@@ -15,6 +15,7 @@ import type { Store } from '@orbitkv/store'
 import { regionErrors } from './errors.ts'
 import {
   callsTo,
+  divergedReason,
   type Handlers,
   type LogEnd,
   type PolledChange,
@@ -49,6 +50,7 @@ export class Source {
   readonly #transfers = new Map<string, Transfer>()
   /** The results of `#routeOf`, until the coordinator's records change. */
   readonly #routes = new Map<number, string>()
+  readonly #standbyCopies = new Map<number, StandbyCopy>()
 
   constructor(node: ClusterNode, onError: (error: unknown) => void) {
     this.#node = node
@@ -62,8 +64,10 @@ export class Source {
     'region.describe': () => this.#describe(),
     'region.read': (request) => {
       const { client, nodeId } = this.#node
-      const { shard } = request
+      const { shard, revision = 0 } = request
       if (readRegion(client).origin !== request.origin) throw regionErrors.wrong_primary({ problem: 'has other data' })
+      if (revision > (this.#standbyCopies.get(shard)?.revision ?? 0))
+        this.#standbyCopies.set(shard, { node: nodeOf(request.replica), revision })
       const replica = this.#node.leadingReplica(shard)
       if (replica !== undefined) return this.#read(replica.store, request)
       const leader = client.metadata.get('shards', shard)?.leader
@@ -101,6 +105,7 @@ export class Source {
     for (const method of ['region.describe', 'region.poll', 'region.depose'] as const)
       this.#node.handle<never>(method, handlers[method])
     workers.handleShard('region.read', ({ shard }) => shard, handlers['region.read'])
+    workers.handleShard(standbyCopyMethod, Number, (shard: number) => this.#standbyCopies.get(shard))
     workers.handleShard<LogEnd[]>(
       pollLeadersMethod,
       ([[shard]]) => shard,
@@ -176,7 +181,7 @@ export class Source {
         return { kind: 'log', batches: batches?.bytes, isCaughtUp: (batches?.last ?? head) === log.head }
       })
       await confirm(store)
-      return reply ?? this.#offerSnapshot(store, request, 'it has writes that the primary lacks')
+      return reply ?? this.#offerSnapshot(store, request, divergedReason)
     } catch (error) {
       if (!hasCode(error, 'engine.compacted')) throw error
       return this.#offerSnapshot(store, request, 'the primary has compacted the log that it needs')

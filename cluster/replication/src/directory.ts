@@ -149,7 +149,8 @@ export class ReplicaDirectory {
   }
 
   /** Makes a staged store current. The next `open` removes the old store, or sets it aside if a loss is recorded. */
-  switchTo(store: string): Promise<void> {
+  async switchTo(store: string, { keepsOld = false } = {}): Promise<void> {
+    if (keepsOld) await this.keep(this.#pathOf(this.#state.store))
     return this.#save({ ...this.#state, store })
   }
 

@@ -197,11 +197,11 @@ export class Replica implements ReplicaProtocol {
   }
 
   /** Replaces the store of a replica that is not part of a shard yet. */
-  seed(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  seed(chunks: AsyncIterable<Uint8Array>, { keepsOld = false } = {}): Promise<void> {
     return this.#mutex.run(async () => {
       if (this.epoch > 0) throw this.#fenced()
       const staged = await this.#directory.stage(chunks)
-      await this.#reopen(() => this.#directory.switchTo(staged))
+      await this.#reopen(() => this.#directory.switchTo(staged, { keepsOld }))
     })
   }
 

@@ -1,14 +1,17 @@
 /**
  * The golden backups in fixtures/backup-v1: a full, an incremental and an archive backup, plain and encrypted. They must
- * verify, and restore every point. `ORBIT_WRITE_GOLDEN=1` writes them, once per format version.
+ * verify, and restore every point. `ORBIT_WRITE_GOLDEN=1` writes them, once per format version, and
+ * `ORBIT_WRITE_GOLDEN=parts` writes fixtures/backup-log-v1.
  */
 
 import assert from 'node:assert/strict'
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { Random } from '@orbitkv/base'
+import { openLogEngine } from '@orbitkv/engine-log'
 import type { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
+import { writePart } from './log-parts.ts'
 import { pickStore, restore } from './restore.ts'
 import { verifyBackups } from './verify.ts'
 
@@ -44,6 +47,60 @@ for (const [name, options] of [
       await store.close()
     }
   })
+}
+
+/** A full backup, and three log parts. The first overlaps the backup, and the second overlaps the first. */
+const partsDirectory = new URL('../backup-log-v1/', goldenDirectory)
+if (process.env.ORBIT_WRITE_GOLDEN === 'parts') await writeParts()
+
+test('log parts of version 1 restore every state, and none that is damaged or lost goes unnoticed', async () => {
+  const fixture = new Fixture({ random: new Random(1) })
+  load(fixture.targetDisk, new URL('plain/', partsDirectory), '/target')
+  const { vault, disk, clock, random } = fixture
+  const options = { vault, disk, clock, randomUint32: () => random.uint32() }
+  const storeId = await pickStore(vault, undefined)
+  assert.deepEqual((await verifyBackups(vault, storeId)).faults, [])
+  for (const { revision, state } of JSON.parse(readFileSync(new URL('states.json', partsDirectory), 'utf8'))) {
+    await restore({ ...options, path: `/restored-${revision}`, moment: { revision } })
+    const store = await fixture.openAt(`/restored-${revision}`)
+    assertSameState(stateOf(store), new Map(state), `revision ${revision}`)
+    await store.close()
+  }
+
+  const [, { key: middle }] = (await vault.parts(storeId)).sort((a, b) => a.after - b.after)
+  const whole = Uint8Array.from(await vault.objects.get(middle))
+  const flipped = [4, 8, 20, whole.length >> 1].map((at) => whole.with(at, whole[at] ^ 1))
+  const cut = [0, 7, 9, whole.length - 8].map((length) => whole.subarray(0, length))
+  for (const bytes of [...flipped, ...cut, Buffer.concat([whole, whole])]) {
+    await vault.objects.put(middle, bytes)
+    assert.equal((await verifyBackups(vault, storeId)).faults[0].object, middle)
+    await assert.rejects(restore({ ...options, path: '/newest' }), { code: 'backup.damaged' })
+  }
+  await vault.objects.delete(middle)
+  await assert.rejects(restore({ ...options, path: '/newest' }), { code: 'backup.log_gap' })
+})
+
+async function writeParts(): Promise<void> {
+  const fixture = new Fixture({ random: new Random(2) })
+  await fixture.open()
+  await fixture.writes(2)
+  const { storeId } = (await fixture.backUp('full')).chain
+  await fixture.writes(5)
+  await fixture.store.close()
+  const engine = await openLogEngine('/store', { disk: fixture.disk, clock: fixture.clock, replica: true })
+  for (const [after, last] of [
+    [1, 4],
+    [3, 6],
+    [6, 7],
+  ]) {
+    const { bytes } = engine.replication!.read(after, 2 ** 20)!
+    const part = { history: 0, after, last, isFork: false }
+    assert.equal((await writePart(fixture.vault, storeId, part, bytes, new AbortController().signal)).position, last)
+  }
+  await engine.close()
+  save(fixture.targetDisk, '/target', new URL('plain/', partsDirectory))
+  const golden = fixture.history.map(({ revision, state }) => ({ revision, state: [...state] }))
+  writeFileSync(new URL('states.json', partsDirectory), `${JSON.stringify(golden)}\n`)
 }
 
 async function write(): Promise<void> {

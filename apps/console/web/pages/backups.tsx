@@ -2,7 +2,7 @@
 
 import { useState } from 'preact/hooks'
 import { type ApiError, api } from '../api.ts'
-import { shardBackups, useBackupMetrics } from '../backup-state.ts'
+import { restorableUpTo, shardBackups, useBackupMetrics } from '../backup-state.ts'
 import { Badge, Card, Empty, Loaded, Problem, Stats, Table } from '../components/parts.tsx'
 import { bytes, integer, seconds } from '../format.ts'
 import { type MetricSample, total } from '../metrics.ts'
@@ -41,6 +41,7 @@ function BackupState({ samples }: { samples: readonly MetricSample[] }) {
     <>
       <Stats
         items={{
+          'Restorable up to': restorableUpTo(samples)?.toLocaleString() ?? 'A shard has no backup',
           'Furthest behind': seconds(Math.round(Math.max(...backups.map(({ ageSeconds }) => ageSeconds)))),
           'Stale after': seconds(backups[0].staleAfterSeconds),
           'Failed attempts': integer(total(samples, 'orbit_backup_failures_total')),
@@ -50,7 +51,7 @@ function BackupState({ samples }: { samples: readonly MetricSample[] }) {
         <Table label="Backups" head={['Shard', 'State', 'Copied by', 'Age', 'Failures']} rows={rows} right={[3, 4]} />
         <p class="muted">
           A shard is failing until the kind of attempt that failed succeeds; the node's log has the cause. Age is the
-          time since the log was last copied. Age and failures start again when a shard gets a new leader;{' '}
+          time since the log was last copied. Failures are counted anew when a shard gets a new leader;{' '}
           <code>orbit backup list</code> shows what can be restored.
         </p>
       </Card>

@@ -20,6 +20,15 @@ const backupNodesMax = 3
 /** After any other error, the target may hold a backup that cannot be read just now. */
 const noBackupCodes = ['backup.none', 'backup.no_such_store', 'backup.shard_missing']
 
+export const standbyCopyMethod = 'standby-copy'
+
+/** The furthest copy of a shard that a standby region has reported to a node of its primary. */
+export interface StandbyCopy {
+  /** The standby's node. */
+  readonly node: string
+  readonly revision: number
+}
+
 /** What a shard would start from. */
 export interface ForcedPlan {
   readonly id: number
@@ -32,6 +41,8 @@ export interface ForcedPlan {
   readonly losses: readonly string[]
   /** The newest backup, if it reaches further than the source. */
   readonly backup?: ShardPoint | undefined
+  /** Present if it reaches further than the source. */
+  readonly standby?: StandbyCopy
 }
 
 /** A shard that has nothing to start from, unless the operator chooses a source. */
@@ -40,6 +51,7 @@ export interface LostShard {
   /** Why each source cannot be used, in words. */
   readonly problems: readonly string[]
   readonly backup?: ShardPoint | undefined
+  readonly standby?: StandbyCopy
 }
 
 export interface ForcedStart {
@@ -57,6 +69,22 @@ export interface ForcedScope {
 
 /** Chooses the copy that a shard would restart from. Nothing changes until the caller calls `prepare`. */
 export async function planForcedStart(scope: ForcedScope, source?: NewSource): Promise<ForcedStart | LostShard> {
+  const start = await chooseStart(scope, source)
+  const standby = await findStandby(scope)
+  if (standby === undefined) return start
+  if (!('plan' in start)) return { ...start, standby }
+  return standby.revision > start.plan.revision ? { ...start, plan: { ...start.plan, standby } } : start
+}
+
+/** A node of an earlier release lacks the call. */
+async function findStandby({ client, shard, nodes }: ForcedScope): Promise<StandbyCopy | undefined> {
+  const ask = ({ record }: NodeDescription): Promise<StandbyCopy | undefined> =>
+    client.peers.call<StandbyCopy | undefined>(record.endpoints.peer, standbyCopyMethod, shard).catch(() => undefined)
+  const copies = (await Promise.all(nodes.map(ask))).filter((copy) => copy !== undefined)
+  return copies.sort((a, b) => b.revision - a.revision)[0]
+}
+
+async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<ForcedStart | LostShard> {
   const { client, shard: id, fence } = scope
   // The order is fixed, so that among equal choices the recovery uses the one that the operator was shown.
   const nodes = scope.nodes.toSorted((a, b) => (a.node < b.node ? -1 : 1))

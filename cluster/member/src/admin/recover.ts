@@ -8,8 +8,10 @@
  * 1. Each shard is decided alone. One that cannot be recovered keeps no other down.
  * 2. Such a shard has a record before the cluster has one. Otherwise a node would create it empty.
  * 3. A shard that has yet to begin, because it is on standby or being restored, is left as it is.
+ * 4. No shard is forced while one of its voters is alive and has not been heard.
  */
 
+import { second } from '@orbitkv/base'
 import { type ClusterRecord, coordinatorErrors, type ShardRecord } from '@orbitkv/coordination'
 import { historyRevisionStep } from '@orbitkv/engine'
 import { electLeader, type Fence, isQuorum, nodeOf, type ReplicaStatus } from '@orbitkv/replication'
@@ -19,6 +21,7 @@ import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
 import { clusterErrors } from '../errors.ts'
 import type { NewSource } from './copies.ts'
+import { type Discovery, discover } from './discover.ts'
 import { type ForcedPlan, type ForcedStart, type LostShard, planForcedStart } from './forced.ts'
 import { newestConfig, restoreConfig, restoreNodeRecords } from './restore-records.ts'
 
@@ -28,6 +31,9 @@ const epochGap = 1000
 const revisionStep = 10 * historyRevisionStep
 /** A shard that starts empty may have had any revision, so it skips this many above the highest of the cluster. */
 const emptyRevisionStep = 100 * historyRevisionStep
+/** How long a recovery waits for the leases of silent nodes to expire, and then for the shards to serve. */
+const waitMsMax = 60 * second
+const pollMs = 250
 /** The record of a shard whose replicas are unknown. Every fence is newer. */
 const vacant: ShardRecord = { epoch: 0, election: '', members: [], learners: [], forming: false }
 const actionOf = { replica: 'forced', backup: 'restored', nothing: 'emptied' } as const
@@ -53,10 +59,9 @@ export interface ShardRecovery {
   readonly nodes: readonly string[]
 }
 
-interface Survey {
+interface Survey extends Discovery {
   readonly client: ClusterClient
   readonly config: ClusterRecord
-  readonly nodes: readonly NodeDescription[]
   /** The nodes that have not joined. */
   readonly waiting: readonly string[]
 }
@@ -70,17 +75,14 @@ interface Decision {
 }
 
 /**
- * Recovers every shard that it can. It then throws `cluster.majority_lost` if others wait for `acceptDataLoss`, or
- * `cluster.cannot_recover` if they have nothing to start from.
+ * Recovers every shard that it can, and waits until those serve. It then throws `cluster.node_alive`, or
+ * `cluster.majority_lost` if others wait for `acceptDataLoss`, or `cluster.cannot_recover` if they have nothing to start
+ * from.
  */
 export async function recoverCluster(client: ClusterClient, options: RecoverOptions): Promise<ShardRecovery[]> {
   const { metadata } = client
-  await metadata.refresh()
-  const nodes = await discover(client, options.peers)
-  await metadata.refresh()
-  const config = newestConfig(metadata.cluster, nodes)
-  const survey = { client, config, nodes, waiting: await waitingNodes(client, nodes) }
-  const decisions = shardsOf(survey).map((id) => decide(survey, id, options.sources?.has(id) === true))
+  const { survey, decisions } = await surveyShards(client, options)
+  const { config, nodes } = survey
   const { starts, lost } = await planForced(survey, decisions, options)
   const accepted = options.acceptDataLoss ? starts : new Map<Decision, ForcedStart>()
   const recovered: ShardRecovery[] = []
@@ -106,12 +108,62 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
       if (start.plan.source !== 'replica') report(await forceFromNew(survey, decision, start))
     }
   }
+  await untilServing(client, recovered)
+  for (const decision of decisions) {
+    const [node] = unheardVoters(survey, decision)
+    if (node === undefined) continue
+    const { refusal } = survey.alive.get(node)!
+    const evidence = refusal === undefined ? 'it holds its lease' : `it refuses this command (${refusal})`
+    throw clusterErrors.node_alive({ shard: decision.id, node, evidence })
+  }
   const [refused] = options.acceptDataLoss ? [] : starts.keys()
   if (refused !== undefined) {
     throw clusterErrors.majority_lost({ shard: refused.id, nodes: voterNodes(refused.fence).join(', ') || 'its nodes' })
   }
   if (lost.length > 0) throw clusterErrors.cannot_recover({ reason: adviceFor(lost) })
   return decisions.map(({ id }) => recovered.find((shard) => shard.id === id)!)
+}
+
+/** A node that has just failed still holds its lease, so the survey is repeated until that has expired. */
+async function surveyShards(
+  client: ClusterClient,
+  { peers, sources }: RecoverOptions,
+): Promise<{ survey: Survey; decisions: Decision[] }> {
+  const { clock, metadata } = client
+  for (const deadlineMs = clock.monotonic() + waitMsMax; ; await clock.sleep(pollMs)) {
+    const { nodes, alive } = await discover(client, peers)
+    const config = newestConfig(metadata.cluster, nodes)
+    const survey = { client, config, nodes, alive, waiting: await waitingNodes(client, nodes) }
+    const decisions = shardsOf(survey).map((id) => decide(survey, id, sources?.has(id) === true))
+    const unheard = decisions.flatMap((decision) => unheardVoters(survey, decision))
+    const mayExpire = unheard.some((node) => alive.get(node)!.refusal === undefined)
+    if (!mayExpire || clock.monotonic() > deadlineMs) return { survey, decisions }
+  }
+}
+
+/** The living nodes that may complete the majority of a shard that seems lost, or hold a better copy of it. */
+function unheardVoters({ alive }: Survey, { action, fence }: Decision): string[] {
+  const voters = voterNodes(fence)
+  return action === 'forced' ? [...alive.keys()].filter((node) => voters.length === 0 || voters.includes(node)) : []
+}
+
+/** Throws `cluster.not_serving`. A rebuilt shard whose replicas are damaged may need a second, forced recovery. */
+async function untilServing(client: ClusterClient, shards: readonly ShardRecovery[]): Promise<void> {
+  const { clock, metadata } = client
+  const deadlineMs = clock.monotonic() + waitMsMax
+  const serves = async (shard: number): Promise<boolean> => {
+    const leader = metadata.get('shards', shard)?.leader
+    if (leader === undefined) return false
+    return (await client.replicasOf(shard)(nodeOf(leader), 'status')).followers !== undefined
+  }
+  for (const { id, action } of shards.filter((shard) => shard.action !== 'unchanged')) {
+    while (!(await serves(id).catch(() => false))) {
+      if (clock.monotonic() > deadlineMs && action === 'rebuilt') break
+      if (clock.monotonic() > deadlineMs) throw clusterErrors.not_serving({ shard: id })
+      await clock.sleep(pollMs)
+      await metadata.refresh()
+    }
+  }
 }
 
 function shardsOf({ config, nodes }: Survey): number[] {
@@ -153,13 +205,15 @@ function decide({ client, config, nodes, waiting }: Survey, id: number, hasNewSo
 
 /** Finds a start for each shard that cannot elect a leader, and tells the caller. */
 async function planForced(
-  { client, nodes }: Survey,
+  survey: Survey,
   decisions: readonly Decision[],
   { sources, onForced, onLost }: RecoverOptions,
 ): Promise<{ starts: Map<Decision, ForcedStart>; lost: LostShard[] }> {
-  for (const shard of sources?.keys() ?? []) {
-    const action = decisions.find(({ id }) => id === shard)?.action
-    if (action === 'forced') continue
+  const { client, nodes } = survey
+  for (const [shard, source] of sources ?? []) {
+    const { action, stored } = decisions.find(({ id }) => id === shard) ?? {}
+    // A command that is run again finds the shard as its first run left it.
+    if (action === 'forced' || stored?.forcedFrom === source) continue
     const reason =
       action === undefined ? `it has no shard ${shard}` : `shard ${shard} is not lost, so it keeps its data`
     throw clusterErrors.cannot_recover({ reason })
@@ -167,6 +221,7 @@ async function planForced(
   const starts = new Map<Decision, ForcedStart>()
   const lost: LostShard[] = []
   for (const decision of decisions.filter(({ action }) => action === 'forced')) {
+    if (unheardVoters(survey, decision).length > 0) continue
     const { id: shard, fence } = decision
     const start = await planForcedStart({ client, shard, fence, nodes }, sources?.get(shard))
     if ('plan' in start) starts.set(decision, start)
@@ -191,7 +246,7 @@ async function force(
   const epoch = known.reduce((max, one) => Math.max(max, one.fence.epoch), Math.max(fence.epoch, head.epoch)) + epochGap
   const issued = known.reduce(
     (max, one) => Math.max(max, one.revision, one.fence.forcedRevision ?? 0),
-    Math.max(revision, stored?.forcedRevision ?? 0, plan.backup?.revision ?? 0),
+    Math.max(revision, stored?.forcedRevision ?? 0, plan.backup?.revision ?? 0, plan.standby?.revision ?? 0),
   )
   const forcedRevision = issued + (isEmpty ? emptyRevisionStep : revisionStep)
   await writeRecord(client, decision, {
@@ -200,6 +255,7 @@ async function force(
     forming: false,
     forcedAt: epoch,
     forcedRevision,
+    ...(plan.source !== 'replica' && { forcedFrom: plan.source }),
   })
   return { id, action: actionOf[plan.source], nodes: [plan.node] }
 }
@@ -221,7 +277,7 @@ async function forceFromNew(survey: Survey, decision: Decision, start: ForcedSta
 async function writeRecord(
   client: ClusterClient,
   { id, stored, replicas }: Decision,
-  fence: Omit<Fence, 'election'>,
+  fence: Omit<Fence, 'election'> & Pick<ShardRecord, 'forcedFrom'>,
 ): Promise<void> {
   const learners = replicas.map(({ head }) => nodeOf(head.replica)).filter((node) => !voterNodes(fence).includes(node))
   const record = { ...fence, election: client.newId(), leader: undefined, learners }
@@ -249,27 +305,4 @@ async function waitingNodes({ peers }: ClusterClient, nodes: readonly NodeDescri
     )
   })
   return (await Promise.all(probes)).flat()
-}
-
-/** Asks the given nodes, those that the coordinator lists, and all that any of them know. */
-async function discover(client: ClusterClient, peers: readonly Address[]): Promise<NodeDescription[]> {
-  const found = new Map<string, NodeDescription>()
-  const asked = new Set<string>()
-  let problem = 'name at least one with --peers'
-  const ask = async (address: Address): Promise<void> => {
-    const key = `${address.host}:${address.port}`
-    if (asked.has(key)) return
-    asked.add(key)
-    const node = await client.peers.call<NodeDescription>(address, 'describe').catch((error: Error) => {
-      problem = ((error.cause ?? error) as Error).message
-    })
-    if (node?.cluster === undefined) return
-    found.set(node.node, node)
-    await askAll(node.nodes)
-  }
-  const askAll = (records: NodeDescription['nodes']): Promise<unknown> =>
-    Promise.all(records.filter(({ state }) => state !== 'removed').map(({ endpoints }) => ask(endpoints.peer)))
-  await Promise.all([...peers.map(ask), askAll([...client.metadata.all('nodes').values()])])
-  if (found.size === 0) throw clusterErrors.cannot_recover({ reason: `no node answered: ${problem}` })
-  return [...found.values()]
 }

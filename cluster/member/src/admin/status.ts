@@ -4,7 +4,7 @@ import { minute } from '@orbitkv/base'
 import { type NodeRecord, versionOfCluster } from '@orbitkv/coordination'
 import { type FollowerStatus, nodeOf, type ReplicaStatus, votersOf } from '@orbitkv/replication'
 import { clusterVersions, type SlotRange, workerCountOf } from '@orbitkv/routing'
-import { type ClusterClient, voterNodes } from '../client.ts'
+import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
 import type { NodeCondition } from '../condition.ts'
 import { crashLoop } from '../health/crashes.ts'
 import type { NodeProblem } from '../health/problems.ts'
@@ -63,6 +63,11 @@ export interface ClusterStatus {
   readonly unservedSlots: readonly SlotRange[]
   /** The shard that is being split. */
   readonly splitting?: number
+  /**
+   * The time before which a restore has every write, which is the earliest over all shards. It is 0 if some shard has no
+   * known backup, and absent if no node makes backups.
+   */
+  readonly restorableUpTo?: number
 }
 
 export async function clusterStatus(client: ClusterClient): Promise<ClusterStatus> {
@@ -82,7 +87,7 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
       version: versionOfNode(client.metadata, id),
       problems: conditions.get(id)?.problems ?? problemsWhileDown(client.isLive(id) ? undefined : run),
     }))
-  const { health, shards, unservedSlots } = summarize(client, claims, conditions)
+  const { health, shards, unservedSlots, ...backups } = summarize(client, claims, conditions)
   const version = versionOfCluster(client.config)
   return {
     id,
@@ -93,6 +98,7 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
     nodes,
     shards,
     unservedSlots,
+    ...backups,
     ...(split && { splitting: split.parent }),
   }
 }
@@ -108,7 +114,7 @@ export function summarize(
   client: ClusterClient,
   claims: readonly ShardStatus[],
   conditions: ReadonlyMap<string, NodeCondition>,
-): Pick<ClusterStatus, 'health' | 'shards' | 'unservedSlots'> {
+): Pick<ClusterStatus, 'health' | 'shards' | 'unservedSlots' | 'restorableUpTo'> {
   const { slots, split } = client.config
   const unservedSlots: SlotRange[] = []
   const shards = claims.map((claim): ShardStatus => {
@@ -138,7 +144,25 @@ export function summarize(
     hasProblem ? 'degraded' : 'healthy',
     ...shards.map((shard) => shard.health),
   ])
-  return { health, shards, unservedSlots }
+  return { health, unservedSlots, ...withBackups(client, shards, conditions) }
+}
+
+/** Backups do not change the health, because a rolling restart that repairs their settings waits for a healthy cluster. */
+function withBackups(
+  { config }: ClusterClient,
+  shards: readonly ShardStatus[],
+  conditions: ReadonlyMap<string, NodeCondition>,
+): Pick<ClusterStatus, 'shards' | 'restorableUpTo'> {
+  const isReported = versionOfCluster(config) >= clusterVersions.fifth && !isStandby(config)
+  if (!isReported || ![...conditions.values()].some(({ hasBackups }) => hasBackups)) return { shards }
+  const timeOf = ({ id, leader = '' }: ShardStatus): number | undefined =>
+    conditions.get(leader)?.replicas.get(id)?.restorableUpTo
+  const withProblem = (shard: ShardStatus): ShardStatus => {
+    if (conditions.get(shard.leader ?? '')?.hasBackups === false)
+      return { problem: `it is not backed up, because backup.target is not set on ${shard.leader}`, ...shard }
+    return timeOf(shard) === 0 ? { problem: 'it has no known backup yet', ...shard } : shard
+  }
+  return { shards: shards.map(withProblem), restorableUpTo: Math.min(...shards.map((shard) => timeOf(shard) ?? 0)) }
 }
 
 /** A shard is moving until its preferred node leads, unless that node has a problem or may not know the preference. */

@@ -153,7 +153,9 @@ groups:
       - alert: OrbitBackupStale
         expr: |
           max by (namespace, job) (
-            orbit_backup_age_seconds > on (namespace, job, instance) group_left orbit_alert_threshold{signal="backup_age"})
+            orbit_backup_age_seconds > on (namespace, job, instance) group_left orbit_alert_threshold{signal="backup_age"}
+            or ((orbit_shard_leader == 1) * Inf unless on (namespace, job, shard) orbit_backup_age_seconds)
+              and on (namespace, job) orbit_backup_age_seconds)
         for: 5m
         labels: { severity: critical }
         annotations:

@@ -9,6 +9,7 @@ import {
   type ShardRecovery,
 } from '@orbitkv/cluster'
 import { nodeErrors } from '@orbitkv/cluster/directory'
+import { serviceShardMin } from '@orbitkv/routing'
 import { configuredPeers } from '../../../server/cluster/connect.ts'
 import { escapeBytes, table } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -64,17 +65,31 @@ function planLines(plan: ForcedPlan): string[] {
   return [
     `A forced recovery starts shard ${shardName(id)} ${start}.`,
     ...losses.map((loss) => `  lost: ${loss}`),
+    ...(source === 'nothing' || id >= serviceShardMin
+      ? []
+      : ['  Any actors of this shard may repeat the steps and messages of the lost writes.']),
     ...backupLines(plan),
+    ...standbyLines(plan),
   ]
 }
 
 function lostLines(shard: LostShard): string[] {
-  return [`Shard ${shardName(shard.id)} has nothing to start from, and stays unavailable.`, ...backupLines(shard)]
+  return [
+    `Shard ${shardName(shard.id)} has nothing to start from, and stays unavailable.`,
+    ...backupLines(shard),
+    ...standbyLines(shard),
+  ]
 }
 
 function backupLines({ id, backup }: ForcedPlan | LostShard): string[] {
   if (backup === undefined) return []
   return [`  Its backup reaches ${pointText(backup)}; to start from that, add --restore ${shardName(id)}.`]
+}
+
+function standbyLines({ standby }: ForcedPlan | LostShard): string[] {
+  if (standby === undefined) return []
+  const remedy = 'to continue from that, stop this cluster and run orbit region promote on the standby'
+  return [`  The standby's copy on ${standby.node} reaches revision ${standby.revision}; ${remedy}.`]
 }
 
 function pointText({ revision, time }: Pick<ForcedPlan, 'revision' | 'time'>): string {

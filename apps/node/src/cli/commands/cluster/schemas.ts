@@ -37,6 +37,10 @@ export const clusterSchemas = {
       version: field('number', 'The highest cluster version that every node supports.'),
       unservedSlots,
       splitting: optional('number', 'The shard that is being split.'),
+      restorableUpTo: optional(
+        'number',
+        'With backups: the Unix time in ms before which a restore has every write; 0 if some shard reports no backup.',
+      ),
       size: field('number', 'Nodes needed to form the cluster.'),
       replicas: field('number', 'Copies of each shard.'),
       nodes: list('The nodes, except removed ones.', {

@@ -33,6 +33,7 @@ export function statusLines(status: ClusterStatus): string[] {
   return [
     `cluster ${id} is ${health === 'standby' ? 'a read-only standby' : health}: ${counted(nodes.length, 'node')}, ${counted(shards.length, 'shard')}, ${counted(replicas, 'replica')} each${waiting}`,
     versionLine(status),
+    ...backupLines(status),
     '',
     ...table([['NODE', 'STATE', 'ZONE', 'REDIS', 'HTTP', 'PEER', 'VERSION', 'WORKERS'], ...nodeRows]),
     '',
@@ -49,6 +50,12 @@ export function problemLines({ nodes, shards, unservedSlots }: ClusterStatus): s
     ...shards.flatMap(({ id, problem }) => (problem === undefined ? [] : `shard ${shardName(id)}: ${problem}`)),
     ...nodes.flatMap(({ id, problems }) => problems.map(({ text }) => `node ${id}: ${text}`)),
   ]
+}
+
+function backupLines({ restorableUpTo }: ClusterStatus): string[] {
+  if (restorableUpTo === undefined) return []
+  if (restorableUpTo === 0) return ['not known to be restorable: some shard reports no backup']
+  return [`restorable up to ${new Date(restorableUpTo).toISOString()}`]
 }
 
 function versionLine({ version, nodes }: ClusterStatus): string {

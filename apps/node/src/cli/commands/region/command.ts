@@ -29,6 +29,11 @@ export const regionCommand: Command = {
       kind: 'switch',
       help: '`promote`: writes may be lost, so skip the revisions and order ids that they may have had.',
     },
+    {
+      name: 'same-history',
+      kind: 'switch',
+      help: '`promote`: the standby had caught up when the primary ended, although it did not see a clean stop.',
+    },
     ...commonFlags,
   ],
   examples: [

@@ -22,8 +22,10 @@ const actions: Readonly<Record<string, (context: Context, client: ClusterClient)
 
 export async function region(context: Context): Promise<number> {
   const { args, config, clock } = context
-  if (args.on('new-history') && args.operand(0) !== 'promote') {
-    throw cliErrors.flag_not_here({ flag: '--new-history', what: `orbit region ${args.operand(0)}` })
+  const [first, second] = ['new-history', 'same-history'].filter((name) => args.on(name)).map((name) => `--${name}`)
+  if (second !== undefined) throw cliErrors.flags_conflict({ first, second })
+  if (first !== undefined && args.operand(0) !== 'promote') {
+    throw cliErrors.flag_not_here({ flag: first, what: `orbit region ${args.operand(0)}` })
   }
   const endpoints = config.get('cluster.coordinator') || `http://127.0.0.1:${devCoordinatorPort}`
   const client = new ClusterClient(await clientOptions(config, clock, endpoints))
@@ -56,7 +58,10 @@ async function status({ output, json }: Context, client: ClusterClient): Promise
 
 async function promote({ args, clock, output, json }: Context, client: ClusterClient): Promise<void> {
   const startedMs = clock.monotonic()
-  const { cut = [], startsHistory = false } = await promoteRegion(client, { newHistory: args.on('new-history') })
+  const { cut = [], startsHistory = false } = await promoteRegion(client, {
+    newHistory: args.on('new-history'),
+    sameHistory: args.on('same-history'),
+  })
   for (const deadlineMs = startedMs + (args.number('wait') ?? 5 * minute); ; await clock.sleep(pollMs)) {
     const { shards } = await clusterStatus(client)
     const waiting = shards.find(({ health }) => health === 'unavailable' || health === 'forming')
