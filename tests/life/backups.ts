@@ -4,7 +4,7 @@ import { backUpAll, pickSet, pruneSet, verifySet } from '@orbitkv/restore'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
 import { command } from './operator.ts'
-import { backupSettings } from './site.ts'
+import { backupSettings, type Site } from './site.ts'
 
 export async function backUp(life: Life): Promise<void> {
   const { primary: site, clock, random } = life
@@ -22,18 +22,16 @@ export async function backUp(life: Life): Promise<void> {
 export async function backUpAndVerify(life: Life): Promise<void> {
   const { version } = life.primary.slots
   await backUp(life)
-  const [fault] = await verify(life)
+  const [fault] = (await verify(life)).faults
   if (fault === undefined) return
   if (life.primary.slots.version > version) return backUpAndVerify(life)
-  throw new Violation('wrong backup', `it does not verify: ${fault}`)
+  throw new Violation('wrong backup', `it does not verify: ${fault.object}: ${fault.problem}`)
 }
 
-export async function verify(life: Life): Promise<string[]> {
-  const site = life.primary
+export async function verify(life: Life, site: Site = life.primary): ReturnType<typeof verifySet> {
   const target = site.backupTarget(life.clock)
   const run = async () => verifySet(target, await pickSet(target, site.id), undefined, site.backups?.lastAt)
-  const { faults } = (await command(life, site, 'backup verify', run))!
-  return faults.map(({ object, problem }) => `${object}: ${problem}`)
+  return (await command(life, site, 'backup verify', run))!
 }
 
 export async function prune(life: Life): Promise<void> {

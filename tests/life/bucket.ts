@@ -6,11 +6,15 @@ import type { Clock } from '@orbitkv/runtime'
 
 const where = 'the simulated bucket'
 const delayMsMax = 8
+const outage = (key: string): Error =>
+  objectsErrors.unreachable({ operation: 'requesting', key, where, attempts: 1, reason: 'an outage' })
 
 export class Bucket {
   /** While it is set, a request fails, and half of the time takes effect all the same. */
   isFailing = false
-  readonly #objects = new Map<string, Uint8Array>()
+  /** Uploads of the keys that match fail. */
+  refused: RegExp | undefined
+  readonly objects = new Map<string, Uint8Array>()
   readonly #random: Random
 
   constructor(random: Random) {
@@ -19,12 +23,12 @@ export class Bucket {
 
   /** A client whose requests run on `clock`, so that they end with its process. */
   connect(clock: Clock): ObjectStore {
-    const objects = this.#objects
+    const objects = this.objects
     const request = async <Result>(key: string, run: () => Result): Promise<Result> => {
       await clock.sleep(this.#random.between(1, delayMsMax))
       if (!this.isFailing) return run()
       if (this.#random.chance(2)) run()
-      throw objectsErrors.unreachable({ operation: 'requesting', key, where, attempts: 1, reason: 'an outage' })
+      throw outage(key)
     }
     const read = (key: string): Uint8Array => {
       if (!objects.has(key)) throw objectsErrors.not_found({ key, where })
@@ -34,6 +38,7 @@ export class Bucket {
       where,
       put: (key, body, options) =>
         request(key, () => {
+          if (this.refused?.test(key)) throw outage(key)
           if (options?.ifAbsent && objects.has(key)) throw objectsErrors.exists({ key, where })
           objects.set(key, new Uint8Array(body))
         }),

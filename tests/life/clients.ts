@@ -116,7 +116,10 @@ export class Clients {
     if (resume === undefined) return
     const resumed = this.#connect(site, writeTimeoutMs, () => {}, resume)
     if (!(await succeeds(resumed))) return
-    throw new Violation('reused position', `${write.id} is lost, but a client continues from ${positions.at(-1)}`)
+    throw new Violation(
+      'reused position',
+      `${write.id} is lost, but a client continues from ${positions.at(-1) ?? 'its session'}`,
+    )
   }
 
   async #compare(site: Site): Promise<void> {

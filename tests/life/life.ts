@@ -2,7 +2,7 @@
 
 import type { Random } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
-import { faults, type SimulatedCluster } from '@orbitkv/simulation'
+import { faults, type Machine, type SimulatedCluster } from '@orbitkv/simulation'
 import { Bucket } from './bucket.ts'
 import { Clients } from './clients.ts'
 import { type Choices, FixedChoices } from './fixed-choices.ts'
@@ -30,6 +30,9 @@ const passingFaults = [
 const waitMsMax = 30_000
 const pollMs = 200
 
+/** What every cluster of a life has in common. The rest is drawn for each. */
+export type Shape = Partial<Pick<SiteOptions, 'backend' | 'nodes' | 'replicas' | 'shards' | 'workers'>>
+
 export class Life {
   readonly world: SimulatedCluster
   readonly clock: Clock
@@ -42,21 +45,27 @@ export class Life {
   readonly sites: Site[] = []
   primary: Site
   standby: Site | undefined
-  readonly #bucket: Bucket
+  readonly bucket: Bucket
+  readonly backend: SiteOptions['backend']
+  /** The machines that each fault so far has struck. */
+  readonly victims: (readonly Machine[])[] = []
+  readonly #shape: Shape
   readonly #workloads: readonly Workload[]
   readonly #hasFaults: boolean
   #fault: Promise<void> | undefined
 
   /** With `choices`, the life has no passing faults. */
-  constructor(world: SimulatedCluster, workloads: readonly Workload[], choices?: Choices) {
+  constructor(world: SimulatedCluster, workloads: readonly Workload[], choices?: Choices, shape: Shape = {}) {
+    this.#shape = shape
     this.world = world
     this.clock = world.clock
     this.random = choices === undefined ? world.streams.schedule : new FixedChoices(choices)
     this.#hasFaults = choices === undefined
     this.clients = new Clients(workloads, world.clock, world.random)
-    this.#bucket = new Bucket(world.streams.disks)
+    this.bucket = new Bucket(world.streams.disks)
+    this.backend = shape.backend ?? (this.random.chance(3) ? 'lsm_tree' : 'mmap')
     this.#workloads = workloads
-    this.tell(`workloads: ${workloads.map(({ name }) => name).join(', ')}`)
+    this.tell(`${this.backend}, with the workloads ${workloads.map(({ name }) => name).join(', ')}`)
     this.primary = this.addSite()
   }
 
@@ -72,8 +81,9 @@ export class Life {
     const site = new Site({
       ...options,
       name: String.fromCharCode('a'.charCodeAt(0) + this.sites.length),
+      backend: this.backend,
       world: this.world,
-      bucket: this.#bucket,
+      bucket: this.bucket,
       services: this.#workloads.flatMap(({ services }) => services),
       nodes,
       replicas,
@@ -81,9 +91,12 @@ export class Life {
       missShare: random.pick([0, 0, 0.2]),
       workers: random.chance(4) ? [1, 2, 2] : [1],
       servesRedis: this.#workloads.some(({ name }) => name === 'redis'),
+      ...this.#shape,
     })
     this.sites.push(site)
-    this.tell(`cluster ${site.name} has ${nodes} nodes for ${replicas} replicas`)
+    this.tell(
+      `cluster ${site.name} has ${site.cluster.initial.size} nodes for ${site.cluster.initial.replicas} replicas`,
+    )
     return site
   }
 
@@ -107,6 +120,10 @@ export class Life {
     this.#fault ??= this.#runFault(site).finally(() => {
       this.#fault = undefined
     })
+  }
+
+  get hasFault(): boolean {
+    return this.#fault !== undefined
   }
 
   async untilFaultEnds(): Promise<void> {
@@ -137,10 +154,11 @@ export class Life {
     const name = random.pick([...passingFaults, 'bucket outage'])
     this.tell(`  fault on ${victim.name}: ${name}`)
     this.count('faults')
-    if (name === 'bucket outage') this.#bucket.isFailing = true
+    this.victims.push(name === 'power cut everywhere' ? site.machines : [victim])
+    if (name === 'bucket outage') this.bucket.isFailing = true
     else Promise.resolve(faults[name](site.cluster, victim)).catch(() => {})
     await clock.sleep(random.between(50, random.pick([500, 3000])))
-    this.#bucket.isFailing = false
+    this.bucket.isFailing = false
     site.cluster.heal()
   }
 }

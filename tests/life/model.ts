@@ -1,15 +1,23 @@
 /**
  * What the clients were told, and so what a cluster must hold.
  *
- * An acknowledged write is `kept`. Only an announced loss makes it `doubtful`, and the next audit then finds it kept or
- * `gone`. A write that is gone must not come back, except from a copy that is older than that finding.
+ * An acknowledged write is `kept`. Only a loss that is both announced and unavoidable (oracle.ts) makes it `doubtful`,
+ * and the next audit then finds it kept or `gone`.
+ * A write that is gone must not come back, except from a copy that is older than that finding.
  */
 
 import type { SlotMap } from '@orbitkv/routing'
 import type { Holdings, Receipt } from './workloads/workload.ts'
 
 /** The checks of the life test. */
-export type Check = 'lost write' | 'wrong backup' | 'reused position' | 'second primary' | 'no way back'
+export type Check =
+  | 'lost write'
+  | 'needless loss'
+  | 'repeated effect'
+  | 'wrong backup'
+  | 'reused position'
+  | 'second primary'
+  | 'no way back'
 
 export class Violation extends Error {
   constructor(check: Check, detail: string) {

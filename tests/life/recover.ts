@@ -1,11 +1,13 @@
 /** The operator's recovery of a cluster that has lost its coordinator or too many replicas. */
 
+import { OrbitError } from '@orbitkv/base'
 import { type ClusterClient, clusterStatus, recoverCluster } from '@orbitkv/cluster'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
 import { command } from './operator.ts'
+import { restorableUpTo, Survivors } from './oracle.ts'
 import { restore } from './restore.ts'
-import type { Site } from './site.ts'
+import { otherSecret, type Site } from './site.ts'
 
 type Options = Parameters<typeof recoverCluster>[1]
 type Plans = Parameters<NonNullable<Options['onForced']>>[0]
@@ -20,22 +22,27 @@ export async function recover(life: Life, site: Site): Promise<void> {
   let lost: LostShards = []
   const run = async (client: ClusterClient): Promise<void> => {
     let plans: Plans = []
+    const survivors = new Survivors(life, site)
+    const due = new Map(site.shards.map((shard) => [shard, restorableUpTo(life, site, [shard])]))
     const onForced = (offered: Plans): void => {
       if (site !== life.primary) throw new Violation('second primary', `a recovery would elect leaders in ${site.name}`)
+      assertNeeded(offered, survivors)
       if (acceptDataLoss) plans = offered
       for (const { id, source, node, revision } of plans) {
         life.tell(`    shard ${id} starts on ${node} from ${source} at revision ${revision}`)
         life.count(`recoveries from ${source}`)
       }
-      announce(life, site, plans)
+      announce(life, site, plans, due)
     }
     const onLost = (shards: LostShards): void => {
       lost = shards
+      const held = shards.find(({ id }) => survivors.revisionOf(id) > 0)
+      if (held !== undefined) throw new Violation('needless loss', `shard ${held.id} is called lost beside a copy`)
     }
     try {
       await recoverCluster(client, { peers: site.addresses, acceptDataLoss, sources, onForced, onLost })
     } finally {
-      announce(life, site, plans)
+      announce(life, site, plans, due)
     }
   }
   const unlessNodesStart = (otherwise: () => Promise<'again' | 'done'>) => async (): Promise<'again' | 'done'> => {
@@ -79,11 +86,39 @@ export async function recover(life: Life, site: Site): Promise<void> {
   ])
 }
 
-function announce(life: Life, site: Site, plans: Plans): void {
-  const { slots, backups } = site
+/** The operator's shell has a secret that only some nodes accept, and the operator accepts whatever loss is offered. */
+export async function recoverWithOtherSecret(life: Life): Promise<void> {
+  const site = life.primary
+  const client = site.connect(otherSecret)
+  const onForced = ([{ id }]: Plans): never => {
+    throw new Violation('needless loss', `shard ${id} is forced, although its nodes only refuse the command`)
+  }
+  life.tell(`  ${site.name}$ orbit cluster recover --accept-data-loss, with another secret`)
+  try {
+    await recoverCluster(client, { peers: site.addresses, acceptDataLoss: true, onForced })
+  } catch (error) {
+    if (!(error instanceof OrbitError)) throw error
+    life.tell(`    ${error.message}`)
+  } finally {
+    void client.close()
+  }
+}
+
+function assertNeeded(plans: Plans, survivors: Survivors): void {
+  for (const { id, source, revision } of plans) {
+    if (survivors.haveMajority(id)) throw new Violation('needless loss', `shard ${id} is forced beside its majority`)
+    const best = survivors.revisionOf(id)
+    if (source === 'replica' && revision < best)
+      throw new Violation('needless loss', `shard ${id} starts at revision ${revision}, but a copy has ${best}`)
+  }
+}
+
+/** `due` has the time up to which each shard's backup must reach, whatever the plan says. */
+function announce(life: Life, site: Site, plans: Plans, due: ReadonlyMap<number, number>): void {
+  const { slots } = site
   if (plans.length > 0) site.recoveredAt = life.clock.now()
   for (const { id: shard, revision, source } of plans) {
-    const coveredAt = source === 'backup' ? backups?.lastAt : undefined
+    const coveredAt = source === 'backup' ? due.get(shard) : undefined
     life.clients.model.loseAfter({ shard, revision, slots, isAlone: true, coveredAt })
   }
 }

@@ -4,10 +4,11 @@ import { hasCode } from '@orbitkv/base'
 import { type ClusterClient, clusterStatus } from '@orbitkv/cluster'
 import { lostWrites, promoteRegion, regionStatus } from '@orbitkv/regions'
 import { readStateFile } from '@orbitkv/replication'
-import { type Machine, openLogStore } from '@orbitkv/simulation'
+import type { Machine } from '@orbitkv/simulation'
 import type { Life } from './life.ts'
 import { describe, Violation } from './model.ts'
 import { command } from './operator.ts'
+import { Survivors } from './oracle.ts'
 import { restore } from './restore.ts'
 import { mend, settle } from './settle.ts'
 import type { Site } from './site.ts'
@@ -48,18 +49,22 @@ export async function loseRegion(life: Life): Promise<void> {
 
 async function promote(life: Life, standby: Site, { isPlanned }: { readonly isPlanned: boolean }): Promise<void> {
   const { primary: former, clients } = life
+  // Whatever a reader of the standby could see must survive.
+  const survivors = new Survivors(life, standby)
   const machines = former.cluster.machines.filter(({ disk }) => disk.exists('/data/cluster/replicas'))
-  const stopPrimary = (): 'again' => {
+  const stopPrimary = async (): Promise<'again'> => {
+    await life.untilFaultEnds()
     life.tell(`  the nodes of ${former.name} are stopped`)
     for (const machine of former.machines) {
-      // Unlike a loss of power, the end of a process closes its connections.
-      machine.crash('keep-all')
+      machine.isHeld = true
+      await machine.stop()
       former.switchOff(machine)
     }
     return 'again'
   }
-  const run = (client: ClusterClient) => promoteRegion(client, { newHistory: !isPlanned })
-  const record = await command(life, standby, `region promote${isPlanned ? '' : ' --new-history'}`, run, [
+  const newHistory = !isPlanned && life.random.chance(2)
+  const run = (client: ClusterClient) => promoteRegion(client, { newHistory })
+  const record = await command(life, standby, `region promote${newHistory ? ' --new-history' : ''}`, run, [
     [/stop its nodes before promoting/, stopPrimary],
     [/a snapshot has put it ahead|needs revision/, () => restore(life).then(() => 'done')],
   ])
@@ -73,7 +78,8 @@ async function promote(life: Life, standby: Site, { isPlanned }: { readonly isPl
   const acknowledged = clients.model.writes.filter(({ state, workload }) => state === 'kept' && workload === 'key')
   const slots = former.slots
   for (const shard of isPlanned ? [] : [...slots.shards, ...former.serviceShards]) {
-    clients.model.loseAfter({ shard, revision: cut.get(shard) ?? 0, slots, isAlone: false })
+    const revision = Math.max(cut.get(shard) ?? 0, cut.has(shard) ? survivors.revisionOf(shard) : 0)
+    clients.model.loseAfter({ shard, revision, slots, isAlone: false })
   }
   life.primary = standby
   life.standby = undefined
@@ -104,7 +110,7 @@ async function failBack(
         const state = readStateFile<{ store: string }>(disk, `${path}/replica.json`)
         if (state === undefined) continue
         const options = { disk, clock, randomUint32, createIfMissing: false, replica: true }
-        const store = await openLogStore(`${path}/${state.store}`, options)
+        const store = await life.primary.openStore(`${path}/${state.store}`, options)
         const writes = lostWrites(Number(name), store.log, cut)
         let next = writes.next()
         for (; !next.done; next = writes.next()) ids.add(Buffer.from(next.value.key).toString().split('}')[1])

@@ -3,11 +3,12 @@
 import type { Moment } from '@orbitkv/backup'
 import { OrbitError, second } from '@orbitkv/base'
 import { clusterStatus } from '@orbitkv/cluster'
-import { ClusterRestore } from '@orbitkv/restore'
-import { type Machine, openLogStore, peerPort } from '@orbitkv/simulation'
+import { ClusterRestore, type Loss, pickSet, restoreDirectory } from '@orbitkv/restore'
+import { type Machine, peerPort } from '@orbitkv/simulation'
 import { verify } from './backups.ts'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
+import { restorableUpTo } from './oracle.ts'
 import { backupSettings, dataPath, type Site } from './site.ts'
 
 const restoreAttemptsMax = 10
@@ -17,28 +18,106 @@ const outageMsMax = 5 * second
 /** Gives up the primary and its standby, and restores the backup onto new machines, perhaps to an earlier time. */
 export async function restore(life: Life): Promise<void> {
   const { primary: source, clock, random, clients } = life
-  const { firstAt, lastAt } = source.backups!
-  life.scrapStandby()
-  for (const machine of source.machines) source.switchOff(machine)
-  await clients.stop()
-  await life.untilFaultEnds()
-  for (const fault of await verify(life)) life.tell(`    ${fault}`)
-  const oldestAt = Math.max(firstAt, clock.now() - backupSettings.keep)
-  const time = oldestAt < lastAt && random.chance(3) ? oldestAt + random.below(lastAt - oldestAt) : undefined
+  const promisedAt = await promiseOf(source)
+  await giveUp(life)
+  const dueAt = Math.max(restorableUpTo(life, source), promisedAt)
+  const oldestAt = Math.max(source.backups!.firstAt, clock.now() - backupSettings.keep)
+  const time = oldestAt < dueAt && random.chance(3) ? oldestAt + random.below(dueAt - oldestAt) : undefined
   if (time !== undefined && (await restoreOntoNewSite(life, source, { time }))) {
     // The end of an abandoned history may never have been archived, and the restore must then say what that costs.
     clients.model.restore(
       time < source.recoveredAt + outageMsMax ? Math.min(time, life.primary.droppedFrom) : time,
       time,
     )
-  } else if (await restoreOntoNewSite(life, source, undefined)) clients.model.restore(lastAt, Number.POSITIVE_INFINITY)
+    return
+  }
+  await restoreNewest(life, source)
+  clients.model.restore(dueAt, Number.POSITIVE_INFINITY)
 }
 
-/** Resolves to false if the backups do not cover the moment, as when it falls into the outage of a shard. */
-async function restoreOntoNewSite(life: Life, source: Site, moment: Moment): Promise<boolean> {
+/** Gives up a restored cluster, and restores the backup from which it came once more. */
+export async function restoreAgain(life: Life, source: Site, lostAt: number): Promise<void> {
+  await giveUp(life)
+  await restoreNewest(life, source)
+  life.clients.model.restore(restorableUpTo(life, source), lostAt)
+}
+
+async function giveUp(life: Life): Promise<void> {
+  life.scrapStandby()
+  for (const machine of life.primary.machines) life.primary.switchOff(machine)
+  await life.clients.stop()
+  await life.untilFaultEnds()
+}
+
+/** The time up to which `orbit cluster status` calls the cluster restorable. */
+async function promiseOf(site: Site): Promise<number> {
+  const client = site.connect()
+  const status = await clusterStatus(client).catch(() => undefined)
+  void client.close()
+  return status?.restorableUpTo ?? 0
+}
+
+interface Outcome {
+  readonly revisions: Map<number, number>
+  readonly losses: Map<number, number>
+}
+
+/** Every restore of the newest state must give the points and losses that the verification has named. */
+async function restoreNewest(life: Life, source: Site): Promise<void> {
+  const { faults, points, losses = [] } = await verify(life, source)
+  await life.untilFaultEnds()
+  for (const { object, problem } of faults) life.tell(`    ${object}: ${problem}`)
+  const outcomes = life.random.below(3) === 0 ? [await restoreOntoOneMachine(life, source)] : []
+  outcomes.push((await restoreOntoNewSite(life, source, undefined))!)
+  const named = outcomeOf(points, losses)
+  for (const outcome of points.length > 0 ? outcomes : []) {
+    // A node that is interrupted after its restore reports nothing when it runs again.
+    const differs = ([shard, revision]: [number, number]): boolean =>
+      named.revisions.get(shard) !== revision || named.losses.has(shard) !== outcome.losses.has(shard)
+    const [shard] =
+      [...outcome.revisions].find(differs) ?? [...outcome.losses].find(([id]) => !named.losses.has(id)) ?? []
+    if (shard === undefined) continue
+    const text = (one: Outcome): string => `revision ${one.revisions.get(shard)}, loss ${one.losses.get(shard)}`
+    throw new Violation('wrong backup', `shard ${shard} verifies with ${text(named)}, but has ${text(outcome)}`)
+  }
+}
+
+function outcomeOf(points: readonly { shard: number; revision: number }[], losses: readonly Loss[]): Outcome {
+  return {
+    revisions: new Map(points.map(({ shard, revision }) => [shard, revision])),
+    losses: new Map(losses.map(({ shard, since }) => [shard, since])),
+  }
+}
+
+function restoreOntoOneMachine(life: Life, source: Site): Promise<Outcome> {
+  const [host] = source.cluster.machines
+  life.tell(`  ${host.name}$ orbit restore`)
+  life.count('restores onto one machine')
+  source.cluster.heal()
+  host.wipe()
+  return host.runProgram(async (clock) => {
+    const machine = source.restoreMachine(clock)
+    const repository = source.backupTarget(clock)
+    const { stores, losses } = await restoreDirectory({
+      repository,
+      set: await pickSet(repository, source.id),
+      moment: undefined,
+      machine,
+      path: '/rehearsal',
+      open: ({ directory }) => source.openRestored(`/rehearsal/${directory}`, machine),
+      progress: () => {},
+    })
+    return outcomeOf(stores, losses)
+  })
+}
+
+/** Resolves to undefined if the backups do not cover the moment, as when it falls into the outage of a shard. */
+async function restoreOntoNewSite(life: Life, source: Site, moment: Moment): Promise<Outcome | undefined> {
+  const outcome = outcomeOf([], [])
   const site = life.addSite({ isHeld: true })
   life.primary = site
-  const restoreNode = (machine: Machine): Promise<void> => restoreAndServe(life, site, machine, source, moment)
+  const restoreNode = (machine: Machine): Promise<void> =>
+    restoreAndServe(life, site, machine, { source, moment, outcome })
   try {
     await Promise.all(site.cluster.machines.map(restoreNode))
   } catch (error) {
@@ -47,11 +126,11 @@ async function restoreOntoNewSite(life: Life, source: Site, moment: Moment): Pro
     life.tell(`    ${error.message}`)
     life.count('times not covered')
     for (const machine of site.cluster.machines) site.switchOff(machine)
-    return false
+    return undefined
   }
   life.count(moment === undefined ? 'restores' : 'restores to a time')
   if (site.cluster.initial.replicas > 1 && life.random.chance(2)) await loseNodeWhileCopying(life, site, restoreNode)
-  return true
+  return outcome
 }
 
 async function loseNodeWhileCopying(
@@ -81,8 +160,16 @@ async function loseNodeWhileCopying(
   if (!hasFormed) throw new Violation('no way back', `a restored shard waits for ever for the lost ${machine.name}`)
 }
 
+interface Request {
+  readonly source: Site
+  readonly moment: Moment
+  /** Collects what the nodes print. */
+  readonly outcome: Outcome
+}
+
 /** `orbit restore --cluster && orbit serve`, again after each interruption. */
-async function restoreAndServe(life: Life, site: Site, machine: Machine, source: Site, moment: Moment): Promise<void> {
+async function restoreAndServe(life: Life, site: Site, machine: Machine, request: Request): Promise<void> {
+  const { moment, outcome } = request
   const { clock, random } = life
   for (let attempt = 1; ; attempt++) {
     const cutPower = (): void => {
@@ -95,7 +182,8 @@ async function restoreAndServe(life: Life, site: Site, machine: Machine, source:
       `  ${machine.name}$ orbit restore --cluster${moment === undefined ? '' : ` --at ${JSON.stringify(moment)}`}`,
     )
     try {
-      const { shards } = await runRestore(site, machine, source, moment)
+      const { shards } = await runRestore(site, machine, request)
+      for (const { shard, revision } of shards) outcome.revisions.set(shard, revision)
       for (const { shard, revision } of shards)
         life.tell(`    ${machine.name} restored shard ${shard} at revision ${revision}`)
       break
@@ -110,7 +198,11 @@ async function restoreAndServe(life: Life, site: Site, machine: Machine, source:
   site.switchOn(machine)
 }
 
-function runRestore(site: Site, machine: Machine, source: Site, moment: Moment): ReturnType<ClusterRestore['run']> {
+function runRestore(
+  site: Site,
+  machine: Machine,
+  { source, moment, outcome }: Request,
+): ReturnType<ClusterRestore['run']> {
   const { initial } = site.cluster
   const peer = { host: machine.name, port: peerPort }
   return machine.runProgram((clock, coordinator) => {
@@ -126,9 +218,10 @@ function runRestore(site: Site, machine: Machine, source: Site, moment: Moment):
       size: initial.size,
       replicas: initial.replicas,
       node: { id: machine.name, zone: '', endpoints: { peer }, serviceShards: site.serviceShards },
-      open: ({ path }) => openLogStore(path, { ...parts, createIfMissing: false, replica: false }),
+      open: ({ path }) => site.openRestored(path, parts),
       warn: () => {},
-      onDropped(_shard, since) {
+      onDropped(shard, since) {
+        outcome.losses.set(shard, since)
         site.droppedFrom = Math.min(site.droppedFrom, since)
       },
       report: () => {},

@@ -1,56 +1,145 @@
 /** Ways to undo a guarantee of backups and recovery as the source loads. The life test must catch each of them. */
 
 import type { Edit } from '../cluster/broken-rules.ts'
+import type { disasters } from './disasters.ts'
 
 export interface Canary {
-  /** The steps of a short life that meets the fault. */
-  readonly steps: readonly string[]
-  /** A seed that has met it. A change of timing may move the fault to one of the next seeds. */
-  readonly seed: number
   readonly violation: RegExp
 }
 
 export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>> = {
   'recovery-starts-no-history': [
-    { steps: ['lose a majority'], seed: 1, violation: /^reused position/ },
+    { violation: /^reused position/ },
     'replication/src/replica.ts',
     '{ epoch: fence.forcedAt, revision: fence.forcedRevision }',
     'undefined',
   ],
   'promotion-starts-no-history': [
-    { steps: ['lose the region'], seed: 1, violation: /^reused position/ },
+    { violation: /^reused position/ },
     'replication/src/replica.ts',
     'fence.forcedAt === undefined',
     'true',
   ],
   'restore-takes-the-longest-log': [
-    { steps: ['lose a majority', 'restore'], seed: 42, violation: /^wrong backup/ },
+    { violation: /^wrong backup/ },
     'backup/src/sets.ts',
     'candidateOf(history, moment)',
     '({ ...history, started: [], revision: 0 })',
   ],
   'lost-shard-blocks-the-others': [
-    { steps: ['lose a shard'], seed: 3, violation: /^no way back: the loss of shard \d+ keeps other shards down/ },
+    { violation: /^no way back: the loss of shard \d+ keeps other shards down/ },
     'admin/recover.ts',
     'options.acceptDataLoss ? starts : new Map<Decision, ForcedStart>()',
     'options.acceptDataLoss && lost.length === 0 ? starts : new Map()',
   ],
   'recovery-ends-a-standby': [
-    { steps: ['start a standby', 'lose the coordinator'], seed: 2, violation: /^second primary/ },
+    { violation: /^second primary/ },
     'admin/recover.ts',
     'isStandby(config) && stored === undefined',
     'false',
   ],
   'forming-shard-is-not-restored-again': [
-    { steps: ['restore'], seed: 6, violation: /^no way back: a restored shard waits for ever/ },
+    { violation: /^no way back: a restored shard waits for ever/ },
     'restore/src/cluster/restore.ts',
     'record.forming',
     'false',
   ],
   'orders-repeat-their-numbers': [
-    { steps: ['restore'], seed: 1, violation: /^reused position: .*order/ },
+    { violation: /^reused position: .*order/ },
     'orders/src/numbering.ts',
     'history === undefined',
+    'true',
+  ],
+}
+
+interface DrilledCanary {
+  readonly drill: keyof typeof disasters
+  readonly violation: RegExp
+}
+
+export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...Edit]>> = {
+  'new-leader-archives-nothing': [
+    { drill: 'a new leader continues the archive from the log that it has kept', violation: /is missing/ },
+    'restore/src/service.ts',
+    'router.clusterVersion >= clusterVersions.fifth',
+    'false',
+  ],
+  'followers-keep-no-log': [
+    { drill: 'a new leader continues the archive from the log that it has kept', violation: /is missing/ },
+    'restore/src/unarchived-log.ts',
+    'epoch === 0',
+    'true',
+  ],
+  'pruning-forgets-the-forks': [
+    {
+      drill: 'shards that were split off restore from their parents, also after pruning',
+      violation: /no backup of shard with slot/,
+    },
+    'restore/src/prune.ts',
+    '!hasBase',
+    'false',
+  ],
+  'cut-keeps-the-newest-base': [
+    {
+      drill: 'a base backup with half a transaction gives way to the one before it',
+      violation: /the plan names the loss/,
+    },
+    'restore/src/cut.ts',
+    'lacks === undefined',
+    'true',
+  ],
+  'recovery-ignores-living-nodes': [
+    {
+      drill: 'no shard is forced beside nodes that refuse the command, or hold their leases',
+      violation: /Missing expected rejection/,
+    },
+    'admin/recover.ts',
+    '[...alive.keys()]',
+    '[]',
+  ],
+  'standby-erases-its-copy': [
+    { drill: 'a recovery names the better copy of a standby, which keeps it', violation: /the standby keeps its copy/ },
+    'regions/src/puller.ts',
+    'offer.reason === divergedReason',
+    'false',
+  ],
+  'promotion-needs-no-proof': [
+    {
+      drill: 'a promotion after closed connections starts a history, unless the operator vouches',
+      violation: /whether a history starts/,
+    },
+    'regions/src/promote.ts',
+    'farewells !== undefined',
+    'false',
+  ],
+  'restores-start-alike': [
+    { drill: 'two restores of one backup share no position', violation: /reused position/ },
+    'backup/src/restore.ts',
+    'stepAt(clock.now(), first)',
+    'historyRevisionStep',
+  ],
+  'lost-session-reads-on': [
+    { drill: 'two restores of one backup share no position', violation: /continues from its session/ },
+    'shard/src/steps.ts',
+    "call.consistency === 'session'",
+    'false',
+  ],
+  'messages-are-forgotten-early': [
+    { drill: 'a restored sender repeats no message', violation: /repeated effect/ },
+    'runtime/acknowledgements.ts',
+    'shard.epoch > 0',
+    'false',
+  ],
+  'skipped-numbers-count-as-events': [
+    { drill: 'a restored order store keeps its events, and archives each execution once', violation: /needless loss/ },
+    'orders/src/events.ts',
+    'book.histories.length',
+    '0',
+  ],
+  'executions-are-archived-again': [
+    { drill: 'a restored order store keeps its events, and archives each execution once', violation: /archived twice/ },
+    'archive/parquet-repeats.ts',
+    'inherited.length === 0',
     'true',
   ],
 }

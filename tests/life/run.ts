@@ -9,11 +9,12 @@
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { prepareGuards } from '../cluster/broken-rules.ts'
-import { revertedFixes } from './reverted-fixes.ts'
+import { firstSeed } from '../support/first-seed.ts'
+import { drilledFixes, revertedFixes } from './reverted-fixes.ts'
 
 const { values } = parseArgs({
   options: {
-    first: { type: 'string', default: '1' },
+    first: { type: 'string' },
     seeds: { type: 'string', default: '2000' },
     story: { type: 'boolean' },
     trace: { type: 'boolean' },
@@ -23,14 +24,15 @@ const { values } = parseArgs({
   },
 })
 if (values.break !== undefined) {
-  assert.ok(values.break in revertedFixes, `--break must be one of ${Object.keys(revertedFixes).join(', ')}`)
-  prepareGuards(revertedFixes)(values.break)
+  const fixes = { ...revertedFixes, ...drilledFixes }
+  assert.ok(values.break in fixes, `--break must be one of ${Object.keys(fixes).join(', ')}`)
+  prepareGuards(fixes)(values.break)
 }
 const { simulateLife } = await import('./simulate.ts')
 
 // Faults raise many errors, whose stacks are a good part of the run time.
 if (!values.trace) Error.stackTraceLimit = 0
-const first = Number(values.first)
+const first = firstSeed(values.first)
 const last = first + Number(values.seeds) - 1
 const totals: Record<string, number> = {}
 let failures = 0

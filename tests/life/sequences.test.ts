@@ -6,35 +6,16 @@ import { removeSuperseded } from '@orbitkv/backup'
 import { drainNode, recoverCluster, requestSplit, shardsLeftOn } from '@orbitkv/cluster'
 import { promoteRegion } from '@orbitkv/regions'
 import { pickSet, verifySet } from '@orbitkv/restore'
-import { SimulatedCluster } from '@orbitkv/simulation'
 import { backUp } from './backups.ts'
-import { Life } from './life.ts'
+import type { Life } from './life.ts'
 import { startStandby } from './regions.ts'
 import { restore } from './restore.ts'
 import { settle } from './settle.ts'
 import type { Site } from './site.ts'
-import { keys } from './workloads/keys.ts'
-
-async function withLife(scenario: (life: Life) => Promise<void>): Promise<void> {
-  const world = new SimulatedCluster({ seed: 1, services: [], nodes: 0 })
-  const life = new Life(world, [await keys(world)], {})
-  await world.run(async () => {
-    await settle(life)
-    await life.clients.write(8)
-    await scenario(life)
-    life.check()
-  })
-}
+import { kill, withLife } from './with-life.ts'
 
 function withStandby(scenario: (life: Life, standby: Site) => Promise<void>): Promise<void> {
   return withLife(async (life) => scenario(life, await startStandby(life)))
-}
-
-function stop(site: Site): void {
-  for (const machine of site.machines) {
-    machine.crash('keep-all')
-    site.switchOff(machine)
-  }
 }
 
 test('a drain waits until other nodes have the copies', () =>
@@ -57,7 +38,7 @@ test('a drain waits until other nodes have the copies', () =>
 test('a copy that a standby has made is deleted when it moves after the promotion', () =>
   withStandby(async (life, standby) => {
     await life.clock.sleep(500)
-    stop(life.primary)
+    kill(life.primary)
     const client = standby.connect()
     await promoteRegion(client)
     life.primary = standby
@@ -75,7 +56,7 @@ test('a copy that a standby has made is deleted when it moves after the promotio
 
 test('a promotion may overtake the round of a node that is cut off', () =>
   withStandby(async (life, standby) => {
-    stop(life.primary)
+    kill(life.primary)
     standby.cluster.isolate(standby.machines[0])
     await life.clock.sleep(100)
     assert.equal((await promoteRegion(standby.connect())).role, 'primary')
@@ -85,7 +66,7 @@ test('a promotion may overtake the round of a node that is cut off', () =>
 test('a promotion keeps the writes of nodes that restart during its first round', () =>
   withStandby(async (life, standby) => {
     await life.clock.sleep(500)
-    stop(life.primary)
+    kill(life.primary)
     const client = standby.connect()
     const call = client.call.bind(client)
     client.call = async (node, method, cut) => {
@@ -151,7 +132,7 @@ for (const count of [0, 24]) {
       await clients.write(count)
       const writtenAt = clock.now()
       await clock.sleep(10_000)
-      stop(site)
+      kill(site)
       for (const key of await parentObjects()) if (!kept.includes(key)) await objects.delete!(key)
       await restore(life)
       const { droppedFrom } = life.primary

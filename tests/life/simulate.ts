@@ -4,6 +4,7 @@ import { day } from '@orbitkv/base'
 import { SimulatedCluster } from '@orbitkv/simulation'
 import type { Drill } from './drills.ts'
 import { Life } from './life.ts'
+import { watchArchives } from './oracle.ts'
 import { settle } from './settle.ts'
 import { steps } from './steps.ts'
 import { constantWorkloads, optionalWorkloads } from './workloads/index.ts'
@@ -38,6 +39,7 @@ export async function simulateLife(seed: number, script?: readonly string[], dri
   const chosen = script ?? Array.from({ length: stepCount }, () => random.pick(names))
   const live = async (): Promise<undefined> => {
     void life.clients.run()
+    void watchArchives(life)
     await settle(life)
     for (const [index, name] of chosen.entries()) {
       await life.clients.write(random.between(2, 8))

@@ -1,6 +1,6 @@
 /** One simulated cluster, wired as `orbit serve` wires it: with its region, its backups and the workloads' services. */
 
-import { hasCode, second } from '@orbitkv/base'
+import { hasCode, KiB, second } from '@orbitkv/base'
 import { ClusterClient, type ClusterNode, type NodeOptions } from '@orbitkv/cluster'
 import { clusterPath } from '@orbitkv/cluster/directory'
 import { Region } from '@orbitkv/regions'
@@ -21,11 +21,13 @@ import {
   clientSettings,
   type Extension,
   type Machine,
+  openLogStore,
   peerPort,
   type RunningWorker,
   removeDirectory,
   SimulatedCluster,
 } from '@orbitkv/simulation'
+import { open } from 'orbitkv'
 import { serveRedis } from '../cluster/simulated-redis.ts'
 import type { Bucket } from './bucket.ts'
 
@@ -41,7 +43,25 @@ export const backupSettings = {
   bytesPerSecond: 0,
 }
 
+/** Some nodes also accept this secret, as they would during its rotation. */
+export const otherSecret = 'the next secret'
+
+type OpenStore = typeof openLogStore
+
+const openLsmStore: OpenStore = (path, options) =>
+  open(path, {
+    ...options,
+    backend: 'lsm_tree',
+    segmentBytes: 32 * KiB,
+    zeroAheadBytes: 8 * KiB,
+    reserveBytes: 0,
+    scrubBytesPerSecond: 0,
+    // Only the backups then keep the log from being reclaimed.
+    historyMs: 2 * second,
+  })
+
 export interface SiteOptions {
+  readonly backend: 'mmap' | 'lsm_tree'
   readonly name: string
   /** The cluster that holds the clock and the network. */
   readonly world: SimulatedCluster
@@ -74,6 +94,13 @@ export class Site {
   recoveredAt = 0
   /** The earliest time from which its restore has announced that it leaves writes out. */
   droppedFrom: number = Number.POSITIVE_INFINITY
+  /** The time before which the schedule must have archived every write (oracle.ts). */
+  dueAt = 0
+  /** The shards whose next leaders take longer than a life for a full backup, as they would for a large shard. */
+  slowShards: readonly number[] = []
+  /** The machine whose node starts without a backup target. */
+  withoutTarget: Machine | undefined
+  readonly openStore: OpenStore
   /** The id of the cluster, once a node has joined it. */
   id = ''
   /** The newest slot map that a node has known. */
@@ -81,11 +108,13 @@ export class Site {
   readonly #started = new WeakSet<ClusterNode>()
   readonly #options: SiteOptions
   readonly #node: Partial<NodeOptions>
+  #isStartingWithoutTarget = false
 
   constructor(options: SiteOptions) {
     const { name, world } = options
     this.name = name
     this.#options = options
+    this.openStore = options.backend === 'mmap' ? openLogStore : openLsmStore
     this.serviceShards = options.services.flatMap(({ shard }) => shard ?? [])
     this.addresses = Array.from({ length: machinesMax }, (_, index) => ({
       host: `${name}${index + 1}`,
@@ -95,10 +124,14 @@ export class Site {
     this.cluster = new SimulatedCluster({
       ...options,
       seed: 0,
+      openStore: this.openStore,
       beside: world,
       node: this.#node,
       optionsOf: (process) => ({
-        backups: shardBackups(async () => this.backupTarget(process), this.restoreMachine(process)),
+        previousSecret: world.random.chance(2) ? otherSecret : undefined,
+        backups: this.#isStartingWithoutTarget
+          ? undefined
+          : shardBackups(async () => this.backupTarget(process), this.restoreMachine(process)),
       }),
       onWorker: options.servesRedis ? (worker) => serveRedis(this.cluster, worker) : undefined,
       extend: (worker, node) => this.#extend(worker, node),
@@ -112,19 +145,28 @@ export class Site {
     return this.cluster.machines.filter(({ isHeld }) => !isHeld)
   }
 
-  /** A machine whose node has joined, and so listens for clients. */
+  get shards(): number[] {
+    return [...this.slots.shards, ...this.serviceShards]
+  }
+
+  /** The machines whose nodes have joined, and so listen for clients. */
+  get listening(): Machine[] {
+    return this.machines.filter(({ running }) => running !== undefined && this.#started.has(running.node))
+  }
+
   anyNode(): Machine {
-    const listening = this.machines.filter(({ running }) => running !== undefined && this.#started.has(running.node))
+    const { listening } = this
     if (listening.length === 0) throw routingErrors.disconnected({ reason: 'no node listens' })
     return this.cluster.random.pick(listening)
   }
 
   /** The client of one command. */
-  connect(): ClusterClient {
-    const { clock, network, coordinator, random } = this.cluster
-    const randomUint32 = (): number => random.uint32()
+  connect(secret: string = clientSettings.secret): ClusterClient {
+    const { clock, network, coordinator, streams } = this.cluster
+    const randomUint32 = (): number => streams.ids.uint32()
     return new ClusterClient({
       ...clientSettings,
+      secret,
       clock,
       network,
       coordinator: coordinator.connect(clock),
@@ -134,7 +176,7 @@ export class Site {
 
   backupTarget(clock: Clock): BackupTarget {
     const { bucket, world } = this.#options
-    const randomUint32 = (): number => world.random.uint32()
+    const randomUint32 = (): number => world.streams.ids.uint32()
     return new BackupTarget('s3://backups', bucket.connect(clock), { disk: new SimulatedDisk(), clock, randomUint32 })
   }
 
@@ -142,8 +184,12 @@ export class Site {
     process: RunningWorker['process'],
   ): Pick<ClusterRestoreOptions, 'disk' | 'clock' | 'randomUint32' | 'remove'> {
     const { disk } = process
-    const randomUint32 = (): number => this.#options.world.random.uint32()
+    const randomUint32 = (): number => this.#options.world.streams.ids.uint32()
     return { disk, clock: process, randomUint32, remove: async (path) => removeDirectory(disk, path, randomUint32) }
+  }
+
+  openRestored(path: string, { disk, clock, randomUint32 }: ReturnType<Site['restoreMachine']>): ReturnType<OpenStore> {
+    return this.openStore(path, { disk, clock, randomUint32, createIfMissing: false, replica: false })
   }
 
   /** Starts a node on an empty disk, under a new name or that of a former node. */
@@ -167,7 +213,9 @@ export class Site {
 
   switchOn(machine: Machine): void {
     machine.isHeld = false
+    this.#isStartingWithoutTarget = machine === this.withoutTarget
     machine.start()
+    this.#isStartingWithoutTarget = false
   }
 
   /** Throws the error of a node that has ended by itself, unless the operator has removed or deposed it. */
@@ -182,6 +230,9 @@ export class Site {
 
   #extend({ process, host, node }: RunningWorker, options: NodeOptions): Extension {
     const target = this.backupTarget(process)
+    const { random } = this.#options.world
+    const archiveEvery = backupSettings.archiveEvery * random.pick([0.6, 1])
+    const bytesPerSecond = random.pick([0, 0, 32 * KiB])
     const start = (shard: Shard): BackupService => {
       const directory = this.serviceShards.includes(shard.id) ? 'etcd' : shardName(shard.id)
       const tell = (level: string, text: string, fields: unknown): void => {
@@ -192,7 +243,11 @@ export class Site {
         top: target.top,
         vault: target.at(directory),
         directory,
-        config: backupSettings,
+        config: {
+          ...backupSettings,
+          archiveEvery,
+          bytesPerSecond: this.slowShards.includes(shard.id) ? 1 : bytesPerSecond,
+        },
         disk: process.disk,
         logger: { log: tell, tell },
         member: async (storeId) => ({
@@ -205,7 +260,7 @@ export class Site {
       })
     }
     const keepLog = (shard: Shard): UnarchivedLog => new UnarchivedLog(shard, backupSettings)
-    for (const id of [0, ...this.serviceShards]) {
+    for (const id of options.backups === undefined ? [] : [0, ...this.serviceShards]) {
       const place = id === 0 ? {} : { shard: id }
       host.register({ name: backupServiceName(id), ...place, start })
       host.register({ name: unarchivedLogName(id), ...place, onFollowers: true, start: keepLog })

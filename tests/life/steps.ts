@@ -6,6 +6,7 @@
 import {
   type ClusterClient,
   checkCoordinator,
+  clusterStatus,
   drainNode,
   removeNode,
   requestSplit,
@@ -13,14 +14,15 @@ import {
   verifyCluster,
 } from '@orbitkv/cluster'
 import { nodeErrors } from '@orbitkv/cluster/directory'
-import type { Machine } from '@orbitkv/simulation'
+import { faults, type Machine } from '@orbitkv/simulation'
 import { backUp, backUpAndVerify, prune } from './backups.ts'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
 import { addNode, command } from './operator.ts'
-import { recover } from './recover.ts'
+import { archiveDelayMs } from './oracle.ts'
+import { recover, recoverWithOtherSecret } from './recover.ts'
 import { loseRegion, startStandby, switchOver } from './regions.ts'
-import { restore } from './restore.ts'
+import { restore, restoreAgain } from './restore.ts'
 import { mend, settle } from './settle.ts'
 import type { Site } from './site.ts'
 
@@ -36,6 +38,11 @@ export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> =
     await restore(life)
     await settle(life)
   },
+  'restore twice': restoreTwice,
+  'lose all after a failover': (life) => loseAllAfter(life, failOver),
+  'lose all after a split': (life) => loseAllAfter(life, split),
+  'start a node without a target': forgetTarget,
+  'recover with another secret': (life) => settle(life).then(() => recoverWithOtherSecret(life)),
   split,
   'add a node': async (life) => addNode(life, anySite(life)),
   'remove a node': remove,
@@ -50,6 +57,72 @@ export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> =
 
 function anySite({ primary, standby, random }: Life): Site {
   return standby !== undefined && random.chance(2) ? standby : primary
+}
+
+async function restoreTwice(life: Life): Promise<void> {
+  const source = life.primary
+  const { writes } = life.clients.model
+  const abandoned = writes.filter(({ state }) => state === 'gone')
+  await restore(life)
+  const lostAt = life.clock.now()
+  await settle(life)
+  await life.clients.write(12)
+  // The first restore may have been to an earlier time.
+  for (const write of writes) if (write.state === 'gone' && !abandoned.includes(write)) write.state = 'doubtful'
+  await restoreAgain(life, source, lostAt)
+  await settle(life)
+}
+
+/** The cluster is lost either during the first full backup after a change, or just after that backup. */
+async function loseAllAfter(life: Life, change: (life: Life) => Promise<void>): Promise<void> {
+  const { clock, clients, random } = life
+  await settle(life)
+  const site = life.primary
+  if (site.recoveredAt > site.backups!.lastAt) await backUp(life)
+  const isSlow = !random.chance(3)
+  if (isSlow) site.slowShards = [...site.shards, site.slots.shards.length]
+  await clients.write(8)
+  await change(life)
+  if (isSlow) {
+    await clock.sleep(2000)
+    await clients.write(8)
+  }
+  await clock.sleep(isSlow ? archiveDelayMs + 1000 : random.between(200, 2000))
+  await restore(life)
+  await settle(life)
+}
+
+async function failOver(life: Life): Promise<void> {
+  const site = life.primary
+  const leader = site.cluster.leaderOf(life.random.pick(site.shards))
+  if (leader === undefined) return
+  life.tell(`  ${leader.name} is stopped`)
+  await faults.compact(site.cluster, leader)
+  await leader.stop()
+  site.switchOff(leader)
+  if (site.cluster.initial.replicas < 3) site.switchOn(leader)
+}
+
+/** The status must name each shard that a node without `backup.target` leads. */
+async function forgetTarget(life: Life): Promise<void> {
+  await settle(life)
+  const site = life.primary
+  const machine = site.anyNode()
+  const restart = async (withoutTarget: Machine | undefined): Promise<void> => {
+    await machine.stop()
+    site.withoutTarget = withoutTarget
+    site.switchOn(machine)
+  }
+  life.tell(`  ${machine.name} starts without a backup target`)
+  await restart(machine)
+  await life.clock.sleep(3000)
+  const client = site.connect()
+  const { shards, nodes, restorableUpTo } = await clusterStatus(client).finally(() => void client.close())
+  const unnoticed = shards.find(({ leader, problem }) => leader === machine.name && !(problem && restorableUpTo === 0))
+  if (unnoticed !== undefined && nodes.filter(({ live }) => live).length > 1)
+    throw new Violation('wrong backup', `nothing says that shard ${unnoticed.id} has none`)
+  await restart(undefined)
+  await settle(life)
 }
 
 async function split(life: Life): Promise<void> {
@@ -93,7 +166,7 @@ async function remove(life: Life): Promise<void> {
 async function repair(life: Life): Promise<void> {
   await settle(life, { isFinal: true })
   const site = anySite(life)
-  if (site.cluster.initial.replicas > 1) {
+  if (site.cluster.initial.replicas > 1 && life.backend === 'mmap') {
     const machine = life.random.pick(site.machines)
     for (const place of site.cluster.flips.flipAtRandom(machine)) life.tell(`  ${machine.name} has damage in ${place}`)
   }

@@ -8,7 +8,7 @@ import { type ClusterNode, waitFor } from '@orbitkv/cluster'
 import { versionOfCluster } from '@orbitkv/coordination'
 import { isQuorum, nodeOf, votersOf } from '@orbitkv/replication'
 import { clusterVersions } from '@orbitkv/routing'
-import type { Address, Clock } from '@orbitkv/runtime'
+import { type Address, awaited, type Clock } from '@orbitkv/runtime'
 import type { Peers } from '@orbitkv/transport'
 import type { Farewell, Methods } from './protocol.ts'
 
@@ -33,7 +33,7 @@ export function serveFarewell(node: ClusterNode): void {
         waiting.delete(answer)
         resolve(value)
       }
-      const timer = client.clock.after(waitMsMax, () => answer('running'))
+      const timer = client.clock.after(waitMsMax, () => answer('running'), awaited)
       waiting.add(answer)
     })
   })

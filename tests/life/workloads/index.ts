@@ -2,10 +2,10 @@
 
 import { actors } from './actors.ts'
 import { etcd } from './etcd.ts'
-import { keys, transactions } from './keys.ts'
+import { changes, keys, transactions } from './keys.ts'
 import { orders } from './orders.ts'
 import { redis } from './redis.ts'
 import type { CreateWorkload } from './workload.ts'
 
 export const constantWorkloads: readonly CreateWorkload[] = [keys]
-export const optionalWorkloads: readonly CreateWorkload[] = [transactions, redis, etcd, actors, orders]
+export const optionalWorkloads: readonly CreateWorkload[] = [changes, transactions, redis, etcd, actors, orders]

@@ -1,4 +1,4 @@
-/** Single keys, and transactions that write a key under each of two tags. */
+/** Single keys, changes to them, and transactions that write a key under each of two tags. */
 
 import { KvSession, kvService, type Put, toKeyRange, type WriteResult, watchRange } from '@orbitkv/kv'
 import { slotCount, slotOf } from '@orbitkv/routing'
@@ -44,6 +44,35 @@ export const transactions: CreateWorkload = () => ({
     const holdings: Holdings = new Map()
     for (const id of await idsUnder(connection, 'pair:')) holdings.set(id, holdings.has(id) ? 'whole' : 'part')
     return holdings
+  },
+})
+
+/** One batch overwrites a key, deletes another, and gives a third a short life. An earlier batch has put all three. */
+export const changes: CreateWorkload = () => ({
+  name: 'change',
+  place: { tags: 1 },
+  services: [],
+  async write(connection, id, [tag]) {
+    const keyOf = (fate: string): Buffer => Buffer.from(`${fate}:{${tag}}${id}`)
+    await put(connection, ['overwritten', 'deleted', 'expired'].map(keyOf))
+    const mutations = [
+      { op: 'put', key: keyOf('overwritten'), value: Buffer.from(id) },
+      { op: 'delete', key: keyOf('deleted') },
+      { op: 'put', key: keyOf('expired'), value, ttl: 1 },
+    ] as const
+    const { revision } = await new KvSession(connection.router).write({ kind: 'write', conditions: [], mutations })
+    const after = [{ first: 0, last: slotCount - 1, revision }]
+    const resume = ({ router }: Connection) =>
+      new KvSession(router, { consistency: 'session', after }).get(keyOf('deleted'))
+    return { positions: [], resume }
+  },
+  async read(connection) {
+    const range = toKeyRange({ prefix: Buffer.from('overwritten:') })
+    const scan = { range, reverse: false, limit: 10_000, keysOnly: false }
+    const { entries } = await new KvSession(connection.router).scan(scan)
+    const ids = entries.map((entry) => Buffer.from(entry.value!).toString()).filter((text) => text.startsWith('w'))
+    const left = [...(await idsUnder(connection, 'deleted:')), ...(await idsUnder(connection, 'expired:'))]
+    return new Map(ids.map((id) => [id, left.includes(id) ? 'part' : 'whole']))
   },
 })
 

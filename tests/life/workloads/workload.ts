@@ -1,7 +1,7 @@
 /**
  * What the life test needs of a protocol or product. To add one, implement `Workload` and list it in index.ts.
  *
- * Every write adds something new under its own id, and nothing is overwritten. So one read shows which writes a cluster
+ * Every write works under its own id, and touches nothing of another. So one read shows which writes a cluster
  * holds, and the model needs to know nothing of the protocol.
  */
 

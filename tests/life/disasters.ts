@@ -1,0 +1,220 @@
+/** Disasters that depend on no seed. disasters.test.ts runs each, and again with its fix undone. */
+
+import assert from 'node:assert/strict'
+import { second } from '@orbitkv/base'
+import { clusterStatus, type ForcedPlan, recoverCluster, requestSplit, requestTransfer } from '@orbitkv/cluster'
+import { promoteRegion } from '@orbitkv/regions'
+import { faults } from '@orbitkv/simulation'
+import { backUp, prune, verify } from './backups.ts'
+import type { Life } from './life.ts'
+import { archiveDelayMs } from './oracle.ts'
+import { recover } from './recover.ts'
+import { startStandby } from './regions.ts'
+import { restore } from './restore.ts'
+import { settle } from './settle.ts'
+import { backupSettings } from './site.ts'
+import { steps } from './steps.ts'
+import { kill, withLife } from './with-life.ts'
+import { actors } from './workloads/actors.ts'
+import { changes, transactions } from './workloads/keys.ts'
+import { orders } from './workloads/orders.ts'
+
+const alone = { nodes: 1, replicas: 1 }
+
+async function loseAll(life: Life): Promise<void> {
+  await restore(life)
+  life.bucket.refused = undefined
+  await settle(life)
+}
+
+async function writeAndWait(life: Life, ms: number = archiveDelayMs + second): Promise<void> {
+  await life.clients.write(8)
+  await life.clock.sleep(ms)
+}
+
+/** Gives a shard to another node, and keeps it there. */
+async function failOver(life: Life, shard: number): Promise<void> {
+  const site = life.primary
+  const client = site.connect()
+  await client.metadata.refresh()
+  await requestTransfer(client, shard, site.machines.find((one) => one !== site.cluster.leaderOf(shard))!.name)
+  const former = site.cluster.leaderOf(shard)
+  await life.until(() => ![former, undefined].includes(site.cluster.leaderOf(shard)))
+}
+
+async function split(life: Life, parent: number, first: number): Promise<void> {
+  const client = life.primary.connect()
+  await requestSplit(client, { parent, first })
+  await life.until(() => client.metadata.refresh().then(() => client.config.split === undefined))
+}
+
+/** Loses the disk of shard 0, which has one replica. */
+async function loseShard(life: Life): Promise<void> {
+  const machine = life.primary.cluster.leaderOf(0)!
+  machine.wipe()
+  life.primary.switchOn(machine)
+  life.bucket.refused = undefined
+  await life.clock.sleep(8 * second)
+}
+
+export const disasters = {
+  'a new leader continues the archive from the log that it has kept': () =>
+    withLife(
+      async (life) => {
+        const site = life.primary
+        life.bucket.refused = /^shard/
+        await life.clients.write(80)
+        await writeAndWait(life, 4 * second)
+        await faults.compact(site.cluster, site.machines[0])
+        site.slowShards = [0]
+        await failOver(life, 0)
+        life.bucket.refused = undefined
+        await writeAndWait(life)
+        await loseAll(life)
+      },
+      { backend: 'lsm_tree' },
+    ),
+
+  'shards that were split off restore from their parents, also after pruning': () =>
+    withLife(
+      async (life) => {
+        life.primary.slowShards = [1, 2]
+        await split(life, 0, 4096)
+        await life.clients.write(8)
+        await split(life, 1, 8192)
+        for (let round = 0; round < 3; round++) await writeAndWait(life, backupSettings.keep)
+        await prune(life)
+        await loseAll(life)
+      },
+      { ...alone, backend: 'lsm_tree', workloads: [transactions] },
+    ),
+
+  'a base backup with half a transaction gives way to the one before it': () =>
+    withLife(
+      async (life) => {
+        const site = life.primary
+        await backUp(life)
+        life.bucket.refused = /^shard-001/
+        await life.clients.write(16)
+        await life.clock.sleep(6 * second)
+        await faults.compact(site.cluster, site.machines[0])
+        await life.clock.sleep(8 * second)
+        assert.equal((await verify(life)).losses?.[0].shard, 0, 'the plan names the loss')
+        await loseAll(life)
+      },
+      { ...alone, shards: 2, backend: 'lsm_tree', workloads: [transactions] },
+    ),
+
+  'the status names the earliest time over all shards': () =>
+    withLife(
+      async (life) => {
+        const ageMs = async (): Promise<number> =>
+          life.clock.now() - (await clusterStatus(life.primary.connect())).restorableUpTo!
+        life.bucket.refused = /^shard-001/
+        await writeAndWait(life, 8 * second)
+        await failOver(life, 1)
+        assert.ok((await ageMs()) > 8 * second && (await ageMs()) < 15 * second)
+        life.bucket.refused = undefined
+        await writeAndWait(life)
+        assert.ok((await ageMs()) < archiveDelayMs)
+        await steps['start a node without a target'](life)
+      },
+      { shards: 3 },
+    ),
+
+  'no shard is forced beside nodes that refuse the command, or hold their leases': () =>
+    withLife(async ({ primary: site }) => {
+      const refused = site.connect('a secret that no node has')
+      const client = site.connect()
+      const call = client.peers.call.bind(client.peers)
+      const options = { peers: [], acceptDataLoss: true }
+      client.peers.call = (peer, ...rest) =>
+        peer.host === 'a1' ? call(peer, ...rest) : refused.peers.call(peer, ...rest)
+      await assert.rejects(recoverCluster(client, options), { code: 'cluster.node_alive', message: /secrets differ/ })
+      client.peers.call = (peer, ...rest) => call(peer.host === 'a1' ? peer : site.addresses.at(-1)!, ...rest)
+      await assert.rejects(recoverCluster(client, options), { code: 'cluster.node_alive', message: /holds its lease/ })
+    }),
+
+  'a recovery names the better copy of a standby, which keeps it': () =>
+    withLife(async (life) => {
+      const site = life.primary
+      const standby = await startStandby(life)
+      life.bucket.refused = /^shard/
+      await writeAndWait(life, second)
+      const { publishedRevision } = site.machines[0].running!.node.replica(0).store
+      await loseShard(life)
+      const plans: ForcedPlan[] = []
+      const onForced = (offered: readonly ForcedPlan[]): number => plans.push(...offered)
+      const options = { peers: [], acceptDataLoss: true, sources: new Map([[0, 'backup' as const]]), onForced }
+      await recoverCluster(site.connect(), options)
+      assert.ok(site.cluster.leaderOf(0), 'the shard serves when the command returns')
+      assert.deepEqual(plans[0].standby, { node: 'b1', revision: publishedRevision })
+      assert.equal((await recoverCluster(site.connect(), options))[0].action, 'unchanged')
+      const [{ disk, path }] = standby.machines
+      const isKept = (): boolean => disk.list(`${path}/replicas`).some((name) => name.startsWith('0.kept-'))
+      assert.ok(await life.until(isKept), 'the standby keeps its copy')
+    }, alone),
+
+  'a standby keeps its data rather than follow a restored primary': () =>
+    withLife(async (life) => {
+      const { addresses } = life.primary
+      const standby = await startStandby(life)
+      await writeAndWait(life, second)
+      const revision = (): number => standby.machines[0].running!.node.replica(0).store.publishedRevision
+      const before = revision()
+      life.standby = undefined
+      await loseAll(life)
+      Object.assign(addresses, life.primary.addresses)
+      assert.ok(await life.until(() => life.world.trace.some((line) => line.includes('has other data'))))
+      assert.equal(revision(), before)
+    }, alone),
+
+  'a promotion after closed connections starts a history, unless the operator vouches': async () => {
+    for (const sameHistory of [false, true]) {
+      await withLife(async (life) => {
+        const standby = await startStandby(life)
+        await life.clock.sleep(second)
+        kill(life.primary)
+        const { startsHistory } = await promoteRegion(standby.connect(), { sameHistory })
+        assert.equal(startsHistory, !sameHistory, 'whether a history starts')
+      }, alone)
+    }
+  },
+
+  'two restores of one backup share no position': () =>
+    withLife(async (life) => void (await steps['restore twice'](life)), { ...alone, workloads: [changes] }),
+
+  'a restored sender repeats no message': () =>
+    withLife(
+      async (life) => {
+        const { primary: site, clients, clock } = life
+        const receiver = site.cluster.leaderOf(1)!
+        site.switchOff(receiver)
+        await clients.write(32)
+        await clock.sleep(archiveDelayMs)
+        life.bucket.refused = /^shard-000/
+        site.switchOn(receiver)
+        await clock.sleep(50 * second)
+        await loseShard(life)
+        await recover(life, site)
+        await clock.sleep(5 * second)
+        await settle(life)
+      },
+      { nodes: 2, replicas: 1, shards: 2, workloads: [actors] },
+    ),
+
+  'a restored order store keeps its events, and archives each execution once': () =>
+    withLife(
+      async (life) => {
+        await life.clients.write(16)
+        await backUp(life)
+        life.bucket.refused = /^shard/
+        await life.clients.write(16)
+        await settle(life)
+        await loseAll(life)
+        await writeAndWait(life, 2 * second)
+        await settle(life)
+      },
+      { ...alone, workloads: [orders] },
+    ),
+} satisfies Record<string, () => Promise<void>>
