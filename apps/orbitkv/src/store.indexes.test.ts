@@ -324,16 +324,19 @@ describe('index errors', () => {
   })
 })
 
-storeTest('the directory and entries are encoded as docs/formats/keyspaces-v1.md specifies', async ({ store }) => {
-  const users = store.keyspace('users', { ...codecs, indexes: { byAge: indexes.byAge } })
+storeTest('the directory and entries are encoded as docs/formats/keyspaces-v2.md specifies', async ({ store }) => {
+  const users = store.keyspace('users', { ...codecs, indexes: { byAge: { by: (user) => user.age } } })
   await users.put('ada', { age: 36 })
   const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
   const records = (keyspace: number, show: (bytes: Uint8Array) => string): string[][] =>
     Array.from(store.owner.range(keyspace, {}), (record) => [hex(copyKey(record)), show(copyValue(record))])
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
   assert.deepEqual(records(16, textOf), [
-    ['40696e6465780020c090040000000000', '{"of":1024,"name":"byAge","unique":false,"version":1,"builtAt":0}'],
-    ['406b657973706163650020c090000000000000', '{"name":"users","keyCodec":"utf8"}'],
+    [
+      '40696e6465780020c090040000000000',
+      '{"of":1024,"name":"byAge","unique":false,"version":1,"source":1066807164,"builtAt":0}',
+    ],
+    ['406b657973706163650020c090000000000000', '{"name":"users","keyCodec":"utf8","valueCodec":"json"}'],
   ])
   assert.deepEqual(records(1024, textOf), [['616461', '{"age":36}']])
   assert.deepEqual(records(1025, hex), [['20c04200000000000000616461', '000a']])

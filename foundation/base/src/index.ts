@@ -54,3 +54,4 @@ export {
   parseDuration,
   second,
 } from './units.ts'
+export { warnOnce } from './warn-once.ts'

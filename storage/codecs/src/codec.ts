@@ -1,14 +1,14 @@
 /**
  * The codec interface. Codecs are stateless objects, and applications may define their own.
  *
- * `decode(encode(value))` must equal the value. `decode` must keep no reference to the bytes, which may be the store's
- * memory. A key codec must also preserve order: bytes sort as the values do, and only equal values have equal bytes.
+ * `decode(encode(value))` must equal the value. The store gives an application's codec a copy of the bytes.
+ * A key codec must also preserve order: bytes sort as the values do, and only equal values have equal bytes.
  */
 
 import { codecErrors } from './errors.ts'
 
 export interface Codec<Value> {
-  /** Appears in error messages. A keyspace also records the name of its key codec. */
+  /** Appears in error messages. A keyspace also records the names of its codecs. */
   readonly name: string
   /** A returned string is stored as UTF-8. Throws `codecs.cannot_encode` for an unsupported value. */
   encode(value: Value): Uint8Array | string

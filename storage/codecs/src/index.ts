@@ -2,6 +2,8 @@
 
 export type { Codec } from './codec.ts'
 export { codecErrors } from './errors.ts'
+export { isolated } from './isolated.ts'
 export { float64, i32, u32, u64, u64Big } from './numbers.ts'
+export { structured } from './structured.ts'
 export { bytes, type Json, json, jsonOf, type MessagePack, msgpack, utf8 } from './text.ts'
 export { decodeTuple, encodeTuple, type TupleElement, tuple, tuplesEnd } from './tuple.ts'

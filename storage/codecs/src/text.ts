@@ -1,6 +1,6 @@
 /** Codecs for strings, raw bytes, JSON, and MessagePack through a library that the caller supplies. */
 
-import { isBytes } from '@orbitkv/base'
+import { isBytes, warnOnce } from '@orbitkv/base'
 import { decodeText, prefixEnd } from '@orbitkv/bytes/portable'
 import { type Codec, cannotDecode, cannotEncode } from './codec.ts'
 
@@ -30,29 +30,53 @@ export const bytes: Codec<Uint8Array> = {
 /** A JSON value. */
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json | undefined }
 
-/** A JSON codec for a given type, such as `jsonOf<User>()`. The type is not checked at run time. */
+/**
+ * A JSON codec for a given type, such as `jsonOf<User>()`. The type is not checked at run time. It warns of a value that
+ * JSON would change, such as a Date, a Map or a Set; `structured` keeps those.
+ */
 export function jsonOf<Value>(): Codec<Value> {
-  return {
-    name: 'json',
-    encode(value) {
-      let text: string | undefined
-      try {
-        text = JSON.stringify(value)
-      } catch (cause) {
-        throw cannotEncode('json', 'a JSON-serializable value', value, cause)
-      }
-      if (text !== undefined) return text
-      throw cannotEncode('json', 'a JSON-serializable value', value)
-    },
-    decode(source, offset, length) {
-      const text = textAt(source, offset, length)
-      try {
-        return JSON.parse(text) as Value
-      } catch (cause) {
-        throw cannotDecode('json', length, 'invalid JSON', cause)
-      }
-    },
+  return { name: 'json', encode: encodeJson, decode: decodeJson }
+}
+
+function encodeJson(value: unknown): string {
+  let text: string | undefined
+  try {
+    text = JSON.stringify(value)
+  } catch (cause) {
+    throw cannotEncode('json', 'a JSON-serializable value', value, cause)
   }
+  if (text === undefined) throw cannotEncode('json', 'a JSON-serializable value', value)
+  warnOfLoss(value)
+  return text
+}
+
+function decodeJson<Value>(source: Uint8Array, offset: number, length: number): Value {
+  const text = textAt(source, offset, length)
+  try {
+    return JSON.parse(text) as Value
+  } catch (cause) {
+    throw cannotDecode('json', length, 'invalid JSON', cause)
+  }
+}
+
+/** Visits only what `JSON.stringify` has visited, so it meets no cycle. */
+function warnOfLoss(value: unknown): void {
+  if (typeof value === 'number' && !Number.isFinite(value)) warnOfLost(String(value))
+  if (typeof value !== 'object' || value === null) return
+  const isArray = Array.isArray(value)
+  if (!isArray && value.constructor !== Object && typeOf(value) !== 'Object') warnOfLost(`a ${typeOf(value)}`)
+  else if ('toJSON' in value) return
+  else if (isArray) for (const item of value) warnOfLoss(item)
+  else for (const name in value) if (Object.hasOwn(value, name)) warnOfLoss(value[name as keyof object])
+}
+
+function warnOfLost(what: string): void {
+  warnOnce('ORBIT_LOSSY_CODEC', `the codec json does not keep ${what}; convert it, or use the codec structured()`)
+}
+
+/** The built-in type of a value, such as `Date`, in any realm. Instances of a program's classes have `Object`. */
+export function typeOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice(8, -1)
 }
 
 /** Any JSON value. Use `jsonOf` to give the values a type. */
@@ -66,9 +90,12 @@ export interface MessagePack {
   unpack(bytes: Uint8Array): unknown
 }
 
+/** The `decode` functions that copy their bytes themselves. */
+export const decodesCopy: WeakSet<object> = /* @__PURE__ */ new WeakSet()
+
 /** A MessagePack codec that uses the given library. The type is not checked at run time. */
 export function msgpack<Value>(library: MessagePack): Codec<Value> {
-  return {
+  const codec: Codec<Value> = {
     name: 'msgpack',
     encode(value) {
       if (value === undefined) throw cannotEncode('msgpack', 'a value', value)
@@ -87,6 +114,8 @@ export function msgpack<Value>(library: MessagePack): Codec<Value> {
       }
     },
   }
+  decodesCopy.add(codec.decode)
+  return codec
 }
 
 /** A lone surrogate has no UTF-8 encoding, so two different keys would get the same bytes. */

@@ -59,7 +59,7 @@ export function tuple<Elements extends readonly TupleElement[]>(): Codec<Element
   return {
     name: 'tuple',
     encode: encodeTuple,
-    decode: (source, offset, length) => decodeTuple(source, offset, length) as unknown as Elements,
+    decode: decodeTuple as unknown as Codec<Elements>['decode'],
     prefixEnd: (prefix) => tuplesEnd(prefix),
   }
 }

@@ -3,7 +3,7 @@
 import { type Change, deleteChange, type Engine, Loads, putChange } from '@orbitkv/engine'
 import { storeErrors } from './errors.ts'
 import { defaultKeyspace } from './keyspaces.ts'
-import { checkOptions, leaseOf } from './options.ts'
+import { checkKnownOptions, leaseOf, optionNames } from './options.ts'
 import { toBytes } from './reader.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
 import type { WritePath } from './write-path.ts'
@@ -32,7 +32,7 @@ export class StoreBatch implements BatchBuilder {
 
   put(key: Bytes, value: Bytes, options: ExpiryOptions = {}): this {
     this.#assertOpen()
-    checkOptions(options)
+    checkKnownOptions(options, optionNames.expiry, 'a put in a batch')
     const expiresAt = this.#target.expiry(options.ttl)
     const lease = leaseOf(options)
     this.#changes.push(
@@ -59,7 +59,7 @@ export class StoreBatch implements BatchBuilder {
 
   async commit(options: WriteOptions = {}): Promise<number> {
     this.#assertOpen()
-    checkOptions(options)
+    checkKnownOptions(options, optionNames.commit, 'commit')
     this.#target.gate.assertLeader(this.#tenure)
     const durability = this.#target.durabilityOf(options)
     const isInAttempt = Loads.mayMiss

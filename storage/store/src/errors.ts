@@ -52,12 +52,19 @@ export const storeErrors = defineErrors('store', {
     text: 'cannot open keyspace {keyspace}: the keyspace directory is damaged; run `orbit verify`, then restore or repair',
   },
   inside_merge: { retry: 'no', text: 'a merge function must not write; return the new value instead' },
-  no_such_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}: declare it in its options' },
+  index_outdated: {
+    retry: 'no',
+    text: 'index {index} of {keyspace} is stored as version {version}, which this program declares differently; declare a higher version, or remove it with dropIndex',
+  },
   index_undeclared: {
     retry: 'no',
     text: 'index {index} of {keyspace} is not declared; declare it, or remove it with dropIndex',
   },
   index_building: { retry: 'later', text: 'the index {index} of {keyspace} is being built: await its ready()' },
+  index_not_built: {
+    retry: 'later',
+    text: 'no process is building the index {index} of {keyspace}; declare it in the process that writes the store',
+  },
   index_not_then: {
     retry: 'no',
     text: 'index {index} of {keyspace} was built at revision {built} and cannot be read at revision {asked}',

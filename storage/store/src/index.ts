@@ -6,7 +6,18 @@ export { type StoreConfig, storeConfig } from './config.ts'
 export { dataBytesOf } from './data-bytes.ts'
 export { storeErrors } from './errors.ts'
 export type { Holder, PinStats } from './history.ts'
-export { directoryEntries } from './keyspaces/directory.ts'
+export {
+  entriesPerRecordMax,
+  entriesWith,
+  entryBytesMax,
+  type IndexIdentity,
+  indexEntry,
+  isSameIndex,
+} from './keyspaces/declared-index.ts'
+export { directoryEntries, type IndexRecord, indexChange, readDirectory } from './keyspaces/directory.ts'
+export { type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
+export { keyspacesOf } from './keyspaces/keyspaces.ts'
+export { keyOfEntry, type StoreIndex } from './keyspaces/store-index.ts'
 export type {
   IndexOptions,
   IndexRange,

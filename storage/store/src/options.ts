@@ -1,11 +1,40 @@
 /** Validates the arguments and options that callers pass to the store. Internal to this package. */
 
+import { warnOnce } from '@orbitkv/base'
 import { argumentErrors } from './argument-errors.ts'
 
 /** Options must be an object. Anything else, such as null or a callback, gets an error that names the argument. */
 export function checkOptions(options: unknown, name = 'options'): void {
   if (typeof options === 'object' && options !== null) return
   throw argumentErrors.bad_argument({ name, expected: 'an object', found: found(options) })
+}
+
+/** The options that each kind of call takes. The client adds its own. */
+export const optionNames = {
+  expiry: ['ttl', 'lease'],
+  commit: ['durability'],
+  delete: ['durability', 'ifRevision'],
+  put: ['durability', 'ttl', 'lease', 'ifRevision', 'ifAbsent'],
+  merge: ['durability', 'ttl', 'lease'],
+  bounds: ['gt', 'gte', 'lt', 'lte'],
+  range: ['gt', 'gte', 'lt', 'lte', 'prefix', 'reverse', 'limit'],
+  transact: ['durability', 'attempts', 'readOnly', 'signal'],
+  keyspace: ['key', 'value', 'schema', 'indexes'],
+  index: ['by', 'unique', 'version', 'multiEntry'],
+} as const
+
+/** Like `checkOptions`, and warns once of each option that `call` ignores. */
+export function checkKnownOptions(options: unknown, known: readonly string[], call: string): void {
+  checkOptions(options)
+  warnOfUnknown(options, known, call)
+}
+
+export function warnOfUnknown(options: unknown, known: readonly string[], call: string): void {
+  if (typeof options !== 'object') return
+  for (const name in options) {
+    if (known.includes(name) || Object(options)[name] === undefined) continue
+    warnOnce('ORBIT_UNKNOWN_OPTION', `${call} ignores the option ${JSON.stringify(name)}; it takes ${known.join(', ')}`)
+  }
 }
 
 export function checkFunction(given: unknown, name: string): void {

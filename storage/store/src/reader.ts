@@ -12,7 +12,7 @@ import { type At, type Engine, engineErrors, type Keyspace, type Range, type Rec
 import { mappingFaults } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { storeErrors } from './errors.ts'
-import { checkArray, checkFunction, checkOptions } from './options.ts'
+import { checkArray, checkFunction, checkKnownOptions, optionNames } from './options.ts'
 import { readMany } from './read-many.ts'
 import { notMeasured, type ReadMeter } from './read-meter.ts'
 import type { Bytes, Entry, RangeOptions, Reader } from './types.ts'
@@ -297,7 +297,7 @@ class Entries implements IterableIterator<Entry> {
 const boundNames = ['gt', 'gte', 'lt', 'lte'] as const
 
 export function toRange(options: RangeOptions, at: At): Range {
-  checkOptions(options)
+  checkKnownOptions(options, optionNames.range, 'range')
   const { prefix, reverse, limit } = options
   if (limit !== undefined && (!Number.isInteger(limit) || limit < 0)) {
     throw storeErrors.bad_range({ problem: `limit is ${limit}: it must be a non-negative integer` })

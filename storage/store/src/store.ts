@@ -33,7 +33,7 @@ import { StoreKeyspace } from './keyspaces/keyspace.ts'
 import type { KeyspaceOptions, TypedKeyspace } from './keyspaces/types.ts'
 import { defaultKeyspace } from './keyspaces.ts'
 import type { Leases } from './leases/types.ts'
-import { checkOptions, leaseOf } from './options.ts'
+import { checkKnownOptions, checkOptions, leaseOf, optionNames, warnOfUnknown } from './options.ts'
 import { StoreOwner } from './owner.ts'
 import { ReadMeter } from './read-meter.ts'
 import { StoreReader, toBytes } from './reader.ts'
@@ -62,6 +62,9 @@ import { WatchHub } from './watch/hub.ts'
 import type { Watch, WatchChange, Watcher, WatchOptions } from './watch/types.ts'
 import { StoreWatch } from './watch/watch.ts'
 import { WritePath } from './write-path.ts'
+
+const snapshotOptions = ['at', 'revision', 'name']
+const watchOptions = ['key', 'prefix', 'range', 'from', 'previous', 'progress', 'bufferBytes', 'signal']
 
 export interface EngineStoreOptions {
   readonly path: string
@@ -231,7 +234,7 @@ export class EngineStore extends StoreReader implements Store {
   /** Not declared `async`, to avoid the cost of extra promises. See `WritePath.commit`. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
-      checkOptions(options)
+      checkKnownOptions(options, optionNames.put, 'put')
       const expiresAt = this.#writes.expiry(options.ttl)
       const lease = leaseOf(options)
       const change = putChange(defaultKeyspace, toBytes(key, 'a key'), toBytes(value, 'a value'), { expiresAt, lease })
@@ -243,7 +246,7 @@ export class EngineStore extends StoreReader implements Store {
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
     this.assertReadable()
-    checkOptions(options)
+    checkKnownOptions(options, optionNames.delete, 'delete')
     return this.#writes.remove(deleteChange(defaultKeyspace, toBytes(key, 'a key')), options)
   }
 
@@ -256,7 +259,7 @@ export class EngineStore extends StoreReader implements Store {
     name: string,
     options: KeyspaceOptions<Key, Value, IndexName>,
   ): TypedKeyspace<Key, Value, IndexName> {
-    return new StoreKeyspace(this.#writes.keyspaces, name, options)
+    return new StoreKeyspace(this.#writes.keyspaces, this, name, options)
   }
 
   get mayHoldCollections(): boolean {
@@ -283,7 +286,7 @@ export class EngineStore extends StoreReader implements Store {
 
   snapshot(options: SnapshotOptions = {}): Snapshot {
     this.assertReadable()
-    checkOptions(options)
+    checkKnownOptions(options, snapshotOptions, 'snapshot')
     const pin = this.#history.pin(this.#revisionOf(options), 'snapshot', options.name)
     try {
       return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable())
@@ -322,6 +325,8 @@ export class EngineStore extends StoreReader implements Store {
   watch(options: WatchOptions & { readonly progress: number }): Watch
   watch(options?: Omit<WatchOptions, 'progress'>): Watch<WatchChange>
   watch(options: WatchOptions = {}): Watch {
+    warnOfUnknown(options, watchOptions, 'watch')
+    warnOfUnknown(options?.range, optionNames.bounds, 'the range of a watch')
     return new StoreWatch((ready) => this.watcher(defaultKeyspace, options, ready))
   }
 

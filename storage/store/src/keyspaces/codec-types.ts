@@ -51,7 +51,7 @@ export interface TypedEntry<Key, Value> {
 /** The type of a range prefix: a whole key or, for tuple keys, the first elements of one. */
 export type LeadingPart<Key> = Key extends readonly [...infer Rest, unknown] ? Key | LeadingPart<Rest> : Key
 
-interface Bounds<Bound, Part> {
+export interface Bounds<Bound, Part> {
   readonly gt?: Bound
   readonly gte?: Bound
   readonly lt?: Bound

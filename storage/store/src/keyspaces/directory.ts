@@ -12,26 +12,30 @@ import { type At, type Change, type Engine, type Keyspace, putChange, type Recor
 import { directoryKeyspace, namedKeyspaceMin } from '../keyspaces.ts'
 import { toBytes } from '../reader.ts'
 import type { Owner } from '../types.ts'
+import type { IndexIdentity } from './declared-index.ts'
 
 export interface KeyspaceRecord {
   readonly id: Keyspace
   readonly name: string
   /** The name of its key codec. */
   readonly keyCodec: string
+  /** The name of its value codec, once a writer has stated it. */
+  readonly valueCodec?: string | undefined
 }
 
-export interface IndexRecord {
+export interface IndexRecord extends IndexIdentity {
   /** The id of the keyspace that holds this index's entries. */
   readonly id: Keyspace
   /** The keyspace that it indexes. */
   readonly of: Keyspace
-  readonly name: string
-  readonly unique: boolean
-  readonly version: number
+  /** The hash of the function that built the index, or that was last checked against it. */
+  readonly source?: number
   /** The first revision at which the index is complete. Absent during the build. */
   readonly builtAt?: number
   /** During the build, the last key processed, in hex. */
   readonly cursor?: string
+  /** Like `cursor`, for a build by a client, which checks uniqueness only at its end. */
+  readonly filledTo?: string
   readonly isDropped?: boolean
 }
 

@@ -9,9 +9,10 @@
  */
 
 import { isError, OrbitError } from '@orbitkv/base'
-import { copyKey, latest, retryCold } from '@orbitkv/engine'
+import { type At, attempts, copyKey, gather, latest, published, retryCold } from '@orbitkv/engine'
 import { pause } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
+import { type DeclaredIndex, indexEntry, sampledRecords } from './declared-index.ts'
 import { type IndexRecord, indexChange } from './directory.ts'
 import { IndexWriter } from './index-writer.ts'
 import type { KeyspaceHost, NamedKeyspace } from './keyspaces.ts'
@@ -52,9 +53,70 @@ export class IndexBuilder {
     if (index.record.builtAt === undefined) this.start(keyspace, index)
     while (index.building !== undefined) await index.building
     if (index.failure !== undefined) throw index.failure
+    await index.checking
     this.#host.assertOpen()
     if (index.record.builtAt === undefined) {
       throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: index.record.name })
+    }
+  }
+
+  /**
+   * Warns if the index lacks entries that its declared function produces. The writer compares every record if the
+   * function's source has changed. Otherwise a sample is compared, because a function that it calls may have changed.
+   */
+  async check(keyspace: NamedKeyspace, index: StoreIndex, isWriter: boolean): Promise<void> {
+    const declared = index.functions
+    const { source } = declared
+    const isFull = isWriter && (index.record.source ?? source) !== source
+    const isWanted = (): boolean =>
+      !this.#stopping.signal.aborted && keyspace.indexes.includes(index) && index.declared?.source === source
+    await index.building
+    if (index.record.builtAt === undefined) return
+    try {
+      const steps = this.#compare(index, declared, isWriter ? latest : published, isFull)
+      for (await this.#host.clock.turn(); isWanted(); ) {
+        const step = steps.next()
+        if (!step.done) await step.value
+        else if (!step.value) return declared.warnOfChange()
+        else break
+      }
+      if (!isWanted() || !isWriter || index.record.source === source || keyspace.isNew) return
+      this.#host.appendHousekeeping([indexChange({ ...index.record, source })])
+      index.record = { ...index.record, source }
+      await this.#host.settle({ durability: 'interval' })
+    } catch (error) {
+      // The program's own calls report a damaged or full store, and the next open checks again.
+      if (!(error instanceof OrbitError)) throw error
+    }
+  }
+
+  /** Yields what to wait for between slices, and returns whether every compared record has its entries. */
+  *#compare(
+    { record }: StoreIndex,
+    declared: DeclaredIndex,
+    at: At,
+    isFull: boolean,
+  ): Generator<Promise<void>, boolean> {
+    const { engine, clock } = this.#host
+    const limit = isFull ? keysPerSlice : sampledRecords
+    const slice = (after: Uint8Array | undefined): { last: Uint8Array | undefined; isComplete: boolean } => {
+      const entries: Uint8Array[] = []
+      let last: Uint8Array | undefined
+      for (const found of engine.range(record.of, { ...(after && { gt: after }), limit, at })) {
+        last = copyKey(found)
+        for (const indexKey of declared.storedKeysOf(last, found.bytes, found.valueStart, found.valueBytes)) {
+          // A client's build leaves out the records that have expired.
+          if (found.expiresAt === 0 || found.expiresAt > this.#host.now()) entries.push(indexEntry(indexKey, last))
+        }
+      }
+      const exists = (entry: Uint8Array): boolean => engine.get(record.id, entry, 0, entry.length, at) !== undefined
+      if (engine.mayMiss) gather(entries.length, (i) => exists(entries[i]))
+      return { last, isComplete: entries.every(exists) }
+    }
+    for (let after: Uint8Array | undefined; ; yield clock.turn()) {
+      const { last, isComplete } = yield* attempts(() => slice(after))
+      if (!isComplete || !isFull || last === undefined) return isComplete
+      after = last
     }
   }
 
@@ -88,7 +150,7 @@ export class IndexBuilder {
     let last: Uint8Array | undefined
     for (const found of engine.range(rest.of, { ...after, limit: keysPerSlice, at: latest })) {
       last = copyKey(found)
-      writer.addMissing(index, last, found.bytes, found.valueStart, found.valueBytes)
+      writer.addMissing(index, last, found)
       scanned++
     }
     writer.assertUnique()

@@ -5,16 +5,17 @@
  * remain when a value expires, or is deleted while the index's function is not declared.
  */
 
-import { compareKeys, equalBytes, keyAfter } from '@orbitkv/bytes'
-import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
+import { compareKeys } from '@orbitkv/bytes'
 import { copyKey, type Range, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
-import { checkOptions } from '../options.ts'
+import { checkKnownOptions, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
+import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-types.ts'
+import { entryRange, exactly } from './declared-index.ts'
+import { checkListing, countOf, pageOf } from './listing.ts'
 import { decodedKey, decodedValue, isExpired, type Reading } from './reading.ts'
-import { elementsOf, keyOfEntry, type StoreIndex } from './store-index.ts'
-import { checkBounds, checkLimit } from './typed-codec.ts'
-import type { IndexRange, IndexReader, IndexReads, TypedEntry } from './types.ts'
+import { keyOfEntry, type StoreIndex } from './store-index.ts'
+import type { IndexReader, IndexReads, TypedEntry } from './types.ts'
 
 /** An index entry and the primary key that it points to. */
 export interface Found {
@@ -67,14 +68,14 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     this.storeIndex = index
   }
 
-  get(by: TupleElement): TypedEntry<Key, Value> | undefined {
+  get(by: IndexKey): TypedEntry<Key, Value> | undefined {
     for (const entry of this.#entries(exactly(by), 1)) return entry
     return undefined
   }
 
-  range(options: IndexRange = {}): Iterable<TypedEntry<Key, Value>> {
+  range(options: IndexKeyRange = {}): Iterable<TypedEntry<Key, Value>> {
     const limit = limitOf(options)
-    return this.#entries(toRange(options), limit)
+    return this.#entries(entryRange(options), limit)
   }
 
   /** A transaction's uncommitted writes, or undefined outside a transaction or if it wrote nothing. */
@@ -82,14 +83,14 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return undefined
   }
 
-  async getAsync(by: TupleElement): Promise<TypedEntry<Key, Value> | undefined> {
-    for await (const entry of this.#entriesAsync(exactly(by), 1)) return entry
+  async getAsync(by: IndexKey): Promise<TypedEntry<Key, Value> | undefined> {
+    for await (const entry of this.entriesAsync(exactly(by), 1, (found) => found)) return entry
     return undefined
   }
 
-  rangeAsync(options: IndexRange = {}): AsyncIterable<TypedEntry<Key, Value>> {
+  rangeAsync(options: IndexKeyRange = {}): AsyncIterable<TypedEntry<Key, Value>> {
     const limit = limitOf(options)
-    return this.#entriesAsync(toRange(options), limit)
+    return this.entriesAsync(entryRange(options), limit, (found) => found)
   }
 
   *#entries(range: Range, limit: number): Iterable<TypedEntry<Key, Value>> {
@@ -118,7 +119,11 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     yield* merge.upTo(undefined)
   }
 
-  async *#entriesAsync(range: Range, limit: number): AsyncIterable<TypedEntry<Key, Value>> {
+  protected async *entriesAsync<Item>(
+    range: Range,
+    limit: number,
+    toItem: (found: TypedEntry<Key, Value>, entry: Uint8Array) => Item,
+  ): AsyncIterable<Item> {
     const { engine, state, keyspace } = this.reading
     let left = limit
     this.#assertReadable()
@@ -128,7 +133,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
       this.#assertReadable()
       const found = this.#typed(entry, key, record)
       if (found === undefined) continue
-      yield found
+      yield toItem(found, entry)
       if (--left === 0) return
     }
   }
@@ -145,8 +150,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   #typed(entry: Uint8Array, key: Uint8Array, record: RecordView | undefined): TypedEntry<Key, Value> | undefined {
     if (record === undefined || isExpired(this.reading.state, record)) return undefined
     const { bytes, valueStart, valueBytes, revision } = record
-    const current = this.storeIndex.entryOf(key, bytes, valueStart, valueBytes)
-    if (current === undefined || !equalBytes(current, entry)) return undefined
+    if (!this.storeIndex.yields(key, record, entry)) return undefined
     const decoded = decodedKey(this.reading, key, 0, key.length)
     return { key: decoded, value: decodedValue(this.reading, decoded, { bytes, valueStart, valueBytes }), revision }
   }
@@ -169,31 +173,21 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
   ready(): Promise<void> {
     return this.reading.build(this.storeIndex)
   }
-}
 
-/** The range of entries with exactly this index key. */
-function exactly(by: TupleElement): Range {
-  const indexKey = encodeTuple(elementsOf(by))
-  const first = keyAfter(indexKey)
-  return { gte: first, lt: first.with(indexKey.length, 1) }
-}
-
-function limitOf(options: IndexRange): number {
-  checkOptions(options)
-  checkLimit(options.limit)
-  return options.limit ?? Number.POSITIVE_INFINITY
-}
-
-/** Converts bounds on index keys to bounds on entries. A tuple prefix covers all tuples that start with it. */
-function toRange({ gt, gte, lt, lte, prefix, reverse = false }: IndexRange): Range {
-  checkBounds({ gt, gte, lt, lte }, prefix)
-  const begin = (by: TupleElement): Uint8Array => encodeTuple(elementsOf(by))
-  if (prefix !== undefined) return { gte: begin(prefix), lt: tuplesEnd(begin(prefix)), reverse }
-  return {
-    reverse,
-    ...(gte === undefined ? {} : { gte: begin(gte) }),
-    ...(gt === undefined ? {} : { gte: tuplesEnd(begin(gt)) }),
-    ...(lt === undefined ? {} : { lt: begin(lt) }),
-    ...(lte === undefined ? {} : { lt: tuplesEnd(begin(lte)) }),
+  async count(options: IndexKeyRange = {}): Promise<number> {
+    checkListing(options)
+    return countOf(this.rangeAsync(options))
   }
+
+  async page(options: IndexKeyRange & PageCursor = {}): Promise<TypedPage<Key, Value>> {
+    checkListing(options, ['cursor'])
+    return pageOf(entryRange(options), options, (range, limit) =>
+      this.entriesAsync(range, limit, (found, entry) => [entry, found] as const),
+    )
+  }
+}
+
+function limitOf(options: IndexKeyRange): number {
+  checkKnownOptions(options, optionNames.range, 'range')
+  return options.limit ?? Number.POSITIVE_INFINITY
 }

@@ -5,10 +5,11 @@
  * deleted with a value is the one that was written with it.
  */
 
-import { assert, hasCode } from '@orbitkv/base'
+import { assert } from '@orbitkv/base'
 import { equalBytes } from '@orbitkv/bytes'
-import { type Change, copyKey, type Engine, type Keyspace, latest } from '@orbitkv/engine'
+import { type Change, copyKey, type Engine, type Keyspace, latest, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
+import { indexEntry } from './declared-index.ts'
 import { keyOfEntry, type StoreIndex } from './store-index.ts'
 
 /** The location of an encoded value. */
@@ -24,6 +25,24 @@ interface Entry {
   readonly entry: Uint8Array
   readonly key: Uint8Array
   isPut: boolean
+}
+
+/** The encoded index keys of a record before and after a change. */
+export interface IndexUpdate {
+  readonly name: string
+  readonly before: readonly Uint8Array[]
+  readonly after: readonly Uint8Array[]
+}
+
+/** What a client has computed for a change. The server has checked it against the record, and for uniqueness. */
+export const suppliedUpdates: WeakMap<Change, readonly IndexUpdate[]> = new WeakMap()
+
+/** The keys that are not among `others`. */
+export function keysWithout(keys: readonly Uint8Array[], others: readonly Uint8Array[]): readonly Uint8Array[] {
+  if (keys.length === 0 || others.length === 0) return keys
+  if (others.length === 1) return keys.filter((key) => !equalBytes(key, others[0]))
+  const names = new Set(others.map((key) => nameOf(0, key)))
+  return keys.filter((key) => !names.has(nameOf(0, key)))
 }
 
 export class IndexWriter {
@@ -49,24 +68,41 @@ export class IndexWriter {
     const { value, valueStart, valueEnd } = change
     const after = kind === 'put' ? { bytes: value, offset: valueStart, length: valueEnd - valueStart } : undefined
     for (const index of indexes) {
-      // An expired key must be deleted even if the program has not declared this index, whose entry then cannot be
-      // computed. The entry stays behind, and readers ignore it.
-      if (index.declared === undefined && change.expired) continue
-      const old = before && this.#entryBefore(index, key, before)
-      const next = after && index.entryOf(key, after.bytes, after.offset, after.length)
-      if (old !== undefined && next !== undefined && equalBytes(old, next)) continue
-      if (old !== undefined) this.#addEntryChange(index, old, key, false)
-      if (next !== undefined) this.#addEntryChange(index, next, key, true)
+      const supplied = index.declared ? undefined : this.#suppliedFor(change, index)
+      const old =
+        before && (supplied?.before ?? index.functions.storedKeysOf(key, before.bytes, before.offset, before.length))
+      const next = after && (supplied?.after ?? index.functions.keysOf(key, after.bytes, after.offset, after.length))
+      // A client's build skips the records that change after it has read them.
+      const present = supplied !== undefined && index.record.builtAt === undefined ? undefined : old
+      for (const gone of keysWithout(old ?? [], next ?? []))
+        this.#addEntryChange(index, indexEntry(gone, key), key, false)
+      for (const added of keysWithout(next ?? [], present ?? []))
+        this.#addEntryChange(index, indexEntry(added, key), key, true)
     }
     this.#within.set(name, after)
     this.changes.push(change)
   }
 
-  /** Adds the index entry for an existing key and value, unless the index already has it. Used by index builds. */
-  addMissing(index: StoreIndex, key: Uint8Array, bytes: Uint8Array, offset: number, length: number): void {
-    const entry = index.entryOf(key, bytes, offset, length)
-    if (entry === undefined || this.#engine.get(index.record.id, entry, 0, entry.length, latest) !== undefined) return
-    this.#addEntryChange(index, entry, key, true)
+  /** The update of an index that this program has not declared, or undefined if the change must be refused. */
+  #suppliedFor(change: Change, index: StoreIndex): IndexUpdate | undefined {
+    const { name } = index.record
+    const updates = suppliedUpdates.get(change)
+    const update = updates?.find((one) => one.name === name)
+    if (update !== undefined || change.kind !== 'delete') return update
+    if (!change.expired && change.lease === 0 && updates === undefined) return undefined
+    // Expiry, the end of a lease and a split must delete the key. Its entries stay behind, and readers ignore them.
+    index.staleEntries++
+    return { name, before: [], after: [] }
+  }
+
+  /** Adds the entries of an existing record that the index lacks. Used by index builds. */
+  addMissing(index: StoreIndex, key: Uint8Array, record: RecordView): void {
+    const { id, filledTo } = index.record
+    for (const entry of index.entriesOf(key, record)) {
+      // The entries of a client's unfinished build have not been checked for uniqueness, so they are added again.
+      if (filledTo === undefined && this.#engine.get(id, entry, 0, entry.length, latest) !== undefined) continue
+      this.#addEntryChange(index, entry, key, true)
+    }
   }
 
   /**
@@ -76,7 +112,7 @@ export class IndexWriter {
   assertUnique(): void {
     const keys = new Map<string, Uint8Array>()
     for (const { index, entry, key, isPut } of this.#entries.values()) {
-      if (!isPut || !index.record.unique) continue
+      if (!isPut || !index.record.unique || index.declared === undefined) continue
       const indexKey = indexKeyOf(entry, key)
       const name = nameOf(index.record.id, indexKey)
       // Look for another primary key with the same index key, first in this batch and then among the stored entries.
@@ -87,19 +123,9 @@ export class IndexWriter {
       throw storeErrors.not_unique({
         keyspace,
         index: record.name,
-        key: index.formatKey(key),
-        other: index.formatKey(other),
+        key: index.declared.formatKey(key),
+        other: index.declared.formatKey(other),
       })
-    }
-  }
-
-  /** The entry of a value that is being replaced or deleted, or undefined if the value could not be indexed. */
-  #entryBefore(index: StoreIndex, key: Uint8Array, { bytes, offset, length }: Stored): Uint8Array | undefined {
-    try {
-      return index.entryOf(key, bytes, offset, length)
-    } catch (error) {
-      if (hasCode(error, 'store.index_failed')) return undefined
-      throw error
     }
   }
 
@@ -134,8 +160,7 @@ export class IndexWriter {
   #isLive(index: StoreIndex, key: Uint8Array, entry: Uint8Array): boolean {
     const record = this.#engine.get(index.record.of, key, 0, key.length, latest)
     if (record === undefined || (record.expiresAt !== 0 && record.expiresAt <= this.#now)) return false
-    const current = index.entryOf(key, record.bytes, record.valueStart, record.valueBytes)
-    return current !== undefined && equalBytes(current, entry)
+    return index.yields(key, record, entry)
   }
 }
 

@@ -4,35 +4,53 @@
  */
 
 import { AsyncResource } from 'node:async_hooks'
-import { type Change, ColdRecord, deleteChange, Loads, latest, putChange, type RecordView } from '@orbitkv/engine'
+import { isolated } from '@orbitkv/codecs'
+import {
+  type Change,
+  ColdRecord,
+  copyKey,
+  deleteChange,
+  Loads,
+  latest,
+  putChange,
+  type RecordView,
+} from '@orbitkv/engine'
 import { StoreBatch } from '../batch.ts'
 import { storeErrors } from '../errors.ts'
-import { checkFunction, checkOptions, leaseOf } from '../options.ts'
+import { checkFunction, checkKnownOptions, leaseOf, optionNames } from '../options.ts'
 import { toBytes } from '../reader.ts'
 import { StoreSnapshot } from '../snapshot.ts'
 import { expectedRevision } from '../transactions/condition.ts'
 import { StoreTransaction } from '../transactions/transaction.ts'
 import { type ChangesOf, TypedTransaction } from '../transactions/typed-transaction.ts'
 import type { Transaction } from '../transactions/types.ts'
-import type { BatchBuilder, DeleteOptions, Durability, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
+import type { BatchBuilder, DeleteOptions, Durability, ExpiryOptions, Snapshot, Store, WriteOptions } from '../types.ts'
 import type { Write } from '../write-queue.ts'
+import type {
+  DatabaseKeyspace,
+  KeyspaceDefinition,
+  KeyspaceIndex,
+  KeyspaceWatch,
+  KeyspaceWatchOptions,
+  PageCursor,
+  TypedPage,
+} from './database-types.ts'
+import { DeclaredIndex } from './declared-index.ts'
 import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
-import { declaredIndex, decodedValue, isExpired, type State, stateNow } from './reading.ts'
-import { shown, validated } from './schema.ts'
-import type { IndexSettings } from './store-index.ts'
-import { checkKeyspace, encodedValue, merged, sumOf } from './typed-codec.ts'
+import { checkListing, clearAll, countOf, pageOf } from './listing.ts'
+import { declaredIndex, decodedValue, isExpired, type State, stateNow, typedEntry } from './reading.ts'
+import { validated } from './schema.ts'
+import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './typed-codec.ts'
 import { TypedReader } from './typed-reader.ts'
+import { TypedWatch } from './typed-watch.ts'
 import type {
-  IndexOptions,
-  IndexReader,
   KeyspaceBatch,
-  KeyspaceOptions,
   KeyspacePutOptions,
   KeyspaceReader,
-  KeyspaceTransaction,
   MergeOptions,
   TypedKeyspace,
+  TypedRange,
 } from './types.ts'
 
 /** Reads a keyspace and its indexes in the current state or at a snapshot. */
@@ -40,7 +58,7 @@ class StateReader<Key, Value, IndexName extends string>
   extends TypedReader<Key, Value>
   implements KeyspaceReader<Key, Value, IndexName>
 {
-  index(name: IndexName): IndexReader<Key, Value> {
+  index(name: IndexName): StoreIndexReader<Key, Value> {
     return new StoreIndexReader(this.reading, declaredIndex(this.reading, name))
   }
 }
@@ -53,23 +71,35 @@ interface Merging<Value> {
 
 export class StoreKeyspace<Key, Value, IndexName extends string>
   extends StateReader<Key, Value, IndexName>
-  implements TypedKeyspace<Key, Value, IndexName>
+  implements TypedKeyspace<Key, Value, IndexName>, DatabaseKeyspace<Key, Value, IndexName>
 {
   readonly name: string
-  readonly #options: KeyspaceOptions<Key, Value, IndexName>
+  readonly #options: KeyspaceDefinition<Key, Value>
+  readonly #store: Pick<Store, 'watcher'>
   readonly #keyspaces: Keyspaces
   readonly #host: KeyspaceHost
   readonly #keyspace: NamedKeyspace
   /** The latest state, including uncommitted writes. Deletes and merges read this state. */
   readonly #newest: State
 
-  constructor(keyspaces: Keyspaces, name: string, options: KeyspaceOptions<Key, Value, IndexName>) {
+  constructor(
+    keyspaces: Keyspaces,
+    store: Pick<Store, 'watcher'>,
+    name: string,
+    given: KeyspaceDefinition<Key, Value, IndexName>,
+  ) {
     const { host } = keyspaces
     keyspaces.assertReadable()
-    checkKeyspace(name, options)
-    const indexes = Object.entries<IndexOptions<Key, Value>>(options.indexes ?? {})
-    const settings = indexes.map(([indexName, index]) => indexSettings(name, options, indexName, index))
-    const keyspace = keyspaces.open(name, options.key.name, settings)
+    checkKeyspace(name, given)
+    const options = {
+      key: isolated(given.key),
+      value: isolated(given.value),
+      ...(given.schema && { schema: given.schema }),
+    }
+    const indexes = Object.entries<KeyspaceIndex<Key, Value>>(given.indexes ?? {})
+    const declared = indexes.map(([indexName, index]) => new DeclaredIndex(name, options, indexName, index))
+    const keyspace = keyspaces.open(name, options.key.name, declared)
+    checkValueCodec(name, keyspace.record.valueCodec, options.value.name)
     const state = stateNow({ now: () => host.now(), assertReadable: () => keyspaces.assertReadable() })
     super({
       engine: host.engine,
@@ -81,13 +111,14 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     })
     this.name = name
     this.#options = options
+    this.#store = store
     this.#keyspaces = keyspaces
     this.#host = host
     this.#keyspace = keyspace
     this.#newest = { ...state, at: latest }
   }
 
-  at(snapshot: Snapshot): KeyspaceReader<Key, Value, IndexName> {
+  at(snapshot: Snapshot): StateReader<Key, Value, IndexName> {
     if (!(snapshot instanceof StoreSnapshot) || !snapshot.belongsTo(this.#host.engine)) {
       throw storeErrors.bad_argument({ name: 'snapshot', expected: 'a snapshot of this store', found: typeof snapshot })
     }
@@ -97,7 +128,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     return new StateReader({ ...this.reading, state })
   }
 
-  in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName> {
+  in(tx: Transaction): TypedTransaction<Key, Value, IndexName> {
     if (!(tx instanceof StoreTransaction) || !tx.belongsTo(this.#host.engine)) {
       throw storeErrors.bad_argument({ name: 'tx', expected: 'a transaction of this store', found: typeof tx })
     }
@@ -105,16 +136,51 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     return new TypedTransaction(this.reading, tx, this.#changes)
   }
 
+  async count(options: TypedRange<Key> = {}): Promise<number> {
+    checkListing(options)
+    return countOf(
+      this.scan(
+        () => this.toRange(options),
+        () => undefined,
+      ),
+    )
+  }
+
+  async page(options: TypedRange<Key> & PageCursor = {}): Promise<TypedPage<Key, Value>> {
+    checkListing(options, ['cursor'])
+    const { cursor: _, ...whole } = options
+    return pageOf(this.toRange(whole), options, (range, expected) =>
+      this.scan(
+        () => ({ ...range, expected }),
+        (record) => [copyKey(record), typedEntry(this.reading, record)] as const,
+      ),
+    )
+  }
+
+  watch(options: KeyspaceWatchOptions<Key> = {}): KeyspaceWatch<Key, Value> {
+    return new TypedWatch(this.#store, this.reading, options)
+  }
+
   // ---- writing
 
+  async clear(options: TypedRange<Key> = {}): Promise<number> {
+    checkListing(options)
+    const deletion = (key: Uint8Array): Change => deleteChange(this.#keyspace.record.id, key)
+    return clearAll(
+      this.scan(() => this.toRange(options), copyKey),
+      (keys) => this.#host.commit(keys.map(deletion), {}),
+    )
+  }
+
   async put(key: Key, value: Value, options: KeyspacePutOptions = {}): Promise<number> {
+    checkKnownOptions(options, optionNames.put, 'put')
     const change = this.#changes.put(key, value, options)
     return this.#host.commit([change], options, expectedRevision(options))
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     this.#keyspaces.assertReadable()
-    checkOptions(options)
+    checkKnownOptions(options, optionNames.delete, 'delete')
     return this.#host.remove(this.#deleteChange(key), options)
   }
 
@@ -150,7 +216,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   /** Checks the arguments of a merge, and returns the function that writes its result. */
   #merging(key: Key, change: (value: Value | undefined) => Value | undefined, options: MergeOptions): Merging<Value> {
     this.#keyspaces.assertReadable()
-    checkOptions(options)
+    checkKnownOptions(options, optionNames.merge, 'merge')
     checkFunction(change, 'change')
     const expiry = options.ttl === undefined ? undefined : this.#host.expiry(options.ttl)
     const givenLease = options.lease === undefined ? undefined : leaseOf(options)
@@ -198,7 +264,6 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   get #changes(): ChangesOf<Key, Value> {
     return {
       put: (key, value, options) => {
-        checkOptions(options)
         const expiresAt = this.#host.expiry(options.ttl)
         const valid = this.#validated(key, value)
         const lifetime = { expiresAt, lease: leaseOf(options) }
@@ -215,6 +280,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   #encoded(key: Key, value: Value): Uint8Array {
+    this.#keyspaces.noteValueCodec(this.#keyspace, this.#options.value.name)
     return toBytes(encodedValue(this.name, this.#options.value, key, value), 'a value')
   }
 
@@ -237,6 +303,7 @@ class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
   }
 
   put(key: Key, value: Value, options: ExpiryOptions = {}): this {
+    checkKnownOptions(options, optionNames.expiry, 'a put in a batch')
     this.#batch.add(this.#changes.put(key, value, options))
     return this
   }
@@ -248,27 +315,5 @@ class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
 
   commit(options?: WriteOptions): Promise<number> {
     return this.#batch.commit(options)
-  }
-}
-
-function indexSettings<Key, Value, IndexName extends string>(
-  keyspace: string,
-  codecs: KeyspaceOptions<Key, Value, IndexName>,
-  name: string,
-  options: IndexOptions<Key, Value>,
-): IndexSettings {
-  checkOptions(options, `the index ${name} of ${keyspace}`)
-  const { by, unique = false, version = 1 } = options
-  if (typeof by !== 'function' || !Number.isInteger(version) || version < 1) {
-    const expected = 'an object with a function `by` and an optional positive integer `version`'
-    throw storeErrors.bad_argument({ name: `the index ${name} of ${keyspace}`, expected, found: shown(version) })
-  }
-  return {
-    name,
-    unique,
-    version,
-    by: (key, bytes, offset, length) =>
-      by(codecs.value.decode(bytes, offset, length), codecs.key.decode(key, 0, key.length)),
-    formatKey: (key) => shown(codecs.key.decode(key, 0, key.length)),
   }
 }

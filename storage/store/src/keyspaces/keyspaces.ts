@@ -10,6 +10,7 @@
 import { type Change, deleteRangeChange, type Keyspace, Loads, latest, published } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { WritePath } from '../write-path.ts'
+import { type DeclaredIndex, type IndexIdentity, isSameIndex } from './declared-index.ts'
 import {
   directoryVersion,
   type IndexRecord,
@@ -20,10 +21,14 @@ import {
 } from './directory.ts'
 import { IndexBuilder } from './index-builder.ts'
 import { IndexWriter } from './index-writer.ts'
-import { type IndexSettings, StoreIndex } from './store-index.ts'
+import { StoreIndex } from './store-index.ts'
 
 const noBytes = new Uint8Array(0)
-const noKeyspace: Keyspace = 2 ** 32 - 1
+/** A follower's id for a keyspace or index that its writer has not created. */
+export const noKeyspace: Keyspace = 2 ** 32 - 1
+const followPollMs = 25
+/** A follower stops waiting for an index once the writer's build has made no progress for this long. */
+const buildIdleMsMax = 30_000
 
 /** The part of the write path that keyspaces use. */
 export type KeyspaceHost = Pick<
@@ -90,7 +95,7 @@ export class Keyspaces implements KeyspaceDirectory {
 
   constructor(host: KeyspaceHost) {
     this.host = host
-    this.#builder = new IndexBuilder(host, (keyspace) => this.#writePending(keyspace))
+    this.#builder = new IndexBuilder(host, (keyspace) => this.writePending(keyspace))
   }
 
   /**
@@ -167,6 +172,11 @@ export class Keyspaces implements KeyspaceDirectory {
     return keyspace && infoOf(keyspace)
   }
 
+  named(name: string): NamedKeyspace | undefined {
+    this.assertReadable()
+    return this.#byName.get(name)
+  }
+
   all(): KeyspaceInfo[] {
     this.assertReadable()
     return Array.from(this.#byName.values(), infoOf)
@@ -177,7 +187,7 @@ export class Keyspaces implements KeyspaceDirectory {
   }
 
   /** Finds or creates a keyspace, and declares its indexes. */
-  open(name: string, keyCodec: string, indexes: readonly IndexSettings[]): NamedKeyspace {
+  open(name: string, keyCodec: string, indexes: readonly DeclaredIndex[]): NamedKeyspace {
     // A waiting write is not subject to an index that is declared after it.
     if (indexes.length > 0) this.host.queue.drain()
     let keyspace = this.#byName.get(name)
@@ -194,11 +204,37 @@ export class Keyspaces implements KeyspaceDirectory {
     return keyspace
   }
 
-  #declare(keyspace: NamedKeyspace, declared: IndexSettings, reused?: StoreIndex): void {
-    const { name, unique, version } = declared
+  /** Records the value codec of the first writer, or of one that moves on from `json`, with the keyspace's next write. */
+  noteValueCodec(keyspace: NamedKeyspace, valueCodec: string): void {
+    const stored = keyspace.record.valueCodec
+    if (stored === valueCodec || (stored !== undefined && (stored !== 'json' || valueCodec !== 'structured'))) return
+    keyspace.record = { ...keyspace.record, valueCodec }
+    // The first pending change of a new keyspace is its record.
+    keyspace.unwritten = keyspace.isNew
+      ? keyspace.unwritten.with(0, keyspaceChange(keyspace.record))
+      : [...keyspace.unwritten, keyspaceChange(keyspace.record)]
+    this.#needsCompletion.set(keyspace.record.id, keyspace)
+  }
+
+  #declare(keyspace: NamedKeyspace, declared: DeclaredIndex, reused?: StoreIndex): void {
+    const { identity, source } = declared
+    const stored = keyspace.indexes.find(({ record }) => record.name === identity.name)
+    const index = this.define(keyspace, { ...identity, source }, reused)
+    const mustCheck = index === stored && index.declared?.source !== source
+    index.declared = declared
+    if (index.record.builtAt === undefined && !this.#follows) this.#builder.start(keyspace, index)
+    if (mustCheck) index.checking = this.#builder.check(keyspace, index, !this.#follows)
+  }
+
+  /** Finds or adds an index, and replaces a different one of the same name. The keyspace's next write records that. */
+  define(
+    keyspace: NamedKeyspace,
+    wanted: IndexIdentity & { readonly source: number },
+    reused?: StoreIndex,
+  ): StoreIndex {
     const { id: of, name: keyspaceName } = keyspace.record
-    let index = keyspace.indexes.find(({ record }) => record.name === name)
-    if (index !== undefined && (index.record.unique !== unique || index.record.version !== version)) {
+    let index = keyspace.indexes.find(({ record }) => record.name === wanted.name)
+    if (index !== undefined && !isSameIndex(index.record, wanted)) {
       keyspace.unwritten = [...keyspace.unwritten, ...dropChanges(index.record)]
       keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
       index = undefined
@@ -206,36 +242,49 @@ export class Keyspaces implements KeyspaceDirectory {
     if (index === undefined) {
       // A new keyspace is empty, so its index needs no build.
       const built = keyspace.isNew ? { builtAt: 0 } : {}
-      const record = { id: this.#allocateId(), of, name, unique, version, ...built }
+      const record = { id: this.#allocateId(), of, ...wanted, ...built }
       index = reused ?? new StoreIndex(keyspaceName, record)
       index.record = record
       keyspace.indexes.push(index)
       keyspace.unwritten = [...keyspace.unwritten, indexChange(index.record)]
       this.#needsCompletion.set(of, keyspace)
     }
-    index.declared = declared
-    if (index.record.builtAt === undefined && !this.#follows) this.#builder.start(keyspace, index)
+    return index
   }
 
-  /** Resolves once an index is built. Resumes a failed build. */
-  build(keyspace: NamedKeyspace, index: StoreIndex): Promise<void> {
-    return this.#builder.ready(keyspace, index)
+  /** Resolves once an index is built. The writer resumes a failed build, and a follower waits for the writer's. */
+  async build(keyspace: NamedKeyspace, index: StoreIndex): Promise<void> {
+    this.assertReadable()
+    for (let idleMs = 0; this.#follows && index.record.builtAt === undefined; idleMs += followPollMs) {
+      if (idleMs >= buildIdleMsMax)
+        throw storeErrors.index_not_built({ keyspace: index.keyspace, index: index.record.name })
+      const { version } = this.#followed
+      await this.host.clock.sleep(followPollMs)
+      this.assertReadable()
+      if (version !== this.#followed.version) idleMs = 0
+    }
+    await this.#builder.ready(keyspace, index)
   }
 
   async drop(keyspace: NamedKeyspace, name: string): Promise<void> {
     this.assertReadable()
     const index = keyspace.indexes.find(({ record }) => record.name === name)
     if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
-    this.host.queue.drain()
-    this.#writePending(keyspace)
-    this.host.append(dropChanges(index.record))
-    keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
-    this.#forget(keyspace)
+    this.remove(keyspace, index)
     await this.host.settle({})
   }
 
+  /** Appends the deletion of an index. */
+  remove(keyspace: NamedKeyspace, index: StoreIndex): void {
+    this.host.queue.drain()
+    this.writePending(keyspace)
+    this.host.append(dropChanges(index.record))
+    keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
+    this.#forget(keyspace)
+  }
+
   /** Appends a keyspace's pending directory changes. */
-  #writePending(keyspace: NamedKeyspace): void {
+  writePending(keyspace: NamedKeyspace): void {
     if (keyspace.unwritten.length === 0) return
     this.host.append(keyspace.unwritten)
     this.#written(keyspace)
@@ -299,6 +348,11 @@ export class Keyspaces implements KeyspaceDirectory {
   stop(): void {
     this.#builder.stop()
   }
+}
+
+/** The registry behind a store's `owner`, for the service through which clients maintain indexes. */
+export function keyspacesOf({ keyspaces }: { readonly keyspaces: KeyspaceDirectory }): Keyspaces {
+  return keyspaces as Keyspaces
 }
 
 function infoOf({ record, indexes }: NamedKeyspace): KeyspaceInfo {

@@ -1,79 +1,54 @@
 /**
  * One secondary index, and the encoding of its entries. Internal to this package.
  *
- * Each index has its own keyspace. An entry's key is the tuple-encoded index key, a zero byte and the primary key, so
- * entries sort by index key and then by primary key. No tuple element starts with zero, so the separator is unambiguous. The
- * entry's value is the two-byte offset of the primary key.
+ * Each index has its own keyspace. declared-index.ts describes an entry's key; its value is the two-byte offset of the
+ * primary key.
  *
  * Invariant: once the index is built, every stored value has its entry. The converse need not hold: an entry is valid only
  * if its value, at the revision being read, is live and still produces that entry.
  */
 
-import { messageOf } from '@orbitkv/base'
-import { encodeTuple, type TupleElement } from '@orbitkv/codecs'
-import { type Change, defaultLimits, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
+import { equalBytes } from '@orbitkv/bytes'
+import { type Change, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
+import { type DeclaredIndex, indexEntry } from './declared-index.ts'
 import type { IndexRecord } from './directory.ts'
-import { shown } from './schema.ts'
 
-/** The functions of an index. They are not stored, so they are known only once the program declares the index. */
-export interface Declared {
-  /** Computes the index key of an encoded value. */
-  readonly by: (key: Uint8Array, bytes: Uint8Array, offset: number, length: number) => TupleElement | undefined
-  /** Formats a primary key for an error message. */
-  readonly formatKey: (key: Uint8Array) => string
-}
-
-export interface IndexSettings extends Declared {
-  readonly name: string
-  readonly unique: boolean
-  readonly version: number
-}
+type StoredValue = Pick<RecordView, 'bytes' | 'valueStart' | 'valueBytes'>
 
 export class StoreIndex {
   readonly keyspace: string
   record: IndexRecord
-  declared: IndexSettings | undefined
+  /** Functions are not stored, so they are known only once the program declares the index. */
+  declared: DeclaredIndex | undefined
   /** The error that stopped the build. */
   failure: Error | undefined
   /** The running build, if any. */
   building: Promise<void> | undefined
+  /** The comparison of the declared function with the stored entries. */
+  checking: Promise<void> | undefined
+  /** How many stale entries were left behind or skipped since a server last removed them. */
+  staleEntries = 0
 
   constructor(keyspace: string, record: IndexRecord) {
     this.keyspace = keyspace
     this.record = record
   }
 
-  /** The key of the index entry for a key and value, or undefined if the value is not indexed. */
-  entryOf(key: Uint8Array, bytes: Uint8Array, offset: number, length: number): Uint8Array | undefined {
-    if (this.declared === undefined) {
-      throw storeErrors.index_undeclared({ keyspace: this.keyspace, index: this.record.name })
-    }
-    let indexKey: Uint8Array
-    try {
-      const by = this.declared.by(key, bytes, offset, length)
-      if (by === undefined) return undefined
-      indexKey = encodeTuple(elementsOf(by))
-    } catch (cause) {
-      throw this.#failed(key, messageOf(cause), cause)
-    }
-    const entry = new Uint8Array(indexKey.length + 1 + key.length)
-    const { keyBytesMax } = defaultLimits
-    if (entry.length > keyBytesMax) {
-      throw this.#failed(key, `the indexed value and the key have ${entry.length} bytes; the limit is ${keyBytesMax}`)
-    }
-    entry.set(indexKey)
-    entry.set(key, indexKey.length + 1)
-    return entry
+  /** Throws `store.index_undeclared`. */
+  get functions(): DeclaredIndex {
+    if (this.declared !== undefined) return this.declared
+    throw storeErrors.index_undeclared({ keyspace: this.keyspace, index: this.record.name })
   }
 
-  #failed(key: Uint8Array, problem: string, cause?: unknown): Error {
-    const { keyspace, record } = this
-    return storeErrors.index_failed({ keyspace, index: record.name, key: this.formatKey(key), problem }, cause)
+  /** The keys of the index entries for a key and value. */
+  entriesOf(key: Uint8Array, { bytes, valueStart, valueBytes }: StoredValue): Uint8Array[] {
+    return this.functions.keysOf(key, bytes, valueStart, valueBytes).map((indexKey) => indexEntry(indexKey, key))
   }
 
-  formatKey(key: Uint8Array): string {
-    return this.declared === undefined ? shown(key) : this.declared.formatKey(key)
+  /** Whether a key and value produce this entry. */
+  yields(key: Uint8Array, value: StoredValue, entry: Uint8Array): boolean {
+    return this.entriesOf(key, value).some((current) => equalBytes(current, entry))
   }
 
   putEntry(entry: Uint8Array, keyBytes: number): Change {
@@ -90,9 +65,4 @@ export class StoreIndex {
 export function keyOfEntry({ bytes, keyStart, keyBytes, valueStart }: RecordView): Uint8Array {
   const offset = (bytes[valueStart] << 8) | bytes[valueStart + 1]
   return bytes.slice(keyStart + offset, keyStart + keyBytes)
-}
-
-/** An index key as a tuple. A single element becomes a tuple of one. */
-export function elementsOf(by: TupleElement): readonly TupleElement[] {
-  return Array.isArray(by) ? by : [by]
 }

@@ -3,15 +3,20 @@
  * shares this code and also runs in browsers, so nothing here may import Node modules.
  */
 
-import { isPromise, messageOf } from '@orbitkv/base'
+import { isPromise, messageOf, warnOnce } from '@orbitkv/base'
 import type { Codec } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
-import { checkFunction, checkOptions } from '../options.ts'
+import { checkFunction, checkKnownOptions, checkOptions, optionNames, warnOfUnknown } from '../options.ts'
 import type { StandardSchema, TypedRange } from './codec-types.ts'
+import type { KeyspaceWatchOptions } from './database-types.ts'
 import { shown } from './schema.ts'
 
+export { optionNames, warnOfUnknown } from '../options.ts'
+export { RetryQueues } from '../transactions/retry-queues.ts'
 export type { KeyspaceOptions, StandardSchema, TypedEntry, TypedRange } from './codec-types.ts'
+export type * from './database-types.ts'
 export { shown, validated } from './schema.ts'
+export { argumentErrors }
 
 const nameCharsMax = 255
 
@@ -23,7 +28,7 @@ interface UncheckedOptions {
 }
 
 export function checkKeyspace(name: string, options: UncheckedOptions): void {
-  checkOptions(options)
+  checkKnownOptions(options, optionNames.keyspace, 'keyspace')
   const { key, value, schema, indexes } = options
   if (schema !== undefined) checkFunction(schema?.['~standard']?.validate, "schema['~standard'].validate")
   if (indexes !== undefined) checkOptions(indexes, 'indexes')
@@ -35,6 +40,25 @@ export function checkKeyspace(name: string, options: UncheckedOptions): void {
     if (isCodec(codec)) continue
     throw argumentErrors.bad_argument({ name: which, expected: 'a codec', found: typeof codec })
   }
+  for (const [index, definition] of Object.entries(indexes ?? {}))
+    checkIndex(`the index ${index} of ${name}`, definition)
+}
+
+function checkIndex(name: string, definition: unknown): void {
+  checkOptions(definition, name)
+  warnOfUnknown(definition, optionNames.index, name)
+  const { by, version = 1 } = Object(definition)
+  if (typeof by === 'function' && Number.isInteger(version) && version >= 1) return
+  const expected = 'an object with a function `by` and an optional positive integer `version`'
+  throw argumentErrors.bad_argument({ name, expected, found: shown(version) })
+}
+
+/** Warns if a keyspace's values were written with a codec that the declared one cannot be assumed to read. */
+export function checkValueCodec(keyspace: string, stored: string | undefined, declared: string): void {
+  if (stored === undefined || stored === declared || declared === 'bytes') return
+  if (stored === 'json' && declared === 'structured') return
+  const remedy = 'use that codec, or copy the values to a new keyspace'
+  warnOnce('ORBIT_CODEC_CHANGED', `the keyspace ${keyspace} has the value codec ${stored}, not ${declared}; ${remedy}`)
 }
 
 function isCodec(value: unknown): value is Codec<unknown> {
@@ -83,6 +107,20 @@ export function encodedBounds<Key>(
   const gte = toBytes(codec.encode(prefix as Key), 'prefix')
   const lt = codec.prefixEnd(gte)
   return lt === undefined ? { gte } : { gte, lt }
+}
+
+/** Encodes what a typed watch selects. */
+export function encodedWatch<Key>(
+  codec: Codec<Key>,
+  { key, prefix, range }: Pick<KeyspaceWatchOptions<Key>, 'key' | 'prefix' | 'range'>,
+  toBytes: (encoded: Uint8Array | string, name: string) => Uint8Array,
+): { key?: Uint8Array | string; range?: EncodedBounds } {
+  warnOfUnknown(range, optionNames.bounds, 'the range of a watch')
+  const bounds = encodedBounds(codec, { ...range, ...(prefix !== undefined && { prefix }) }, toBytes)
+  return {
+    ...((prefix ?? range) !== undefined && { range: bounds }),
+    ...(key !== undefined && { key: codec.encode(key) }),
+  }
 }
 
 export function checkLimit(limit: number | undefined): void {

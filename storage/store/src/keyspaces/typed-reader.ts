@@ -1,11 +1,11 @@
 /**
- * Typed reads of a keyspace, shared by stores, snapshots and transactions. Values are decoded in place, without a copy.
+ * Typed reads of a keyspace, shared by stores, snapshots and transactions. Built-in codecs decode in place, without a copy.
  *
  * Invariant: expired records are never returned, and the engine's memory is exposed only inside the callback of `view`.
  */
 
 import type { Range, RecordView } from '@orbitkv/engine'
-import { checkArray, checkFunction } from '../options.ts'
+import { checkArray, checkFunction, checkKnownOptions, optionNames } from '../options.ts'
 import { readMany } from '../read-many.ts'
 import { notMeasured } from '../read-meter.ts'
 import { keyEnd, keySource, toOwnBytes } from '../reader.ts'
@@ -66,7 +66,7 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   *range(options: TypedRange<Key> = {}): Iterable<TypedEntry<Key, Value>> {
     const { engine, state, keyspace, meter } = this.reading
     state.assertReadable()
-    const range = this.#toRange(options)
+    const range = this.toRange(options)
     let left = options.limit ?? Number.POSITIVE_INFINITY
     if (left === 0) return
     let startedMs = meter.begin()
@@ -90,16 +90,24 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
     return (await this.getAsync(key)) !== undefined
   }
 
-  async *rangeAsync(options: TypedRange<Key> = {}): AsyncIterable<TypedEntry<Key, Value>> {
+  rangeAsync(options: TypedRange<Key> = {}): AsyncIterable<TypedEntry<Key, Value>> {
+    return this.scan(
+      () => this.toRange(options),
+      (record) => typedEntry(this.reading, record),
+    )
+  }
+
+  /** Converts the live records of a range, up to its `expected` number. The range is made when the iteration starts. */
+  protected async *scan<Item>(rangeOf: () => Range, toItem: (record: RecordView) => Item): AsyncIterable<Item> {
     const { engine, state, keyspace } = this.reading
     state.assertReadable()
-    const range = this.#toRange(options)
-    let left = options.limit ?? Number.POSITIVE_INFINITY
+    const range = rangeOf()
+    let left = range.expected ?? Number.POSITIVE_INFINITY
     if (left === 0) return
     for await (const record of engine.rangeAsync(keyspace.record.id, range)) {
       state.assertReadable()
       if (isExpired(state, record)) continue
-      yield typedEntry(this.reading, record)
+      yield toItem(record)
       if (--left === 0) return
     }
   }
@@ -112,7 +120,8 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
     return record === undefined || isExpired(state, record) ? undefined : record
   }
 
-  #toRange(options: TypedRange<Key>): Range {
+  protected toRange(options: TypedRange<Key>): Range {
+    checkKnownOptions(options, optionNames.range, 'range')
     const { codecs, state } = this.reading
     const bounds = encodedBounds(codecs.key, options, toOwnBytes)
     const { reverse, limit } = options

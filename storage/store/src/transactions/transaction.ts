@@ -19,7 +19,7 @@ import {
 import { storeErrors } from '../errors.ts'
 import type { Reading } from '../keyspaces/reading.ts'
 import { defaultKeyspace } from '../keyspaces.ts'
-import { checkArray, checkFunction, checkOptions, leaseOf } from '../options.ts'
+import { checkArray, checkFunction, checkKnownOptions, leaseOf, optionNames } from '../options.ts'
 import { readMany } from '../read-many.ts'
 import { notMeasured, type ReadMeter } from '../read-meter.ts'
 import { copyOut, keyEnd, keySource, toBytes, toRange } from '../reader.ts'
@@ -155,7 +155,7 @@ export class StoreTransaction implements Transaction {
   }
 
   put(key: Bytes, value: Bytes, options: ExpiryOptions = {}): void {
-    checkOptions(options)
+    checkKnownOptions(options, optionNames.expiry, 'a put in a transaction')
     const valueBytes = toBytes(value, 'a value')
     const expiresAt = this.#source.expiry(options.ttl)
     const end = keyEnd(key)

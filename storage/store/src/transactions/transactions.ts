@@ -12,18 +12,19 @@
 
 import { assert } from '@orbitkv/base'
 import { type Change, Loads, latest, missed, noTiering } from '@orbitkv/engine'
-import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
-import { checkFunction, checkOptions, checkSignal } from '../options.ts'
+import { checkFunction, checkKnownOptions, checkSignal, optionNames } from '../options.ts'
 import type { Durability } from '../types.ts'
 import type { WritePath } from '../write-path.ts'
-import { ReadWriteSet } from './read-write-set.ts'
+import { hashOf, ReadWriteSet } from './read-write-set.ts'
+import { RetryQueues } from './retry-queues.ts'
 import { StoreTransaction, type TransactionSource } from './transaction.ts'
 import { type Transaction, type TransactOptions, transactionLimits } from './types.ts'
 
 const defaultAttempts = 10
 /** The maximum number of `ReadWriteSet` objects pooled for reuse. */
 const spareMax = 64
+const backoffTurnsMax = 64
 
 /** The part of the store that transactions use. */
 export type TransactionsOptions = TransactionSource &
@@ -48,7 +49,7 @@ const AsyncFunction = (async () => {}).constructor
 
 export class Transactions {
   readonly #options: TransactionsOptions
-  readonly #retries: Retries
+  readonly #retries: RetryQueues<number>
   readonly #spare: ReadWriteSet[] = []
   /** Skips some conflict checks, for tests that must detect the anomalies. */
   readonly #unsound: 'keys' | 'ranges' | undefined
@@ -59,7 +60,7 @@ export class Transactions {
   constructor(options: TransactionsOptions, unsound?: 'keys' | 'ranges') {
     this.#unsound = unsound
     this.#options = options
-    this.#retries = new Retries(options.clock, options.randomUint32)
+    this.#retries = new RetryQueues(options.clock)
   }
 
   get open(): number {
@@ -154,7 +155,7 @@ export class Transactions {
   #check<Result>(run: Run<Result>, options: TransactOptions): Call<Result> {
     this.#options.assertOpen()
     this.assertOutside()
-    checkOptions(options)
+    checkKnownOptions(options, optionNames.transact, 'transact')
     const durability = this.#options.durabilityOf(options)
     const { attempts = defaultAttempts, readOnly = false, signal } = options
     const { attemptsMax, openMax } = transactionLimits
@@ -247,21 +248,15 @@ export class Transactions {
 
   /** Drives an asynchronous transaction to completion, retrying after conflicts. */
   async #runAsync<Result>(call: Call<Result>, first: StoreTransaction, running: PromiseLike<Result>): Promise<Result> {
-    let outcome = await this.#outcomeOf(call, first, running)
-    let lane = -1
-    let leave: (() => void) | undefined
+    let outcome = await this.#outcomeOf(call, first, running, call.attempts > 1)
     try {
       for (let attempt = 2; 'conflictLane' in outcome; attempt++) {
         this.#conflicts++
         if (attempt > call.attempts) throw storeErrors.transaction_conflict({ attempts: call.attempts })
         // Wait for the conflicting write to commit. Until then, the next attempt would not see it.
         await this.#settled('none', undefined)
-        if (outcome.conflictLane !== lane) {
-          leave?.()
-          lane = outcome.conflictLane
-          leave = await this.#retries.enter(lane)
-        }
-        await this.#retries.backOff(attempt)
+        await this.#retries.enter(call, outcome.conflictLane)
+        await this.#backOff(attempt)
         this.#options.assertOpen()
         call.signal?.throwIfAborted()
         const tx = this.#begin(call, false)
@@ -269,8 +264,24 @@ export class Transactions {
       }
       return outcome.result
     } finally {
-      leave?.()
+      this.#retries.leave(call)
     }
+  }
+
+  /** Yields for a random number of event loop turns before the third and later attempts, which are numbered from 1. */
+  async #backOff(attempt: number): Promise<void> {
+    if (attempt < 3) return
+    const turns = 1 + (this.#options.randomUint32() % Math.min(backoffTurnsMax, 2 ** (attempt - 2)))
+    for (let turn = 0; turn < turns; turn++) await this.#options.clock.turn()
+  }
+
+  /** The retry queue that a first attempt must join because of a key that it read, or -1. */
+  #queueAhead({ accessed }: StoreTransaction): number {
+    if (this.#retries.isEmpty) return -1
+    const entry = accessed.findInvalidRead(
+      (keyspace, key, start, end) => !this.#retries.mustJoin(hashOf(keyspace, key, start, end)),
+    )
+    return entry < 0 ? -1 : accessed.laneOf(entry)
   }
 
   /** Resolves to an attempt's committed result, or to the id of the retry queue for its conflict. */
@@ -278,6 +289,7 @@ export class Transactions {
     call: Call<Result>,
     tx: StoreTransaction,
     running: PromiseLike<Result>,
+    mayGiveWay = false,
   ): Promise<{ readonly result: Result } | { readonly conflictLane: number }> {
     let result: Result
     try {
@@ -291,6 +303,7 @@ export class Transactions {
       return { conflictLane: tx.conflictLane }
     }
     if (tx.isWriting) this.#options.queue.drain()
+    if (tx.conflictLane < 0 && tx.isWriting && mayGiveWay) tx.markConflict(this.#queueAhead(tx))
     // There must be no await between this validation and the commit.
     if (tx.conflictLane < 0 && tx.isWriting) tx.markConflict(tx.validate(this.#options.now(), this.#unsound))
     if (tx.conflictLane < 0) return { result: await this.#finish(call, tx, result) }
@@ -301,53 +314,4 @@ export class Transactions {
 
 function isThenable<Result>(result: Result | PromiseLike<Result>): result is PromiseLike<Result> {
   return typeof (result as { then?: unknown } | undefined | null)?.then === 'function'
-}
-
-/**
- * The longest wait in a retry queue. The wait is limited because the transaction ahead may never finish, or may be
- * waiting for the one behind it.
- */
-const laneWaitMsMax = 100
-const turnsMax = 64
-
-/**
- * Schedules the retries of conflicting transactions.
- *
- * Transactions that conflicted on the same key retry one at a time through a FIFO queue, called a lane. If they all retried
- * at once, all but one would conflict again. From the third attempt on, they also back off for a random number of turns.
- */
-class Retries {
-  readonly #clock: Clock
-  readonly #randomUint32: RandomUint32
-  /** For each retry queue in use, a promise that resolves when its last transaction leaves. */
-  readonly #lanes = new Map<number, Promise<void>>()
-
-  constructor(clock: Clock, randomUint32: RandomUint32) {
-    this.#clock = clock
-    this.#randomUint32 = randomUint32
-  }
-
-  /**
-   * Joins the retry queue `lane` and waits for the transactions ahead. Resolves to a function that leaves the queue.
-   */
-  async enter(lane: number): Promise<() => void> {
-    const before = this.#lanes.get(lane)
-    const { promise: mine, resolve: open } = Promise.withResolvers<void>()
-    this.#lanes.set(lane, mine)
-    if (before !== undefined) await Promise.race([before, this.#clock.sleep(laneWaitMsMax)])
-    return () => {
-      open()
-      if (this.#lanes.get(lane) === mine) this.#lanes.delete(lane)
-    }
-  }
-
-  /**
-   * Yields for a random number of event loop turns before the third and later attempts. Attempts are numbered from 1.
-   */
-  async backOff(attempt: number): Promise<void> {
-    if (attempt < 3) return
-    const most = Math.min(turnsMax, 2 ** (attempt - 2))
-    const turns = 1 + (this.#randomUint32() % most)
-    for (let turn = 0; turn < turns; turn++) await this.#clock.turn()
-  }
 }

@@ -6,7 +6,8 @@ import { EntryReader, type OwnWrites } from '../keyspaces/index-reader.ts'
 import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
-import type { IndexReads, KeyspaceTransaction } from '../keyspaces/types.ts'
+import type { KeyspaceTransaction } from '../keyspaces/types.ts'
+import { checkKnownOptions, optionNames } from '../options.ts'
 import type { ExpiryOptions } from '../types.ts'
 import type { StoreTransaction } from './transaction.ts'
 
@@ -30,14 +31,12 @@ class TransactionIndex<Key, Value> extends EntryReader<Key, Value> {
   protected override ownWrites({ gte, lt, reverse }: Range): OwnWrites | undefined {
     const keys = this.#tx.writtenIn(this.#keyspace)
     if (keys.length === 0) return undefined
+    const isWithin = (entry: Uint8Array): boolean =>
+      (gte === undefined || compareKeys(entry, gte) >= 0) && (lt === undefined || compareKeys(entry, lt) < 0)
     const entries = keys.flatMap((key) => {
       const record = this.#tx.find(this.#keyspace, key, 0, key.length)
-      const entry = record && this.storeIndex.entryOf(key, record.bytes, record.valueStart, record.valueBytes)
-      const isWithin =
-        entry !== undefined &&
-        (gte === undefined || compareKeys(entry, gte) >= 0) &&
-        (lt === undefined || compareKeys(entry, lt) < 0)
-      return isWithin ? [{ entry, key }] : []
+      const all = record === undefined ? [] : this.storeIndex.entriesOf(key, record)
+      return all.filter(isWithin).map((entry) => ({ entry, key }))
     })
     entries.sort((one, other) => compareKeys(one.entry, other.entry))
     if (reverse === true) entries.reverse()
@@ -60,11 +59,12 @@ export class TypedTransaction<Key, Value, IndexName extends string>
   }
 
   put(key: Key, value: Value, options: ExpiryOptions = {}): void {
+    checkKnownOptions(options, optionNames.expiry, 'a put in a transaction')
     const { keyspace, key: bytes, value: valueBytes, expiresAt, lease } = this.#changes.put(key, value, options)
     this.#tx.write(keyspace, bytes, 0, bytes.length, valueBytes, expiresAt, lease)
   }
 
-  index(name: IndexName): IndexReads<Key, Value> {
+  index(name: IndexName): EntryReader<Key, Value> {
     return new TransactionIndex(this.reading, declaredIndex(this.reading, name), this.#tx)
   }
 

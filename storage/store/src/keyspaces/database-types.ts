@@ -1,0 +1,207 @@
+/**
+ * The interface that the embedded store and the client both satisfy. These types must compile in a browser project, so
+ * they name no store.
+ */
+
+import type { TupleElement } from '@orbitkv/codecs'
+import type { Bounds, IndexOptions, KeyspaceOptions, TypedEntry, TypedRange } from './codec-types.ts'
+
+/** The result of a read, which only the embedded store has at once. Always await it: a promise counts as true. */
+export type Awaitable<Value> = Value | Promise<Value>
+
+/** The result of a range. Iterate over it with `for await`, or collect it with `Array.fromAsync`. */
+export type AwaitIterable<Item> = Iterable<Item> | AsyncIterable<Item>
+
+/** What an index sorts by. A Date counts as its number of milliseconds. */
+export type IndexKey = TupleElement | Date | readonly IndexKey[]
+
+/** Bounds on index keys. A bound may be the first elements of a tuple. */
+export interface IndexKeyRange extends Bounds<IndexKey, IndexKey> {}
+
+export interface KeyspaceIndex<Key, Value> extends Omit<IndexOptions<Key, Value>, 'by'> {
+  /** Computes the index key. Undefined leaves the value out of the index. It must be a pure function. */
+  readonly by: (value: Value, key: Key) => IndexKey | ReadonlySet<IndexKey> | undefined
+  /** If true, `by` returns an array or a Set of up to 1,000 index keys, and the record is listed under each. */
+  readonly multiEntry?: boolean
+}
+
+export interface KeyspaceDefinition<Key, Value, IndexName extends string = never>
+  extends Omit<KeyspaceOptions<Key, Value>, 'indexes'> {
+  readonly indexes?: Readonly<Record<IndexName, KeyspaceIndex<Key, Value>>>
+}
+
+export interface TypedPage<Key, Value> {
+  readonly entries: TypedEntry<Key, Value>[]
+  /** Pass it as `cursor`, with the same range, to fetch the next page. It is undefined on the last page. */
+  readonly cursor: string | undefined
+}
+
+export interface PageCursor {
+  /** The `cursor` of the previous page. */
+  readonly cursor?: string | undefined
+}
+
+/** Counting and paging, over a keyspace or an index. */
+export interface Listing<Key, Value, Range> {
+  /** Counts the entries of a range, by visiting each. */
+  count(range?: Range): Promise<number>
+  /** Fetches the next `limit` entries of a range (default: 100). */
+  page(options?: Range & PageCursor): Promise<TypedPage<Key, Value>>
+}
+
+export interface DatabaseIndexReads<Key, Value> {
+  /** The first entry with exactly this index key. */
+  get(by: IndexKey): Awaitable<TypedEntry<Key, Value> | undefined>
+  /** Iterates in order of index key, then of primary key. */
+  range(options?: IndexKeyRange): AwaitIterable<TypedEntry<Key, Value>>
+  /** Like `get`, but it never blocks the event loop. */
+  getAsync(by: IndexKey): Promise<TypedEntry<Key, Value> | undefined>
+  /** Like `range`, but it never blocks the event loop. */
+  rangeAsync(options?: IndexKeyRange): AsyncIterable<TypedEntry<Key, Value>>
+}
+
+export interface DatabaseIndex<Key, Value> extends DatabaseIndexReads<Key, Value>, Listing<Key, Value, IndexKeyRange> {
+  /** Resolves once the index is built. Fails with `store.not_unique` or `store.index_failed`, and can then be repeated. */
+  ready(): Promise<void>
+}
+
+export interface DatabaseReads<Key, Value, StoredKey = Key> {
+  /** The value, or undefined if the key does not exist. */
+  get(key: Key): Awaitable<Value | undefined>
+  /** The values in the order of `keys`, with undefined for each missing key. */
+  getMany(keys: readonly Key[]): Awaitable<(Value | undefined)[]>
+  /** Whether the key exists. Without `await`, the client's result is always true. */
+  has(key: Key): Awaitable<boolean>
+  /** Entries in the order of their keys. */
+  range(options?: TypedRange<Key>): AwaitIterable<TypedEntry<StoredKey, Value>>
+  /** Like `get`, but it never blocks the event loop. */
+  getAsync(key: Key): Promise<Value | undefined>
+  /** Like `range`, but it never blocks the event loop. */
+  rangeAsync(options?: TypedRange<Key>): AsyncIterable<TypedEntry<StoredKey, Value>>
+}
+
+export interface DatabaseKeyspaceReads<Key, Value, IndexName> extends DatabaseReads<Key, Value> {
+  /** Returns a reader of a declared index. */
+  index(name: IndexName): DatabaseIndexReads<Key, Value>
+}
+
+interface KeyLifetime {
+  /** Milliseconds until the key expires. */
+  readonly ttl?: number
+  readonly lease?: number
+}
+
+interface DatabaseWrites<Key, Value> {
+  /** Writes a key and resolves to its new revision. */
+  put(
+    key: Key,
+    value: Value,
+    options?: KeyLifetime & { readonly ifRevision?: number; readonly ifAbsent?: boolean },
+  ): Promise<number>
+  /** Deletes a key and resolves to whether it existed. */
+  delete(key: Key, options?: { readonly ifRevision?: number }): Promise<boolean>
+}
+
+interface BufferedWrites<Key, Value, Result = void> {
+  /** Buffers a put until the commit. */
+  put(key: Key, value: Value, options?: KeyLifetime): Result
+  /** Buffers a delete until the commit. */
+  delete(key: Key): Result
+}
+
+type RawData = string | Uint8Array
+
+export interface DatabaseBatch<Key = RawData, Value = RawData>
+  extends BufferedWrites<Key, Value, DatabaseBatch<Key, Value>> {
+  readonly size: number
+  /** Applies the whole batch atomically. */
+  commit(): Promise<number>
+}
+
+export interface DatabaseTransaction
+  extends DatabaseReads<RawData, Uint8Array, Uint8Array>,
+    BufferedWrites<RawData, RawData> {}
+
+export interface DatabaseSnapshot extends DatabaseReads<RawData, Uint8Array, Uint8Array> {
+  /** Releases the snapshot. */
+  close(): void
+}
+
+export interface KeyspaceWatchOptions<Key> {
+  /** What to watch: one key, a prefix or a range. Without any of them, the whole keyspace. */
+  readonly key?: Key
+  readonly prefix?: TypedRange<Key>['prefix']
+  readonly range?: Pick<TypedRange<Key>, 'gt' | 'gte' | 'lt' | 'lte'>
+  /** The `resumeFrom` of an earlier watch of the same store or server. Default: now. */
+  readonly from?: string | undefined
+  readonly signal?: AbortSignal
+}
+
+export type KeyspaceChange<Key, Value> = {
+  readonly key: Key
+  readonly revision: number
+  readonly time: number
+  /** Whether this is the last change that the watch delivers for this revision. */
+  readonly last: boolean
+} & (
+  | { readonly kind: 'put'; readonly value: Value }
+  | { readonly kind: 'delete' | 'expire' | 'evict'; readonly value: undefined }
+)
+
+export interface KeyspaceWatch<Key, Value> extends AsyncIterableIterator<KeyspaceChange<Key, Value>> {
+  /** Resolves once the watch sees the writes of other processes. */
+  readonly ready: Promise<void>
+  /** Pass it as `from` to continue after the changes consumed so far. */
+  readonly resumeFrom: string | undefined
+  /** Ends the stream, and with it any `for await` loop over it. */
+  close(): void
+}
+
+export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
+  extends DatabaseReads<Key, Value>,
+    DatabaseWrites<Key, Value>,
+    Listing<Key, Value, TypedRange<Key>> {
+  readonly name: string
+  /** Returns a reader of a declared index. */
+  index(name: IndexName): DatabaseIndex<Key, Value>
+  /** Starts a batch, or adds to one from `Database.batch`. */
+  batch(shared?: DatabaseBatch): DatabaseBatch<Key, Value>
+  /** Atomically replaces the value with the result of `change`, which may run again. Undefined is a missing key. */
+  merge(
+    key: Key,
+    change: (value: Value | undefined) => Value | undefined,
+    options?: KeyLifetime,
+  ): Promise<Value | undefined>
+  /** Atomically adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
+  increment(key: Key, by?: Value & (number | bigint), options?: KeyLifetime): Promise<Value>
+  /** Deletes a range, or every key, and resolves to the number of keys. It writes several batches, so it is not atomic. */
+  clear(range?: TypedRange<Key>): Promise<number>
+  /** Streams the changes of a key, a prefix, a range or the whole keyspace. */
+  watch(options?: KeyspaceWatchOptions<Key>): KeyspaceWatch<Key, Value>
+  /** Returns a reader of this keyspace as of a snapshot. */
+  at(snapshot: DatabaseSnapshot): DatabaseKeyspaceReads<Key, Value, IndexName>
+  /** Returns a view that reads and writes this keyspace inside a transaction. */
+  in(tx: DatabaseTransaction): DatabaseKeyspaceReads<Key, Value, IndexName> & BufferedWrites<Key, Value>
+  /** Deletes an index. If it is declared again later, it is rebuilt. */
+  dropIndex(name: string): Promise<void>
+}
+
+/** A program that is written for this interface runs embedded, beside a store's owner, on a server and on a cluster. */
+export interface Database extends DatabaseReads<RawData, Uint8Array, Uint8Array>, DatabaseWrites<RawData, RawData> {
+  /** Opens a typed keyspace, and declares its indexes. */
+  keyspace<Key, Value, IndexName extends string = never>(
+    name: string,
+    definition: KeyspaceDefinition<Key, Value, IndexName>,
+  ): DatabaseKeyspace<Key, Value, IndexName>
+  /** Starts a batch of writes. */
+  batch(): DatabaseBatch
+  /** Runs a serializable transaction. The function runs again after a conflict, so it must have no side effects. */
+  transact<Result>(
+    run: (tx: DatabaseTransaction) => Result | PromiseLike<Result>,
+    options?: { readonly attempts?: number; readonly signal?: AbortSignal },
+  ): Promise<Result>
+  /** Opens a view of the present state. */
+  snapshot(): Awaitable<DatabaseSnapshot>
+  /** Closes the store or the client. */
+  close(): Promise<void>
+}

@@ -1,0 +1,164 @@
+/**
+ * An index as a program declares it: the index keys of a record, and the entries that a look-up covers. The store and
+ * the client share this code, so nothing here may import Node modules.
+ *
+ * An entry is the tuple-encoded index key, a zero byte and the primary key, so entries sort by index key and then by
+ * primary key. No tuple element starts with zero, so the separator is unambiguous.
+ */
+
+import { hasCode, isDate, messageOf, warnOnce } from '@orbitkv/base'
+import { toLatin1 } from '@orbitkv/bytes/portable'
+import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
+import { storeErrors } from '../errors.ts'
+import { checkOptions } from '../options.ts'
+import type { IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
+import { shown } from './schema.ts'
+import { checkBounds, checkLimit } from './typed-codec.ts'
+
+/** The engines' limit on a key. */
+export const entryBytesMax: number = 8 * 1024 + 64
+export const entriesPerRecordMax = 1000
+/** How many records are compared with an index whose function has the same source text as before. */
+export const sampledRecords = 32
+
+/** What all writers of an index must agree on. */
+export interface IndexIdentity {
+  readonly name: string
+  readonly version: number
+  readonly unique: boolean
+  readonly multiEntry?: boolean | undefined
+}
+
+export function isSameIndex(one: IndexIdentity, other: IndexIdentity): boolean {
+  return one.version === other.version && !one.unique === !other.unique && !one.multiEntry === !other.multiEntry
+}
+
+type Codecs = Pick<KeyspaceDefinition<unknown, unknown>, 'key' | 'value'>
+
+export class DeclaredIndex {
+  readonly identity: IndexIdentity
+  /** A hash of the function's source text. A new hash is only a reason to check, since a minifier also changes it. */
+  readonly source: number
+  readonly #keyspace: string
+  readonly #codecs: Codecs
+  readonly #by: KeyspaceIndex<never, never>['by']
+
+  constructor(keyspace: string, codecs: Codecs, name: string, definition: KeyspaceIndex<never, never>) {
+    const { by, unique, version = 1, multiEntry } = definition
+    this.identity = { name, unique: Boolean(unique), version, ...(multiEntry && { multiEntry: true }) }
+    this.source = hashOf(String(by))
+    this.#keyspace = keyspace
+    this.#codecs = codecs
+    this.#by = by
+  }
+
+  /** The distinct encoded index keys of an encoded record. Throws `store.index_failed`. */
+  keysOf(key: Uint8Array, bytes: Uint8Array, offset = 0, length: number = bytes.length): Uint8Array[] {
+    const codecs = this.#codecs
+    const by = this.#by
+    try {
+      const result = by(
+        codecs.value.decode(bytes, offset, length) as never,
+        codecs.key.decode(key, 0, key.length) as never,
+      )
+      if (result === undefined) return []
+      const keys = this.identity.multiEntry ? encodeEach(result) : [encodeIndexKey(result as IndexKey)]
+      for (const indexKey of keys) checkEntrySize(indexKey.length + 1 + key.length)
+      return keys
+    } catch (cause) {
+      const details = { keyspace: this.#keyspace, index: this.identity.name, key: this.formatKey(key) }
+      throw storeErrors.index_failed({ ...details, problem: messageOf(cause) }, cause)
+    }
+  }
+
+  /** Like `keysOf`, for a stored record. One that cannot be indexed has no entries, and can still be replaced. */
+  storedKeysOf(key: Uint8Array, bytes: Uint8Array, offset?: number, length?: number): Uint8Array[] {
+    try {
+      return this.keysOf(key, bytes, offset, length)
+    } catch (error) {
+      if (hasCode(error, 'store.index_failed')) return []
+      throw error
+    }
+  }
+
+  /** Formats a primary key for an error message. */
+  formatKey(key: Uint8Array): string {
+    return shown(this.#codecs.key.decode(key, 0, key.length))
+  }
+
+  warnOfChange(): void {
+    const { name, version } = this.identity
+    const problem = `the index ${name} of ${this.#keyspace} was built with another function, and misses records`
+    warnOnce('ORBIT_INDEX_CHANGED', `${problem}; declare it with version: ${version + 1} to rebuild it`)
+  }
+}
+
+function checkEntrySize(bytes: number): void {
+  if (bytes <= entryBytesMax) return
+  throw new RangeError(`the indexed value and the key have ${bytes} bytes; the limit is ${entryBytesMax}`)
+}
+
+function encodeEach(result: unknown): Uint8Array[] {
+  if (!Array.isArray(result) && Object(result)[Symbol.toStringTag] !== 'Set') {
+    throw new TypeError('with multiEntry, `by` must return an array or a Set')
+  }
+  const keys = new Map(Array.from(result as Iterable<IndexKey>, encodeIndexKey).map((key) => [toLatin1(key), key]))
+  if (keys.size <= entriesPerRecordMax) return [...keys.values()]
+  throw new RangeError(`it has ${keys.size} index keys; the limit is ${entriesPerRecordMax}`)
+}
+
+/** A single element is encoded as a tuple of one. */
+function encodeIndexKey(by: IndexKey): Uint8Array {
+  return encodeTuple(Array.isArray(by) ? by.map(toElement) : [toElement(by)])
+}
+
+function toElement(by: IndexKey): TupleElement {
+  if (Array.isArray(by)) return by.map(toElement)
+  return isDate(by) ? by.getTime() : (by as TupleElement)
+}
+
+export function indexEntry(indexKey: Uint8Array, key: ArrayLike<number>): Uint8Array {
+  const entry = new Uint8Array(indexKey.length + 1 + key.length)
+  entry.set(indexKey)
+  entry.set(key, indexKey.length + 1)
+  return entry
+}
+
+export interface EntryRange {
+  readonly gte?: Uint8Array
+  readonly lt?: Uint8Array
+  readonly reverse?: boolean
+}
+
+/** The range of entries with exactly this encoded index key. */
+export function entriesWith(indexKey: Uint8Array): { gte: Uint8Array; lt: Uint8Array } {
+  const first = indexEntry(indexKey, [])
+  return { gte: first, lt: first.with(indexKey.length, 1) }
+}
+
+export function exactly(by: IndexKey): EntryRange {
+  return entriesWith(encodeIndexKey(by))
+}
+
+/** Checks a range, and converts it to bounds on entries. A tuple prefix covers all tuples that start with it. */
+export function entryRange(options: IndexKeyRange): EntryRange {
+  checkOptions(options)
+  const { gt, gte, lt, lte, prefix, reverse = false, limit } = options
+  checkLimit(limit)
+  checkBounds({ gt, gte, lt, lte }, prefix)
+  if (prefix !== undefined) return { gte: encodeIndexKey(prefix), lt: tuplesEnd(encodeIndexKey(prefix)), reverse }
+  return {
+    reverse,
+    ...(gte !== undefined && { gte: encodeIndexKey(gte) }),
+    ...(gt !== undefined && { gte: tuplesEnd(encodeIndexKey(gt)) }),
+    ...(lt !== undefined && { lt: encodeIndexKey(lt) }),
+    ...(lte !== undefined && { lt: tuplesEnd(encodeIndexKey(lte)) }),
+  }
+}
+
+/** FNV-1a. */
+function hashOf(text: string): number {
+  let hash = 0x811c9dc5
+  for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193)
+  return hash >>> 0
+}

@@ -1,0 +1,89 @@
+/** Counts, pages and clears a range, for the store and for the client. Nothing here may import Node modules. */
+
+import { fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
+import { argumentErrors } from '../argument-errors.ts'
+import { checkOptions, optionNames } from '../options.ts'
+import type { TypedEntry } from './codec-types.ts'
+import type { PageCursor, TypedPage } from './database-types.ts'
+
+const defaultPageEntries = 100
+const deletesPerBatch = 256
+
+export interface ByteRange {
+  readonly gt?: Uint8Array
+  readonly gte?: Uint8Array
+  readonly lt?: Uint8Array
+  readonly lte?: Uint8Array
+  readonly reverse?: boolean
+}
+
+/** An entry with the bytes that it sorts by: its key, or its entry in an index. */
+export type Positioned<Key, Value> = readonly [position: Uint8Array, entry: TypedEntry<Key, Value>]
+
+/** These calls refuse an unknown option, with which `clear` would delete every key. */
+export function checkListing(options: object, more: readonly string[] = []): void {
+  checkOptions(options)
+  const known = [...optionNames.range, ...more]
+  const unknown = Object.keys(options).find((name) => !known.includes(name))
+  if (unknown === undefined) return
+  throw argumentErrors.bad_range({
+    problem: `${JSON.stringify(unknown)} is not one of the options ${known.join(', ')}`,
+  })
+}
+
+export async function countOf(items: AsyncIterable<unknown>): Promise<number> {
+  let count = 0
+  for await (const _ of items) count++
+  return count
+}
+
+export async function clearAll(
+  keys: AsyncIterable<Uint8Array>,
+  remove: (keys: Uint8Array[]) => Promise<unknown>,
+): Promise<number> {
+  const batch: Uint8Array[] = []
+  let count = 0
+  for await (const key of keys) {
+    count++
+    if (batch.push(key) === deletesPerBatch) await remove(batch.splice(0))
+  }
+  if (batch.length > 0) await remove(batch)
+  return count
+}
+
+export async function pageOf<Key, Value>(
+  range: ByteRange,
+  { limit = defaultPageEntries, cursor }: PageCursor & { readonly limit?: number },
+  scan: (range: ByteRange, limit: number) => AsyncIterable<Positioned<Key, Value>>,
+): Promise<TypedPage<Key, Value>> {
+  if (limit === 0) throw argumentErrors.bad_range({ problem: 'the limit of a page must be at least 1' })
+  const found: Positioned<Key, Value>[] = []
+  for await (const one of scan(cursor === undefined ? range : after(range, positionOf(cursor)), limit + 1))
+    found.push(one)
+  return {
+    entries: found.slice(0, limit).map(([, entry]) => entry),
+    cursor: found.length > limit ? cursorOf(found[limit - 1][0]) : undefined,
+  }
+}
+
+/** The rest of a range. A cursor may come from a visitor, so it never widens the range. */
+function after(range: ByteRange, position: Uint8Array): ByteRange {
+  const name = toLatin1(position)
+  if (range.reverse) {
+    const { lte, lt = lte, ...rest } = range
+    return lt !== undefined && name > toLatin1(lt) ? range : { ...rest, lt: position }
+  }
+  const { gte, gt = gte, ...rest } = range
+  return gt !== undefined && name < toLatin1(gt) ? range : { ...rest, gt: position }
+}
+
+function cursorOf(position: Uint8Array): string {
+  return `k.${toBase64(position).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`
+}
+
+function positionOf(cursor: string): Uint8Array {
+  if (typeof cursor !== 'string' || !/^k\.[\w-]*$/.test(cursor) || cursor.length % 4 === 3) {
+    throw argumentErrors.bad_range({ problem: 'the cursor is not that of a page' })
+  }
+  return fromLatin1(atob(cursor.slice(2).replaceAll('-', '+').replaceAll('_', '/')))
+}
