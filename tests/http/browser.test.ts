@@ -4,28 +4,52 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { basename } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { gzipSync } from 'node:zlib'
 import { connect } from '@orbitkv/client'
 import { scenarios } from '@orbitkv/client/suite'
 import { openShards, serve } from '@orbitkv/http/suite'
-import { build } from 'esbuild'
+import { type BuildOptions, build } from 'esbuild'
 import { launch, noChromium } from '../console/browser.ts'
 import { root } from '../support/files.ts'
+
+const bundling = {
+  bundle: true,
+  minify: true,
+  write: false,
+  platform: 'browser',
+  conditions: ['orbit-source'],
+} satisfies BuildOptions
 
 /** Fails if anything imports Node. */
 async function bundle(contents: string): Promise<string> {
   const { outputFiles } = await build({
     stdin: { contents, resolveDir: root },
-    bundle: true,
-    minify: true,
-    write: false,
-    platform: 'browser',
+    ...bundling,
     format: 'iife',
     globalName: 'orbit',
-    conditions: ['orbit-source'],
   })
   return outputFiles[0].text
+}
+
+/** The compressed bytes that a page loads at once, and those that it loads at the first use of an index. */
+async function chunkBytes(contents: string): Promise<{ first: number; later: number }> {
+  const { outputFiles } = await build({
+    ...bundling,
+    stdin: { contents, resolveDir: root },
+    format: 'esm',
+    splitting: true,
+    outdir: 'out',
+  })
+  const bytesOf = (isLater: boolean): number =>
+    gzipSync(
+      outputFiles
+        .filter(({ path }) => basename(path).startsWith('queries') === isLater)
+        .map(({ text }) => text)
+        .join(''),
+    ).length
+  return { first: bytesOf(false), later: bytesOf(true) }
 }
 
 async function servePage(t: TestContext, script: string): Promise<string> {
@@ -39,16 +63,17 @@ async function servePage(t: TestContext, script: string): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, tuple, u32, u64, u64Big, utf8'
+const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, structured, tuple, u32, u64, u64Big, utf8'
 for (const [what, names, bytesMax] of [
-  ['all codecs', `{ connect, ${codecs} }`, 24_300],
-  ['actors', '{ connect, actorsOf }', 25_900],
-  ['everything', '*', 28_200],
+  ['all codecs', `{ connect, ${codecs} }`, 27_800],
+  ['actors', '{ connect, actorsOf }', 29_800],
+  ['everything', '*', 31_900],
 ] as const) {
   test(`with ${what}, the bundle has under ${bytesMax} bytes compressed`, async (t) => {
-    const { length } = gzipSync(await bundle(`export ${names} from 'orbitkv/client'`))
-    t.diagnostic(`${length} bytes`)
-    assert.ok(length < bytesMax, `${length} bytes`)
+    const { first, later } = await chunkBytes(`export ${names} from 'orbitkv/client'`)
+    t.diagnostic(`${first} bytes, and ${later} for indexes`)
+    assert.ok(first < bytesMax, `${first} bytes`)
+    assert.ok(later < 6500, `${later} bytes for indexes`)
   })
 }
 

@@ -6,10 +6,10 @@ import type { Shard } from '@orbitkv/shard'
 import { storeErrors } from '@orbitkv/store'
 import { checkSize, coordinate, type Decision, type Part, type Vote } from '@orbitkv/transactions'
 import { kvErrors } from './errors.ts'
-import { checkWritable } from './keyspaces.ts'
+import { checkWritable } from './indexes/updates.ts'
 import { type Condition, type KvRequest, type Mutation, serviceName, type Write, type WriteResult } from './messages.ts'
 import { revisionOfShard } from './position.ts'
-import { slotOfKey, slotOfRange } from './ranges.ts'
+import { slotOfKey, slotOfRead } from './ranges.ts'
 import { findRecord } from './reads.ts'
 import { receiptOf } from './receipt.ts'
 import { append, countUnchanged, holds, revisionOf, toChanges } from './writes.ts'
@@ -18,6 +18,8 @@ import { append, countUnchanged, holds, revisionOf, toChanges } from './writes.t
 export interface Work {
   readonly conditions: (readonly [index: number, condition: Condition])[]
   readonly mutations: Mutation[]
+  /** If the part locks keys of unique indexes: the shard's last slot in the slot map that chose their locks. */
+  lastSlot?: number
 }
 
 export interface Findings extends WriteResult {
@@ -60,21 +62,28 @@ export async function writeAcrossShards(
   return { revision, deleted, failedCondition, revisions }
 }
 
-export function vote(shard: Shard, { conditions, mutations }: Work): Vote<Findings> {
+export function vote(shard: Shard, { conditions, mutations, lastSlot }: Work): Vote<Findings> {
+  if (lastSlot !== undefined && !shard.owns(lastSlot))
+    throw routingErrors.wrong_shard({ shard: shard.id, slot: lastSlot })
   const { owner, leases } = shard.store
   const counts: [number, number][] = []
   if (owner.mayMiss) gather(mutations.length, (index) => findRecord(owner, mutations[index]))
   for (const [index, condition] of conditions) {
     const count = 'range' in condition ? countUnchanged(shard, condition) : undefined
-    if (count === undefined ? !holds(shard, condition) : count < 0) {
+    if (count === undefined ? !holds(shard, condition, mutations) : count < 0) {
       const value = { revision: revisionOf(owner, condition), deleted: 0, failedCondition: index, counts }
       return { canCommit: false, value }
     }
     if (count !== undefined) counts.push([index, count])
   }
-  for (const { keyspace } of mutations) checkWritable(owner, keyspace)
+  for (const mutation of mutations) checkWritable(owner, mutation)
   const changes = toChanges(owner, mutations)
   let partBytes = 0
+  for (const { key, indexed } of mutations) {
+    for (const indexKey of indexed?.updates.flatMap(({ before, after }) => [...before, ...after]) ?? []) {
+      partBytes += indexKey.length + key.length + recordOverheadBytes
+    }
+  }
   for (const { kind, key, value, lease } of changes) {
     // The store may add two records that repeat the key: its old and its new entry in the expiry or lease index.
     partBytes += 3 * (key.length + recordOverheadBytes) + value.length
@@ -90,7 +99,7 @@ export function changesOf({ store }: Shard, { mutations }: Work): Change[] {
   const hasLostLease = (one: Mutation): boolean => one.op === 'put' && !!one.lease && !store.leases.ttl(one.lease)
   return toChanges(
     store.owner,
-    mutations.map((one) => (hasLostLease(one) ? { op: 'delete', key: one.key, keyspace: one.keyspace } : one)),
+    mutations.map((one) => (hasLostLease(one) ? { ...one, op: 'delete' } : one)),
   )
 }
 
@@ -107,12 +116,25 @@ function partsOf(shard: Shard, { conditions, mutations }: Write): Map<number, Pa
     parts.set(id, part)
     return part.work
   }
+  // On each shard, one slot stands for a key of a unique index. Writes of that key take turns, and others run beside them.
+  const lockUnique = (id: number, indexKey: Uint8Array): Work => {
+    const { first, last } = map.rangesOf(id).at(-1)!
+    return Object.assign(workOn(id, first + (slotOfKey(indexKey) % (last - first + 1))), { lastSlot: last })
+  }
   for (const mutation of mutations) {
     const slot = slotOfKey(mutation.key)
     workOn(map.shardOfSlot(slot), slot).mutations.push(mutation)
+    // A key that the record keeps is locked too, because the record may expire between the vote and the commit.
+    for (const { unique, after } of mutation.indexed?.updates ?? []) {
+      if (unique) for (const indexKey of after) lockUnique(map.shardOfSlot(slot), indexKey)
+    }
   }
   for (const [index, condition] of conditions.entries()) {
-    const slot = 'key' in condition ? slotOfKey(condition.key) : slotOfRange(condition.range)
+    if ('claimed' in condition) {
+      for (const id of map.shards) lockUnique(id, condition.claimed).conditions.push([index, condition])
+      continue
+    }
+    const slot = slotOfRead(condition)
     if (slot === undefined) checkComparable(map, condition)
     for (const id of slot === undefined ? map.shards : [map.shardOfSlot(slot)]) {
       workOn(id, slot).conditions.push([index, condition])

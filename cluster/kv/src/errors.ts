@@ -20,8 +20,18 @@ export const kvErrors = defineErrors('kv', {
   stale_sequence: { retry: 'no', text: 'the client has since sent later writes on this lane; these were not run' },
   keyspace_indexed: {
     retry: 'no',
-    text: 'keyspace {keyspace} has the index {index}, which only an embedded program can maintain; write it there, or drop the index',
+    text: 'keyspace {keyspace} has the index {index}, which this writer does not declare; write it from a program that does, or remove the index with dropIndex',
   },
+  stale_entries: {
+    retry: 'now',
+    text: 'a record of {keyspace} has changed since its index entries were computed; read it again',
+  },
+  index_missing: {
+    retry: 'no',
+    text: 'the index {index} of {keyspace} was dropped or never created; await its ready() as a user who may read and write the whole keyspace',
+  },
+  indexes_unavailable: { retry: 'later', text: 'clients can use indexes once every node of the cluster is upgraded' },
+  too_many_indexes: { retry: 'no', text: 'the keyspace {keyspace} would have more than {max} indexes' },
   too_many_keyspaces: { retry: 'no', text: 'the shard has {max} keyspaces already' },
   reply_too_large: {
     retry: 'now',

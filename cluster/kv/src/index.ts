@@ -1,6 +1,7 @@
 /** The key-value service of a shard, and the calls that reach it on all shards. */
 
 export { kvErrors } from './errors.ts'
+export { indexesMax } from './indexes/build.ts'
 export { accessKeyOf, describeNamedKeyspaces } from './keyspaces.ts'
 export type * from './messages.ts'
 export { formatPosition, type Position, parsePosition, revisionOfShard } from './position.ts'

@@ -21,13 +21,10 @@ export function keyspaceToRead(owner: ShardOwner, named: NamedKeyspace | undefin
   throw storeErrors.keyspace_codec({ keyspace: named.name, found: found.keyCodec, asked: named.keyCodec })
 }
 
-/** Throws unless a write to the keyspace can succeed. */
-export function checkWritable(owner: ShardOwner, named: NamedKeyspace | undefined): void {
-  if (named === undefined) return
+/** Throws unless the keyspace exists with this key codec, or can be created. */
+export function checkCreatable(owner: ShardOwner, named: NamedKeyspace): void {
   const isNew = keyspaceToRead(owner, named) === emptyKeyspace
   if (isNew && owner.keyspaces.all().length >= keyspacesMax) throw kvErrors.too_many_keyspaces({ max: keyspacesMax })
-  const index = owner.keyspaces.find(named.name)?.indexes[0]
-  if (index !== undefined) throw kvErrors.keyspace_indexed({ keyspace: named.name, index })
 }
 
 /** Creates the keyspace if it is new. It makes no checks, because a decided transaction must not fail. */

@@ -3,6 +3,7 @@
 import { MiB } from '@orbitkv/base'
 import { keyspaceTable } from '@orbitkv/engine'
 import type { PlainError } from '@orbitkv/routing'
+import type { IndexIdentity, IndexUpdate } from '@orbitkv/store'
 import type { Position } from './position.ts'
 
 export const serviceName = 'kv'
@@ -22,6 +23,25 @@ export interface InKeyspace {
   readonly keyspace?: NamedKeyspace | undefined
 }
 
+export interface InIndex extends InKeyspace {
+  /** Reads the entries of this index of the keyspace, each with its record. Cluster version 5. */
+  readonly index?: IndexReference | undefined
+}
+
+export interface IndexReference {
+  readonly name: string
+  readonly version: number
+  /** Allows an index that is not built yet. */
+  readonly isPartial?: boolean | undefined
+}
+
+/** What a write changes in each index of its keyspace, as the client has computed it. Cluster version 5. */
+export interface Indexed {
+  /** The revision of the record from which `before` was computed; 0 if there was none. */
+  readonly replaces: number
+  readonly updates: readonly (IndexIdentity & IndexUpdate)[]
+}
+
 export interface Keyed extends InKeyspace {
   readonly key: Uint8Array
 }
@@ -37,6 +57,8 @@ export interface Entry {
   readonly revision: number
   /** Unix time in milliseconds; 0 for never. */
   readonly expiresAt: number
+  /** In a scan of an index, `key` is the index entry, and the record's key starts at this offset. */
+  readonly keyOffset?: number
 }
 
 export interface Version extends Entry {
@@ -58,11 +80,13 @@ export interface Put extends InKeyspace {
   readonly lease?: number | undefined
   /** The key keeps its expiry and its lease, unless `ttl` or `lease` replaces it. Cluster version 2. */
   readonly keepExpiry?: boolean | undefined
+  readonly indexed?: Indexed | undefined
 }
 
 export interface Delete extends InKeyspace {
   readonly op: 'delete'
   readonly key: Uint8Array
+  readonly indexed?: Indexed | undefined
 }
 
 export type Mutation = Put | Delete
@@ -90,12 +114,21 @@ export interface KeyCondition extends InKeyspace {
  * The range has `count` keys, none written after `revisionMax` or the snapshot: it is exactly as a reader saw it. A range
  * over several shards needs the snapshot.
  */
-export type RangeCondition = InKeyspace & { readonly range: KeyRange; readonly count: number } & (
+export type RangeCondition = InIndex & { readonly range: KeyRange; readonly count: number } & (
     | { readonly revisionMax: number }
     | { readonly snapshot: Position }
   )
 
-export type Condition = KeyCondition | RangeCondition
+/** No record has this key in a unique index, apart from those that the write replaces. Cluster version 5. */
+export interface Claim {
+  readonly keyspace: NamedKeyspace
+  readonly index: IndexReference
+  readonly claimed: Uint8Array
+  /** The key of the record that makes the claim. */
+  readonly claimant: Uint8Array
+}
+
+export type Condition = KeyCondition | RangeCondition | Claim
 
 export interface Idempotency {
   /** Names the write. The caller includes the user, so that users cannot see each other's results. */
@@ -131,7 +164,7 @@ export interface WriteResult {
   readonly revisions?: readonly (readonly [shard: number, revision: number])[]
 }
 
-export interface Scan extends InKeyspace {
+export interface Scan extends InIndex {
   readonly range: KeyRange
   readonly reverse: boolean
   readonly limit: number
@@ -182,6 +215,46 @@ export type TokenRequest = { readonly kind: 'token'; readonly digest: Uint8Array
   | { readonly action: 'get' | 'delete' }
 )
 
+/** A record as a client has read it, with its encoded index keys. */
+export interface IndexedRecord {
+  readonly key: Uint8Array
+  readonly revision: number
+  readonly indexKeys: readonly Uint8Array[]
+}
+
+/** Every action is idempotent. `after` is the key up to which the build has read, in hex. Cluster version 5. */
+export type KeyspaceRequest = { readonly kind: 'keyspace'; readonly keyspace: NamedKeyspace } & (
+  | { readonly action: 'describe'; readonly valueCodec?: string | undefined }
+  | { readonly action: 'declare'; readonly indexes: readonly (IndexIdentity & { readonly source: number })[] }
+  | { readonly action: 'check'; readonly index: IndexReference; readonly records: readonly IndexedRecord[] }
+  | {
+      readonly action: 'fill'
+      readonly index: IndexReference
+      readonly records: readonly IndexedRecord[]
+      readonly after?: string | undefined
+      readonly last: string
+    }
+  | {
+      readonly action: 'finish'
+      readonly index: IndexReference
+      readonly after?: string | undefined
+      readonly source?: number | undefined
+    }
+  | { readonly action: 'drop'; readonly name: string }
+)
+
+/** One shard's reply to a `KeyspaceRequest`. */
+export interface KeyspaceState {
+  readonly valueCodec?: string | undefined
+  readonly indexes?: readonly (IndexIdentity & {
+    readonly isBuilt: boolean
+    readonly source?: number
+    readonly filledTo?: string
+  })[]
+  /** After `check`: whether the index lacks entries of the records. */
+  readonly lacksEntries?: boolean
+}
+
 export type Outcome = { readonly value: Entry | WriteResult | undefined } | { readonly error: PlainError }
 
 export type KvRequest =
@@ -189,6 +262,7 @@ export type KvRequest =
   | Write
   | LeaseRequest
   | TokenRequest
+  | KeyspaceRequest
   // Cluster version 2.
   | { readonly kind: 'writes'; readonly writes: readonly KeyWrite[]; readonly lane: Lane | undefined }
   | { readonly kind: 'batch'; readonly requests: readonly (Get | Write)[] }

@@ -4,7 +4,7 @@ import { compareKeys, keyAfter, prefixEnd } from '@orbitkv/bytes'
 import { type SlotMap, slotOf } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import { storeErrors } from '@orbitkv/store'
-import { type Entry, type KeyRange, type Page, replyBytesMax, type Scan } from './messages.ts'
+import { type Condition, type Entry, type KeyRange, type Page, replyBytesMax, type Scan } from './messages.ts'
 
 export type Bounds = { readonly [Name in 'key' | 'prefix' | 'gt' | 'gte' | 'lt' | 'lte']?: Uint8Array | undefined }
 
@@ -53,6 +53,12 @@ export function slotOfRange(range: KeyRange): number | undefined {
   const tagStart = prefix.indexOf(openingBrace) + 1
   const hasTag = tagStart > 0 && prefix.indexOf(closingBrace, tagStart) > tagStart
   return hasTag || isSingleKey(range) ? slotOfKey(prefix) : undefined
+}
+
+/** The slot of what a request reads, or undefined if that may be on any shard, as the entries of an index are. */
+export function slotOfRead(read: Scan | Condition): number | undefined {
+  if ('key' in read) return slotOfKey(read.key)
+  return 'range' in read && read.index === undefined ? slotOfRange(read.range) : undefined
 }
 
 export interface Target {

@@ -6,6 +6,7 @@ import { type At, ColdRecord, copyKey, copyValue, Loads, latest, type RecordView
 import type { Shard } from '@orbitkv/shard'
 import { defaultKeyspace, type ShardOwner, type Store } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
+import { validEntries } from './indexes/entries.ts'
 import { keyspaceToRead } from './keyspaces.ts'
 import { type Entry, type Get, type Keyed, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
 import { ownsKey } from './ranges.ts'
@@ -64,7 +65,9 @@ export class ValueSlab {
 }
 
 /** Reads one page of a scan, omitting keys that the shard does not own or that have expired by `nowMs`. */
-export function scanPage(shard: Shard, { range, reverse, limit, keysOnly, keyspace }: Scan, at: At, nowMs = 0): Page {
+export function scanPage(shard: Shard, scan: Scan, at: At, nowMs = 0): Page {
+  if (scan.index !== undefined) return indexPage(shard, scan, at, nowMs)
+  const { range, reverse, limit, keysOnly, keyspace } = scan
   const { owner } = shard.store
   const entries: Entry[] = []
   let bytes = 0
@@ -75,6 +78,19 @@ export function scanPage(shard: Shard, { range, reverse, limit, keysOnly, keyspa
     const entry = toEntry(copyKey(record), record, keysOnly)
     bytes += entry.key.length + entry.value.length
     entries.push(entry)
+  }
+  return { entries, hasMore: false }
+}
+
+function indexPage(shard: Shard, scan: Scan, at: At, nowMs: number): Page {
+  const entries: Entry[] = []
+  let bytes = 0
+  for (const { entry, key, record } of validEntries(shard, scan, scan.limit + 1, at)) {
+    if (record.expiresAt !== 0 && record.expiresAt <= nowMs) continue
+    if (entries.length === scan.limit || bytes >= replyBytesMax) return { entries, hasMore: true }
+    const found = { ...toEntry(entry, record, scan.keysOnly), keyOffset: entry.length - key.length }
+    bytes += entry.length + found.value.length
+    entries.push(found)
   }
   return { entries, hasMore: false }
 }

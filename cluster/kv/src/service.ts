@@ -11,9 +11,13 @@ import {
   type Shard,
   sweepKeys,
 } from '@orbitkv/shard'
+import { suppliedUpdates } from '@orbitkv/store'
 import type { Participant, Vote } from '@orbitkv/transactions'
 import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
+import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
+import { indexesOf } from './indexes/entries.ts'
+import { StaleEntries } from './indexes/stale-entries.ts'
 import { accessKeyOf } from './keyspaces.ts'
 import {
   dataKeyspace,
@@ -28,7 +32,7 @@ import {
   type Write,
   type WriteResult,
 } from './messages.ts'
-import { ownsKey, slotOfKey, slotOfRange } from './ranges.ts'
+import { ownsKey, slotOfRead } from './ranges.ts'
 import { beforeDeletion, entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
 import { receiptKeyspace, receiptOf } from './receipt.ts'
 import { historyInSlices, partSize, scanInSlices } from './slices.ts'
@@ -61,11 +65,13 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   readonly #shard: Shard
   readonly #options: KvServiceOptions
   readonly #watches: WatchTable
+  readonly #staleEntries: StaleEntries
 
   constructor(shard: Shard, options: KvServiceOptions) {
     this.#shard = shard
     this.#options = options
     this.#watches = new WatchTable(shard)
+    this.#staleEntries = new StaleEntries(shard)
   }
 
   call(request: KvRequest, call: Call): unknown {
@@ -118,14 +124,16 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     this.#announce(changes)
   }
 
-  /**
-   * Deletes the keys of slots that the shard does not own. The Redis service sweeps collections. This service cannot
-   * write a keyspace with indexes, so such keys stay there, hidden from replies.
-   */
+  /** Deletes the keys of slots that the shard does not own, and their index entries. The Redis service sweeps collections. */
   *sweep(): Iterable<Promise<void> | undefined> {
     yield* sweepKeys(this.#shard, dataKeyspace, ({ tag }) => (tag === 0 ? [] : undefined))
-    for (const { id, indexes } of this.#shard.store.owner.keyspaces.all()) {
-      if (indexes.length === 0) yield* sweepKeys(this.#shard, id, () => [])
+    const { owner } = this.#shard.store
+    for (const keyspace of owner.keyspaces.all()) {
+      yield* sweepKeys(this.#shard, keyspace.id, (_, deletion) => {
+        suppliedUpdates.set(deletion, [])
+        return []
+      })
+      for (const index of [...indexesOf(owner, keyspace)]) yield* this.#staleEntries.sweep(index)
     }
   }
 
@@ -138,6 +146,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       return writeAcrossShards(shard, request, call.acknowledgement, (work, records) => this.apply(work, records))
     }
     if (locks.isEmpty || call.consistency !== 'strong') return this.#run(request, call)
+    if (request.kind === 'keyspace' && changesIndexes(request)) return this.#runLocked(request, call, 'all')
     if (spansSlots(request)) return locks.barrier().then(() => loadAndRun(shard, () => this.#run(request, call)))
     if (!readsNewestKeys(request) || locks.isFree(slots)) return this.#run(request, call)
     return this.#runLocked(request, call, slots)
@@ -179,6 +188,8 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         this.#announce(changes)
         return outcomes
       }
+      case 'keyspace':
+        return runKeyspaceRequest(this.#shard, request)
       case 'token':
         return runTokenRequest(store.owner, request)
       case 'batch':
@@ -207,6 +218,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   tick(): void {
     this.#watches.closeIdle()
     this.#watches.followNewKeyspaces()
+    this.#staleEntries.tick()
   }
 
   drain(): void {
@@ -351,13 +363,13 @@ function keysOf(request: KvRequest): readonly Keyed[] {
 }
 
 function slotsOf({ mutations, conditions }: Write): LockedSlots {
-  const slots = [...mutations, ...conditions].map((one) => ('key' in one ? slotOfKey(one.key) : slotOfRange(one.range)))
+  const slots = [...mutations, ...conditions].map(slotOfRead)
   return slots.includes(undefined) ? 'all' : (slots as number[])
 }
 
 function spansSlots(request: KvRequest): boolean {
   if (request.kind === 'revision') return request.slot === undefined
-  return request.kind === 'scan' && request.at === undefined && slotOfRange(request.scan.range) === undefined
+  return request.kind === 'scan' && request.at === undefined && slotOfRead(request.scan) === undefined
 }
 
 function readsNewestKeys(request: KvRequest): boolean {

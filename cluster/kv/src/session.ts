@@ -4,10 +4,13 @@ import { andThen, type Eventually, hasCode, orRejected } from '@orbitkv/base'
 import type { CallOptions, Router, SlotMap } from '@orbitkv/routing'
 import { CallOrigin } from '@orbitkv/routing'
 import { failedOutcome, kvErrors } from './errors.ts'
+import { claimsOf, notUnique } from './indexes/updates.ts'
 import {
   type Entry,
   type Get,
   type KeyRange,
+  type KeyspaceRequest,
+  type KeyspaceState,
   type KeyWrite,
   type KvRequest,
   type Lane,
@@ -23,7 +26,7 @@ import {
   type WriteResult,
 } from './messages.ts'
 import { formatPosition, type Position, revisionOfShard } from './position.ts'
-import { mergePages, slotOfKey, slotOfRange, type Target, targetsOf } from './ranges.ts'
+import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf } from './ranges.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
 
 export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'acknowledgement' | 'timeoutMs'> {
@@ -55,13 +58,32 @@ export class KvSession {
     return this.#onShardOf(key, (to) => this.#read(to, { kind: 'get', key, keysOnly, at: this.#snapshotOf(to) }))
   }
 
-  /** Sends the write to the shard of its first key, which coordinates it if it spans shards. */
-  async write(write: Write): Promise<WriteResult> {
+  /** Sends the write to the shard of its first key, which coordinates it if it spans shards. Throws `store.not_unique`. */
+  async write(given: Write): Promise<WriteResult> {
+    const claims = claimsOf(given.mutations)
+    const write = claims.length === 0 ? given : { ...given, conditions: [...given.conditions, ...claims] }
     const first = write.mutations.at(0) ?? write.conditions.at(0) ?? { key: new Uint8Array(0) }
-    const key = 'key' in first ? first.key : first.range.gte
+    const key = 'key' in first ? first.key : 'range' in first ? first.range.gte : first.claimant
     const result = await this.#onShardOf(key, (to) => this.#callLeader<WriteResult>(to, write, isRepeatable(write)))
     for (const [shard, revision] of result.revisions ?? []) this.#note(shard, revision)
+    const refused = claims[result.failedCondition - given.conditions.length]
+    if (refused !== undefined) throw notUnique(refused)
     return result
+  }
+
+  /** Sends the request to every shard, each with its own records. */
+  keyspace(request: KeyspaceRequest): Promise<KeyspaceState[]> {
+    return this.#router.withSlotMap((map, timeoutMs) => {
+      const send = (target: Target): Promise<KeyspaceState> => {
+        const own =
+          'records' in request
+            ? { ...request, records: request.records.filter(({ key }) => map.shardOfKey(key) === target.shard) }
+            : request
+        const isRead = own.action === 'check' || (own.action === 'describe' && own.valueCodec === undefined)
+        return isRead ? this.#read({ ...target, timeoutMs }, own) : this.#callLeader({ ...target, timeoutMs }, own)
+      }
+      return Promise.all(targetsOf(map, undefined).map(send))
+    }, this.#options.timeoutMs)
   }
 
   /** Runs independent requests of one key each, with one call per shard, in order within each. */
@@ -101,7 +123,7 @@ export class KvSession {
 
   async scan(scan: Scan): Promise<Page> {
     const read = (to: TimedTarget) => this.#read<Page>(to, { kind: 'scan', scan, at: this.#snapshotOf(to) })
-    return mergePages(await this.#onShards(slotOfRange(scan.range), read), scan)
+    return mergePages(await this.#onShards(slotOfRead(scan), read), scan)
   }
 
   /** Versions from revision `at` backwards. */
@@ -222,7 +244,13 @@ export class KvSession {
   #readOptionsOf(shard: number): CallOptions {
     const { consistency, after, snapshot } = this.#options
     const floor = snapshot ?? (consistency === 'session' ? after : undefined)
-    return { consistency, minRevision: floor && revisionOfShard(floor, this.#router.slots, shard), idempotent: true }
+    // A read of a lost snapshot has errors of its own, and must not report a lost session.
+    const level = snapshot && consistency === 'session' ? 'eventual' : consistency
+    return {
+      consistency: level,
+      minRevision: floor && revisionOfShard(floor, this.#router.slots, shard),
+      idempotent: true,
+    }
   }
 
   #callLeader<Value>(target: TimedTarget, request: KvRequest, idempotent = true): Promise<Value> {

@@ -8,7 +8,7 @@
 import { type Change, Loads } from '@orbitkv/engine'
 import type { ShardOwner } from '@orbitkv/store'
 import { failedOutcome } from './errors.ts'
-import { checkWritable } from './keyspaces.ts'
+import { checkWritable } from './indexes/updates.ts'
 import { type IndexedResult, LaneRecord } from './lane-record.ts'
 import type { KeyWrite, Lane, Outcome, WriteResult } from './messages.ts'
 import { appendWithRecord, revisionOf, toChange } from './writes.ts'
@@ -44,7 +44,7 @@ export function applyWriteGroup(
 function plan(owner: ShardOwner, run: readonly KeyWrite[]): { changes: Change[]; results: IndexedResult[] } {
   const changes: Change[] = []
   const results = run.map((write): IndexedResult => {
-    checkWritable(owner, write.keyspace)
+    checkWritable(owner, write)
     const found = write.ifRevision === undefined ? undefined : revisionOf(owner, write)
     if (found !== write.ifRevision) return [write.index, { revision: found as number, deleted: 0, failedCondition: 0 }]
     const change = toChange(owner, write)

@@ -8,8 +8,10 @@ import { hasCode } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 import { type Change, copyValue, deleteChange, isAbandonedRevision, putChange } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
-import type { ShardOwner } from '@orbitkv/store'
-import { checkWritable, keyspaceNumber, keyspaceToRead, keyspaceToWrite } from './keyspaces.ts'
+import { type ShardOwner, suppliedUpdates } from '@orbitkv/store'
+import { validEntries } from './indexes/entries.ts'
+import { checkWritable, isUnclaimed, lastPerKey } from './indexes/updates.ts'
+import { keyspaceNumber, keyspaceToRead, keyspaceToWrite } from './keyspaces.ts'
 import type { Condition, KeyCondition, Keyed, Mutation, RangeCondition, Write, WriteResult } from './messages.ts'
 import { revisionOfShard } from './position.ts'
 import { ownsKey } from './ranges.ts'
@@ -26,9 +28,9 @@ export function applyWrite(shard: Shard, write: Write): { result: WriteResult; c
   const recorded = receipt?.find(owner)
   if (recorded !== undefined) return { result: recorded, changes: [] }
 
-  const failedCondition = conditions.findIndex((condition) => !holds(shard, condition))
+  const failedCondition = conditions.findIndex((condition) => !holds(shard, condition, mutations))
   const failed = conditions[failedCondition]
-  if (failed === undefined) for (const { keyspace } of mutations) checkWritable(owner, keyspace)
+  if (failed === undefined) for (const mutation of mutations) checkWritable(owner, mutation)
   const changes = failed === undefined ? toChanges(owner, mutations) : []
   const revision = failed === undefined ? owner.revision + Math.min(changes.length, 1) : revisionOf(owner, failed)
   const deleted = changes.filter(({ kind }) => kind === 'delete').length
@@ -57,7 +59,11 @@ export function append(owner: ShardOwner, changes: readonly Change[]): void {
 }
 
 export function toChanges(owner: ShardOwner, mutations: readonly Mutation[]): Change[] {
-  return [...lastPerKey(mutations)].flatMap((mutation) => toChange(owner, mutation) ?? [])
+  return [...lastPerKey(mutations)].flatMap((mutation) => {
+    const change = toChange(owner, mutation)
+    if (change !== undefined && mutation.indexed !== undefined) suppliedUpdates.set(change, mutation.indexed.updates)
+    return change ?? []
+  })
 }
 
 /** Undefined for the deletion of an absent key. The caller has checked that the keyspace is writable. */
@@ -76,18 +82,12 @@ export function toChange(owner: ShardOwner, mutation: Mutation): Change | undefi
   })
 }
 
-function lastPerKey(mutations: readonly Mutation[]): Iterable<Mutation> {
-  if (mutations.length < 2) return mutations
-  const nameOf = ({ keyspace, key }: Mutation): string =>
-    `${keyspace?.name.length ?? 0} ${keyspace?.name ?? ''}${Buffer.from(key).toString('latin1')}`
-  return new Map(mutations.map((mutation) => [nameOf(mutation), mutation])).values()
-}
-
-export function revisionOf(owner: ShardOwner, condition: Keyed | RangeCondition): number {
+export function revisionOf(owner: ShardOwner, condition: Keyed | Condition): number {
   return 'key' in condition ? (findRecord(owner, condition)?.revision ?? 0) : 0
 }
 
-export function holds(shard: Shard, condition: Condition): boolean {
+export function holds(shard: Shard, condition: Condition, mutations: readonly Mutation[]): boolean {
+  if ('claimed' in condition) return isUnclaimed(shard, condition, mutations)
   if ('key' in condition) return keyMatches(shard.store.owner, condition)
   return countUnchanged(shard, condition) === condition.count
 }
@@ -111,6 +111,12 @@ export function countUnchanged(shard: Shard, condition: RangeCondition): number 
   // The reader saw writes that have been undone, and the keys may now have older revisions than those.
   if (isAbandonedRevision(owner, revisionMax)) return -1
   let found = 0
+  if (condition.index !== undefined) {
+    for (const { record } of validEntries(shard, condition, condition.count + 1)) {
+      if (++found > condition.count || record.revision > revisionMax) return -1
+    }
+    return found
+  }
   for (const { bytes, keyStart, keyBytes, revision } of owner.range(
     keyspaceToRead(owner, condition.keyspace),
     condition.range,

@@ -22,7 +22,7 @@ const keysPerStep = 1024
 export function* sweepKeys(
   shard: Shard,
   keyspace: Keyspace,
-  deleteWith: (record: RecordView) => readonly Change[] | undefined,
+  deleteWith: (record: RecordView, deletion: Change) => readonly Change[] | undefined,
   slotOfKey: (key: Uint8Array) => number | undefined = (key) => slotOf(key, 0, key.length),
 ): Generator<Promise<void> | undefined> {
   const { owner } = shard.store
@@ -31,8 +31,10 @@ export function* sweepKeys(
     const next = step((record) => {
       const key = copyKey(record)
       const slot = slotOfKey(key)
-      const others = slot === undefined || shard.owns(slot) ? undefined : deleteWith(record)
-      if (others !== undefined) changes.push(deleteChange(keyspace, key), ...others)
+      if (slot === undefined || shard.owns(slot)) return
+      const deletion = deleteChange(keyspace, key)
+      const others = deleteWith(record, deletion)
+      if (others !== undefined) changes.push(deletion, ...others)
     })
     if (changes.length > 0) owner.write(changes)
     return next

@@ -155,10 +155,19 @@ export class Selector {
     return this.commands.allows(command, noArgument) && this.allowsReading(prefix)
   }
 
+  /** Whether the command may write every key with this prefix. */
+  allowsWritingPrefix(command: number, prefix: Uint8Array): boolean {
+    return this.commands.allows(command, noArgument) && this.#covers(prefix, 'canWrite')
+  }
+
   /** Whether its key patterns cover every key with this prefix. */
   allowsReading(prefix: Uint8Array): boolean {
-    const covers = ({ canRead, pattern, glob }: KeyPattern): boolean =>
-      canRead && endsInWildcard.test(pattern) && glob.matches(prefix, 0, prefix.length)
+    return this.#covers(prefix, 'canRead')
+  }
+
+  #covers(prefix: Uint8Array, right: 'canRead' | 'canWrite'): boolean {
+    const covers = (key: KeyPattern): boolean =>
+      key[right] && endsInWildcard.test(key.pattern) && key.glob.matches(prefix, 0, prefix.length)
     return this.#allKeys || this.#keys.some(covers)
   }
 

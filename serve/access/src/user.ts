@@ -237,6 +237,10 @@ export class User {
     return this.#selectors.some((selector) => selector.allowsPrefix(command, prefix))
   }
 
+  allowsWritingPrefix(command: number, prefix: Uint8Array): boolean {
+    return this.#selectors.some((selector) => selector.allowsWritingPrefix(command, prefix))
+  }
+
   /** Whether any selector allows the channel or pattern, whatever the command. */
   allowsChannel(use: ChannelUse): boolean {
     return this.#selectors.some((selector) => selector.allowsChannel(use))

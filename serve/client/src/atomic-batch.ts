@@ -1,9 +1,9 @@
 /** Implements `client.batch()`, which collects writes and then commits them atomically. */
 
-import { deleteOperation, type NamedKeyspace, type Operation, putOperation } from './encoding.ts'
+import { writeAtomically } from './atomic-write.ts'
+import { deleteOperation, type NamedKeyspace, type Operation, putOperation, warnOfIgnored } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { Remote } from './reader.ts'
-import { writeAtomically } from './transaction.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
 
 export class AtomicBatch implements BatchBuilder {
@@ -42,8 +42,8 @@ export class AtomicBatch implements BatchBuilder {
   async commit(options?: WriteOptions): Promise<number> {
     this.#assertOpen()
     this.#isCommitted = true
-    // A batch has no condition that could fail, so the result is always a revision.
-    return (await writeAtomically(this.#remote, { operations: this.#operations }, options)) as number
+    warnOfIgnored(options, 'commit')
+    return (await writeAtomically(this.#remote, { operations: this.#operations }, options)).revision
   }
 
   #assertOpen(): void {

@@ -1,11 +1,13 @@
 /** `connect`, and the client that it returns. */
 
+import { portableClock } from '@orbitkv/runtime/portable'
+import { type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher, scopeOf } from './batcher.ts'
 import { encodePathSegment, refuseOption } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { RemoteKeyspace } from './keyspace.ts'
-import type { KeyspaceOptions, TypedKeyspace } from './keyspace-types.ts'
+import type { ClientDatabase } from './keyspace-types.ts'
 import { remoteLeases } from './leases.ts'
 import type { Platform } from './platform.ts'
 import { RemoteSnapshot } from './reader.ts'
@@ -84,13 +86,27 @@ function refusePath(): never {
   throw clientErrors.bad_argument({ name: 'url', expected: 'absolute outside a web page' })
 }
 
-class RemoteClient extends RemoteWriter implements Client {
+/** Returns the same client, with the types of indexes, counts and pages. */
+export function asDatabase(client: Client): ClientDatabase {
+  return client as ClientDatabase
+}
+
+class RemoteClient extends RemoteWriter implements ClientDatabase {
   readonly api: Api
   readonly leases: Leases
   readonly tokens: Tokens
 
   constructor(transport: Transport) {
-    super({ transport, batcher: new Batcher(transport) }, scopeOf(undefined))
+    super(
+      {
+        transport,
+        batcher: new Batcher(transport),
+        retries: new RetryQueues(portableClock),
+        declarations: new Map(),
+        loadQueries: () => import('./queries/index.ts'),
+      },
+      scopeOf(undefined),
+    )
     this.api = transport
     this.leases = remoteLeases(transport)
     this.tokens = remoteTokens(transport)
@@ -104,7 +120,7 @@ class RemoteClient extends RemoteWriter implements Client {
     return new AtomicBatch(this.remote)
   }
 
-  keyspace<Key, Value>(name: string, options: KeyspaceOptions<Key, Value>): TypedKeyspace<Key, Value> {
+  keyspace<Key, Value>(name: string, options: KeyspaceDefinition<Key, Value>): RemoteKeyspace<Key, Value> {
     return new RemoteKeyspace(this.remote, name, options)
   }
 

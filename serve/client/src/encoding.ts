@@ -2,6 +2,7 @@
 
 import { isBytes } from '@orbitkv/base'
 import { encodeText, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
+import { optionNames, warnOfUnknown } from '@orbitkv/store/typed-codec'
 import { clientErrors } from './errors.ts'
 import type { Bytes, CallOptions, Entry, ExpiryOptions, Query, ReadBytes } from './types.ts'
 
@@ -13,11 +14,15 @@ export interface JsonEntry extends Pick<Entry, 'revision' | 'expiresAt' | 'time'
   readonly key: JsonBytes
   readonly value?: JsonBytes
   readonly type: string
+  /** In an index, where the record's key starts in `key`. */
+  readonly keyOffset?: number
 }
 
 export interface NamedKeyspace {
   readonly name: string
   readonly keyCodec: string
+  /** Set to read the entries of an index, each with its record's value, instead of the keyspace. */
+  readonly index?: { readonly name: string; readonly version: number; readonly isPartial?: true }
 }
 
 /** An operation of a transaction. */
@@ -50,6 +55,23 @@ export function checkOptions(options: CallOptions): void {
     throw clientErrors.bad_argument({ name: 'options', expected: 'an object' })
   if (options.signal != null && typeof options.signal.throwIfAborted !== 'function')
     throw clientErrors.bad_argument({ name: 'signal', expected: 'an AbortSignal' })
+}
+
+const call = ['timeout', 'signal']
+const write = [...call, 'ack', 'idempotencyKey']
+const knownOptions = {
+  put: [...write, ...optionNames.expiry, 'ifRevision', 'ifAbsent'],
+  delete: [...write, 'ifRevision'],
+  commit: write,
+  merge: [...call, 'ack', ...optionNames.expiry],
+  transact: [...call, 'ack', 'attempts'],
+  range: [...call, ...optionNames.range, 'consistency', 'session', 'keysOnly', 'cursor'],
+  watch: [...call, 'key', 'prefix', 'range', 'from', 'onStatus'],
+  'a buffered put': optionNames.expiry,
+}
+
+export function warnOfIgnored(options: unknown, call: keyof typeof knownOptions): void {
+  warnOfUnknown(options, knownOptions[call], call)
 }
 
 /** Throws if an unsupported option is set, because ignoring it would silently give a different result. */
@@ -89,7 +111,7 @@ export function alignedCopy(bytes: Uint8Array): ReadBytes {
   return buffer === undefined ? bytes.slice() : new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
 }
 
-export function decodeEntry({ key, value, revision, expiresAt, type, time }: JsonEntry): Entry<ReadBytes> {
+export function decodeEntry({ key, value, revision, expiresAt, type, time, keyOffset }: JsonEntry): Entry<ReadBytes> {
   return {
     key: decodeBytes(key),
     value: decodeBytes(value),
@@ -97,6 +119,7 @@ export function decodeEntry({ key, value, revision, expiresAt, type, time }: Jso
     ...(expiresAt !== undefined && { expiresAt }),
     ...(type !== 'string' && { collection: type }),
     ...(time !== undefined && { time }),
+    ...(keyOffset !== undefined && { keyOffset }),
   }
 }
 
@@ -112,6 +135,7 @@ export function putOperation(
   value: Bytes,
   options: ExpiryOptions = {},
 ): Operation {
+  warnOfIgnored(options, 'a buffered put')
   checkExpiry(options)
   const { ttl, lease } = options
   return { op: 'put', keyspace, key: encodeBytes(key, 'key'), value: encodeBytes(value, 'value'), ttl, lease }

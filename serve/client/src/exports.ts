@@ -1,6 +1,23 @@
 /** The exports that both entry points (index.ts and web.ts) share. Each adds its own `connect`. */
 
 export { hasCode, OrbitError } from '@orbitkv/base'
+export type {
+  Awaitable,
+  AwaitIterable,
+  Database,
+  DatabaseBatch,
+  DatabaseIndex,
+  DatabaseKeyspace,
+  DatabaseSnapshot,
+  DatabaseTransaction,
+  IndexKey,
+  IndexKeyRange,
+  KeyspaceChange,
+  KeyspaceDefinition,
+  KeyspaceWatch,
+  TypedPage,
+} from '@orbitkv/store/typed-codec'
+export { asDatabase } from './client.ts'
 export { encodePathSegment } from './encoding.ts'
 export { clientErrors, ServerError } from './errors.ts'
 export type * from './keyspace-types.ts'

@@ -1,15 +1,28 @@
 /** The client on Node, published as `orbitkv/client`. Other runtimes get web.ts. */
 
+import { hasCode, type OrbitError } from '@orbitkv/base'
+import { connectLocally, isDirectoryPath, socketFolderOf } from '@orbitkv/runtime/local-socket'
 import { type Connect, type CreateClient, connectWith, createClientWith } from './client.ts'
+import { clientErrors } from './errors.ts'
 import { nodeHttp } from './node-http.ts'
 import { openNodeSocket } from './node-socket.ts'
+import type { Platform } from './platform.ts'
 
 export * from './exports.ts'
 
 const platform = { http: nodeHttp, openSocket: openNodeSocket }
+/** Only the Host header of the requests to a directory's owner. */
+const ownerUrl = 'http://localhost'
+
+function platformOf(directory: string): Platform {
+  const folder = socketFolderOf(directory)
+  const dialer = { createConnection: () => connectLocally(folder) }
+  return { http: (options) => nodeHttp(options, dialer), openSocket: (...given) => openNodeSocket(...given, dialer) }
+}
 
 /**
- * Connects to a server or cluster. It tries each URL once, so a wrong address or password fails here.
+ * Connects to a server, a cluster, or a directory that another process has opened with `share`.
+ * It tries each URL once, so a wrong address or password fails here.
  *
  * @example
  * import { connect } from 'orbitkv/client'
@@ -19,7 +32,16 @@ const platform = { http: nodeHttp, openSocket: openNodeSocket }
  * console.log(await client.get('greeting'))
  * await client.close()
  */
-export const connect: Connect = connectWith(platform)
+export const connect: Connect = async (url, options) => {
+  if (!isDirectoryPath(url)) return connectWith(platform)(url, options)
+  try {
+    return await connectWith(platformOf(url))(ownerUrl, options)
+  } catch (error) {
+    if (!hasCode(error, 'client.unreachable')) throw error
+    const reason = `no process of this user has opened it with share: true (${(error as OrbitError).details.reason})`
+    throw clientErrors.unreachable({ url, reason }, error)
+  }
+}
 
 /**
  * Returns a client at once, which connects at its first use. In a web page, the URL may be a path on the page's origin.

@@ -1,11 +1,22 @@
 /**
- * The client's typed keyspaces. They mirror the embedded store's, but reads are asynchronous and there are no indexes.
+ * The client's typed keyspaces. They mirror the embedded store's, but reads are asynchronous.
  */
 
-import type { KeyspaceOptions as EmbeddedOptions, TypedEntry, TypedRange } from '@orbitkv/store/typed-codec'
+import type {
+  DatabaseIndex,
+  DatabaseKeyspace,
+  KeyspaceOptions as EmbeddedOptions,
+  IndexKey,
+  IndexKeyRange,
+  KeyspaceDefinition,
+  Listing,
+  TypedEntry,
+  TypedRange,
+} from '@orbitkv/store/typed-codec'
 import type {
   BatchBuilder,
   CallOptions,
+  Client,
   DeleteOptions,
   ExpiryOptions,
   PutOptions,
@@ -101,4 +112,44 @@ export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
   at(snapshot: Snapshot): KeyspaceReader<Key, Value>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
   in(tx: Transaction): KeyspaceTransaction<Key, Value>
+}
+
+export interface ClientIndexReads<Key, Value> {
+  /** Resolves to the first entry with exactly this index key. */
+  get(by: IndexKey, options?: ReadOptions): Promise<TypedEntry<Key, Value> | undefined>
+  /** Iterates in order of index key, then of primary key, across all shards. */
+  range(options?: IndexKeyRange & ReadOptions): AsyncIterable<TypedEntry<Key, Value>>
+  getAsync: ClientIndexReads<Key, Value>['get']
+  rangeAsync: ClientIndexReads<Key, Value>['range']
+}
+
+export interface ClientIndex<Key, Value>
+  extends ClientIndexReads<Key, Value>,
+    Listing<Key, Value, IndexKeyRange & ReadOptions>,
+    Pick<DatabaseIndex<Key, Value>, 'ready'> {}
+
+interface WithIndexes<Key, Value, IndexName> {
+  /** Returns a reader of a declared index. */
+  index(name: IndexName): ClientIndexReads<Key, Value>
+}
+
+export interface ClientKeyspace<Key, Value, IndexName extends string = never>
+  extends TypedKeyspace<Key, Value>,
+    Listing<Key, Value, TypedRange<Key> & ReadOptions>,
+    Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'dropIndex'> {
+  /** Returns a reader of a declared index. */
+  index(name: IndexName): ClientIndex<Key, Value>
+  /** Returns a reader of this keyspace as of a snapshot. */
+  at(snapshot: Snapshot): KeyspaceReader<Key, Value> & WithIndexes<Key, Value, IndexName>
+  /** Returns a view that reads and writes this keyspace inside a transaction. */
+  in(tx: Transaction): KeyspaceTransaction<Key, Value> & WithIndexes<Key, Value, IndexName>
+}
+
+/** A client whose keyspaces have the types of indexes, counts and pages. It satisfies `Database`. */
+export interface ClientDatabase extends Client {
+  /** Opens a typed keyspace, and declares its indexes. */
+  keyspace<Key, Value, IndexName extends string = never>(
+    name: string,
+    definition: KeyspaceDefinition<Key, Value, IndexName>,
+  ): ClientKeyspace<Key, Value, IndexName>
 }

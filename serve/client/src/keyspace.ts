@@ -2,17 +2,24 @@
 
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import {
+  argumentErrors,
   badRecord,
   checkKeyspace,
   encodedBounds,
   encodedValue,
+  encodedWatch,
+  type KeyspaceDefinition,
   merged,
+  type PageCursor,
   shown,
   sumOf,
+  type TypedPage,
   validated,
 } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
+import { writeAtomically } from './atomic-write.ts'
 import { scopeOf } from './batcher.ts'
+import { Declaration } from './declaration.ts'
 import {
   checkInteger,
   deleteOperation,
@@ -22,9 +29,12 @@ import {
   refuseOption,
   toBytes,
   toLatin1,
+  warnOfIgnored,
 } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type {
+  ClientIndex,
+  ClientKeyspace,
   KeyspaceBatch,
   KeyspaceOptions,
   KeyspaceReader,
@@ -32,42 +42,65 @@ import type {
   MergeOptions,
   TypedChange,
   TypedEntry,
-  TypedKeyspace,
   TypedRange,
   TypedWatchOptions,
 } from './keyspace-types.ts'
+import type { IndexReader } from './queries/index.ts'
+import type { RemoteReader } from './reader.ts'
 import { type Remote, RemoteSnapshot } from './reader.ts'
 import { backoffMs } from './retry.ts'
-import { conflictAfter, RemoteTransaction, writeAtomically } from './transaction.ts'
+import { conflictAfter, RemoteTransaction } from './transaction.ts'
 import type {
   BatchBuilder,
   Bytes,
   DeleteOptions,
+  Entry,
   PutOptions,
-  Reader,
+  RangeOptions,
   ReadOptions,
   Snapshot,
   Transaction,
   Watch,
 } from './types.ts'
 import { watchChanges } from './watch.ts'
-import { RemoteWriter } from './writer.ts'
+import { checkDelete, checkPut, RemoteWriter } from './writer.ts'
 
 type Change<Value> = (value: Value | undefined) => Value | undefined
 
-class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
+export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   readonly name: string
-  protected readonly codecs: KeyspaceOptions<Key, Value>
-  readonly #raw: Reader
+  readonly declaration: Declaration
+  readonly codecs: KeyspaceOptions<Key, Value>
+  readonly raw: RemoteReader | RemoteTransaction
 
-  constructor(name: string, codecs: KeyspaceOptions<Key, Value>, raw: Reader) {
-    this.name = name
+  constructor(declaration: Declaration, codecs: KeyspaceOptions<Key, Value>, raw: RemoteReader | RemoteTransaction) {
+    this.name = declaration.keyspace.name
+    this.declaration = declaration
     this.codecs = codecs
-    this.#raw = raw
+    this.raw = raw
+  }
+
+  index(name: string): ClientIndex<Key, Value> {
+    if (!this.declaration.indexes.has(name)) throw argumentErrors.no_such_index({ keyspace: this.name, index: name })
+    const load = async (): Promise<IndexReader<Key, Value>> =>
+      new (await this.declaration.remote.loadQueries()).IndexReader(this, name)
+    const get: ClientIndex<Key, Value>['get'] = async (by, options) => (await load()).get(by, options)
+    const range: ClientIndex<Key, Value>['range'] = async function* (options) {
+      yield* (await load()).range(options)
+    }
+    return {
+      get,
+      getAsync: get,
+      range,
+      rangeAsync: range,
+      count: async (options) => (await load()).count(options),
+      page: async (options) => (await load()).page(options),
+      ready: async () => (await load()).ready(),
+    }
   }
 
   async get(key: Key, options?: ReadOptions): Promise<Value | undefined> {
-    const bytes = await this.#raw.get(this.codecs.key.encode(key), options)
+    const bytes = await this.raw.get(this.codecs.key.encode(key), options)
     return bytes && this.decodeValue(key, bytes)
   }
 
@@ -77,16 +110,11 @@ class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   }
 
   async has(key: Key, options?: ReadOptions): Promise<boolean> {
-    return this.#raw.has(this.codecs.key.encode(key), options)
+    return this.raw.has(this.codecs.key.encode(key), options)
   }
 
   async *range(options: TypedRange<Key> & ReadOptions = {}): AsyncIterable<TypedEntry<Key, Value>> {
-    const bounds = encodedBounds(this.codecs.key, options, toBytes)
-    const { prefix: _prefix, gt: _gt, gte: _gte, lt: _lt, lte: _lte, ...rest } = options
-    for await (const entry of this.#raw.range({ ...rest, ...bounds })) {
-      const key = this.decodeKey(entry.key)
-      yield { key, value: this.decodeValue(key, entry.value), revision: entry.revision }
-    }
+    for await (const entry of this.raw.range(this.encodeRange(options))) yield this.decodeEntry(entry)
   }
 
   readonly getAsync: KeyspaceReader<Key, Value>['get'] = (key, options) => this.get(key, options)
@@ -94,7 +122,19 @@ class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   readonly hasAsync: KeyspaceReader<Key, Value>['has'] = (key, options) => this.has(key, options)
   readonly rangeAsync: KeyspaceReader<Key, Value>['range'] = (options) => this.range(options)
 
-  protected decodeValue(key: Key, bytes: Uint8Array): Value {
+  encodeRange(options: TypedRange<Key> & ReadOptions): RangeOptions {
+    const bounds = encodedBounds(this.codecs.key, options, toBytes)
+    const { prefix: _prefix, gt: _gt, gte: _gte, lt: _lt, lte: _lte, ...rest } = options
+    return { ...rest, ...bounds }
+  }
+
+  decodeEntry(entry: Entry): TypedEntry<Key, Value> {
+    const key = this.decodeKey(entry.key)
+    return { key, value: this.decodeValue(key, entry.value), revision: entry.revision }
+  }
+
+  decodeValue(key: Key, bytes: Uint8Array): Value {
+    this.declaration.noteValueCodec(this.codecs.value.name, false)
     try {
       return this.codecs.value.decode(bytes, 0, bytes.length)
     } catch (cause) {
@@ -102,7 +142,7 @@ class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
     }
   }
 
-  protected decodeKey(bytes: Uint8Array): Key {
+  decodeKey(bytes: Uint8Array): Key {
     try {
       return this.codecs.key.decode(bytes, 0, bytes.length)
     } catch (cause) {
@@ -111,7 +151,7 @@ class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   }
 }
 
-export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implements TypedKeyspace<Key, Value> {
+export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implements ClientKeyspace<Key, Value, string> {
   readonly #remote: Remote
   readonly #keyspace: NamedKeyspace
   readonly #raw: RemoteWriter
@@ -121,23 +161,54 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
    */
   readonly #merges = new Map<string, Promise<unknown>>()
 
-  constructor(remote: Remote, name: string, options: KeyspaceOptions<Key, Value>) {
+  constructor(remote: Remote, name: string, options: KeyspaceDefinition<Key, Value, string>) {
     checkKeyspace(name, options)
-    refuseOption(options, 'indexes', 'only an embedded store can maintain them')
     const keyspace = { name, keyCodec: options.key.name }
     const raw = new RemoteWriter(remote, scopeOf(keyspace))
-    super(name, options, raw)
+    const known = remote.declarations.get(name)
+    const declaration =
+      known?.keyspace.keyCodec === keyspace.keyCodec && known ? known : new Declaration(remote, keyspace)
+    for (const index of Object.keys(options.indexes ?? {})) declaration.indexes.set(index, options as never)
+    // A handle with a wrong key codec must not displace the indexes of the right one.
+    if (!known?.indexes.size || declaration.indexes.size > 0) remote.declarations.set(name, declaration)
+    super(declaration, options, raw)
     this.#remote = remote
     this.#keyspace = keyspace
     this.#raw = raw
   }
 
-  async put(key: Key, value: Value, options?: PutOptions): Promise<number> {
-    return this.#raw.put(...this.#encode(key, value), options)
+  async put(key: Key, value: Value, options: PutOptions = {}): Promise<number> {
+    const encoded = this.#encode(key, value)
+    if (this.declaration.indexes.size === 0) return this.#raw.put(...encoded, options)
+    const ifRevision = checkPut(options)
+    const operation = { ...putOperation(this.#keyspace, ...encoded), ttl: options.ttl, lease: options.lease }
+    return (await (await this.#remote.loadQueries()).writeOne(this.#remote, operation, ifRevision, options)).revision
   }
 
-  async delete(key: Key, options?: DeleteOptions): Promise<boolean> {
-    return this.#raw.delete(this.codecs.key.encode(key), options)
+  async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
+    const encoded = this.codecs.key.encode(key)
+    if (this.declaration.indexes.size === 0) return this.#raw.delete(encoded, options)
+    const operation = deleteOperation(this.#keyspace, encoded)
+    return (
+      (await (await this.#remote.loadQueries()).writeOne(this.#remote, operation, checkDelete(options), options))
+        .deleted === 1
+    )
+  }
+
+  async count(options?: TypedRange<Key> & ReadOptions): Promise<number> {
+    return (await this.#remote.loadQueries()).count(this, options)
+  }
+
+  async page(options?: TypedRange<Key> & ReadOptions & PageCursor): Promise<TypedPage<Key, Value>> {
+    return (await this.#remote.loadQueries()).page(this, options)
+  }
+
+  async clear(options?: TypedRange<Key>): Promise<number> {
+    return (await this.#remote.loadQueries()).clear(this, options)
+  }
+
+  async dropIndex(name: string): Promise<void> {
+    return (await this.#remote.loadQueries()).indexesOf(this.declaration).drop(name)
   }
 
   batch(shared: BatchBuilder = new AtomicBatch(this.#remote)): KeyspaceBatch<Key, Value> {
@@ -158,6 +229,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     if (typeof change !== 'function') throw clientErrors.bad_argument({ name: 'change', expected: 'a function' })
     checkInteger('lease', options.lease, 0)
     refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
+    warnOfIgnored(options, 'merge')
     const { transport } = this.#remote
     const bytes = new Uint8Array(toBytes(this.codecs.key.encode(key), 'key'))
     const name = toLatin1(bytes)
@@ -176,22 +248,22 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     )) as Value
   }
 
-  watch({ key, prefix, range, ...options }: TypedWatchOptions<Key> = {}): Watch<TypedChange<Key, Value>> {
-    const bounds = encodedBounds(this.codecs.key, { ...range, ...(prefix !== undefined && { prefix }) }, toBytes)
-    const raw = { ...options, range: bounds, ...(key !== undefined && { key: this.codecs.key.encode(key) }) }
+  watch(options: TypedWatchOptions<Key> = {}): Watch<TypedChange<Key, Value>> {
+    const { key: _key, prefix: _prefix, range: _range, ...rest } = options
+    const raw = { ...rest, ...encodedWatch(this.codecs.key, options, toBytes) }
     return watchChanges(this.#remote.transport, raw, this.#keyspace, (change) => {
       const key = this.decodeKey(change.key)
       return change.kind === 'put' ? { ...change, key, value: this.decodeValue(key, change.value) } : { ...change, key }
     })
   }
 
-  at(snapshot: Snapshot): KeyspaceReader<Key, Value> {
+  at(snapshot: Snapshot): TypedReader<Key, Value> {
     if (!(snapshot instanceof RemoteSnapshot))
       throw clientErrors.bad_argument({ name: 'snapshot', expected: 'one of client.snapshot()' })
-    return new TypedReader(this.name, this.codecs, snapshot.in(this.#keyspace))
+    return new TypedReader(this.declaration, this.codecs, snapshot.in(this.#keyspace))
   }
 
-  in(tx: Transaction): KeyspaceTransaction<Key, Value> {
+  in(tx: Transaction): KeyspaceTransaction<Key, Value> & TypedReader<Key, Value> {
     if (!(tx instanceof RemoteTransaction))
       throw clientErrors.bad_argument({ name: 'tx', expected: 'that of client.transact()' })
     const raw = tx.in(this.#keyspace)
@@ -199,7 +271,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       put: (key, value, options) => raw.put(...this.#encode(key, value), options),
       delete: (key) => raw.delete(this.codecs.key.encode(key)),
     }
-    return Object.assign(new TypedReader(this.name, this.codecs, raw), writes)
+    return Object.assign(new TypedReader(this.declaration, this.codecs, raw), writes)
   }
 
   /** Reads, changes and conditionally writes the value, retrying after conflicts until the timeout has passed. */
@@ -220,7 +292,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
               keepExpiry: true,
             }
       const conditions = [{ keyspace, key: encodeBytes(bytes, 'key'), revision: entry?.revision ?? 0 }]
-      if ((await writeAtomically(this.#remote, { conditions, operations: [operation] }, call)) !== undefined)
+      if ((await writeAtomically(this.#remote, { conditions, operations: [operation] }, call)).failed === undefined)
         return value
       if (clock.monotonic() >= deadlineMs) throw conflictAfter(attempts)
       await clock.sleep(backoffMs(attempts))
@@ -232,6 +304,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   #encodeValue(key: Key, value: Value): Bytes {
+    this.declaration.noteValueCodec(this.codecs.value.name, true)
     return encodedValue(this.name, this.codecs.value, key, value)
   }
 

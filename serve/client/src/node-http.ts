@@ -6,13 +6,13 @@
 import type { AgentOptions } from 'node:https'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { clientErrors } from './errors.ts'
-import type { HttpStack } from './platform.ts'
+import type { Dialer, HttpStack } from './platform.ts'
 import type { ConnectOptions } from './types.ts'
 
 /** The idle timeout of a pooled connection. It is below the server's 30 s, so that the client closes first. */
 const idleMsMax = 20_000
 
-export function nodeHttp({ tls, connections = 16 }: ConnectOptions): HttpStack {
+export function nodeHttp({ tls, connections = 16 }: ConnectOptions, dialer?: Dialer): HttpStack {
   if (globalThis.process?.getBuiltinModule === undefined)
     throw clientErrors.unsupported({ what: 'the option tls', needs: 'Node' })
   const [plain, secure] = [process.getBuiltinModule('node:http'), process.getBuiltinModule('node:https')].map(
@@ -27,6 +27,7 @@ export function nodeHttp({ tls, connections = 16 }: ConnectOptions): HttpStack {
       streams: new module.Agent({ ...(tls as AgentOptions) }),
     }),
   )
+  for (const agent of [plain.pool, plain.streams]) Object.assign(agent, dialer)
   return {
     open: (url, { method, url: route, headers, body }, { silenceMs, deadlineMs, stream }) =>
       new Promise((resolve, reject) => {

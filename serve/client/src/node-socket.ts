@@ -6,12 +6,18 @@
 import type { Socket as NetSocket } from 'node:net'
 import { subprotocol, subprotocolV2 } from '@orbitkv/wire'
 import { type ClientOptions, WebSocket } from 'ws'
-import type { Socket, SocketEvents, SocketOptions } from './platform.ts'
+import type { Dialer, Socket, SocketEvents, SocketOptions } from './platform.ts'
 
-export function openNodeSocket(url: string, { authorization, tls }: SocketOptions, events: SocketEvents): Socket {
+export function openNodeSocket(
+  url: string,
+  { authorization, tls }: SocketOptions,
+  events: SocketEvents,
+  dialer?: Dialer,
+): Socket {
   const headers = authorization === undefined ? {} : { authorization }
   const socket = new WebSocket(url, [subprotocol, subprotocolV2], {
     ...(tls as ClientOptions),
+    ...(dialer as ClientOptions),
     headers,
     perMessageDeflate: false,
     maxPayload: 0,

@@ -8,6 +8,11 @@ export interface Platform {
   openSocket(url: string, options: SocketOptions, events: SocketEvents): Socket
 }
 
+/** On Node, replaces the TCP connection to a URL. */
+export interface Dialer {
+  createConnection(): unknown
+}
+
 export interface HttpStack {
   /** Resolves once the headers have arrived. Fails with `client.unreachable` or `client.connection_lost`. */
   open(origin: string, request: Request, limits: HttpLimits): Promise<HttpResponse>

@@ -4,10 +4,13 @@
  */
 
 import { hasCode } from '@orbitkv/base'
+import type { RetryQueues } from '@orbitkv/store/typed-codec'
 import type { PackedEntry, PackedResult } from '@orbitkv/wire'
 import { type Batcher, type Scope, scopeOf } from './batcher.ts'
-import { checkInteger, decodeEntry, type JsonEntry, type NamedKeyspace, toBytes } from './encoding.ts'
+import type { Declaration } from './declaration.ts'
+import { checkInteger, decodeEntry, type JsonEntry, type NamedKeyspace, toBytes, warnOfIgnored } from './encoding.ts'
 import { clientErrors } from './errors.ts'
+import type * as Queries from './queries/index.ts'
 import type { Transport } from './transport.ts'
 import type {
   ApiCall,
@@ -28,6 +31,10 @@ const pageEntriesMax = 1000
 export interface Remote {
   readonly transport: Transport
   readonly batcher: Batcher
+  readonly loadQueries: () => Promise<typeof Queries>
+  readonly retries: RetryQueues<string>
+  /** What this client has declared of each typed keyspace, by name. All handles of a keyspace share it. */
+  readonly declarations: Map<string, Declaration>
 }
 
 export abstract class BaseReader implements Reader {
@@ -113,13 +120,26 @@ export class RemoteReader extends BaseReader {
     const { snapshot, keyspace } = this.scope
     if (keyspace !== undefined) this.remote.transport.requireUpgraded('a typed keyspace')
     const bounds = { prefix, gt, gte, lt, lte, keyspace: keyspace?.name, keyCodec: keyspace?.keyCodec }
-    return this.readPage({ path: '/v1/kv', query: { ...bounds, reverse, limit, keysOnly, cursor, snapshot } }, options)
+    const { name: index, version: indexVersion, isPartial: partial } = keyspace?.index ?? {}
+    warnOfIgnored(options, 'range')
+    return this.readPage(
+      {
+        path: '/v1/kv',
+        query: { ...bounds, index, indexVersion, partial, reverse, limit, keysOnly, cursor, snapshot },
+      },
+      options,
+    )
   }
 
-  async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
+  range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
+    return this.scan(options, pageEntriesMax)
+  }
+
+  /** Like `range`, for a caller that is likely to stop after `expected` entries. Each further page is twice as long. */
+  async *scan(options: RangeOptions, expected: number): AsyncIterable<Entry<ReadBytes>> {
     checkInteger('limit', options.limit, 0)
-    for (let { cursor, limit: left = Number.POSITIVE_INFINITY } = options; left > 0; ) {
-      const page = await this.page({ ...options, cursor, limit: Math.min(left, pageEntriesMax) })
+    for (let { cursor, limit: left = Number.POSITIVE_INFINITY } = options; left > 0; expected *= 2) {
+      const page = await this.page({ ...options, cursor, limit: Math.min(left, expected, pageEntriesMax) })
       yield* page.entries
       if (page.cursor === undefined) return
       left -= page.entries.length

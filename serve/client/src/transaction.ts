@@ -6,33 +6,27 @@
 import { hasCode } from '@orbitkv/base'
 import { prefixEnd } from '@orbitkv/bytes/portable'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
+import { type Condition, queueOf, writeAtomically } from './atomic-write.ts'
 import {
   checkInteger,
   decodeBytes,
   deleteOperation,
   encodeBytes,
   fromLatin1,
+  type JsonBytes,
   type NamedKeyspace,
   type Operation,
   putOperation,
   refuseOption,
   toBytes,
   toLatin1,
+  warnOfIgnored,
 } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
 import { BaseReader, type Remote } from './reader.ts'
 import { backoffMs } from './retry.ts'
 import { ShardSnapshots } from './shard-snapshots.ts'
-import type {
-  Bytes,
-  Entry,
-  ExpiryOptions,
-  RangeOptions,
-  ReadBytes,
-  Transaction,
-  TransactOptions,
-  WriteOptions,
-} from './types.ts'
+import type { Bytes, Entry, ExpiryOptions, RangeOptions, ReadBytes, Transaction, TransactOptions } from './types.ts'
 
 /** A range of keys. This file holds keys as Latin-1 strings, which sort in the same order as their bytes. */
 interface Interval {
@@ -54,22 +48,35 @@ export async function transact<Result>(
   const { attempts = 10, ack, timeout, signal } = options
   checkInteger('attempts', attempts, 1, 1000)
   if (typeof run !== 'function') throw clientErrors.bad_argument({ name: 'a transaction', expected: 'a function' })
-  for (let attempt = 0; attempt < attempts; attempt++) {
-    if (attempt > 0) await clock.sleep(backoffMs(attempt))
-    const tx = new Execution(remote, { ack, timeout, signal })
-    let result: Result
-    try {
-      result = await run(tx.in(undefined))
-    } catch (error) {
-      // The function may have failed only because it saw different shards at different times.
-      if (await tx.hasReadConsistently()) throw error
-      continue
-    } finally {
-      tx.isEnded = true
+  warnOfIgnored(options, 'transact')
+  const { retries, transport } = remote
+  const call = { ack, timeout, signal }
+  let deadlineMs: number | undefined
+  try {
+    for (let attempt = 1; ; attempt++) {
+      const tx = new Execution(remote, call)
+      let conflict: Condition | undefined
+      let result: Result | undefined
+      try {
+        result = await run(tx.in(undefined))
+      } catch (error) {
+        // The function may have failed only because it saw different shards at different times.
+        conflict = await tx.findInconsistentRead()
+        if (conflict === undefined) throw error
+      } finally {
+        tx.isEnded = true
+      }
+      conflict ??= await tx.commit(attempt === 1 && attempts > 1)
+      if (conflict === undefined) return result as Result
+      if (attempt >= attempts && clock.monotonic() >= (deadlineMs ?? 0)) throw conflictAfter(attempt)
+      const isQueued = await retries.enter(call, queueOf(conflict))
+      // The queue of another client can win many times in a row, so the default limit becomes one of time.
+      if (isQueued && options.attempts === undefined) deadlineMs ??= clock.monotonic() + transport.timeoutOf(options)
+      if (attempt > 1 || !isQueued) await clock.sleep(backoffMs(attempt))
     }
-    if (await tx.commit()) return result
+  } finally {
+    retries.leave(call)
   }
-  throw conflictAfter(attempts)
 }
 
 export function conflictAfter(attempts: number): ServerError {
@@ -83,32 +90,14 @@ export function conflictAfter(attempts: number): ServerError {
   })
 }
 
-/** Sends one atomic write to the leader of its first key. Resolves to undefined if a condition failed. */
-export async function writeAtomically(
-  { transport }: Remote,
-  body: { readonly conditions?: readonly object[]; readonly operations: readonly Operation[] },
-  options: WriteOptions | undefined,
-): Promise<number | undefined> {
-  const { operations } = body
-  if (operations.some(({ keyspace }) => keyspace !== undefined)) transport.requireUpgraded('a typed keyspace')
-  const key = operations[0] && decodeBytes(operations[0].key)
-  try {
-    return (await transport.write<{ revision: number }>({ method: 'POST', path: '/v1/txn', key, body }, options))
-      .revision
-  } catch (error) {
-    if (hasCode(error, 'kv.condition_failed')) return undefined
-    throw error
-  }
-}
-
 /** One run of a transaction's function. */
 class Execution {
   readonly options: TransactOptions
   readonly snapshots: ShardSnapshots
   isEnded = false
   readonly #remote: Remote
-  /** The reads and writes in each keyspace, by keyspace name. The raw keys are under `undefined`. */
-  readonly #parts = new Map<string | undefined, RemoteTransaction>()
+  /** The reads and writes in the raw keys, and in each keyspace and index. */
+  readonly #parts = new Map<string, RemoteTransaction>()
 
   constructor(remote: Remote, options: TransactOptions) {
     this.options = options
@@ -117,28 +106,32 @@ class Execution {
   }
 
   in(keyspace: NamedKeyspace | undefined): RemoteTransaction {
-    const part = this.#parts.get(keyspace?.name) ?? new RemoteTransaction(this, keyspace)
-    this.#parts.set(keyspace?.name, part)
+    const name = JSON.stringify([keyspace?.name, keyspace?.index])
+    const part = this.#parts.get(name) ?? new RemoteTransaction(this, keyspace)
+    this.#parts.set(name, part)
     return part
   }
 
-  /** Resolves to false after a conflict. */
-  async commit(): Promise<boolean> {
+  /** Resolves to the read that conflicted, if any. With `mayGiveWay`, so does one for which other transactions queue. */
+  async commit(mayGiveWay: boolean): Promise<Condition | undefined> {
+    const { retries } = this.#remote
     const operations = [...this.#parts.values()].flatMap((part) => part.operations)
-    return (operations.length === 0 && this.snapshots.isSerializable) || this.#send(operations)
+    if (operations.length === 0) return this.snapshots.isSerializable ? undefined : this.#send([])
+    const queued = mayGiveWay && !retries.isEmpty && this.#conditions.find((read) => retries.mustJoin(queueOf(read)))
+    return queued || this.#send(operations)
   }
 
-  /**
-   * Checks whether the function saw a consistent state. Resolves to false only if data it read is known to have
-   * changed.
-   */
-  async hasReadConsistently(): Promise<boolean> {
-    return this.snapshots.isSerializable || this.#send([]).catch(() => true)
+  /** Resolves to a read that is known to have changed, if the function may have seen an inconsistent state. */
+  async findInconsistentRead(): Promise<Condition | undefined> {
+    return this.snapshots.isSerializable ? undefined : this.#send([]).catch(() => undefined)
   }
 
-  async #send(operations: readonly Operation[]): Promise<boolean> {
-    const conditions = [...this.#parts.values()].flatMap((part) => part.conditions)
-    return (await writeAtomically(this.#remote, { conditions, operations }, this.options)) !== undefined
+  get #conditions(): Condition[] {
+    return [...this.#parts.values()].flatMap((part) => part.conditions)
+  }
+
+  async #send(operations: readonly Operation[]): Promise<Condition | undefined> {
+    return (await writeAtomically(this.#remote, { conditions: this.#conditions, operations }, this.options)).failed
   }
 }
 
@@ -193,7 +186,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     const { limit = Number.POSITIVE_INFINITY, ...unlimited } = options
     if (limit === 0) return
     let count = 0
-    for await (const entry of this.#merged(unlimited)) {
+    for await (const entry of this.scan(unlimited, limit)) {
       if (entry === undefined) continue
       yield entry
       if (++count === limit) return
@@ -205,13 +198,14 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   }
 
   /** The conditions for the commit, which require every key and range that was read to be unchanged. */
-  get conditions(): object[] {
-    const keyspace = this.#keyspace
-    const encode = (name: string): unknown => encodeBytes(fromLatin1(name), 'key')
+  get conditions(): Condition[] {
+    const keyspace = this.#keyspace && { name: this.#keyspace.name, keyCodec: this.#keyspace.keyCodec }
+    const encode = (name: string): JsonBytes => encodeBytes(fromLatin1(name), 'key')
     return [
       ...Array.from(this.#keyReads, ([name, state]) => ({ keyspace, key: encode(name), ...state })),
       ...this.#rangeReads.map(({ walked: { gte, lt }, ...seen }) => ({
         keyspace,
+        index: this.#keyspace?.index,
         range: { gte: encode(gte), lt: lt && encode(lt) },
         ...seen,
       })),
@@ -219,14 +213,14 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   }
 
   /** Merges the stored entries with the transaction's own writes. Yields undefined for a key that it has deleted. */
-  async *#merged(options: RangeOptions): AsyncIterable<Entry<ReadBytes> | undefined> {
+  async *scan(options: RangeOptions, expected: number): AsyncIterable<Entry<ReadBytes> | undefined> {
     const { gte, lt } = intervalOf(options)
     const precedes = (a: string, b: string): boolean => (options.reverse === true ? a > b : a < b)
     // Sorted so that the next key is at the end of the array.
     const own = [...this.#writes.keys()]
       .filter((name) => name >= gte && (lt === undefined || name < lt))
       .sort((a, b) => (precedes(a, b) ? 1 : -1))
-    for await (const entry of this.#stored(options)) {
+    for await (const entry of this.#stored(options, expected)) {
       const name = nameOf(entry.key)
       while (precedes(own.at(-1) ?? name, name)) yield this.#ownEntry(own.pop() as string)
       if (own.at(-1) === name) own.pop()
@@ -236,15 +230,15 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   }
 
   /** Scans the snapshot, and records for validation only the part of the range that was actually iterated. */
-  async *#stored(options: RangeOptions): AsyncIterable<Entry<ReadBytes>> {
+  async *#stored(options: RangeOptions, expected: number): AsyncIterable<Entry<ReadBytes>> {
     const whole = intervalOf(options)
-    const snapshot = await this.#execution.snapshots.ofRange({
-      gte: fromLatin1(whole.gte),
-      lt: whole.lt && fromLatin1(whole.lt),
-    })
+    // The entries of an index are on every shard, whatever hash tag their bytes may seem to have.
+    const bounds = this.#keyspace?.index ? {} : { gte: fromLatin1(whole.gte), lt: whole.lt && fromLatin1(whole.lt) }
+    const snapshot = await this.#execution.snapshots.ofRange(bounds)
+    const { timeout, signal } = this.#execution.options
     const read: RangeRead = { walked: whole, count: 0, snapshot: snapshot.token }
     this.#rangeReads.push(read)
-    for await (const entry of snapshot.in(this.#keyspace).range({ ...options, ...this.#execution.options })) {
+    for await (const entry of snapshot.in(this.#keyspace).scan({ ...options, timeout, signal }, expected)) {
       const name = nameOf(entry.key)
       read.walked = options.reverse === true ? { ...whole, gte: name } : { ...whole, lt: `${name}\0` }
       read.count++

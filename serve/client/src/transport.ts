@@ -354,6 +354,10 @@ export class Transport implements Api {
    */
   #noteFailure(error: unknown, link: Link, { authorization }: Channel): unknown {
     if (error === undefined) return undefined
+    if (hasCode(error, 'routing.session_lost')) {
+      this.#revisions.clear()
+      this.#lastMerged = ''
+    }
     if (error instanceof ServerError && hasCode(error, 'http.token_expired')) {
       link.forget(authorization)
       if (!this.#credentials.noteExpired(authorization)) return error

@@ -197,7 +197,7 @@ export interface Transaction extends Reader {
 }
 
 export interface TransactOptions extends Omit<WriteOptions, 'idempotencyKey'> {
-  /** The maximum number of times to run the transaction's function. Default: 10. */
+  /** The maximum number of times to run the function. Default: 10, or until `timeout` once it has had to queue. */
   readonly attempts?: number
 }
 
@@ -345,7 +345,8 @@ export interface Client extends Reader, AsyncDisposable {
    */
   watch(options?: WatchOptions): Watch<WatchChange<ReadBytes>>
   /**
-   * Opens a typed keyspace. It is the same keyspace that the embedded store has under this name, but without indexes.
+   * Opens a typed keyspace. It is the same keyspace that the embedded store has under this name. For the types of
+   * indexes, pass the client to `asDatabase`.
    */
   keyspace<Key, Value>(name: string, options: KeyspaceOptions<Key, Value>): TypedKeyspace<Key, Value>
   readonly leases: Leases

@@ -1,6 +1,6 @@
 /** Watches of the raw keys or of a typed keyspace. */
 
-import { decodeBytes, type JsonEntry, type NamedKeyspace, refuseOption } from './encoding.ts'
+import { decodeBytes, type JsonEntry, type NamedKeyspace, refuseOption, warnOfIgnored } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { Api, ReadBytes, Watch, WatchChange, WatchOptions } from './types.ts'
 
@@ -12,6 +12,7 @@ export function watchChanges<Change>(
 ): Watch<Change> {
   const { key, prefix, range, from } = options
   refuseOption(options, 'previous', 'the HTTP API does not send previous values')
+  warnOfIgnored(options, 'watch')
   if (from !== undefined && (typeof from !== 'string' || !/^[!-~]+$/.test(from))) {
     throw clientErrors.bad_argument({ name: 'from', expected: 'the resumeFrom of a watch or the token of a snapshot' })
   }

@@ -1,6 +1,6 @@
 /** Adds single-key writes to a reader of the latest state, for either the raw keys or one typed keyspace. */
 
-import { checkExpiry, checkInteger } from './encoding.ts'
+import { checkExpiry, checkInteger, warnOfIgnored } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { RemoteReader } from './reader.ts'
 import type { Bytes, DeleteOptions, PutOptions } from './types.ts'
@@ -9,11 +9,8 @@ export class RemoteWriter extends RemoteReader {
   /** This method is not `async`, because the extra promises would account for much of its cost. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
-      const { ttl, lease, ifAbsent = false, ifRevision = ifAbsent ? 0 : undefined } = options
-      if (ifAbsent && ifRevision !== 0)
-        throw clientErrors.bad_argument({ name: 'ifRevision', expected: '0 with ifAbsent' })
-      checkExpiry(options)
-      checkInteger('ifRevision', ifRevision, 0)
+      const ifRevision = checkPut(options)
+      const { ttl, lease } = options
       return this.remote.batcher.run({ op: 'put', key, value, ttl, lease, ifRevision }, this.scope, options)
     } catch (error) {
       return Promise.reject(error)
@@ -21,8 +18,23 @@ export class RemoteWriter extends RemoteReader {
   }
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
-    const { ifRevision } = options
-    checkInteger('ifRevision', ifRevision, 0)
+    const ifRevision = checkDelete(options)
     return this.remote.batcher.run({ op: 'delete', key, ifRevision }, this.scope, options)
   }
+}
+
+/** Checks the options, and returns the revision that they require. */
+export function checkPut(options: PutOptions): number | undefined {
+  const { ifAbsent = false, ifRevision = ifAbsent ? 0 : undefined } = options
+  if (ifAbsent && ifRevision !== 0) throw clientErrors.bad_argument({ name: 'ifRevision', expected: '0 with ifAbsent' })
+  warnOfIgnored(options, 'put')
+  checkExpiry(options)
+  checkInteger('ifRevision', ifRevision, 0)
+  return ifRevision
+}
+
+export function checkDelete(options: DeleteOptions): number | undefined {
+  warnOfIgnored(options, 'delete')
+  checkInteger('ifRevision', options.ifRevision, 0)
+  return options.ifRevision
 }

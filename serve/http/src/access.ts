@@ -179,6 +179,16 @@ export class Caller {
     )
   }
 
+  /** Whether the caller may set every key with a prefix. It records no denial. */
+  mayWritePrefix(prefix: Uint8Array): boolean {
+    const command = this.#access.users.catalogue.numberOf('set') ?? -1
+    return this.#rights.every((rights) => rights.allowsWritingPrefix(command, prefix))
+  }
+
+  authorizeWritingPrefix(prefix: Uint8Array): void {
+    if (!this.mayWritePrefix(prefix)) this.#deny('key', `${textOf(prefix)}*`, 'set on every key of this keyspace')
+  }
+
   get mayDoAll(): boolean {
     return this.#rights.every((rights) => rights.allowsAll)
   }

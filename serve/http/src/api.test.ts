@@ -138,6 +138,7 @@ test('the OpenAPI document is valid, and every operation replies as it says', as
   const bodies: Record<string, unknown> = {
     batch: { operations: [put, { op: 'get', key: 'a' }, { ...put, ifRevision: 0 }, { op: 'delete', key: 'b' }] },
     issueToken: { rules: ['+get'] },
+    keyspace: { action: 'describe', keyspace: { name: 'users' } },
     revokeToken: { token: `orbit-token-${'x'.repeat(43)}` },
     transaction: { conditions: [{ key: 'b', exists: false }], operations: [put] },
   }

@@ -3,6 +3,7 @@
 export { Caller, isLoopback, parseCredentials, type SharedAccess } from './access.ts'
 export { HttpApi, type HttpApiOptions } from './api.ts'
 export { type HttpLimits, httpConfig } from './config.ts'
+export { Dispatcher } from './dispatcher.ts'
 export { type ErrorBody, errorBody, httpErrors, type Statuses } from './errors.ts'
 export * as fields from './fields.ts'
 export {

@@ -17,7 +17,7 @@ import { errorBody, httpErrors } from './errors.ts'
 const { createServer, STATUS_CODES } = process.getBuiltinModule('node:http')
 
 export interface ListenerOptions extends ListenOptions {
-  readonly network: Network
+  readonly network: Pick<Network, 'listen'>
   readonly clock: Clock
   readonly address: Address
   /** The table that lists the connections and limits their buffers. Default: one of the listener's own. */

@@ -127,6 +127,7 @@ test('every route needs credentials, and every data route needs rights', async (
     const line = `${method} ${path.replace(/\{.*\}/, '1')}${name === 'grantLease' ? '?ttl=1s' : ''}`
     const bodies: Record<string, unknown> = {
       issueToken: { rules: [] },
+      keyspace: { action: 'drop', keyspace: { name: 'users' }, name: 'byAge' },
       revokeToken: { token: '' },
       packedRead: Buffer.from('0100000000000161', 'hex'),
       packedWrite: Buffer.from('0300000000000161', 'hex'),

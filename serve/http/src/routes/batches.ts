@@ -36,13 +36,19 @@ import {
   toJsonEntry,
   withSession,
 } from './common.ts'
+import { authorizeIndex, indexedField, indexReference, requireIndexes } from './indexes.ts'
 
 const operationsMax = 10_000
 /** Range conditions are checked in one step, which blocks the shard. */
 const rangeKeysMax = 250_000
 
 const keyFields = { key: bytes, ...keyspaceField }
-const rangeFields = { range: v.strictObject(boundFields), count: integer(), ...keyspaceField }
+const rangeFields = {
+  range: v.strictObject(boundFields),
+  count: integer(),
+  ...keyspaceField,
+  index: v.optional(indexReference),
+}
 const putFields = {
   op: v.literal('put'),
   ...keyFields,
@@ -152,7 +158,10 @@ function toResult(operation: Operation, outcome: Outcome): Result {
 }
 
 function transactionRoute(router: Router): Route {
-  const mutationSchema = v.variant('op', [v.strictObject(putFields), v.strictObject(deleteFields)])
+  const mutationSchema = v.variant('op', [
+    v.strictObject({ ...putFields, ...indexedField }),
+    v.strictObject({ ...deleteFields, ...indexedField }),
+  ])
   return route({
     method: 'POST',
     path: '/v1/txn',
@@ -168,11 +177,17 @@ function transactionRoute(router: Router): Route {
     async handle(request) {
       const { caller, body } = request
       checkClusterVersion(router, [...body.conditions, ...body.operations])
-      const conditions = body.conditions.map((condition) => admitCondition(caller, condition))
+      const conditions = body.conditions.map((condition) => admitCondition(router, caller, condition))
       if (conditions.reduce((sum, one) => sum + ('count' in one ? one.count : 0), 0) > rangeKeysMax) {
         throw httpErrors.body_too_large({ max: rangeKeysMax, unit: 'keys in range conditions' })
       }
-      for (const mutation of body.operations) authorizeMutation(caller, mutation)
+      for (const mutation of body.operations) {
+        authorizeMutation(caller, mutation)
+        if (mutation.indexed === undefined) continue
+        requireIndexes(router, mutation.keyspace)
+        // The entries are conditional on the record's revision.
+        caller.authorize('get', accessKeyOf(mutation.keyspace, mutation.key))
+      }
       const { revision, deleted, failedCondition } = await withSession(router, request, (session) =>
         session.write({ kind: 'write', conditions, mutations: body.operations, idempotency: idempotencyOf(request) }),
       )
@@ -194,13 +209,14 @@ function authorizeMutation(caller: Caller, { op, key, keyspace }: Mutation): voi
 }
 
 /** A condition reveals data, so it needs the right to read. */
-function admitCondition(caller: Caller, condition: v.InferOutput<typeof conditionSchema>): Condition {
+function admitCondition(router: Router, caller: Caller, condition: v.InferOutput<typeof conditionSchema>): Condition {
   const { keyspace } = condition
   if ('range' in condition) {
     const range = toKeyRange(condition.range)
-    authorizeRange(caller, 'orbit.range', range, keyspace)
+    if (condition.index !== undefined) authorizeIndex(router, caller, keyspace)
+    else authorizeRange(caller, 'orbit.range', range, keyspace)
     if ('revisionMax' in condition) return { ...condition, range }
-    return { range, keyspace, count: condition.count, snapshot: parsePosition(condition.snapshot, 'snapshot') }
+    return { ...condition, range, snapshot: parsePosition(condition.snapshot, 'snapshot') }
   }
   const keyed = { key: condition.key, keyspace }
   caller.authorize('get', accessKeyOf(keyspace, keyed.key))

@@ -44,6 +44,7 @@ export const entrySchema = v.object({
   revision: integer(),
   etag: v.string(),
   expiresAt: v.optional(integer()),
+  keyOffset: v.optional(integer()),
 })
 
 interface CallQuery {
@@ -136,5 +137,6 @@ export function toJsonEntry(entry: Entry, keysOnly = false): v.InferInput<typeof
     revision,
     etag: etagOf(revision),
     expiresAt: expiresAt === 0 ? undefined : expiresAt,
+    keyOffset: entry.keyOffset,
   }
 }

@@ -3,6 +3,7 @@
 import type { Router } from '@orbitkv/routing'
 import type { HttpApi } from '../api.ts'
 import { batchRoutes } from './batches.ts'
+import { keyspaceRoute } from './indexes.ts'
 import { keyRoutes } from './keys.ts'
 import { leaseRoutes } from './leases.ts'
 import { packedRoutes } from './packed.ts'
@@ -14,5 +15,5 @@ import { watchRoute } from './watch.ts'
 export function addStandardRoutes(api: HttpApi, router: Router, info: ServerInfo): void {
   api.add(...keyRoutes(router), ...batchRoutes(router), ...rangeRoutes(router), ...leaseRoutes(router))
   api.add(...packedRoutes(router), ...tokenRoutes(router, api.attach(router, info)))
-  api.add(watchRoute(router), ...serverRoutes(router, info, api.routes))
+  api.add(watchRoute(router), keyspaceRoute(router), ...serverRoutes(router, info, api.routes))
 }

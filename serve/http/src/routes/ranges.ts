@@ -20,6 +20,7 @@ import {
   toJsonEntry,
   withSession,
 } from './common.ts'
+import { authorizeIndex, indexName } from './indexes.ts'
 
 const pageQuery = { limit: v.optional(queryInteger(1, 10_000), '100'), cursor: v.optional(v.string()) }
 /** With `match`, one request looks at this many keys. */
@@ -44,6 +45,9 @@ function rangeRoute(router: Router): Route {
       ...boundFields,
       ...keyspaceQuery,
       ...pageQuery,
+      index: v.optional(indexName),
+      indexVersion: v.optional(queryInteger(1), '1'),
+      partial: flag,
       reverse: flag,
       keysOnly: flag,
       match: v.optional(
@@ -62,10 +66,20 @@ function rangeRoute(router: Router): Route {
       const glob = match === undefined ? undefined : compileGlob(match)
       const whole = toKeyRange(request.query)
       const keyspace = keyspaceOf(router, request.query)
-      authorizeRange(request.caller, 'orbit.range', whole, keyspace)
+      const { index: name, indexVersion: version, partial: isPartial } = request.query
+      const inIndex = name === undefined ? undefined : { index: { name, version, isPartial } }
+      if (inIndex !== undefined) authorizeIndex(router, request.caller, keyspace)
+      else authorizeRange(request.caller, 'orbit.range', whole, keyspace)
       const range = cursor === undefined ? whole : rangeAfter(whole, keyOfCursor(cursor), reverse)
       const page = await withSession(router, request, (session) =>
-        session.scan({ range, limit: glob === undefined ? limit : matchedKeysMax, reverse, keysOnly, keyspace }),
+        session.scan({
+          range,
+          limit: glob === undefined ? limit : matchedKeysMax,
+          reverse,
+          keysOnly,
+          keyspace,
+          ...inIndex,
+        }),
       )
       const found = glob === undefined ? page.entries : await matching(page.entries, glob, request.slice)
       const last = found.length > limit ? found[limit - 1] : page.hasMore ? page.entries.at(-1) : undefined

@@ -1,0 +1,95 @@
+/**
+ * Reads the indexes of a shard without their functions, which only clients have. Spec: docs/formats/keyspaces-v2.md
+ *
+ * Invariant: every put maintains its record's entries, so an entry becomes stale only through a deletion. It is therefore
+ * valid exactly if its record is live and was created no later than the entry was written.
+ */
+
+import { compareKeys } from '@orbitkv/bytes'
+import { type At, copyKey, gather, latest, type Range, type RecordView } from '@orbitkv/engine'
+import type { Shard } from '@orbitkv/shard'
+import { keyOfEntry, keyspacesOf, type ShardOwner, type StoreIndex, storeErrors } from '@orbitkv/store'
+import { kvErrors } from '../errors.ts'
+import { emptyKeyspace, keyspaceToRead } from '../keyspaces.ts'
+import type { IndexReference, InIndex, KeyRange, NamedKeyspace } from '../messages.ts'
+import { ownsKey, rangeAfter } from '../ranges.ts'
+
+/** The most entries whose records are loaded together. */
+export const entriesPerStep = 256
+
+export interface StoredEntry {
+  readonly entry: Uint8Array
+  readonly key: Uint8Array
+  readonly revision: number
+}
+
+export function indexesOf(owner: ShardOwner, { name }: Pick<NamedKeyspace, 'name'>): readonly StoreIndex[] {
+  return keyspacesOf(owner).named(name)?.indexes ?? []
+}
+
+export function findIndex(owner: ShardOwner, keyspace: NamedKeyspace, { name, version }: IndexReference): StoreIndex {
+  const index = indexesOf(owner, keyspace).find(({ record }) => record.name === name)
+  if (index === undefined) throw kvErrors.index_missing({ keyspace: keyspace.name, index: name })
+  if (index.record.version !== version) throw outdated(index)
+  return index
+}
+
+export function outdated({ keyspace, record }: StoreIndex): Error {
+  return storeErrors.index_outdated({ keyspace, index: record.name, version: record.version })
+}
+
+/** Yields the valid entries of a range with their records. `expected` says how many the caller is likely to take. */
+export function* validEntries(
+  shard: Shard,
+  {
+    keyspace,
+    index: wanted,
+    range,
+    reverse = false,
+  }: InIndex & { readonly range: KeyRange; readonly reverse?: boolean },
+  expected: number,
+  at: At = latest,
+): Iterable<StoredEntry & { readonly record: RecordView }> {
+  const { owner } = shard.store
+  if (keyspaceToRead(owner, keyspace) === emptyKeyspace) return
+  const index = findIndex(owner, keyspace!, wanted!)
+  if (!wanted!.isPartial) assertBuilt(index, at)
+  for (let limit = expected; range.lt === undefined || compareKeys(range.gte, range.lt) < 0; limit *= 2) {
+    limit = Math.min(limit, entriesPerStep)
+    const entries = loadEntries(owner, index, { ...range, reverse, limit, at })
+    for (const stored of entries) {
+      const record = recordOf(shard, index, stored, at)
+      if (record !== undefined) yield { ...stored, record }
+      else index.staleEntries++
+    }
+    if (entries.length < limit) return
+    range = rangeAfter(range, entries[limit - 1].entry, reverse)
+  }
+}
+
+/** Reads entries, and loads their records together. */
+export function loadEntries(owner: ShardOwner, { record: { id, of } }: StoreIndex, range: Range): StoredEntry[] {
+  const entries = Array.from(owner.range(id, range), (found) => ({
+    entry: copyKey(found),
+    key: keyOfEntry(found),
+    revision: found.revision,
+  }))
+  if (owner.mayMiss) gather(entries.length, (i) => owner.get(of, entries[i].key, 0, entries[i].key.length, range.at))
+  return entries
+}
+
+/** The record of an entry, or undefined if the entry is stale or belongs to another shard. */
+export function recordOf(
+  shard: Shard,
+  index: StoreIndex,
+  { key, revision }: StoredEntry,
+  at: At = latest,
+): RecordView | undefined {
+  const record = ownsKey(shard, key) ? shard.store.owner.get(index.record.of, key, 0, key.length, at) : undefined
+  return record !== undefined && record.createRevision <= revision ? record : undefined
+}
+
+function assertBuilt({ keyspace, record: { name, builtAt } }: StoreIndex, at: At): void {
+  if (builtAt === undefined) throw storeErrors.index_building({ keyspace, index: name })
+  if (at >= 0 && at < builtAt) throw storeErrors.index_not_then({ keyspace, index: name, built: builtAt, asked: at })
+}

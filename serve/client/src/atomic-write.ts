@@ -1,0 +1,63 @@
+/** Sends conditional writes of several keys: the commits of batches, transactions and merges. */
+
+import { hasCode, type OrbitError } from '@orbitkv/base'
+import { decodeBytes, type JsonBytes, type NamedKeyspace, type Operation } from './encoding.ts'
+import type { Remote } from './reader.ts'
+import type { WriteOptions } from './types.ts'
+
+export interface Condition {
+  readonly keyspace: NamedKeyspace | undefined
+  /** Absent for a range. */
+  readonly key?: JsonBytes
+}
+
+export interface AtomicWrite {
+  readonly conditions?: readonly Condition[]
+  readonly operations: readonly Operation[]
+}
+
+export interface Written {
+  /** After a failed condition, the revision of the key that it tested. */
+  readonly revision: number
+  readonly deleted?: number
+  readonly failed?: Condition
+}
+
+/** Adds the entries of any declared indexes, and sends the write. */
+export function writeAtomically(
+  remote: Remote,
+  write: AtomicWrite,
+  options: WriteOptions | undefined,
+): Promise<Written> {
+  const isIndexed = write.operations.some(
+    ({ keyspace }) => keyspace && remote.declarations.get(keyspace.name)?.indexes.size,
+  )
+  if (!isIndexed) return sendWrite(remote, write, options)
+  return remote.loadQueries().then(({ writeIndexed }) => writeIndexed(remote, write, options))
+}
+
+/** Sends a write to the leader of its first key. */
+export async function sendWrite(
+  { transport }: Remote,
+  body: AtomicWrite,
+  options: WriteOptions | undefined,
+  headers: Readonly<Record<string, string>> = {},
+): Promise<Written> {
+  const { operations } = body
+  if (operations.some(({ keyspace }) => keyspace !== undefined)) transport.requireUpgraded('a typed keyspace')
+  const key = operations[0] && decodeBytes(operations[0].key)
+  try {
+    return await transport.write<Written>({ method: 'POST', path: '/v1/txn', key, body, headers }, options)
+  } catch (error) {
+    if (!hasCode(error, 'kv.condition_failed')) throw error
+    const { index, found } = (error as OrbitError).details
+    const failed = body.conditions?.[Number(index)]
+    if (failed === undefined) throw error
+    return { revision: Number(found), failed }
+  }
+}
+
+/** The retry queue for conflicts on a key. The ranges of a keyspace share one. */
+export function queueOf({ keyspace, key }: Condition): string {
+  return JSON.stringify([keyspace?.name, key])
+}

@@ -1,0 +1,50 @@
+/** Counts, pages and clears the keys of a typed keyspace. */
+
+import { encodedBounds, type PageCursor, type TypedPage, type TypedRange } from '@orbitkv/store/typed-codec'
+import { checkListing, clearAll, countOf, pageOf } from '@orbitkv/store/typed-queries'
+import { writeAtomically } from '../atomic-write.ts'
+import { deleteOperation, toBytes } from '../encoding.ts'
+import type { TypedReader } from '../keyspace.ts'
+import type { ReadOptions } from '../types.ts'
+
+export const readOptionNames: readonly string[] = ['timeout', 'signal', 'consistency', 'session']
+
+export function readOptionsOf({ timeout, signal, consistency, session }: ReadOptions): ReadOptions {
+  return { timeout, signal, consistency, session }
+}
+
+export function count<Key, Value>(
+  reader: TypedReader<Key, Value>,
+  options: TypedRange<Key> & ReadOptions = {},
+): Promise<number> {
+  checkListing(options, readOptionNames)
+  return countOf(keysOf(reader, options))
+}
+
+export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: TypedRange<Key> = {}): Promise<number> {
+  checkListing(options)
+  const { remote, keyspace } = reader.declaration
+  return clearAll(keysOf(reader, { ...options, consistency: 'strong' }), (keys) =>
+    writeAtomically(remote, { operations: keys.map((key) => deleteOperation(keyspace, key)) }, {}),
+  )
+}
+
+export function page<Key, Value>(
+  reader: TypedReader<Key, Value>,
+  options: TypedRange<Key> & ReadOptions & PageCursor = {},
+): Promise<TypedPage<Key, Value>> {
+  checkListing(options, [...readOptionNames, 'cursor'])
+  const whole = { ...encodedBounds(reader.codecs.key, options, toBytes), reverse: options.reverse === true }
+  return pageOf(whole, options, async function* (range, limit) {
+    for await (const entry of reader.raw.range({ ...readOptionsOf(options), ...range, limit })) {
+      yield [entry.key, reader.decodeEntry(entry)]
+    }
+  })
+}
+
+async function* keysOf<Key, Value>(
+  reader: TypedReader<Key, Value>,
+  options: TypedRange<Key> & ReadOptions,
+): AsyncIterable<Uint8Array> {
+  for await (const { key } of reader.raw.range({ ...reader.encodeRange(options), keysOnly: true })) yield key
+}

@@ -1,0 +1,100 @@
+/**
+ * The route through which a client declares, builds and drops indexes, and the fields that reads and writes have for them.
+ *
+ * An index spans its keyspace. Reading one therefore needs the right to read the whole keyspace, and changing one also
+ * needs the right to write it.
+ */
+
+import { decodeTuple } from '@orbitkv/codecs'
+import { accessKeyOf, indexesMax, kvErrors, type NamedKeyspace } from '@orbitkv/kv'
+import { clusterVersions, type Router } from '@orbitkv/routing'
+import { entriesPerRecordMax, entryBytesMax } from '@orbitkv/store'
+import * as v from 'valibot'
+import type { Caller } from '../access.ts'
+import { httpErrors } from '../errors.ts'
+import { bytes, integer, readQuery } from '../fields.ts'
+import { type Route, route } from '../route.ts'
+import { keyspaceField, sessionHeader, withSession } from './common.ts'
+
+const recordsMax = 1000
+const noBytes = new Uint8Array(0)
+
+export const indexName = v.pipe(v.string(), v.maxLength(255))
+const referenceFields = { name: indexName, version: integer(1) }
+const identityFields = { ...referenceFields, unique: v.boolean(), multiEntry: v.optional(v.boolean()) }
+const indexKeys = v.pipe(
+  v.array(v.pipe(bytes, v.check(isTuple, 'expected an encoded tuple'))),
+  v.maxLength(entriesPerRecordMax),
+)
+const update = v.strictObject({ ...identityFields, before: indexKeys, after: indexKeys })
+
+export const indexReference = v.strictObject(referenceFields)
+export const indexedField = {
+  indexed: v.optional(
+    v.strictObject({ replaces: integer(), updates: v.pipe(v.array(update), v.maxLength(indexesMax)) }),
+  ),
+}
+
+/** Other bytes could end in the start of a primary key, and so name the entry of another user's record. */
+function isTuple(indexKey: Uint8Array): boolean {
+  try {
+    decodeTuple(indexKey, 0, indexKey.length)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** An older node would ignore the fields of an index, and read or write the keyspace without it. */
+export function requireIndexes(router: Router, keyspace: NamedKeyspace | undefined): void {
+  if (keyspace === undefined) throw httpErrors.bad_request({ problem: 'an index needs a keyspace' })
+  if (router.clusterVersion < clusterVersions.fifth) throw kvErrors.indexes_unavailable()
+}
+
+export function authorizeIndex(router: Router, caller: Caller, keyspace: NamedKeyspace | undefined): void {
+  requireIndexes(router, keyspace)
+  caller.authorizePrefix('orbit.range', accessKeyOf(keyspace, noBytes))
+}
+
+export function keyspaceRoute(router: Router): Route {
+  const keyspace = keyspaceField.keyspace.wrapped
+  const hex = v.pipe(v.string(), v.maxLength(2 * entryBytesMax), v.regex(/^[\da-f]*$/, 'expected a key in hex'))
+  const records = v.pipe(
+    v.array(v.strictObject({ key: bytes, revision: integer(), indexKeys })),
+    v.maxLength(recordsMax),
+  )
+  const indexes = v.pipe(v.array(v.strictObject({ ...identityFields, source: integer() })), v.maxLength(indexesMax))
+  const step = { keyspace, index: indexReference, after: v.optional(hex) }
+  return route({
+    method: 'POST',
+    path: '/v1/keyspace',
+    name: 'keyspace',
+    summary: 'Describe a typed keyspace, or declare, build, check or drop one of its indexes',
+    query: v.strictObject(readQuery),
+    headers: sessionHeader,
+    body: v.variant('action', [
+      v.strictObject({ action: v.literal('describe'), keyspace, valueCodec: v.optional(indexName) }),
+      v.strictObject({ action: v.literal('declare'), keyspace, indexes }),
+      v.strictObject({ action: v.literal('check'), keyspace, index: indexReference, records }),
+      v.strictObject({ action: v.literal('fill'), ...step, records, last: hex }),
+      v.strictObject({ action: v.literal('finish'), ...step, source: v.optional(integer()) }),
+      v.strictObject({ action: v.literal('drop'), keyspace, name: indexName }),
+    ]),
+    reply: v.object({ mayChange: v.boolean(), shards: v.array(v.unknown()) }),
+    async handle(request) {
+      const { caller, body } = request
+      const { action, keyspace } = body
+      const root = accessKeyOf(keyspace, noBytes)
+      // Every client asks for a description, so that of a user who has only some keys is not logged as a denial.
+      if (action === 'describe' && !caller.mayRead('orbit.range', root, true))
+        return { json: { mayChange: false, shards: [] } }
+      authorizeIndex(router, caller, keyspace)
+      if (action !== 'describe' && action !== 'check') caller.authorizeWritingPrefix(root)
+      const mayChange = caller.mayWritePrefix(root)
+      const allowed = action === 'describe' && !mayChange ? { action, keyspace } : body
+      const shards = await withSession(router, request, (session) => session.keyspace({ kind: 'keyspace', ...allowed }))
+      if (action === 'declare' || action === 'drop') caller.audit(`${action} index`, 'ok', keyspace.name)
+      return { json: { mayChange, shards } }
+    },
+  })
+}
