@@ -12,7 +12,7 @@ import { type Client, type ConnectOptions, connect } from '@orbitkv/client'
 import { collect, textOf } from '@orbitkv/http/suite'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { Redis } from 'ioredis'
-import { open, u64, utf8 } from 'orbitkv'
+import { asDatabase, open, u64, utf8 } from 'orbitkv'
 import { sourceFlags } from '../../tools/toolchain.mjs'
 import { root } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
@@ -142,7 +142,7 @@ test('a directory that an embedded program wrote serves its typed keyspaces', as
     [2, 2],
   )
   await assert.rejects(db.keyspace('indexed', codecs).delete('a'), { code: 'kv.keyspace_indexed' })
-  assert.throws(() => db.keyspace('indexed', indexed), { code: 'client.bad_argument' })
+  assert.equal((await asDatabase(db).keyspace('indexed', indexed).index('byValue').get(2))?.key, 'a')
   await db.keyspace('new', codecs).put('a', 3)
   await stop()
   const reopened = await open(join(folder, 'typed'))

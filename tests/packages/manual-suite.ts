@@ -6,8 +6,10 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { checkLinks } from '../../tools/tidy/links.ts'
+import { missingEtcd } from '../cluster/harness.ts'
 import { launch, noChromium } from '../console/browser.ts'
 import { eventually, waitMsMax } from '../support/wait.ts'
+import { moveShopUp } from './shop-journey.ts'
 import { type Installation, Walkthrough } from './walkthrough.ts'
 
 /** For pages that leave these ports at their defaults. */
@@ -47,6 +49,9 @@ export function manualSuite(installation: Installation, { isThorough }: { isThor
     const reader = await Walkthrough.begin(t, installation)
     await reader.follow(read('docs/tutorials/embedded.md'))
     if (isThorough) await reader.run(checkTypes)
+    await t.test('its shop moves up to a cluster by changing one line', { skip: missingEtcd }, (t) =>
+      moveShopUp(t, reader),
+    )
   })
 
   test('the poll of the web tutorial counts votes in two tabs', { skip: noChromium }, async (t) => {

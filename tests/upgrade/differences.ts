@@ -17,9 +17,25 @@ export interface Correction {
   readonly wrongResult: RegExp
 }
 
+const typedLayer: readonly Correction[] = [
+  {
+    tests: [
+      'apps/orbitkv/src/store.indexes.test.ts: the directory and entries are encoded as docs/formats/keyspaces-v1.md specifies',
+    ],
+    program: 'changed-index.test.ts',
+    wrongResult: /hides a record without a warning/,
+  },
+  {
+    tests: ['tests/http/serve.test.ts: a directory that an embedded program wrote serves its typed keyspaces'],
+    program: 'served-index.test.ts',
+    wrongResult: /only an embedded store can maintain them/,
+  },
+]
+
 /** By the commit of each release. */
 export const corrections: Readonly<Record<string, readonly Correction[]>> = {
   '91957502': [
+    ...typedLayer,
     {
       tests: [
         'tests/orders/clickhouse.test.ts: a table of version 1 stays readable and takes wide values, but does not sync',
@@ -36,6 +52,7 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
     },
   ],
   f4e4ee6d: [
+    ...typedLayer,
     {
       tests: [
         'apps/orbitkv/src/store.cold.test.ts: asynchronous calls on cold data read nothing from disk on the event loop',
@@ -45,6 +62,7 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
     },
   ],
   b22ca691: [
+    ...typedLayer,
     {
       tests: ['tests/orders/remote-arguments.test.ts: every call has the same outcome embedded and remote'],
       program: 'order-caller.test.ts',
@@ -64,6 +82,11 @@ export const growth: readonly Growth[] = [
   {
     what: "the client has outgrown the release's size budget",
     explains: (test, { message = '' }) => /the bundle has under \d+ bytes/.test(test) && /^\d+ bytes$/.test(message),
+  },
+  {
+    what: 'a test that calls every route has no body for the added route /v1/keyspace',
+    explains: (test, { message }) =>
+      test.startsWith('serve/http/') && (message === 'keyspace: 400' || message === 'POST /v1/keyspace'),
   },
   {
     what: 'an order has the added field `priority`',

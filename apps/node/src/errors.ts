@@ -86,9 +86,19 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: '{path} was restored from a cluster with split shards; only a cluster node (--coordinator) can serve it',
   },
+  no_keyspace: { retry: 'no', text: 'there is no keyspace {keyspace}; an import with --key-codec creates one' },
+  backup_elsewhere: {
+    retry: 'no',
+    text: 'the program that has the directory open made a backup, but it is not in {target}; give a target that both processes see',
+  },
+  not_empty: { retry: 'no', text: '{path} is not empty; give a new directory' },
+  keyspace_over_redis: {
+    retry: 'no',
+    text: 'the Redis protocol has no keyspaces; give --url the http:// URL of the server',
+  },
   not_sharded: {
     retry: 'no',
-    text: '{path} is a single store, which only one worker can serve; omit --workers, or move the data to a sharded directory with `orbit export` and `orbit import`',
+    text: '{path} is a single store, which only one worker can serve; omit --workers, or copy it to a sharded directory with `orbit convert --shards N --into DIR`',
   },
   shards_fixed: {
     retry: 'no',

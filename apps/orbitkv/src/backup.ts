@@ -108,6 +108,7 @@ export class EmbeddedStore extends EngineStore implements Store {
   readonly #closing = new AbortController()
   readonly #running = new Set<Promise<unknown>>()
   #closed: Promise<void> | undefined
+  #drain: (() => Promise<void>) | undefined
 
   constructor(
     engine: ConstructorParameters<typeof EngineStore>[0],
@@ -161,9 +162,14 @@ export class EmbeddedStore extends EngineStore implements Store {
     }
   }
 
+  /** Makes `close` wait for the requests of other processes first. */
+  beforeClosing(drain: () => Promise<void>): void {
+    this.#drain = drain
+  }
+
   override close(): Promise<void> {
     this.#closing.abort()
-    this.#closed ??= this.#closeAll(super.close())
+    this.#closed ??= this.#closeAll(this.#drain?.().finally(() => super.close()) ?? super.close())
     return this.#closed
   }
 

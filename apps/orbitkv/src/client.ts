@@ -29,6 +29,7 @@ export {
   jsonOf,
   type MessagePack,
   msgpack,
+  structured,
   type TupleElement,
   tuple,
   u32,

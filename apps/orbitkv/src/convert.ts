@@ -28,6 +28,10 @@ import { removeWarmFiles, resolveTiers, type TierOptions, withTiering } from './
 
 export const convertErrors = defineErrors('convert', {
   not_durable: { retry: 'no', text: 'cannot convert {path} to the backend memory, which keeps nothing on disk' },
+  indivisible: {
+    retry: 'no',
+    text: 'cannot divide {path} among shards, because it has {what}; serve it with one worker, or start a cluster from it and split its shard',
+  },
   mismatch: { retry: 'no', text: 'the converted copy of {path} differs ({problem}); the store is unchanged' },
 })
 
@@ -162,7 +166,7 @@ export async function finishConversion(disk: Disk, path: string, warmDirectory?:
   }
 }
 
-async function build(
+export async function build(
   path: string,
   values: OpenValues,
   { source, ...rest }: { disk: Disk; source: Engine; replica: boolean; records: AsyncIterable<RecordView> },
@@ -176,7 +180,7 @@ async function build(
 }
 
 /** Yields all records, by keyspace. With `inAnyOrder`, a keyspace is read in the order of the files if that is faster. */
-async function* recordsOf(engine: Engine, inAnyOrder: boolean): AsyncGenerator<RecordView> {
+export async function* recordsOf(engine: Engine, inAnyOrder: boolean): AsyncGenerator<RecordView> {
   for (const keyspace of engine.keyspaces()) {
     const firstStep = inAnyOrder ? engine.scanFiles?.(keyspace) : undefined
     yield* firstStep === undefined ? engine.rangeAsync(keyspace, {}) : stepsAsync(firstStep, realClock)
@@ -195,7 +199,7 @@ const comparedFields = [
 ] as const
 
 /** The number of records and the sum of their checksums, which do not depend on their order. */
-class Digest {
+export class Digest {
   records = 0
   sum = 0
   readonly #fields = new Float64Array(comparedFields.length)
@@ -211,7 +215,7 @@ class Digest {
 }
 
 /** Describes how a copy of `total` records differs from what was read, or returns undefined if it does not. */
-function compare(read: Digest, copied: Digest, total: number): string | undefined {
+export function compare(read: Digest, copied: Digest, total: number): string | undefined {
   if (copied.records !== total) return `it has ${copied.records} records, not ${total}`
   return read.records === total && read.sum === copied.sum ? undefined : 'the checksums of the records do not match'
 }

@@ -15,6 +15,7 @@ import { type Backend, backends, type OpenValues, openConfig } from './config.ts
 import { fixedLsmSizes, lsmSizes } from './memory-budget.ts'
 
 export const openErrors = defineErrors('open', {
+  cannot_share: { retry: 'no', text: 'cannot share {path}: {reason}; open it without share, or use `orbit serve`' },
   no_such_backend: { retry: 'no', text: 'this version has no backend {backend}; it has {backends}' },
 })
 

@@ -6,6 +6,8 @@
 
 import './node-version.ts'
 
+import type { ConvertOptions, ConvertReport } from './convert.ts'
+
 export type { RestoreReport } from '@orbitkv/backup'
 export { OrbitError } from '@orbitkv/base'
 export {
@@ -18,6 +20,7 @@ export {
   jsonOf,
   type MessagePack,
   msgpack,
+  structured,
   type TupleElement,
   tuple,
   u32,
@@ -84,6 +87,22 @@ export type {
   WriteOptions,
 } from '@orbitkv/store'
 export { cachedBytes, transactionLimits } from '@orbitkv/store'
+export type {
+  Awaitable,
+  AwaitIterable,
+  Database,
+  DatabaseBatch,
+  DatabaseIndex,
+  DatabaseKeyspace,
+  DatabaseSnapshot,
+  DatabaseTransaction,
+  IndexKey,
+  IndexKeyRange,
+  KeyspaceChange,
+  KeyspaceDefinition,
+  KeyspaceWatch,
+  TypedPage,
+} from '@orbitkv/store/typed-codec'
 export type { StoreTiers, Tier, TierStatus } from '@orbitkv/tiering'
 export {
   type Backup,
@@ -95,9 +114,22 @@ export {
 } from './backup.ts'
 export { type Backend, backends, openConfig } from './config.ts'
 export { type ConvertOptions, type ConvertReport, convert } from './convert.ts'
+export { asDatabase, type EmbeddedDatabase, type EmbeddedKeyspace } from './database.ts'
 export { exportStore } from './engines.ts'
 export { type OpenOptions, open } from './open.ts'
 export { type RepairOptions, repairStore } from './repair.ts'
 export type { Store } from './store.ts'
 export { removeWarmFiles, type TierOptions, tiersOf } from './tiering.ts'
 export { type VerifyOptions, verifyStore } from './verify.ts'
+
+/**
+ * Copies the keys, keyspaces, indexes, leases and actors of a closed store into a new store for each shard, and verifies
+ * them. It is a step of `orbit convert --shards`, which also makes the directory that a server needs.
+ */
+export async function divideStore(
+  path: string,
+  targets: readonly string[],
+  options: Partial<Omit<ConvertOptions, 'progress'>> = {},
+): Promise<ConvertReport[]> {
+  return (await import('./divide.ts')).divide(path, targets, options)
+}

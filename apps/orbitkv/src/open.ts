@@ -20,10 +20,12 @@ import { storeConfig, storeErrors } from '@orbitkv/store'
 import { EmbeddedStore } from './backup.ts'
 import { type OpenValues, openConfig } from './config.ts'
 import { finishConversion } from './convert.ts'
-import { backendIn, checkBackend, openEngine, pick } from './engines.ts'
+import { backendIn, checkBackend, openEngine, openErrors, pick } from './engines.ts'
 import { fitDefaults, fitToShare } from './memory-budget.ts'
 import type { Store } from './store.ts'
 import { resolveTiers, type TierOptions, withTiering } from './tiering.ts'
+
+const lockPollMs = 25
 
 export interface OpenOptions extends Partial<OpenValues> {
   /** If false, opening fails unless the store exists. Default: true. */
@@ -33,6 +35,13 @@ export interface OpenOptions extends Partial<OpenValues> {
    * fail with `engine.read_only`. Default: false.
    */
   readonly readOnly?: boolean
+  /**
+   * Serves the store on a socket in its directory, so that other processes of the same user can `connect` to the directory,
+   * and `orbit` commands work beside the program (docs/sharing.md). Default: false.
+   */
+  readonly share?: boolean
+  /** How many milliseconds to wait while another process has the store open, before `disk.locked`. Default: 0. */
+  readonly waitForLock?: number
   /**
    * Opens the store as a cluster replica, which starts as a follower. Once a directory has been opened this way,
    * opening it without this option gives a read-only store.
@@ -87,8 +96,34 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   if (typeof options !== 'object' || options === null) {
     throw storeErrors.bad_argument({ name: 'options', expected: 'an object', found: String(options) })
   }
+  const { share = false, waitForLock = 0, clock = realClock } = options
+  if (typeof share !== 'boolean')
+    throw storeErrors.bad_argument({ name: 'share', expected: 'true or false', found: String(share) })
+  if (typeof waitForLock !== 'number' || !(waitForLock >= 0)) {
+    throw storeErrors.bad_argument({
+      name: 'waitForLock',
+      expected: 'a number of milliseconds',
+      found: String(waitForLock),
+    })
+  }
+  if (share && (options.readOnly || options.replica || options.disk || options.backend === 'memory')) {
+    throw openErrors.cannot_share({ path, reason: 'only the writer of a directory on the real disk can' })
+  }
+  for (const deadlineMs = clock.monotonic() + waitForLock; ; ) {
+    try {
+      return await openNow(path, options)
+    } catch (error) {
+      if (!hasCode(error, 'disk.locked') || clock.monotonic() >= deadlineMs) throw error
+    }
+    await clock.sleep(lockPollMs)
+  }
+}
+
+async function openNow(path: string, options: OpenOptions): Promise<Store> {
   const {
     createIfMissing,
+    share,
+    waitForLock: _,
     readOnly = false,
     replica = false,
     syncOnLoop = true,
@@ -155,10 +190,11 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   const cacheBytesMax = readOnly ? 0 : values.cacheBytesMax
   const config = storeConfig.parse({ ...pick(values, storeConfig.settings), cacheBytesMax })
   const { valueBytesMax } = values
+  let store: EmbeddedStore
   try {
     if (!readOnly) directory.guard(logDirectoryOf(location))
     const environment = { path: location, disk: own, clock, randomUint32, isReadOnly: readOnly }
-    return await withTiering(
+    store = await withTiering(
       engine,
       tiering,
       environment,
@@ -182,4 +218,6 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     await engine.close().finally(() => directory.close())
     throw error
   }
+  if (share) await (await import('./share.ts')).share(store, location, clock)
+  return store
 }

@@ -28,6 +28,7 @@ const pages = [
   'docs/level.md',
   'docs/readers.md',
   'docs/records.md',
+  'docs/sharing.md',
   'docs/orders.md',
   'docs/operating/backup.md',
 ]

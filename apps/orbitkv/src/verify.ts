@@ -30,7 +30,14 @@ export async function verifyStore(path: string, options: VerifyOptions = {}): Pr
 }
 
 async function verifyAt(disk: Disk, path: string, options: VerifyOptions): Promise<VerifyReport> {
-  const { disk: _disk, clock = realClock, randomUint32 = realRandomUint32, ...rest } = options
+  const {
+    disk: _disk,
+    share: _share,
+    waitForLock: _wait,
+    clock = realClock,
+    randomUint32 = realRandomUint32,
+    ...rest
+  } = options
   const { progress, tiering, table, syncOnLoop: _, deferUnsyncedWrites: _defer, memoryShares: _n, ...settings } = rest
   const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
   const stoppedBy = (faults: readonly Fault[]): VerifyReport => {

@@ -8,6 +8,7 @@ import { keyspaceTable } from '@orbitkv/engine'
 import { manifestName } from '@orbitkv/log/layout'
 import { directoryEntries } from '@orbitkv/store'
 import { FolderTarget } from './targets/folder.ts'
+import { ServerTarget } from './targets/server.ts'
 import { ShardedTarget } from './targets/sharded.ts'
 import type { Target } from './targets/target.ts'
 
@@ -29,6 +30,7 @@ export function otherDatabases(info: string, own: number): string[] {
 }
 
 async function onServer(target: Target): Promise<string[]> {
+  if (!(target instanceof ServerTarget)) return ['any typed keyspaces, actors or orders']
   try {
     const { keyspace = {}, server = {} } = await target.stats()
     const lines = Object.entries(keyspace as object).map(([name, value]) => `${name}:${value}`)

@@ -25,6 +25,7 @@ import {
   dataFlag,
   durabilityFlag,
   encodingFlags,
+  keyspaceFlag,
   rangeFlags,
   serveFlags,
   targetFlags,
@@ -124,6 +125,7 @@ const scan: Command = {
   operands: [],
   flags: [
     ...targetFlags,
+    keyspaceFlag,
     ...rangeFlags,
     { name: 'limit', kind: 'count', value: 'N', min: 0, help: 'Maximum number of entries.' },
     { name: 'reverse', kind: 'switch', help: 'List in descending key order.' },

@@ -4,8 +4,7 @@ import { passwordVariable } from '@orbitkv/transfer/targets'
 import { type Client, type ConnectOptions, connect } from 'orbitkv/client'
 import { readPem } from '../config/pem.ts'
 import type { Context } from './context.ts'
-import { defaultUrl } from './flags.ts'
-import { urlOf } from './open-target.ts'
+import { defaultUrl, urlOf } from './flags.ts'
 
 type Call = Parameters<Client['api']['call']>[0]
 

@@ -1,6 +1,7 @@
 /** Flags that several commands share. */
 
 import type { Flag } from './args/command.ts'
+import type { Arguments } from './args/parse.ts'
 import { clusterServeFlags } from './commands/cluster/flags.ts'
 import { actorsFlags, etcdFlags, ordersFlags } from './commands/serve/flags.ts'
 
@@ -38,6 +39,19 @@ export const urlFlag: Flag = {
   value: 'URL',
   env: 'ORBIT_URL',
   help: 'Use a running server instead of a directory: redis://[USER@]HOST:PORT, or rediss:// for TLS. The password is read from ORBIT_REDIS_PASSWORD.',
+}
+
+/** Finds a command's server: --url, or else the URL of the command's protocol among those in ORBIT_URL. */
+export function urlOf(args: Arguments, scheme: 'redis' | 'http'): string | undefined {
+  const given = args.text('url')
+  return args.typed('url') ? given : given?.split(/,\s*(?=\w+:\/\/)/).find((url) => url.startsWith(scheme))
+}
+
+export const keyspaceFlag: Flag = {
+  name: 'keyspace',
+  kind: 'text',
+  value: 'NAME',
+  help: 'Use the encoded keys and values of a typed keyspace. With it, --url is the http:// URL of a server.',
 }
 
 /** The HTTP API of the first node that `orbit cluster dev` starts. */

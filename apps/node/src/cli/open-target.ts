@@ -1,10 +1,12 @@
 /** Opens the target of a client command: the server at --url, or else the configured data directory. */
 
-import { hasCode, type OrbitError } from '@orbitkv/base'
+import { hasCode, type OrbitError, urlWithoutSecrets } from '@orbitkv/base'
 import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
-import { FolderTarget, ServerTarget, type Target } from '@orbitkv/transfer/targets'
+import type { ShardedTarget } from '@orbitkv/transfer'
+import { FolderTarget, ServerTarget, type Target, type TargetKeyspace } from '@orbitkv/transfer/targets'
 import type { OpenOptions, Store } from 'orbitkv'
+import type { Client } from 'orbitkv/client'
 import { etcdDirectory } from '../config/etcd-keys.ts'
 import { storeOptions } from '../config/store-options.ts'
 import type { DataDirectory, StoreLocation } from '../directory/stores.ts'
@@ -12,6 +14,10 @@ import { cliErrors } from '../errors.ts'
 import type { Arguments } from './args/parse.ts'
 import type { Context } from './context.ts'
 import { credentialsOf } from './credentials.ts'
+import { urlOf } from './flags.ts'
+import { connectToOwner } from './owner.ts'
+
+export { urlOf }
 
 /**
  * How a command uses a store. `read` works while another process has it open. `change` needs exclusive access, and
@@ -33,12 +39,6 @@ export async function withTarget<Result>(
   }
 }
 
-/** Finds a command's server: --url, or else the URL of the command's protocol among those in ORBIT_URL. */
-export function urlOf(args: Arguments, scheme: 'redis' | 'http'): string | undefined {
-  const given = args.text('url')
-  return args.typed('url') ? given : given?.split(/,\s*(?=\w+:\/\/)/).find((url) => url.startsWith(scheme))
-}
-
 /** The URL of the target server; undefined if the target is a directory. */
 export function serverOf({ args }: Pick<Context, 'args'>): string | undefined {
   if (args.typed('data') && args.typed('url')) throw cliErrors.flags_conflict({ first: '--data', second: '--url' })
@@ -58,9 +58,72 @@ export function serverUnlessLocal({ args, config }: Context, scheme: 'redis' | '
 }
 
 async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
-  const { config, clock, env } = context
+  const { args, config, clock, env } = context
   const url = serverOf(context)
-  if (url !== undefined) return ServerTarget.connect(url, clock, credentialsOf(env))
+  const name = keyspaceNameOf(args)
+  if (url === undefined) {
+    const path = config.get('persistence.mmap.data_dir')
+    return openDirectory(context, purpose).catch(async (error) =>
+      openClient(context, purpose, await connectToOwner(context, error), path),
+    )
+  }
+  if (name === undefined) return ServerTarget.connect(url, clock, credentialsOf(env))
+  const apiUrl = urlOf(args, 'http')
+  if (!apiUrl?.startsWith('http')) throw cliErrors.keyspace_over_redis()
+  return openClient(
+    context,
+    purpose,
+    await (await import('./connect-api.ts')).connectApi(context),
+    urlWithoutSecrets(apiUrl),
+  )
+}
+
+export function keyspaceNameOf(args: Arguments): string | undefined {
+  return args.command.flags.some(({ name }) => name === 'keyspace') ? args.text('keyspace') : undefined
+}
+
+/** The keyspace of --keyspace, given the key codec that the target has for it. Only an import can create one. */
+function keyspaceOf({ args }: Context, purpose: Purpose, name: string, stored: string | undefined): TargetKeyspace {
+  const keyCodec = (purpose === 'create' ? args.text('key-codec') : undefined) ?? stored
+  if (keyCodec === undefined || name === '') throw cliErrors.no_keyspace({ keyspace: name })
+  if (stored !== undefined && keyCodec !== stored) {
+    throw cliErrors.flag_not_here({
+      flag: `--key-codec ${keyCodec}`,
+      what: `a keyspace that has the key codec ${stored}`,
+    })
+  }
+  return { name, keyCodec }
+}
+
+async function openClient(context: Context, purpose: Purpose, client: Client, label: string): Promise<Target> {
+  const { ClientTarget, keyCodecOn } = await import('./client-target.ts')
+  const name = keyspaceNameOf(context.args)
+  try {
+    const keyspace = name === undefined ? undefined : keyspaceOf(context, purpose, name, await keyCodecOn(client, name))
+    return new ClientTarget(client, label, context.clock, keyspace)
+  } catch (error) {
+    await client.close()
+    throw error
+  }
+}
+
+async function openDirectory(context: Context, purpose: Purpose): Promise<Target> {
+  const target = await openStores(context, purpose)
+  const name = keyspaceNameOf(context.args)
+  if (name === undefined) return target
+  try {
+    const folders = target instanceof FolderTarget ? [target] : await target.all()
+    const [stored] = folders.flatMap(({ store }) => store.owner.keyspaces.find(name)?.keyCodec ?? [])
+    for (const folder of folders) folder.select(keyspaceOf(context, purpose, name, stored))
+    return target
+  } catch (error) {
+    await target.close()
+    throw error
+  }
+}
+
+async function openStores(context: Context, purpose: Purpose): Promise<FolderTarget | ShardedTarget> {
+  const { config } = context
   const valueBytesMax = config.get('store.value_bytes_max')
   const { path, stores, sharded } = await (await import('../directory/stores.ts')).readDirectory(config)
   if (sharded === undefined) return new FolderTarget(await openFolder(context, purpose), valueBytesMax)

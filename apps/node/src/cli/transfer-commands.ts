@@ -2,7 +2,7 @@
 
 import { exportFormats, importFormats } from '@orbitkv/transfer/basics'
 import type { Command, Flag } from './args/command.ts'
-import { commonFlags, durabilityFlag, encodingFlags, rangeFlags, targetFlags } from './flags.ts'
+import { commonFlags, durabilityFlag, encodingFlags, keyspaceFlag, rangeFlags, targetFlags } from './flags.ts'
 
 const importFormatFlag: Flag = {
   name: 'format',
@@ -111,6 +111,13 @@ export const importCommand: Command = {
       completes: 'file',
       help: 'File for the records that --on-error skip rejects.',
     },
+    keyspaceFlag,
+    {
+      name: 'key-codec',
+      kind: 'text',
+      value: 'NAME',
+      help: 'The key codec of a new --keyspace, such as utf8, u64 or tuple.',
+    },
     { name: 'restart', kind: 'switch', help: 'Start over instead of resuming.' },
     {
       name: 'database',
@@ -163,6 +170,7 @@ export const exportCommand: Command = {
   flags: [
     ...targetFlags,
     exportFormatFlag,
+    keyspaceFlag,
     ...rangeFlags,
     { name: 'limit', kind: 'count', value: 'N', min: 0, help: 'Maximum number of entries.' },
     { name: 'resume', kind: 'switch', help: 'Continue an interrupted export (not Parquet).' },

@@ -1,15 +1,20 @@
 /** Determines a server's shards, and the worker of each, from the configuration and the data directory. */
 
 import { nodeErrors } from '@orbitkv/cluster/directory'
+import { unlessCorrupt } from '@orbitkv/engine'
+import { backendOf } from '@orbitkv/log'
 import { hasStore, lockPath } from '@orbitkv/log/layout'
 import { dealShards } from '@orbitkv/routing'
 import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+import { backends } from 'orbitkv/config'
+import { Configuration } from '../config/load.ts'
 import { assertNotClusterNode, clusterPath } from '../directory/cluster.ts'
 import {
   hasShards,
   markShardsCreated,
   openShardFolder,
   type ShardFolder,
+  shardPath,
   shardsInMemory,
 } from '../directory/sharded.ts'
 import type { Layout, NodeOptions } from './component.ts'
@@ -63,4 +68,20 @@ function shardedLayout({ shards, nodeId }: ShardFolder, workerCount: number): La
 
 function unlocked(layout: Layout): DataDirectory {
   return { layout, markCreated: async () => {}, release: () => {} }
+}
+
+/** Unless a backend is configured, a server uses the one that its directory has. */
+export function withStoredBackend(config: Configuration, disk: Disk): Configuration {
+  const key = 'persistence.backend'
+  const setting = config.effective(key)
+  const path = config.get('persistence.mmap.data_dir')
+  const store = [path, shardPath(path, 0)].find((one) => hasStore(disk, one))
+  if (setting.origin.kind !== 'default' || store === undefined) return config
+  const value = backends.find((name) => name === unlessCorrupt(() => backendOf(disk, store))) ?? setting.value
+  return new Configuration(
+    config.file,
+    config.faults,
+    config.notes,
+    new Map(config.values).set(key, { ...setting, value }),
+  )
 }

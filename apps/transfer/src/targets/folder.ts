@@ -11,7 +11,15 @@ import type { Store } from '@orbitkv/store'
 import { countUserKeys } from '@orbitkv/store'
 import { cliErrors } from '../errors.ts'
 import type { Entry } from '../formats/mapping.ts'
-import { isOwnKey, pageBytesMax, pageEntriesMax, type ScanRange, type Target, type WriteReport } from './target.ts'
+import {
+  isOwnKey,
+  pageBytesMax,
+  pageEntriesMax,
+  type ScanRange,
+  type Target,
+  type TargetKeyspace,
+  type WriteReport,
+} from './target.ts'
 
 /** The keyspace that holds both the keys of the embedded API and those of Redis database 0. */
 const defaultKeyspace = 0
@@ -24,11 +32,17 @@ export class FolderTarget implements Target {
   readonly valueBytesMax: number
   readonly store: Store
   keysLeftOut = 0
+  #keyspace: TargetKeyspace | undefined
 
   constructor(store: Store, valueBytesMax: number) {
     this.store = store
     this.label = store.path
     this.valueBytesMax = valueBytesMax
+  }
+
+  /** Makes `pages`, `count` and `write` use a typed keyspace. */
+  select(keyspace: TargetKeyspace): void {
+    this.#keyspace = keyspace
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -60,9 +74,10 @@ export class FolderTarget implements Target {
     let page: Entry[] = []
     let pageBytes = 0
     let entries = 0
-    if (limit === 0) return
+    const keyspace = this.#keyspaceToRead
+    if (limit === 0 || keyspace === undefined) return
     this.store.owner.beginTurn()
-    for (const record of this.store.owner.range(defaultKeyspace, engineRange(range))) {
+    for (const record of this.store.owner.range(keyspace, engineRange(range))) {
       const key = copyKey(record)
       if (isOwnKey(key)) continue
       if (record.tag !== plainTag && !keysOnly) {
@@ -84,21 +99,25 @@ export class FolderTarget implements Target {
   }
 
   async count(): Promise<number> {
-    return countUserKeys(this.store)
+    const keyspace = this.#keyspaceToRead
+    if (keyspace === defaultKeyspace) return countUserKeys(this.store)
+    return keyspace === undefined ? 0 : this.store.owner.count(keyspace)
   }
 
   async write(entries: readonly Entry[]): Promise<WriteReport> {
     const { owner } = this.store
     owner.beginTurn()
     const keys = new Set<string>()
+    const named = this.#keyspace
+    const keyspace = named === undefined ? defaultKeyspace : owner.keyspaces.create(named.name, named.keyCodec)
     let replaced = 0
     const changes = entries.map(({ key, value, expiresAt }) => {
       if (!isOwnKey(key)) {
         const name = Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1')
-        if (keys.has(name) || this.#hasValue(key)) replaced++
+        if (keys.has(name) || this.#hasValue(key, keyspace)) replaced++
         keys.add(name)
       }
-      return putChange(defaultKeyspace, key, value, { expiresAt })
+      return putChange(isOwnKey(key) ? defaultKeyspace : keyspace, key, value, { expiresAt })
     })
     await this.#commit(changes)
     return { replaced }
@@ -113,12 +132,17 @@ export class FolderTarget implements Target {
     await this.store.close()
   }
 
+  /** Undefined for a typed keyspace that has no key on this shard. */
+  get #keyspaceToRead(): number | undefined {
+    return this.#keyspace === undefined ? defaultKeyspace : this.store.owner.keyspaces.find(this.#keyspace.name)?.id
+  }
+
   /**
    * Whether the key holds a plain value. Throws `cli.collection` if it holds a collection: that record is only a
    * header, and deleting or replacing it through the `owner` interface would orphan the elements permanently.
    */
-  #hasValue(key: Uint8Array): boolean {
-    const record = this.store.owner.get(defaultKeyspace, key, 0, key.length)
+  #hasValue(key: Uint8Array, keyspace = defaultKeyspace): boolean {
+    const record = this.store.owner.get(keyspace, key, 0, key.length)
     if (record !== undefined && record.tag !== plainTag) throw cliErrors.collection({ key: shortText(key) })
     return record !== undefined
   }

@@ -19,6 +19,12 @@ export interface ScanRange {
   readonly withExpiry?: boolean
 }
 
+/** A typed keyspace that a target reads and writes instead of the raw keys. An import's progress stays in the raw keys. */
+export interface TargetKeyspace {
+  readonly name: string
+  readonly keyCodec: string
+}
+
 export interface WriteReport {
   /** The number of entries that overwrote an existing value. */
   readonly replaced: number

@@ -7,6 +7,7 @@ import { readDirectory, total } from '../../directory/stores.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { eachStore } from '../open-target.ts'
+import { askOwner } from '../owner.ts'
 
 export async function compact(context: Context): Promise<number> {
   const { output, json } = context
@@ -17,7 +18,7 @@ export async function compact(context: Context): Promise<number> {
     // Keep the history of the etcd shard. Only a Compact request from an etcd client may discard it.
     await store.compact({ keepHistory: shard === etcdShard })
     return { before, after: dataBytesOf(store.stats()) }
-  })
+  }).catch(async (error) => [await askOwner<{ before: number; after: number }>(context, error, 'compact')])
   const [bytesBefore, bytesAfter] = [total(sizes, 'before'), total(sizes, 'after')]
   if (json) await output.json({ path, bytesBefore, bytesAfter })
   else await output.lines([`${path}: ${formatBytes(bytesBefore)} before, ${formatBytes(bytesAfter)} after`])

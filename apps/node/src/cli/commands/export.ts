@@ -32,6 +32,8 @@ export async function exportFile(context: Context): Promise<number> {
   const file = args.operand(0) as string
   const toOutput = file === '-'
   const format = exportFormatOf(file, args.text('format'))
+  const isTyped = args.typed('keyspace')
+  if (format === 'etcd' && isTyped) throw cliErrors.flag_not_here({ flag: '--keyspace', what: 'the format etcd' })
   if (format === 'etcd') return (await import('./export-etcd.ts')).exportEtcd(context)
   const etcdFlag = ['source', 'source-password', 'bump-revision', 'skip-hash-check'].find((flag) => args.typed(flag))
   if (etcdFlag !== undefined) throw cliErrors.flag_not_here({ flag: `--${etcdFlag}`, what: `the format ${format}` })
@@ -50,7 +52,13 @@ export async function exportFile(context: Context): Promise<number> {
     try {
       const { records, finished } = await exportInto(context, { file, range, kept: kept ?? nothingKept }, target, sink)
       await sink.finish(finished)
-      return { target: target.label, records, finished, left_out: target.keysLeftOut, notes: await notExported(target) }
+      return {
+        target: target.label,
+        records,
+        finished,
+        left_out: target.keysLeftOut,
+        notes: isTyped ? [] : await notExported(target),
+      }
     } finally {
       await sink.close()
     }
@@ -91,7 +99,7 @@ async function exportInto(
     clock,
     label: `exporting ${file === '-' ? 'to standard output' : basename(file)}`,
     unit: 'records',
-    total: await totalOf(target, range),
+    total: context.args.typed('keyspace') ? undefined : await totalOf(target, range),
     countBefore: kept.records,
     doneBefore: kept.records,
   })

@@ -12,6 +12,7 @@ import { counted, thousands } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { folderError, folderOptions, serverUnlessLocal } from '../open-target.ts'
+import { askOwner } from '../owner.ts'
 import { runServerJob } from '../server-job.ts'
 import { byteProgress } from '../terminal/progress.ts'
 
@@ -58,7 +59,7 @@ async function verifyDirectory(context: Context): Promise<VerifyResult> {
     const report = await verifyStore(pathOf(path, location), {
       ...options,
       progress: progress.update,
-    }).catch((error: unknown) => Promise.reject(folderError(context, location, error)))
+    }).catch((error: unknown) => askOwner<VerifyReport>(context, folderError(context, location, error), 'verify'))
     progress.finish()
     reports.push(report)
   }

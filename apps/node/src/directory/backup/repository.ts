@@ -37,7 +37,7 @@ export function scheduleConfig(config: Configuration): BackupConfig {
 }
 
 /** Reads the key from a file or the environment, never from the command line, which other users can see. */
-function readKey(config: Configuration, env: Env): Uint8Array | undefined {
+export function readKey(config: Configuration, env: Env): Uint8Array | undefined {
   const path = config.get('backup.key_file')
   const given = env.ORBIT_BACKUP_KEY ?? ''
   if (path === '') return given === '' ? undefined : parseKey(given)

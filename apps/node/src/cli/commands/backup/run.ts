@@ -10,6 +10,7 @@ import { counted, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { serverUnlessLocal } from '../../open-target.ts'
+import { backUpByOwner } from './by-owner.ts'
 import { backUpDirectory, backUpServer, printResult } from './now.ts'
 import { backupDocument, timeText } from './output.ts'
 import { verify } from './verify.ts'
@@ -37,7 +38,8 @@ export async function backup(context: Context): Promise<number> {
 }
 
 async function now(context: Context, repository: Repository): Promise<number> {
-  await printResult(context, await backUpDirectory(context, repository))
+  const result = await backUpDirectory(context, repository).catch((error) => backUpByOwner(context, repository, error))
+  await printResult(context, result)
   return exitCodes.ok.code
 }
 

@@ -5,10 +5,11 @@ import { commonFlags, dataFlag } from '../../flags.ts'
 
 export const convertCommand: Command = {
   name: 'convert',
-  summary: 'change the storage backend of a data directory',
+  summary: 'change the storage backend of a data directory, or divide it into shards',
   description: [
     'Copies every store in the directory to another backend, verifies the copy, and then replaces the original. Keys keep their values, revisions, expiries and leases; older history is dropped. Warm and cold data moves into the directory, for which it needs [data_tiering].',
     'Stop the server first. It needs free space for a second copy of one shard. An interrupted conversion loses nothing: run it again.',
+    'With --shards and --into, it copies a single store with its keyspaces, indexes and actors into a new directory that several workers can serve, and leaves the original. It reads the store once for each shard. If it is interrupted, empty that directory and run it again.',
   ],
   operands: [],
   flags: [
@@ -20,11 +21,14 @@ export const convertCommand: Command = {
       choices: ['mmap', 'lsm_tree', 'rocksdb', 'btree'],
       help: 'The backend to convert to.',
     },
+    { name: 'shards', kind: 'count', value: 'N', min: 1, max: 256, help: 'The number of shards of the copy.' },
+    { name: 'into', kind: 'text', value: 'DIR', completes: 'folder', help: 'The new directory for --shards.' },
     ...commonFlags,
   ],
   examples: [
     { line: 'orbit convert --to rocksdb', does: 'convert ./data' },
     { line: 'orbit convert --data /var/lib/orbit --to mmap', does: 'convert back to the default backend' },
+    { line: 'orbit convert --shards 4 --into ./sharded', does: 'copy ./data for up to four workers' },
   ],
   exits: ['store', 'damage'],
 }

@@ -14,12 +14,14 @@ import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { folderInUse } from '../../open-target.ts'
 import { Progress } from '../../terminal/progress.ts'
+import { divide } from './divide.ts'
 
 /** The maximum depth of shards, service stores and replicas below the data directory. */
 const depthMax = 4
 
 export async function convert(context: Context): Promise<number> {
   const { args, config, output, notes, json } = context
+  if (args.typed('shards') || args.typed('into')) return divide(context)
   const backend = args.text('to') as Backend | undefined
   if (backend === undefined) throw cliErrors.missing_argument({ argument: '--to BACKEND', command: 'convert' })
   const root = config.get('persistence.mmap.data_dir')

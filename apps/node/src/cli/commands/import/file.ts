@@ -213,7 +213,16 @@ function planOf(context: Context, format: FileFormat): Plan {
     throw cliErrors.flag_needs_flag({ flag: '--value', other: '--key' })
   }
   const rejects = rejectsPathOf(context, file === '-' ? 'standard-input' : file)
-  const deciding = ['key', 'key-template', 'separator', 'value', 'delimiter', 'encoding', 'on-error'] as const
+  const deciding = [
+    'key',
+    'key-template',
+    'separator',
+    'value',
+    'delimiter',
+    'encoding',
+    'on-error',
+    'keyspace',
+  ] as const
   const headerLine = args.number('header-line')
   const options = [
     `--format ${format}`,

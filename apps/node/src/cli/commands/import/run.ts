@@ -10,6 +10,7 @@ const redisOnly: readonly ImportFormat[] = ['redis']
 /** The formats that each flag applies to. Unlisted flags apply to all. */
 const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
   key: files,
+  keyspace: files,
   'key-template': files,
   'exact-keys': files,
   separator: files,
@@ -32,6 +33,8 @@ export async function importSource(context: Context): Promise<number> {
   const path = resolve(folder, name)
   const format = await importFormatOf(name, path, args.text('format'))
   refuseFlags(context, format)
+  if (args.typed('key-codec') && !args.typed('keyspace'))
+    throw cliErrors.flag_not_here({ flag: '--key-codec', what: 'an import without --keyspace' })
   if (format === 'level' || format === 'lmdb') return (await import('./folder.ts')).importFolder(context, format, path)
   if (format === 'etcd') return (await import('./etcd.ts')).importEtcd(context)
   if (format === 'redis') return (await import('./redis.ts')).importRedis(context)

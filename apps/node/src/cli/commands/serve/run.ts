@@ -4,7 +4,7 @@ import { formatDuration } from '@orbitkv/base'
 import { DiskMonitor, keepAllocatorTrimmed, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
 import { unwritableSettings } from '../../../config/written-paths.ts'
 import type { NodeOptions } from '../../../server/component.ts'
-import { openDataDirectory } from '../../../server/data-directory.ts'
+import { openDataDirectory, withStoredBackend } from '../../../server/data-directory.ts'
 import { makeLogger } from '../../../server/log.ts'
 import { prioritizeEventLoops } from '../../../server/loop-priority.ts'
 import { requestReload } from '../../../server/reload.ts'
@@ -15,7 +15,8 @@ import { byteProgress } from '../../terminal/progress.ts'
 import { announce } from './announce.ts'
 import { killIfDiskHangs } from './hung-stop.ts'
 
-export async function serve(context: Context): Promise<number> {
+export async function serve(given: Context): Promise<number> {
+  const context = { ...given, config: withStoredBackend(given.config, realDisk()) }
   const { config, clock, env, interrupts, notes } = context
   const logger = makeLogger({
     notes,

@@ -1,0 +1,140 @@
+/** A command's target behind the client: the process that shares a directory, or a typed keyspace on a server. */
+
+import { hasCode, type OrbitError } from '@orbitkv/base'
+import type { Clock } from '@orbitkv/runtime'
+import {
+  isOwnKey,
+  pageEntriesMax,
+  type ScanRange,
+  type Target,
+  type TargetKeyspace,
+  type WriteReport,
+} from '@orbitkv/transfer/targets'
+import { type Client, ServerError } from 'orbitkv/client'
+import { runOwnerJob } from './owner.ts'
+
+type Entries = Parameters<Target['write']>[0]
+type JsonBytes = string | { readonly base64: string }
+
+interface JsonPage {
+  readonly entries: { key: JsonBytes; value?: JsonBytes; type: string; revision: number; expiresAt?: number }[]
+  readonly cursor: string | null
+}
+
+interface JsonResult {
+  readonly entry?: object | null
+  readonly error?: ConstructorParameters<typeof ServerError>[0]
+}
+
+export class ClientTarget implements Target {
+  readonly label: string
+  readonly valueBytesMax = undefined
+  keysLeftOut = 0
+  readonly #client: Client
+  readonly #clock: Clock
+  readonly #keyspace: TargetKeyspace | undefined
+  #lastWrite: Promise<unknown> = Promise.resolve()
+
+  constructor(client: Client, label: string, clock: Clock, keyspace?: TargetKeyspace) {
+    this.#client = client
+    this.label = label
+    this.#clock = clock
+    this.#keyspace = keyspace
+  }
+
+  get(key: Uint8Array): Promise<Uint8Array | undefined> {
+    return this.#client.get(key)
+  }
+
+  put(key: Uint8Array, value: Uint8Array, ttl?: number): Promise<number> {
+    return this.#client.put(key, value, ttl === undefined ? {} : { ttl })
+  }
+
+  delete(keys: readonly Uint8Array[]): Promise<boolean[]> {
+    return Promise.all(keys.map((key) => this.#client.delete(key)))
+  }
+
+  async *pages({ limit: left = Infinity, withExpiry: _, ...range }: ScanRange): AsyncGenerator<Entries> {
+    const { name: keyspace, keyCodec } = this.#keyspace ?? {}
+    for (let cursor: string | null | undefined; left > 0 && cursor !== null; ) {
+      const query = { ...range, keyspace, keyCodec, cursor, limit: Math.min(left, pageEntriesMax) }
+      const page: JsonPage = await this.#client.api.read({ method: 'GET', path: '/v1/kv', query })
+      const plain = page.entries.filter(({ type }) => type === 'string' || range.keysOnly)
+      const entries = plain
+        .map(({ key, value = '', revision, expiresAt = 0 }) => ({
+          key: fromJson(key),
+          value: fromJson(value),
+          revision,
+          expiresAt,
+        }))
+        .filter(({ key }) => !isOwnKey(key))
+      this.keysLeftOut += page.entries.length - plain.length
+      left -= entries.length
+      cursor = page.cursor
+      if (entries.length > 0) yield entries
+    }
+  }
+
+  /** The number of raw keys. A server does not count those of a keyspace. */
+  async count(): Promise<number> {
+    return (await this.stats()).keysLive as number
+  }
+
+  write(entries: Entries): Promise<WriteReport> {
+    const written = this.#lastWrite.then(async () => {
+      const records = entries.filter(({ key }) => !isOwnKey(key))
+      let replaced = 0
+      while (records.length > 0) replaced += await this.#write(records.splice(0, pageEntriesMax))
+      for (const { key, value } of entries) if (isOwnKey(key)) await this.put(key, value)
+      return { replaced }
+    })
+    this.#lastWrite = written
+    return written
+  }
+
+  stats(): Promise<Readonly<Record<string, unknown>>> {
+    return runOwnerJob(this.#client, 'stats')
+  }
+
+  close(): Promise<void> {
+    return this.#client.close()
+  }
+
+  /** Resolves to the number of entries that replaced a value. */
+  async #write(entries: Entries): Promise<number> {
+    const operations = entries.flatMap(({ key, value, expiresAt }) => {
+      const keyed = { keyspace: this.#keyspace, key: toJson(key) }
+      const ttl = expiresAt === 0 ? undefined : Math.max(1, Math.ceil(expiresAt - this.#clock.now()))
+      return [
+        { op: 'get', ...keyed, keysOnly: true },
+        { op: 'put', ...keyed, value: toJson(value), ttl },
+      ]
+    })
+    const { results } = await this.#client.api.write<{ results: JsonResult[] }>({
+      method: 'POST',
+      path: '/v1/batch',
+      body: { operations },
+    })
+    for (const { error } of results) if (error !== undefined) throw new ServerError(error)
+    return results.filter(({ entry }) => entry).length
+  }
+}
+
+/** The key codec of a keyspace, which the server names when it refuses another. Undefined if there is no such keyspace. */
+export async function keyCodecOn(client: Client, keyspace: string): Promise<string | undefined> {
+  try {
+    const query = { keyspace, limit: 1, keysOnly: true }
+    return (await client.api.read<JsonPage>({ method: 'GET', path: '/v1/kv', query })).entries[0] && ''
+  } catch (error) {
+    if (!hasCode(error, 'store.keyspace_codec')) throw error
+    return String((error as OrbitError).details.found)
+  }
+}
+
+function toJson(bytes: Uint8Array): JsonBytes {
+  return { base64: Buffer.from(bytes).toString('base64') }
+}
+
+function fromJson(json: JsonBytes): Uint8Array {
+  return typeof json === 'string' ? Buffer.from(json) : Buffer.from(json.base64, 'base64')
+}

@@ -1,0 +1,186 @@
+/** The same checks of the typed layer on an embedded store, beside its owner, and on servers with one and three shards. */
+
+import assert from 'node:assert/strict'
+import { describe, type TestContext, test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import { collect, openShards, serve } from '@orbitkv/http/suite'
+import { realClock } from '@orbitkv/runtime'
+import { asDatabase, type Codec, type Database, jsonOf, open, u64, utf8 } from 'orbitkv'
+import { connect } from 'orbitkv/client'
+import { temporaryFolder } from '../support/files.ts'
+import { eventually } from '../support/wait.ts'
+import { Program } from './programs.ts'
+
+type Start = () => Promise<Database>
+
+const warnings: string[] = []
+process.removeAllListeners('warning').on('warning', ({ message }) => warnings.push(message))
+const warned = (text: string): Promise<string> => eventually(() => warnings.find((one) => one.includes(text)))
+const quick = { durability: 'none', reserveBytes: 0 } as const
+
+const served =
+  (shards: number) =>
+  async (t: TestContext): Promise<Start> => {
+    const { url } = await serve(t, await openShards(t, shards))
+    return async () => asDatabase(await connect(url))
+  }
+const places: Record<string, (t: TestContext) => Promise<Start>> = {
+  async embedded(t) {
+    const { path } = temporaryFolder(t)
+    return async () => asDatabase(await open(path, quick))
+  },
+  async shared(t) {
+    const store = await open(temporaryFolder(t).path, { ...quick, share: true })
+    t.after(() => store.close())
+    return async () => asDatabase(await connect(store.path))
+  },
+  served: served(1),
+  sharded: served(3),
+}
+
+const texts = { key: utf8, value: utf8 }
+const by = (value: string): string => value
+
+for (const [place, prepare] of Object.entries(places)) {
+  /** `restart` ends the program, and starts its next version on the same data. */
+  function check(name: string, run: (db: Database, restart: Start) => Promise<void>): void {
+    test(name, async (t) => {
+      const start = await prepare(t)
+      let db = await start()
+      const restart: Start = async () => {
+        await db.close()
+        db = await start()
+        return db
+      }
+      await run(db, restart).finally(() => db.close())
+    })
+  }
+
+  describe(place, () => {
+    for (const seed of seedsFor('typed layer', { kept: [], fresh: 1 })) {
+      check(`a program gets the results of a Map, without a warning, seed ${seed}`, async (db, restart) => {
+        const before = warnings.length
+        const program = new Program(seed, realClock)
+        await program.fill(db)
+        await program.run(db, 40)
+        await program.run(await restart(), 40)
+        assert.deepEqual(warnings.slice(before), [])
+      })
+    }
+
+    check('transactions on one counter all commit, in a number of runs that grows linearly', async (db) => {
+      const counters = db.keyspace('counters', { key: utf8, value: u64 })
+      let runs = 0
+      const add = (): Promise<void> =>
+        db.transact(async (tx) => {
+          const count = (await counters.in(tx).get('n')) ?? 0
+          runs++
+          await realClock.sleep(1)
+          counters.in(tx).put('n', count + 1)
+        })
+      await Promise.all(Array.from({ length: 100 }, () => add().then(add)))
+      assert.equal(await counters.get('n'), 200)
+      assert.ok(runs <= 3 * 200, `${runs} runs`)
+    })
+
+    check('concurrent puts of one key leave one entry', async (db) => {
+      const names = db.keyspace('names', { ...texts, indexes: { all: { by } } })
+      await Promise.all(Array.from({ length: 30 }, (_, i) => names.put('k', `${i}`)))
+      assert.equal(await names.index('all').count(), 1)
+    })
+
+    check('a build runs beside writes, names a duplicate, and resumes once that is gone', async (db, restart) => {
+      const batch = db.keyspace('names', texts).batch()
+      for (let i = 0; i < 700; i++) batch.put(`k${i}`, `v${i}`)
+      await batch.put('twin', 'v699').commit()
+      const definition = { ...texts, indexes: { all: { by, unique: true } } }
+      let names = db.keyspace('names', definition)
+      const refused = assert.rejects(names.index('all').ready(), { code: 'store.not_unique', message: /twin/ })
+      for (let i = 0; i < 20; i++) await names.put(`k${i * 31}`, i % 2 ? `v${i * 31}` : `new${i}`)
+      await refused
+      await names.delete('twin')
+      names = (await restart()).keyspace('names', definition)
+      await names.index('all').ready()
+      assert.equal(await names.index('all').count(), 700)
+    })
+
+    check('a deploy that added an index is rolled back by dropping it', async (db, restart) => {
+      await db.keyspace('names', { ...texts, indexes: { all: { by } } }).put('a', '1')
+      const names = (await restart()).keyspace('names', texts)
+      await assert.rejects(names.put('b', '2'), /dropIndex/)
+      await names.dropIndex('all')
+      await names.put('b', '2')
+      await assert.rejects(names.dropIndex('all'), { code: 'store.no_such_index' })
+    })
+
+    check('a changed function is noticed even if it affects only the last record', async (db, restart) => {
+      const batch = db.keyspace(place, { ...texts, indexes: { all: { by } } }).batch()
+      for (let i = 0; i < 300; i++) batch.put(`k${i}`, 'lower')
+      await batch.put('z', 'Upper').commit()
+      const indexOf = async (version: number) =>
+        (await restart())
+          .keyspace(place, { ...texts, indexes: { all: { by: (text) => text.toLowerCase(), version } } })
+          .index('all')
+      await (await indexOf(1)).ready()
+      assert.match(await warned(`all of ${place} was built with another function`), /version: 2/)
+      const rebuilt = await indexOf(2)
+      await rebuilt.ready()
+      assert.equal((await rebuilt.get('upper'))?.key, 'z')
+    })
+
+    check('a changed value codec, a lost type and an unknown option each warn', async (db, restart) => {
+      await db.keyspace(place, { key: utf8, value: jsonOf<unknown>() }).put('a', { deep: [new Set()] })
+      await warned('json does not keep a Set')
+      const names = (await restart()).keyspace(place, texts)
+      await names.get('a')
+      await warned(`${place} has the value codec json, not utf8`)
+      const unknown: object = { [place]: 1 }
+      await collect(names.rangeAsync(unknown))
+      await names.put('a', '1', unknown)
+      names.batch().put('a', '1', { [`${place} batch`]: 1 })
+      for (const call of ['range', 'put']) await warned(`${call} ignores the option "${place}"`)
+      await warned(`ignores the option "${place} batch"`)
+      await assert.rejects(names.clear(unknown), { code: 'store.bad_range' })
+    })
+
+    check('a codec that returns views cannot change what is stored', async (db) => {
+      const value: Codec<Uint8Array> = {
+        name: 'view',
+        encode: (bytes) => bytes,
+        decode: (bytes, at, length) => bytes.subarray(at, at + length),
+      }
+      const seats = db.keyspace('seats', { key: utf8, value, indexes: { first: { by: (bytes) => bytes[0]++ } } })
+      await seats.put('a', Uint8Array.of(0))
+      for await (const entry of seats.index('first').range()) entry.value.fill(1)
+      ;(await seats.get('a'))?.fill(1)
+      assert.deepEqual([...(await seats.get('a'))!], [0])
+    })
+
+    check('a cursor cannot widen its range', async (db) => {
+      const names = db.keyspace('names', texts)
+      for (const key of ['a', 'b', 'c']) await names.put(key, key)
+      const { cursor } = await names.page({ limit: 1 })
+      assert.equal((await names.page({ prefix: 'c', cursor })).entries.length, 1)
+      await assert.rejects(names.page({ cursor: 'k.!' }), { code: 'store.bad_range' })
+    })
+
+    check('a watch delivers typed changes, and resumes', async (db) => {
+      const counters = db.keyspace('counters', { key: utf8, value: u64 })
+      const watch = counters.watch({ key: 'n' })
+      for (const key of ['other', 'n', 'n']) await counters.increment(key)
+      await counters.delete('n')
+      const changes = [
+        ...(await collect(watch, 1)),
+        ...(await collect(counters.watch({ key: 'n', from: watch.resumeFrom }), 2)),
+      ]
+      assert.deepEqual(
+        changes.map(({ kind, key, value }) => [kind, key, value]),
+        [
+          ['put', 'n', 1],
+          ['put', 'n', 2],
+          ['delete', 'n', undefined],
+        ],
+      )
+    })
+  })
+}

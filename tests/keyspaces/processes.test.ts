@@ -1,0 +1,146 @@
+/** A directory that several processes use, and its data on the way to a server with several workers. */
+
+import assert from 'node:assert/strict'
+import { statSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import { collect } from '@orbitkv/http/suite'
+import { realClock } from '@orbitkv/runtime'
+import { asDatabase, type Database, open, restore, u64, utf8 } from 'orbitkv'
+import { openActors } from 'orbitkv/actors'
+import { actorsOf, connect } from 'orbitkv/client'
+import { root, temporaryFolder } from '../support/files.ts'
+import { orbit, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
+import { nodeFlags, TestProcess } from '../support/process.ts'
+import { Tally } from './actors.ts'
+import { Program } from './programs.ts'
+
+preferThisProcess()
+const numbers = { key: utf8, value: u64 }
+const indexed = { ...numbers, indexes: { all: { by: (value: number) => value } } }
+
+test('a write takes effect once when its owner is killed before the reply, and another takes over', async (t) => {
+  const path = join(temporaryFolder(t).path, 'longer than the address of a socket'.repeat(3))
+  const program = `import { open, u64, utf8 } from 'orbitkv'
+    import { Socket } from 'node:net'
+    const store = await open(process.argv[1], { share: true })
+    const counters = store.keyspace('counters', { key: utf8, value: u64 })
+    const { write } = Socket.prototype
+    Socket.prototype.write = function (...given) {
+      if (counters.get('n') === 3) process.kill(process.pid, 'SIGKILL')
+      return write.apply(this, given)
+    }
+    setInterval(() => {}, 1000)
+    console.log('open')`
+  const first = new TestProcess([process.execPath, ...nodeFlags, '--input-type=module', '-e', program, path], {
+    folder: root,
+  })
+  await first.says(/open/)
+  assert.equal(statSync(join(path, 'owner')).mode & 0o777, 0o700)
+  await assert.rejects(open(path, { waitForLock: 50 }), { code: 'disk.locked' })
+  const second = open(path, { share: true, waitForLock: 60_000 })
+  const db = await connect(path, { timeout: 60_000 })
+  for (let count = 1; count <= 5; count++) assert.equal(await db.keyspace('counters', indexed).increment('n'), count)
+  assert.equal((await first.finished).signal, 'SIGKILL')
+  assert.equal((await second).keyspace('counters', indexed).index('all').get(5)?.key, 'n')
+  await db.close()
+  await (await second).close()
+  for (const unshared of [path, join(path, 'missing')]) {
+    await assert.rejects(connect(unshared), { code: 'client.unreachable', message: /share: true/ })
+  }
+})
+
+test('a reader awaits an index, and watches a keyspace, that the writer makes later', async (t) => {
+  const writer = await open(temporaryFolder(t).path)
+  await writer.keyspace('old', numbers).put('a', 1)
+  const reader = asDatabase(await open(writer.path, { readOnly: true }))
+  t.after(() => Promise.all([reader.close(), writer.close()]))
+  const index = reader.keyspace('old', indexed).index('all')
+  const waits = [index.ready(), collect(reader.keyspace('new', numbers).watch(), 1)] as const
+  await writer.keyspace('old', indexed).index('all').ready()
+  await writer.keyspace('new', numbers).put('b', 2)
+  assert.equal((await Promise.all(waits))[1][0].value, 2)
+  assert.equal(index.get(1)?.key, 'a')
+})
+
+for (const backend of ['mmap', 'lsm_tree'] as const) {
+  test(`commands work beside the program that shares a directory (${backend})`, async (t) => {
+    const folder = temporaryFolder(t).path
+    const run = async (line: string): Promise<string> => (await orbitOk(line.split(' '), { folder })).stdout
+    const refusal = async (line: string): Promise<string> => (await orbit(line.split(' '), { folder })).stderr
+    const store = await open(join(folder, 'data'), { share: true, backend })
+    t.after(() => store.close())
+    await store.keyspace('scores', indexed).put('ann', 200, { ttl: 600_000 })
+    for (const line of [
+      'put a 1',
+      'put b 2',
+      'del b',
+      'compact',
+      'verify',
+      'stats',
+      'export raw.csv',
+      'backup --to backups',
+    ])
+      await run(line)
+    assert.deepEqual(
+      [await run('get a'), await run('scan'), await run('scan --keyspace scores --keys-only')],
+      ['1', 'a\t1\n', 'ann\n'],
+    )
+    await run('export scores.ndjson --keyspace scores')
+    assert.match(await refusal('import scores.ndjson --keyspace scores'), /dropIndex/)
+    assert.match(await refusal('scan --keyspace copy'), /no keyspace copy/)
+    await run('import scores.ndjson --keyspace copy --key-codec utf8')
+    assert.equal(store.keyspace('copy', numbers).get('ann'), 200)
+
+    await restore(join(folder, 'backups'), join(folder, 'restored'))
+    await run('import scores.ndjson --keyspace copy --key-codec utf8 --data restored')
+    assert.equal(
+      await run('export - --format ndjson --keyspace copy --data restored'),
+      await run('export - --format ndjson --keyspace scores'),
+    )
+    assert.equal(await run('scan --data restored'), 'a\t1\n')
+  })
+}
+
+for (const seed of seedsFor('moving up', { kept: [], fresh: 1 })) {
+  test(`a program and its actors move from a directory to one worker, and to two, seed ${seed}`, async (t) => {
+    const folder = temporaryFolder(t).path
+    const data = join(folder, 'data')
+    const program = new Program(seed, realClock)
+    const runOn = (db: Database): Promise<void> => program.run(db, 25)
+    const ids = ['a', 'b', 'c', 'd']
+    const actors = await openActors(data, { actors: [Tally], store: { share: true, backend: 'lsm_tree' } })
+    for (const id of ids) await actors.get(Tally, id).add()
+    const lease = await actors.store.leases.grant(600_000)
+    for (const id of ids) await actors.store.put(id, 'leased', { lease })
+    await runOn(asDatabase(actors.store))
+    const second = asDatabase(await connect(data))
+    await runOn(second).finally(() => second.close())
+    await actors.close()
+
+    for (const workers of [1, 2]) {
+      if (workers === 2) await orbitOk(['convert', '--shards', '2', '--into', 'divided'], { folder })
+      const flags = ['--http-port=0', `--workers=${workers}`, `--actors=${join(import.meta.dirname, 'actors.ts')}`]
+      const server = await startServer(['--data', workers === 1 ? data : join(folder, 'divided'), ...flags])
+      t.after(() => server.stop('SIGKILL'))
+      const { url } = server.listeners.http
+      const db = asDatabase(await connect(url))
+      await runOn(db)
+      const listed = await db.api.call<{ actors: { id: string }[] }>({ method: 'GET', path: '/v1/actors/tally' })
+      assert.deepEqual(
+        listed.actors.map(({ id }) => id),
+        ids,
+      )
+      for (const id of ids) assert.equal(await actorsOf(db).get(Tally, id).add(), workers + 1)
+      if (workers === 2) await db.leases.revoke(lease)
+      assert.equal((await collect(db.range())).length, workers === 2 ? 0 : ids.length)
+      const scan = async (...where: string[]) =>
+        (await orbitOk(['scan', '--keyspace', `users ${seed}`, ...where], { folder })).stdout
+      const served = await scan('--url', url)
+      await db.close()
+      await server.stop()
+      assert.equal(await scan('--data', workers === 1 ? 'data' : 'divided'), served)
+    }
+  })
+}
