@@ -5,6 +5,7 @@
  * A store that has a record whose slot is not known here is refused.
  */
 
+import { slotOfActorRecord } from '@orbitkv/actors'
 import {
   copyKey,
   type Engine,
@@ -34,11 +35,8 @@ import { resolveTiers, withTiering } from './tiering.ts'
 
 const { store, kv, actors, redis } = keyspaceTable
 const onEveryShard: readonly Keyspace[] = [store.leases, store.history, store.directory, kv.lanes, redis.generation]
-const slotFirst: readonly Keyspace[] = [
-  kv.receipts,
-  kv.tokens,
-  ...Object.values(actors).filter((id) => id <= actors.signals),
-]
+const slotFirst: readonly Keyspace[] = [kv.receipts, kv.tokens]
+const ofActors: readonly Keyspace[] = Object.values(actors)
 /** The keys of these are a u64, a u32 keyspace, and a key of that keyspace. */
 const ofOtherKeys: readonly Keyspace[] = [store.expiry, store.leased]
 
@@ -96,7 +94,7 @@ export async function divide(
 function slotsIn(source: Engine, path: string): (record: RecordView) => number | undefined {
   if (source.health !== undefined && source.health.status !== 'ok')
     throw engineErrors.read_only({ path, reason: source.health.reason })
-  const known = [store.data, ...onEveryShard, ...slotFirst, ...ofOtherKeys]
+  const known = [store.data, ...onEveryShard, ...slotFirst, ...ofActors, ...ofOtherKeys]
   if (
     source.keyspaces().some((id) => id < namedKeyspaceMin && !known.includes(id) && source.count(id, { limit: 1 }) > 0)
   ) {
@@ -110,8 +108,7 @@ function slotsIn(source: Engine, path: string): (record: RecordView) => number |
 
 function slotOfKey(keyspace: Keyspace, key: Uint8Array): number | undefined {
   if (onEveryShard.includes(keyspace)) return undefined
-  if (keyspace === actors.directory) return slotOf(key, key.indexOf(0) + 1, key.length)
-  if (keyspace === actors.due) return slotOfKey(actors.timers, key.subarray(8))
+  if (ofActors.includes(keyspace)) return slotOfActorRecord(keyspace, Buffer.from(key))
   if (slotFirst.includes(keyspace)) return (key[0] << 8) | key[1]
   if (!ofOtherKeys.includes(keyspace)) return slotOf(key, 0, key.length)
   return slotOfKey(new DataView(key.buffer, key.byteOffset).getUint32(8), key.subarray(12))

@@ -13,6 +13,11 @@ const slotOfEntry: readonly (readonly [keyspace: number, slotOf: (key: Buffer) =
   [runIndexKeyspace, (key) => parseRunIndexKey(key).address.slot],
 ]
 
+/** The slot of the actor that a record belongs to, in any keyspace of the actors. */
+export function slotOfActorRecord(keyspace: number, key: Buffer): number {
+  return slotOfEntry.find(([index]) => index === keyspace)?.[1](key) ?? key.readUInt16BE(0)
+}
+
 export function* sweepIndexes(shard: Shard, target: BatchTarget): Iterable<Promise<void> | undefined> {
   for (const [keyspace, slotOf] of slotOfEntry) {
     for (let gt: Buffer | undefined = Buffer.alloc(0); gt !== undefined; yield) {
