@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { programTypes, RecordedOutside } from '@orbitkv/actors/suite'
 
-const effectsPerProcess = 150
+const effectsPerProcess = Number(process.env.EFFECTS_PER_PROCESS)
 const outside = new RecordedOutside((ms) => setTimeout(ms))
 let effects = 0
 

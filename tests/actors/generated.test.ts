@@ -15,7 +15,10 @@ test('served runs do what their code does as plain JavaScript', async (t) => {
   const { path } = temporaryFolder(t)
   const module = join(import.meta.dirname, 'generated-module.ts')
   const args = ['--data', join(path, 'data'), '--http-port', '0', '--actors', module]
-  const server = await startServer(args, { env: { ORBIT_SERVER_WORKERS: '1', EFFECTS_FOLDER: path } })
+  const seeds = new Set(seedsFor('served runs', { kept: [], fresh: 30 }))
+  const server = await startServer(args, {
+    env: { ORBIT_SERVER_WORKERS: '1', EFFECTS_FOLDER: path, EFFECTS_PER_PROCESS: `${100 + seeds.size}` },
+  })
   const client = createClient(server.listeners.http.url, { timeout: 120_000 })
   const actors = actorsOf(client)
   const subject: Subject = {
@@ -26,7 +29,6 @@ test('served runs do what their code does as plain JavaScript', async (t) => {
       return Array.from(lines, (line) => line.split('\t')[1]).sort()
     },
   }
-  const seeds = new Set(seedsFor('served runs', { kept: [], fresh: 30 }))
   const queue = seeds.values()
   const work = async (): Promise<void> => {
     for (const seed of queue) await compareProgram(seed, `${seed}`, subject)

@@ -33,7 +33,7 @@ export type Observation =
   | CallObservation
   | { readonly kind: 'args'; readonly text: string }
   | { readonly kind: 'read'; readonly name: string; readonly value: unknown; count: number }
-  | { readonly kind: 'entry' | 'resume' | 'commit' }
+  | { readonly kind: 'entry' | 'await' | 'resume' | 'commit' }
   | { readonly kind: 'outcome'; readonly index: number }
   | { readonly kind: 'reply'; readonly call: number; readonly outcome: Outcome }
   | { readonly kind: 'links'; readonly index: number; readonly links: readonly Link[] }

@@ -137,6 +137,52 @@ test('the schemas of a run decide once, and its random values differ and last', 
   assert.match([...ids][0], /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/)
 })
 
+test('after a new version, an old run keeps its path, the objects that it holds, and values that it made up', async (t) => {
+  const world = new World(t)
+  const state = () => ({ n: 0, value: [{ n: 0 }, { n: 0 }] })
+  let passes = 0
+  const typeOf = (more: object, check: Script) => {
+    const { type, script } = scripted({ state, ...more })
+    script(async (ctx) => {
+      const list = ctx.state.value as { n: number }[]
+      const [first] = list
+      await check(ctx)
+      await ctx.step('count', () => first.n++)
+      list.push({ n: ++passes })
+      await ctx.step('move', () => void list.reverse())
+      const made = list[0].n
+      await ctx.sleep(100)
+      await ctx.waitFor('go')
+      first.n += made
+    })
+    script((ctx) => ctx.start('job', { method: 'run', args: [0] }))
+    return type
+  }
+  const { actors, deploy } = await world.host([typeOf({}, () => {})])
+  await actors.call('s', 'a', 'run', [1])
+  await world.pass(200)
+  const second = { version: 2, migrations: { 2: (old: object) => ({ ...old, n: 5 }) } }
+  deploy([typeOf(second, (ctx) => ctx.run.version >= 2 && ctx.step('check', hang))])
+  await actors.runs.signal(job, 'go')
+  await world.pass(200)
+  assert.deepEqual((await actors.inspect('s', 'a')).state, { n: 5, value: [{ n: 1 }, { n: 0 }, { n: 2 }] })
+})
+
+test('a run may await an outside promise between its steps, also after a race', async (t) => {
+  const { world, start, outcome } = await runWorld(t)
+  await start(async (ctx) => {
+    await Promise.race([ctx.waitFor('never'), ctx.sleep(10)])
+    for (let round = 0; round < 3; round++) {
+      const later = ctx.sleep(50)
+      await world.clock.sleep(5)
+      ctx.state.n++
+      await later
+    }
+    return ctx.state.n
+  })
+  assert.equal(await outcome(2000), 3)
+})
+
 test('a wake-up does not decode a state for each step, and the journal does not copy it', async (t) => {
   const value = '😀'.repeat(170_000)
   const { world, start, runs, outcome } = await runWorld(t, { state: () => ({ n: 0, value }) })

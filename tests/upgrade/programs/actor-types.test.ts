@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { defineActor } from 'orbitkv/actors'
+import { type ActorContext, defineActor, type Methods, type RunContext } from 'orbitkv/actors'
 import { testActors } from 'orbitkv/actors/testing'
 import { type Actors, type ActorsWithRuns, actorsOf, type Client } from 'orbitkv/client'
 
@@ -15,6 +15,10 @@ interface Services {
 const Counter = defineActor({ name: 'counter', state: () => ({ n: 0 }), methods: { add: (ctx) => ++ctx.state.n } })
 const visit = (page: string, actors = actorsOf(client)) => actors.call('counter', page, 'add')
 const servicesOf = (actors: Actors): Services => ({ actors })
+
+type Context = ActorContext<{ n: number }> & RunContext
+const methods: Methods<{ n: number }, unknown, object, RunContext> = { nap: (ctx: Context) => ctx.sleep(1) }
+defineActor({ name: 'sleeper', state: () => ({ n: 0 }), methods, onActivate: (ctx: Context) => ctx.start('nap') })
 
 test('a value of the type Actors fits a type that is inferred from actorsOf, which has runs', async (t) => {
   const hosted = await testActors({ actors: [Counter] })

@@ -243,6 +243,7 @@ export class Journal {
     else if (kind === 'edits') this.#state!.replayEdits(observation)
     else if (kind === 'links') this.#state!.link(observation.index, observation.links)
     else if (kind === 'commit') this.#turn.discardEffects()
+    else if (kind === 'await') return this.#isAwaitingEntry
     else if (kind === 'resume') return this.#resume() || this.#waits === 0
     else if (kind === 'outcome') {
       this.#show(observation.index, this.#turn.start.run!.entries[observation.index].outcome!)
@@ -390,6 +391,8 @@ export class Journal {
     const { recording, loaded } = turn
     const ended = this.steps.ended.splice(0)
     const changes = this.#takeChanges(ended.length > 0)
+    // A method may await an outside promise between beginning an entry and awaiting it. A replay must not run ahead of that.
+    if (this.#isAwaitingEntry) recording.add({ kind: 'await' })
     this.#state ??= new RunState(turn)
     this.#state.record(changes.state !== undefined, ended)
     if (this.steps.running.size > 0) this.#state.beforeSteps()
