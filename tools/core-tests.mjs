@@ -1,5 +1,5 @@
 // @ts-check
-/** The tests that `npm run check` runs for every change. They find the most faults for their CPU time, and need no other program. */
+/** The tests that `npm run check` runs for every change. They find the most faults for their CPU time, and need no server installed. */
 
 /** The starts of their paths, by what they check. @type {Readonly<Record<string, readonly string[]>>} */
 export const coreTests = {
@@ -21,6 +21,8 @@ export const coreTests = {
     'storage/engine-log/src/recovery/damage',
     'storage/engine-log/src/replication/',
     'storage/log/',
+    'foundation/runtime/src/durable-file.',
+    'tests/crash/system-calls.',
   ],
   contracts: [
     'storage/engine-log/src/engine-log.',

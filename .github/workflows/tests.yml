@@ -32,7 +32,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [all, upgrade, kills, backends, nodes, restore, alerts, install, git-install, soak]
+        suite: [all, upgrade, kills, backends, nodes, restore, alerts, install, git-install]
     uses: ./.github/workflows/on-debian.yml
     with:
       command: node tools/setup.mjs --test && npm run test:${{ matrix.suite }}
@@ -52,3 +52,11 @@ jobs:
     with:
       command: TEST_SEEDS=new npm run test:${{ matrix.run }} --keep-going
       minutes: 300
+  # It makes a cgroup, so it runs as root and outside a container.
+  nightly-soak:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - run: sudo env "PATH=$PATH" npm run test:soak

@@ -62,6 +62,26 @@ export const drills: Readonly<Record<string, Drill>> = {
     await assert.rejects(follower.fence(fence), { code: 'replication.fenced' }, 'a replica admitted an old epoch')
     return a
   },
+  async "an election overtakes a follower's sync"(cluster, leader, a, b) {
+    await cluster.clock.sleep(500)
+    cluster.block(leader, a)
+    await put(leader)
+    const follower = replicaOn(a)
+    const { log } = follower.store
+    const { bytes } = replicaOn(leader).store.log.read(log.head, 0)!
+    leader.crash()
+    const elected = Promise.withResolvers<void>()
+    const sync = log.sync.bind(log)
+    log.sync = () => {
+      log.sync = sync
+      return elected.promise.then(sync)
+    }
+    const appended = follower.append(follower.status().fence.election, 0, bytes)
+    await electAmong(cluster, 0, [a, b])
+    elected.resolve()
+    await assert.rejects(appended, 'a follower answered a leader that was deposed during its sync')
+    return a
+  },
   async 'a leader with an uncommitted entry returns after two elections'(cluster, leader, a, b) {
     cluster.isolate(leader)
     put(leader, 'never committed').catch(() => {})

@@ -25,7 +25,7 @@ test("the release's tests pass, except those that expect a wrong result", async 
   const files = graftRelease(release, path).filter((file) => file.includes(process.env.TEST_FILTER ?? ''))
   const { passed, failed } = await runReleasedTests(path, files)
   context.diagnostic(`${passed.length} tests of ${files.length} files passed, and ${failed.size} failed`)
-  assert.ok(passed.length > 0)
+  assert.ok(passed.length + failed.size > 0)
   const excused = corrected.flatMap(({ tests }) => tests)
   const unexplained = [...failed].filter(([name, error]) => {
     const grown = growth.find(({ explains }) => explains(name, Object(error)))

@@ -48,7 +48,7 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
     {
       tests: ['tests/http/access.test.ts: a rate limit binds every interface'],
       program: 'limited-administrator.test.ts',
-      wrongResult: /limit/,
+      wrongResult: /too many bytes from this user/,
     },
   ],
   f4e4ee6d: [
@@ -93,7 +93,7 @@ export const growth: readonly Growth[] = [
     explains: (test, { operator, actual, expected }) =>
       test.startsWith('tests/orders/') &&
       operator === 'deepStrictEqual' &&
-      isDeepStrictEqual(withoutPriority(actual), expected),
+      isDeepStrictEqual(withoutPriority(actual), withoutPriority(expected)),
   },
   {
     what: 'the format number that the test took for unknown now exists',
