@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
 import { root, temporaryFolder } from '../support/files.ts'
-import { corrections, growth } from './differences.ts'
+import { continuedTests, corrections, growth } from './differences.ts'
 import { release, releaseName } from './release.ts'
 import { copyRelease, graftRelease, runReleasedTests, writeTypeProject } from './released-tests.ts'
 
@@ -30,7 +30,7 @@ test("the release's tests pass, except those that expect a wrong result", async 
   const unexplained = [...failed].filter(([name, error]) => {
     const grown = growth.find(({ explains }) => explains(name, Object(error)))
     if (grown !== undefined) context.diagnostic(`${name}: ${grown.what} (${String(error).split('\n')[0]})`)
-    return grown === undefined && !excused.includes(name)
+    return grown === undefined && !excused.includes(name) && !failed.has(continuedTests[name])
   })
   assert.deepEqual(unexplained, [])
   assert.deepEqual(

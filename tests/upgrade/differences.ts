@@ -102,6 +102,12 @@ export const growth: readonly Growth[] = [
   },
 ]
 
+/** A released test that continues where another ends, and so cannot pass once that one has stopped early. */
+export const continuedTests: Readonly<Record<string, string>> = {
+  'tests/orders/serve.test.ts: the archive runs by itself, and depth reads the running server':
+    'tests/orders/serve.test.ts: gRPC',
+}
+
 function withoutPriority(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(withoutPriority)
   if (value?.constructor !== Object) return value

@@ -36,3 +36,23 @@ for (const role of ['follower', 'leader']) {
     { openStore },
   )
 }
+
+scenario(
+  'a follower whose disk has forgotten what it synced gives up its identity',
+  async (cluster, leader, victim) => {
+    cluster.checksInvariants = false
+    await cluster.clock.sleep(1000)
+    const idOf = (): string => victim.running!.node.replica(0).id
+    const before = idOf()
+    victim.disk.syncLies = true
+    await put(leader, keys)
+    await cluster.clock.sleep(100)
+    victim.crash('drop-all')
+    victim.disk.syncLies = false
+    victim.start()
+    await cluster.clock.sleep(3000)
+    await cluster.verify()
+    assert.notEqual(idOf(), before)
+  },
+  { openStore },
+)
