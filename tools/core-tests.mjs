@@ -20,6 +20,7 @@ export const coreTests = {
     'storage/engine-log/src/log/',
     'storage/engine-log/src/recovery/damage',
     'storage/engine-log/src/replication/',
+    'storage/engine-log/src/sorted/deletes.',
     'storage/log/',
     'foundation/runtime/src/durable-file.',
     'tests/crash/system-calls.',
@@ -34,7 +35,7 @@ export const coreTests = {
     'cluster/transactions/',
   ],
   backups: ['storage/backup/src/backup.', 'storage/backup/src/sets.', 'tests/cli/restore-cut.'],
-  runs: ['products/actors/src/run', 'products/actors/src/once.'],
+  runs: ['products/actors/src/run', 'products/actors/src/generated-runs.', 'products/actors/src/once.'],
   access: [
     'serve/access/',
     'serve/redis/src/access/',

@@ -21,6 +21,8 @@ async function writeAndCrash(disk: SimulatedDisk, path: string): Promise<void> {
   }
   disk.kill()
   await closeCrashed(engine)
+  // Closing has recorded the end of the log, which a process that dies does not.
+  await disk.discard(`${path}/log-00/durable`)
 }
 
 const harms: Readonly<Record<string, (disk: SimulatedDisk) => unknown>> = {

@@ -42,6 +42,21 @@ describe('compaction and deletes', () => {
     ['keys', (key: string) => deleteChange(0, encodeText(key))],
     ['ranges', (key: string) => deleteRangeChange(0, encodeText(key), encodeText(`${key}!`))],
   ] as const) {
+    test(`deletes of ${what} outlive a compaction that leaves the deleted records`, async () => {
+      const options = { disk: new SimulatedDisk(), config: { ...config, checkpointBytes: 0 } }
+      const engine = await openLogEngine('/store', options)
+      commit(engine, put('a', 'old'), ...Array.from({ length: 20 }, (_, i) => put(`a${i}`, '.'.repeat(600))))
+      await compactGarbage(engine)
+      await engine.compact('all')
+      commit(engine, deleteOf('a'))
+      for (let i = 0; i < 100; i++) commit(engine, put('b', '.'.repeat(600)))
+      await compactGarbage(engine)
+      await engine.close()
+      const reopened = await openLogEngine('/store', options)
+      assert.equal(read(reopened, 'a'), undefined)
+      await reopened.close()
+    })
+
     test(`deletes of short-lived ${what} do not accumulate beside long-lived data with little garbage`, async () => {
       const disk = new SimulatedDisk()
       let engine = await openLogEngine('/store', { disk, config })

@@ -73,6 +73,16 @@ export function replicaSuite(name: string, newHarness: () => ReplicaHarness): vo
       assert.equal(leader.extend(put('b', '2'), 0), false)
     })
 
+    check('a batch that skips a position is refused', async ({ open }) => {
+      const leader = await open('a')
+      const follower = await open('b')
+      for (const key of ['a', 'b']) propose(leader, key, '1')
+      assert.throws(() => follower.replication.append(leader.replication.read(1, 4096)!.bytes), {
+        code: 'engine.bad_batch',
+      })
+      assert.equal(follower.appendedPosition, 0)
+    })
+
     check('damaged, truncated and repeated batches are refused whole', async ({ open }) => {
       const [leader, follower] = [await open('a'), await open('b')]
       for (const key of ['a', 'b']) propose(leader, key, '1')
