@@ -122,3 +122,11 @@ test('what a tick writes is committed, even if another tick throws', async (cont
   assert.ok(store.has('a'))
   assert.equal(errors.length, 1)
 })
+
+test('a session that has seen a revision which the leader never reached is refused', async (context) => {
+  const { run, write } = await setUp(context)
+  const { revision } = await run(() => write('a'))
+  const read = (minRevision: number) => run(() => 1, { consistency: 'session', minRevision })
+  assert.equal((await read(revision)).value, 1)
+  await assert.rejects(read(revision + 1), { code: 'routing.session_lost' })
+})

@@ -347,3 +347,14 @@ test('a nested call that is refused does not delete the new actor that made it',
   open()
   assert.deepEqual([await failing, (await actors.inspect(type, 'a')).state], ['actors.invalid', { n: 1 }])
 })
+
+test('a subscriber whose position the store never reached is told at once', async (t) => {
+  const { type, script } = scripted({ eventsMax: 3 })
+  const { actors } = await new World(t).host([type])
+  await actors.get(type, 'a').run(script((ctx) => ctx.emit('n')))
+  const [{ id }] = await take(actors.subscribe(type, 'a', { from: 'start' }), 1)
+  const follow = (name: string, ahead: number) =>
+    take(actors.subscribe(type, name, { from: String(Number(id) + ahead) }), 1)
+  await assert.rejects(follow('a', 1), { code: 'actors.events_expired' })
+  await assert.rejects(follow('without events', 100_000), { code: 'actors.events_expired' })
+})

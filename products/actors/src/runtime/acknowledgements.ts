@@ -8,6 +8,7 @@
  */
 
 import { second } from '@orbitkv/base'
+import type { Router } from '@orbitkv/routing'
 import { restorableUpTo } from '@orbitkv/shard'
 import { actorLimits } from '../api/limits.ts'
 import { type AcknowledgeRequest, type ActorName, labelOf } from '../protocol.ts'
@@ -32,21 +33,26 @@ export const rememberedMs = 20 * second
 const collectMs = 5 * second
 /** This many acknowledgements are sent without further delay. */
 const collectedMax = 1000
-/** Beyond this many acknowledgements that wait for the log archive, the oldest are sent all the same. */
+/** Beyond this many acknowledgements of one worker that wait for the log archive, the oldest are sent all the same. */
 const heldMax = 200_000
+const heldByWorker = new WeakMap<Router, { count: number }>()
 
 export class Acknowledgements {
   readonly #environment: Environment
   #collected = new Map<string, Collected>()
   /** Committed, and waiting for the log archive. The oldest come first. */
   readonly #held: { readonly all: readonly Collected[]; readonly count: number; readonly committedAt: number }[] = []
-  #heldCount = 0
+  readonly #heldInWorker: { count: number }
   #count = 0
   #sinceMs = 0
   #isDraining = false
 
   constructor(environment: Environment) {
     this.#environment = environment
+    const { router, signal } = environment.shard
+    this.#heldInWorker = heldByWorker.get(router) ?? { count: 0 }
+    heldByWorker.set(router, this.#heldInWorker)
+    signal.addEventListener('abort', () => this.#forgetHeld())
   }
 
   /** Call it after the write that has emptied the sender's outbox for this receiver. */
@@ -89,19 +95,25 @@ export class Acknowledgements {
     const count = all.reduce((sum, { messages, calls }) => sum + messages.size + calls.length, 0)
     const hold = (): void => {
       this.#held.push({ all, count, committedAt: shard.clock.now() })
-      this.#heldCount += count
+      this.#heldInWorker.count += count
       this.#release()
+      if (shard.signal.aborted) this.#forgetHeld()
     }
     shard.commit().then(hold, () => {})
+  }
+
+  #forgetHeld(): void {
+    for (const { count } of this.#held.splice(0)) this.#heldInWorker.count -= count
   }
 
   /** Sends one collection, so that an archive does not release a burst. */
   #release(): void {
     const { shard } = this.#environment
     const archivedAt = shard.epoch > 0 ? restorableUpTo(shard) : undefined
-    if (archivedAt !== undefined && archivedAt <= this.#held[0].committedAt && this.#heldCount <= heldMax) return
+    if (archivedAt !== undefined && archivedAt <= this.#held[0].committedAt && this.#heldInWorker.count <= heldMax)
+      return
     const { all, count } = this.#held.shift()!
-    this.#heldCount -= count
+    this.#heldInWorker.count -= count
     for (const { receiver, messages, calls } of all) {
       const request = { kind: 'acknowledge', ...receiver, messages: [...messages.values()], calls } as const
       callActor(shard.router, request, { idempotent: true }).catch(() => {})
