@@ -79,7 +79,7 @@ export class Products {
       transactionService({ randomUint32: random }),
       kvService({}),
       etcdService({ registry: new AccessRegistry(new Catalogue([])), random, retentionMs: 5 * second }),
-      actorService({ registry }),
+      actorService({ registry, runRetention: 5 * second }),
       ordersService({
         instruments: { '*': { tick: '1', lot: '1' } },
         archive: await parquetArchive(this.archive.connect(clock)),

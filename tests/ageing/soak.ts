@@ -54,6 +54,7 @@ const settings = {
   ORBIT_BACKUP_TARGET: 'backups',
   ORBIT_BACKUP_ARCHIVE_EVERY: '10s',
   ORBIT_BACKUP_INCREMENTAL_EVERY: '2m',
+  ORBIT_ACTORS_RUN_RETENTION: '10s',
   ORBIT_ACTORS_MODULE: join(import.meta.dirname, 'actors.ts'),
   ORBIT_ORDERS_FILE: 'orders.toml',
   ORBIT_ORDERS_PORT: '0',
