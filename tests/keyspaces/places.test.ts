@@ -140,6 +140,9 @@ for (const [place, prepare] of Object.entries(places)) {
       names.batch().put('a', '1', { [`${place} batch`]: 1 })
       for (const call of ['range', 'put']) await warned(`${call} ignores the option "${place}"`)
       await warned(`ignores the option "${place} batch"`)
+      const batch = names.batch()
+      Reflect.apply(batch.delete, batch, ['a', { [`${place} delete`]: 1 }])
+      await warned(`ignores the option "${place} delete"; it takes none`)
       await assert.rejects(names.clear(unknown), { code: 'store.bad_range' })
     })
 

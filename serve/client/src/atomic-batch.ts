@@ -23,8 +23,8 @@ export class AtomicBatch implements BatchBuilder {
     return this.putIn(undefined, key, value, options)
   }
 
-  delete(key: Bytes): this {
-    return this.deleteIn(undefined, key)
+  delete(key: Bytes, ignored?: never): this {
+    return this.deleteIn(undefined, key, ignored)
   }
 
   putIn(keyspace: NamedKeyspace | undefined, key: Bytes, value: Bytes, options?: ExpiryOptions): this {
@@ -33,9 +33,9 @@ export class AtomicBatch implements BatchBuilder {
     return this
   }
 
-  deleteIn(keyspace: NamedKeyspace | undefined, key: Bytes): this {
+  deleteIn(keyspace: NamedKeyspace | undefined, key: Bytes, ignored?: never): this {
     this.#assertOpen()
-    this.#operations.push(deleteOperation(keyspace, key))
+    this.#operations.push(deleteOperation(keyspace, key, ignored))
     return this
   }
 

@@ -68,6 +68,7 @@ const knownOptions = {
   range: [...call, ...optionNames.range, 'consistency', 'session', 'keysOnly', 'cursor'],
   watch: [...call, 'key', 'prefix', 'range', 'from', 'onStatus'],
   'a buffered put': optionNames.expiry,
+  'a buffered delete': [],
 }
 
 export function warnOfIgnored(options: unknown, call: keyof typeof knownOptions): void {
@@ -141,7 +142,8 @@ export function putOperation(
   return { op: 'put', keyspace, key: encodeBytes(key, 'key'), value: encodeBytes(value, 'value'), ttl, lease }
 }
 
-export function deleteOperation(keyspace: NamedKeyspace | undefined, key: Bytes): Operation {
+export function deleteOperation(keyspace: NamedKeyspace | undefined, key: Bytes, ignored?: never): Operation {
+  warnOfIgnored(ignored, 'a buffered delete')
   return { op: 'delete', keyspace, key: encodeBytes(key, 'key') }
 }
 

@@ -216,7 +216,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       throw clientErrors.bad_argument({ name: 'batch', expected: 'one of client.batch()' })
     const view: KeyspaceBatch<Key, Value> = {
       put: (key, value, options) => shared.putIn(this.#keyspace, ...this.#encode(key, value), options) && view,
-      delete: (key) => shared.deleteIn(this.#keyspace, this.codecs.key.encode(key)) && view,
+      delete: (key, ignored?: never) => shared.deleteIn(this.#keyspace, this.codecs.key.encode(key), ignored) && view,
       get size() {
         return shared.size
       },
@@ -269,7 +269,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const raw = tx.in(this.#keyspace)
     const writes: Pick<KeyspaceTransaction<Key, Value>, 'put' | 'delete'> = {
       put: (key, value, options) => raw.put(...this.#encode(key, value), options),
-      delete: (key) => raw.delete(this.codecs.key.encode(key)),
+      delete: (key, ignored?: never) => raw.delete(this.codecs.key.encode(key), ignored),
     }
     return Object.assign(new TypedReader(this.declaration, this.codecs, raw), writes)
   }

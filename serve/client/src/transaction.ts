@@ -158,9 +158,9 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     this.#writes.set(nameOf(key), putOperation(this.#keyspace, key, value, options))
   }
 
-  delete(key: Bytes): void {
+  delete(key: Bytes, ignored?: never): void {
     this.#assertOpen()
-    this.#writes.set(nameOf(key), deleteOperation(this.#keyspace, key))
+    this.#writes.set(nameOf(key), deleteOperation(this.#keyspace, key, ignored))
   }
 
   async getEntry(key: Bytes): Promise<Entry<ReadBytes> | undefined> {

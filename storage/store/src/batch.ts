@@ -3,7 +3,7 @@
 import { type Change, deleteChange, type Engine, Loads, putChange } from '@orbitkv/engine'
 import { storeErrors } from './errors.ts'
 import { defaultKeyspace } from './keyspaces.ts'
-import { checkKnownOptions, leaseOf, optionNames } from './options.ts'
+import { checkKnownOptions, leaseOf, optionNames, warnOfUnknown } from './options.ts'
 import { toBytes } from './reader.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
 import type { WritePath } from './write-path.ts'
@@ -41,7 +41,8 @@ export class StoreBatch implements BatchBuilder {
     return this
   }
 
-  delete(key: Bytes): this {
+  delete(key: Bytes, ignored?: never): this {
+    warnOfUnknown(ignored, [], 'a delete in a batch')
     this.#assertOpen()
     this.#changes.push(deleteChange(defaultKeyspace, toBytes(key, 'a key')))
     return this

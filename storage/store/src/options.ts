@@ -13,7 +13,7 @@ export function checkOptions(options: unknown, name = 'options'): void {
 export const optionNames = {
   expiry: ['ttl', 'lease'],
   commit: ['durability'],
-  delete: ['durability', 'ifRevision'],
+  delete: ['durability', 'ifRevision', 'ifAbsent'],
   put: ['durability', 'ttl', 'lease', 'ifRevision', 'ifAbsent'],
   merge: ['durability', 'ttl', 'lease'],
   bounds: ['gt', 'gte', 'lt', 'lte'],
@@ -33,7 +33,10 @@ export function warnOfUnknown(options: unknown, known: readonly string[], call: 
   if (typeof options !== 'object') return
   for (const name in options) {
     if (known.includes(name) || Object(options)[name] === undefined) continue
-    warnOnce('ORBIT_UNKNOWN_OPTION', `${call} ignores the option ${JSON.stringify(name)}; it takes ${known.join(', ')}`)
+    warnOnce(
+      'ORBIT_UNKNOWN_OPTION',
+      `${call} ignores the option ${JSON.stringify(name)}; it takes ${known.join(', ') || 'none'}`,
+    )
   }
 }
 

@@ -17,7 +17,7 @@ import {
 } from '@orbitkv/engine'
 import { StoreBatch } from '../batch.ts'
 import { storeErrors } from '../errors.ts'
-import { checkFunction, checkKnownOptions, leaseOf, optionNames } from '../options.ts'
+import { checkFunction, checkKnownOptions, leaseOf, optionNames, warnOfUnknown } from '../options.ts'
 import { toBytes } from '../reader.ts'
 import { StoreSnapshot } from '../snapshot.ts'
 import { expectedRevision } from '../transactions/condition.ts'
@@ -308,7 +308,8 @@ class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
     return this
   }
 
-  delete(key: Key): this {
+  delete(key: Key, ignored?: never): this {
+    warnOfUnknown(ignored, [], 'a delete in a batch')
     this.#batch.add(this.#changes.delete(key))
     return this
   }

@@ -19,7 +19,7 @@ import {
 import { storeErrors } from '../errors.ts'
 import type { Reading } from '../keyspaces/reading.ts'
 import { defaultKeyspace } from '../keyspaces.ts'
-import { checkArray, checkFunction, checkKnownOptions, leaseOf, optionNames } from '../options.ts'
+import { checkArray, checkFunction, checkKnownOptions, leaseOf, optionNames, warnOfUnknown } from '../options.ts'
 import { readMany } from '../read-many.ts'
 import { notMeasured, type ReadMeter } from '../read-meter.ts'
 import { copyOut, keyEnd, keySource, toBytes, toRange } from '../reader.ts'
@@ -162,7 +162,8 @@ export class StoreTransaction implements Transaction {
     this.write(defaultKeyspace, keySource, 0, end, valueBytes, expiresAt, leaseOf(options))
   }
 
-  delete(key: Bytes): void {
+  delete(key: Bytes, ignored?: never): void {
+    warnOfUnknown(ignored, [], 'a delete in a transaction')
     const end = keyEnd(key)
     this.write(defaultKeyspace, keySource, 0, end, undefined, 0, 0)
   }

@@ -7,7 +7,7 @@ import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
 import type { KeyspaceTransaction } from '../keyspaces/types.ts'
-import { checkKnownOptions, optionNames } from '../options.ts'
+import { checkKnownOptions, optionNames, warnOfUnknown } from '../options.ts'
 import type { ExpiryOptions } from '../types.ts'
 import type { StoreTransaction } from './transaction.ts'
 
@@ -68,7 +68,8 @@ export class TypedTransaction<Key, Value, IndexName extends string>
     return new TransactionIndex(this.reading, declaredIndex(this.reading, name), this.#tx)
   }
 
-  delete(key: Key): void {
+  delete(key: Key, ignored?: never): void {
+    warnOfUnknown(ignored, [], 'a delete in a transaction')
     const { keyspace, key: bytes } = this.#changes.delete(key)
     this.#tx.write(keyspace, bytes, 0, bytes.length, undefined, 0, 0)
   }
