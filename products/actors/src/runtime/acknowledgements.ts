@@ -7,7 +7,7 @@
  * backups it also waits until that write is archived, because the shard may be restored without the others.
  */
 
-import { second } from '@orbitkv/base'
+import { hour, second } from '@orbitkv/base'
 import type { Router } from '@orbitkv/routing'
 import { restorableUpTo } from '@orbitkv/shard'
 import { actorLimits } from '../api/limits.ts'
@@ -35,6 +35,8 @@ const collectMs = 5 * second
 const collectedMax = 1000
 /** Beyond this many acknowledgements of one worker that wait for the log archive, the oldest are sent all the same. */
 const heldMax = 200_000
+/** How long a message is remembered if its acknowledgement cannot wait for the archive. */
+const unarchivedMs = hour
 const heldByWorker = new WeakMap<Router, { count: number }>()
 
 export class Acknowledgements {
@@ -43,6 +45,7 @@ export class Acknowledgements {
   /** Committed, and waiting for the log archive. The oldest come first. */
   readonly #held: { readonly all: readonly Collected[]; readonly count: number; readonly committedAt: number }[] = []
   readonly #heldInWorker: { count: number }
+  #archivedAt = Number.POSITIVE_INFINITY
   #count = 0
   #sinceMs = 0
   #isDraining = false
@@ -52,7 +55,7 @@ export class Acknowledgements {
     const { router, signal } = environment.shard
     this.#heldInWorker = heldByWorker.get(router) ?? { count: 0 }
     heldByWorker.set(router, this.#heldInWorker)
-    signal.addEventListener('abort', () => this.#forgetHeld())
+    signal.addEventListener('abort', () => this.#releaseAll())
   }
 
   /** Call it after the write that has emptied the sender's outbox for this receiver. */
@@ -73,6 +76,7 @@ export class Acknowledgements {
   /** Stops collecting before a planned change of leader, since the next leader would not know what to acknowledge. */
   drain(): void {
     this.#isDraining = true
+    this.#releaseAll()
     if (this.#count > 0) this.#send()
   }
 
@@ -96,26 +100,29 @@ export class Acknowledgements {
     const hold = (): void => {
       this.#held.push({ all, count, committedAt: shard.clock.now() })
       this.#heldInWorker.count += count
-      this.#release()
-      if (shard.signal.aborted) this.#forgetHeld()
+      if (this.#isDraining || shard.signal.aborted) this.#releaseAll()
+      else this.#release()
     }
     shard.commit().then(hold, () => {})
   }
 
-  #forgetHeld(): void {
-    for (const { count } of this.#held.splice(0)) this.#heldInWorker.count -= count
+  #releaseAll(): void {
+    while (this.#held.length > 0) this.#release(true)
   }
 
   /** Sends one collection, so that an archive does not release a burst. */
-  #release(): void {
+  #release(isForced: boolean = this.#heldInWorker.count > heldMax): void {
     const { shard } = this.#environment
-    const archivedAt = shard.epoch > 0 ? restorableUpTo(shard) : undefined
-    if (archivedAt !== undefined && archivedAt <= this.#held[0].committedAt && this.#heldInWorker.count <= heldMax)
-      return
+    if (shard.epoch > 0) this.#archivedAt = restorableUpTo(shard) ?? this.#archivedAt
+    const isArchived = this.#archivedAt > this.#held[0].committedAt
+    if (!isArchived && !isForced) return
     const { all, count } = this.#held.shift()!
     this.#heldInWorker.count -= count
-    for (const { receiver, messages, calls } of all) {
-      const request = { kind: 'acknowledge', ...receiver, messages: [...messages.values()], calls } as const
+    // A receiver counts from the time of the message.
+    const timeMin = isArchived ? 0 : shard.clock.now() + unarchivedMs
+    for (const { receiver, messages: last, calls } of all) {
+      const messages = Array.from(last.values(), (one) => ({ ...one, time: Math.max(one.time, timeMin) }))
+      const request = { kind: 'acknowledge', ...receiver, messages, calls } as const
       callActor(shard.router, request, { idempotent: true }).catch(() => {})
     }
   }

@@ -1,6 +1,6 @@
 /** `orbit backup`: makes, lists, verifies and prunes backups. */
 
-import { isComplete, type Manifest } from '@orbitkv/backup'
+import { isComplete, type LogPart, type Manifest } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
 import { listSets, pickSet, pruneSet } from '@orbitkv/restore'
 import { Repository } from '../../../directory/backup/repository.ts'
@@ -50,11 +50,11 @@ async function list({ output, json, args }: Context, repository: Repository): Pr
   const lines: string[] = []
   const unreadable = sets.flatMap((set) => set.unreadable)
   for (const { set, directory, storeId } of sets.flatMap(({ members }) => members)) {
-    const { manifests, unreadable: own } = await repository.at(directory).history(storeId)
+    const { manifests, unreadable: own, parts = [] } = await repository.at(directory).history(storeId)
     unreadable.push(...own)
     const title = output.styles.bold(directory === '' ? `store ${set}` : `store ${set}, ${directory} (${storeId})`)
     documents.push(...manifests.map((manifest) => backupDocument(directory, manifest)))
-    lines.push(`${title}, ${counted(manifests.filter(isComplete).length, 'backup')}`, ...tableOf(manifests))
+    lines.push(`${title}, ${counted(manifests.filter(isComplete).length, 'backup')}`, ...tableOf(manifests, parts))
   }
   if (json) await output.json({ target: repository.where, backups: documents })
   else await output.lines(documents.length + unreadable.length === 0 ? [`no backups in ${repository.where}`] : lines)
@@ -62,7 +62,7 @@ async function list({ output, json, args }: Context, repository: Repository): Pr
   return exitCodes.ok.code
 }
 
-function tableOf(manifests: readonly Manifest[]): string[] {
+function tableOf(manifests: readonly Manifest[], parts: readonly LogPart[]): string[] {
   const rows = manifests.map(({ sequence, kind, finishedAt, oldest, end, bytesCopied }) => [
     String(sequence),
     kind,
@@ -70,7 +70,7 @@ function tableOf(manifests: readonly Manifest[]): string[] {
     `${thousands(oldest.revision)} to ${thousands(end.revision)}`,
     formatBytes(bytesCopied),
   ])
-  const timeMax = Math.max(0, ...manifests.map(({ end }) => end.time))
+  const timeMax = [...manifests, ...parts].reduce((latest, { end }) => Math.max(latest, end.time), 0)
   const heading = ['', 'kind', 'made', 'revisions', 'copied']
   return [...table([heading, ...rows], [0, 4]), `up to ${timeText(timeMax) ?? 'the beginning'}`]
 }
