@@ -6,7 +6,7 @@ import { SimulatedCluster } from '@orbitkv/simulation'
 import { type Census, takeCensus } from './census.ts'
 import { churn, overwrite, populate } from './churn.ts'
 import type { Deploy } from './deployments.ts'
-import { type Backend, Products } from './products.ts'
+import { type Backend, backupSettings, Products } from './products.ts'
 
 export interface AgeOptions {
   readonly seed: number
@@ -49,7 +49,8 @@ export async function age({
   }
 
   async function rest(periodsLived: number): Promise<Census> {
-    await clock.sleep(settleMs)
+    // Actors acknowledge their last calls only after the next log archive.
+    await clock.sleep(settleMs + backupSettings.archiveEvery)
     assert.equal(await clients.finishedJobs(), rounds)
     clock.stepWall(retentionMs)
     for (let number = 1; number <= periodsLived * overwritesPerPeriod; number++) {

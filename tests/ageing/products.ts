@@ -34,7 +34,7 @@ const logSettings = {
   scrubBytesPerSecond: 0,
   hugePages: false,
 }
-const backupSettings = {
+export const backupSettings = {
   archiveEvery: 5 * second,
   incrementalEvery: 15 * second,
   fullEvery: 30 * second,
