@@ -34,7 +34,12 @@ export const coreTests = {
     'cluster/shard/',
     'cluster/transactions/',
   ],
-  backups: ['storage/backup/src/backup.', 'storage/backup/src/sets.', 'tests/cli/restore-cut.'],
+  backups: [
+    'storage/backup/src/backup.',
+    'storage/backup/src/sets.',
+    'storage/backup/src/restore-points.',
+    'tests/cli/restore-cut.',
+  ],
   runs: ['products/actors/src/run', 'products/actors/src/generated-runs.', 'products/actors/src/once.'],
   access: [
     'serve/access/',

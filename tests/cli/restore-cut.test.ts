@@ -24,8 +24,11 @@ function needs(shard: number, revision: number): Change {
   return putChange(291, Uint8Array.of(0, shard), value)
 }
 
-/** Backs up shards with these batches as a cluster that started with two shards, restores them, and lists the keys. */
-async function restore(t: TestContext, logs: readonly (readonly Change[])[][]) {
+/**
+ * Backs up shards with these batches as a cluster that started with two shards, restores them, and lists the keys.
+ * With `hasBases`, each batch is compacted into a full backup of its own.
+ */
+async function restore(t: TestContext, logs: readonly (readonly Change[])[][], { hasBases = false } = {}) {
   const folder = temporaryFolder(t).path
   const parts = { clock: realClock, randomUint32: realRandomUint32 }
   const top = new BackupRepository({
@@ -34,18 +37,21 @@ async function restore(t: TestContext, logs: readonly (readonly Change[])[][]) {
   })
   for (const [shard, batches] of logs.entries()) {
     const directory = `shard-00${shard}`
-    const store = await open(join(folder, directory))
+    const store = await open(join(folder, directory), hasBases ? { historyMs: 0 } : {})
     for (const changes of batches) {
       store.owner.beginTurn()
       store.owner.write(changes)
       await new Promise((resolve) => store.owner.settle(resolve))
+      if (!hasBases) continue
+      await store.compact()
+      await store.backup(join(folder, 'backups', directory), { kind: 'full' })
     }
     const { storeId } = await store.backup(join(folder, 'backups', directory))
     await store.close()
     await top.writeMember({ set: 'cluster', shard, directory, storeId, slots: SlotMap.even(2).toJSON() })
   }
-  await orbitOk(['restore', '--from', 'backups'], { folder })
-  return { folder, keys: (await orbitOk(['scan', '--keys-only'], { folder })).stdout.trimEnd().split('\n') }
+  const { stderr } = await orbitOk(['restore', '--from', 'backups'], { folder })
+  return { folder, stderr, keys: (await orbitOk(['scan', '--keys-only'], { folder })).stdout.trimEnd().split('\n') }
 }
 
 // Slots: b 3300 and f 3168, c 7365, a 15495 and d 11298.
@@ -59,6 +65,13 @@ const child = [...shared, [owns({ first: 4096, last: 8191, isSwept: false })], [
 test('a transaction that is missing from one backup is omitted from all shards, along with later writes', async (t) => {
   const { keys } = await restore(t, [[[put('b')], [put('c'), needs(1, 2)], [put('f')]], [[put('a')]]])
   assert.deepEqual(keys, ['a', 'b'])
+})
+
+test('a restore that must go back to an older full backup reports the loss', async (t) => {
+  const logs = [[[put('b')], [put('c'), needs(1, 2)], [put('f')]], [[put('a')]]]
+  const { keys, stderr } = await restore(t, logs, { hasBases: true })
+  assert.deepEqual(keys, ['a', 'b'])
+  assert.match(stderr, /shard 0 is restored without its writes since/)
 })
 
 test('--cluster and the flags of a node need each other', async () => {

@@ -114,6 +114,8 @@ test('from a consistent cut, recovery leaves every transaction on all shards or 
       const { committed, aborted } = await resolveTransactions(stores)
       totals.committed += committed
       totals.aborted += aborted
+      const left = new Set([...stores.values()].flatMap(({ owner }) => readPrepared(owner).map(({ id }) => id)))
+      assert.equal(left.size, committed, 'only decided transactions keep their prepared parts')
     }
     const recovering = serve(stores, clock, random)
     await clock.advanceAwaiting(1000)
