@@ -116,6 +116,11 @@ scenario('a leader is cut off in the middle of a handover', async (cluster, lead
   for (const other of others) cluster.block(other, leader)
   put(leader, ['pending']).catch(() => {})
   await cluster.clock.sleep(10)
+  // The handover starts just after a heartbeat, so that no other renews the followers' hold before the cut.
+  const { progress } = leaderOn(leader)!
+  const { round } = progress
+  await until(cluster, () => progress.round > round, 1)
+  await cluster.clock.sleep(10)
   void leader.running!.node.replica(0).resign()
   await cluster.clock.sleep(10)
   await depose(cluster, leader, others)
