@@ -225,8 +225,11 @@ function manifestsFor(
     const isLinked = manifest.kind === 'full' || manifest.chain === taken.at(-1)?.chain
     if (manifest !== base && !(manifest.follows && isLinked)) return { taken, outcome: 'broken' }
     taken.push(manifest)
-    if (reaches(manifest.end, moment) && ('revision' in moment! || !wasAhead(manifest)))
-      return { taken, outcome: 'covered' }
+    if (!reaches(manifest.end, moment) || ('time' in moment! && wasAhead(manifest))) continue
+    // An incremental backup that was being copied meanwhile has inherited the pieces of the archives before this one.
+    const heir = manifests.find((one) => isComplete(one) && one.sequence >= manifest.sequence)
+    if (heir?.kind === 'incremental' && heir.follows && heir.end.position < manifest.end.position) taken.push(heir)
+    return { taken, outcome: 'covered' }
   }
   return { taken, outcome: 'ended' }
 }

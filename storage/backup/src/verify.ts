@@ -144,7 +144,10 @@ function whyLost(
   results: ReadResults,
   where: string,
 ): string | undefined {
-  const upToIt = { ...history, manifests: history.manifests.filter(({ sequence }) => sequence <= manifest.sequence) }
+  // An archive that was made beside an incremental backup relies on the pieces which that one has inherited.
+  const next = history.manifests.find((one) => isComplete(one) && one.sequence >= manifest.sequence)
+  const last = next?.kind === 'incremental' && next.end.position < manifest.end.position ? next : manifest
+  const upToIt = { ...history, manifests: history.manifests.filter(({ sequence }) => sequence <= last.sequence) }
   const first = manifest.follows ? (previous?.end.revision ?? Number.POSITIVE_INFINITY) + 1 : manifest.oldest.revision
   try {
     for (const revision of first < manifest.oldest.revision
