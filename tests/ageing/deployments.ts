@@ -10,7 +10,7 @@ import { ShardHost } from '@orbitkv/shard'
 import { type Machine, SimulatedCluster } from '@orbitkv/simulation'
 import { RedisClient, serveRedis } from '../cluster/simulated-redis.ts'
 import { watchDisk } from './census.ts'
-import type { Products } from './products.ts'
+import { backupSettings, type Products } from './products.ts'
 
 export interface Deployment {
   /** Those that run now. Clients use the first, which is never replaced. */
@@ -67,7 +67,7 @@ export const clustered: Deploy = async (world, products) => {
       if (period % 3 === 0) await replaceNewestNode(cluster)
       if (period === 5) {
         // Both halves keep the expiry entries of moved actors until they are due: a month, for an unacknowledged message.
-        await world.clock.sleep(6 * second)
+        await world.clock.sleep(6 * second + backupSettings.archiveEvery)
         await requestSplit(admin, { parent: 0, first: 2048 })
       }
       await cluster.untilHealthy()
