@@ -501,6 +501,7 @@ export class SimulatedDisk implements Disk {
   withinLife(run: () => unknown): Promise<void> {
     const life = this.#life
     const setCallerLife = (value?: number): void =>
+      // The two microtasks enclose the one in which the caller resumes.
       queueMicrotask(() => {
         this.#callerLife = value
       })
