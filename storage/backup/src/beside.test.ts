@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { backUp } from './backup.ts'
 import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
+import { pruneBackups } from './prune.ts'
 import { restore } from './restore.ts'
 import { verifyBackups } from './verify.ts'
 
@@ -31,5 +32,11 @@ for (const kind of ['full', 'incremental'] as const) {
       assertSameState(stateOf(store), fixture.stateAt((moment ?? fixture.newest).revision), path)
       await store.close()
     }
+
+    await pruneBackups({ vault, clock, storeId: chain.storeId, keepMs: 0 })
+    await restore({ vault, disk, clock, randomUint32: () => random.uint32(), path: '/pruned' })
+    const pruned = await fixture.openAt('/pruned')
+    assertSameState(stateOf(pruned), fixture.stateAt(fixture.newest.revision), 'after pruning')
+    await pruned.close()
   })
 }

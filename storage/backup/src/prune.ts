@@ -1,6 +1,6 @@
 /**
  * Removes expired backups, a whole chain at a time. The newest full backup that is older than the retention period is kept,
- * along with everything after it; none of those depend on earlier backups.
+ * along with everything after it. The chain before it stays only while it has the newest log.
  *
  * Invariants: a chain's manifests are deleted before its pieces, newest first, so a crash leaves only complete backups.
  * While a manifest remains, because it is unreadable or the bucket retains it, so does every piece that it may need.
@@ -91,6 +91,15 @@ export async function pruneBackups({ vault, clock, storeId, keepMs, signal }: Pr
 
 /** The sequence number of the oldest full backup to keep, or 0 to keep everything. */
 function firstKept(manifests: readonly Manifest[], keepFrom: number): number {
-  const anchor = manifests.findLast(({ kind, finishedAt }) => kind === 'full' && finishedAt <= keepFrom)
+  const anchor = manifests.findLast(
+    ({ kind, finishedAt }, index) => kind === 'full' && finishedAt <= keepFrom && !needsEarlierChain(manifests, index),
+  )
   return anchor?.sequence ?? 0
+}
+
+/** Whether an archive that was made while this full backup was being copied has log that no later manifest has. */
+function needsEarlierChain(manifests: readonly Manifest[], index: number): boolean {
+  if (index === 0 || !manifests[index].follows) return false
+  const { position } = manifests[index - 1].end
+  return manifests.slice(index).every(({ end }) => end.position < position)
 }
