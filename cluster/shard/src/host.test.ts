@@ -7,7 +7,8 @@ import { logConfig, openLogEngine } from '@orbitkv/engine-log'
 import { type Call, etcdShard } from '@orbitkv/routing'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { EngineStore, storeConfig } from '@orbitkv/store'
-import { hostStore } from './index.ts'
+import { hostStore, type Shard } from './index.ts'
+import { assertSessionHolds } from './session.ts'
 
 async function setUp(context: TestContext) {
   const clock = new SimulatedClock()
@@ -129,4 +130,18 @@ test('a session that has seen a revision which the leader never reached is refus
   const read = (minRevision: number) => run(() => 1, { consistency: 'session', minRevision })
   assert.equal((await read(revision)).value, 1)
   await assert.rejects(read(revision + 1), { code: 'routing.session_lost' })
+})
+
+test('either half of a split accepts a session with a later revision of the other half', async (context) => {
+  const { store } = await setUp(context)
+  for (const first of [0, 8192]) {
+    const half: Partial<Shard> = {
+      id: 0,
+      role: 'leader',
+      store,
+      ownership: { first, last: first + 8191, isSwept: true },
+    }
+    assertSessionHolds(half as Shard, 50)
+    assert.throws(() => assertSessionHolds(half as Shard, 10 ** 9), { code: 'routing.session_lost' })
+  }
 })

@@ -9,14 +9,14 @@ const known = new WeakMap<Store, { readonly at: number; readonly histories: read
 
 /** The token of a Redis connection has this for a shard whose revision it could not learn. */
 const unknownRevision = 999_999_999_999_999
-/** Until a node learns of a split, it gives the parent's later revisions for the slots that have moved. */
-const parentLeadMax = 1_000_000
+/** Until a node learns of a split, it takes the later revisions of either half for those of both. */
+const otherHalfLeadMax = 1_000_000
 
 /** Throws `routing.session_lost`. Only a leader can tell that a revision was never reached. */
 export function assertSessionHolds({ id, role, store, ownership }: Shard, revision: number): void {
   if (revision === unknownRevision) return
-  const mayBeSplitOff = ownership !== undefined && ownership.first > 0
-  const isUnreached = role === 'leader' && revision > store.owner.revision + (mayBeSplitOff ? parentLeadMax : 0)
+  const leadMax = ownership === undefined ? 0 : otherHalfLeadMax
+  const isUnreached = role === 'leader' && revision > store.owner.revision + leadMax
   if (isUnreached || historiesOf(store).some((start) => start.parent.revision < revision && revision < start.revision))
     throw routingErrors.session_lost({ shard: id, revision })
 }
