@@ -90,7 +90,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
       config: options.config,
       tell: (event) => this.#onEvent(event),
       onWaiting: (isWaiting) => this.#onWaiting(isWaiting),
-      onArchived: ArchiveProgress.of(shard.store).advance,
+      onArchived: ArchiveProgress.of(shard).advance,
       keepMs: () => this.#keepMs(),
     })
     this.schedule.start()
@@ -107,7 +107,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
   }
 
   get restorableUpTo(): number {
-    return ArchiveProgress.of(this.shard.store).time
+    return ArchiveProgress.of(this.shard).time
   }
 
   /** Archives the rest of the log at a clean shutdown. Call it after `stop`. */
@@ -129,7 +129,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     const member = this.#member
     if (!isWaiting) this.#archive = undefined
     else if (this.#archive === undefined && member !== undefined && this.shard.epoch > 0) {
-      const onArchived = ArchiveProgress.of(this.shard.store).advance
+      const onArchived = ArchiveProgress.of(this.shard).advance
       this.#archive = new ShardArchive(this.shard, { ...this.#options, member, onArchived })
       this.#archiveTimer?.cancel()
       void this.#continueArchive(this.#archive)

@@ -4,35 +4,44 @@
  */
 
 import type { BackupConfig } from '@orbitkv/backup'
-import { hasCode } from '@orbitkv/base'
+import { hasCode, minute } from '@orbitkv/base'
 import { clusterVersions } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
 import { backupServiceName, type Service, type Shard } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 
 type ArchivedPoint = Pick<ArchiveProgress, 'revision' | 'time'>
 
+/** A time that is further in the future comes from a wrong clock, and says nothing about the archive. */
+const aheadMsMax = minute
 const progressByStore = new WeakMap<Store, ArchiveProgress>()
 
 /** What a replica knows of its shard's archive. It outlasts the services, which end with each change of role. */
 export class ArchiveProgress {
-  /** The target has all writes up to this revision and time. Both are 0 while nothing is known. */
+  /** The target has all writes up to this revision and up to `time`. Both are 0 while nothing is known. */
   revision = 0
-  time = 0
+  #time = 0
   readonly #store: Store
+  readonly #clock: Clock
   readonly #pins: { readonly snapshot: ReturnType<Store['snapshot']>; readonly atMs: number }[] = []
 
-  private constructor(store: Store) {
+  private constructor(store: Store, clock: Clock) {
     this.#store = store
+    this.#clock = clock
   }
 
-  static of(store: Store): ArchiveProgress {
-    if (!progressByStore.has(store)) progressByStore.set(store, new ArchiveProgress(store))
+  static of({ store, clock }: Pick<Shard, 'store' | 'clock'>): ArchiveProgress {
+    if (!progressByStore.has(store)) progressByStore.set(store, new ArchiveProgress(store, clock))
     return progressByStore.get(store)!
+  }
+
+  get time(): number {
+    return this.#unlessAhead(this.#time)
   }
 
   readonly advance = (revision: number, time: number): void => {
     this.revision = Math.max(this.revision, revision)
-    this.time = Math.max(this.time, time)
+    this.#time = Math.max(this.time, this.#unlessAhead(time))
     while (this.#pins[1]?.snapshot.revision <= this.revision) this.#pins.shift()!.snapshot.close()
   }
 
@@ -46,6 +55,10 @@ export class ArchiveProgress {
         pins.push({ snapshot: store.snapshot({ name: 'backup', revision }), atMs: nowMs })
     }
     while (nowMs - pins[1]?.atMs > lagMsMax) pins.shift()!.snapshot.close()
+  }
+
+  #unlessAhead(time: number): number {
+    return time > this.#clock.now() + aheadMsMax ? 0 : time
   }
 }
 
@@ -65,7 +78,7 @@ export class UnarchivedLog implements Service {
 
   constructor(shard: Shard, config: BackupConfig) {
     this.shard = shard
-    this.progress = ArchiveProgress.of(shard.store)
+    this.progress = ArchiveProgress.of(shard)
     this.startedAt = shard.clock.now()
     this.#config = config
   }
