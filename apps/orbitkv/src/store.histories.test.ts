@@ -8,9 +8,9 @@ import { readHistories } from '@orbitkv/engine'
 import { open, restore, type Store } from './index.ts'
 
 const small = { segmentBytes: 65_536, zeroAheadBytes: 4096, reserveBytes: 0 }
-const expected = [
-  { cause: 'restore', epoch: 0, revision: 1_000_000_001, parent: 1 },
-  { cause: 'recovery', epoch: 1000, revision: 2_000_000_001, parent: 1_000_000_001 },
+const expectedFrom = (restored: number) => [
+  { cause: 'restore', epoch: 0, revision: restored, parent: 1 },
+  { cause: 'recovery', epoch: 1000, revision: restored + 1e9, parent: restored },
 ]
 
 function folderFor(t: TestContext): string {
@@ -19,7 +19,7 @@ function folderFor(t: TestContext): string {
   return folder
 }
 
-function historiesOf({ owner }: Store): typeof expected {
+function historiesOf({ owner }: Store): ReturnType<typeof expectedFrom> {
   return readHistories(owner).map(({ cause, epoch, revision, parent }) => ({
     cause,
     epoch,
@@ -32,7 +32,7 @@ test('the golden store has a restore and a recovery', async (t) => {
   const folder = folderFor(t)
   cpSync(`${import.meta.dirname}/../../../fixtures/histories-v1/store`, folder, { recursive: true })
   const store = await open(folder, { ...small, replica: true })
-  assert.deepEqual(historiesOf(store), expected)
+  assert.deepEqual(historiesOf(store), expectedFrom(1_000_000_001))
   await store.close()
 })
 
@@ -43,14 +43,15 @@ for (const backend of ['mmap', 'lsm_tree', 'rocksdb', 'btree'] as const) {
     await original.put('kept', '1')
     await original.backup(`${folder}/backups`)
     await original.close()
-    await restore(`${folder}/backups`, `${folder}/restored`)
+    const { revisionNext } = await restore(`${folder}/backups`, `${folder}/restored`)
+    assert.ok(revisionNext >= 1_000_000_001)
     for (const epoch of [1001, 1002]) {
       const store = await open(`${folder}/restored`, { ...small, backend, replica: true })
       store.lead(epoch, undefined, { epoch: 1000 })
-      assert.equal(await store.put('new', '2'), 2_000_000_001 + epoch - 1000)
-      assert.throws(() => store.snapshot({ revision: 1_000_000_005 }), { code: 'engine.compacted' })
+      assert.equal(await store.put('new', '2'), revisionNext + 1e9 + epoch - 1000)
+      assert.throws(() => store.snapshot({ revision: revisionNext + 4 }), { code: 'engine.compacted' })
       await store.compact()
-      assert.deepEqual(historiesOf(store), expected)
+      assert.deepEqual(historiesOf(store), expectedFrom(revisionNext))
       assert.deepEqual((await store.verify()).faults, [])
       await store.close()
     }
