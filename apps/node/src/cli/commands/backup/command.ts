@@ -83,7 +83,7 @@ export const restoreCommand: Command = {
   description: [
     'Restores a store, a sharded directory or a cluster into a new or empty directory, and verifies it. If it is interrupted, run it again: it keeps what it has fetched.',
     'With --cluster, every node of a new cluster runs it at the same time, with the configuration of its server, and fetches only its own shards. Then start the servers.',
-    'A restored store has a new id, and its revisions start one billion above the highest backed-up revision, so clients never see them decrease.',
+    'A restored store has a new id, and its revisions start at least one billion above the highest backed-up revision, so clients never see them decrease.',
   ],
   operands: [],
   flags: [
