@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
-import { eitherDisk, SimulatedClock, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
+import { eitherDisk, SimulatedClock, SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { open, type Store } from './index.ts'
 import { read, type Setup, smallSegments, stateOf, storeTest, turn } from './store-suite.ts'
 
@@ -103,6 +103,27 @@ storeTest(
   },
   { settings: { directCommits: 'on' } },
 )
+
+test('a store with a torn tail opens for reads on a disk whose syncs find it full', async () => {
+  for (const disk of [new SimulatedDisk(), simulatedServerDisk()]) {
+    const start = (): Promise<Store> => open('/store', { ...smallSegments, disk, clock: new SimulatedClock() })
+    await (await start()).put('old', 'v')
+    disk.crash()
+    const segment = disk.open('/store/log-00/0000000001.log', 'write')
+    segment.write(new Uint8Array(64).fill(7), 0, 64, segment.size() - 64)
+    await segment.sync()
+    segment.close()
+    disk.fail({ operation: 'sync', error: 'full', pathEnd: '.log', lasting: true })
+    const store = await start()
+    assert.equal(read(store, 'old'), 'v')
+    disk.clearFaults()
+    await store.put('later', 'v')
+    disk.crash({ mode: 'drop-all' })
+    const recovered = await start()
+    assert.deepEqual([read(recovered, 'old'), read(recovered, 'later')], ['v', 'v'])
+    await recovered.close()
+  }
+})
 
 test('a replica does not report a truncation as durable if the disk has refused it', async () => {
   const disk = simulatedServerDisk()

@@ -445,8 +445,8 @@ export class Log {
         mapping.release()
         segment.file.truncate(address.bytes)
       }
-      // A truncation may fail only at a sync. The flush below would retry, and keep the removed batches.
-      await segment.file.sync()
+      // A sync says why a queued truncation has failed. The flush below would retry, and keep the removed batches.
+      if ((await segment.file.written?.()) === false) await segment.file.sync()
     } catch (error) {
       throw this.poisonWith(error)
     }
