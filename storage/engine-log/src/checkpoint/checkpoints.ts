@@ -166,6 +166,18 @@ export class Checkpoints {
     if (disk.exists(file)) await disk.discard(file)
   }
 
+  /** Durably deletes a checkpoint that may be wrong, since opening would accept it. The stats report a failure. */
+  async revoke(): Promise<void> {
+    const { disk, path } = this.#options
+    try {
+      await this.forget()
+      await disk.syncDirectory(shardDirectoryOf(path))
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+      this.#recordFailure(error)
+    }
+  }
+
   /** Asks a checkpoint in progress to yield to compaction. If it does, it stops soon and is due again. */
   requestYield(): void {
     if (this.#isReading && !this.isEssential && this.#writtenBytes < overdueFactor * this.#dueBytes)

@@ -186,7 +186,7 @@ for (const change of changesOfDamagedKey) {
     await model.assertLasts(disk)
   })
 
-  test(`verify finds an index that missed a ${change.kind}, and the next opening rebuilds it`, async (t) => {
+  test(`verify finds an index that missed a ${change.kind}, and the next opening rebuilds it, even after a crash`, async (t) => {
     const disk = new SimulatedDisk()
     const model = new Model()
     const careless = await open(disk)
@@ -198,10 +198,14 @@ for (const change of changesOfDamagedKey) {
     await heal()
     await careless.close()
 
+    const reader = await openLogEngine('/store', { disk, config: sizes, readOnly: true })
+    assert.ok(disk.exists((await reader.verify()).faults[0].file), 'a reader removes nothing')
+    await reader.close()
     const engine = await open(disk)
     assert.match((await engine.verify()).faults[0].problem, /the index disagrees/)
     assert.throws(() => valueOf(engine, 'k0040'), corrupt)
-    await engine.close()
+    if (change.kind === 'put') await engine.close()
+    else disk.crash({ mode: 'drop-all' })
     const rebuilt = await open(disk)
     model.assertKey(rebuilt, 'k0040')
     assert.deepEqual((await rebuilt.verify()).faults, [])

@@ -79,8 +79,7 @@ export class Maintenance {
   /** How much has been logged since the log became durable up to `after`. */
   #unsynced: { readonly after?: LogAddress; bytes: number } = { bytes: 0 }
   #syncing: Promise<unknown> | undefined
-  /** Whether `verify` has found the indexes wrong, so that the checkpoint may be wrong too. */
-  #hasFailedAudit = false
+  #isReadOnly = true
   #compactions = 0
   #compactedBytes = 0
 
@@ -102,6 +101,7 @@ export class Maintenance {
 
   /** Starts the automatic background tasks. */
   start(opening: Opening, isReadOnly: boolean): void {
+    this.#isReadOnly = isReadOnly
     this.#checkpoints.opened(opening)
     this.#scrub.start()
     if (!isReadOnly) this.#checkpointIfDue()
@@ -402,8 +402,8 @@ export class Maintenance {
         visit: audit.visit,
       })
       if (report.faults.length > 0) return report
-      this.#hasFailedAudit ||= audit.fault !== undefined
       index.trust.distrust(audit.fault, 'lookups')
+      if (audit.fault !== undefined && !this.#isReadOnly) await this.#checkpoints.revoke()
       return index.trust.fault === undefined ? report : { ...report, faults: [index.trust.fault] }
     })
   }
@@ -422,7 +422,7 @@ export class Maintenance {
 
   /** Writes the final checkpoint. Call after `stop`, once writes have ended. */
   async close(): Promise<void> {
-    await (this.#hasFailedAudit ? this.#checkpoints.forget() : this.#checkpoints.close())
+    await this.#checkpoints.close()
     // If that failed, the last checkpoint is worth more than the pending compactions, which the next open undoes.
     if (this.#options.log.poison === undefined) await this.#pending.removeInputs()
   }
