@@ -19,7 +19,15 @@ function folderOf(t: TestContext): string {
   return folder
 }
 
-if (disk.kind === 'native' && process.platform === 'linux') {
+const hasQueues = disk.kind === 'native' && process.platform === 'linux'
+
+test('writes are queued wherever the addon can do so', (t) => {
+  const file = disk.open(join(folderOf(t), 'file'), 'create')
+  assert.equal(file.written !== undefined, hasQueues)
+  file.close()
+})
+
+if (hasQueues) {
   diskSuite('queued', () => {
     const root = fs.mkdtempSync(join(tmpdir(), 'orbit-queued-'))
     return { disk, root, remove: () => fs.rmSync(root, { recursive: true }) }
