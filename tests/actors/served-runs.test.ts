@@ -37,6 +37,40 @@ export const Order = defineActor({
 })`,
 }
 
+const stalling = `import { defineActor } from 'orbitkv/actors'
+export const Order = defineActor({
+  name: 'order',
+  state: () => ({}),
+  methods: {
+    async stall(ctx) {
+      const approval = async () => await ctx.waitFor('approval')
+      await Promise.race([approval(), ctx.sleep(1)])
+      await new Promise((resolve) => ctx.signal.addEventListener('abort', () => setTimeout(resolve)))
+    },
+  },
+})`
+
+test('a run that would stall becomes a dead letter, which is counted after a restart', async (t) => {
+  const { path } = temporaryFolder(t)
+  writeFileSync(join(path, 'actors.ts'), stalling)
+  const args = ['--data', join(path, 'data'), '--http-port', '0', '--actors', join(path, 'actors.ts')]
+  for (const isRestarted of [false, true]) {
+    const server = await startServer(args, { env: { ORBIT_SERVER_WORKERS: '1' } })
+    const { url } = server.listeners.http
+    const client = createClient(url, { timeout: 120_000 })
+    try {
+      if (!isRestarted) await assert.rejects(actorsOf(client).call('order', '7', 'stall'), /that promise in a step/)
+      await eventually(async () => {
+        const metrics = await fetch(`${url}/v1/metrics?prefix=orbit_actor_stored_dead_letters`)
+        return Object(await metrics.json()).samples.at(0)?.value === 1
+      })
+    } finally {
+      await client.close()
+      await server.stop()
+    }
+  }
+})
+
 test('an operator sees why a run failed, retries it, signals it and cancels another', async (t) => {
   const { path } = temporaryFolder(t)
   mkdirSync(join(path, 'lib'))

@@ -9,7 +9,7 @@
 import type { PlainError } from '@orbitkv/routing'
 import type { AccessRequest, KeyListOptions, RunSummary, TypeInfo } from './api/types.ts'
 import type { HostedType } from './hosted-type.ts'
-import type { Checkpoint, Continuation, NestedCall, RunStart } from './journal-types.ts'
+import type { Checkpoint, Continuation, NestedCall, Progress, RunStart } from './journal-types.ts'
 import type { ActorName } from './protocol.ts'
 import type { Reader } from './protocol-clients.ts'
 import type { NewReminder } from './schedule.ts'
@@ -187,10 +187,12 @@ export interface TurnHost extends KeySource {
   checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined>
   /** Resolves to true at this time, or when the run gets a signal or is cancelled. A later call resolves it to false. */
   untilDue(time: number | null): Promise<boolean>
+  /** Fails the run that this turn has left waiting, because its method has gone on after the end of the turn. */
+  failStalled(): Promise<void>
   /** `step` is the index of the step that sends it. */
   stream(text: string, step?: number): void
-  /** `times` become those of `RunStart` before the call is sent. */
-  call(message: NestedCall, times?: readonly number[]): Promise<string>
+  /** `progress` becomes that of `RunStart` before the call is sent. */
+  call(message: NestedCall, progress?: Progress): Promise<string>
   /** Releases the actor's lock, so that its other calls can run while a reentrant method waits. */
   suspend(): void
   /**

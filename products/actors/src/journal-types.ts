@@ -9,7 +9,7 @@ export const runMarker = '\0'
 /** Starts the result of a run that has let its cancellation pass, and is followed by that error as JSON. */
 export const cancelledMarker = '\x01'
 
-export interface RunStart {
+export interface RunStart extends Progress {
   readonly id: string
   readonly version: number
   readonly seed: string
@@ -17,8 +17,20 @@ export interface RunStart {
   readonly observations: readonly Observation[]
   /** The entries that have an outcome which the method has not seen, in the order in which they ended. */
   readonly unseen: readonly number[]
-  /** What `ctx.now()` has returned since the last checkpoint, before a nested call. */
+}
+
+/** What a run has done since its last checkpoint. It is stored before each nested call outside a step. */
+export interface Progress {
+  /** What `ctx.now()` has returned. */
   readonly times: readonly number[]
+  readonly sent: readonly SentCall[]
+}
+
+/** The digests of a nested call. See runner/sent-calls.ts. */
+export interface SentCall {
+  readonly callee: string
+  readonly args: string
+  readonly isOrdered: boolean
 }
 
 /** A step, sleep or wait. It is pending while it has no outcome. */
@@ -31,6 +43,7 @@ export type Observation =
   | StateObservation
   | EditsObservation
   | CallObservation
+  | GivenObservation
   | { readonly kind: 'args'; readonly text: string }
   | { readonly kind: 'read'; readonly name: string; readonly value: unknown; count: number }
   | { readonly kind: 'entry' | 'await' | 'resume' | 'commit' }
@@ -40,6 +53,15 @@ export type Observation =
 
 /** A part of a step's result that is a part of the state, by the numbers of both. */
 export type Link = readonly [inResult: number, inState: number]
+
+/** A step has put an object that the method was given at `path`. */
+export interface GivenObservation {
+  readonly kind: 'given'
+  readonly source: string
+  readonly path: readonly (string | number)[]
+  /** For each part of the object, its number in the source, or -1. */
+  readonly numbers: readonly number[]
+}
 
 export interface StateObservation extends StoredState {
   readonly kind: 'state'
@@ -87,6 +109,7 @@ export interface EntryRequest extends Pick<StepInfo, 'kind' | 'name'> {
   /** The length of a sleep, or the timeout of a wait. */
   readonly durationMs?: number | undefined
   readonly isOnce?: boolean | undefined
+  readonly isShielded?: true | undefined
   readonly attempts?: number | undefined
   readonly timeoutMs?: number | undefined
   readonly retryDelayMs?: number | undefined
@@ -115,6 +138,11 @@ export interface Checkpoint {
    * outcomes to see. A `failing` one has thrown, and only records the ends of its steps.
    */
   readonly activity: 'idle' | 'busy' | 'ready' | 'failing'
+  /**
+   * Only earlier branches await entries. If they have lost a race, the method itself may await an outside promise, which nothing
+   * shows until it settles. The turn then calls `failStalled`.
+   */
+  readonly mayStall: boolean
   /** For format 4: the state before `changes`. */
   readonly base?: StoredState | undefined
 }

@@ -154,6 +154,11 @@ const sequential: Record<string, Operation> = {
     const { lines } = scope.ctx.state
     scope.held.push(await step(scope, () => lines[lines.push({ n: 7 }) - 1]))
   },
+  async addResultInStep(scope) {
+    const item = await step(scope, () => ({ n: 3 }), ' fetch')
+    await step(scope, () => scope.ctx.state.lines.push(item))
+    scope.held.push(item)
+  },
   credit({ ctx }) {
     const credit = ctx.keys.get<number>('credit') ?? 0
     ctx.keys.set('credit', credit + 1)

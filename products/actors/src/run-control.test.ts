@@ -70,6 +70,28 @@ test('every branch compensates and commits, however often the run is cancelled',
   assert.match(String(world.errors), /was interrupted, and may have taken effect/)
 })
 
+test('a cancellation waits for steps that are not cancellable, and for their further attempts', async (t) => {
+  const { world, start, runs, state, outcome } = await runWorld(t)
+  let attempts = 0
+  await start(async (ctx) => {
+    const undo = async () => {
+      await world.clock.sleep(1200)
+      if (++attempts === 1) throw new Error('try again')
+      ctx.state.n++
+    }
+    try {
+      await ctx.step('ship', () => Promise.reject(new TerminalError('no')))
+    } catch {
+      for (const name of ['refund', 'release']) await ctx.step(name, undo, { cancellable: false, retryDelay: 10 })
+    }
+    await ctx.step('go on', () => (ctx.state.n += 10))
+  })
+  await world.pass(100)
+  await runs().cancel(job)
+  assert.match(String(await outcome(4500)), /cancelled/)
+  assert.deepEqual([await state(), attempts], [{ n: 2 }, 3])
+})
+
 test('a loop that goes on after a cancellation can be cancelled again', async (t) => {
   const { world, start, runs, state } = await runWorld(t)
   await start(async (ctx) => {

@@ -106,6 +106,69 @@ test('what cannot be kept exactly fails with its cause', async (t) => {
   }
 })
 
+test('an object from ctx that a step adds to the state stays that object', async (t) => {
+  const value = () => ({ list: [] as unknown[], map: new Map() })
+  const { world, start, runs, outcome, state } = await runWorld(t, {
+    state: () => ({ value: value() }),
+    codec: 'superjson',
+  })
+  await start(async (ctx) => {
+    const { list, map } = ctx.state.value as ReturnType<typeof value>
+    const order = await ctx.step('fetch', () => ({ n: 0, lines: [{ n: 0 }] }))
+    const [line] = order.lines
+    const note = Object(await ctx.waitFor('note'))
+    await ctx.step('save', () => list.push({ order }) + order.n++)
+    await ctx.step('file', () => map.set(1, note).size)
+    await ctx.sleep(100)
+    for (const held of [order, line, note]) held.n += 10
+  })
+  await world.pass(10)
+  await runs().signal(job, 'note', { n: 5 })
+  assert.equal(await outcome(), undefined)
+  assert.deepEqual(await state(), {
+    value: { list: [{ order: { n: 11, lines: [{ n: 10 }] } }], map: [[1, { n: 15 }]] },
+  })
+})
+
+test('an outside promise after a race of async functions fails the run instead of stalling it', async (t) => {
+  const { world, start, runs, outcome } = await runWorld(t)
+  let isInStep = false
+  await start(async (ctx) => {
+    const approval = async () => await ctx.waitFor('never')
+    const outside = () => world.clock.sleep(50)
+    await Promise.race([approval(), ctx.sleep(10)])
+    await (isInStep ? ctx.step('outside', outside) : outside())
+    await ctx.sleep(10)
+    return 'late'
+  })
+  assert.match(String(await outcome()), /await that promise in a step/)
+  isInStep = true
+  await runs().retry(job)
+  assert.equal(await outcome(), 'late')
+})
+
+test('an interrupted run does not repeat a nested call with other arguments, unless it is retried', async (t) => {
+  const { type, script } = scripted({ reentrant: true })
+  const world = new World(t)
+  const { actors, changeLeader } = await world.host([type, Counter])
+  const call = (code: Script) => actors.get(type, 'a').run(script(code))
+  const charge: Script = async (ctx) => {
+    await ctx.sleep(1)
+    await ctx.call(Counter, 'c').add(ctx.state.n + 1)
+    await ctx.wait(world.clock.sleep(200))
+  }
+  await call((ctx) => ctx.start('job', { method: 'run', args: [script(charge)] }))
+  await world.pass(100)
+  await call((ctx) => (ctx.state.n = 10))
+  changeLeader()
+  await world.pass(3000)
+  assert.equal(await actors.get(Counter, 'c').read(), 1)
+  assert.match(String((await actors.runs.get(job))?.error), /a call of add of .* with other arguments/)
+  await actors.runs.retry(job)
+  await world.pass(500)
+  assert.deepEqual([await actors.get(Counter, 'c').read(), await actors.runs.get(job)], [12, undefined])
+})
+
 test('a constant that a run puts into its state is not changed for other actors', async (t) => {
   const { start, call, outcome, state } = await runWorld(t)
   const empty = { items: [] }

@@ -107,7 +107,7 @@ export type Command =
 
 export type Read = 'getKey' | 'listKeys' | 'connections' | 'reminders' | 'runId' | 'runs'
 /** Unlike a read, a question does not block the runner. */
-export type Question = 'call' | 'resume' | 'checkpoint' | 'loadKeys' | 'untilDue'
+export type Question = 'call' | 'resume' | 'checkpoint' | 'loadKeys' | 'untilDue' | 'failStalled'
 
 export type Report =
   | { readonly kind: 'loaded'; readonly types: readonly TypeManifest[]; readonly sources: Sources }

@@ -9,7 +9,14 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import type { Duplex } from 'node:stream'
 import { fileURLToPath } from 'node:url'
-import { actorErrors, labelOf, type TurnHost, TurnLost, type TypeManifest } from '@orbitkv/actors/runner'
+import {
+  actorErrors,
+  type Checkpoint,
+  labelOf,
+  type TurnHost,
+  TurnLost,
+  type TypeManifest,
+} from '@orbitkv/actors/runner'
 import { GiB, MiB, minute, second } from '@orbitkv/base'
 import { retryCold } from '@orbitkv/engine'
 import { toPlainError } from '@orbitkv/routing'
@@ -68,6 +75,7 @@ const exitMsMax = second
 const unreadCharsMax = 128 * MiB
 /** A runner is replaced after this many tasks, because task numbers must fit in an `Int32Array`. */
 const tasksMax = 2 ** 30
+const stallingTasksMax = 1000
 /** Node flags of the server that its child must not inherit: the inspector, test and watch modes, and the heap size. */
 const serverOnlyFlag = /^--(inspect|test|watch|max[-_]old[-_]space[-_]size)/
 
@@ -84,6 +92,8 @@ export class Runner {
   readonly #options: RunnerOptions
   readonly #child: ChildProcess
   readonly #tasks = new Map<number, Pending>()
+  /** The hosts of the latest tasks that may ask `failStalled` after their end. */
+  readonly #stalling = new Map<number, TurnHost>()
   readonly #instances = new Set<number>()
   #types: readonly TypeManifest[] = []
   #batch = ''
@@ -235,9 +245,12 @@ export class Runner {
       if (answer instanceof Promise) answer.then(send, (error: unknown) => send({ error: toPlainError(error) }))
       else send(answer)
     } else if (kind === 'ask') {
-      const ask = async (): Promise<Answer> => ({
-        value: await Reflect.apply(host()[report.about], host(), report.args),
-      })
+      const ask = async (): Promise<Answer> => {
+        const { about, args } = report
+        if (about === 'failStalled') return { value: await this.#stalling.get(task)?.failStalled() }
+        if (about === 'checkpoint') this.#onCheckpoint(task, host(), args[0] as Checkpoint)
+        return { value: await Reflect.apply(host()[about], host(), args) }
+      }
       void ask()
         .catch((error: unknown) => ({ error: toPlainError(error) }))
         .then((answer) => this.#send({ kind: 'answer', question: report.question, answer }))
@@ -245,6 +258,12 @@ export class Runner {
       if (kind === 'suspend') host().suspend()
       else host().stream(report.text, report.step)
     }
+  }
+
+  #onCheckpoint(task: number, host: TurnHost, { mayStall }: Checkpoint): void {
+    if (mayStall) this.#stalling.set(task, host)
+    else this.#stalling.delete(task)
+    if (this.#stalling.size > stallingTasksMax) this.#stalling.delete(this.#stalling.keys().next().value!)
   }
 
   #onAlarm({ blockedMs, starting, lastStarted, trace, origin = this.#tasks.get(starting)?.origin }: Alarm): void {

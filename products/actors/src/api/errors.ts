@@ -50,6 +50,10 @@ export const actorErrors = defineErrors('actors', {
     text: 'step {step} of {actor} made changes and then failed beside other steps, so the changes of all were discarded; make changes after the step, and retry the run: {reason}',
   },
   signals_dropped: { retry: 'no', text: 'run {run} of {actor} ended without taking {count} of its signals: {names}' },
+  call_in_doubt: {
+    retry: 'no',
+    text: 'run {run} of {actor} was interrupted after {call}, and would now repeat it with other arguments; check whether it took effect, then cancel the run, or retry it to make the new call',
+  },
   run_cancelled: { retry: 'no', text: 'run {run} of {actor} was cancelled; its finished steps remain' },
   run_exists: { retry: 'no', text: '{actor} has an unfinished run {run}; nothing was changed' },
   no_such_run: { retry: 'no', text: '{actor} has no run {run}; nothing was changed' },

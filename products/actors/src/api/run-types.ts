@@ -8,6 +8,8 @@ export interface StepOptions {
    * service that has no idempotency keys.
    */
   readonly once?: boolean
+  /** With false, a cancellation of the run waits until this step has ended. Use it to compensate. Default: true. */
+  readonly cancellable?: boolean
   /** How many times the function is tried. Default: the method's `attempts`. */
   readonly attempts?: number
   /** How long each attempt may run, up to a day. Default: the type's `timeout`. */

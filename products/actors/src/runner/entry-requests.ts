@@ -1,6 +1,6 @@
 /** Validates the arguments of steps, sleeps and waits, and describes them in errors. */
 
-import { day } from '@orbitkv/base'
+import { day, type OrbitError } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { checkId, checkInteger } from '../api/reference.ts'
 import type { StepOptions } from '../api/types.ts'
@@ -10,7 +10,7 @@ import type { EntryRequest } from '../journal-types.ts'
 const durationMsMax = 100 * 365 * day
 
 export function stepRequest(name: string, work: unknown, options: StepOptions = {}): EntryRequest {
-  const { once, attempts, timeout, retryDelay } = options
+  const { once, cancellable, attempts, timeout, retryDelay } = options
   if (typeof work !== 'function') throw actorErrors.bad_argument({ name: 'a step', expected: 'a function' })
   if (attempts !== undefined) checkInteger(attempts, 'attempts', 1, once ? 1 : 1_000_000)
   if (timeout !== undefined) checkInteger(timeout, 'timeout', 1, day)
@@ -19,6 +19,7 @@ export function stepRequest(name: string, work: unknown, options: StepOptions = 
     kind: 'step',
     name: checkId(name, 'the name of a step'),
     isOnce: Boolean(once),
+    isShielded: cancellable === false || undefined,
     attempts,
     timeoutMs: timeout,
     retryDelayMs: retryDelay,
@@ -36,6 +37,6 @@ export function describe({ kind, name }: Pick<EntryRequest, 'kind' | 'name'>): s
   return kind === 'sleep' ? 'a sleep' : `${kind === 'step' ? 'step' : 'a wait for'} ${name}`
 }
 
-export function misuse(expected: string): Error {
+export function misuse(expected: string): OrbitError {
   return asTerminal(actorErrors.bad_argument({ name: 'a step, sleep or wait', expected }))
 }

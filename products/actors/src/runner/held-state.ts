@@ -76,6 +76,14 @@ export class HeldState {
     for (const part of before) if (!kept.has(part) && this.#writable.delete(part)) this.#detach(part, doubts.get(part))
   }
 
+  /** Writes the parts of a copy into their originals, and returns what stands for the copy. */
+  substitute(copy: object, originals: readonly (object | undefined)[]): object {
+    const parts = partsOf(copy)
+    const origins = new Map(parts.map((part, index) => [part, originals[index] ?? part]))
+    this.claim([...origins.values()])
+    return this.#write(parts, origins) ?? copy
+  }
+
   assertNothingLost(): void {
     for (const [part, contents] of this.#watched) if (!hasContents(part, contents)) refuse()
   }

@@ -39,6 +39,8 @@ interface OpenEntry extends PromiseWithResolvers<unknown> {
 export class Journal {
   readonly steps: RunningSteps
   readonly calls: NestedCalls
+  /** That of the last checkpoint. */
+  mayStall = false
   readonly #turn: Turn
   #state: RunState | undefined
   #replay: Replay | undefined
@@ -54,6 +56,8 @@ export class Journal {
   readonly #loads: (() => Promise<void>)[] = []
   #stretch = 0
   #isInStretch = true
+  /** Whether other entries were awaited when the current stretch began. */
+  #hasOtherBranches = false
   /** Whether the method has gone on since the last checkpoint, or else whether an entry may have become due. */
   #news: 'none' | 'due' | 'stretch' = 'stretch'
   #dueAt = Infinity
@@ -100,7 +104,8 @@ export class Journal {
     const pending = Promise.withResolvers<unknown>()
     const promise = new WatchedPromise(pending.promise, () => this.#onDue()).handled()
     this.#open.set(index, { ...pending, promise, index, request, work, stretch: this.#stretch })
-    if (this.#replay === undefined) this.#turn.recording.add({ kind: 'entry' })
+    const isRecorded = this.#replay !== undefined && index < this.#turn.start.run!.entries.length
+    if (!isRecorded) this.#turn.recording.add({ kind: 'entry' })
     this.#isInStretch = true
     return promise
   }
@@ -180,6 +185,8 @@ export class Journal {
     }
     if (this.#replay === undefined) return undefined
     const recorded = run!.entries.at(this.#reached)
+    // Changed code may add entries after the last recorded one.
+    if (recorded === undefined && this.#replay.isInLastStretch) return undefined
     const expected = recorded === undefined ? 'no further step there' : describe(recorded)
     return expected === describe(request) ? undefined : this.#diverged(expected, describe(request))
   }
@@ -191,7 +198,11 @@ export class Journal {
       const call = this.#addCall(message)
       if (call instanceof Error) return this.#abandon(call)
       const reply = await call.promise
-      if (reply !== runMarker) return decodeValue(reply)
+      if (reply !== runMarker) {
+        const value = decodeValue(reply)
+        if (message.signal !== undefined) this.#state!.given.add(message.signal, value)
+        return value
+      }
       message = call.message
       await this.enter(() => ({ kind: 'signal', name: message.signal! }))
     }
@@ -241,6 +252,7 @@ export class Journal {
     const { kind } = observation
     if (kind === 'state') this.#state!.replay(observation)
     else if (kind === 'edits') this.#state!.replayEdits(observation)
+    else if (kind === 'given') this.#state!.replayGiven(observation)
     else if (kind === 'links') this.#state!.link(observation.index, observation.links)
     else if (kind === 'commit') this.#turn.discardEffects()
     else if (kind === 'await') return this.#isAwaitingEntry
@@ -329,6 +341,7 @@ export class Journal {
 
   #beginStretch(): void {
     this.#stretch++
+    this.#hasOtherBranches = this.#isAwaitingEntry
     this.#isInStretch = true
     this.#news = 'stretch'
     this.#state?.beforeMethod()
@@ -401,6 +414,8 @@ export class Journal {
     // An older wait for the same signal may have lost a race within an async function, where that cannot be seen.
     const awaited = this.#awaited.sort((a, b) => b.stretch - a.stretch).map(({ index }) => index)
     const activity = this.#activity
+    this.mayStall =
+      activity === 'idle' && this.#hasOtherBranches && this.#awaited.every(({ stretch }) => stretch < this.#stretch)
     this.#stored = this.#reached
     this.#news = 'none'
     this.calls.onCheckpoint()
@@ -412,6 +427,7 @@ export class Journal {
       ends: ended.map(({ parts: _, ...end }) => end),
       awaited,
       activity,
+      mayStall: this.mayStall,
       base: turn.start.isFormat4 ? loaded : undefined,
     }
   }

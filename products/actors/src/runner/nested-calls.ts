@@ -1,11 +1,13 @@
 /** The nested calls that a method makes outside its steps, from the request to the moment at which the method sees the reply. */
 
 import { toPlainError } from '@orbitkv/routing'
+import { actorErrors } from '../api/errors.ts'
 import type { OutgoingMessage } from '../code.ts'
 import { digest } from '../digest.ts'
 import type { NestedCall } from '../journal-types.ts'
 import { labelOf, type Outcome, resultOf } from '../protocol.ts'
 import type { RecordedCall } from './replay.ts'
+import { SentCalls } from './sent-calls.ts'
 import type { Turn } from './turn.ts'
 
 export interface PendingCall extends PromiseWithResolvers<string> {
@@ -31,11 +33,13 @@ export class NestedCalls {
    */
   #times: number[]
   #timesRead = 0
+  #sent: SentCalls
 
   constructor(turn: Turn, onReply: () => void) {
     this.#turn = turn
     this.#onReply = onReply
     this.#times = [...(turn.start.run?.times ?? [])]
+    this.#sent = new SentCalls(turn.start.run?.sent)
   }
 
   get isBusy(): boolean {
@@ -51,6 +55,7 @@ export class NestedCalls {
   onCheckpoint(): void {
     this.#times = []
     this.#timesRead = 0
+    this.#sent = new SentCalls()
   }
 
   /** Adds what identifies a call of a stored run that has reached this many entries. */
@@ -82,6 +87,7 @@ export class NestedCalls {
 
   send(): void {
     const turn = this.#turn
+    if (turn.start.run !== undefined && !this.#admitUnsent(turn.start.run.id)) return
     for (const [id, { message, resolve, reject }] of this.unsent) {
       const arrive = (outcome: Outcome, bytes: number, show: () => void): void => {
         this.inFlight--
@@ -93,7 +99,7 @@ export class NestedCalls {
         this.#onReply()
       }
       this.inFlight++
-      const sent = turn.host.call(message, this.#times)
+      const sent = turn.host.call(message, turn.start.run && { times: this.#times, sent: this.#sent.all })
       const reply = turn.start.run === undefined ? turn.unlockFor(sent) : sent
       reply.then(
         (result) => arrive({ result }, result.length, () => resolve(result)),
@@ -101,6 +107,19 @@ export class NestedCalls {
       )
     }
     this.unsent.clear()
+  }
+
+  /** Fails the turn and returns false if a call could take effect a second time. A call in the journal keeps its arguments. */
+  #admitUnsent(run: string): boolean {
+    const turn = this.#turn
+    const isOrdered = this.inFlight + this.replies.length === 0
+    for (const [id, { message }] of this.unsent) {
+      const call = calleeOf(message)
+      if (id < turn.recording.callCount || this.#sent.add(call, message.args, isOrdered)) continue
+      turn.fail(actorErrors.call_in_doubt({ actor: turn.details.actor, run, call }))
+      return false
+    }
+    return true
   }
 }
 

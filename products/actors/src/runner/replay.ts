@@ -29,6 +29,11 @@ export class Replay {
     return this.#calls.at(0)
   }
 
+  /** Whether the method has been shown all the outcomes and replies. */
+  get isInLastStretch(): boolean {
+    return !this.#observations.slice(this.#position).some(({ kind }) => kind === 'outcome' || kind === 'reply')
+  }
+
   advance(): void {
     if (this.#observations[this.#position++].kind === 'commit') this.#lookAhead()
   }

@@ -2,8 +2,9 @@
 
 import { decodeStored, encodeResult, encodeStored } from '../api/codec.ts'
 import type { StoredState } from '../code.ts'
-import type { Edit, EditsObservation, Link, StateObservation } from '../journal-types.ts'
+import type { Edit, EditsObservation, GivenObservation, Link, StateObservation } from '../journal-types.ts'
 import { applyEdit, editsOf, valueAt } from './edits.ts'
+import { GivenObjects } from './given-objects.ts'
 import { HeldState, lineageOf, type Snapshot, snapshotOf, unmoved } from './held-state.ts'
 import { contentsOf, isPart, partsOf, setContents } from './parts.ts'
 import type { RunningSteps } from './running-steps.ts'
@@ -11,6 +12,7 @@ import type { Turn } from './turn.ts'
 
 export class RunState {
   readonly held: HeldState
+  readonly given = new GivenObjects()
   readonly #turn: Turn
   /** The state before its uncommitted changes, and whose those are. */
   #snapshot: Snapshot | undefined
@@ -49,6 +51,7 @@ export class RunState {
     const edits = snapshot && recording.base?.version === loaded.version ? editsOf(snapshot, state) : undefined
     if (edits !== undefined) recording.add({ kind: 'edits', edits, by })
     else recording.addState(loaded, by === 'method' ? unmoved(parts.length) : lineageOf(snapshot!, parts))
+    if (by === 'steps') for (const given of this.given.find(parts, snapshot!.parts)) recording.add(given)
     this.held.adopt(loaded.text)
     this.#snapshot = snapshotOf(this.#turn.state)
     if (ended.every(({ parts }) => parts.length === 0)) return
@@ -101,6 +104,10 @@ export class RunState {
     else this.held.follow(text, true)
   }
 
+  replayGiven(observation: GivenObservation): void {
+    this.given.restore(observation, this.#turn, this.held, !this.#hasRecordedParts)
+  }
+
   link(index: number, links: readonly Link[]): void {
     const parts = this.#hasRecordedParts ? partsOf(this.#turn.state) : []
     this.#links.set(index, new Map(links.map(([inResult, inState]) => [inResult, parts[inState]])))
@@ -110,7 +117,7 @@ export class RunState {
   resultOf(index: number, text: string): unknown {
     const value = decodeStored(text)
     const links = this.#links.get(index)
-    if (links === undefined) return value
+    if (links === undefined) return this.given.add(`entry ${index}`, value)
     const parts = partsOf(value)
     const linked = new Map(parts.map((part, number) => [part, links.get(number) ?? part]))
     for (const [number, part] of parts.entries()) {

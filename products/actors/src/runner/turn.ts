@@ -7,6 +7,7 @@
  */
 
 import { hash } from 'node:crypto'
+import { nextTick } from 'node:process'
 import { isAsyncFunction } from 'node:util/types'
 import { hasCode } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
@@ -202,6 +203,7 @@ export class Turn implements KeySource {
       const hasSchemas = first === undefined && type.definition.inputs?.[method] !== undefined
       // An async method may change its arguments before it returns. Any other is rarely a run, and should not pay for one.
       if (hasSchemas && isAsyncFunction(code)) this.#recordArguments(values)
+      this.#journal?.state?.given.add('args', values)
       const value = code(this.#context, ...values)
       if (hasSchemas && isThenable(value) && !isAsyncFunction(code)) this.#recordArguments(values)
       if (isThenable(value) || run !== undefined) return this.#finishLater(value)
@@ -359,7 +361,19 @@ export class Turn implements KeySource {
         .then(finish, onError)
         .catch((error: unknown) => this.fail(error))
     })
-    return { finished, isHeldUp: false, abort: (reason) => this.#end(reason) }
+    const abort = (reason: unknown): void => {
+      this.#end(reason)
+      if (this.#journal?.mayStall) this.#reportStall(pending).catch(() => {})
+    }
+    return { finished, isHeldUp: false, abort }
+  }
+
+  /** A method that settles after its turn was waiting for an outside promise, unless it only reacts to `ctx.signal`. */
+  async #reportStall(pending: unknown): Promise<void> {
+    let isLate = false
+    queueMicrotask(() => nextTick(() => (isLate = true)))
+    await Promise.allSettled([pending])
+    if (isLate) await this.host.failStalled()
   }
 
   #finish(value: unknown, cancellation?: unknown): TurnResult {

@@ -51,6 +51,10 @@ export class OpenEntries {
     return [...this.#entries.values()].some(({ header }) => header.error !== undefined)
   }
 
+  get isShielded(): boolean {
+    return [...this.with('waiting'), ...this.with('running')].some(([, step]) => step.isShielded)
+  }
+
   with(status: Step['status']): [index: number, step: Step][] {
     return [...this.#entries].flatMap(([index, { header }]) => (header.status === status ? [[index, header]] : []))
   }
@@ -71,9 +75,9 @@ export class OpenEntries {
 
   add(index: number, { durationMs, attempts, ...request }: EntryRequest): void {
     const { now } = this.#run.batch
-    const { kind, name, isOnce, timeoutMs, retryDelayMs } = request
+    const { kind, name, isOnce, isShielded, timeoutMs, retryDelayMs } = request
     const until = durationMs === undefined ? undefined : now + durationMs
-    const policy = { isOnce, attemptsMax: isOnce ? 1 : attempts, timeoutMs, retryDelayMs }
+    const policy = { isOnce, isShielded, attemptsMax: isOnce ? 1 : attempts, timeoutMs, retryDelayMs }
     this.#set(index, { kind, name, status: 'waiting', attempts: 0, startedAt: now, until, ...policy })
   }
 
@@ -147,7 +151,7 @@ export class OpenEntries {
     const error = toPlainError(failure)
     const attempts = earlier + 1
     const allowed = attemptsMax ?? environment.registry.find(address.type)?.attemptsOf(header.method)
-    if (header.isCancelled) this.#set(index, { status: 'waiting', isInDoubt: isOnce })
+    if (this.#run.isCancelling) this.#set(index, { status: 'waiting', isInDoubt: isOnce })
     else if (isFinal || attempts >= (allowed ?? Infinity)) this.#end(index, { error }, { attempts })
     else {
       const ownMs = retryDelayMs && backoffMs(earlier, retryDelayMs, Math.max(retryDelayMs, minute))

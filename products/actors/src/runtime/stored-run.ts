@@ -133,6 +133,17 @@ export class StoredRun {
     return actorErrors.run_cancelled({ actor: labelOf(this.address), run: this.id })
   }
 
+  /** Whether the method is to learn of a cancellation now. A step that is not cancellable delays that. */
+  get isCancelling(): boolean {
+    return this.header.isCancelled === true && !this.entries.isShielded
+  }
+
+  /** Whether no turn has continued the run since it had this header, and none is due. */
+  isWaitingSince({ sequence, pages }: Run): boolean {
+    const { header } = this
+    return header.sequence === sequence && header.pages === pages && header.failure === undefined && !this.#isDue
+  }
+
   /** Adds a checkpoint to the journal. */
   append({ observations, requests, ends, base, activity }: Checkpoint, isFormat4: boolean): void {
     const { batch, address, id, entries } = this
@@ -156,7 +167,7 @@ export class StoredRun {
     for (const one of observations) if (one.kind === 'outcome') entries.close(one.index)
     for (const [index, request] of requests.entries()) entries.add(stepCount + index, request)
     this.update({ stepCount: stepCount + requests.length, journalBytes })
-    if (activity !== 'failing') this.update({ times: undefined })
+    if (activity !== 'failing') this.update({ times: undefined, sent: undefined })
     if (requests.length + ends.length > 0) this.update({ interruptions: 0 })
     // A loop that has come back to what was cancelled is no longer compensating.
     if (requests.some(({ kind, name }) => name !== '' && cancelled?.includes(`${kind} ${name}`))) {
@@ -172,10 +183,11 @@ export class StoredRun {
   ): Omit<Continuation, 'stored'> | undefined {
     const { entries, batch } = this
     const { outcomes } = entries
-    const isOn = tenure !== 'leaves' && activity !== 'failing' && !this.header.isCancelled
-    entries.settle(ends, isOn ? awaited : undefined, activity !== 'ready')
+    const mayGoOn = tenure !== 'leaves' && activity !== 'failing'
+    entries.settle(ends, mayGoOn && !this.isCancelling ? awaited : undefined, activity !== 'ready')
+    const isOn = mayGoOn && !this.isCancelling
     // Every branch of the method must be at an entry, or one would go on without learning of the cancellation.
-    if (this.header.isCancelled && activity === 'idle' && outcomes.length === 0) {
+    if (this.isCancelling && activity === 'idle' && outcomes.length === 0) {
       const cancelled = new Set(entries.with('waiting').map(([, { kind, name }]) => `${kind} ${name}`))
       this.update({ isCancelled: undefined, cancelled: [...cancelled] })
       entries.cancel()
@@ -269,6 +281,7 @@ export class StoredRun {
       this.end({ error: toPlainError(cancellation) })
     } else if (cancelled === undefined) {
       this.update({ isCancelled: true })
+      if (!this.isCancelling) return
       this.#rouse()
     } else return
     const isUrgent = isOver || this.entries.with('running').length > 0
@@ -284,7 +297,7 @@ export class StoredRun {
     if (receipt !== undefined) {
       this.batch.put('receipts', this.address.key(receipt.identity), { fingerprint: receipt.fingerprint, run: this.id })
     }
-    this.update({ failure: undefined, interruptions: 0 })
+    this.update({ failure: undefined, interruptions: 0, sent: undefined })
     this.wake(this.batch.now)
     return true
   }

@@ -25,8 +25,16 @@ import type {
 } from '../code.ts'
 import { digest } from '../digest.ts'
 import type { HostedType } from '../hosted-type.ts'
-import { type Checkpoint, type Continuation, type NestedCall, type RunStart, runMarker } from '../journal-types.ts'
+import {
+  type Checkpoint,
+  type Continuation,
+  type NestedCall,
+  type Progress,
+  type RunStart,
+  runMarker,
+} from '../journal-types.ts'
 import { type ActorName, type CallRequest, type Idempotency, labelOf } from '../protocol.ts'
+import { misuse } from '../runner/entry-requests.ts'
 import { Batch } from '../storage/batch.ts'
 import { readJournal } from '../storage/journal.ts'
 import type { Run } from '../storage/records.ts'
@@ -84,11 +92,13 @@ export class Turn implements TurnHost {
   #steps: Map<number, number> | undefined
   /** The text of the last state that it has stored in a journal of format 4. */
   #baseText: string | undefined
-  /** How many of the times that it has read since its last checkpoint are stored. */
-  #storedTimes = 0
+  /** How many of the times and calls since its last checkpoint are stored. */
+  #storedProgress = 0
   /** Answers `untilDue`, or is true if the next call has its answer already. */
   #alarm: ((isDue: boolean) => void) | boolean = false
   #isAtCheckpoint = false
+  /** The run as this turn has left it, if it may have stalled. */
+  #parked: Run | undefined
   /** How many times each distinct nested call has been made, so that identical calls get different idempotency keys. */
   #nestedCounts: Map<string, number> | undefined
   /** The nested calls whose replies are kept for long, until this turn has committed. */
@@ -258,6 +268,17 @@ export class Turn implements TurnHost {
     }).finally(() => timer.cancel())
   }
 
+  async failStalled(): Promise<void> {
+    await loadAndRun(this.#environment.shard, () => {
+      resume(this.#environment)
+      const batch = new Batch(this.#environment)
+      const run = StoredRun.find(this.#environment, batch, this.#activation.address, this.runId())
+      if (this.#parked === undefined || !run?.isWaitingSince(this.#parked)) return
+      run.recordFailure(misuse('ended before the method awaits an outside promise; await that promise in a step'))
+      batch.write()
+    })
+  }
+
   /** Answers the pending or next `untilDue`. */
   ring(isDue: boolean): void {
     const alarm = this.#alarm
@@ -265,7 +286,7 @@ export class Turn implements TurnHost {
     if (typeof alarm === 'function') alarm(isDue)
   }
 
-  async call(call: NestedCall, times: readonly number[] = []): Promise<string> {
+  async call(call: NestedCall, progress?: Progress): Promise<string> {
     const { target, method, args, place = '', signal } = call
     const { shard, owner, registry } = this.#environment
     const { type, id } = this.#activation.address
@@ -288,7 +309,7 @@ export class Turn implements TurnHost {
     this.callees.push(target)
     this.#attempt.releasePermit()
     try {
-      if (times.length > 0 && !this.isFormat4) await loadAndRun(shard, () => this.#storeTimes(times))
+      if (progress !== undefined && !this.isFormat4) await loadAndRun(shard, () => this.#storeProgress(progress))
       await (owner.settled ? undefined : shard.commit())
       const result = await sendCall(shard.router, request, { timeoutMs: this.timeoutMs + deadlineSlackMs })
       if (idempotency !== undefined && idempotency.retainMs > actorLimits.nestedReceiptMs && result !== runMarker) {
@@ -356,13 +377,13 @@ export class Turn implements TurnHost {
     for (const one of this.#journal.observations) if (one.kind === 'state' && !one.kept) this.#baseText = one.text
   }
 
-  #storeTimes(times: readonly number[]): void {
+  #storeProgress({ times, sent }: Progress): void {
     this.#enter()
-    if (times.length === this.#storedTimes) return
+    if (times.length + sent.length === this.#storedProgress) return
     const batch = new Batch(this.#environment)
-    StoredRun.find(this.#environment, batch, this.#activation.address, this.runId())?.update({ times })
+    StoredRun.find(this.#environment, batch, this.#activation.address, this.runId())?.update({ times, sent })
     batch.write()
-    this.#storedTimes = times.length
+    this.#storedProgress = times.length + sent.length
   }
 
   async #passCheckpoint(checkpoint: Checkpoint): Promise<Continuation> {
@@ -374,6 +395,7 @@ export class Turn implements TurnHost {
       if (this.#attempt.isAborted) throw this.#ended
       const continuation = writeCheckpoint(this.#attempt, this, { ...checkpoint, base })
       this.checkpoints++
+      if (continuation instanceof Parked && checkpoint.mayStall) this.#parked = continuation.run
       // Abort in the step of the write, so that nothing is taken for a failure of the turn after it.
       if (continuation instanceof Parked) this.#attempt.abort(continuation)
       return continuation
@@ -385,7 +407,7 @@ export class Turn implements TurnHost {
     for (const { index } of ends) steps.delete(index)
     this.#endOutput()
     this.#runningMs = 0
-    this.#storedTimes = 0
+    this.#storedProgress = 0
     const mayUnlock = steps.size === 0
     for (const { index, timeoutMs } of written.starts) steps.set(index, timeoutMs)
     // The code enforces the deadlines of steps that run beside others, so that one's timeout does not interrupt the rest.

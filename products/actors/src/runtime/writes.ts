@@ -8,6 +8,7 @@ import { disconnectEvent, type TurnResult } from '../code.ts'
 import { type Checkpoint, type Continuation, runMarker } from '../journal-types.ts'
 import { resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
+import type { Run } from '../storage/records.ts'
 import type { Attempt } from './attempt.ts'
 import { addChanges } from './effects.ts'
 import { assertSendable, type Environment, hasFormat4 } from './environment.ts'
@@ -21,10 +22,12 @@ const traceHopsMax = 16
 /** Ends an attempt whose method goes on later, as a stored run. */
 export class Parked extends Error {
   readonly result: string
+  readonly run: Run | undefined
 
-  constructor(result: string) {
+  constructor(result: string, run?: Run) {
     super('the run waits, and continues in a later turn')
     this.result = result
+    this.run = run
   }
 }
 
@@ -79,7 +82,7 @@ export function writeCheckpoint(
   turn.repeats = run.header.repeats
   // Otherwise a step or a reply that this checkpoint does not have may still need its nested calls.
   if (checkpoint.activity === 'idle' && !run.entries.hasFailures) turn.acknowledgeCalls()
-  return continuation ?? new Parked(runMarker + runId)
+  return continuation ?? new Parked(runMarker + runId, run.header)
 }
 
 function batchOf(environment: Environment, { traceparent, tracestate, traceHops = 0 }: Job): Batch {

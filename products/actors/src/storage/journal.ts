@@ -72,6 +72,7 @@ export function readJournal(records: Records, address: ActorAddress, id: string,
     observations: earlier === 0 ? later : [...fromFormat4(records.range('observations', range), earlier), ...later],
     unseen: openOf(run).filter((index) => entries[index].outcome !== undefined),
     times: run.times ?? [],
+    sent: run.sent ?? [],
   }
 }
 

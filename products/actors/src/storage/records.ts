@@ -11,6 +11,7 @@ import type { ShardOwner } from '@orbitkv/store'
 import { bytesMarker } from '../api/bytes.ts'
 import type { FoundRun, RunName, RunSummary, StepInfo } from '../api/types.ts'
 import { disconnectEvent } from '../code.ts'
+import type { SentCall } from '../journal-types.ts'
 import type { Outcome, Parent, Trace } from '../protocol.ts'
 import { keyspaces } from './keys.ts'
 
@@ -74,6 +75,7 @@ export interface Run {
   /** The entries whose outcomes the method has not seen. */
   readonly open?: readonly number[]
   readonly times?: readonly number[] | undefined
+  readonly sent?: readonly SentCall[] | undefined
   /** The digests of the keys of the last nested calls before its latest failure, and the number of such failures. */
   readonly repeats?: { readonly round: number; readonly calls: readonly string[] }
   /** Its status in the index of runs. */
@@ -97,6 +99,8 @@ export type FinishedRun = Omit<FoundRun, keyof RunName | 'step' | 'result'>
 export interface Step extends Omit<StepInfo, 'error' | 'preview'> {
   readonly attemptsMax?: number | undefined
   readonly isOnce?: boolean | undefined
+  /** A cancellation waits for the end of this step. */
+  readonly isShielded?: true | undefined
   readonly timeoutMs?: number | undefined
   readonly retryDelayMs?: number | undefined
   /** A cancellation has interrupted this step, which runs at most once. */

@@ -14,6 +14,7 @@ import {
   type KeyRange,
   labelOf,
   type NestedCall,
+  type Progress,
   type Registry,
   type RunningTurn,
   type TurnHost,
@@ -229,12 +230,16 @@ class Task implements TurnHost {
     return this.#ask('untilDue', [time])
   }
 
+  failStalled(): Promise<void> {
+    return this.#ask('failStalled', [])
+  }
+
   stream(text: string, step?: number): void {
     this.#tasks.link.sendNow({ kind: 'stream', task: this.origin.task, text, step })
   }
 
-  call(message: NestedCall, times: readonly number[] = []): Promise<string> {
-    return this.#ask('call', [message, times])
+  call(message: NestedCall, progress?: Progress): Promise<string> {
+    return this.#ask('call', progress === undefined ? [message] : [message, progress])
   }
 
   suspend(): void {
