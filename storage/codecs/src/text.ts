@@ -46,7 +46,7 @@ function encodeJson(value: unknown): string {
     throw cannotEncode('json', 'a JSON-serializable value', value, cause)
   }
   if (text === undefined) throw cannotEncode('json', 'a JSON-serializable value', value)
-  warnOfLoss(value)
+  if (mayBeLost(value)) warnOfLoss(value)
   return text
 }
 
@@ -59,15 +59,27 @@ function decodeJson<Value>(source: Uint8Array, offset: number, length: number): 
   }
 }
 
+/** Most members are strings and finite numbers, which this test spares a call of `warnOfLoss`. */
+function mayBeLost(value: unknown): value is object | number {
+  return typeof value === 'object' ? value !== null : typeof value === 'number' && !Number.isFinite(value)
+}
+
 /** Visits only what `JSON.stringify` has visited, so it meets no cycle. */
-function warnOfLoss(value: unknown): void {
-  if (typeof value === 'number' && !Number.isFinite(value)) warnOfLost(String(value))
-  if (typeof value !== 'object' || value === null) return
+function warnOfLoss(value: object | number): void {
   const isArray = Array.isArray(value)
-  if (!isArray && value.constructor !== Object && typeOf(value) !== 'Object') warnOfLost(`a ${typeOf(value)}`)
+  if (typeof value === 'number') warnOfLost(String(value))
+  else if (!isArray && value.constructor !== Object && typeOf(value) !== 'Object') warnOfLost(`a ${typeOf(value)}`)
   else if ('toJSON' in value) return
-  else if (isArray) for (const item of value) warnOfLoss(item)
-  else for (const name in value) if (Object.hasOwn(value, name)) warnOfLoss(value[name as keyof object])
+  else if (isArray) {
+    for (const item of value) if (mayBeLost(item)) warnOfLoss(item)
+  } else {
+    for (const name in value) {
+      // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 removes this test from a for-in loop, but not Object.hasOwn
+      if (!Object.prototype.hasOwnProperty.call(value, name)) continue
+      const member: unknown = value[name as keyof object]
+      if (mayBeLost(member)) warnOfLoss(member)
+    }
+  }
 }
 
 function warnOfLost(what: string): void {
