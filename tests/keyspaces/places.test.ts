@@ -41,6 +41,26 @@ const places: Record<string, (t: TestContext) => Promise<Start>> = {
 const texts = { key: utf8, value: utf8 }
 const by = (value: string): string => value
 
+test('connect and the raw reads warn of unknown options, and of no others', async (t) => {
+  const store = await open(temporaryFolder(t).path, { ...quick, share: true })
+  t.after(() => store.close())
+  const client = await connect(store.path, { timeoutMs: 5 } as object)
+  await client.transact((tx) => tx.get('a'), { ack: 'one' })
+  await client.keyspace('names', texts).merge('a', () => '1', { ack: 'one' })
+  await client.has('a', { consistent: true } as object)
+  await client.close()
+  store.get('a', { revision: 1 } as object)
+  await warned('revision')
+  assert.deepEqual(
+    warnings.map((text) => text.split(';')[0]),
+    [
+      'connect ignores the option "timeoutMs"',
+      'get ignores the option "consistent"',
+      'get ignores the option "revision"',
+    ],
+  )
+})
+
 for (const [place, prepare] of Object.entries(places)) {
   /** `restart` ends the program, and starts its next version on the same data. */
   function check(name: string, run: (db: Database, restart: Start) => Promise<void>): void {
@@ -87,6 +107,38 @@ for (const [place, prepare] of Object.entries(places)) {
       const names = db.keyspace('names', { ...texts, indexes: { all: { by } } })
       await Promise.all(Array.from({ length: 30 }, (_, i) => names.put('k', `${i}`)))
       assert.equal(await names.index('all').count(), 1)
+    })
+
+    check('overlapping indexed writes of a key take effect in order, and before the close', async (db, restart) => {
+      const definition = { ...texts, indexes: { all: { by, unique: true } } }
+      const names = db.keyspace('names', definition)
+      const writes = ['a', 'b', 'c', 'd'].flatMap((key) => [
+        names.put(`gone ${key}`, `gone ${key}`),
+        names.delete(`gone ${key}`),
+        names.put(key, `first ${key}`),
+        names.batch().put(key, key).commit(),
+        names.merge(key, (value) => `${value}!`),
+      ])
+      const [next] = await Promise.all([restart(), ...writes])
+      const entries = await collect(next.keyspace('names', definition).index('all').rangeAsync())
+      assert.deepEqual(
+        entries.map(({ value }) => value),
+        ['a!', 'b!', 'c!', 'd!'],
+      )
+    })
+
+    check('merges of one key through many handles run once each', async (db) => {
+      let runs = 0
+      const merge = (): Promise<unknown> => db.keyspace('counters', { key: utf8, value: u64 }).merge('n', () => ++runs)
+      await Promise.all(Array.from({ length: 30 }, merge))
+      assert.equal(runs, 30)
+    })
+
+    check('clear refuses a range whose only bound is undefined', async (db) => {
+      const names = db.keyspace('names', texts)
+      await names.put('a', '1')
+      await assert.rejects(names.clear({ prefix: undefined } as object), { code: 'store.bad_range' })
+      assert.equal(await names.clear({ gte: undefined, lt: 'b' } as object), 1)
     })
 
     check('a build runs beside writes, names a duplicate, and resumes once that is gone', async (db, restart) => {
@@ -138,7 +190,8 @@ for (const [place, prepare] of Object.entries(places)) {
       await collect(names.rangeAsync(unknown))
       await names.put('a', '1', unknown)
       names.batch().put('a', '1', { [`${place} batch`]: 1 })
-      for (const call of ['range', 'put']) await warned(`${call} ignores the option "${place}"`)
+      await Reflect.apply(names.get, names, ['a', unknown])
+      for (const call of ['range', 'put', 'get']) await warned(`${call} ignores the option "${place}"`)
       await warned(`ignores the option "${place} batch"`)
       const batch = names.batch()
       Reflect.apply(batch.delete, batch, ['a', { [`${place} delete`]: 1 }])

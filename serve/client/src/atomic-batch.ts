@@ -1,6 +1,6 @@
 /** Implements `client.batch()`, which collects writes and then commits them atomically. */
 
-import { writeAtomically } from './atomic-write.ts'
+import { type Written, writeAtomically, writeInTurn } from './atomic-write.ts'
 import { deleteOperation, type NamedKeyspace, type Operation, putOperation, warnOfIgnored } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { Remote } from './reader.ts'
@@ -39,11 +39,13 @@ export class AtomicBatch implements BatchBuilder {
     return this
   }
 
-  async commit(options?: WriteOptions): Promise<number> {
+  async commit(options: WriteOptions = {}): Promise<number> {
     this.#assertOpen()
     this.#isCommitted = true
     warnOfIgnored(options, 'commit')
-    return (await writeAtomically(this.#remote, { operations: this.#operations }, options)).revision
+    const operations = this.#operations
+    const write = (): Promise<Written> => writeAtomically(this.#remote, { operations }, options)
+    return (await writeInTurn(this.#remote, operations, options, write)).revision
   }
 
   #assertOpen(): void {

@@ -29,11 +29,23 @@ export function writeAtomically(
   write: AtomicWrite,
   options: WriteOptions | undefined,
 ): Promise<Written> {
-  const isIndexed = write.operations.some(
-    ({ keyspace }) => keyspace && remote.declarations.get(keyspace.name)?.indexes.size,
-  )
-  if (!isIndexed) return sendWrite(remote, write, options)
+  if (!hasIndexes(remote, write.operations)) return sendWrite(remote, write, options)
   return remote.loadQueries().then(({ writeIndexed }) => writeIndexed(remote, write, options))
+}
+
+/** Runs a write that has indexes after this client's earlier ones of the same keys, and any other write at once. */
+export function writeInTurn(
+  remote: Remote,
+  operations: readonly Operation[],
+  options: WriteOptions,
+  write: () => Promise<Written>,
+): Promise<Written> {
+  if (!hasIndexes(remote, operations)) return write()
+  return remote.turns.run(operations, write, options.signal, remote.transport.timeoutOf(options))
+}
+
+function hasIndexes({ declarations }: Remote, operations: readonly Operation[]): boolean {
+  return operations.some(({ keyspace }) => keyspace && declarations.get(keyspace.name)?.indexes.size)
 }
 
 /** Sends a write to the leader of its first key. */

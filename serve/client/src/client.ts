@@ -4,8 +4,9 @@ import { portableClock } from '@orbitkv/runtime/portable'
 import { type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher, scopeOf } from './batcher.ts'
-import { encodePathSegment, refuseOption } from './encoding.ts'
+import { encodePathSegment, refuseOption, warnOfIgnored } from './encoding.ts'
 import { clientErrors } from './errors.ts'
+import { KeyTurns } from './key-turns.ts'
 import { RemoteKeyspace } from './keyspace.ts'
 import type { ClientDatabase } from './keyspace-types.ts'
 import { remoteLeases } from './leases.ts'
@@ -101,6 +102,7 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
       {
         transport,
         batcher: new Batcher(transport),
+        turns: new KeyTurns(),
         retries: new RetryQueues(portableClock),
         declarations: new Map(),
         loadQueries: () => import('./queries/index.ts'),
@@ -144,6 +146,7 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
   async snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {
     const { at } = options
     refuseOption(options, 'revision', 'revisions are per shard')
+    warnOfIgnored(options, 'snapshot')
     if (typeof at === 'string') return new RemoteSnapshot(this.remote, at)
     if (at === undefined || at instanceof Date)
       return RemoteSnapshot.take(this.remote, { time: at?.getTime() }, options)
@@ -155,7 +158,8 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
   }
 
   close(): Promise<void> {
-    return this.remote.transport.close()
+    const { transport, turns } = this.remote
+    return turns.drain(transport.timeoutOf({}))?.then(() => transport.close()) ?? transport.close()
   }
 
   [Symbol.asyncDispose](): Promise<void> {

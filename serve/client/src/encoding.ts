@@ -59,13 +59,32 @@ export function checkOptions(options: CallOptions): void {
 
 const call = ['timeout', 'signal']
 const write = [...call, 'ack', 'idempotencyKey']
+const read = [...call, 'consistency', 'session']
 const knownOptions = {
+  connect: [
+    'username',
+    'password',
+    'token',
+    'tls',
+    'transport',
+    'timeout',
+    'attemptTimeout',
+    'connections',
+    'consistency',
+    'ack',
+    'discover',
+    'retryWrites',
+    'reconnect',
+    'traceparent',
+  ],
+  get: read,
+  snapshot: [...call, 'at'],
   put: [...write, ...optionNames.expiry, 'ifRevision', 'ifAbsent'],
   delete: [...write, 'ifRevision'],
   commit: write,
   merge: [...call, 'ack', ...optionNames.expiry],
   transact: [...call, 'ack', 'attempts'],
-  range: [...call, ...optionNames.range, 'consistency', 'session', 'keysOnly', 'cursor'],
+  range: [...read, ...optionNames.range, 'keysOnly', 'cursor'],
   watch: [...call, 'key', 'prefix', 'range', 'from', 'onStatus'],
   'a buffered put': optionNames.expiry,
   'a buffered delete': [],

@@ -17,7 +17,7 @@ import {
   validated,
 } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
-import { writeAtomically } from './atomic-write.ts'
+import { type Written, writeAtomically, writeInTurn } from './atomic-write.ts'
 import { scopeOf } from './batcher.ts'
 import { Declaration } from './declaration.ts'
 import {
@@ -25,10 +25,10 @@ import {
   deleteOperation,
   encodeBytes,
   type NamedKeyspace,
+  type Operation,
   putOperation,
   refuseOption,
   toBytes,
-  toLatin1,
   warnOfIgnored,
 } from './encoding.ts'
 import { clientErrors } from './errors.ts'
@@ -61,6 +61,7 @@ import type {
   Snapshot,
   Transaction,
   Watch,
+  WriteOptions,
 } from './types.ts'
 import { watchChanges } from './watch.ts'
 import { checkDelete, checkPut, RemoteWriter } from './writer.ts'
@@ -155,11 +156,6 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   readonly #remote: Remote
   readonly #keyspace: NamedKeyspace
   readonly #raw: RemoteWriter
-  /**
-   * The most recently queued merge of each key. This client runs the merges of a key one at a time, so that they do not
-   * conflict with each other.
-   */
-  readonly #merges = new Map<string, Promise<unknown>>()
 
   constructor(remote: Remote, name: string, options: KeyspaceDefinition<Key, Value, string>) {
     checkKeyspace(name, options)
@@ -182,16 +178,20 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     if (this.declaration.indexes.size === 0) return this.#raw.put(...encoded, options)
     const ifRevision = checkPut(options)
     const operation = { ...putOperation(this.#keyspace, ...encoded), ttl: options.ttl, lease: options.lease }
-    return (await (await this.#remote.loadQueries()).writeOne(this.#remote, operation, ifRevision, options)).revision
+    return (await this.#writeIndexed(operation, ifRevision, options)).revision
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     const encoded = this.codecs.key.encode(key)
     if (this.declaration.indexes.size === 0) return this.#raw.delete(encoded, options)
     const operation = deleteOperation(this.#keyspace, encoded)
-    return (
-      (await (await this.#remote.loadQueries()).writeOne(this.#remote, operation, checkDelete(options), options))
-        .deleted === 1
+    return (await this.#writeIndexed(operation, checkDelete(options), options)).deleted === 1
+  }
+
+  #writeIndexed(operation: Operation, ifRevision: number | undefined, options: WriteOptions): Promise<Written> {
+    const remote = this.#remote
+    return writeInTurn(remote, [operation], options, async () =>
+      (await remote.loadQueries()).writeOne(remote, operation, ifRevision, options),
     )
   }
 
@@ -230,14 +230,11 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     checkInteger('lease', options.lease, 0)
     refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
     warnOfIgnored(options, 'merge')
-    const { transport } = this.#remote
+    const { transport, turns } = this.#remote
     const bytes = new Uint8Array(toBytes(this.codecs.key.encode(key), 'key'))
-    const name = toLatin1(bytes)
     const run = (): Promise<Value | undefined> => this.#merge(key, bytes, change, options)
     transport.requireUpgraded('a typed keyspace')
-    const merging = this.#merges.get(name)?.then(run, run) ?? run()
-    this.#merges.set(name, merging)
-    return merging.finally(() => this.#merges.get(name) === merging && this.#merges.delete(name))
+    return turns.run([{ keyspace: this.#keyspace, key: encodeBytes(bytes, 'key') }], run, options.signal)
   }
 
   async increment(key: Key, by?: Value & (number | bigint), options?: MergeOptions): Promise<Value> {
@@ -280,7 +277,11 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const { ttl, lease, ...call } = options
     const deadlineMs = clock.monotonic() + this.#remote.transport.timeoutOf(options)
     for (let attempts = 1; ; attempts++) {
-      const entry = await this.#raw.getEntry(bytes, { ...call, consistency: 'strong' })
+      const entry = await this.#raw.getEntry(bytes, {
+        timeout: call.timeout,
+        signal: call.signal,
+        consistency: 'strong',
+      })
       const made = merged(change, entry && this.decodeValue(key, entry.value))
       const value = made === undefined ? undefined : this.#validated(key, made)
       const operation =

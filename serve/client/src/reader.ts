@@ -10,6 +10,7 @@ import { type Batcher, type Scope, scopeOf } from './batcher.ts'
 import type { Declaration } from './declaration.ts'
 import { checkInteger, decodeEntry, type JsonEntry, type NamedKeyspace, toBytes, warnOfIgnored } from './encoding.ts'
 import { clientErrors } from './errors.ts'
+import type { KeyTurns } from './key-turns.ts'
 import type * as Queries from './queries/index.ts'
 import type { Transport } from './transport.ts'
 import type {
@@ -32,6 +33,7 @@ export interface Remote {
   readonly transport: Transport
   readonly batcher: Batcher
   readonly loadQueries: () => Promise<typeof Queries>
+  readonly turns: KeyTurns
   readonly retries: RetryQueues<string>
   /** What this client has declared of each typed keyspace, by name. All handles of a keyspace share it. */
   readonly declarations: Map<string, Declaration>
@@ -90,6 +92,7 @@ export class RemoteReader extends BaseReader {
 
   override get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined> {
     if (this.#assertOpen !== undefined) return super.get(key, options)
+    warnOfIgnored(options, 'get')
     return this.remote.batcher.run({ op: 'get', key }, this.scope, options, valueOf)
   }
 
@@ -103,6 +106,7 @@ export class RemoteReader extends BaseReader {
 
   async #readEntry(given: Bytes, options?: ReadOptions, keysOnly?: true): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen?.()
+    warnOfIgnored(options, 'get')
     const key = new Uint8Array(toBytes(given, 'key'))
     const entry = await this.remote.batcher.run<ReadEntry | undefined>(
       { op: 'get', key, keysOnly },

@@ -168,8 +168,9 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     const name = nameOf(key)
     if (this.#writes.has(name)) return this.#ownEntry(name)
     const snapshot = await this.#execution.snapshots.ofKey(fromLatin1(name))
+    const { timeout, signal } = this.#execution.options
     try {
-      const entry = await snapshot.in(this.#keyspace).getEntry(fromLatin1(name), this.#execution.options)
+      const entry = await snapshot.in(this.#keyspace).getEntry(fromLatin1(name), { timeout, signal })
       // Validate the first read of a key, since a later one may have seen a newer snapshot.
       if (!this.#keyReads.has(name)) this.#keyReads.set(name, { revision: entry?.revision ?? 0 })
       return entry

@@ -8,7 +8,7 @@ import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/porta
 import { headBytesMax, messageBytesMax } from '@orbitkv/wire'
 import { type Channel, jsonOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { Credentials } from './credentials.ts'
-import { checkInteger, encodeQuery, refuseOption } from './encoding.ts'
+import { checkInteger, encodeQuery, refuseOption, warnOfIgnored } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
 import type { Link } from './link.ts'
 import { type ClusterReply, Nodes, parseUrls, slotOfKey } from './nodes.ts'
@@ -82,6 +82,7 @@ export class Transport implements Api {
     if (![undefined, 'always'].includes(options.reconnect)) {
       throw clientErrors.bad_argument({ name: 'reconnect', expected: 'always' })
     }
+    warnOfIgnored(options, 'connect')
     const urls = parseUrls(texts)
     this.retriesWrites = options.retryWrites !== false
     // A path means a proxy, and the nodes' own addresses would bypass it.

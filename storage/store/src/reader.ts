@@ -12,7 +12,7 @@ import { type At, type Engine, engineErrors, type Keyspace, type Range, type Rec
 import { mappingFaults } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { storeErrors } from './errors.ts'
-import { checkArray, checkFunction, checkKnownOptions, optionNames } from './options.ts'
+import { checkArray, checkFunction, checkKnownOptions, optionNames, warnOfUnknown } from './options.ts'
 import { readMany } from './read-many.ts'
 import { notMeasured, type ReadMeter } from './read-meter.ts'
 import type { Bytes, Entry, RangeOptions, Reader } from './types.ts'
@@ -170,7 +170,8 @@ export abstract class StoreReader implements Reader {
     return record === undefined ? undefined : use(record.bytes, record.valueStart, record.valueBytes)
   }
 
-  async getAsync(key: Bytes): Promise<Uint8Array | undefined> {
+  async getAsync(key: Bytes, ignored?: never): Promise<Uint8Array | undefined> {
+    if (ignored !== undefined) warnOfUnknown(ignored, [], 'getAsync')
     this.assertReadable()
     const end = keyEnd(key)
     const bytes = ownBytes(keySource, end)

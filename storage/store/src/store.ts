@@ -313,6 +313,7 @@ export class EngineStore extends StoreReader implements Store {
   }
 
   override get(key: Bytes, options?: ReadOptions): Uint8Array | undefined {
+    if (options !== undefined) warnOfUnknown(options, ['at'], 'get')
     if (options?.at === undefined) return super.get(key)
     const snapshot = this.snapshot({ at: options.at, name: 'get' })
     try {
@@ -360,6 +361,7 @@ export class EngineStore extends StoreReader implements Store {
   async compact(options?: CompactOptions): Promise<number> {
     this.assertReadable()
     this.#writes.queue.drain()
+    warnOfUnknown(options, ['keepHistory'], 'compact')
     if (options?.keepHistory !== true) await this.#history.dropUnpinned()
     // The store may have been closed meanwhile.
     this.assertReadable()

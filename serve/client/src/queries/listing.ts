@@ -1,7 +1,7 @@
 /** Counts, pages and clears the keys of a typed keyspace. */
 
 import { encodedBounds, type PageCursor, type TypedPage, type TypedRange } from '@orbitkv/store/typed-codec'
-import { checkListing, clearAll, countOf, pageOf } from '@orbitkv/store/typed-queries'
+import { checkClearing, checkListing, clearAll, countOf, pageOf } from '@orbitkv/store/typed-queries'
 import { writeAtomically } from '../atomic-write.ts'
 import { deleteOperation, toBytes } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
@@ -22,7 +22,7 @@ export function count<Key, Value>(
 }
 
 export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: TypedRange<Key> = {}): Promise<number> {
-  checkListing(options)
+  checkClearing(options)
   const { remote, keyspace } = reader.declaration
   return clearAll(keysOf(reader, { ...options, consistency: 'strong' }), (keys) =>
     writeAtomically(remote, { operations: keys.map((key) => deleteOperation(keyspace, key)) }, {}),

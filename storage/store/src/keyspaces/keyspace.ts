@@ -38,7 +38,7 @@ import type {
 import { DeclaredIndex } from './declared-index.ts'
 import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
-import { checkListing, clearAll, countOf, pageOf } from './listing.ts'
+import { checkClearing, checkListing, clearAll, countOf, pageOf } from './listing.ts'
 import { declaredIndex, decodedValue, isExpired, type State, stateNow, typedEntry } from './reading.ts'
 import { validated } from './schema.ts'
 import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './typed-codec.ts'
@@ -164,7 +164,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   // ---- writing
 
   async clear(options: TypedRange<Key> = {}): Promise<number> {
-    checkListing(options)
+    checkClearing(options)
     const deletion = (key: Uint8Array): Change => deleteChange(this.#keyspace.record.id, key)
     return clearAll(
       this.scan(() => this.toRange(options), copyKey),
@@ -261,17 +261,15 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
 
   // ---- changes
 
-  get #changes(): ChangesOf<Key, Value> {
-    return {
-      put: (key, value, options) => {
-        const expiresAt = this.#host.expiry(options.ttl)
-        const valid = this.#validated(key, value)
-        const lifetime = { expiresAt, lease: leaseOf(options) }
-        const keyBytes = toBytes(this.#options.key.encode(key), 'a key')
-        return putChange(this.#keyspace.record.id, keyBytes, this.#encoded(key, valid), lifetime)
-      },
-      delete: (key) => this.#deleteChange(key),
-    }
+  readonly #changes: ChangesOf<Key, Value> = {
+    put: (key, value, options) => {
+      const expiresAt = this.#host.expiry(options.ttl)
+      const valid = this.#validated(key, value)
+      const lifetime = { expiresAt, lease: leaseOf(options) }
+      const keyBytes = toBytes(this.#options.key.encode(key), 'a key')
+      return putChange(this.#keyspace.record.id, keyBytes, this.#encoded(key, valid), lifetime)
+    },
+    delete: (key) => this.#deleteChange(key),
   }
 
   #validated(key: Key, value: Value): Value {

@@ -31,6 +31,14 @@ export function checkListing(options: object, more: readonly string[] = []): voi
   })
 }
 
+/** Also refuses a range whose bounds are all undefined, as in `clear({ prefix: user.id })` for a user without an id. */
+export function checkClearing(options: object): void {
+  checkListing(options)
+  const bounds = ['prefix', ...optionNames.bounds].filter((name) => name in options)
+  if (bounds.length === 0 || bounds.some((name) => Reflect.get(options, name) !== undefined)) return
+  throw argumentErrors.bad_range({ problem: `${bounds[0]} is undefined; leave it out to delete every key` })
+}
+
 export async function countOf(items: AsyncIterable<unknown>): Promise<number> {
   let count = 0
   for await (const _ of items) count++

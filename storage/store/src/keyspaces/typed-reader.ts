@@ -5,7 +5,7 @@
  */
 
 import type { Range, RecordView } from '@orbitkv/engine'
-import { checkArray, checkFunction, checkKnownOptions, optionNames } from '../options.ts'
+import { checkArray, checkFunction, checkKnownOptions, optionNames, warnOfUnknown } from '../options.ts'
 import { readMany } from '../read-many.ts'
 import { notMeasured } from '../read-meter.ts'
 import { keyEnd, keySource, toOwnBytes } from '../reader.ts'
@@ -20,7 +20,8 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
     this.reading = reading
   }
 
-  get(key: Key): Value | undefined {
+  get(key: Key, ignored?: never): Value | undefined {
+    if (ignored !== undefined) warnOfUnknown(ignored, [], 'get')
     const { meter } = this.reading
     const startedMs = meter.begin()
     const record = this.#find(key)
@@ -38,7 +39,8 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
     return record && use(record.bytes, record.valueStart, record.valueBytes)
   }
 
-  async getAsync(key: Key): Promise<Value | undefined> {
+  async getAsync(key: Key, ignored?: never): Promise<Value | undefined> {
+    if (ignored !== undefined) warnOfUnknown(ignored, [], 'getAsync')
     const { engine, state, keyspace, codecs } = this.reading
     state.assertReadable()
     const bytes = toOwnBytes(codecs.key.encode(key), 'a key')
