@@ -1,6 +1,6 @@
 /** Opens a store: validates the options, and selects the engine and disk. */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, messageOf } from '@orbitkv/base'
 import type { OpenTable } from '@orbitkv/engine'
 import { indexBudgetBytes } from '@orbitkv/engine-log'
 import { logDirectoryOf } from '@orbitkv/log/layout'
@@ -218,6 +218,11 @@ async function openNow(path: string, options: OpenOptions): Promise<Store> {
     await engine.close().finally(() => directory.close())
     throw error
   }
-  if (share) await (await import('./share.ts')).share(store, location, clock)
+  try {
+    if (share) await (await import('./share.ts')).share(store, location, clock)
+  } catch (error) {
+    await store.close()
+    throw openErrors.cannot_share({ path, reason: messageOf(error) }, error)
+  }
   return store
 }

@@ -1,13 +1,10 @@
 /** Serves an open store on the socket in its directory. `open` loads this file only for the option `share`. */
 
-import { messageOf } from '@orbitkv/base'
 import { shareStore } from '@orbitkv/http/shared-store'
 import type { Clock } from '@orbitkv/runtime'
 import { countUserKeys, dataBytesOf } from '@orbitkv/store'
 import type { BackupOptions, EmbeddedStore } from './backup.ts'
-import { openErrors } from './engines.ts'
 
-/** Closes the store if it fails. */
 export async function share(store: EmbeddedStore, directory: string, clock: Clock): Promise<void> {
   const jobs = {
     backup: ({ target, ...options }: BackupOptions & { target: string }) => store.backup(target, options),
@@ -22,10 +19,5 @@ export async function share(store: EmbeddedStore, directory: string, clock: Cloc
       return { before, after: dataBytesOf(store.stats()) }
     },
   }
-  try {
-    store.beforeClosing(await shareStore(store, { directory, clock, jobs }))
-  } catch (error) {
-    await store.close()
-    throw openErrors.cannot_share({ path: store.path, reason: messageOf(error) }, error)
-  }
+  store.beforeClosing(await shareStore(store, { directory, clock, jobs }))
 }
