@@ -46,6 +46,14 @@ const samples: Readonly<Record<string, readonly [line: string, body?: unknown, h
   openApi: ['GET /v1/openapi.json'],
   cluster: ['GET /v1/cluster'],
   stats: ['GET /v1/stats'],
+  keyspace: [
+    'POST /v1/keyspace',
+    {
+      action: 'declare',
+      keyspace: { name: 'users' },
+      indexes: [{ name: 'byAge', version: 1, unique: false, source: 1 }],
+    },
+  ],
 }
 
 function packed(operations: readonly PackedOperation<string>[]): Uint8Array {

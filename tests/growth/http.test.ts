@@ -51,6 +51,12 @@ function requestsOf({ send: sendAny, url }: TestServer): Requests {
       ]
       await send('POST /v1/txn', { conditions, operations: [put] })
     },
+    async keyspace() {
+      const keyspace = { name: 'users' }
+      const indexes = [{ name: 'byAge', version: 1, unique: false, source: 1 }]
+      await send('POST /v1/keyspace', { action: 'declare', keyspace, indexes })
+      await send('POST /v1/keyspace', { action: 'describe', keyspace })
+    },
     packedRead: () => send(`POST ${packedReadPath}`, packed({ op: 'get', key: 'hot' })),
     packedWrite: () => send(`POST ${packedWritePath}`, packed({ op: 'put', key: 'own/3', value: 'v' })),
     'grantLease+getLease+keepLeaseAlive+revokeLease': inOrder(
