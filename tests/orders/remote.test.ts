@@ -134,12 +134,13 @@ test('a remote client', async (t) => {
     assert.equal((await http(`trades?user=ann&cursor=${next}`)).json.executions.length, 1)
   })
 
-  await t.test('the default user may leave out its name after a login, and beside a client order id', async () => {
+  await t.test('the default user may leave out its name, also after a login and beside a client order id', async () => {
     const unnamed = { ...placement('own'), user: undefined as never }
     const anonymous = await connectOrders(url)
     const loggedIn = await connectOrders(url, { password: 'any' })
     t.after(() => Promise.all([anonymous.close(), loggedIn.close()]))
-    await assert.rejects(anonymous.place(unnamed), { code: 'orders.bad_request' })
+    await anonymous.place({ ...unnamed, clientOrderId: 'anonymous' })
+    assert.equal((await anonymous.cancel({ ...BTC, clientOrderId: 'anonymous' })).user, 'default')
     await loggedIn.place(unnamed)
     const ref = { ...BTC, clientOrderId: 'own' }
     assert.equal((await anonymous.get(ref))?.user, 'default')

@@ -22,7 +22,7 @@ test("the release's tests, examples and type samples compile", (context) => {
 
 test("the release's tests pass, except those that expect a wrong result", async (context) => {
   const { path } = temporaryFolder(context)
-  const files = graftRelease(release, path).filter((file) => file.includes(process.env.TEST_FILTER ?? ''))
+  const files = graftRelease(release, path).filter((file) => file.match(process.env.TEST_FILTER ?? ''))
   const { passed, failed } = await runReleasedTests(path, files)
   context.diagnostic(`${passed.length} tests of ${files.length} files passed, and ${failed.size} failed`)
   assert.ok(passed.length + failed.size > 0)

@@ -20,7 +20,7 @@ export interface Correction {
 const typedLayer: readonly Correction[] = [
   {
     tests: [
-      'apps/orbitkv/src/store.indexes.test.ts: the directory and entries are encoded as docs/formats/keyspaces-v1.md specifies',
+      'apps/orbitkv/src/store-suite.ts: the directory and entries are encoded as docs/formats/keyspaces-v1.md specifies',
     ],
     program: 'changed-index.test.ts',
     wrongResult: /hides a record without a warning/,
@@ -64,9 +64,20 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
   b22ca691: [
     ...typedLayer,
     {
-      tests: ['tests/orders/remote-arguments.test.ts: every call has the same outcome embedded and remote'],
+      tests: [
+        'tests/orders/remote-arguments.test.ts: every call has the same outcome embedded and remote',
+        'tests/orders/remote.test.ts: the default user may leave out its name after a login, and beside a client order id',
+      ],
       program: 'order-caller.test.ts',
       wrongResult: /user must be given/,
+    },
+    {
+      tests: ['mmap', 'lsm_tree', 'rocksdb', 'btree'].map(
+        (backend) =>
+          `apps/orbitkv/src/store.histories.test.ts: ${backend}: each history is recorded once, and outlasts compaction`,
+      ),
+      program: 'two-restores.test.ts',
+      wrongResult: /two values have one revision/,
     },
   ],
 }
