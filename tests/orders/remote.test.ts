@@ -140,7 +140,7 @@ test('a remote client', async (t) => {
     const loggedIn = await connectOrders(url, { password: 'any' })
     t.after(() => Promise.all([anonymous.close(), loggedIn.close()]))
     await anonymous.place({ ...unnamed, clientOrderId: 'anonymous' })
-    assert.equal((await anonymous.cancel({ ...BTC, clientOrderId: 'anonymous' })).user, 'default')
+    assert.equal((await anonymous.get({ ...BTC, clientOrderId: 'anonymous' }))?.user, 'default')
     await loggedIn.place(unnamed)
     const ref = { ...BTC, clientOrderId: 'own' }
     assert.equal((await anonymous.get(ref))?.user, 'default')
