@@ -141,6 +141,7 @@ test('a remote client', async (t) => {
     t.after(() => Promise.all([anonymous.close(), loggedIn.close()]))
     await anonymous.place({ ...unnamed, clientOrderId: 'anonymous' })
     assert.equal((await anonymous.get({ ...BTC, clientOrderId: 'anonymous' }))?.user, 'default')
+    await anonymous.cancel({ ...BTC, clientOrderId: 'anonymous' })
     await loggedIn.place(unnamed)
     const ref = { ...BTC, clientOrderId: 'own' }
     assert.equal((await anonymous.get(ref))?.user, 'default')
