@@ -18,7 +18,7 @@ import {
 } from '@orbitkv/engine'
 import { compareEngines, ReferenceModel, repeating } from '@orbitkv/engine/suite'
 import { type Clock, diskErrors, realClock } from '@orbitkv/runtime'
-import { type CrashMode, eitherDisk, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
+import { type CrashMode, eitherDisk, SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { closeCrashed } from '../crashed-engine-suite.ts'
 import { openLogEngine } from '../open.ts'
 
@@ -209,7 +209,7 @@ describe('faults during compaction', () => {
 
   test('compaction uses the reserve on a full disk', async () => {
     const settings = { ...config, reserveBytes: 64 * KiB }
-    const disk = simulatedServerDisk({ capacityBytes: 256 * KiB })
+    const disk = new SimulatedDisk({ capacityBytes: 256 * KiB })
     const engine = await withGarbage(disk, settings)
     const key = (i: number): Uint8Array => encodeText(`key ${i % 40}`)
     assert.throws(
