@@ -15,6 +15,7 @@ import { encodeValue } from '../api/json.ts'
 import type { StepContext } from '../api/types.ts'
 import { asTerminal, failureOf } from '../failure.ts'
 import type { StepEnd, StepStart } from '../journal-types.ts'
+import { warnOfLostVariables } from './lost-variables.ts'
 import { partsOf } from './parts.ts'
 import type { Turn } from './turn.ts'
 
@@ -72,6 +73,10 @@ export class RunningSteps {
       waits: 0,
       hasChanged: false,
     }
+    const { type } = this.#turn.instance
+    const { method } = this.#turn.start
+    // A run does not depend on this advice, so it goes on if the parser cannot be loaded.
+    warnOfLostVariables(type.method(method), `${method} of ${type.name}`).catch(() => {})
     this.running.add(step)
     this.#started.add(step)
     if (isAlone) this.alone = step
