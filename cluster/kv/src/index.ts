@@ -4,7 +4,14 @@ export { kvErrors } from './errors.ts'
 export { indexesMax } from './indexes/build.ts'
 export { accessKeyOf, describeNamedKeyspaces } from './keyspaces.ts'
 export type * from './messages.ts'
-export { formatPosition, type Position, parsePosition, revisionOfShard } from './position.ts'
+export {
+  formatPosition,
+  formatSession,
+  type Position,
+  parsePosition,
+  parseSession,
+  revisionOfShard,
+} from './position.ts'
 export { type Bounds, commonPrefix, isSingleKey, rangeAfter, toKeyRange } from './ranges.ts'
 export { type KeyEvent, type KvServiceOptions, kvService } from './service.ts'
 export { KvSession, type SessionOptions } from './session.ts'

@@ -10,7 +10,11 @@
 import type { SlotMap, SlotRange } from '@orbitkv/routing'
 import { kvErrors } from './errors.ts'
 
-export type Position = readonly (SlotRange & { readonly revision: number })[]
+export type Position = readonly (SlotRange & {
+  readonly revision: number
+  /** Whether a session read goes on if the shard has lost this revision. */
+  readonly toleratesLoss?: boolean
+})[]
 
 /** `name` says in the error which kind of token was malformed. */
 export function parsePosition(token: string, name: string): Position {
@@ -28,6 +32,19 @@ export function formatPosition(slots: SlotMap, revisionByShard: ReadonlyMap<numb
     if (revision !== undefined) token += `${token === '' ? '' : ','}${first}-${last}.${revision}`
   }
   return token
+}
+
+/**
+ * In a session token, a zero before a revision asks for an error if that revision is lost. Clients of 0.5.0 and earlier
+ * would never recover from that error, and they drop the zero when they merge tokens.
+ */
+export function formatSession(slots: SlotMap, revisionByShard: ReadonlyMap<number, number>): string {
+  return formatPosition(slots, revisionByShard).replace(/\.(?!\d{15})/g, '.0')
+}
+
+export function parseSession(token: string): Position {
+  const parts = token.split(',')
+  return parsePosition(token, 'session token').map((part, i) => ({ ...part, toleratesLoss: !parts[i].includes('.0') }))
 }
 
 /** The highest revision that the position has for any slot of the shard. */

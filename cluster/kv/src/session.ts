@@ -25,7 +25,7 @@ import {
   type Write,
   type WriteResult,
 } from './messages.ts'
-import { formatPosition, type Position, revisionOfShard } from './position.ts'
+import { formatPosition, formatSession, type Position, revisionOfShard } from './position.ts'
 import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf } from './ranges.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
 
@@ -51,7 +51,7 @@ export class KvSession {
 
   /** The session token that covers all replies so far. */
   get token(): string {
-    return formatPosition(this.#router.slots, this.#seen)
+    return formatSession(this.#router.slots, this.#seen)
   }
 
   get(key: Uint8Array, keysOnly = false): Promise<Entry | undefined> {
@@ -244,13 +244,11 @@ export class KvSession {
   #readOptionsOf(shard: number): CallOptions {
     const { consistency, after, snapshot } = this.#options
     const floor = snapshot ?? (consistency === 'session' ? after : undefined)
+    const minRevision = floor && revisionOfShard(floor, this.#router.slots, shard)
     // A read of a lost snapshot has errors of its own, and must not report a lost session.
-    const level = snapshot && consistency === 'session' ? 'eventual' : consistency
-    return {
-      consistency: level,
-      minRevision: floor && revisionOfShard(floor, this.#router.slots, shard),
-      idempotent: true,
-    }
+    const toleratesLoss = snapshot || floor?.some((part) => part.revision === minRevision && part.toleratesLoss)
+    const level = toleratesLoss && consistency === 'session' ? 'eventual' : consistency
+    return { consistency: level, minRevision, idempotent: true }
   }
 
   #callLeader<Value>(target: TimedTarget, request: KvRequest, idempotent = true): Promise<Value> {

@@ -11,6 +11,7 @@ export { type LongPollOptions, LongPolls, longPollsMax } from './long-polls.ts'
 export { type Freeze, type Ownership, ownershipKeyspace, readOwnership } from './ownership.ts'
 export { Pacer } from './pacer.ts'
 export type * from './service.ts'
+export { hasLostRevision } from './session.ts'
 export {
   admits,
   type Committer,

@@ -9,16 +9,21 @@ const known = new WeakMap<Store, { readonly at: number; readonly histories: read
 
 /** The token of a Redis connection has this for a shard whose revision it could not learn. */
 const unknownRevision = 999_999_999_999_999
-/** Until a node learns of a split, it takes the later revisions of either half for those of both. */
-const otherHalfLeadMax = 1_000_000
+/** How far an inexact token may be ahead of a shard that has lost none of its writes. */
+const inexactLeadMax = 1_000_000
 
-/** Throws `routing.session_lost`. Only a leader can tell that a revision was never reached. */
-export function assertSessionHolds({ id, role, store, ownership }: Shard, revision: number): void {
-  if (revision === unknownRevision) return
-  const leadMax = ownership === undefined ? 0 : otherHalfLeadMax
-  const isUnreached = role === 'leader' && revision > store.owner.revision + leadMax
-  if (isUnreached || historiesOf(store).some((start) => start.parent.revision < revision && revision < start.revision))
-    throw routingErrors.session_lost({ shard: id, revision })
+/** Throws `routing.session_lost`. */
+export function assertSessionHolds(shard: Shard, revision: number): void {
+  if (hasLostRevision(shard, revision, true)) throw routingErrors.session_lost({ shard: shard.id, revision })
+}
+
+/** Only a leader can tell that a revision was never reached. Unless it `isExact`, the session may have seen less. */
+export function hasLostRevision({ role, store, ownership }: Shard, revision: number, isExact: boolean): boolean {
+  if (revision === unknownRevision) return false
+  // Until a node learns of a split, it takes the later revisions of either half for those of both.
+  const leadMax = isExact && ownership === undefined ? 0 : inexactLeadMax
+  if (role === 'leader' && revision > store.owner.revision + leadMax) return true
+  return historiesOf(store).some((start) => start.parent.revision < revision && revision < start.revision)
 }
 
 /** Every history starts with a jump, so the records are read again only after one. */

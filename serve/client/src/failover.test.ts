@@ -145,3 +145,16 @@ for (const seed of seedsFor('client-lanes', { kept: [1], fresh: 0 })) {
     )
   }
 }
+
+testBoth('a client reports a lost session once, and one that drops the zero of its token reads on', async (t) => {
+  const { url } = await serve(t, await openShards(t, 1))
+  const db = await clientOf(t, url)
+  const revision = await db.put('a', 'one')
+  const read = (session: string) =>
+    fetch(`${url}/v1/kv/a?consistency=session`, { headers: { 'orbit-session': session } })
+  assert.equal((await read(db.session)).headers.get('orbit-session'), `0-16383.0${revision}`)
+  assert.equal((await read('0-16383.099')).status, 410)
+  assert.equal(await (await read('0-16383.99')).text(), 'one')
+  await assert.rejects(db.get('a', { session: '0-16383.099' }), { code: 'routing.session_lost' })
+  assert.equal(textOf(await db.get('a', { session: '0-16383.099' })), 'one')
+})

@@ -30,6 +30,7 @@ import type {
 
 const timeoutMsMax = 5 * minute
 const callsMax = 200_000
+const lostRevisionsMax = 1024
 const discoveryIntervalMs = 10 * second
 /**
  * Extra time for which the server remembers a write for deduplication, in case a retry is delayed past its deadline.
@@ -62,6 +63,8 @@ export class Transport implements Api {
   readonly #attemptMs: number
   /** The contents of the session token: the highest revision seen for each range of slots. */
   readonly #revisions = new Map<string, number>()
+  /** The revisions whose loss a read has reported. Later reads go on without them. */
+  #lostRevisions: unknown[] = []
   readonly #subscriptions = new Set<Watch<unknown>>()
   readonly #opening = new Set<Promise<unknown>>()
   #lastMerged = ''
@@ -94,7 +97,9 @@ export class Transport implements Api {
   }
 
   get session(): string {
-    return Array.from(this.#revisions, ([slots, revision]) => `${slots}.${revision}`).join(',')
+    // A leading zero asks the server to report the loss of a revision, which has at most 15 digits.
+    const zero = (revision: number): string => (revision >= 1e14 || this.#lostRevisions.includes(revision) ? '' : '0')
+    return Array.from(this.#revisions, ([slots, revision]) => `${slots}.${zero(revision)}${revision}`).join(',')
   }
 
   /**
@@ -355,10 +360,8 @@ export class Transport implements Api {
    */
   #noteFailure(error: unknown, link: Link, { authorization }: Channel): unknown {
     if (error === undefined) return undefined
-    if (hasCode(error, 'routing.session_lost')) {
-      this.#revisions.clear()
-      this.#lastMerged = ''
-    }
+    if (error instanceof ServerError && hasCode(error, 'routing.session_lost'))
+      this.#lostRevisions = [...new Set([...this.#lostRevisions, error.details.revision])].slice(-lostRevisionsMax)
     if (error instanceof ServerError && hasCode(error, 'http.token_expired')) {
       link.forget(authorization)
       if (!this.#credentials.noteExpired(authorization)) return error

@@ -23,7 +23,14 @@ export const redis: CreateWorkload = () => ({
       const revision = revisionOfShard(position, slots, shard)
       if (revision !== undefined) connection.saw(shard, revision)
     }
-    return { positions: [] }
+    const resume = (later: Connection) =>
+      run(later, [
+        ['ORBIT.CONSISTENCY', 'READ', 'SESSION'],
+        ['ORBIT.TOKEN', String(replies.at(-1))],
+        ['HLEN', `hash:{${first}}`],
+        ['LLEN', `list:{${second}}`],
+      ])
+    return { positions: [], resume }
   },
   async read(connection) {
     const reads = tags.flatMap((tag) => [

@@ -11,6 +11,7 @@ import {
   KvSession,
   type NamedKeyspace,
   parsePosition,
+  parseSession,
   type SessionOptions,
 } from '@orbitkv/kv'
 import { type Acknowledgement, type Consistency, clusterVersions, type Router } from '@orbitkv/routing'
@@ -63,7 +64,7 @@ export function sessionOptionsOf({ query, headers }: CallRequest): SessionOption
     consistency: query.consistency,
     acknowledgement: query.ack,
     timeoutMs: query.timeout,
-    after: token ? parsePosition(String(token), 'session token') : undefined,
+    after: token ? parseSession(String(token)) : undefined,
     snapshot: query.snapshot === undefined ? undefined : parsePosition(query.snapshot, 'snapshot'),
   }
 }

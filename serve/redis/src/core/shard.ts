@@ -1,7 +1,7 @@
 /** A shard as commands and routing see it. server/redis-shard.ts builds one for each role and epoch. */
 
 import { slotOf } from '@orbitkv/routing'
-import { admits, type Shard } from '@orbitkv/shard'
+import { admits, hasLostRevision, type Shard } from '@orbitkv/shard'
 import type { Owner, StoreStats } from '@orbitkv/store'
 import type { Databases } from './databases.ts'
 
@@ -26,6 +26,14 @@ export interface LocalShard {
 /** The shard's rule of admission. A store without a shard host does not know its slots, so they are not checked. */
 export function isAdmitted({ hosted, isLeader }: LocalShard, needsLeader: boolean, slots?: readonly number[]): boolean {
   return hosted === undefined ? isLeader : admits(hosted, needsLeader, slots)
+}
+
+/**
+ * Whether the shard has lost a revision that a session has seen. A connection also counts the uncommitted writes of
+ * others, which any failover may drop, so its revision of a replicated shard is not exact.
+ */
+export function hasLostSession({ hosted, epoch }: LocalShard, seen: number | undefined): boolean {
+  return seen !== undefined && hosted !== undefined && hasLostRevision(hosted, seen, epoch === 0)
 }
 
 /** Whether a split has moved the key to another shard, and this copy is only waiting to be deleted. */

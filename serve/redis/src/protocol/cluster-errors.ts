@@ -6,6 +6,8 @@
 import { decodeText, encodeText } from '@orbitkv/bytes'
 
 export const lockedText = 'TRYAGAIN the command had no effect: a transaction across shards has kept a key locked'
+export const sessionLostText =
+  'SESSIONLOST a restore or a failure has lost a write that this session has seen; its next read returns the current state'
 
 export function unavailableReply(cause: Error): Uint8Array {
   return errorReply('CLUSTERDOWN the command had no effect', cause)

@@ -20,10 +20,12 @@ import {
 } from '../core/command.ts'
 import { noReplicas, outOfMemory } from '../core/conditions.ts'
 import type { Session } from '../core/session.ts'
+import { hasLostSession } from '../core/shard.ts'
 import { argumentsUntimedMax } from '../core/timings.ts'
 import type { Transaction } from '../core/transaction.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { BuffersExhausted } from '../protocol/buffers.ts'
+import { sessionLostText } from '../protocol/cluster-errors.ts'
 import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 import { OutputLimitReached } from '../protocol/reply.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
@@ -134,7 +136,8 @@ export class Executor implements CommandRunner {
 
   #dispatch(command: Command, call: Call): void {
     if (this.router !== undefined && this.#route(this.router, command, call)) return
-    if (call.server.conditions.isOn && this.#isRejectedByConditions(command, call)) command.rejections++
+    if (call.session.revisions !== undefined && isRejectedAsLost(command, call)) command.rejections++
+    else if (call.server.conditions.isOn && this.#isRejectedByConditions(command, call)) command.rejections++
     else {
       const loaded = this.attempts.run(command, call, this.#call)
       if (loaded !== undefined) {
@@ -391,6 +394,14 @@ export class Executor implements CommandRunner {
     if (session.replyMode === 'skip-next') session.replyMode = 'skip'
     else if (session.replyMode === 'skip') session.replyMode = 'on'
   }
+}
+
+/** If the shard has lost what the session has seen, answers a read with the error and returns true. */
+function isRejectedAsLost({ flags }: Command, { server: { shard }, session: { revisions }, reply }: Call): boolean {
+  if (!flags.includes('readonly') || !hasLostSession(shard, revisions!.get(shard.id))) return false
+  revisions!.delete(shard.id)
+  reply.error(sessionLostText)
+  return true
 }
 
 /** For session consistency: later reads must be at least as new as this command. */

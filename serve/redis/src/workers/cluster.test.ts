@@ -154,6 +154,19 @@ test('a leader change preserves watches and unblocks blocked clients', async (t)
   }
 })
 
+test('a session read fails once if the shard never reached its token, but not for what a failover may drop', async (t) => {
+  const cluster = await TestCluster.start(t)
+  for (const name of ['a', 'b', 'c']) {
+    const client = await cluster.connect(name)
+    await ask(client, 'ORBIT.CONSISTENCY READ SESSION; SET s 1; SET t 2')
+    for (const read of ['GET s', 'MGET s t']) {
+      assert.match(await ask(client, `ORBIT.TOKEN 0-8191.05000000; ${read}`), /^\+OK -SESSIONLOST/)
+      assert.equal(await ask(client, 'GET s'), '1')
+    }
+    assert.equal(await ask(client, 'ORBIT.TOKEN 0-8191.0500; GET s'), '+OK 1')
+  }
+})
+
 test('eventual reads may be stale; session reads see their own writes and those of a token', async (t) => {
   const cluster = await TestCluster.start(t)
   const [session, other] = [await cluster.connect('b'), await cluster.connect('b')]

@@ -7,7 +7,7 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import type { SlotMap } from '@orbitkv/routing'
+import { clusterVersions, type SlotMap } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import type { RedisLimits } from '../config.ts'
 import type { Client } from '../connection/client.ts'
@@ -20,7 +20,7 @@ import { Gather } from './gather.ts'
 import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
-import { integerOf } from './merge.ts'
+import { integerOf, isError } from './merge.ts'
 import type { Placement } from './placement.ts'
 import { commonShard } from './routed-keys.ts'
 
@@ -100,13 +100,18 @@ export class Forwarder {
     const mode = { protocol, database, acknowledgement }
     const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs
     const map = placement.slots
+    const isChecked =
+      revisions !== undefined &&
+      !request.isWrite &&
+      client.lastCommand?.flags.includes('readonly') === true &&
+      (placement.router?.clusterVersion ?? clusterVersions.fifth) >= clusterVersions.fifth
     const attempt = (to: Sink, shard: number): void => {
       const target = (request.isReplicaRead ? placement.nearbyReplica(shard) : undefined) ?? shard
       const lane = request.lane ?? this.#lanes.shared(target, mode, client)
       const namesUser = request.needsUser && (!user.allowsAll || requests.auditsDeletes)
       if (namesUser) lane.sendWords([laneCommand, 'USER', user.name], discardReply)
       if (revisions === undefined) request.write(lane, to)
-      else writeWithRevision(lane, { ...request, shard }, to, revisions)
+      else writeWithRevision(lane, { ...request, shard }, to, revisions, isChecked)
       if (namesUser) lane.sendWords([laneCommand, 'USER'], discardReply)
     }
     let hasReplyBegun = false
@@ -143,10 +148,21 @@ function shardAfterSplits({ shard, slots }: Request, before: SlotMap, now: SlotM
 
 /**
  * Sends the request followed by a query for the shard's revision. Records that revision, for session consistency,
- * before the client gets its reply.
+ * before the client gets its reply. If the request `isChecked`, it fails if the shard has lost what the session has seen.
  */
-function writeWithRevision(lane: Lane, { shard, write }: Request, sink: Sink, revisions: Map<number, number>): void {
+function writeWithRevision(
+  lane: Lane,
+  { shard, write }: Request,
+  sink: Sink,
+  revisions: Map<number, number>,
+  isChecked: boolean,
+): void {
+  const seen = isChecked && revisions.has(shard) ? [String(revisions.get(shard))] : []
   const both = new Gather(2, sink, ([reply, revision]) => {
+    if (isError(revision)) {
+      revisions.delete(shard)
+      return revision
+    }
     revisions.set(shard, integerOf(revision!))
     return reply!
   })
@@ -154,7 +170,7 @@ function writeWithRevision(lane: Lane, { shard, write }: Request, sink: Sink, re
   const second = both.part(1)
   // If only the revision query fails, the client still gets the reply to its request.
   const fail = (): void => both.part(1).feed(unknownRevision, 0, unknownRevision.length, true)
-  lane.sendWords([laneCommand, 'REVISION'], { ...second, fail })
+  lane.sendWords([laneCommand, 'REVISION', ...seen], { ...second, fail })
 }
 
 /**

@@ -7,6 +7,8 @@ import { textOf } from '@orbitkv/access'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
 import type { Call } from '../core/command.ts'
 import type { ScanPosition } from '../core/scan-positions.ts'
+import { hasLostSession } from '../core/shard.ts'
+import { sessionLostText } from '../protocol/cluster-errors.ts'
 import { latin1 } from '../protocol/text.ts'
 import type { Lanes } from './lanes.ts'
 import { wordsOf } from './shard-messages.ts'
@@ -26,8 +28,10 @@ export async function sendScans(lanes: Lanes, positions: readonly ScanPosition[]
 }
 
 export function runLaneCommand({ arguments: args, owner, reply, server, session }: Call): void {
-  if (args.count === 2 && args.is(1, 'REVISION')) reply.integer(owner.revision)
-  else if (args.count === 2 && args.is(1, 'LOADS')) {
+  if (args.count >= 2 && args.is(1, 'REVISION')) {
+    if (args.count > 2 && hasLostSession(server.shard, Number(args.text(2)))) reply.error(sessionLostText)
+    else reply.integer(owner.revision)
+  } else if (args.count === 2 && args.is(1, 'LOADS')) {
     session.reportsLoads = true
     reply.ok()
   } else if (args.count >= 2 && args.is(1, 'USER')) {

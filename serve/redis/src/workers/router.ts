@@ -13,7 +13,7 @@ import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import { leaderOf } from '../core/cluster-map.ts'
 import type { Command, CommandRouter } from '../core/command.ts'
-import { isAdmitted, type LocalShard } from '../core/shard.ts'
+import { hasLostSession, isAdmitted, type LocalShard } from '../core/shard.ts'
 import type { Spread } from '../core/spread.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { CrossShardRequests } from './cross-shard.ts'
@@ -282,7 +282,8 @@ export class Router implements CommandRouter {
     const { revisions } = client
     if (revisions !== undefined) {
       if (client.hasForwarded || (revisions.get(id) ?? Number.POSITIVE_INFINITY) > publishedRevision) return false
-      revisions.set(id, publishedRevision)
+      // The executor reports a loss.
+      if (!hasLostSession(shard, revisions.get(id))) revisions.set(id, publishedRevision)
     }
     this.#options.use(client, shard, undefined)
     return true

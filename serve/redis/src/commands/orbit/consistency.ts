@@ -3,7 +3,7 @@
  * Outside a cluster, all levels behave alike.
  */
 
-import { formatPosition, type Position, parsePosition, revisionOfShard } from '@orbitkv/kv'
+import { formatSession, type Position, parsePosition, revisionOfShard } from '@orbitkv/kv'
 import type { Consistency } from '@orbitkv/routing'
 import type { Call, CommandSpec } from '../../core/command.ts'
 import type { Session } from '../../core/session.ts'
@@ -74,7 +74,7 @@ function token({ arguments: args, reply, server, session }: Call): void {
   if (revisions === undefined) throw new CommandError('ERR ORBIT.TOKEN needs ORBIT.CONSISTENCY READ SESSION')
   const { slots } = server.clusterMap()
   if (args.count === 1) {
-    reply.bulkText(formatPosition(slots, revisions))
+    reply.bulkText(formatSession(slots, revisions))
     return
   }
   if (args.length(1) > tokenBytesMax) throw new CommandError(`ERR a session token has at most ${tokenBytesMax} bytes`)
