@@ -128,7 +128,9 @@ function outputsOf(one) {
 /** @param {WorkspacePackage} one */
 async function compile(one) {
   const compiler = join(root, 'node_modules/typescript/bin/tsc')
-  const code = await run(pinnedNode(), [compiler, '-p', join(one.folder, 'tsconfig.json')])
+  // For one package, the compiler's threads and its garbage collector cost more time than they save.
+  const args = [compiler, '--singleThreaded', '-p', join(one.folder, 'tsconfig.json')]
+  const code = await run(pinnedNode(), args, { env: { ...process.env, GOGC: 'off' } })
   if (code !== 0) throw new ToolError(`${one.folder} does not build; see the messages above`)
   const outputs = new Set(outputsOf(one))
   for (const path of filesBelow(`${one.folder}/dist`)) if (!outputs.has(path)) rmSync(join(root, path))
