@@ -42,6 +42,8 @@ export function highest(series: Scrape, pattern: RegExp): number {
 export function firingAlerts(now: Scrape, before: Scrape = now): string[] {
   const input_series = Array.from(now, ([series, value]) => {
     const step = /_(total|bucket|sum|count)\{/.test(series) ? value - (before.get(series) ?? 0) : 0
+    // The clock of promtool starts at 0.
+    if (series.startsWith('orbit_certificate_expiry')) value -= Date.now() / 1000
     return { series, values: `${value.toFixed(6)}+${Math.max(0, step).toFixed(6)}x${minutes}` }
   })
   // promtool only compares. Expecting nothing makes it print what it got, which is at least the `vector(1)`.

@@ -143,6 +143,21 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
     }
   })
 
+  await t.test('every worker records a denial of etcd with its user, whichever has issued the token', async () => {
+    const { token } = await etcd.call(rpc.authenticate, { name: 'reader', password: 'secret' })
+    for (let connection = 0; connection < 16; connection++) {
+      const client = new GrpcClient(server.listeners.etcd.url)
+      client.metadata.token = token
+      await assert.rejects(client.call(rpc.deleteRange, { key: Buffer.from('denied') }), /permission denied/)
+      client.close()
+    }
+    const records = (await slow('protocol=etcd')).filter(({ key }) => key === 'denied')
+    assert.deepEqual(
+      records.map(({ user }) => user),
+      Array(16).fill('reader'),
+    )
+  })
+
   await t.test('the audit log names who deleted what', async () => {
     await redis.del('app:a', 'app:b')
     await redis.select(3)
@@ -159,7 +174,12 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
       .trim()
       .split('\n')
       .map((line) => JSON.parse(line))
-    const deletes = entries.filter(({ event }) => event === 'delete')
+    const denials = entries.filter(({ protocol, outcome }) => protocol === 'etcd' && outcome === 'denied')
+    assert.deepEqual(
+      new Set(denials.map(({ user, event }) => `${user} ${event}`)),
+      new Set(['reader login', 'reader delete']),
+    )
+    const deletes = entries.filter((entry) => entry.event === 'delete' && !denials.includes(entry))
     assert.deepEqual(
       deletes.slice(0, 3).map(({ database }) => database),
       [0, 3, 0],

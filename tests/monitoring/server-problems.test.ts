@@ -9,6 +9,7 @@ import { existsSync, globSync, readFileSync, renameSync, rmSync, writeFileSync }
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { MiB } from '@orbitkv/base'
+import { makeAuthority } from '@orbitkv/runtime/certificates'
 import { Redis } from 'ioredis'
 import { temporaryFolder } from '../support/files.ts'
 import { orbit, orbitOk, preferThisProcess, type RunOptions, startServer } from '../support/orbit.ts'
@@ -242,4 +243,26 @@ test('load beyond the thresholds, and copies that fail', { skip: longRunOnly }, 
       return highest(await server.metrics(), /^orbit_backup_age_seconds/) < 60
     })
   })
+})
+
+test('a certificate that is about to expire', { skip: longRunOnly }, async (t) => {
+  const folder = temporaryFolder(t).path
+  const { certificateFile, keyFile } = makeAuthority(folder, 'ours').issue('localhost')
+  const env = { ORBIT_ETCD_TLS_CERT_FILE: certificateFile, ORBIT_ETCD_TLS_KEY_FILE: keyFile }
+  const server = await serve(t, ['--etcd-port=0'], { folder, env })
+  assertFires(['OrbitCertificateExpiring'], await server.metrics())
+  spawnSync('openssl', [
+    'req',
+    '-x509',
+    '-key',
+    keyFile,
+    '-subj',
+    '/CN=localhost',
+    '-days',
+    '90',
+    '-out',
+    certificateFile,
+  ])
+  const renewed = await server.until(/^orbit_certificate_expiry/, Date.now() / 1000 + 80 * 86_400)
+  assert.ok(!firingAlerts(renewed).includes('OrbitCertificateExpiring'))
 })

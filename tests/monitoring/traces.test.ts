@@ -6,6 +6,8 @@ import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { credentials, Client as GrpcClient, Metadata } from '@grpc/grpc-js'
+import { ROOT_CONTEXT } from '@opentelemetry/api'
+import { TraceIdRatioBasedSampler } from '@opentelemetry/sdk-trace'
 import { Redis } from 'ioredis'
 import { actorsOf, type Client, connect } from 'orbitkv/client'
 import { missingEtcd, TestCluster } from '../cluster/harness.ts'
@@ -251,6 +253,9 @@ test('a bad endpoint or a missing package stops the start, with the remedy', asy
     registerHooks({ resolve: (name, context, next) => next(name.replace('@opentelemetry/', '@absent/'), context) })`
   const flags = [...nodeFlags, `--import=data:text/javascript,${encodeURIComponent(hide)}`]
   assert.match(await failure(url, flags), /npm install @opentelemetry\/api @opentelemetry\/sdk-trace /)
+  // The standard variable may be meant for another process.
+  const server = await startServer(args.slice(1, 3), { env: { OTEL_EXPORTER_OTLP_ENDPOINT: url }, nodeFlags: flags })
+  assert.match((await server.stop()).stderr, /gets no traces: .*npm install/)
 })
 
 test("a server follows OpenTelemetry's variables, a parent's state and decision, and the rules for a status", async (t) => {
@@ -288,4 +293,45 @@ test("a server follows OpenTelemetry's variables, a parent's state and decision,
   await fetch(`${disabled.listeners.http.url}/v1/kv/c`, { headers })
   await disabled.stop()
   assert.equal(collector.spans.length, before)
+})
+
+test("the standard endpoint applies, a trace's id decides its sampling, and only failures are errors", async (t) => {
+  const collector = await startCollector(t)
+  const env = {
+    OTEL_EXPORTER_OTLP_ENDPOINT: collector.url,
+    OTEL_TRACES_SAMPLER: 'traceidratio',
+    OTEL_TRACES_SAMPLER_ARG: '0.5',
+  }
+  const server = await startServer(
+    ['--data', temporaryFolder(t).path, '--http-port=0', '--etcd-port=0', '--workers=2'],
+    { env },
+  )
+  t.after(() => server.stop('SIGKILL'))
+  const { http, etcd } = server.listeners
+  const redis = new Redis(server.url)
+  const traces = Array.from({ length: 40 }, newTrace)
+  for (const trace of traces) {
+    const headers = { traceparent: parentIn(trace) }
+    await fetch(`${http.url}/v1/kv/absent`, { headers })
+    await fetch(`${etcd.url}/v3/kv/put`, { method: 'POST', body: '{}', headers })
+    // Half of these keys belong to the other worker.
+    await assert.rejects(redis.eval('error("broken")', 1, trace))
+    await redis.call('eval_ro', 'redis.pcall("nonsense") return 1', 1, trace)
+  }
+  redis.disconnect()
+  await server.stop()
+  const application = new TraceIdRatioBasedSampler(0.5)
+  assert.deepEqual(
+    traces.map((id) => collector.spans.filter(({ trace }) => trace === id).length),
+    traces.map((id) => (application.shouldSample(ROOT_CONTEXT, id).decision === 0 ? 0 : 2)),
+  )
+  const outcomes = collector.spans
+    .filter(({ name }) => /get|Put|eval/.test(name))
+    .map(({ name, isError, attributes }) => `${name} ${isError} ${attributes['error.type']}`)
+  assert.deepEqual([...new Set(outcomes)].sort(), [
+    'etcd Put false failed',
+    'http get false undefined',
+    'redis eval true failed',
+    'redis eval_ro false undefined',
+  ])
 })

@@ -41,9 +41,9 @@ export function comfortBytes(): number {
   return Math.floor(recentMemoryBytes() / 8)
 }
 
-/** The process's resident anonymous memory, which excludes file pages. */
-export function ownMemoryBytes(): number | undefined {
-  return readBytes('/proc/self/status', /^RssAnon:\s+(\d+) kB$/m)
+/** A process's resident anonymous memory, which excludes file pages. */
+export function ownMemoryBytes(pid: number | 'self' = 'self'): number | undefined {
+  return readBytes(`/proc/${pid}/status`, /^RssAnon:\s+(\d+) kB$/m)
 }
 
 /** How much more anonymous memory the process can take, swap included, before it is killed. Infinite except on Linux. */

@@ -25,7 +25,7 @@ import {
   type TypeManifest,
   type ViewStart,
 } from '@orbitkv/actors/runner'
-import { Mutex, messageOf, minute, second } from '@orbitkv/base'
+import { Mutex, messageOf, minute, second, total } from '@orbitkv/base'
 import type { Sources, Work } from './messages.ts'
 import { toRemoteError } from './remote-error.ts'
 import { Runner, type RunnerOptions } from './runner.ts'
@@ -82,6 +82,10 @@ export class IsolatedCode implements ActorCode {
       this.#failedStart = undefined
       this.generation++
     })
+  }
+
+  get memoryBytes(): number {
+    return total([...this.#runners], 'memoryBytes')
   }
 
   async stop(): Promise<void> {

@@ -20,7 +20,7 @@ import {
 import { GiB, MiB, minute, second } from '@orbitkv/base'
 import { retryCold } from '@orbitkv/engine'
 import { toPlainError } from '@orbitkv/routing'
-import { type Clock, memoryBytes } from '@orbitkv/runtime'
+import { type Clock, memoryBytes, ownMemoryBytes } from '@orbitkv/runtime'
 import {
   type Alarm,
   type Answer,
@@ -134,6 +134,11 @@ export class Runner {
     this.#pipe(pipes.commands)
       ?.on('error', () => {})
       .write(lineOf({ kind: 'load', path, serverUrl, sources, traceMs, inspectPort }))
+  }
+
+  /** The private memory of the process, or 0 where it is unknown. */
+  get memoryBytes(): number {
+    return ownMemoryBytes(this.#child.pid ?? 0) ?? 0
   }
 
   get isWornOut(): boolean {

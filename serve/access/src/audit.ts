@@ -54,9 +54,16 @@ export class AuditLog {
   }
 
   /** Returns undefined if the event should be suppressed, and otherwise the number suppressed before it. */
-  #countRepeat({ protocol, user, address, action, outcome }: AuditEvent, nowMs: number): number | undefined {
+  #countRepeat({ event, protocol, user, address, action, outcome }: AuditEvent, nowMs: number): number | undefined {
     // Ignore the user name for a lockout, because a locked-out address can send any number of different names.
-    const key = [protocol, address, action, outcome, outcome === 'locked' ? '' : user.slice(0, textCharsMax)].join(' ')
+    const key = [
+      event,
+      protocol,
+      address,
+      action,
+      outcome,
+      outcome === 'locked' ? '' : user.slice(0, textCharsMax),
+    ].join(' ')
     const last = this.#written.get(key)
     if (last !== undefined && Math.abs(nowMs - last.atMs) < repeatMs) {
       last.repeats++

@@ -10,6 +10,7 @@ import { crc32 } from 'node:zlib'
 import { assert, GiB, KiB, MiB, type OrbitError, second } from '@orbitkv/base'
 import { type Address, type Clock, realClock } from '@orbitkv/runtime'
 import { accessErrors } from './errors.ts'
+import { ReplyRoom } from './reply-room.ts'
 
 export const clientProtocols = ['redis', 'http', 'websocket', 'etcd', 'orders'] as const
 export type ClientProtocol = (typeof clientProtocols)[number]
@@ -47,6 +48,7 @@ export function newClientCounters(): SharedArrayBuffer {
 
 export class ClientTable {
   readonly entries: Set<ClientEntry> = new Set()
+  readonly room: ReplyRoom = new ReplyRoom(this)
   readonly clock: Clock
   readonly buffersBytesMax: number
   readonly congestedBytes: number
@@ -107,6 +109,7 @@ export class ClientTable {
     if (bytes > this.buffersBytesMax / 2) this.#oversized ??= { client, bytes }
     else if (this.#oversized?.client.bufferedBytes === 0) this.#oversized = undefined
     if (bytes > 0 && this.#countedBytes > this.buffersBytesMax) this.#evict()
+    if (bytes < 0) this.room.wake()
   }
 
   get #countedBytes(): number {
@@ -172,6 +175,10 @@ export class ClientEntry {
     return bufferedBytes > congestedBytes ? congestedBacklogBytesMax : backlogBytesMax
   }
 
+  get room(): ReplyRoom {
+    return this.#table.room
+  }
+
   /** Records the connection's user. If the user is at the limit, it changes nothing and returns `access.too_many_connections`. */
   logIn(user: string | undefined, isExempt = false): OrbitError | undefined {
     if (this.#isClosed) return undefined
@@ -217,10 +224,10 @@ export class ClientEntry {
   /** Removes the entry. The protocol server calls it when the connection has closed. */
   close(): void {
     if (this.#isClosed) return
-    this.hold(-this.bufferedBytes)
-    this.#isClosed = true
     this.#table.inputBytes -= this.#inputBytes
     this.#table.entries.delete(this)
+    this.hold(-this.bufferedBytes)
+    this.#isClosed = true
     this.#table.tally(this, -1n)
   }
 

@@ -31,5 +31,9 @@ export const accessErrors = defineErrors('access', {
     retry: 'later',
     text: 'the clients of this worker have more than {max} bytes buffered; see server.buffers_bytes_max',
   },
+  no_room: {
+    retry: 'later',
+    text: 'too many large replies are being built or sent; run fewer scans at once, or raise server.buffers_bytes_max',
+  },
   bad_file: { retry: 'no', text: '{faults}' },
 })

@@ -36,6 +36,10 @@ export class RequestRecord extends CallOrigin {
   /** In monotonic time. */
   startedMs: number
   durationMs = 0
+  isWrite = false
+  /** The operations of a batch, and those of them that failed through the server's fault although the batch was answered. */
+  operationCount = 1
+  faultCount = 0
   /** The first keys that the request names. */
   keys: RecordedKeys | undefined
   /** The method of an actor that it calls. */
@@ -47,6 +51,8 @@ export class RequestRecord extends CallOrigin {
   /** The client's W3C trace context, unchecked. */
   traceparent: string | undefined
   tracestate: string | undefined
+  /** The HTTP status that stands for the outcome, on any protocol. */
+  status = 200
   /** What a request that was denied or failed has thrown. */
   error: unknown
   /** The HTTP statuses of the error codes that are special to its route. */
@@ -98,6 +104,8 @@ export class RequestLog {
   readonly slow: SlowRequest[] = this.slowLog.requests
   /** Gets each record when it has ended. It is set while the server exports traces. */
   onEnd: ((record: RequestRecord) => void) | undefined
+  /** Gets each record that `serve` has ended, which is all but those of Redis. */
+  onServed: ((record: RequestRecord) => void) | undefined
   readonly #audit: AuditLog
   readonly #limits: AccessLimits
 
@@ -130,17 +138,27 @@ export class RequestLog {
     return record
   }
 
-  /** Runs a request's handler and passes on its result. The record ends when that has settled. */
-  serve<Result>(record: RequestRecord, handle: () => Result, isDenial: (error: unknown) => boolean): Result {
+  /**
+   * Runs a request's handler and passes on its result. The record ends when that has settled. `statusOf` returns the HTTP
+   * status that stands for an error.
+   */
+  serve<Result>(
+    record: RequestRecord,
+    handle: () => Result,
+    isDenial: (error: unknown) => boolean,
+    statusOf: (error: unknown) => number = () => 500,
+  ): Result {
     const end = (): void => {
       // `touch` has counted the operations of a request with keys.
       if (record.keys === undefined && this.busiest.isSampled()) this.busiest.count(record, undefined)
       if (this.busiest.isTimeSampled(record.runningMs)) this.busiest.countTime(record, record.keys?.key)
       this.end(record)
+      this.onServed?.(record)
     }
     const fail = (error: unknown): void => {
       record.outcome = isDenial(error) ? 'denied' : 'failed'
       record.error = error
+      record.status = statusOf(error)
       end()
     }
     let result: Result

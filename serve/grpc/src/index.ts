@@ -25,9 +25,10 @@ export {
   type Method,
   type Peer,
   type Route,
+  reserveReply,
   type StreamCall,
   serverStream,
   unary,
 } from './route.ts'
 export { GrpcServer, type GrpcServerOptions, type Probe, type ProbeReply } from './server.ts'
-export { GrpcError, status, toGrpcError } from './status.ts'
+export { GrpcError, isServerStatus, status, toGrpcError } from './status.ts'

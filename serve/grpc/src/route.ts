@@ -88,3 +88,13 @@ export function serverStream<Request, Response>(
     throw new GrpcError(status.internal, 'unexpected EOF')
   })
 }
+
+/** Waits until there is memory for a reply of up to this many entries, and keeps it reserved until the call ends. */
+export async function reserveReply(call: Call, entriesMax: number = Number.POSITIVE_INFINITY): Promise<void> {
+  const { client, signal, remainingMs } = call
+  if (client === undefined) return
+  const release = await client.room.reserve(client, entriesMax, remainingMs)
+  if (signal.aborted) release()
+  signal.throwIfAborted()
+  signal.addEventListener('abort', release)
+}

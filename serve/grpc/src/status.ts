@@ -35,3 +35,12 @@ export function toGrpcError(error: unknown, code: number = status.internal): Grp
   if (error instanceof GrpcError) return error
   return new GrpcError(code, error instanceof Error ? error.message : String(error))
 }
+
+/** Whether a status blames the server and not the request, as 5xx does in HTTP. The list is OpenTelemetry's. */
+export function isServerStatus(code: number): boolean {
+  return (
+    code === status.unknown ||
+    code === status.deadlineExceeded ||
+    (code >= status.unimplemented && code <= status.dataLoss)
+  )
+}

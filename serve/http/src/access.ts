@@ -17,7 +17,7 @@ import {
 } from '@orbitkv/access'
 import { OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
-import { httpErrors } from './errors.ts'
+import { errorBody, httpErrors } from './errors.ts'
 
 /** The state that all protocols of a worker share. */
 export type SharedAccess = Pick<AccessRegistry, 'users' | 'guard' | 'rates' | 'denials'> &
@@ -128,6 +128,16 @@ export class Caller {
     currentRequest()?.noteDelete(deleted)
   }
 
+  /** Counts the running request as a batch. Returns the function that takes the errors of its operations. */
+  noteBatch(operationCount: number): (error: { readonly code?: string | undefined }, count?: number) => void {
+    const record = currentRequest()
+    if (record !== undefined) record.operationCount = Math.max(1, operationCount)
+    return (error, count = 1) => {
+      if (record !== undefined && errorBody(error as OrbitError, record.statuses).status >= 500)
+        record.faultCount += count
+    }
+  }
+
   /** Records an administrative action in the audit log. */
   audit(action: string, outcome: AuditEvent['outcome'], target: string): void {
     this.#record({ event: 'admin', user: this.user.name, action, outcome, target })
@@ -152,7 +162,9 @@ export class Caller {
       context,
       state,
     )
-    return requests.serve(record, () => handle(record), isDenial)
+    const statusOf = (error: unknown): number =>
+      error instanceof OrbitError ? errorBody(error, record.statuses).status : 500
+    return requests.serve(record, () => handle(record), isDenial, statusOf)
   }
 
   get address(): string {
@@ -203,6 +215,7 @@ export class Caller {
       if (!rights.allowsAlways(command)) this.#check(rights, name, key, use === 'read')
     }
     if (key !== undefined && name === 'del') record?.noteDelete(key)
+    if (record !== undefined) record.isWrite ||= use === 'write' || name === 'set' || name === 'del'
     this.#passed?.push(() => this.authorize(name, key, use))
   }
 

@@ -43,7 +43,7 @@ export interface DispatcherOptions {
   /** Receives errors without a code. Clients only see `http.internal`. */
   readonly onError: (error: unknown) => void
   /** Called when the status of a reply is known. */
-  readonly onReply?: (route: string, status: number, durationMs: number) => void
+  readonly onReply?: (route: string, status: number, durationMs: number, record?: RequestRecord) => void
   /** @deprecated Read the access registry's slow log. */
   readonly onSlow?: (words: readonly string[], durationMs: number, address: string) => void
 }
@@ -91,7 +91,7 @@ export class Dispatcher {
     const finish = (outgoing: Outgoing): Outgoing => {
       if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
       const durationMs = clock.monotonic() - startedMs
-      onReply?.(route.name, outgoing.status, durationMs)
+      onReply?.(route.name, outgoing.status, durationMs, request.record)
       const words = onSlow && slowHttpWords({ method: incoming.method, path }, durationMs)
       if (words && request.authenticated) onSlow(words, durationMs, request.authenticated.address)
       return outgoing
@@ -137,6 +137,7 @@ export class Dispatcher {
     request.query = queryOf(target, incoming.url.slice(path.length + 1))
     const serve = (record?: RequestRecord): ReturnType<typeof handle> => {
       if (record !== undefined) {
+        request.record = record
         record.http = { method: incoming.method, path }
         // The login and the body's arrival are part of the request.
         record.startedMs -= this.#options.clock.monotonic() - startedMs
@@ -149,7 +150,7 @@ export class Dispatcher {
         request.body = route.body === rawBody ? body : validate(route.body, parseJson(body), 'body')
       }
       const { traceparent, tracestate } = incoming.headers
-      return caller?.serve(route.name, traceparent, serve, tracestate) ?? serve()
+      return withRoom(route, request, () => caller?.serve(route.name, traceparent, serve, tracestate) ?? serve())
     })
     return andThen(served, (reply): Eventually<Outgoing> => {
       if ('events' in reply) return this.#openStream(route, reply.events, request, incoming, caller)
@@ -188,6 +189,21 @@ export class Dispatcher {
     if (allow === '') return refusal(errorBody(httpErrors.no_such_route()))
     return refusal(errorBody(httpErrors.method_not_allowed({ allow })), { allow })
   }
+}
+
+/** Makes a listing, which is a GET with a `limit`, wait until there is memory for its reply. */
+function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<Handled>): Eventually<Handled> {
+  const client = request.authenticated?.client
+  const isListing = route.method === 'GET' && Object(route.query).entries?.limit !== undefined
+  if (!isListing || client === undefined || route.exemptRight !== undefined) return serve()
+  const { limit = Number.POSITIVE_INFINITY, timeout } = request.query as { limit?: number; timeout?: number }
+  return andThen(client.room.reserve(client, limit, timeout), async (release) => {
+    try {
+      return await serve()
+    } finally {
+      release()
+    }
+  })
 }
 
 /** Runs the handler and encodes its reply, which may take many slices. */
@@ -244,6 +260,7 @@ class RouteRequest implements ApiRequest {
   query: unknown
   body: unknown
   authenticated: Caller | undefined
+  record: RequestRecord | undefined
   readonly #template: readonly string[]
   readonly #incoming: Incoming
 

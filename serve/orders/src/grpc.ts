@@ -7,6 +7,7 @@ import {
   type Message,
   type Method,
   type Route,
+  reserveReply,
   serverStream,
   unary,
 } from '@orbitkv/grpc'
@@ -22,6 +23,9 @@ export interface OrdersListenerOptions extends CallOptions {
   readonly port: number
   readonly tls: TlsOptions | undefined
 }
+
+/** The methods whose replies may be large. */
+const listings = /^(List|GetSnapshot)/
 
 export function listenOrders(options: OrdersListenerOptions): Promise<GrpcServer> {
   const { host, port, tls, clock, access } = options
@@ -44,7 +48,8 @@ function routesOf(options: CallOptions): Route[] {
     unary(undecoded(method), (bytes, grpcCall) =>
       OrdersCall.run(options, grpcCall, async (call) => {
         call.admit(bytes)
-        const response = await call.serve(method.path.slice(method.path.lastIndexOf('/') + 1), () =>
+        if (listings.test(nameOf(method))) await reserveReply(grpcCall)
+        const response = await call.serve(nameOf(method), () =>
           handle(call.session, decodeRequest(method.request, bytes)),
         )
         return call.counted(method.response, response)
@@ -57,7 +62,9 @@ function routesOf(options: CallOptions): Route[] {
     serverStream(undecoded(method), (bytes, stream) =>
       OrdersCall.run(options, stream, async (call) => {
         call.admit(bytes)
-        const responses = open(call.session, decodeRequest(method.request, bytes), stream.signal)
+        const responses = await call.serve(nameOf(method), async () =>
+          open(call.session, decodeRequest(method.request, bytes), stream.signal),
+        )
         call.endWhenRevoked(stream)
         for await (const response of responses) {
           stream.send(call.counted(method.response, response))
@@ -117,6 +124,10 @@ function routesOf(options: CallOptions): Route[] {
 /** The method for a handler that reads its requests itself, once it knows who sent them. */
 function undecoded<Response>(method: Omit<Method<unknown, Response>, 'request'>): Method<Uint8Array, Response> {
   return { ...method, request: { decode: (bytes) => bytes } as Message<Uint8Array> }
+}
+
+function nameOf({ path }: { readonly path: string }): string {
+  return path.slice(path.lastIndexOf('/') + 1)
 }
 
 const empty = (): object => ({})

@@ -75,7 +75,11 @@ export class Session {
 
   /** One forbidden command refuses the whole batch. */
   execute(commands: readonly CommandInput[], options: ExecuteOptions): Promise<Result[]> {
-    return this.#orders.execute(this.#admit(commands), options)
+    const onError = this.#caller.noteBatch(commands.length)
+    return this.#orders.execute(this.#admit(commands), options).then((results) => {
+      for (const result of results) if (result.error !== undefined) onError(result.error)
+      return results
+    })
   }
 
   /** As `execute`, from an `ExecuteRequest` to an `ExecuteResponse`. It throws a refusal of the whole batch at once. */
@@ -88,6 +92,7 @@ export class Session {
     for (const type of operatorCommands) if (commands.has(type)) this.#requireOperator(`${type} orders`)
     if (commands.namesOtherUser) this.#requireOperator('act for other users')
     for (const instrument of commands.instruments) this.#authorize('write', instrument)
+    commands.onError = this.#caller.noteBatch(commands.count)
     return encoded.execute(commands, pipeline)
   }
 

@@ -5,6 +5,8 @@
 
 import { count, day, duration, minute, type Setting, second } from '@orbitkv/base'
 import { configKey } from './key.ts'
+import type { ValueOf } from './keys.ts'
+import type { Env } from './load.ts'
 
 const latency = { min: 1, max: 10 * minute }
 
@@ -30,6 +32,12 @@ export const alertSettings = {
     max: 366 * day,
     why: 'backup age above which OrbitBackupStale fires; keep it above backup.archive_every',
   }),
+  certificate_expiry: duration({
+    default: 14 * day,
+    min: second,
+    max: 366 * day,
+    why: 'remaining life of a certificate below which OrbitCertificateExpiring fires',
+  }),
   archive_backlog: count({
     default: 1_000_000,
     min: 1,
@@ -51,7 +59,7 @@ export function thresholdPath(signal: string): ThresholdPath {
 const collectorUrl: Setting<string> = {
   kind: 'text',
   default: '',
-  why: 'URL of the OpenTelemetry collector that receives traces by OTLP over HTTP; empty: no tracing',
+  why: 'URL of the OpenTelemetry collector that receives traces by OTLP over HTTP; empty: OTEL_EXPORTER_OTLP_ENDPOINT, or no tracing',
   parse(raw) {
     if (raw === '') return { value: '' }
     const url = URL.parse(String(raw))
@@ -68,6 +76,13 @@ export const traceKeys = [
     percent('1%', 'share of the requests without a traceparent that start a trace'),
   ),
 ]
+
+/** Whether the setting or one of OpenTelemetry's standard variables names a collector. */
+export function hasCollector(valueOf: ValueOf, env: Env): boolean {
+  return Boolean(
+    valueOf('monitoring.traces.endpoint') || env.OTEL_EXPORTER_OTLP_TRACES_ENDPOINT || env.OTEL_EXPORTER_OTLP_ENDPOINT,
+  )
+}
 
 function percent(fallback: string, why: string): Setting<string> {
   return {

@@ -10,6 +10,7 @@ import { statSync } from 'node:fs'
 import { messageOf, second } from '@orbitkv/base'
 import { createTlsNetwork, type Timer, type TlsOptions } from '@orbitkv/runtime'
 import { whyUnreadable } from '../config/operator-file.ts'
+import { readPem } from '../config/pem.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
 import { onReload } from './reload.ts'
@@ -28,6 +29,16 @@ export interface CertificateSource {
 /** When each of a worker's certificates expires, by name. Get it with `worker.shared(certificatesInUse)`. */
 export function certificatesInUse(): Map<string, number> {
   return new Map()
+}
+
+/** A node reads these only when it starts, so no `CertificateRenewal` notes them. */
+export function noteClusterCertificates(worker: WorkerContext): void {
+  if (worker.config.get('cluster.coordinator') === '') return
+  for (const key of ['cluster.tls_cert_file', 'cluster.coordinator_cert_file'] as const) {
+    const path = worker.config.get(key)
+    if (path === '') continue
+    worker.shared(certificatesInUse).set(`certificates in ${key}`, Date.parse(validTo({ certificate: readPem(path) })))
+  }
 }
 
 export class CertificateRenewal {
@@ -100,7 +111,7 @@ export class CertificateRenewal {
   }
 }
 
-function validTo({ certificate = '' }: TlsOptions): string {
+function validTo({ certificate = '' }: Pick<TlsOptions, 'certificate'>): string {
   return new X509Certificate(certificate).validTo
 }
 

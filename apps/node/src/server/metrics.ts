@@ -66,3 +66,13 @@ export function machineResources(folder: string | undefined): MachineResources {
   }
   return { memoryTotalBytes: memoryBytes(), storageFreeBytes }
 }
+
+/** Adds the processes that run actor code to the node's memory. It takes merged metrics, since each worker knows only its own. */
+export function withActorMemory(families: readonly Family[]): Family[] {
+  const actorBytes = families.find(({ name }) => name === 'orbit_actor_memory_bytes')?.samples[0].value ?? 0
+  return families.map((family) =>
+    family.name === 'orbit_memory_usage_bytes'
+      ? { ...family, samples: [{ value: family.samples[0].value + actorBytes }] }
+      : family,
+  )
+}

@@ -12,7 +12,7 @@ import { DiskMonitor, diskProblem } from '@orbitkv/runtime'
 import type { ComponentModule, Layout, Listeners, NodeOptions } from './component.ts'
 import { loadComponents } from './components/index.ts'
 import type { DataDirectory } from './data-directory.ts'
-import { machineResources, startNodeMetrics } from './metrics.ts'
+import { machineResources, startNodeMetrics, withActorMemory } from './metrics.ts'
 import { logProblems } from './monitoring/problems.ts'
 import { spawnWorker } from './workers/spawn.ts'
 import {
@@ -69,7 +69,7 @@ export async function startServer(
   }
   const folder = config.get('persistence.backend') === 'memory' ? undefined : config.get('persistence.mmap.data_dir')
   const collect = async (machine: MachineResources): Promise<Family[]> =>
-    mergeFamilies(await onAll(workers, (worker) => worker.metrics(machine)))
+    withActorMemory(mergeFamilies(await onAll(workers, (worker) => worker.metrics(machine))))
   // If one worker fails to start, abort the others. In a cluster they would otherwise keep waiting for it.
   const starting = new AbortController()
   const failedStart = (error: Error): void => {
@@ -83,7 +83,11 @@ export async function startServer(
       fail: (error) => fail(error),
       nodeMetrics: () => collect(machineResources(folder)),
     }
-    workers = createWorkers(workerOptions, { layout, diskMemory: diskMonitor.memory }, await loadComponents(config))
+    workers = createWorkers(
+      workerOptions,
+      { layout, diskMemory: diskMonitor.memory },
+      await loadComponents(config, options.env),
+    )
     await onAll(workers, (worker) => worker.start().catch(failedStart))
     starting.signal.throwIfAborted()
     await directory.markCreated()

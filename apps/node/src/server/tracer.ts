@@ -8,7 +8,6 @@ import type { Attributes, Span, Tracer as SpanFactory } from '@opentelemetry/api
 import { bytesOf, currentRequest, type RequestRecord } from '@orbitkv/access'
 import type { TraceCall } from '@orbitkv/actors'
 import { OrbitError } from '@orbitkv/base'
-import { errorBody } from '@orbitkv/http'
 import type { Clock } from '@orbitkv/runtime'
 
 export interface Sampling {
@@ -21,6 +20,8 @@ export interface Sampling {
 export interface TracerOptions extends Sampling {
   readonly api: typeof import('@opentelemetry/api')
   readonly spans: SpanFactory
+  /** Applies `sampledShare` to a trace's id, so that all of its requests get the same decision. */
+  readonly isTraceSampled: (traceId: string) => boolean
   readonly clock: Clock
 }
 
@@ -54,13 +55,11 @@ export class Tracer {
     const span = this.#early.has(record) ? this.#early.get(record) : this.#startRequest(record)
     if (span === undefined) return
     span.setAttributes(attributesOf(record))
-    const { startedMs, durationMs, outcome } = record
-    this.#end(
-      span,
-      startedMs + durationMs,
-      outcome === 'denied' || outcome === 'failed' ? outcome : undefined,
-      isServerFault(record),
-    )
+    const { startedMs, durationMs, outcome, status, faultCount } = record
+    // By the semantic conventions, a server's span is not an error if the request was at fault, as with a status of 4xx.
+    const isFault = status >= 500 || faultCount > 0
+    const hasFailed = isFault || (status >= 400 && status !== 404)
+    this.#end(span, startedMs + durationMs, outcome === 'denied' ? outcome : hasFailed ? 'failed' : undefined, isFault)
   }
 
   readonly traceActorCall: TraceCall = (request, run) => {
@@ -90,11 +89,12 @@ export class Tracer {
   }
 
   #startRequest({ protocol, operation, traceparent, tracestate, startedMs }: RequestRecord): Span | undefined {
-    const { sampledShare, ignoresParents } = this.#options
+    const { sampledShare, ignoresParents, isTraceSampled } = this.#options
     const parent = traceparent === undefined ? undefined : parseTraceparent(traceparent)
     // Sampling comes before the SDK, so that an untraced request allocates no span.
-    const isSampled =
-      parent === undefined || ignoresParents ? Math.random() < sampledShare : (parent.traceFlags & 1) === 1
+    let isSampled: boolean
+    if (parent === undefined) isSampled = Math.random() < sampledShare
+    else isSampled = ignoresParents ? isTraceSampled(parent.traceId) : (parent.traceFlags & 1) === 1
     return isSampled ? this.#start(`${protocol} ${operation}`, traceparent, startedMs, tracestate) : undefined
   }
 
@@ -131,17 +131,6 @@ export function parseTraceparent(text: string): { traceId: string; spanId: strin
   if (match === null) return undefined
   const [, version, traceId, spanId, flags, more] = match
   return version === '00' && more !== '' ? undefined : { traceId, spanId, traceFlags: Number.parseInt(flags, 16) }
-}
-
-/** UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS. */
-const serverGrpcCodes: readonly unknown[] = [2, 4, 12, 13, 14, 15]
-
-/** By the semantic conventions, a server's span is not an error if the request was at fault, as with a status of 4xx. */
-function isServerFault({ outcome, error, statuses }: RequestRecord): boolean {
-  if (outcome !== 'failed') return false
-  if (error instanceof OrbitError) return errorBody(error, statuses).status >= 500
-  const { code } = Object(error) as { code?: unknown }
-  return typeof code !== 'number' || serverGrpcCodes.includes(code)
 }
 
 function traceparentOf(span: Span): string {

@@ -4,26 +4,34 @@
 groups:
   - name: orbitkv.signals
     rules:
+      # The terms with `unless` cover the HTTP requests of nodes that have not been upgraded yet.
       - record: instance:orbit_write_latency_seconds:p95
         expr: |
           histogram_quantile(0.95, sum without (route) (
             rate(orbit_write_duration_seconds_bucket[5m])
-            or rate(orbit_http_request_duration_seconds_bucket{route=~"put|delete|transaction"}[5m])))
+            or rate(orbit_http_request_duration_seconds_bucket{route=~"put|delete|transaction|packedWrite"}[5m])
+              unless on (namespace, job, instance) orbit_read_duration_seconds_count))
       - record: instance:orbit_read_latency_seconds:p95
         expr: |
           histogram_quantile(0.95, sum without (command, route) (
             rate(orbit_command_duration_seconds_bucket{command=~"get|mget|exists|hget|hmget|sismember|zscore"}[5m])
-            or rate(orbit_http_request_duration_seconds_bucket{route="get"}[5m])))
+            or rate(orbit_read_duration_seconds_bucket[5m])
+            or rate(orbit_http_request_duration_seconds_bucket{route=~"get|packedRead"}[5m])
+              unless on (namespace, job, instance) orbit_read_duration_seconds_count))
       - record: instance:orbit_requests:rate5m
         expr: |
           sum without (command, route, status) (
-            rate(orbit_operations_total[5m]) or rate(orbit_http_requests_total{route!~"live|ready"}[5m]))
+            rate(orbit_operations_total[5m])
+            or rate(orbit_http_requests_total{route!~"live|ready"}[5m])
+              unless on (namespace, job, instance) orbit_read_duration_seconds_count)
       # Redirects and script cache misses are part of normal operation.
       - record: instance:orbit_errors:rate5m
         expr: |
-          sum without (error, route, status) (
+          sum without (command, error, route, status) (
             rate(orbit_errors_total{error!~"MOVED|ASK|NOSCRIPT"}[5m])
-            or rate(orbit_http_requests_total{route!~"live|ready", status=~"5.."}[5m]))
+            or rate(orbit_operation_faults_total[5m])
+            or rate(orbit_http_requests_total{route!~"live|ready", status=~"5.."}[5m])
+              unless on (namespace, job, instance) orbit_read_duration_seconds_count)
           or 0 * instance:orbit_requests:rate5m
 
   - name: orbitkv.nodes
@@ -111,6 +119,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A store on {{ $labels.instance }} uses {{ humanizePercentage $value }} of its quota"
+      - alert: OrbitCertificateExpiring
+        expr: |
+          orbit_certificate_expiry_seconds - time()
+          < ignoring (signal, use) group_left orbit_alert_threshold{signal="certificate_expiry"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.use }} of {{ $labels.instance }} expire in {{ humanizeDuration $value }}"
 
   - name: orbitkv.cluster
     rules:

@@ -26,6 +26,8 @@ export class EncodedCommands {
   readonly isAtomic: boolean
   readonly instruments = new Set<string>()
   readonly namesOtherUser: boolean = false
+  /** Told when a call to a shard fails, with the number of commands in it. */
+  onError: ((error: OrbitError, count: number) => void) | undefined
   /** A bit for each command type in the request. Bit 0 stands for invalid types. */
   readonly #types: number = 0
 
@@ -89,6 +91,7 @@ export class EncodedOrders {
     if (shards.length === 1) return this.#send(shards[0]!, commands, pipeline, regroupings)
     if (commands.isAtomic && shards.length > 1) throw crossShard(shardOf)
     const { parts, partIndexes } = split(commands, shards.length, (name) => shards.indexOf(shardOf.get(name)!))
+    for (const part of parts) part.onError = commands.onError
     const replies = await Promise.all(
       parts.map((part, index) => this.#send(shards[index]!, part, pipeline, regroupings)),
     )
@@ -113,6 +116,7 @@ export class EncodedOrders {
     const recover = (error: unknown): Uint8Array | Promise<Uint8Array> => {
       if (hasCode(error, 'routing.wrong_shard') && regroupings > 0)
         return this.#execute(commands, undefined, regroupings - 1)
+      if (error instanceof OrbitError) commands.onError?.(error, count)
       if (atomic || !(error instanceof OrbitError)) throw error
       const results = new ResultWriter(count)
       for (let i = 0; i < count; i++) results.reject(toPlainError(error))

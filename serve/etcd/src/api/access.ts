@@ -13,14 +13,14 @@ import {
   defaultUserName,
   textOf,
 } from '@orbitkv/access'
-import { type Call, GrpcError, type Peer, status, toGrpcError } from '@orbitkv/grpc'
+import { type Call, GrpcError, isServerStatus, type Peer, status, toGrpcError } from '@orbitkv/grpc'
 import type { Clock, Log } from '@orbitkv/runtime'
 import { root } from '../auth/accounts.ts'
 import { type Caller, isLoopback } from '../auth/authenticator.ts'
 import type { ShardReply, ShardRequest } from '../shard/service.ts'
 import { failures } from '../wire/failures.ts'
 import type { TxnRequest } from '../wire/kv.ts'
-import { keysOf, noteDeletes } from './recorded-keys.ts'
+import { isWrite, keysOf, noteDeletes } from './recorded-keys.ts'
 
 const protocol = 'etcd'
 const tokensMax = 10_000
@@ -124,6 +124,7 @@ export class Access {
       call.header('traceparent'),
       call.header('tracestate'),
     )
+    record.isWrite = isWrite(operation, request)
     const keys = keysOf(request)
     if (keys !== undefined) record.touch(keys)
     if (keys !== undefined && operation === 'DeleteRange') record.noteDelete(keys)
@@ -140,7 +141,7 @@ export class Access {
         if (operation === 'Txn' && requests.auditsDeletes) noteDeletes(record, request as TxnRequest, response)
       }
     }
-    return requests.serve(record, handleAndNote, isDenial)
+    return requests.serve(record, handleAndNote, isDenial, httpStatusOf)
   }
 
   countBytes(call: Call, bytes: number, isRequest: boolean): void {
@@ -157,7 +158,9 @@ export class Access {
     const { peer, token } = (isLogin ? request : caller) as Caller
     const user = isLogin ? (request as Described).name! : (reply.user ?? '')
     const reason = 'failure' in reply ? reply.reason : undefined
-    const accepted = isLogin ? (reply as { token?: string }).token : reason === undefined && user !== '' && token
+    // The shard checks permissions only after it has accepted the token.
+    const isValid = reason === undefined || ('failure' in reply && reply.failure[0] === status.permissionDenied)
+    const accepted = isLogin ? (reply as { token?: string }).token : isValid && user !== '' && token
     if (accepted) this.#remember(accepted, user, peer)
     if (token) this.#endIdentifying(token)
     if (reason !== undefined && 'failure' in reply) {
@@ -217,6 +220,10 @@ export class Access {
     if (certificateName !== undefined) return textOf(Buffer.from(certificateName))
     return this.#registry?.isOpenToAll && isLoopback(call.peer) ? defaultUserName : undefined
   }
+}
+
+function httpStatusOf(error: unknown): number {
+  return isServerStatus(toGrpcError(error).status) ? 500 : 400
 }
 
 function isDenial(error: unknown): boolean {

@@ -3,7 +3,7 @@
  * names, and the node's own endpoint reports them under OrbitKV's.
  */
 
-import { type CallObserver, type Route, status } from '@orbitkv/grpc'
+import { type CallObserver, isServerStatus, type Route, status } from '@orbitkv/grpc'
 import {
   counter,
   Durations,
@@ -72,15 +72,22 @@ export class EtcdMetrics {
   nodeFamilies(): Family[] {
     const samples = (count: (totals: MethodTotals) => number): Sample[] =>
       this.#samples((totals) => [{ labels: { command: `etcd|${totals.labels.grpc_method}` }, value: count(totals) }])
-    const failures = ({ endedByStatus }: MethodTotals): number =>
-      [...endedByStatus].reduce((sum, [code, count]) => (code > status.cancelled ? sum + count : sum), 0)
+    const endedWith = (isWanted: (code: number) => boolean): Sample[] =>
+      samples(({ endedByStatus }) =>
+        [...endedByStatus].reduce((sum, [code, count]) => (isWanted(code) ? sum + count : sum), 0),
+      )
     return [
       counter(
         'orbit_operations_total',
         'Requests by name.',
         samples(({ started }) => started),
       ),
-      counter('orbit_operation_failures_total', 'Failed requests by name.', samples(failures)),
+      counter(
+        'orbit_operation_failures_total',
+        'Failed requests by name.',
+        endedWith((code) => code > status.cancelled),
+      ),
+      counter('orbit_operation_faults_total', 'Faults by name.', endedWith(isServerStatus)),
       counter('orbit_received_bytes_total', 'Bytes received from clients.', this.#receivedBytes),
       counter('orbit_sent_bytes_total', 'Bytes sent to clients.', this.#sentBytes),
     ]

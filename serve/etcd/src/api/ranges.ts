@@ -20,6 +20,7 @@ import { isSerializable } from '../shard/txn.ts'
 import { failures } from '../wire/failures.ts'
 import { type KeyValue, type RangeRequest, RangeResponse, type TxnRequest, type TxnResponse } from '../wire/kv.ts'
 import type { Backend } from './backend.ts'
+import { isWrite } from './recorded-keys.ts'
 
 /** Limit on the total size of the large replies that one listener is building or sending. */
 const heldBytesMax = 2 * GiB
@@ -70,8 +71,20 @@ export class Ranges {
       if (this.#heldBytes + pageBytes > heldBytesMax) throw failures.tooManyRequests()
       this.#heldBytes += pageBytes
       bytes += pageBytes
+      call.client?.room.noteProgress()
     })
   }
+}
+
+/** The most entries that the ranges of a read may return. Writes and reads of single keys get 0, so they never wait for room. */
+export function entriesListedBy(operation: string, request: unknown): number {
+  if (operation === 'Range') {
+    const range = request as RangeRequest
+    return range.range_end.length === 0 || range.count_only ? 0 : limitOf(range)
+  }
+  if (operation !== 'Txn' || isWrite(operation, request)) return 0
+  const { success, failure } = request as TxnRequest
+  return [...success, ...failure].reduce((sum, { request_range }) => sum + entriesListedBy('Range', request_range), 0)
 }
 
 function isComplete({ responses }: Pick<TxnResponse, 'responses'>): boolean {

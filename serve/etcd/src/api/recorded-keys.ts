@@ -18,6 +18,13 @@ export function keysOf(request: unknown): RecordedKeys | undefined {
   return inner && describe(inner)
 }
 
+/** Whether a request may change keys or leases. As in etcd, a transaction only reads if it has nothing but ranges. */
+export function isWrite(operation: string, request: unknown): boolean {
+  if (operation !== 'Txn') return /^(Put|DeleteRange|LeaseGrant|LeaseRevoke)$/.test(operation)
+  const { success, failure } = request as TxnRequest
+  return [...success, ...failure].some(({ request_range }) => request_range === undefined)
+}
+
 /** Notes the deletes of the branch that ran. A failure or a paged response does not name it, so both are noted. */
 export function noteDeletes(record: RequestRecord, request: TxnRequest, response: unknown): void {
   const known = (response as Partial<TxnResponse> | undefined)?.responses && (response as TxnResponse)

@@ -1,14 +1,14 @@
 /** The route table: each RPC is validated here and then sent to the shard that holds the data. */
 
 import { Readable } from 'node:stream'
-import { bidiStream, GrpcError, type Method, type Peer, type Route, status, unary } from '@orbitkv/grpc'
+import { bidiStream, GrpcError, type Method, type Peer, type Route, reserveReply, status, unary } from '@orbitkv/grpc'
 import { type WatchContext, WatchStream } from '../watch/watch-stream.ts'
 import { failures } from '../wire/failures.ts'
 import { rpc, unsupportedRpcs } from '../wire/methods.ts'
 import type { Backend, Input, Operation } from './backend.ts'
 import { concurrencyRoutes } from './concurrency.ts'
 import { maintenanceRoutes } from './maintenance.ts'
-import { Ranges } from './ranges.ts'
+import { entriesListedBy, Ranges } from './ranges.ts'
 import { checkKeyRange, checkPut, checkRange, checkTxn } from './validate.ts'
 
 /** These RPCs are forwarded to the shard unchanged. */
@@ -104,7 +104,10 @@ function admitted(route: Route, { members, access }: Backend): Route {
       members.admit(call)
       return access.identified(call, () => {
         access.admit(call)
-        return access.serve(operation, request, call, () => route.handle(request, call))
+        const serve = () => access.serve(operation, request, call, () => route.handle(request, call))
+        const entriesMax = entriesListedBy(operation, request)
+        if (entriesMax === 0) return serve()
+        return reserveReply(call, entriesMax).then(serve, () => Promise.reject(failures.tooManyRequests()))
       })
     })
   }

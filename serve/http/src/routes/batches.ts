@@ -103,6 +103,7 @@ function batchRoute(router: Router): Route {
     async handle(request) {
       const { operations } = request.body
       checkClusterVersion(router, operations)
+      const onError = request.caller.noteBatch(operations.length)
       const results = new Array<Result>(operations.length)
       const admitted = new Map<number, Get | Write>()
       // The later slices run after a wait, and their deletes must reach the request's record too.
@@ -118,7 +119,9 @@ function batchRoute(router: Router): Route {
       })
       const outcomes = await withSession(router, request, (session) => session.batch([...admitted.values()]))
       await mapInSlices([...admitted.keys()], request.slice, (index, i) => {
-        results[index] = toResult(operations[index], outcomes[i])
+        const result = toResult(operations[index], outcomes[i])
+        if ('error' in result) onError(result.error)
+        results[index] = result
       })
       return { json: { results } }
     },

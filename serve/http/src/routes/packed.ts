@@ -25,7 +25,7 @@ import {
 } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
-import { errorBody, httpErrors } from '../errors.ts'
+import { type ErrorBody, errorBody, httpErrors } from '../errors.ts'
 import { integer, queryFlag, ttlMsMax, writeQuery } from '../fields.ts'
 import { validate } from '../input.ts'
 import { type Route, rawBody, route } from '../route.ts'
@@ -61,13 +61,13 @@ function readRoute(router: Router): Route {
     reply: 'bytes',
     handle(request) {
       const keyspace = keyspaceOf(router, request.query)
-      const { admitted, refusals } = admit(request.caller, readOperations(request.body), keyspace, 'read')
+      const { admitted, ...batch } = admit(request.caller, readOperations(request.body), keyspace, 'read')
       const { ifCached } = request.query
       const gets = admitted.map(({ key, keysOnly }): Get => ({ kind: 'get', key, keysOnly, keyspace, ifCached }))
       const read = withSession(router, request, (session) => session.getAtOnce(gets))
       return andThen(read, (outcomes) => {
         const results = outcomes.map((outcome) => ('error' in outcome ? failureOf(outcome) : (outcome.value as Entry)))
-        return { bytes: encode(results, refusals) }
+        return { bytes: encode(results, batch) }
       })
     },
   })
@@ -86,28 +86,31 @@ function writeRoute(router: Router): Route {
     async handle(request) {
       requireUpgradedCluster(router)
       const keyspace = keyspaceOf(router, request.query)
-      const { admitted, refusals } = admit(request.caller, readOperations(request.body), keyspace, 'write')
+      const { admitted, ...batch } = admit(request.caller, readOperations(request.body), keyspace, 'write')
       const writes = admitted.map((operation) => toWrite(operation, keyspace))
       const outcomes = await withSession(router, request, (session) => session.writeGroup(writes, laneOf(request)))
       return {
         bytes: encode(
           outcomes.map((outcome, at) => writeResultOf(writes[at]!, outcome)),
-          refusals,
+          batch,
         ),
       }
     },
   })
 }
 
-/** The results of refused operations, by their position in the request. */
-type Refusals = ReadonlyMap<number, PackedResult>
+interface Batch {
+  /** The results of refused operations, by their position in the request. */
+  readonly refusals: ReadonlyMap<number, PackedResult>
+  readonly onError: ReturnType<Caller['noteBatch']>
+}
 
 function admit(
   caller: Caller,
   operations: readonly IndexedOperation[],
   keyspace: NamedKeyspace | undefined,
   use: 'read' | 'write',
-): { admitted: IndexedOperation[]; refusals: Refusals } {
+): Batch & { admitted: IndexedOperation[] } {
   const refusals = new Map<number, PackedResult>()
   const admitted = operations.filter(({ op, key, ttl }, position) => {
     try {
@@ -123,7 +126,7 @@ function admit(
       return false
     }
   })
-  return { admitted, refusals }
+  return { admitted, refusals, onError: caller.noteBatch(operations.length) }
 }
 
 /** Only the fields that are set, since the write may travel to another node. */
@@ -156,10 +159,14 @@ function failureOf({ error }: Extract<Outcome, { error: unknown }>): PackedResul
   return { error: errorBody(fromPlainError(error) as OrbitError) }
 }
 
-function encode(results: PackedResult[], refusals: Refusals): Uint8Array {
+function encode(results: PackedResult[], { refusals, onError }: Batch): Uint8Array {
   for (const [position, refusal] of refusals) results.splice(position, 0, refusal)
   let bytes = results.length * resultBytes
-  for (const result of results) if (typeof result === 'object' && 'value' in result) bytes += result.value.length
+  for (const result of results) {
+    if (typeof result !== 'object') continue
+    if ('value' in result) bytes += result.value.length
+    else onError(result.error as ErrorBody)
+  }
   const writer = new ByteWriter(bytes)
   for (const result of results) writeResult(writer, result)
   return writer.written()

@@ -44,12 +44,14 @@ export interface ReplySlotClient extends ReplyOwner, LaneMode, Pick<Session, 'fo
 }
 
 const noBytes = new Uint8Array(0)
+const errorByte = 0x2d
 
 export class ReplySlot implements Sink, SliceSource {
   readonly bytes = noBytes
   slices = 0
   readonly #order: ReplyOrder
-  readonly #onFilled: (() => void) | undefined
+  readonly #onFilled: ((hasFailed: boolean) => void) | undefined
+  #hasFailed = false
   /** Whether the command is a write, whose reply is rarely large. */
   readonly isWrite: boolean
   /** Data that arrived while earlier replies were outstanding. It counts toward the client's output buffer. */
@@ -60,7 +62,7 @@ export class ReplySlot implements Sink, SliceSource {
   isDropped = false
   bytesReceived = 0
 
-  constructor(order: ReplyOrder, isWrite: boolean, onFilled?: () => void) {
+  constructor(order: ReplyOrder, isWrite: boolean, onFilled?: (hasFailed: boolean) => void) {
     this.#order = order
     this.isWrite = isWrite
     this.#onFilled = onFilled
@@ -73,12 +75,13 @@ export class ReplySlot implements Sink, SliceSource {
   }
 
   feed(bytes: Uint8Array, start: number, end: number, isLast: boolean): void {
+    if (this.bytesReceived === 0) this.#hasFailed = bytes[start] === errorByte
     this.bytesReceived += end - start
     if (!this.isDropped) this.#order.feed(this, bytes, start, end)
     if (!isLast) return
     this.isFilled = true
     this.#order.filled(this)
-    this.#onFilled?.()
+    this.#onFilled?.(this.#hasFailed)
   }
 
   fail(error: Error): void {

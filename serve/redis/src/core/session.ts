@@ -19,9 +19,9 @@ export interface Followed {
   readonly isRunning: boolean
   resumed(): void
   /** An attempt has ended, in this turn of the reply gate. */
-  ran(turn: number): void
+  ran(turn: number, hasFailed: boolean): void
   /** Another shard is going to answer. Returns what to call in place of `onFilled` when it has. */
-  forwarded(onFilled: (() => void) | undefined): () => void
+  forwarded(onFilled: (() => void) | undefined): (hasFailed: boolean) => void
   /** The connection's replies of this turn wait for a commit. */
   held(turn: number): void
   delivered(turn: number): void

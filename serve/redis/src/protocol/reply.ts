@@ -91,6 +91,8 @@ export class ReplyWriter<Owner extends ReplyOwner> {
    * turn.
    */
   slices = new Slices<Owner>()
+  /** Whether the running command has replied with an error. The executor clears it after each command. */
+  hasFailed = false
   readonly #pool: BufferPool
   readonly #limits: OutputLimits
   readonly #stats: ErrorStats
@@ -114,6 +116,7 @@ export class ReplyWriter<Owner extends ReplyOwner> {
 
   begin(owner: Owner): void {
     this.#owner = owner
+    this.hasFailed = false
     this.#isVersion3 = owner.protocol === 3
     // Everything has been sent, so reuse the chunk from its start while it is still in the CPU cache.
     if (this.#chunk.slices === 0) this.#position = 0
@@ -181,6 +184,7 @@ export class ReplyWriter<Owner extends ReplyOwner> {
   /** `text` must start with an error prefix such as `ERR`. Line breaks are replaced by spaces. */
   error(text: string): void {
     countError(this.#stats, text)
+    this.hasFailed = true
     const line = encodeText(`-${text.replace(/[\r\n]/g, ' ')}`)
     this.raw(line)
     this.#ensure(2)

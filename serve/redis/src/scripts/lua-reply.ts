@@ -15,6 +15,8 @@ import { Bytes, valueKinds } from './lua-values.ts'
 export class LuaReply implements Reply {
   readonly value = new Bytes()
   isVersion3 = false
+  /** It stays false, because a script may catch the errors of its commands. */
+  hasFailed = false
   readonly #bytesMax: number
   #marked = 0
 

@@ -102,7 +102,7 @@ export class Executor implements CommandRunner {
       if (command.isDelete) auditDelete(command, call, 'allowed')
       if (session.followed === undefined && command.isRestartable) follow(command, call)
       if (server.monitors.isOn) this.#dispatchMonitored(command, call)
-      else this.#dispatch(command, call)
+      else if (!waitsForRoom(command, call)) this.#dispatch(command, call)
     }
     this.#finish(command, call)
   }
@@ -150,7 +150,8 @@ export class Executor implements CommandRunner {
 
   #finish(command: Command | undefined, call: Call): void {
     const { session } = call
-    if (session.followed?.isRunning === true) session.followed.ran(call.server.gate.turn)
+    if (session.followed?.isRunning === true) session.followed.ran(call.server.gate.turn, call.reply.hasFailed)
+    call.reply.hasFailed = false
     if (session.deferred !== undefined) return
     if (session.replyMode !== 'on') this.#suppress(call, command)
     if (session.tracking?.isCachingGiven === true) endCaching(session, command)
@@ -401,6 +402,24 @@ function isRejectedAsLost({ flags }: Command, { server: { shard }, session: { re
   if (!flags.includes('readonly') || !hasLostSession(shard, revisions!.get(shard.id))) return false
   revisions!.delete(shard.id)
   reply.error(sessionLostText)
+  return true
+}
+
+/** While buffers are congested, defers a read whose reply may be large until there is room for it. */
+function waitsForRoom(command: Command, call: Call): boolean {
+  if (!command.isStoreRead || command.complexity === 'O(1)') return false
+  const { server, session } = call
+  const { congestedBytes, room, clock } = server.access.registry.clients
+  if (session.entry === undefined || server.bufferBytes < congestedBytes) return false
+  // Redis clients do not retry, so a command that gets no room runs without it.
+  const reserved = Promise.resolve(room.reserve(session.entry, Number.POSITIVE_INFINITY)).catch(() => undefined)
+  server.defer(command, call, reserved)
+  void reserved.then(async (release) => {
+    // The command runs in the next turn, and its reply counts as unsent once that has ended.
+    await clock.turn()
+    await clock.turn()
+    release?.()
+  })
   return true
 }
 

@@ -46,7 +46,7 @@ function machineFamilies(server: ServerView, { memoryTotalBytes, storageFreeByte
   return [
     nodeGauge(
       'orbit_memory_usage_bytes',
-      "Resident memory of this process, excluding the store's mapped files.",
+      "Resident memory of the server and its actors' processes, excluding the store's mapped files.",
       processMemory().residentBytes,
     ),
     nodeGauge('orbit_memory_total_bytes', 'Memory limit of this process.', memoryTotalBytes),

@@ -39,6 +39,7 @@ class FollowedCommand implements Followed {
   #committingMs = 0
   #key: Uint8Array | undefined
   #keyBytes = 0
+  #hasFailed = false
 
   constructor(session: Session, log: RequestLog, command: Command, ranMs: number) {
     this.#session = session
@@ -64,8 +65,9 @@ class FollowedCommand implements Followed {
     this.#enter('runningMs')
   }
 
-  ran(turn: number): void {
+  ran(turn: number, hasFailed: boolean): void {
     const { deferred, retry, replyMode } = this.#session
+    this.#hasFailed = hasFailed && deferred === undefined
     if (deferred !== undefined) this.#enter(retry === undefined ? 'queuedMs' : 'loadingMs')
     else if (replyMode !== 'on') this.end()
     else {
@@ -75,10 +77,11 @@ class FollowedCommand implements Followed {
     }
   }
 
-  forwarded(onFilled: (() => void) | undefined): () => void {
+  forwarded(onFilled: (() => void) | undefined): (hasFailed: boolean) => void {
     this.isRunning = false
     this.#step = undefined
-    return () => {
+    return (hasFailed) => {
+      this.#hasFailed = hasFailed
       this.end()
       onFilled?.()
     }
@@ -115,6 +118,8 @@ class FollowedCommand implements Followed {
     record.loadingMs = this.#loadingMs
     record.runningMs = this.#runningMs
     record.committingMs = this.#committingMs
+    // OpenTelemetry's conventions for Redis count every error reply as an error.
+    if (this.#hasFailed) record.status = 500
     if (this.#key !== undefined) record.keys = { key: latin1(this.#key, 0, this.#keyBytes) }
     if (this.#session.isLane) record.forwarded = 'received'
     else if (this.#step === undefined) record.forwarded = 'sent'

@@ -4,6 +4,7 @@ import { hostname } from 'node:os'
 import { resolve } from 'node:path'
 import { ActorGateway, actorService, type TypeInfo } from '@orbitkv/actors'
 import { IsolatedCode } from '@orbitkv/isolation'
+import { gauge } from '@orbitkv/metrics'
 import { actorSettings } from '../../config/actor-keys.ts'
 import { ActorLog } from '../actors/log.ts'
 import { ActorMetrics } from '../actors/metrics.ts'
@@ -70,7 +71,14 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
         clock.after(deadlineMs, done)
         void Promise.all(services().map((one) => one.drain())).then(() => done())
       }),
-    metrics: () => metrics.families(services()),
+    metrics: () => [
+      ...metrics.families(services()),
+      gauge(
+        'orbit_actor_memory_bytes',
+        'Private memory of the processes that run actor code, on Linux.',
+        code.memoryBytes,
+      ),
+    ],
   }
 }
 

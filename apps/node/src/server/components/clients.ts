@@ -113,6 +113,11 @@ function familiesOf(table: ClientTable): Family[] {
       'Bytes of unsent replies and incomplete requests, of all protocols.',
       table.bufferedBytes,
     ),
+    gauge(
+      'orbit_replies_waiting',
+      'Scans and other listings that wait for memory for their replies.',
+      table.room.waiterCount,
+    ),
     counter(
       'orbit_clients_dropped_total',
       'Connections closed for the budget of buffers, and logins refused by the limit for a user.',

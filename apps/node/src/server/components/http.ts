@@ -21,6 +21,7 @@ import { statusRoutes } from '../console/status-routes.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { HttpMetrics } from '../http-metrics.ts'
 import { listenerAt, withPortCheck } from '../listener.ts'
+import { operationMetrics } from '../operation-metrics.ts'
 import { readiness } from '../readiness.ts'
 import { sharedTls } from '../tls.ts'
 
@@ -31,13 +32,17 @@ export function start(worker: WorkerContext): Component {
   const scheme = isTls ? 'https' : 'http'
   const network = isTls ? worker.shared(sharedTls).network : withPortCheck(worker.network, worker)
   const metrics = new HttpMetrics()
+  const operations = worker.shared(operationMetrics)
   const api = new HttpApi({
     access: worker.shared(accessRegistry),
     clock,
     limits: httpLimits(config.get),
     isProtected: config.get('redis.protected_mode'),
     onError: (error) => logger.log('error', 'an HTTP request failed', error),
-    onReply: (route, status, durationMs) => metrics.record(route, status, durationMs),
+    onReply(route, status, durationMs, record) {
+      metrics.record(route, status, durationMs)
+      operations.replied(route, status, record)
+    },
   })
   worker.onStop(() => api.close())
   const info = {

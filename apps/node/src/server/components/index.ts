@@ -1,9 +1,10 @@
 /** The features of a server in start order. A disabled one is never loaded. */
 
-import type { Configuration } from '../../config/load.ts'
+import type { Configuration, Env } from '../../config/load.ts'
+import { hasCollector } from '../../config/monitoring-keys.ts'
 import type { ComponentModule } from '../component.ts'
 
-export function loadComponents(config: Configuration): Promise<ComponentModule[]> {
+export function loadComponents(config: Configuration, env: Env): Promise<ComponentModule[]> {
   const modules: (Promise<ComponentModule> | false)[] = [
     config.get('cluster.coordinator') === '' ? import('./shards.ts') : import('./cluster.ts'),
     import('./event-loop.ts'),
@@ -20,7 +21,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     import('./clients.ts'),
     import('./requests.ts'),
     import('./disk-use.ts'),
-    config.get('monitoring.traces.endpoint') !== '' && import('./traces.ts'),
+    hasCollector(config.get, env) && import('./traces.ts'),
     import('./redis.ts'),
     import('./kv.ts'),
     config.get('actors.module') !== '' && import('./actors.ts'),

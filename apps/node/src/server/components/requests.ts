@@ -1,9 +1,10 @@
-/** Gathers the slow requests and the busiest names of every worker and node. */
+/** Reports the metrics of requests, and gathers the slow requests and the busiest names of every worker and node. */
 
 import { type BusyName, busiestKinds, type ClientProtocol, type SlowRequest } from '@orbitkv/access'
 import { accessRegistry } from '../access.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { type Gathered, onEveryWorker, ownNodeId } from '../console/every-node.ts'
+import { operationMetrics } from '../operation-metrics.ts'
 import type { PeerPorts } from '../workers/ports.ts'
 
 export { sharePortMesh as share } from '../workers/ports.ts'
@@ -52,7 +53,9 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
     const found = await inCluster(query)
     return { ...found, slow: joinForwarded(found.slow).filter(({ user }) => user === (query.user ?? user)) }
   }
-  return {}
+  const operations = worker.shared(operationMetrics)
+  log.onServed = operations.served
+  return { metrics: () => operations.families() }
 }
 
 function merge(parts: readonly Found[], { isByTime }: RequestsQuery): Found {

@@ -26,9 +26,31 @@ const flushMsMax = 2 * second
 const packages = ['api', 'sdk-trace', 'resources', 'exporter-trace-otlp-proto'].map((name) => `@opentelemetry/${name}`)
 
 export async function start(worker: WorkerContext): Promise<Component> {
-  const { config, clock } = worker
   if (worker.env.OTEL_SDK_DISABLED?.trim().toLowerCase() === 'true') return {}
   if (worker.env.OTEL_TRACES_EXPORTER?.trim().toLowerCase() === 'none') return {}
+  const { config, env, logger } = worker
+  if (config.get('monitoring.traces.endpoint') !== '') {
+    const url = new URL(config.get('monitoring.traces.endpoint'))
+    if (url.pathname === '/') url.pathname = '/v1/traces'
+    return exportTo(url, worker)
+  }
+  // Platforms set the standard variables for every process, so a server that cannot follow them still starts.
+  const decline = (reason: string): Component => {
+    if (worker.index === 0) logger.log('warn', `the endpoint in OTEL_EXPORTER_OTLP_* gets no traces: ${reason}`)
+    return {}
+  }
+  const url = URL.parse(
+    env.OTEL_EXPORTER_OTLP_TRACES_ENDPOINT || `${env.OTEL_EXPORTER_OTLP_ENDPOINT?.replace(/\/$/, '')}/v1/traces`,
+  )
+  const protocol = env.OTEL_EXPORTER_OTLP_TRACES_PROTOCOL || env.OTEL_EXPORTER_OTLP_PROTOCOL
+  if (url === null || !/^https?:$/.test(url.protocol) || protocol === 'grpc') {
+    return decline("set monitoring.traces.endpoint to the URL of the collector's HTTP port")
+  }
+  return exportTo(url, worker).catch((error: unknown) => decline(messageOf(error)))
+}
+
+async function exportTo(url: URL, worker: WorkerContext): Promise<Component> {
+  const { config, clock } = worker
   for (const name of packages) assertPeerVersion(name, import.meta.url)
   const [api, sdk, { detectResources, envDetector, resourceFromAttributes }, { OTLPTraceExporter }] = await Promise.all(
     [
@@ -40,8 +62,6 @@ export async function start(worker: WorkerContext): Promise<Component> {
   ).catch((error: unknown) => {
     throw cliErrors.tracing_missing({ reason: messageOf(error).split('\n', 1)[0], names: packages.join(' ') }, error)
   })
-  const url = new URL(config.get('monitoring.traces.endpoint'))
-  if (url.pathname === '/') url.pathname = '/v1/traces'
   const counts = new SpanCounts(worker)
   const exporter = counts.afterQueue(new OTLPTraceExporter({ url: url.href, timeoutMillis: exportMsMax }))
   const queue = sdk.newQueue(exporter, { maxQueueSize: queuedSpansMax, scheduledDelayMillis: exportDelayMs })
@@ -56,7 +76,10 @@ export async function start(worker: WorkerContext): Promise<Component> {
     spanProcessors: [counts.beforeQueue(queue)],
   })
   const sampling = samplingOf(worker.env, Number.parseFloat(config.get('monitoring.traces.sample')) / 100)
-  const tracer = new Tracer({ api, spans: provider.getTracer('orbitkv', version), clock, ...sampling })
+  const byRatio = new sdk.TraceIdRatioBasedSampler(sampling.sampledShare)
+  const isTraceSampled = (traceId: string): boolean =>
+    byRatio.shouldSample(api.ROOT_CONTEXT, traceId).decision === sdk.SamplingDecision.RECORD_AND_SAMPLED
+  const tracer = new Tracer({ api, isTraceSampled, spans: provider.getTracer('orbitkv', version), clock, ...sampling })
   worker.shared(tracerHandle).tracer = tracer
   worker.shared(accessRegistry).requests.onEnd = tracer.endRequest
   worker.onStop(() => Promise.race([provider.shutdown().catch(() => {}), clock.sleep(flushMsMax)]))
@@ -85,7 +108,8 @@ export function samplingOf(env: WorkerContext['env'], sampledShare: number): Sam
 type Sdk = typeof import('@opentelemetry/sdk-trace')
 type QueueOptions = { readonly maxQueueSize: number; readonly scheduledDelayMillis: number }
 
-interface Tracing extends Pick<Sdk, 'TracerProvider' | 'AlwaysOnSampler'> {
+interface Tracing
+  extends Pick<Sdk, 'TracerProvider' | 'AlwaysOnSampler' | 'TraceIdRatioBasedSampler' | 'SamplingDecision'> {
   newQueue(exporter: SpanExporter, options: QueueOptions): SpanProcessor
 }
 
@@ -99,8 +123,8 @@ async function loadSdk(): Promise<Tracing> {
     // The cast keeps the compiler from looking for a package that the repository does not install.
     const base = await import('@opentelemetry/sdk-trace-base' as string).catch(() => Promise.reject(error))
     return {
+      ...base,
       TracerProvider: base.BasicTracerProvider,
-      AlwaysOnSampler: base.AlwaysOnSampler,
       newQueue: (exporter, options) => new base.BatchSpanProcessor(exporter, options),
     }
   }

@@ -11,8 +11,8 @@ const histogram = v.pipe(v.array(v.number()), v.description('Requests that took 
 
 export const activitySchema = v.object({
   time: described("The node's clock in Unix milliseconds"),
-  requests: described('Redis and HTTP requests since the node started'),
-  errors: described('Redis error replies and HTTP 5xx replies'),
+  requests: described('Operations of every protocol since the node started'),
+  errors: described('Redis error replies and the faults of the server on other protocols'),
   readLatency: histogram,
   writeLatency: histogram,
   ...v.entriesFromList(['cpuSeconds', 'connections', 'memoryBytes', 'diskBytes'], v.number()),
@@ -28,9 +28,6 @@ const bucketLabels = histogramOf(new Durations()).flatMap(({ labels }) => labels
 export const latencyBounds: number[] = bucketLabels.map((le, i) => Number(le) || 2 * Number(bucketLabels[i - 1]))
 
 const readCommands = /^(get|mget|exists|hget|hmget|sismember|zscore)$/
-const writeRoutes = /^(put|delete|transaction)$/
-/** Monitoring requests do not count as load. */
-const monitoringRoutes = /^(live|ready|status|metrics|stats|console.*)$/
 const routineErrors = /^(MOVED|ASK|NOSCRIPT)$/
 
 export function activityOf(families: readonly Family[], time: number): Activity {
@@ -40,24 +37,20 @@ export function activityOf(families: readonly Family[], time: number): Activity 
   const total = (...lists: Family['samples'][]): number => lists.flat().reduce((sum, { value }) => sum + value, 0)
   const buckets = (...lists: Family['samples'][]): number[] =>
     bucketLabels.map((le) => total(lists.flat().filter(({ labels }) => labels?.le === le)))
-  const http = samples('http_requests_total', ({ route }) => !monitoringRoutes.test(route))
   return {
     time,
-    requests: total(samples('operations_total'), http),
+    requests: total(samples('operations_total')),
     errors: total(
       samples('errors_total', ({ error }) => !routineErrors.test(error)),
-      http.filter(({ labels }) => Number(labels?.status) >= 500),
+      samples('operation_faults_total'),
     ),
     readLatency: buckets(
       samples('command_duration_seconds', ({ command }) => readCommands.test(command)),
-      samples('http_request_duration_seconds', ({ route }) => route === 'get'),
+      samples('read_duration_seconds'),
     ),
-    writeLatency: buckets(
-      samples('write_duration_seconds'),
-      samples('http_request_duration_seconds', ({ route }) => writeRoutes.test(route)),
-    ),
+    writeLatency: buckets(samples('write_duration_seconds')),
     cpuSeconds: total(samples('cpu_seconds_total')),
-    connections: total(samples('connections'), samples('http_connections')),
+    connections: total(samples('client_connections')),
     memoryBytes: total(samples('memory_usage_bytes')),
     diskBytes: total(samples('storage_used_bytes')),
   }

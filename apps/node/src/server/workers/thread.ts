@@ -29,7 +29,7 @@ const options: WorkerOptions = {
   recovering: (bytesDone, bytesTotal) => emit({ kind: 'recovering', bytesDone, bytesTotal }),
   fail: (error) => emit({ kind: 'failed', error: toPlainError(error) }),
 }
-const worker = new LocalWorker(options, setup, await loadComponents(options.config))
+const worker = new LocalWorker(options, setup, await loadComponents(options.config, options.env))
 const control = channelOver<ControlRequest, unknown>(setup.control, ([method, argument]) => {
   if (method === 'abort') return starting.abort(cliErrors.interrupted({ next: 'the server has not started' }))
   return method === 'ping' ? undefined : worker[method](argument as never)
