@@ -52,6 +52,8 @@ const openLsmStore: OpenStore = (path, options) =>
   open(path, {
     ...options,
     backend: 'lsm_tree',
+    lsmMemtableBytes: 64 * KiB,
+    lsmCacheBytes: 64 * KiB,
     segmentBytes: 32 * KiB,
     zeroAheadBytes: 8 * KiB,
     reserveBytes: 0,

@@ -314,8 +314,8 @@ class SimulatedConnection implements Connection {
       const most = Math.min(first.end - first.start, room, settings.pieceBytesMax)
       const isWhole = random.below(settings.cutsOneIn) < settings.cutsOneIn - 1
       const chunkBytes = isWhole ? most : random.between(1, most)
-      // Copy with the constructor, because `slice` does not copy a Buffer.
-      peer.arrive(new Uint8Array(first.bytes.subarray(first.start, first.start + chunkBytes)))
+      // A Buffer's copy comes from a pool, which is far cheaper than memory of its own.
+      peer.arrive(Buffer.from(first.bytes.subarray(first.start, first.start + chunkBytes)))
       first.start += chunkBytes
       this.pendingBytes -= chunkBytes
       if (first.start === first.end) this.#waiting.shift()
