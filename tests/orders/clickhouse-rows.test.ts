@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
-import { type ClickHouseOptions, clickHouseArchive } from 'orbitkv/orders'
+import { open as openStore, restore } from 'orbitkv'
+import { type ClickHouseOptions, clickHouseArchive, openOrders } from 'orbitkv/orders'
+import { temporaryFolder } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 import { noChdb, noClickHouse, openChdb, prepareClickHouse, serveQueries } from './clickhouse.ts'
 import { Embedded, placement } from './harness.ts'
@@ -80,12 +82,49 @@ async function finishWideOrders(t: TestContext, options: ClickHouseOptions) {
   return orders
 }
 
+/** The backup has a trade that waits for the archive, and an open order that each history finishes differently. */
+async function continuesAfterRestore(t: TestContext, url: string, query: Query): Promise<void> {
+  const { path } = temporaryFolder(t)
+  const instrument = 'ACME'
+  async function start(directory: string) {
+    const store = await openStore(`${path}/${directory}`)
+    const archive = await clickHouseArchive({ url, table: 'restored', holdMs: 0 })
+    const instruments = { '*': { tick: '1', lot: '1' } }
+    const orders = await openOrders(store, { instruments, archive, archiveIntervalMs: 3_600_000 })
+    const place = (name: string) => orders.place(placement(name, { instrument, quantity: '1', price: '1' }))
+    const fill = ({ id }: { readonly id: number }) => orders.fill({ instrument, id, quantity: '1' })
+    return { store, orders, place, fill, close: () => orders.close().then(() => store.close()) }
+  }
+  const original = await start('original')
+  await original.fill(await original.place('waiting'))
+  const { id } = await original.place('open')
+  await original.store.backup(`${path}/backups`)
+  await original.orders.cancel({ instrument, id })
+  await original.fill(await original.place('lost'))
+  await original.orders.archiveNow()
+  await original.close()
+
+  await restore(`${path}/backups`, `${path}/restored`)
+  const { orders, place, fill, close } = await start('restored')
+  await fill({ id })
+  await fill(await place('new'))
+  await orders.archiveNow()
+  const found = await orders.get({ instrument, id })
+  await close()
+  assert.equal(found?.state, 'filled')
+  assert.equal(await query('SELECT count(), uniqExact(order_id) FROM restored_executions'), '4\t4')
+  const filled = await query("SELECT client_order_id FROM restored FINAL WHERE state = 'filled' ORDER BY id")
+  assert.deepEqual(filled.split('\n'), ['waiting', 'open', 'lost', 'new'])
+}
+
 test("Debian's ClickHouse", { skip: noClickHouse }, async (t) => {
   const { url, query, start } = await prepareClickHouse(t)
   await start()
 
   for (const seed of seedsFor('clickhouse rows', { kept: [], fresh: 1 }))
     await t.test(`random rows of 1,001 instruments, seed ${seed}`, (t) => storesRandomRows(t, query, seed))
+
+  await t.test('a restored store continues its archive', (t) => continuesAfterRestore(t, url, query))
 
   await t.test('instruments whose amounts it cannot hold are refused, and the others are archived', async (t) => {
     const orders = await finishWideOrders(t, { url })
