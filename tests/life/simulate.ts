@@ -1,5 +1,8 @@
 /** Runs the life of one seed: a new cluster, then random steps of its operator, with every check after each. */
 
+// The product loads these on first use, which takes real time and would make a seed depend on the seeds before it.
+import '@orbitkv/engine-lsm'
+import '@orbitkv/engine-table'
 import { day } from '@orbitkv/base'
 import { SimulatedCluster } from '@orbitkv/simulation'
 import type { Drill } from './drills.ts'

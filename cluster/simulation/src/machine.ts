@@ -240,7 +240,10 @@ export class Machine {
   async stop(): Promise<void> {
     const { running, workers } = this
     await Promise.all(workers.map(({ node }) => node.leave(10_000)))
-    await Promise.all(workers.map(({ node }) => node.stop()))
+    await Promise.all(workers.map(({ node }) => node.stop())).catch((error: unknown) => {
+      // A fault may kill the process while it stops.
+      if (running === this.running) throw error
+    })
     if (running === this.running) this.crash('keep-all')
   }
 

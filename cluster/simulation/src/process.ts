@@ -22,6 +22,8 @@ export interface Surroundings {
   readonly clockRate: number
 }
 
+const asynchronousMethods = /^(discard|replace|syncDirectory)$|Async$/
+
 export class SimulatedProcess implements Clock {
   readonly disk: Disk
   readonly network: Network
@@ -43,9 +45,10 @@ export class SimulatedProcess implements Clock {
         const member: unknown = Reflect.get(disk, name)
         if (typeof member !== 'function') return member
         return (...parameters: unknown[]) => {
-          if (!this.isAlive)
-            throw diskErrors.failed({ operation: String(name), path: '', reason: 'the process is dead' })
-          return member.apply(disk, parameters)
+          if (this.isAlive) return member.apply(disk, parameters)
+          const error = diskErrors.failed({ operation: String(name), path: '', reason: 'the process is dead' })
+          if (asynchronousMethods.test(String(name))) return Promise.reject(error)
+          throw error
         }
       },
     })
