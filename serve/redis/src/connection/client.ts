@@ -10,6 +10,7 @@ import { assert } from '@orbitkv/base'
 import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address, Connection } from '@orbitkv/runtime'
 import type { SlotLocks } from '@orbitkv/shard'
+import { unknownRevision } from '@orbitkv/shard'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
 import type { RedisLimits } from '../config.ts'
 import type { Subscriptions } from '../core/channels.ts'
@@ -297,6 +298,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
    * connection's own state.
    */
   fail(error: Error, turn: number): void {
+    // The session has recorded revisions that may never commit, and must not report them as lost.
+    for (const shard of this.revisions?.keys() ?? []) this.revisions!.set(shard, unknownRevision)
     const isPlain = !this.isLane && !this.isMonitor && this.subscriptions === undefined && this.#lastSetupTurn < turn
     if (this.#host.isCluster && isPlain) {
       const bytes = this.#lastWriteTurn >= turn ? uncertainReply(error) : unavailableReply(error)

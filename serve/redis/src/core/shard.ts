@@ -28,12 +28,9 @@ export function isAdmitted({ hosted, isLeader }: LocalShard, needsLeader: boolea
   return hosted === undefined ? isLeader : admits(hosted, needsLeader, slots)
 }
 
-/**
- * Whether the shard has lost a revision that a session has seen. A connection also counts the uncommitted writes of
- * others, which any failover may drop, so its revision of a replicated shard is not exact.
- */
-export function hasLostSession({ hosted, epoch }: LocalShard, seen: number | undefined): boolean {
-  return seen !== undefined && hosted !== undefined && hasLostRevision(hosted, seen, epoch === 0)
+/** Whether the shard has lost a revision that a session has seen. */
+export function hasLostSession({ hosted }: LocalShard, seen: number | undefined): boolean {
+  return seen !== undefined && hosted !== undefined && hasLostRevision(hosted, seen)
 }
 
 /** Whether a split has moved the key to another shard, and this copy is only waiting to be deleted. */

@@ -377,8 +377,12 @@ export class Turns implements ClientHost, ExchangeHost {
   #runForwarded(call: Call): void {
     try {
       if (call.session.deferred !== undefined) this.executor.resume(call)
-      else if (call.arguments.is(0, laneCommand)) runLaneCommand(call)
-      else this.executor.run(call)
+      else if (call.arguments.is(0, laneCommand)) {
+        // A revision must commit before a session relies on it, also if its query arrives apart from the request.
+        const isBareQuery = !this.isGated && this.shard.isLeader && call.arguments.is(1, 'REVISION')
+        if (isBareQuery) this.#use(this.#running!, this.shard, 'quorum')
+        runLaneCommand(call)
+      } else this.executor.run(call)
     } catch (error) {
       if (!(error instanceof OutputLimitReached || error instanceof BuffersExhausted)) throw error
       this.reply.rewind()

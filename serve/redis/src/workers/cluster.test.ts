@@ -154,17 +154,24 @@ test('a leader change preserves watches and unblocks blocked clients', async (t)
   }
 })
 
-test('a session read fails once if the shard never reached its token, but not for what a failover may drop', async (t) => {
+test('a session read fails once if the shard never reached its token, but not for an unacknowledged write', async (t) => {
   const cluster = await TestCluster.start(t)
   for (const name of ['a', 'b', 'c']) {
     const client = await cluster.connect(name)
     await ask(client, 'ORBIT.CONSISTENCY READ SESSION; SET s 1; SET t 2')
     for (const read of ['GET s', 'MGET s t']) {
-      assert.match(await ask(client, `ORBIT.TOKEN 0-8191.05000000; ${read}`), /^\+OK -SESSIONLOST/)
+      assert.match(await ask(client, `ORBIT.TOKEN 0-8191.0500; ${read}`), /^\+OK -SESSIONLOST/)
       assert.equal(await ask(client, 'GET s'), '1')
     }
-    assert.equal(await ask(client, 'ORBIT.TOKEN 0-8191.0500; GET s'), '+OK 1')
   }
+  const sessions = [await cluster.connect('a'), await cluster.connect('c')]
+  await cluster.ship(0, 'a', 'b')
+  cluster.shards[0].hasQuorum = false
+  for (const client of sessions) await ask(client, 'ORBIT.CONSISTENCY READ SESSION; INCR s; INCR s')
+  cluster.depose(0)
+  cluster.elect(0, 'b')
+  await cluster.pass(200)
+  for (const client of sessions) assert.equal(await ask(client, 'GET s'), '1')
 })
 
 test('eventual reads may be stale; session reads see their own writes and those of a token', async (t) => {
