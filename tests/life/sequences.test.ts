@@ -134,6 +134,8 @@ for (const count of [0, 24]) {
       await clock.sleep(10_000)
       kill(site)
       for (const key of await parentObjects()) if (!kept.includes(key)) await objects.delete!(key)
+      // Earlier releases record no fork, without which the parent cannot start from the new shard's backups.
+      for (const key of life.bucket.objects.keys()) if (key.endsWith('-fork')) life.bucket.objects.delete(key)
       await restore(life)
       const { droppedFrom } = life.primary
       if (count === 0) assert.equal(droppedFrom, Number.POSITIVE_INFINITY)

@@ -14,9 +14,9 @@ import {
   reaches,
   seenIn,
 } from '@orbitkv/backup'
-import { hasCode } from '@orbitkv/base'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import { highestCut } from '@orbitkv/regions'
-import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, slotCount } from '@orbitkv/routing'
+import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, shardName, slotCount } from '@orbitkv/routing'
 import { readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { BackupSet } from './catalog.ts'
@@ -36,6 +36,15 @@ export interface PlannedStore {
   readonly directory: string
   readonly vault: BackupRepository
   readonly plan: RestorePlan
+  /** Set if the plan uses the backups of a shard that was split off this one. It ends where the two part. */
+  readonly fork?: Fork
+}
+
+export interface Fork {
+  readonly child: SlotAssignment
+  /** Of the last batch that the two shards share. */
+  readonly revision: number
+  readonly time: number
 }
 
 /** @deprecated Use `cutAlone`, which also chooses the backups and lists the losses. */
@@ -131,13 +140,12 @@ export async function planStore(
   if (directory === undefined) return undefined
   const vault = repository.at(directory)
   const histories = await withoutAbandoned(vault, await historiesOf(source, shard), moment)
-  const replicas = histories.map(({ manifests }) => manifests)
-  const unreadable = histories.map((history) => history.unreadable)
-  const parts = histories.map((history) => history.parts ?? [])
+  const inherited = await planFromChild(source, shard, seenIn(histories).revisionSeen)
+  if (inherited !== undefined) return { shard, directory, ...inherited }
   let own: RestorePlan | undefined
   let absence: unknown
   try {
-    own = planShard(replicas, moment, vault.where, unreadable, parts)
+    own = planReplicas(histories, moment, vault)
   } catch (error) {
     if (!isAbsent(error)) throw error
     absence = error
@@ -147,6 +155,44 @@ export async function planStore(
   // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
   // `slotsOf` fails because its slots have no owner.
   if (required.includes(shard) || shard >= serviceShardMin) throw absence
+  return undefined
+}
+
+function planReplicas(histories: readonly History[], moment: Moment, { where }: BackupRepository): RestorePlan {
+  const replicas = histories.map(({ manifests }) => manifests)
+  const unreadable = histories.map((history) => history.unreadable)
+  const parts = histories.map((history) => history.parts ?? [])
+  return planShard(replicas, moment, where, unreadable, parts)
+}
+
+/**
+ * A new shard starts as a copy of its parent, so its first backup may hold the parent's state at the split. Resolves to
+ * undefined unless it does, and the parent's own backups, which end at `revisionSeen`, lack the split.
+ */
+async function planFromChild(
+  source: RestoreSource,
+  shard: number,
+  revisionSeen: number,
+): Promise<Pick<PlannedStore, 'vault' | 'plan' | 'fork'> | undefined> {
+  const { repository, set, moment } = source
+  const wanted = moment !== undefined && 'revision' in moment ? moment.revision : undefined
+  const slots = newestSlotsOf(set)
+  // In slot order, the latest split comes first.
+  for (const child of slots?.ranges.filter((range) => parentOf(range.shard, slots) === shard) ?? []) {
+    const histories = await historiesOf(source, child.shard)
+    const end = forkOf(histories, wanted === undefined ? moment : undefined)?.end
+    if (end === undefined || end.revision < revisionSeen) continue
+    const revision = wanted ?? end.revision
+    if (revision > end.revision || (revision < end.revision && revision <= revisionSeen)) continue
+    const vault = repository.at(shardName(child.shard))
+    try {
+      const plan = planReplicas(histories, { revision }, vault)
+      if (plan.base.oldest.revision < end.revision) return { vault, plan, fork: { child, ...end } }
+    } catch (error) {
+      // The parent does not depend on these backups, and the new shard's own plan reports their damage.
+      if (!(error instanceof OrbitError)) throw error
+    }
+  }
   return undefined
 }
 

@@ -5,6 +5,7 @@
 
 import {
   endsOf,
+  holds,
   isBeingRestored,
   type Moment,
   type RestorePlan,
@@ -15,6 +16,7 @@ import {
 } from '@orbitkv/backup'
 import { SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
+import { ownershipChange, readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
 import type { ShardContents } from './cluster/records.ts'
@@ -32,7 +34,7 @@ export interface RestoreMachine {
 
 export class PlannedShard {
   readonly shard: number
-  protected planned: (PlannedStore & { readonly moment: Moment }) | undefined
+  planned: (PlannedStore & { readonly moment: Moment }) | undefined
   /** The slot map from before any split. */
   protected readonly base: SlotMap
   readonly #source: RestoreSource
@@ -93,8 +95,8 @@ export class PlannedShard {
   }
 
   protected async readTail(): Promise<BackupTail> {
-    const { vault, plan, moment } = this.planned!
-    const tail = new BackupTail(this.shard, plan)
+    const { vault, plan, moment, fork } = this.planned!
+    const tail = new BackupTail(this.shard, plan, fork)
     const last = moment !== undefined && 'revision' in moment ? moment.revision : Number.POSITIVE_INFINITY
     for await (const batches of readLog(vault, plan)) {
       for (const batch of batches) if (batch.revision <= last) tail.add([batch])
@@ -105,7 +107,10 @@ export class PlannedShard {
   async #plan(moment: Moment, required: readonly number[]): Promise<boolean> {
     const store = await planStore({ ...this.#source, moment }, this.shard, required)
     if (store === undefined) return false
-    this.planned = { ...store, moment }
+    this.planned = {
+      ...store,
+      moment: store.fork && holds(store.fork, moment) ? { revision: store.fork.revision } : moment,
+    }
     this.#tail = undefined
     return true
   }
@@ -159,6 +164,8 @@ export class StagedShard extends PlannedShard {
     const { path, open } = this.#options
     await this.complete(revision)
     this.#store ??= await open({ shard: this.shard, path, coldObjects: this.planned!.plan.coldObjects })
+    const { fork } = this.planned!
+    if (fork?.revision === revision) completeSplit(this.#store)
     return this.#store
   }
 
@@ -186,7 +193,7 @@ export class StagedShard extends PlannedShard {
 
   protected override async readTail(): Promise<BackupTail> {
     const staged = await this.#stage()
-    return new BackupTail(this.shard, staged.plan).add(staged.batches())
+    return new BackupTail(this.shard, staged.plan, this.planned!.fork).add(staged.batches())
   }
 
   async #stage(): Promise<StagedRestore> {
@@ -204,4 +211,11 @@ export class StagedShard extends PlannedShard {
     this.#staged = { plan, restore: await stageRestore(plan, { ...machine, vault, path, moment, progress }) }
     return this.#staged.restore
   }
+}
+
+/** Gives up the slots of the new shard, as the parent did in the batch after its freeze. */
+function completeSplit({ owner }: Store): void {
+  owner.beginTurn()
+  const { first, freeze } = readOwnership(owner)!
+  if (freeze !== undefined) owner.write([ownershipChange({ first, last: freeze.first - 1, isSwept: false })])
 }

@@ -1,14 +1,21 @@
 /** Removes the backups of a set that no point within the retention period needs. */
 
-import { type PruneOptions, type PruneReport, pruneBackups, removeSuperseded, type SetMember } from '@orbitkv/backup'
-import { hour } from '@orbitkv/base'
-import { type SlotMapData, shardName } from '@orbitkv/routing'
+import {
+  type BackupRepository,
+  type Manifest,
+  type PruneOptions,
+  type PruneReport,
+  pruneBackups,
+  removeSuperseded,
+  type SetMember,
+} from '@orbitkv/backup'
+import { OrbitError } from '@orbitkv/base'
+import { serviceShardMin } from '@orbitkv/routing'
 import type { BackupSet } from './catalog.ts'
-import { newestSlotsOf, parentOf } from './plan.ts'
+import { cutAlone } from './cut.ts'
+import { type PlannedStore, slotMapOf } from './plan.ts'
+import { PlannedShard } from './planned-shard.ts'
 import type { BackupTarget } from './target.ts'
-
-/** The period is counted from a later moment than the one at which it was worked out. */
-const forkMarginMs = hour
 
 /** Resolves to a report for each store that remains. */
 export async function pruneSet(
@@ -17,15 +24,15 @@ export async function pruneSet(
   options: Pick<PruneOptions, 'clock' | 'keepMs' | 'signal'>,
 ): Promise<Required<PruneReport>[]> {
   const reports: Required<PruneReport>[] = []
+  const keepFromOf = await neededFrom(repository, set, options.clock.now() - options.keepMs)
   for (const [directory, members] of Map.groupBy(set.members, (member) => member.directory)) {
     const vault = repository.at(directory)
-    const keepMs = await keepMsOf(repository, members[0], newestSlotsOf(set), options)
-    const keepFrom = options.clock.now() - keepMs
+    const keepFrom = keepFromOf(vault)
     for (const { storeId } of await removeSuperseded({ top: repository.top, vault }, members, keepFrom)) {
       reports.push({
         backupsRetained: 0,
         piecesRetained: 0,
-        ...(await pruneBackups({ ...options, keepMs, vault, storeId })),
+        ...(await pruneBackups({ ...options, keepFrom, vault, storeId })),
       })
     }
   }
@@ -33,25 +40,54 @@ export async function pruneSet(
 }
 
 /**
- * A shard's retention period. It reaches back to the fork of each shard that was split off it, and that has no full
- * backup of its own for the start of its period.
+ * The time from which each shard's backups are needed, by the plans for `keepFrom` and for the newest state. It is
+ * earlier than `keepFrom` if the other half of a split starts from them, or if another shard's backups hold the cut back.
  */
-export async function keepMsOf(
+export async function neededFrom(
   repository: BackupTarget,
-  member: SetMember,
-  slots: SlotMapData | undefined,
-  options: Pick<PruneOptions, 'clock' | 'keepMs'>,
-): Promise<number> {
-  let { keepMs } = options
-  for (const { shard } of slots?.ranges.filter((range) => parentOf(range.shard, slots) === member.shard) ?? []) {
-    const child = { ...member, shard }
-    const vault = repository.at(shardName(shard))
-    const histories = await Promise.all((await repository.top.storesOf(child)).map((id) => vault.history(id)))
-    const fork = histories.flatMap(({ parts = [] }) => parts).find(({ isFork }) => isFork)
-    if (fork === undefined) continue
-    const keepFrom = options.clock.now() - (await keepMsOf(repository, child, slots, options))
-    const hasBase = histories.some(({ manifests }) => manifests[0]?.finishedAt <= keepFrom)
-    if (!hasBase) keepMs = Math.max(keepMs, options.clock.now() - fork.end.time + forkMarginMs)
+  set: BackupSet,
+  keepFrom: number,
+): Promise<(vault: BackupRepository) => number> {
+  const uses = (await plansBefore(repository, set, keepFrom)).flatMap(({ vault, fork, plan: { base, parts = [] } }) => [
+    { where: vault.where, time: fork?.time ?? base.finishedAt },
+    ...parts.map(({ part }) => ({ where: part.vault.where, time: part.end.time })),
+  ])
+  return ({ where }) => uses.reduce((least, use) => (use.where === where ? Math.min(least, use.time) : least), keepFrom)
+}
+
+/** The plans that may need expired backups. A cut reads the logs, so it is made only if a shard's backups have stalled. */
+async function plansBefore(repository: BackupTarget, set: BackupSet, keepFrom: number): Promise<PlannedStore[]> {
+  const ofKeys = set.members.filter(({ shard }) => shard < serviceShardMin)
+  const membersByShard = Map.groupBy(ofKeys, ({ shard }) => shard)
+  const base = slotMapOf(set)
+  if (base === undefined || membersByShard.size < 2) return []
+  const young: number[] = []
+  let hasStalled = false
+  for (const [shard, members] of membersByShard) {
+    const ends = (await Promise.all(members.map((member) => firstAndLast(repository, member)))).flat()
+    if (!base.shards.includes(shard) && ends.every(({ finishedAt }) => finishedAt > keepFrom)) young.push(shard)
+    hasStalled ||= ends.every(({ startedAt }) => startedAt < keepFrom)
   }
-  return keepMs
+  const plans: PlannedStore[] = []
+  for (const moment of [{ time: keepFrom }, undefined]) {
+    const ids = hasStalled ? [...membersByShard.keys()] : young
+    const shards = ids.map((shard) => new PlannedShard({ repository, set, moment }, shard))
+    for (const shard of shards) await shard.plan().catch(ignoreUnrestorable)
+    // The stalled shard may catch up, so the plans from before the cut count too.
+    plans.push(...shards.flatMap(({ planned }) => planned ?? []))
+    if (hasStalled) await cutAlone(shards, base, repository.where).catch(ignoreUnrestorable)
+    plans.push(...shards.flatMap(({ planned }) => planned ?? []))
+  }
+  return plans
+}
+
+async function firstAndLast(repository: BackupTarget, { directory, storeId }: SetMember): Promise<readonly Manifest[]> {
+  const vault = repository.at(directory)
+  const keys = await vault.manifestKeys(storeId)
+  return (await vault.history(storeId, keys.toSpliced(1, keys.length - 2))).manifests
+}
+
+/** A point that cannot be restored needs no backup. After any other error, such as an outage, nothing may be pruned. */
+function ignoreUnrestorable(error: unknown): void {
+  if (!(error instanceof OrbitError && error.code.startsWith('backup.'))) throw error
 }

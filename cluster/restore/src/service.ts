@@ -21,7 +21,8 @@ import type { FilesHold } from '@orbitkv/engine'
 import { clusterVersions, type Router, serviceShardMin } from '@orbitkv/routing'
 import type { Disk, Log, LogLevel, Timer } from '@orbitkv/runtime'
 import { type BackedUp, backupServiceName, type Service, type Shard } from '@orbitkv/shard'
-import { keepMsOf } from './prune.ts'
+import { pickSet } from './catalog.ts'
+import { neededFrom } from './prune.ts'
 import { ShardArchive } from './shard-archive.ts'
 import { holdShard } from './shard-state.ts'
 import type { BackupTarget } from './target.ts'
@@ -44,7 +45,7 @@ export interface BackupRequest {
 export interface BackupServiceOptions {
   readonly top: BackupRepository
   readonly vault: BackupRepository
-  /** The whole target. With it, pruning keeps what the shards that were split off this one still need. */
+  /** The whole target. With it, pruning keeps what a restore of all shards still needs. */
   readonly target?: BackupTarget
   readonly directory: string
   readonly config: BackupConfig
@@ -91,7 +92,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
       tell: (event) => this.#onEvent(event),
       onWaiting: (isWaiting) => this.#onWaiting(isWaiting),
       onArchived: ArchiveProgress.of(shard).advance,
-      keepMs: () => this.#keepMs(),
+      keepFrom: () => this.#keepFrom(),
     })
     this.schedule.start()
   }
@@ -150,11 +151,11 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     this.#archiveTimer = clock.after(this.#options.config.archiveEvery, () => void this.#continueArchive(archive))
   }
 
-  async #keepMs(): Promise<number> {
-    const { target, config } = this.#options
-    const { clock, router } = this.shard
-    if (target === undefined || this.#member === undefined) return config.keep
-    return keepMsOf(target, this.#member, router.slots.toJSON(), { clock, keepMs: config.keep })
+  async #keepFrom(): Promise<number> {
+    const { target, vault, config } = this.#options
+    const keepFrom = this.shard.clock.now() - config.keep
+    if (target === undefined || this.#member === undefined) return keepFrom
+    return (await neededFrom(target, await pickSet(target, this.#member.set), keepFrom))(vault)
   }
 
   async #holdFiles(): Promise<FilesHold> {
@@ -205,7 +206,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     if (own === undefined || this.shard.epoch === 0) return
     try {
       const members = (await top.members()).filter(({ set, shard }) => set === own.set && shard === own.shard)
-      await removeSuperseded(this.#options, members, this.shard.clock.now() - (await this.#keepMs()))
+      if (members.length > 1) await removeSuperseded(this.#options, members, await this.#keepFrom())
     } catch (error) {
       logger.tell('warn', 'cannot remove the backups of former leaders', { reason: messageOf(error) })
     }

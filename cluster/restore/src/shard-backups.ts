@@ -26,12 +26,15 @@ export function shardBackups(open: () => Promise<BackupTarget>, machine: Restore
   }
   return {
     newest: (cluster, shard) =>
-      withPlan(cluster, shard, ({ plan }) => ({ revision: endOf(plan).revision, time: endOf(plan).time })),
+      withPlan(cluster, shard, ({ plan, fork }) => {
+        const { revision, time } = fork ?? endOf(plan)
+        return { revision, time }
+      }),
     restore: (cluster, shard, path) =>
-      withPlan(cluster, shard, async ({ plan, vault }) => {
+      withPlan(cluster, shard, async ({ plan, vault, fork }) => {
         // The files of a completed store are no longer those of the backup.
         if (!isBeingRestored(machine.disk, path)) await machine.remove(path)
-        await (await stageRestore(plan, { ...machine, vault, path })).finish()
+        await (await stageRestore(plan, { ...machine, vault, path })).finish(fork?.revision)
       }),
   }
 }

@@ -6,6 +6,7 @@ import type { CommittedBatch } from '@orbitkv/engine'
 import { holdsUserData, type Need, NeedScanner, type ShardTail } from '@orbitkv/regions'
 import { type SlotRange, serviceShardMin } from '@orbitkv/routing'
 import { ownershipKeyspace } from '@orbitkv/shard'
+import type { Fork } from './plan.ts'
 import { slotsIn } from './shard-state.ts'
 
 /** A batch before which a cut may fall. */
@@ -24,6 +25,7 @@ export class BackupTail implements ShardTail {
   /** The epoch of the last batch. */
   epoch = 0
   readonly #scanner: NeedScanner
+  readonly #fork: Fork | undefined
   /** By revision. */
   readonly #boundaries = new Map<number, Boundary>()
   /** The boundaries that no user's write has followed yet. */
@@ -33,7 +35,8 @@ export class BackupTail implements ShardTail {
   /** The first user's write in the log that does not come from the shard's parent. */
   #firstWrite: ShardPoint | undefined
 
-  constructor(shard: number, plan: RestorePlan) {
+  constructor(shard: number, plan: RestorePlan, fork?: Fork) {
+    this.#fork = fork
     this.shard = shard
     this.plan = plan
     this.revisionMin = plan.base.oldest.revision
@@ -60,6 +63,7 @@ export class BackupTail implements ShardTail {
       for (const record of batch.records) {
         if (record.keyspace === ownershipKeyspace) this.#owned.push({ revision, slots: slotsIn(this.shard, record) })
       }
+      if (this.#fork?.revision === revision) this.#completeSplit(this.#fork)
       if (this.#scanner.forkedAt === revision) this.#firstWrite = undefined
       else if (this.#firstWrite === undefined && holdsUserData(batch)) this.#firstWrite = { revision, time }
       if (this.#unwritten.length > 0 && holdsUserData(batch)) {
@@ -71,6 +75,13 @@ export class BackupTail implements ShardTail {
       this.#time = time
     }
     return this
+  }
+
+  /** The log ends with the freeze, but the new shard's backups prove its outcome. */
+  #completeSplit({ child, revision }: Fork): void {
+    const others = this.needs.filter(({ at, shard }) => at < revision || shard !== this.shard)
+    this.#scanner.needs = [...others, { at: revision, shard: child.shard, revision }]
+    this.#owned.push({ revision, slots: { first: this.slotsAt(revision)!.first, last: child.first - 1 } })
   }
 
   /** The slots that the shard owns at a revision. Undefined if nothing shows that it has been part of a split. */

@@ -7,7 +7,7 @@ import type { BackupConfig } from '@orbitkv/backup'
 import { hasCode, minute } from '@orbitkv/base'
 import { clusterVersions } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import { backupServiceName, type Service, type Shard } from '@orbitkv/shard'
+import { backupServiceName, historiesOf, type Service, type Shard } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 
 type ArchivedPoint = Pick<ArchiveProgress, 'revision' | 'time'>
@@ -35,13 +35,15 @@ export class ArchiveProgress {
     return progressByStore.get(store)!
   }
 
+  /** The backups of an earlier history do not count, because no log is archived on top of them. */
   get time(): number {
-    return this.#unlessAhead(this.#time)
+    const start = historiesOf(this.#store).at(-1)?.revision ?? 0
+    return this.revision < start ? 0 : this.#unlessAhead(this.#time)
   }
 
   readonly advance = (revision: number, time: number): void => {
     this.revision = Math.max(this.revision, revision)
-    this.#time = Math.max(this.time, this.#unlessAhead(time))
+    this.#time = Math.max(this.#unlessAhead(this.#time), this.#unlessAhead(time))
     while (this.#pins[1]?.snapshot.revision <= this.revision) this.#pins.shift()!.snapshot.close()
   }
 

@@ -1,15 +1,16 @@
 /**
  * Removes expired backups, a whole chain at a time. The newest full backup that is older than the retention period is kept,
- * along with everything after it. The chain before it stays only while it has the newest log.
+ * along with everything after it. The chains before it stay while a restore would reach less far without them.
  *
  * Invariants: a chain's manifests are deleted before its pieces, newest first, so a crash leaves only complete backups.
  * While a manifest remains, because it is unreadable or the bucket retains it, so does every piece that it may need.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock } from '@orbitkv/runtime'
 import { dataPrefix, type Manifest, manifestKey, manifestPrefix, sequenceOf } from './manifest.ts'
+import { endOf, planRestore } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
 
 export interface PruneOptions {
@@ -18,6 +19,8 @@ export interface PruneOptions {
   readonly storeId: string
   /** The retention period. Every point in it that could be restored before still can be afterwards. */
   readonly keepMs: number
+  /** The start of that period in Unix milliseconds, if other shards need an earlier one than `keepMs` gives. */
+  readonly keepFrom?: number | undefined
   readonly signal?: AbortSignal
 }
 
@@ -32,11 +35,12 @@ export interface PruneReport {
 }
 
 /** Deletes expired backups and unused pieces. If an unreadable manifest remains afterwards, throws its read error. */
-export async function pruneBackups({ vault, clock, storeId, keepMs, signal }: PruneOptions): Promise<PruneReport> {
+export async function pruneBackups(options: PruneOptions): Promise<PruneReport> {
+  const { vault, clock, storeId, keepMs, keepFrom = clock.now() - keepMs, signal } = options
   const { manifests, unreadable, parts = [] } = await vault.history(storeId)
   const newer = unreadable.find(({ error }) => hasCode(error, 'backup.newer_format'))
   if (newer !== undefined) throw newer.error
-  const oldestWanted = firstKept(manifests, clock.now() - keepMs)
+  const oldestWanted = firstKept(manifests, keepFrom)
   const all = [...manifests.map(({ sequence }) => sequence), ...unreadable.map(({ key }) => sequenceOf(key))]
   all.sort((a, b) => a - b)
   const isStopped = (): boolean => signal?.aborted === true
@@ -91,15 +95,20 @@ export async function pruneBackups({ vault, clock, storeId, keepMs, signal }: Pr
 
 /** The sequence number of the oldest full backup to keep, or 0 to keep everything. */
 function firstKept(manifests: readonly Manifest[], keepFrom: number): number {
+  const reach = reachOf(manifests)
   const anchor = manifests.findLast(
-    ({ kind, finishedAt }, index) => kind === 'full' && finishedAt <= keepFrom && !needsEarlierChain(manifests, index),
+    ({ kind, finishedAt }, index) =>
+      kind === 'full' && finishedAt <= keepFrom && reachOf(manifests.slice(index)) >= reach,
   )
   return anchor?.sequence ?? 0
 }
 
-/** Whether an archive that was made while this full backup was being copied has log that no later manifest has. */
-function needsEarlierChain(manifests: readonly Manifest[], index: number): boolean {
-  if (index === 0 || !manifests[index].follows) return false
-  const { position } = manifests[index - 1].end
-  return manifests.slice(index).every(({ end }) => end.position < position)
+/** The last position of the plan for the newest state, or -1 if these manifests allow no plan. */
+function reachOf(manifests: readonly Manifest[]): number {
+  try {
+    return endOf(planRestore({ manifests, unreadable: [] }, undefined, '')).position
+  } catch (error) {
+    if (!(error instanceof OrbitError)) throw error
+    return -1
+  }
 }

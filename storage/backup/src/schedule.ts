@@ -45,8 +45,8 @@ export interface ScheduleOptions {
   readonly onWaiting?: (isWaiting: boolean) => void
   /** Told when the target has all writes up to a revision and a time. */
   readonly onArchived?: (revision: number, time: number) => void
-  /** Resolves to the retention period, which other shards may extend. Default: that of `config`. */
-  readonly keepMs?: () => Promise<number>
+  /** Resolves to the start of the retention period, which other shards may extend. Default: that of `config`. */
+  readonly keepFrom?: () => Promise<number>
 }
 
 interface Pin {
@@ -230,8 +230,8 @@ export class BackupSchedule {
     const { vault, clock, config, tell } = this.#options
     const { signal } = this.#stop
     try {
-      const keepMs = (await this.#options.keepMs?.()) ?? config.keep
-      const report = await pruneBackups({ vault, clock, storeId, keepMs, signal })
+      const keepFrom = await this.#options.keepFrom?.()
+      const report = await pruneBackups({ vault, clock, storeId, keepMs: config.keep, keepFrom, signal })
       if (report.backupsRemoved + report.piecesRemoved > 0 || 'backupsRetained' in report)
         tell({ kind: 'pruned', ...report })
     } catch (error) {

@@ -70,18 +70,27 @@ export interface ForcedScope {
 /** Chooses the copy that a shard would restart from. Nothing changes until the caller calls `prepare`. */
 export async function planForcedStart(scope: ForcedScope, source?: NewSource): Promise<ForcedStart | LostShard> {
   const start = await chooseStart(scope, source)
-  const standby = await findStandby(scope)
-  if (standby === undefined) return start
-  if (!('plan' in start)) return { ...start, standby }
-  return standby.revision > start.plan.revision ? { ...start, plan: { ...start.plan, standby } } : start
+  const { standby, problems } = await findStandby(scope)
+  if (!('plan' in start)) return { ...start, ...(standby && { standby }), problems: [...start.problems, ...problems] }
+  const plan = { ...start.plan, losses: [...start.plan.losses, ...problems] }
+  return { ...start, plan: standby !== undefined && standby.revision > plan.revision ? { ...plan, standby } : plan }
 }
 
-/** A node of an earlier release lacks the call. */
-async function findStandby({ client, shard, nodes }: ForcedScope): Promise<StandbyCopy | undefined> {
-  const ask = ({ record }: NodeDescription): Promise<StandbyCopy | undefined> =>
-    client.peers.call<StandbyCopy | undefined>(record.endpoints.peer, standbyCopyMethod, shard).catch(() => undefined)
+/** A node of an earlier release lacks the call. Any other failure is reported, but must not keep the shard down. */
+async function findStandby(scope: ForcedScope): Promise<{ standby?: StandbyCopy; problems: string[] }> {
+  const { client, shard, nodes } = scope
+  const problems: string[] = []
+  const ask = async ({ node, record }: NodeDescription): Promise<StandbyCopy | undefined> => {
+    try {
+      return await client.peers.call(record.endpoints.peer, standbyCopyMethod, shard)
+    } catch (error) {
+      if (!hasCode(error, 'peer.no_such_method'))
+        problems.push(`a standby may have a better copy, but ${node} could not be asked: ${messageOf(error)}`)
+      return undefined
+    }
+  }
   const copies = (await Promise.all(nodes.map(ask))).filter((copy) => copy !== undefined)
-  return copies.sort((a, b) => b.revision - a.revision)[0]
+  return { standby: copies.sort((a, b) => b.revision - a.revision)[0], problems }
 }
 
 async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<ForcedStart | LostShard> {
