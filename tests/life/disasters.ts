@@ -4,7 +4,9 @@ import assert from 'node:assert/strict'
 import { second } from '@orbitkv/base'
 import { clusterStatus, type ForcedPlan, recoverCluster, requestSplit, requestTransfer } from '@orbitkv/cluster'
 import { promoteRegion } from '@orbitkv/regions'
+import { etcdShard } from '@orbitkv/routing'
 import { faults } from '@orbitkv/simulation'
+import type { Store } from '@orbitkv/store'
 import { backUp, prune, verify } from './backups.ts'
 import type { Life } from './life.ts'
 import { archiveDelayMs } from './oracle.ts'
@@ -12,12 +14,17 @@ import { recover } from './recover.ts'
 import { startStandby } from './regions.ts'
 import { restore } from './restore.ts'
 import { settle } from './settle.ts'
-import { backupSettings } from './site.ts'
+import { backupSettings, type Site } from './site.ts'
 import { steps } from './steps.ts'
 import { kill, withLife } from './with-life.ts'
 import { actors } from './workloads/actors.ts'
+import { etcd } from './workloads/etcd.ts'
 import { changes, transactions } from './workloads/keys.ts'
 import { orders } from './workloads/orders.ts'
+import { redis } from './workloads/redis.ts'
+import type { Connection } from './workloads/workload.ts'
+
+type EventPage = { readonly events: readonly unknown[]; readonly compactRevision?: number }
 
 const alone = { nodes: 1, replicas: 1 }
 
@@ -57,6 +64,27 @@ async function loseShard(life: Life): Promise<void> {
   await life.clock.sleep(8 * second)
 }
 
+function storeOf(site: Site, shard = 0): Store {
+  return site.cluster.leaderOf(shard)!.running!.node.replica(shard).store
+}
+
+/** Closes the link from the standby, as the end of a tunnel would. The primary must be stopped. */
+function closeLink({ addresses }: Site): void {
+  for (const address of addresses) Object.assign(address, { port: 1 })
+}
+
+/** Promotes the standby, and audits it with the cut as the only loss. */
+async function promoteAndAudit(life: Life, standby: Site): Promise<void> {
+  const { slots } = life.primary
+  kill(life.primary)
+  const { cut = [] } = await promoteRegion(standby.connect())
+  for (const [shard, revision] of cut) life.clients.model.loseAfter({ shard, revision, slots, isAlone: false })
+  life.primary = standby
+  life.standby = undefined
+  await settle(life)
+  await life.clients.write(16)
+}
+
 export const disasters = {
   'a new leader continues the archive from the log that it has kept': () =>
     withLife(
@@ -88,6 +116,66 @@ export const disasters = {
       },
       { ...alone, backend: 'lsm_tree', workloads: [transactions] },
     ),
+
+  'a shard whose backups lack its split restores from those of the new shard': async () => {
+    for (const losesAll of [true, false]) {
+      await withLife(
+        async (life) => {
+          const { primary: site, clients } = life
+          life.bucket.refused = /^shard-000/
+          await clients.write(8)
+          await split(life, 0, 1)
+          await writeAndWait(life, losesAll ? 3 * backupSettings.keep : archiveDelayMs)
+          const kept = clients.model.writes.filter(({ state }) => state === 'kept')
+          if (losesAll) await loseAll(life)
+          else await loseShard(life).then(() => recover(life, site))
+          await settle(life)
+          assert.ok(
+            kept.every(({ state }) => state === 'kept'),
+            'no write is lost',
+          )
+        },
+        { ...alone, workloads: [transactions] },
+      )
+    }
+  },
+
+  'pruning keeps the base to which a stalled shard holds the others back': () =>
+    withLife(
+      async (life) => {
+        await backUp(life)
+        life.bucket.refused = /^shard-001/
+        for (let round = 0; round < 4; round++) {
+          await writeAndWait(life, backupSettings.keep)
+          await faults.compact(life.primary.cluster, life.primary.machines[0])
+        }
+        await prune(life)
+        assert.equal((await verify(life)).points.length, 2, 'a restore point remains')
+        await loseAll(life)
+      },
+      { ...alone, shards: 2, backend: 'lsm_tree', workloads: [transactions] },
+    ),
+
+  'a new history counts as not backed up until its first backup ends': () =>
+    withLife(async (life) => {
+      const site = life.primary
+      await writeAndWait(life)
+      const survivor = site.machines.find((one) => one !== site.cluster.leaderOf(0))
+      for (const machine of site.machines) if (machine !== survivor) site.switchOff(machine)
+      life.bucket.refused = /manifests/
+      const client = site.connect()
+      const call = client.peers.call.bind(client.peers)
+      client.peers.call = (peer, method, body) =>
+        call(method === 'standby-copy' ? site.addresses.at(-1)! : peer, method, body)
+      const onForced = ([{ losses }]: readonly ForcedPlan[]) =>
+        assert.match(losses.join(), /a standby may have a better copy/)
+      await recoverCluster(client, { peers: [], acceptDataLoss: true, onForced })
+      await writeAndWait(life)
+      const { restorableUpTo, shards } = await clusterStatus(client)
+      assert.deepEqual([restorableUpTo, shards[0].problem], [0, 'it has no known backup yet'])
+      life.bucket.refused = undefined
+      assert.ok(await life.until(async () => (await clusterStatus(client)).restorableUpTo! > 0))
+    }),
 
   'a base backup with half a transaction gives way to the one before it': () =>
     withLife(
@@ -180,6 +268,68 @@ export const disasters = {
       }, alone)
     }
   },
+
+  'a promotion without proof keeps the positions up to its cut, and voids the later ones': () =>
+    withLife(
+      async (life) => {
+        const site = life.primary
+        const standby = await startStandby(life)
+        await writeAndWait(life, 2 * second)
+        const received = [...life.clients.model.writes]
+        const before = storeOf(site).publishedRevision
+        const etcdBefore = storeOf(site, etcdShard).publishedRevision
+        const [machine] = site.machines
+        kill(site)
+        closeLink(site)
+        site.switchOn(machine)
+        await life.clock.sleep(8 * second)
+        await life.clients.write(24)
+        await promoteAndAudit(life, standby)
+        const { router } = standby.machines[0].running!.host
+        for (const { receipt, workload } of received) {
+          if (workload !== 'redis') await receipt?.resume?.({ router } as Connection)
+        }
+        assert.ok(
+          (
+            await storeOf(standby)
+              .watch({ from: before + 1 })
+              .next()
+          ).value.revision >
+            10 ** 9,
+        )
+        const eventsFrom = async (from: number) =>
+          (
+            await router.call<EventPage>(etcdShard, 'etcd', {
+              operation: 'events',
+              request: { from },
+              caller: 'server',
+            })
+          ).value
+        assert.ok((await eventsFrom(etcdBefore + 1)).events.length > 0)
+        assert.ok((await eventsFrom(etcdBefore + 5)).compactRevision! > 10 ** 9)
+      },
+      { ...alone, workloads: [changes, etcd, orders, redis] },
+    ),
+
+  'a primary that starts again unseen leaves its revisions to the standby': () =>
+    withLife(
+      async (life) => {
+        const site = life.primary
+        const standby = await startStandby(life)
+        for (const isSeen of [true, false]) {
+          await writeAndWait(life, 2 * second)
+          assert.ok(storeOf(site).publishedRevision < 10 ** 9, 'a restart that the standby sees skips nothing')
+          const { machines } = site
+          for (const machine of machines) await machine.stop()
+          if (!isSeen) closeLink(site)
+          for (const machine of machines) site.switchOn(machine)
+          await life.until(() => site.cluster.leaderOf(0) !== undefined)
+        }
+        await life.clients.write(16)
+        await promoteAndAudit(life, standby)
+      },
+      { workloads: [orders] },
+    ),
 
   'two restores of one backup share no position': () =>
     withLife(async (life) => void (await steps['restore twice'](life)), { ...alone, workloads: [changes] }),

@@ -76,8 +76,23 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
       violation: /no backup of shard with slot/,
     },
     'restore/src/prune.ts',
-    '!hasBase',
+    'membersByShard.size < 2',
+    'true',
+  ],
+  'pruning-ignores-the-cut': [
+    {
+      drill: 'pruning keeps the base to which a stalled shard holds the others back',
+      violation: /a restore point remains/,
+    },
+    'restore/src/prune.ts',
+    'startedAt < keepFrom',
     'false',
+  ],
+  'restarted-primary-keeps-its-revisions': [
+    { drill: 'a primary that starts again unseen leaves its revisions to the standby', violation: /reused position/ },
+    'regions/src/farewell.ts',
+    'listeners.length === 0',
+    'true',
   ],
   'cut-keeps-the-newest-base': [
     {

@@ -88,6 +88,8 @@ export interface ShardRecord {
   readonly forcedAt?: number | undefined
   /** The revision at which the shard began after its last recovery, restore or promotion. */
   readonly forcedRevision?: number | undefined
+  /** Whether the history of `forcedAt` leaves earlier revisions readable. */
+  readonly keepsPositions?: boolean | undefined
   /** Set if the last forced recovery did not start from a replica. */
   readonly forcedFrom?: 'backup' | 'nothing' | undefined
 }

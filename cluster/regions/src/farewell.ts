@@ -1,16 +1,19 @@
 /**
  * The evidence that a primary has ended cleanly. A closed connection is none, since a tunnel or a killed process closes
  * it too. So a standby keeps a call open to each address of its primary, which a node answers as it stops.
+ *
+ * A standby that has heard a farewell may continue the primary's revisions. So a primary that starts again must reach
+ * that standby first, or else leave those revisions to it.
  */
 
 import { hasCode, second } from '@orbitkv/base'
 import { type ClusterNode, waitFor } from '@orbitkv/cluster'
-import { versionOfCluster } from '@orbitkv/coordination'
+import { type ShardRecord, versionOfCluster } from '@orbitkv/coordination'
 import { isQuorum, nodeOf, votersOf } from '@orbitkv/replication'
 import { clusterVersions } from '@orbitkv/routing'
 import { type Address, awaited, type Clock } from '@orbitkv/runtime'
 import type { Peers } from '@orbitkv/transport'
-import type { Farewell, Methods } from './protocol.ts'
+import { type Farewell, type Handlers, type Methods, readRegion } from './protocol.ts'
 
 type Answer = ReturnType<Methods['region.farewell']>
 
@@ -19,29 +22,107 @@ const retryMs = 500
 /** How long a stopping node waits for the coordinator and its other workers, and then for its answers to leave. */
 const gatherMsMax = 500
 const sendMs = 100
+/** How long a starting node waits for the standbys that have heard a farewell. */
+const retractMsMax = 3 * second
+const pollMs = 50
+const farewellDocument = 'farewell'
 
-export function serveFarewell(node: ClusterNode): void {
-  const { client } = node
-  const waiting = new Set<(answer: Answer) => void>()
-  let farewell: Farewell | undefined
-  node.handle('region.farewell', ({ waits }: { waits: boolean }): Answer | Promise<Answer> => {
-    if (versionOfCluster(client.config) < clusterVersions.fifth) return 'unknown'
-    if (farewell !== undefined || !waits) return farewell ?? 'running'
+/** The farewells on which a standby may still rely. */
+interface Outstanding {
+  readonly listeners: readonly string[]
+  /** The epoch of each shard that has ended. */
+  readonly epochs: Readonly<Record<number, number>>
+}
+
+const none: Outstanding = { listeners: [], epochs: {} }
+
+/** The primary's side. */
+export class Farewells {
+  readonly #node: ClusterNode
+  /** The open calls, each with its listener. A listener waits only after it has heard that this node runs. */
+  readonly #waiting = new Map<(answer: Answer) => void, string>()
+  #farewell: Farewell | undefined
+
+  constructor(node: ClusterNode) {
+    this.#node = node
+    node.handle('region.farewell', this.#answer)
+    node.beforeDisconnect = () => this.#say()
+  }
+
+  /** Call this before the node serves. Each ended shard starts a new history, unless all listeners call in time. */
+  async retract(): Promise<void> {
+    const { client, shared } = this.#node
+    const { clock, metadata } = client
+    for (const deadlineMs = clock.monotonic() + retractMsMax; ; await clock.sleep(pollMs)) {
+      const document = shared.read(farewellDocument)
+      const { listeners, epochs } = outstandingIn(document)
+      if (listeners.length === 0 || readRegion(client).role === 'deposed') return
+      const areTold = listeners.every((listener) => [...this.#waiting.values()].includes(listener))
+      if (!areTold && clock.monotonic() < deadlineMs) continue
+      for (const [shard, endedAt] of areTold ? [] : Object.entries(epochs)) {
+        // Another node, or a recovery, may have ordered a history since.
+        const isDue = (record?: ShardRecord): boolean => record !== undefined && (record.forcedAt ?? -1) < endedAt
+        if (!isDue(metadata.get('shards', shard))) continue
+        await metadata.update('shards', shard, (one) => (isDue(one) ? withNewHistory(one!, client.newId()) : one!))
+      }
+      if (await shared.swap(farewellDocument, JSON.stringify(none), document!.version)) return
+    }
+  }
+
+  readonly #answer: Handlers['region.farewell'] = ({ listener, waits }) => {
+    const { config, clock } = this.#node.client
+    if (versionOfCluster(config) < clusterVersions.fifth) return 'unknown'
+    if (this.#farewell !== undefined || !waits) return this.#farewell ?? 'running'
     return new Promise((resolve) => {
       const answer = (value: Answer): void => {
         timer.cancel()
-        waiting.delete(answer)
+        this.#waiting.delete(answer)
         resolve(value)
       }
-      const timer = client.clock.after(waitMsMax, () => answer('running'), awaited)
-      waiting.add(answer)
+      const timer = clock.after(waitMsMax, () => answer('running'), awaited)
+      this.#waiting.set(answer, listener)
     })
-  })
-  node.beforeDisconnect = async () => {
-    if (waiting.size === 0) return
-    farewell = await farewellOf(node)
-    for (const answer of waiting) answer(farewell)
-    await client.clock.sleep(sendMs)
+  }
+
+  async #say(): Promise<void> {
+    if (this.#waiting.size === 0) return
+    const { clock } = this.#node.client
+    let farewell = await farewellOf(this.#node)
+    // Only the listeners in the record are told that a shard has ended.
+    this.#farewell = { ...farewell, ended: [] }
+    const recording = this.#record(farewell.ended)
+      .then(() => true)
+      .catch(() => false)
+    if (!(await Promise.race([recording, clock.sleep(gatherMsMax)]))) farewell = this.#farewell
+    for (const answer of this.#waiting.keys()) answer(farewell)
+    await clock.sleep(sendMs)
+  }
+
+  async #record(ended: readonly number[]): Promise<void> {
+    if (ended.length === 0) return
+    const { metadata } = this.#node.client
+    await metadata.update('shared', farewellDocument, (document) => {
+      const before = outstandingIn(document)
+      const listeners = [...new Set([...before.listeners, ...this.#waiting.values()])]
+      const epochs = { ...before.epochs }
+      for (const shard of ended) epochs[shard] = metadata.get('shards', shard)!.epoch
+      return { text: JSON.stringify({ listeners, epochs }), sequence: (document?.sequence ?? 0) + 1 }
+    })
+  }
+}
+
+function outstandingIn(document: { readonly text: string } | undefined): Outstanding {
+  return document === undefined ? none : JSON.parse(document.text)
+}
+
+function withNewHistory(record: ShardRecord, election: string): ShardRecord {
+  return {
+    ...record,
+    epoch: record.epoch + 1,
+    election,
+    leader: undefined,
+    forcedAt: record.epoch,
+    keepsPositions: true,
   }
 }
 
@@ -84,10 +165,10 @@ export class FarewellListener {
     return this.#isSupported ? [...this.#heard.values()] : undefined
   }
 
-  async listen(address: Address, isWanted: () => boolean): Promise<void> {
+  async listen(address: Address, listener: string, isWanted: () => boolean): Promise<void> {
     for (let waits = false; isWanted(); ) {
       const answer: Answer | undefined = await this.#peers
-        .call<Answer>(address, 'region.farewell', { waits })
+        .call<Answer>(address, 'region.farewell', { listener, waits })
         .catch((error: unknown) => (hasCode(error, 'peer.no_such_method') ? 'unknown' : undefined))
       if (answer !== undefined) this.#isSupported = answer !== 'unknown'
       if (typeof answer === 'object') this.#heard.set(address, answer)

@@ -90,9 +90,9 @@ async function chooseCut(
   }
   const cut = shards.map((shard) => [shard, mostPublished(reports.get(shard)!).revisionMin] as const)
   const isUnproved = farewells !== undefined && !cut.every(([shard, revision]) => provesEnd(farewells, shard, revision))
-  const startsHistory =
-    newHistory || isUnproved || cut.some(([shard, revision]) => mayLoseWrites(revision, reports.get(shard)!))
-  await change(client, { cut, startsHistory })
+  const hasLoss = newHistory || cut.some(([shard, revision]) => mayLoseWrites(revision, reports.get(shard)!))
+  if (isUnproved && !hasLoss) await change(client, { cut, startsHistory: true, keepsPositions: true })
+  else await change(client, { cut, startsHistory: hasLoss })
 }
 
 /**
@@ -117,7 +117,7 @@ async function createShards(client: ClusterClient): Promise<void> {
   const gap = epochGapMin + Number.parseInt(client.newId().slice(0, 7), 16)
   // Two standbys may be promoted from the same cut, so the random addition keeps their revisions apart too.
   const step = revisionStep + 8 * (gap - epochGapMin)
-  const { cut, startsHistory } = readRegion(client)
+  const { cut, startsHistory, keepsPositions } = readRegion(client)
   for (const [shard, revision] of cut!) {
     if (client.metadata.get('shards', shard) !== undefined) continue
     const replicas = membersAt(revision, reports.get(shard) ?? [], client.config.replicas)
@@ -128,7 +128,7 @@ async function createShards(client: ClusterClient): Promise<void> {
     await client.metadata.swap('shards', shard, undefined, {
       epoch: lastEpoch + gap,
       // A history is dated to the last epoch of the log, so that another standby in that epoch needs no snapshot.
-      ...(startsHistory && { forcedAt: lastEpoch }),
+      ...(startsHistory && { forcedAt: lastEpoch, keepsPositions }),
       forcedRevision: startsHistory ? revision + step : revision,
       election: client.newId(),
       members: replicas.map(({ replica }) => replica),

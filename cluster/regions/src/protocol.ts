@@ -17,6 +17,8 @@ export interface RegionRecord {
   readonly cut?: readonly (readonly [shard: number, revision: number])[] | undefined
   /** Whether the promotion may have lost writes, and so starts a new history. It is decided with the cut. */
   readonly startsHistory?: boolean | undefined
+  /** Set if that history starts only for lack of proof, so that watches and old revisions up to the cut stay valid. */
+  readonly keepsPositions?: true
 }
 
 /** The cluster record of a standby lists the primary's shards as seeded, so that no node creates them. */
@@ -126,7 +128,7 @@ export interface Methods {
   'region.chunk'(request: { readonly node: string; readonly transfer: string }): Uint8Array | undefined
   'region.depose'(request: { readonly cluster: string; readonly successor: string }): undefined
   /** If `waits`, it answers when the node stops, or after a while. `unknown`: the cluster is below version 5. */
-  'region.farewell'(request: { readonly waits: boolean }): Farewell | 'running' | 'unknown'
+  'region.farewell'(request: { readonly listener: string; readonly waits: boolean }): Farewell | 'running' | 'unknown'
   /** The nodes of a standby answer this call and those below. */
   'region.report'(): ReplicaReport[]
   /** The shards that wait for a round. Cluster version 4. */

@@ -4,7 +4,7 @@ import { AssertionError, hasCode, messageOf } from '@orbitkv/base'
 import { type ClientOptions, type ClusterNode, firstVersionFor, type NodeOptions } from '@orbitkv/cluster'
 import type { Address } from '@orbitkv/runtime'
 import { regionErrors } from './errors.ts'
-import { serveFarewell } from './farewell.ts'
+import { Farewells } from './farewell.ts'
 import { PrimaryLink } from './primary-link.ts'
 import {
   type RegionRecord,
@@ -34,6 +34,7 @@ export class Region {
   readonly #link: PrimaryLink
   readonly #source: Source
   readonly #standby: Standby
+  readonly #farewells: Farewells
   readonly #warnedAtMs = new Map<string, number>()
   #hasDeposed = false
   #isStopped = false
@@ -46,7 +47,7 @@ export class Region {
     this.#standby = new Standby(node, options, this.#link, this.#warn)
     this.#source.serve()
     this.#standby.serve()
-    serveFarewell(node)
+    this.#farewells = new Farewells(node)
     node.handle('region.probe', async () =>
       options.primary.length > 0
         ? { signOfLife: await this.#link.probe(), farewells: this.#link.farewells.heard }
@@ -68,6 +69,7 @@ export class Region {
     const mayCreate = this.#options.primary.length > 0 && this.#node.workers.index === 0
     if (mayCreate) await this.#retry(() => this.#createStandby(), signal)
     await this.#node.join(signal)
+    if (this.#node.workers.index === 0) await this.#retry(() => this.#farewells.retract(), signal)
     const { role, peer } = this.record
     if (role === 'deposed') throw regionErrors.deposed({ successor: peer })
   }
@@ -84,7 +86,8 @@ export class Region {
     })
     if (this.record.peer === undefined) return
     const listens = (): boolean => !this.#isStopped && this.#node.workers.index === 0 && this.record.cut === undefined
-    for (const address of this.#options.primary) void this.#link.farewells.listen(address, listens)
+    const listener = `${this.#node.id}/${this.#node.nodeId}`
+    for (const address of this.#options.primary) void this.#link.farewells.listen(address, listener, listens)
     void this.#repeat(roundMs, async () => {
       if (this.#options.host.router.locator === this.#standby) this.#reconcile()
       if (this.record.role === 'standby' && this.#isFirstNode) await this.#standby.runRound()

@@ -175,7 +175,7 @@ export class Source {
       const reply = await retryCold((): ReadReply | undefined => {
         if (commonPosition(log.epochs(), epochs, head) < head) return undefined
         // The copy that a forced recovery starts from may differ from the original at the same positions and epochs.
-        const forcedAt = readHistories(store.owner).at(-1)?.epoch ?? 0
+        const forcedAt = readHistories(store.owner).findLast(({ keepsPositions }) => !keepsPositions)?.epoch ?? 0
         if (head > 0 && (epochs.at(-1)?.epoch ?? 0) < forcedAt) return undefined
         const batches = log.read(head, replyBytesMax)
         return { kind: 'log', batches: batches?.bytes, isCaughtUp: (batches?.last ?? head) === log.head }

@@ -113,9 +113,13 @@ export class ReplicaDirectory {
     return store
   }
 
-  async setFence({ epoch, election, members, next, forming, forcedAt, forcedRevision }: Fence): Promise<void> {
+  async setFence(fence: Fence): Promise<void> {
+    const { epoch, election, members, next, forming, forcedAt, forcedRevision, keepsPositions } = fence
     assert(epoch > this.fence.epoch, 'a fence only rises')
-    await this.#save({ ...this.#state, fence: { epoch, election, members, next, forming, forcedAt, forcedRevision } })
+    await this.#save({
+      ...this.#state,
+      fence: { epoch, election, members, next, forming, forcedAt, forcedRevision, keepsPositions },
+    })
   }
 
   async setHold(holdMs: number): Promise<void> {

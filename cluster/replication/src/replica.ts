@@ -300,7 +300,7 @@ export class Replica implements ReplicaProtocol {
       const leader = new Leader(this.#context, { id, fence, log: this.store.log }, () => this.#updateHost())
       const forced =
         fence.forcedAt === undefined ? undefined : { epoch: fence.forcedAt, revision: fence.forcedRevision }
-      this.store.lead(fence.epoch, leader, forced)
+      this.store.lead(fence.epoch, leader, forced && { ...forced, keepsPositions: fence.keepsPositions })
       this.#leader = leader
       this.#ledEpoch = fence.epoch
       leader.setLearners([])

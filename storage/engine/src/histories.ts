@@ -27,6 +27,8 @@ export interface HistoryStart {
    * sets its backups right. Clients have gone on in this history, so their positions stay valid.
    */
   readonly isLate?: true
+  /** Set if no write is known to be lost. The revisions up to `parent` then stay readable, and watches go on from them. */
+  readonly keepsPositions?: true
 }
 
 /** How many revisions a new history skips at least. This covers about 15 minutes of lost writes at a million writes a second. */
@@ -45,9 +47,14 @@ export function startsHistory({ keyspace, bytes, keyStart, keyBytes }: RecordVie
   return keyspace === historyKeyspace && keyBytes > keyPrefix.length && bytes[keyStart] === bounds.gte[0]
 }
 
-/** Whether a record starts a history in which the positions that clients hold are void. */
+/** Whether a record starts a history in which positions that clients hold may be void. */
 export function voidsPositions(record: RecordView): boolean {
-  return startsHistory(record) && !decodeStart(record).isLate
+  return startsHistory(record) && !decodeHistoryStart(record).isLate
+}
+
+/** The history that has skipped a revision. The revision just before a history stands for the state of its parent. */
+export function historySkipping(starts: readonly HistoryStart[], revision: number): HistoryStart | undefined {
+  return starts.find((start) => start.parent.revision < revision && revision < start.revision - 1)
 }
 
 /** Whether a revision lies in a gap before one of the histories, so that only an abandoned history can have issued it. */
@@ -62,10 +69,10 @@ export function readHistories(state: Pick<State, 'range'>): HistoryStart[] {
 
 /** Includes those that were recorded late. Oldest first. Throws `engine.newer_format`. */
 export function readAllHistories(state: Pick<State, 'range'>, at?: number): HistoryStart[] {
-  return Array.from(state.range(historyKeyspace, at === undefined ? bounds : { ...bounds, at }), decodeStart)
+  return Array.from(state.range(historyKeyspace, at === undefined ? bounds : { ...bounds, at }), decodeHistoryStart)
 }
 
-function decodeStart(record: RecordView): HistoryStart {
+export function decodeHistoryStart(record: RecordView): HistoryStart {
   const { version: found, ...start } = JSON.parse(Buffer.from(copyValue(record)).toString())
   if (found !== version) throw engineErrors.newer_format({ path: 'the record of a history', found, known: version })
   return start

@@ -12,8 +12,10 @@ import {
   copyValue,
   type Engine,
   engineErrors,
+  type HistoryStart,
   historyChange,
   historyRevisionStep,
+  historySkipping,
   Loads,
   latest,
   putChange,
@@ -98,6 +100,7 @@ export class History {
   readonly #pins = new Set<RevisionPin>()
   /** Revisions before this one were discarded by `compactTo`. */
   #compactedTo = 0
+  #starts: readonly HistoryStart[] = []
   /** The published revision minus the published position, at the last `reload`. */
   #skipped = Number.NEGATIVE_INFINITY
   /** The tick that is waiting for the disk. */
@@ -127,7 +130,9 @@ export class History {
     if (revision > this.#compactedTo || skipped > this.#skipped) {
       const starts = readAllHistories(engine)
       this.startCount = starts.length
-      this.#compactedTo = Math.max(this.#compactedTo, revision, starts.findLast(({ isLate }) => !isLate)?.revision ?? 0)
+      this.#starts = starts.filter(({ isLate }) => !isLate)
+      const voiding = this.#starts.findLast(({ keepsPositions }) => !keepsPositions)
+      this.#compactedTo = Math.max(this.#compactedTo, revision, voiding?.revision ?? 0)
     }
     this.#skipped = skipped
   }
@@ -143,11 +148,16 @@ export class History {
     return Math.max(this.#compactedTo, this.#engine.oldestRevision)
   }
 
+  /** The first readable revision from this one on. */
+  readableFrom(revision: number): number {
+    if (revision <= this.oldestRevision) return this.oldestRevision
+    return historySkipping(this.#starts, revision)?.revision ?? revision
+  }
+
   /** Pins a retained revision. Throws `engine.compacted` or `engine.not_yet`. */
   pin(revision: number, holder: Holder, name = ''): Pin {
-    if (revision < this.oldestRevision) {
-      throw engineErrors.compacted({ what: 'revision', asked: revision, oldest: this.oldestRevision })
-    }
+    const oldest = this.readableFrom(revision)
+    if (revision < oldest) throw engineErrors.compacted({ what: 'revision', asked: revision, oldest })
     const newest = this.#engine.publishedRevision
     if (revision > newest) throw engineErrors.not_yet({ asked: revision, newest })
     return new RevisionPin(this.#pins, holder, name, revision, this.#clock)
@@ -187,6 +197,7 @@ export class History {
     const start = { revision, time, cause: 'recovery', epoch, parent } as const
     // A leader of a release without histories has served since the recovery.
     if (lastEpoch > epoch) return { changes: [historyChange({ ...start, isLate: true })], revision, time }
+    if (forced.keepsPositions) return { changes: [historyChange({ ...start, keepsPositions: true })], revision, time }
     return { changes: [historyChange(start), this.compactChange(revision)], revision, time }
   }
 

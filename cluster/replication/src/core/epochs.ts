@@ -13,6 +13,8 @@ export interface Fence extends ReplicaSet {
   readonly forcedAt?: number | undefined
   /** The first revision of the history that it starts. */
   readonly forcedRevision?: number | undefined
+  /** Whether the history of `forcedAt` leaves earlier revisions readable. */
+  readonly keepsPositions?: boolean | undefined
 }
 
 /** An entry of a log. */

@@ -61,6 +61,8 @@ export class EventLog {
   #page(query: EventQuery): EventPage {
     const committed = this.#committed
     if (committed < query.from) return { events: [], next: query.from, committed }
+    const endOfGap = this.#state.endOfGap(query.from - 1)
+    if (endOfGap !== undefined) return { events: [], next: query.from, committed, compactRevision: endOfGap }
     try {
       return { ...this.#read(query), committed }
     } catch (error) {

@@ -7,8 +7,9 @@
  */
 
 import { assert, hasCode } from '@orbitkv/base'
-import { type At, type Change, latest, published } from '@orbitkv/engine'
+import { type At, type Change, historySkipping, latest, published } from '@orbitkv/engine'
 import type { RandomUint32, TimeSlice } from '@orbitkv/runtime'
+import { historiesOf } from '@orbitkv/shard'
 import type { ShardOwner, Store } from '@orbitkv/store'
 import { etcdErrors } from '../errors.ts'
 import type { KeyRange } from '../key-range.ts'
@@ -173,7 +174,13 @@ export class State implements KeyReader {
 
   assertReadable(revision: number): void {
     if (revision > this.revision) throw failures.futureRevision()
-    if (revision < this.metadata.compactRevision) throw failures.compacted()
+    if (revision < this.metadata.compactRevision || this.endOfGap(revision) !== undefined) throw failures.compacted()
+  }
+
+  /** The first revision of the history that has skipped this one, if there is such a history. */
+  endOfGap(revision: number): number | undefined {
+    const start = historySkipping(historiesOf(this.#store), this.toStore(revision))
+    return start && this.fromStore(start.revision)
   }
 
   /** Appends the next revision. */

@@ -90,6 +90,8 @@ export interface ForcedRecovery {
   readonly epoch: number
   /** A revision above any that the shard is known to have issued. */
   readonly revision?: number | undefined
+  /** Whether no write is known to be lost, so that earlier revisions stay readable. */
+  readonly keepsPositions?: boolean | undefined
 }
 
 export interface Replica {

@@ -11,7 +11,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { Change, CommittedBatch, Engine, Keyspace } from '@orbitkv/engine'
-import { engineErrors, voidsPositions } from '@orbitkv/engine'
+import { decodeHistoryStart, engineErrors, voidsPositions } from '@orbitkv/engine'
 import type { Clock } from '@orbitkv/runtime'
 import type { Committer } from '../committer.ts'
 import { storeErrors } from '../errors.ts'
@@ -113,8 +113,9 @@ export class WatchHub implements WatcherHub {
     const failure = this.#committer.failure
     if (failure !== undefined) throw failure
     const first = from === undefined ? engine.publishedRevision + 1 : Math.max(from, 1)
-    if (first <= history.oldestRevision) {
-      throw engineErrors.compacted({ what: 'the change of revision', asked: first, oldest: history.oldestRevision + 1 })
+    const oldest = history.readableFrom(first - 1) + 1
+    if (first < oldest) {
+      throw engineErrors.compacted({ what: 'the change of revision', asked: first, oldest })
     }
     const watcher = new StoreWatcher(this, {
       interval,
@@ -264,7 +265,12 @@ export class WatchHub implements WatcherHub {
     for (const record of batch.records) {
       if (voidsPositions(record)) {
         // A watcher that waits for a revision of the abandoned history must learn that what it has seen is undone.
-        this.end(engineErrors.compacted({ what: 'the change of revision', asked: revision, oldest: revision + 1 }))
+        const { keepsPositions, parent } = decodeHistoryStart(record)
+        const error = engineErrors.compacted({ what: 'the change of revision', asked: revision, oldest: revision + 1 })
+        for (const watcher of this.#watchers) {
+          const isInGap = !watcher.wants(parent.revision + 1) && watcher.wants(revision - 1)
+          if (isInGap || !keepsPositions) watcher.end(error)
+        }
         return
       }
       if (record.kind === 'delete-range') {

@@ -58,7 +58,11 @@ async function status({ output, json }: Context, client: ClusterClient): Promise
 
 async function promote({ args, clock, output, json }: Context, client: ClusterClient): Promise<void> {
   const startedMs = clock.monotonic()
-  const { cut = [], startsHistory = false } = await promoteRegion(client, {
+  const {
+    cut = [],
+    startsHistory = false,
+    keepsPositions,
+  } = await promoteRegion(client, {
     newHistory: args.on('new-history'),
     sameHistory: args.on('same-history'),
   })
@@ -80,5 +84,6 @@ async function promote({ args, clock, output, json }: Context, client: ClusterCl
     startsHistory
       ? 'Writes may have been lost, so a new history starts: revisions and order ids jump.'
       : 'Revisions and order ids continue from the cut.',
+    ...(keepsPositions ? ['The standby saw no loss, so watches and reads of revisions up to the cut go on.'] : []),
   ])
 }
