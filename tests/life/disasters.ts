@@ -322,10 +322,16 @@ export const disasters = {
           const { machines } = site
           for (const machine of machines) await machine.stop()
           if (!isSeen) closeLink(site)
+          if (!isSeen) life.bucket.refused = /manifests/
           for (const machine of machines) site.switchOn(machine)
           await life.until(() => site.cluster.leaderOf(0) !== undefined)
         }
+        await failOver(life, 0)
         await life.clients.write(16)
+        const { publishedRevision } = storeOf(site)
+        await life.clock.sleep(archiveDelayMs)
+        assert.ok((await verify(life)).points[0].revision >= publishedRevision, 'the archive goes on')
+        life.bucket.refused = undefined
         await promoteAndAudit(life, standby)
       },
       { workloads: [orders] },

@@ -89,7 +89,10 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
     'false',
   ],
   'restarted-primary-keeps-its-revisions': [
-    { drill: 'a primary that starts again unseen leaves its revisions to the standby', violation: /reused position/ },
+    {
+      drill: 'a primary that starts again unseen leaves its revisions to the standby',
+      violation: /reused position|archived twice/,
+    },
     'regions/src/farewell.ts',
     'listeners.length === 0',
     'true',

@@ -3,7 +3,7 @@
  * Followers ask the leader how far the archive has come. No log is kept for longer than `archiveLag`.
  */
 
-import type { BackupConfig } from '@orbitkv/backup'
+import { type BackupConfig, historyOf } from '@orbitkv/backup'
 import { hasCode, minute } from '@orbitkv/base'
 import { clusterVersions } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
@@ -37,8 +37,7 @@ export class ArchiveProgress {
 
   /** The backups of an earlier history do not count, because no log is archived on top of them. */
   get time(): number {
-    const start = historiesOf(this.#store).at(-1)?.revision ?? 0
-    return this.revision < start ? 0 : this.#unlessAhead(this.#time)
+    return this.revision < historyOf(historiesOf(this.#store)) ? 0 : this.#unlessAhead(this.#time)
   }
 
   readonly advance = (revision: number, time: number): void => {

@@ -41,8 +41,9 @@ export function partsPrefix(storeId: string): string {
   return `${storeId}/log-1/`
 }
 
+/** A history that keeps positions abandons nothing of its own cluster's log, so the archive goes on through it. */
 export function historyOf(histories: readonly HistoryStart[]): number {
-  return histories.at(-1)?.revision ?? 0
+  return histories.findLast(({ keepsPositions }) => !keepsPositions)?.revision ?? 0
 }
 
 /** Undefined if the key is not that of a part. */

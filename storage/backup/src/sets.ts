@@ -103,7 +103,8 @@ export function planShard(
 }
 
 function candidateOf(history: History, moment: Moment): Candidate {
-  const starts = history.manifests.findLast(({ histories }) => histories !== undefined)?.histories ?? []
+  const recorded = history.manifests.findLast(({ histories }) => histories !== undefined)?.histories ?? []
+  const starts = recorded.filter(({ keepsPositions }) => !keepsPositions)
   const isLater = ({ revision, time }: HistoryStart): boolean =>
     moment !== undefined && ('revision' in moment ? revision > moment.revision : time > moment.time)
   const count = starts.findLastIndex((start) => !isLater(start)) + 1
