@@ -8,3 +8,4 @@ export const cacheFolder = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.
 
 /** The scripts that start the programs of debian.mjs. Tools put it on the PATH of their children. */
 export const debianBinFolder = join(cacheFolder, 'debian', 'bin')
+export const proxiesBinFolder = join(cacheFolder, 'debian-proxies', 'bin')

@@ -21,7 +21,7 @@ import {
 } from 'node:fs'
 import { delimiter, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { cacheFolder, debianBinFolder } from './cache.mjs'
+import { cacheFolder, debianBinFolder, proxiesBinFolder } from './cache.mjs'
 import { runTool, ToolError } from './toolchain.mjs'
 
 /**
@@ -62,21 +62,34 @@ const programs = {
   'debian-python3': 'usr/bin/python3.11',
 }
 
-const folder = dirname(debianBinFolder)
-const stamp = JSON.stringify({ packages, programs })
+/** Each set has a folder, so that a change of one does not download the other again. */
+const servers = {
+  title: 'Redis, etcd, Prometheus, ClickHouse, Chromium and others',
+  folder: dirname(debianBinFolder),
+  packages,
+  programs: /** @type {Record<string, string>} */ (programs),
+}
+const proxies = {
+  title: 'nginx and HAProxy',
+  folder: dirname(proxiesBinFolder),
+  packages: ['nginx=1.22.1-*', 'haproxy=2.6.12-*'],
+  programs: { nginx: 'usr/sbin/nginx', haproxy: 'usr/sbin/haproxy' },
+}
 
-/** Unpacks the programs, unless the cache has them. */
-function unpackPrograms() {
+/** Unpacks the programs, unless the cache has them. @param {typeof servers} set */
+function unpackPrograms(set) {
+  const { title, folder, packages, programs } = set
+  const stamp = JSON.stringify({ packages, programs })
   if (existsSync(join(folder, 'stamp')) && readFileSync(join(folder, 'stamp'), 'utf8') === stamp) return
   if (!existsSync('/etc/debian_version') || !readFileSync('/etc/debian_version', 'utf8').startsWith('12.')) return
-  console.log(`setup: unpacking Redis, etcd, Prometheus, ClickHouse, Chromium and others into ${folder}`)
+  console.log(`setup: unpacking ${title} into ${folder}`)
   mkdirSync(cacheFolder, { recursive: true })
   const staging = mkdtempSync(`${folder}-`)
   try {
-    for (const archive of download(join(staging, 'apt')))
+    for (const archive of download(join(staging, 'apt'), packages))
       execute('dpkg-deb', ['--extract', archive, join(staging, 'root')])
     rmSync(join(staging, 'apt'), { recursive: true })
-    writeScripts(staging)
+    writeScripts(staging, set)
     writeFileSync(join(staging, 'stamp'), stamp)
     rmSync(folder, { recursive: true, force: true })
     renameSync(staging, folder)
@@ -85,8 +98,8 @@ function unpackPrograms() {
   }
 }
 
-/** Downloads the packages and their missing dependencies, with lists of its own. @param {string} state */
-function download(state) {
+/** Downloads the packages and their missing dependencies, with lists of its own. @param {string} state @param {string[]} packages */
+function download(state, packages) {
   for (const name of ['lists', 'archives']) mkdirSync(join(state, name, 'partial'), { recursive: true })
   const settings = [
     `Dir::State::Lists=${state}/lists`,
@@ -107,8 +120,11 @@ function download(state) {
   return names.map((name) => join(state, 'archives', name))
 }
 
-/** Writes a script for each program, which gives it the unpacked libraries, fonts and Python modules. @param {string} staging */
-function writeScripts(staging) {
+/**
+ * Writes a script for each program, which gives it the unpacked libraries, fonts and Python modules.
+ * @param {string} staging @param {typeof servers} set
+ */
+function writeScripts(staging, { folder, programs }) {
   const root = join(folder, 'root')
   const architecture = readdirSync(join(staging, 'root/usr/lib')).find((name) => name.endsWith('-linux-gnu'))
   const libraries = [`usr/lib/${architecture}`, `usr/lib/${architecture}/pulseaudio`, `lib/${architecture}`, 'usr/lib']
@@ -153,7 +169,7 @@ export function execute(command, args) {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   await runTool(() => {
-    unpackPrograms()
+    for (const set of [servers, proxies]) unpackPrograms(set)
     return 0
   })
 }

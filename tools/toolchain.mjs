@@ -11,7 +11,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { debianBinFolder } from './cache.mjs'
+import { debianBinFolder, proxiesBinFolder } from './cache.mjs'
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)))
 
@@ -76,7 +76,7 @@ const compiledFolder = join(root, 'node_modules', '.cache', 'compiled')
  * @returns {NodeJS.ProcessEnv}
  */
 export function toolEnvironment(node, changes = {}) {
-  const path = [dirname(node), binFolder, debianBinFolder, process.env.PATH].join(delimiter)
+  const path = [dirname(node), binFolder, debianBinFolder, proxiesBinFolder, process.env.PATH].join(delimiter)
   return { NODE_COMPILE_CACHE: compiledFolder, ...process.env, PATH: path, ...changes }
 }
 
