@@ -1,11 +1,13 @@
 /** Embedded actors: runs the actor service as a single shard on a store in this process. */
 
+import { type Endpoint, routingErrors } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { hostStore } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import { actorErrors } from './api/errors.ts'
 import type { ActorType } from './api/types.ts'
 import type { ActorsConfig } from './config.ts'
+import { inEmptyContext } from './empty-context.ts'
 import { ActorGateway } from './gateway.ts'
 import { Registry } from './registry.ts'
 import { type ActorService, actorService } from './runtime/service.ts'
@@ -19,6 +21,8 @@ export interface EmbedOptions extends Partial<ActorsConfig> {
 
 export type Embedded<OwnStore extends Store> = ActorGateway & {
   readonly store: OwnStore
+  /** Takes the calls of other gateways. Once `close` is called, it refuses them with `routing.not_leader`. */
+  readonly endpoint: Endpoint & { assertServing(): void }
   /** Returns the shard's actor service, for `orbitkv/actors/testing`. Throws `actors.closed`. */
   service(): ActorService
   /** Waits for the calls in progress, deactivates every actor and closes the store. */
@@ -29,8 +33,8 @@ export type Embedded<OwnStore extends Store> = ActorGateway & {
 export async function embedActors<OwnStore extends Store>(
   openStore: () => Promise<OwnStore>,
   { actors, clock, onError, ...settings }: EmbedOptions,
+  registry: Registry = new Registry(actors),
 ): Promise<Embedded<OwnStore>> {
-  const registry = new Registry(actors)
   const service = actorService({
     ...settings,
     registry,
@@ -62,5 +66,14 @@ export async function embedActors<OwnStore extends Store>(
     return found
   }
   let closing: Promise<void> | undefined
-  return Object.assign(gateway, { store, service: running, close: () => (closing ??= shutDown()) })
+  const endpoint: Embedded<OwnStore>['endpoint'] = {
+    assertServing() {
+      if (closing !== undefined) throw routingErrors.not_leader({ shard: 0 })
+    },
+    async call(call) {
+      endpoint.assertServing()
+      return inEmptyContext(() => host.call(call))
+    },
+  }
+  return Object.assign(gateway, { store, endpoint, service: running, close: () => (closing ??= shutDown()) })
 }

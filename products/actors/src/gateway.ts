@@ -85,6 +85,8 @@ export interface SenderOptions {
   readonly user?: string | undefined
   /** The secret that proves ownership of a connection. The connection's public id is a hash of it. */
   readonly connection?: string | undefined
+  /** The HTTP client. Its headers are read only for a type that has `authenticate`. */
+  readonly visitor?: { readonly headersText: string | undefined } | undefined
 }
 
 export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions<never>, 'signal' | 'onOutput'> {
@@ -233,10 +235,10 @@ export class ActorGateway implements ActorsWithRuns {
     options: GatewayCallOptions = {},
   ): { readonly steps: AsyncGenerator<EventStep>; readonly result: Promise<unknown> } {
     const request = this.#request(type, id, method, args, options)
-    const { idempotency, credentials, user } = request
+    const { idempotency, credentials, user, headers = [] } = request
     // The stream id derives from the idempotency key and the caller. A retry therefore reads the original call's
     // output, but a different caller with the same key cannot.
-    const streamId = digest(JSON.stringify([idempotency?.key ?? randomKey(), credentials, user]))
+    const streamId = digest(JSON.stringify([idempotency?.key ?? randomKey(), credentials, user].concat(headers)))
     const result = this.#send({ ...request, streamId }, options).then(decodeValue)
     result.catch(() => {})
     return { steps: followOutput(this.#router, { type: request.type, id }, streamId, result), result }
@@ -246,7 +248,12 @@ export class ActorGateway implements ActorsWithRuns {
   async cancel(type: TypeArgument, id: string, options: GatewayCallOptions): Promise<boolean> {
     const idempotency = this.#idempotencyOf(options)
     if (idempotency === undefined) throw actorErrors.bad_argument({ name: 'idempotencyKey', expected: 'given' })
-    const request = { kind: 'cancel', ...this.#hostedActor(type, id), ...senderOf(options), idempotency } as const
+    const request = {
+      kind: 'cancel',
+      ...this.#hostedActor(type, id),
+      ...this.#senderOf(type, options),
+      idempotency,
+    } as const
     return (await callActor(this.#router, request, { idempotent: true })) === true
   }
 
@@ -312,7 +319,7 @@ export class ActorGateway implements ActorsWithRuns {
     const outputFrom = options.wantsOutput ? (options.outputFrom ?? 'now') : undefined
     const timeoutMs = this.#timeoutMsOf(actor.type)
     const found = obtainCredentials(options.credentials)
-    const senderWith = (credentials: string | undefined): Sender => senderOf({ ...options, credentials })
+    const senderWith = (credentials: string | undefined): Sender => this.#senderOf(type, { ...options, credentials })
     const sender = found instanceof Promise ? found.then(senderWith) : senderWith(found)
     return followEvents(this.#feeds, actor, { from, sender, outputFrom, timeoutMs }, signal)
   }
@@ -368,7 +375,7 @@ export class ActorGateway implements ActorsWithRuns {
     // That name skips `authenticate` and `authorize`, so only `request` may use it.
     if (method === requestMethod)
       throw actorErrors.unknown_method({ type: this.#hostedName(type), kind: 'method', name: method })
-    const { credentials, user, connection } = senderOf(options)
+    const { credentials, user, connection, headers } = this.#senderOf(type, options)
     return {
       kind: 'call',
       type: this.#hostedName(type),
@@ -380,6 +387,7 @@ export class ActorGateway implements ActorsWithRuns {
       credentials,
       user,
       connection,
+      headers,
       traceparent: this.#router.clusterVersion < clusterVersions.third ? undefined : this.#traceparent?.(),
       tracestate: this.#router.clusterVersion < clusterVersions.fourth ? undefined : this.#tracestate?.(),
     }
@@ -394,11 +402,12 @@ export class ActorGateway implements ActorsWithRuns {
       id,
       credentials,
       user,
+      headers,
       idempotency = { key: randomKey(), retainMs: receiptMs, isAutomatic: true },
     } = request
     signal.throwIfAborted()
     return raceAbort(this.#write({ ...request, idempotency }, options), signal, () => {
-      const cancellation = { kind: 'cancel', type, id, credentials, user, idempotency } as const
+      const cancellation = { kind: 'cancel', type, id, credentials, user, headers, idempotency } as const
       callActor(this.#router, cancellation, { idempotent: true }).catch(() => {})
       throw signal.reason
     })
@@ -418,6 +427,14 @@ export class ActorGateway implements ActorsWithRuns {
     }
     const timeoutMs = timeout === undefined ? this.#timeoutMsOf(request.type) : checkInteger(timeout, 'timeout', 1, day)
     return sendCall(this.#router, request, { timeoutMs, acknowledgement: ack })
+  }
+
+  /** Connection ids are visible to other clients, so a client supplies a secret instead, and the id is its hash. */
+  #senderOf(type: TypeArgument, { credentials, user, connection, visitor }: SenderOptions): Sender {
+    const id = connection === undefined ? undefined : digest(checkId(connection, 'the secret of a connection'))
+    const isRead = visitor !== undefined && this.#code.find(typeNameOf(type))?.hasHook('authenticate')
+    const headers = isRead && this.#router.clusterVersion >= clusterVersions.fifth ? visitor.headersText : undefined
+    return { credentials: credentialsOf(credentials), user, connection: id, headers }
   }
 
   #idempotencyOf(options: GatewayCallOptions): Idempotency | undefined {
@@ -487,15 +504,6 @@ export class ActorGateway implements ActorsWithRuns {
     if (this.#isClosed) throw actorErrors.closed()
     return this.#router
   }
-}
-
-/**
- * Builds the sender fields of a request. Connection ids are visible to other clients, so a client supplies a secret
- * instead, and the id is its hash.
- */
-function senderOf({ credentials, user, connection }: SenderOptions): Sender {
-  const id = connection === undefined ? undefined : digest(checkId(connection, 'the secret of a connection'))
-  return { credentials: credentialsOf(credentials), user, connection: id }
 }
 
 /** Groups ids by shard. Without ids, the result has every shard. */

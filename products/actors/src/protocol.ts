@@ -37,6 +37,8 @@ export interface Sender {
   readonly credentials?: string | undefined
   readonly user?: string | undefined
   readonly connection?: string | undefined
+  /** The headers of its HTTP request or WebSocket handshake, as JSON text. Only at cluster version 5. */
+  readonly headers?: string | undefined
 }
 
 /** Calls a method. The reply is its result as JSON text. */

@@ -7,6 +7,7 @@ import type { ActorType, TypeInfo } from './api/types.ts'
 import type { ActorCode, AuthorizeStart, Instance, InstanceStart, KeySource, Refusals, ViewStart } from './code.ts'
 import { failureOf, isOutage } from './failure.ts'
 import { type ActorName, labelOf } from './protocol.ts'
+import { authenticationRequestOf } from './runner/authentication.ts'
 import { authorizeReaders } from './runner/authorize.ts'
 import { LoadedType } from './runner/loaded-type.ts'
 import { LocalInstance } from './runner/turn.ts'
@@ -88,7 +89,7 @@ export class Registry implements ActorCode {
 
   async authenticate(type: string, input: string): Promise<string> {
     const { definition } = this.get(type)
-    const request = JSON.parse(input)
+    const request = authenticationRequestOf(input)
     try {
       return encodeJson(await definition.authenticate?.(request), 'the caller')
     } catch (error) {

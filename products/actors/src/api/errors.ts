@@ -79,5 +79,10 @@ export const actorErrors = defineErrors('actors', {
   not_upgraded: { retry: 'later', text: '{what} needs every node of the cluster to be upgraded' },
   not_settled: { retry: 'no', text: 'the actors of the test were still busy after {timeoutMs} ms of real time' },
   not_hosted: { retry: 'no', text: 'the server hosts no actors; start it with --actors FILE' },
+  no_owner: {
+    retry: 'later',
+    text: 'no process serves the actors in {path}: {reason}; the request was not run',
+  },
+  not_reloadable: { retry: 'no', text: 'these actors are part of an application, so deploy or restart it instead' },
   closed: { retry: 'no', text: 'the actors are closed' },
 })

@@ -210,6 +210,13 @@ export interface AuthenticationRequest {
   readonly credentials: string | undefined
   /** The database user, if the caller used no token. */
   readonly user: string | undefined
+  /**
+   * The origin and headers of the caller's HTTP request or WebSocket handshake. It is absent for a call from the same
+   * process, and for a page of another origin.
+   */
+  readonly request?: Request | undefined
+  /** The decoded cookies of `request`, by name. */
+  readonly cookies?: Readonly<Record<string, string | undefined>> | undefined
 }
 
 export interface RetryPolicy {

@@ -7,6 +7,7 @@ import { attempts } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { ActorLease } from '../api/types.ts'
 import type { Instance } from '../code.ts'
+import { inEmptyContext } from '../empty-context.ts'
 import type { HostedType } from '../hosted-type.ts'
 import { type ActorName, labelOf, type WaitsReply } from '../protocol.ts'
 import { eraseSome } from '../storage/erasure.ts'
@@ -69,6 +70,10 @@ export class Activation {
 
   get attempts(): Iterable<Attempt> {
     return this.#attempts?.keys() ?? []
+  }
+
+  get pendingResults(): Promise<string>[] {
+    return [...(this.#attempts?.values() ?? [])]
   }
 
   /** The methods and hooks in progress. */
@@ -160,7 +165,7 @@ export class Activation {
   }
 
   #start(job: Job): string | Promise<string> {
-    const { shard, config } = this.environment
+    const { shard, config, registry } = this.environment
     const startedMs = shard.clock.monotonic()
     const attempt = new Attempt(this, job)
     let result: string | Promise<string>
@@ -170,7 +175,7 @@ export class Activation {
       if ((this.#attempts?.size ?? 0) - this.mailbox.waiters.length > config.mailboxMax) {
         throw actorErrors.mailbox_full({ actor: this.label, max: config.mailboxMax })
       }
-      result = attempt.start()
+      result = registry.isIsolated || hasCaller(job) ? attempt.start() : inEmptyContext(() => attempt.start())
     } catch (error) {
       this.#ended(attempt, startedMs, codeOf(error))
       throw error
@@ -212,6 +217,11 @@ export class Activation {
     this.#attempts = this.#byIdentity = undefined
     this.owner.onIdle(this)
   }
+}
+
+/** Whether the job arrives in the asynchronous context of a caller who waits for it. */
+function hasCaller({ kind, access, mark, run }: Job): boolean {
+  return kind === 'hook' ? access !== undefined : mark === undefined && run === undefined
 }
 
 function codeOf(error: unknown): string {

@@ -24,6 +24,7 @@ export class Activations implements ActivationOwner {
   readonly environment: Environment
   readonly totals: MailboxTotals = { calls: 0, bytes: 0 }
   size = 0
+  isDraining = false
   readonly #byType = new Map<string, Map<string, Activation>>()
   /** Activations with an asynchronous job. */
   readonly #pending = new Set<Activation>()
@@ -53,10 +54,6 @@ export class Activations implements ActivationOwner {
 
   get isIdle(): boolean {
     return this.#pending.size === 0
-  }
-
-  get isDraining(): boolean {
-    return this.#drain !== undefined
   }
 
   find({ type, id }: ActorName): Activation | undefined {
@@ -113,10 +110,20 @@ export class Activations implements ActivationOwner {
     }
   }
 
+  /** Resolves when the jobs in progress have ended. Further steps, messages and reminders are left to the next leader. */
+  windDown(): Promise<unknown> {
+    this.isDraining = true
+    this.environment.owner.beginTurn()
+    for (const attempt of this.#attempts()) {
+      if (attempt.job.mark !== undefined && !attempt.hasStarted)
+        attempt.abort(routingErrors.unavailable({ shard: this.environment.shard.id }))
+    }
+    return Promise.allSettled([...this.#pending].flatMap(({ pendingResults }) => pendingResults))
+  }
+
   /**
    * Deactivates every actor as soon as it is idle, and resolves when none is left. An `onDeactivate` hook may
-   * reactivate other actors, so it runs at most once per actor. Messages and reminders that have not started are left
-   * to the next leader.
+   * reactivate other actors, so it runs at most once per actor.
    */
   drain(): Promise<void> {
     return new Promise((resolve) => {
@@ -126,11 +133,7 @@ export class Activations implements ActivationOwner {
         resolve()
       }
       this.#drain ??= { deactivated: new Set(), hooksMax: this.size + lateHooksMax }
-      this.environment.owner.beginTurn()
-      for (const attempt of this.#attempts()) {
-        if (attempt.job.mark !== undefined && !attempt.hasStarted)
-          attempt.abort(routingErrors.unavailable({ shard: this.environment.shard.id }))
-      }
+      void this.windDown()
       while (this.#oldest !== undefined) this.#deactivate(this.#oldest)
       if (this.size === 0) resolve()
     })

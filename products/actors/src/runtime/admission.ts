@@ -9,6 +9,8 @@ import type { Timer } from '@orbitkv/runtime'
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { KeySource, Refusals } from '../code.ts'
+import { digest } from '../digest.ts'
+import { inEmptyContext } from '../empty-context.ts'
 import { publicFailureOf } from '../failure.ts'
 import { type HostedType, requestMethod } from '../hosted-type.ts'
 import { type ActorName, labelOf, type Sender } from '../protocol.ts'
@@ -85,20 +87,21 @@ export class Admission {
       return registry.find(type)?.manifest.errors === 'public' ? publicFailureOf(error, address, 'authorize') : error
     }
     try {
-      const refusals = await registry.authorize({ type, id, stored, readers }, keys)
+      const refusals = await inEmptyContext(() => registry.authorize({ type, id, stored, readers }, keys))
       return refusals.map((refusal) => refusal && toPlainError(shown(fromPlainError(refusal))))
     } catch (error) {
       throw shown(error)
     }
   }
 
-  #callerOf(type: HostedType, { id, credentials, user }: ActorName & Sender): Promise<string> {
-    const input = JSON.stringify({ id, credentials, user })
-    const key = type.name + input
+  #callerOf(type: HostedType, { id, credentials, user, headers }: ActorName & Sender): Promise<string> {
+    const input = JSON.stringify({ id, credentials, user, headers })
+    const key = type.name + (headers === undefined ? input : ` ${digest(input)}`)
     this.#forgetIfDue()
     let caller = this.#callers.get(key)
     if (caller === undefined) {
-      caller = this.#authenticate(type, id, input)
+      // Other requests get the same result, so it must depend on the input alone.
+      caller = inEmptyContext(() => this.#authenticate(type, id, input))
       this.#callers.set(key, caller)
       caller.catch(() => this.#callers.delete(key))
     }

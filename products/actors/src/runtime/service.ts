@@ -7,6 +7,7 @@ import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
 import { digest } from '../digest.ts'
+import { inEmptyContext } from '../empty-context.ts'
 import { requestMethod } from '../hosted-type.ts'
 import { runMarker } from '../journal-types.ts'
 import {
@@ -160,9 +161,9 @@ export class ActorService implements Service<ActorRequest> {
         const { registry, onFailure } = options
         onFailure({ type, id }, method, error)
         if (!registry.find(type)?.hasHook('onError')) return
-        registry
-          .reportError({ type, id }, method, error)
-          .catch((failure) => onFailure({ type, id }, 'onError', failure))
+        inEmptyContext(() => registry.reportError({ type, id }, method, error)).catch((failure) =>
+          onFailure({ type, id }, 'onError', failure),
+        )
       },
       onParked: (what) => {
         if (!parked.has(what)) options.onParked(what)
@@ -296,6 +297,13 @@ export class ActorService implements Service<ActorRequest> {
 
   sweep(): Sweep {
     return sweepIndexes(this.#environment.shard, this.#environment)
+  }
+
+  /** Starts no more reminders, deliveries or steps, and resolves when those in progress have ended. It still serves calls. */
+  async windDown(): Promise<void> {
+    this.#scheduler.stop()
+    this.#runs.stop()
+    await this.#activations.windDown()
   }
 
   /** Starts no more reminders or deliveries, and deactivates each actor once its calls have ended. */
