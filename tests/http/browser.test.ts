@@ -65,9 +65,9 @@ async function servePage(t: TestContext, script: string): Promise<string> {
 
 const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, structured, tuple, u32, u64, u64Big, utf8'
 for (const [what, names, bytesMax] of [
-  ['all codecs', `{ connect, ${codecs} }`, 28_200],
-  ['actors', '{ connect, actorsOf }', 30_200],
-  ['everything', '*', 32_400],
+  ['all codecs', `{ connect, ${codecs} }`, 29_300],
+  ['actors', '{ connect, actorsOf }', 31_200],
+  ['everything', '*', 33_500],
 ] as const) {
   test(`with ${what}, the bundle has under ${bytesMax} bytes compressed`, async (t) => {
     const { first, later } = await chunkBytes(`export ${names} from 'orbitkv/client'`)

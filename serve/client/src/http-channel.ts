@@ -10,6 +10,7 @@ import { type Channel, errorOf, type Request, type Response, type StreamEvent } 
 import { clientErrors } from './errors.ts'
 import type { HttpLimits, HttpResponse, HttpStack } from './platform.ts'
 import type { Attempt } from './retry.ts'
+import { SharedStreams } from './shared-streams.ts'
 
 const heartbeatMsMax = 5 * second
 
@@ -19,6 +20,7 @@ export class HttpChannel implements Channel {
   readonly #http: HttpStack
   readonly #origin: string
   readonly #silenceMs: number
+  readonly #shared = new SharedStreams((request, signal) => this.#events(request, Infinity, signal))
 
   constructor(http: HttpStack, origin: string, authorization: string | undefined, silenceMs: number) {
     this.authorization = authorization
@@ -31,7 +33,13 @@ export class HttpChannel implements Channel {
     return this.#readWhole(await this.#open(request, { silenceMs: this.#silenceMs, deadlineMs }))
   }
 
-  async *stream(request: Request, { deadlineMs }: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {
+  stream(request: Request, { deadlineMs }: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {
+    return this.#shared.takes(request)
+      ? this.#shared.stream(request, signal)
+      : this.#events(request, deadlineMs, signal)
+  }
+
+  async *#events(request: Request, deadlineMs: number, signal: AbortSignal): AsyncGenerator<StreamEvent> {
     const limits = { silenceMs: heartbeatMsMax + this.#silenceMs, deadlineMs, stream: signal }
     const { chunks } = await this.#open(request, limits)
     const events: StreamEvent[] = []

@@ -1,24 +1,16 @@
 /** The client on Node, published as `orbitkv/client`. Other runtimes get web.ts. */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
-import { connectLocally, isDirectoryPath, socketFolderOf } from '@orbitkv/runtime/local-socket'
+import { isDirectoryPath } from '@orbitkv/runtime/local-socket'
 import { type Connect, type CreateClient, connectWith, createClientWith } from './client.ts'
 import { clientErrors } from './errors.ts'
 import { nodeHttp } from './node-http.ts'
 import { openNodeSocket } from './node-socket.ts'
-import type { Platform } from './platform.ts'
+import { ownerUrl, platformOf } from './owner.ts'
 
 export * from './exports.ts'
 
 const platform = { http: nodeHttp, openSocket: openNodeSocket }
-/** Only the Host header of the requests to a directory's owner. */
-const ownerUrl = 'http://localhost'
-
-function platformOf(directory: string): Platform {
-  const folder = socketFolderOf(directory)
-  const dialer = { createConnection: () => connectLocally(folder) }
-  return { http: (options) => nodeHttp(options, dialer), openSocket: (...given) => openNodeSocket(...given, dialer) }
-}
 
 /**
  * Connects to a server, a cluster, or a directory that another process has opened with `share`.

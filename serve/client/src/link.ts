@@ -28,6 +28,7 @@ export class Link {
   #connections: Connection[] = []
   /** Resolves when calls should stop waiting for the newest connection to open. */
   #handshake: Promise<unknown> | undefined
+  #http: HttpChannel | undefined
   #failedUpgrades = 0
   #nextUpgradeMs = 0
   #isClosed = false
@@ -38,7 +39,10 @@ export class Link {
   }
 
   overHttp(authorization: string | undefined): Channel {
-    return new HttpChannel(this.#options.http, this.origin, authorization, this.#options.attemptMs)
+    if (this.#http === undefined || this.#http.authorization !== authorization) {
+      this.#http = new HttpChannel(this.#options.http, this.origin, authorization, this.#options.attemptMs)
+    }
+    return this.#http
   }
 
   channel(authorization: string | undefined): Channel | Promise<Channel> {

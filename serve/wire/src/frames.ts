@@ -13,6 +13,9 @@ import { wireErrors } from './errors.ts'
 import { type OperationsHead, readOperationsHead, writeOperationsHead } from './operations.ts'
 
 export const socketPath = '/v1/connect'
+/** Without a WebSocket, one request to this path carries so many streams. */
+export const sharedStreamsPath = '/v1/streams'
+export const sharedStreamsMax = 100
 /** The WebSocket subprotocol, which carries the version. */
 export const subprotocol = 'orbitkv.v1'
 /** Offered beside `subprotocol`. A server that chooses it takes `operations` frames. */
