@@ -41,6 +41,7 @@ const samples: Readonly<Record<string, readonly [line: string, body?: unknown, h
   issueToken: ['POST /v1/tokens', { rules: ['~*', '+get'] }],
   revokeToken: ['POST /v1/tokens/revoke'],
   watch: ['GET /v1/watch?key=a'],
+  streams: ['POST /v1/streams'],
   live: ['GET /livez'],
   ready: ['GET /readyz'],
   openApi: ['GET /v1/openapi.json'],
@@ -75,7 +76,7 @@ async function changesOf({ body }: Response, last: string): Promise<string[]> {
     if (text.split(last).length > 2 && text.endsWith('\n\n')) break
   }
   // Background work takes revisions at any time.
-  return comparable(text)
+  return comparable(text.replace(/(?<=^data: )\[.*/gm, (part) => JSON.parse(part)[1].data))
     .replace(/"revision":\d+/g, '')
     .match(/^data: {"kind.*/gm)!
     .sort()
@@ -88,7 +89,7 @@ async function setUp(t: TestContext, name: string) {
     send('POST /v1/batch', { operations: [...keys].map((key) => ({ op: 'put', key, value, lease })) })
   const isOfTokens = name.endsWith('Token')
   await send('PUT /v1/leases/1?ttl=1h')
-  const start = name === 'watch' ? (await send('GET /v1/snapshot')).json.snapshot : ''
+  const start = ['watch', 'streams'].includes(name) ? (await send('GET /v1/snapshot')).json.snapshot : ''
   await putAll('abca', 'old', 1)
   let token = isOfTokens ? (await send(...samples.issueToken)).json.token : undefined
   const watch = await fetch(`${url}/v1/watch`)
@@ -96,6 +97,10 @@ async function setUp(t: TestContext, name: string) {
   async function act(): Promise<unknown> {
     const [line, body = token && { token }, headers] = samples[name]
     if (name === 'watch') return changesOf(await fetch(`${url}${line.slice(4)}&cursor=${start}`), '"old"')
+    if (name === 'streams') {
+      const requests = [['GET', '/v1/watch?key=a', { 'last-event-id': start }]]
+      return changesOf(await fetch(`${url}/v1/streams`, { method: 'POST', body: JSON.stringify({ requests }) }), 'old')
+    }
     const answer: Answer = await send(line, body, headers)
     assert.ok(
       answer.status < 300 && answer.json?.results?.some(({ error }: Answer['json']) => error) !== true,

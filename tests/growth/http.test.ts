@@ -72,6 +72,12 @@ function requestsOf({ send: sendAny, url }: TestServer): Requests {
       const { body } = await fetch(`${url}/v1/watch?key=hot&cursor=${cursor}`)
       for await (const chunk of body!) if (Buffer.from(chunk).includes('event: put')) break
     },
+    async 'streams from a recent cursor'() {
+      const requests = [['GET', `/v1/watch?key=hot&cursor=${await snapshot()}`, {}]]
+      await send('PUT /v1/kv/hot')
+      const { body } = await fetch(`${url}/v1/streams`, { method: 'POST', body: JSON.stringify({ requests }) })
+      for await (const chunk of body!) if (Buffer.from(chunk).includes('"event":"put"')) break
+    },
     'issueToken+revokeToken': async () =>
       send('POST /v1/tokens/revoke', { token: (await send('POST /v1/tokens', { rules: ['+@read'] })).token }),
     'live+ready+cluster+stats': inOrder('GET /livez', 'GET /readyz', 'GET /v1/cluster', 'GET /v1/stats'),

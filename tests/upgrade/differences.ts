@@ -95,9 +95,9 @@ export const growth: readonly Growth[] = [
     explains: (test, { message = '' }) => /the bundle has under \d+ bytes/.test(test) && /^\d+ bytes$/.test(message),
   },
   {
-    what: 'a test that calls every route has no body for the added route /v1/keyspace',
-    explains: (test, { message }) =>
-      test.startsWith('serve/http/') && (message === 'keyspace: 400' || message === 'POST /v1/keyspace'),
+    what: 'a test that calls every route has no body for the added routes /v1/keyspace and /v1/streams',
+    explains: (test, { message = '' }) =>
+      test.startsWith('serve/http/') && /^(keyspace|streams): 400$|^POST \/v1\/(keyspace|streams)$/.test(message),
   },
   {
     what: 'an order has the added field `priority`',

@@ -39,7 +39,10 @@ function App() {
   const live = useLive()
   const [isSigningIn, setSigningIn] = useState(false)
   session.onRefused = () => setSigningIn(true)
-  const title = Object.keys(pages).find((name) => name.toLowerCase() === page) ?? 'Overview'
+  // `orbit actors console` has no server behind it.
+  const hasOnlyActors = live.error?.code === 'http.no_such_route'
+  const names = hasOnlyActors ? ['Actors'] : Object.keys(pages)
+  const title = names.find((name) => name.toLowerCase() === page) ?? names[0]
   useEffect(() => {
     document.title = `${title} · OrbitKV`
   }, [title])
@@ -53,7 +56,7 @@ function App() {
           <img src="icon.svg" alt="" /> OrbitKV
         </span>
         <nav aria-label="Pages">
-          {Object.keys(pages).map((name) => (
+          {names.map((name) => (
             <a key={name} href={link(name.toLowerCase())} aria-current={name === title && 'page'}>
               {name}
             </a>
@@ -62,9 +65,11 @@ function App() {
         <div class="account">
           <ThemeSelect />
           {session.user === undefined ? (
-            <button type="button" onClick={() => setSigningIn(true)}>
-              Sign in
-            </button>
+            !hasOnlyActors && (
+              <button type="button" onClick={() => setSigningIn(true)}>
+                Sign in
+              </button>
+            )
           ) : (
             <button type="button" onClick={session.signOut}>
               Sign out {session.user}

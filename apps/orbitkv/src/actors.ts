@@ -2,17 +2,10 @@
 
 import './node-version.ts'
 
-import {
-  type Actors,
-  type ActorsConfig,
-  type ActorsWithRuns,
-  type ActorType,
-  actorErrors,
-  embedActors,
-} from '@orbitkv/actors'
+import type { Actors, ActorsConfig, ActorsWithRuns, ActorType } from '@orbitkv/actors'
 import { hour } from '@orbitkv/base'
-import { realClock } from '@orbitkv/runtime'
-import { type OpenOptions, open } from './open.ts'
+import { hostActors } from './actors/host.ts'
+import type { OpenOptions } from './open.ts'
 import type { Store } from './store.ts'
 
 export { actorLimits, defineActor, PublicError, publicErrorOf, runsOf, TerminalError } from '@orbitkv/actors'
@@ -46,18 +39,9 @@ export interface EmbeddedActors extends Actors, AsyncDisposable {
  * await actors.close()
  */
 export async function openActors(path: string, options: OpenActorsOptions): Promise<EmbeddedActors & ActorsWithRuns> {
-  const { store: storeOptions = {}, onError = warn, ...settings } = options ?? {}
-  if (storeOptions.readOnly || storeOptions.replica) {
-    throw actorErrors.bad_argument({ name: 'the store', expected: 'writable, and not a replica' })
-  }
-  const clock = storeOptions.clock ?? realClock
-  const embedded = await embedActors(() => open(path, storeOptions), { ...settings, clock, onError })
+  const embedded = await hostActors(path, options)
   const keepAlive = setInterval(() => {}, hour)
   const shutDown = embedded.close
   const close = (): Promise<void> => shutDown().finally(() => clearInterval(keepAlive))
   return Object.assign(embedded, { close, [Symbol.asyncDispose]: close })
-}
-
-function warn(error: unknown): void {
-  process.emitWarning(error instanceof Error ? error : String(error))
 }

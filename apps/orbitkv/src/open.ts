@@ -1,8 +1,10 @@
 /** Opens a store: validates the options, and selects the engine and disk. */
 
+import { resolve } from 'node:path'
 import { hasCode, messageOf } from '@orbitkv/base'
 import type { OpenTable } from '@orbitkv/engine'
 import { indexBudgetBytes } from '@orbitkv/engine-log'
+import type { SharingOptions } from '@orbitkv/http/shared-store'
 import { logDirectoryOf } from '@orbitkv/log/layout'
 import {
   type Clock,
@@ -93,6 +95,14 @@ export interface OpenOptions extends Partial<OpenValues> {
  * await store.close()
  */
 export async function open(path: string, options: OpenOptions = {}): Promise<Store> {
+  const workingDirectory = options?.share ? process.cwd() : ''
+  const store = await openUnshared(path, options)
+  if (options.share) await share(store, resolve(workingDirectory, path), options)
+  return store
+}
+
+/** Checks the option `share`, but leaves it to the caller, who may add routes. */
+export async function openUnshared(path: string, options: OpenOptions): Promise<EmbeddedStore> {
   if (typeof options !== 'object' || options === null) {
     throw storeErrors.bad_argument({ name: 'options', expected: 'an object', found: String(options) })
   }
@@ -119,10 +129,10 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   }
 }
 
-async function openNow(path: string, options: OpenOptions): Promise<Store> {
+async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStore> {
   const {
     createIfMissing,
-    share,
+    share: _share,
     waitForLock: _,
     readOnly = false,
     replica = false,
@@ -218,11 +228,20 @@ async function openNow(path: string, options: OpenOptions): Promise<Store> {
     await engine.close().finally(() => directory.close())
     throw error
   }
+  return store
+}
+
+/** Serves a store on the socket of its directory, whose path is absolute. If that fails, it closes `host`. */
+export async function share(
+  store: EmbeddedStore,
+  path: string,
+  { clock = realClock }: OpenOptions,
+  host: Pick<SharingOptions, 'routes'> & Pick<Store, 'close'> = { routes: [], close: () => store.close() },
+): Promise<void> {
   try {
-    if (share) await (await import('./share.ts')).share(store, location, clock)
+    await (await import('./share.ts')).share(store, path, clock, host.routes)
   } catch (error) {
-    await store.close()
+    await host.close()
     throw openErrors.cannot_share({ path, reason: messageOf(error) }, error)
   }
-  return store
 }

@@ -4,7 +4,7 @@ import type { Actors, ActorType, EventOf, OutputOf, PublicReference, SubscribeOp
 import type { StreamStatus, Watch } from '@orbitkv/client'
 import * as React from 'react'
 
-const { useEffect, useRef, useState, version } = React
+const { version } = React
 if (Number.parseInt(version, 10) < 18) throw new Error(`orbitkv/react needs React 18 or later, but found ${version}`)
 
 export interface StreamState {
@@ -109,6 +109,7 @@ function useStream<Stream extends Watch<Item>, Item>(
   isEnabled: boolean,
   handlers: Handlers<Stream, Item>,
 ): Shown<Stream> {
+  const { useEffect, useRef, useState } = hooks()
   const identity = [...inputs, isEnabled]
   const latest = useLatest(handlers)
   const [state, setState] = useState<Shown<Stream> & { identity: readonly unknown[] }>()
@@ -185,9 +186,30 @@ function isReasonToReopen(error: unknown): boolean {
 }
 
 function useLatest<Value>(value: Value): { readonly current: Value } {
+  const { useEffect, useRef } = hooks()
   const latest = useRef(value)
   useEffect(() => {
     latest.current = value
   })
   return latest
+}
+
+/** What these hooks do on a server, which renders once and runs no effect. */
+const serverHooks = {
+  useEffect() {},
+  useRef: (current: unknown) => ({ current }),
+  useState: () => [undefined, () => {}],
+} as unknown as typeof React
+
+/**
+ * Next.js renders on the server with its own copy of React, while an external package gets the installed one. That copy
+ * then has no dispatcher, and its hooks would log an error and throw.
+ */
+function hooks(): Pick<typeof React, 'useEffect' | 'useRef' | 'useState'> {
+  if ('window' in globalThis) return React
+  const {
+    __CLIENT_INTERNALS_DO_NOT_USE_OR_WARN_USERS_THEY_CANNOT_UPGRADE: ofReact19,
+    __SECRET_INTERNALS_DO_NOT_USE_OR_YOU_WILL_BE_FIRED: ofReact18,
+  } = Object(React)
+  return ofReact19?.H === null || ofReact18?.ReactCurrentDispatcher?.current === null ? serverHooks : React
 }

@@ -1,11 +1,16 @@
 /** Serves an open store on the socket in its directory. `open` loads this file only for the option `share`. */
 
-import { shareStore } from '@orbitkv/http/shared-store'
+import { type SharingOptions, shareStore } from '@orbitkv/http/shared-store'
 import type { Clock } from '@orbitkv/runtime'
 import { countUserKeys, dataBytesOf } from '@orbitkv/store'
 import type { BackupOptions, EmbeddedStore } from './backup.ts'
 
-export async function share(store: EmbeddedStore, directory: string, clock: Clock): Promise<void> {
+export async function share(
+  store: EmbeddedStore,
+  directory: string,
+  clock: Clock,
+  routes: SharingOptions['routes'],
+): Promise<void> {
   const jobs = {
     backup: ({ target, ...options }: BackupOptions & { target: string }) => store.backup(target, options),
     verify: () => store.verify(),
@@ -19,5 +24,5 @@ export async function share(store: EmbeddedStore, directory: string, clock: Cloc
       return { before, after: dataBytesOf(store.stats()) }
     },
   }
-  store.beforeClosing(await shareStore(store, { directory, clock, jobs }))
+  store.beforeClosing(await shareStore(store, { directory, clock, jobs, routes }))
 }

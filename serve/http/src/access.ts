@@ -18,6 +18,7 @@ import {
 import { OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { errorBody, httpErrors } from './errors.ts'
+import type { Visitor } from './visitor.ts'
 
 /** The state that all protocols of a worker share. */
 export type SharedAccess = Pick<AccessRegistry, 'users' | 'guard' | 'rates' | 'denials'> &
@@ -35,6 +36,7 @@ export interface Sender {
   readonly socket: Partial<IncomingMessage['socket']> & { readonly client?: ClientEntry | undefined }
   /** For the audit log; `http` by default. */
   readonly protocol?: string
+  readonly visitor?: Visitor | undefined
 }
 
 /** What a token allows: the rights that both its user and its scope have. */
@@ -48,6 +50,7 @@ export class Caller {
   readonly user: User
   /** The entry of the sender's connection in the table of clients. */
   readonly client: ClientEntry | undefined
+  readonly visitor: Visitor | undefined
   /** The user and, with a token, its scope. Each must allow what the caller does. */
   readonly #rights: readonly User[]
   readonly #access: SharedAccess
@@ -62,7 +65,7 @@ export class Caller {
   constructor(
     access: SharedAccess,
     clock: Clock,
-    { headers, socket, protocol = 'http' }: Sender,
+    { headers, socket, protocol = 'http', visitor }: Sender,
     grant?: Grant | Caller,
   ) {
     this.#access = access
@@ -70,6 +73,7 @@ export class Caller {
     this.#address = socket.remoteAddress ?? ''
     this.#protocol = protocol
     this.client = socket.client
+    this.visitor = visitor
     if (grant instanceof Caller) {
       this.user = grant.user
       this.#rights = grant.#rights
@@ -95,6 +99,7 @@ export class Caller {
       headers: {},
       socket: { remoteAddress: this.#address, client: this.client },
       protocol: this.#protocol,
+      visitor: this.visitor,
     }
     const copy = new Caller(this.#access, this.#clock, sender, this)
     copy.#passed = []

@@ -140,6 +140,7 @@ test('the OpenAPI document is valid, and every operation replies as it says', as
     issueToken: { rules: ['+get'] },
     keyspace: { action: 'describe', keyspace: { name: 'users' } },
     revokeToken: { token: `orbit-token-${'x'.repeat(43)}` },
+    streams: { requests: [['GET', '/v1/watch?key=a', {}]] },
     transaction: { conditions: [{ key: 'b', exists: false }], operations: [put] },
   }
   for (const path of Object.keys(document.paths)) {

@@ -7,7 +7,7 @@ import { assert } from '@orbitkv/base'
 import type { Router } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { headBytesMax, socketPath } from '@orbitkv/wire'
-import { isLoopback, type SharedAccess } from './access.ts'
+import { isLoopback, type Sender, type SharedAccess } from './access.ts'
 import { type HttpLimits, httpConfig } from './config.ts'
 import type { ConnectionSocket } from './connection-socket.ts'
 import { Dispatcher, type DispatcherOptions, type Outgoing, pathOf, refusal } from './dispatcher.ts'
@@ -17,10 +17,12 @@ import { readBody } from './input.ts'
 import { type HttpListener, type ListenerOptions, listenHttp } from './listener.ts'
 import { Login, type LoginRules } from './login.ts'
 import { corsHeaders, preflightHeaders } from './origins.ts'
+import { TrustedProxies } from './proxies.ts'
 import type { Route } from './route.ts'
 import type { ServerInfo } from './routes/server.ts'
 import { Sockets, senderOf } from './sockets.ts'
 import { Tokens } from './tokens.ts'
+import { Visitor } from './visitor.ts'
 
 export interface HttpApiOptions extends DispatcherOptions {
   readonly access: SharedAccess
@@ -39,6 +41,7 @@ interface Serving {
 export class HttpApi {
   readonly #options: HttpApiOptions
   readonly #limits: HttpLimits
+  readonly #proxies: TrustedProxies
   readonly #routes: Route[] = []
   #node: { readonly tokens: Tokens; readonly info: ServerInfo } | undefined
   #serving: Serving | undefined
@@ -47,6 +50,7 @@ export class HttpApi {
   constructor(options: HttpApiOptions) {
     this.#options = options
     this.#limits = httpConfig.parse({ ...options.limits })
+    this.#proxies = new TrustedProxies(this.#limits.trustedProxies)
   }
 
   get routes(): readonly Route[] {
@@ -92,6 +96,8 @@ export class HttpApi {
     const serving = { rules, dispatcher, sockets: new Sockets({ ...this.#limits, clock, dispatcher, isReady }) }
     this.#serving = serving
     const handle = getRequestListener((_, bindings) => this.#respond(serving, bindings as HttpBindings), {
+      // HAProxy's health checks have no Host.
+      hostname: 'localhost',
       errorHandler: () =>
         toResponse(refusal(errorBody(httpErrors.bad_request({ problem: 'malformed URL or Host header' })))),
     })
@@ -122,7 +128,7 @@ export class HttpApi {
           method,
           url,
           headers,
-          login: new Login(serving.rules, incoming),
+          login: this.#loginOf(serving.rules, incoming),
           readBody: () => readBody(incoming, client, this.#limits.bodyBytesMax),
           onClose: (end) => (response.destroyed ? end() : void response.once('close', end)),
         })
@@ -135,10 +141,16 @@ export class HttpApi {
     return toResponse(outgoing, method === 'HEAD')
   }
 
+  #loginOf(rules: LoginRules, { headers, socket }: Sender): Login {
+    const remoteAddress = this.#proxies.clientOf(socket.remoteAddress ?? '', headers['x-forwarded-for'])
+    const visitor = new Visitor(headers, 'server')
+    return new Login(rules, { headers, socket: { remoteAddress, client: socket.client }, visitor })
+  }
+
   /** Resolves to the refusal, if there is one. */
   async #upgrade({ rules, dispatcher, sockets }: Serving, incoming: IncomingMessage): Promise<Outgoing | undefined> {
     try {
-      const login = new Login(rules, senderOf(incoming))
+      const login = this.#loginOf(rules, senderOf(incoming))
       await login.caller()
       dispatcher.assertOpen()
       const socket = this.#listener?.detach(incoming.socket)
@@ -155,7 +167,8 @@ export function toResponse({ status, headers, body, events }: Outgoing, isHead =
   // Stored values must never be rendered as a page, nor served from a cache.
   headers['x-content-type-options'] ??= 'nosniff'
   headers['cache-control'] ??= 'no-store'
-  if (events !== undefined) headers['content-type'] = 'text/event-stream'
+  // By default nginx holds events back until its buffer is full.
+  if (events !== undefined) Object.assign(headers, { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' })
   else headers['content-type'] ??= typeof body === 'string' ? 'application/json' : 'application/octet-stream'
   if (isHead) return new Response(null, { status, headers })
   if (events === undefined) return new Response(body, { status, headers })

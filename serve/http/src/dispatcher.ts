@@ -7,6 +7,7 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { type RequestRecord, slowHttpWords } from '@orbitkv/access'
 import { andThen, assert, type Eventually, OrbitError, orRejected, second } from '@orbitkv/base'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
+import type { RequestHead } from '@orbitkv/wire'
 import { RegExpRouter } from 'hono/router/reg-exp-router'
 import { SmartRouter } from 'hono/router/smart-router'
 import { TrieRouter } from 'hono/router/trie-router'
@@ -25,6 +26,8 @@ export interface Incoming {
   readonly href?: string
   readonly headers: IncomingHttpHeaders
   readonly login: Pick<Login, 'caller'>
+  /** Whether its events travel in another request's stream, which counts their bytes. */
+  readonly isCarried?: boolean
   readBody(): Buffer | Promise<Buffer>
   /** For a stream: registers what to call once the client is gone. */
   onClose(end: () => void): void
@@ -87,7 +90,7 @@ export class Dispatcher {
     if (target === undefined) return this.#notFound(path)
     const { route } = target
     const startedMs = clock.monotonic()
-    const request = new RouteRequest(target.template, path, incoming, new TimeSlice(clock, incoming.login))
+    const request = new RouteRequest(this, target.template, path, incoming, new TimeSlice(clock, incoming.login))
     const finish = (outgoing: Outgoing): Outgoing => {
       if (route.isAudited === true) request.authenticated?.audit(route.name, outcomeOf(outgoing.status), path)
       const durationMs = clock.monotonic() - startedMs
@@ -105,10 +108,31 @@ export class Dispatcher {
     return outgoing.then(finish, (error) => finish(refusal(this.describe(error, route), request.replyHeaders)))
   }
 
+  /** Implements `ApiRequest.follow`. */
+  async *follow(
+    [method, url, headers]: RequestHead,
+    { login }: Incoming,
+    signal: AbortSignal,
+  ): AsyncIterable<EncodedEvent> {
+    const route = this.#find(method, pathOf(url))?.route
+    const isSubscription = route?.reply === 'events' && route.body === undefined
+    const onClose = (end: () => void): void => (signal.aborted ? end() : signal.addEventListener('abort', end))
+    const { events, body } = isSubscription
+      ? await this.dispatch({ method, url, headers, login, isCarried: true, readBody: () => Buffer.alloc(0), onClose })
+      : refusal(errorBody(httpErrors.no_such_route()))
+    yield* events ?? [{ event: 'error', data: String(body) }]
+  }
+
   /** Refuses new requests and ends the event streams. */
   close(): void {
-    this.#shutdown = httpErrors.unavailable({ reason: 'it is shutting down' })
-    this.#streams.closeAll(this.#shutdown)
+    this.#shutdown = this.closeStreams()
+  }
+
+  /** Ends the event streams, and later ones too, with the returned error. */
+  closeStreams(): OrbitError {
+    const reason = httpErrors.unavailable({ reason: 'it is shutting down' })
+    this.#streams.closeAll(reason)
+    return reason
   }
 
   assertOpen(): void {
@@ -171,7 +195,7 @@ export class Dispatcher {
       onRevoked: (end) => request.authenticated?.onRevoked(end),
       describeError: (error) => this.describe(error, route),
       admit(bytes) {
-        caller?.countBytes(bytes)
+        if (!incoming.isCarried) caller?.countBytes(bytes)
         // A stream ends with its token.
         const current = caller?.hasToken === true ? incoming.login.caller() : undefined
         return current instanceof Caller ? undefined : current
@@ -263,9 +287,11 @@ class RouteRequest implements ApiRequest {
   record: RequestRecord | undefined
   readonly #template: readonly string[]
   readonly #incoming: Incoming
+  readonly #dispatcher: Dispatcher
 
-  constructor(template: readonly string[], path: string, incoming: Incoming, slice: TimeSlice) {
+  constructor(dispatcher: Dispatcher, template: readonly string[], path: string, incoming: Incoming, slice: TimeSlice) {
     const { method, headers } = incoming
+    this.#dispatcher = dispatcher
     this.#incoming = incoming
     this.slice = slice
     this.isHead = method === 'HEAD'
@@ -282,6 +308,10 @@ class RouteRequest implements ApiRequest {
   get caller(): Caller {
     assert(this.authenticated !== undefined, 'a public route has no caller')
     return this.authenticated
+  }
+
+  follow(head: RequestHead, signal: AbortSignal): AsyncIterable<EncodedEvent> {
+    return this.#dispatcher.follow(head, this.#incoming, signal)
   }
 
   param(name: string): Buffer {

@@ -20,6 +20,7 @@ export interface StreamOptions {
 
 export class EventStreams {
   readonly #open = new Set<AbortController>()
+  #closeReason: Error | undefined
 
   /** Rejects if the source fails before its first event, so that the reply can still have an error status. */
   async open(
@@ -27,6 +28,7 @@ export class EventStreams {
     { onClose, onRevoked, describeError, admit }: StreamOptions,
   ): Promise<AsyncIterable<EncodedEvent>> {
     const lifetime = new AbortController()
+    if (this.#closeReason !== undefined) lifetime.abort(this.#closeReason)
     const events = source(lifetime.signal)[Symbol.asyncIterator]()
     this.#open.add(lifetime)
     const stopWatching = onRevoked((refusal) => lifetime.abort(refusal))
@@ -63,7 +65,9 @@ export class EventStreams {
     return { [Symbol.asyncIterator]: () => ({ next }) }
   }
 
+  /** Also ends the streams that open later. */
   closeAll(reason: Error): void {
+    this.#closeReason = reason
     for (const lifetime of this.#open) lifetime.abort(reason)
   }
 }

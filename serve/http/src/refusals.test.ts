@@ -129,13 +129,14 @@ test('every route needs credentials, and every data route needs rights', async (
       issueToken: { rules: [] },
       keyspace: { action: 'drop', keyspace: { name: 'users' }, name: 'byAge' },
       revokeToken: { token: '' },
+      streams: { requests: [['GET', '/v1/watch?key=a', {}]] },
       packedRead: Buffer.from('0100000000000161', 'hex'),
       packedWrite: Buffer.from('0300000000000161', 'hex'),
     }
     const json = body && (bodies[name] ?? { operations: [put] })
     assert.equal((await send(line, json)).status, name === 'live' || name === 'ready' ? 200 : 401, line)
     if (isPublic === true || name === 'cluster' || name === 'openApi') continue
-    assert.match((await send(line, json, basic('none:pw'))).text, /"code":"http.forbidden"/, line)
+    assert.match((await send(line, json, basic('none:pw'))).text.replaceAll('\\', ''), /"code":"http.forbidden"/, line)
   }
   assert.equal(shards.stores[0]!.owner.revision, 0)
   assert.equal((await send('PUT /v1/kv/a', 'x', { authorization: 'Bearer secret', host: 'db.example' })).status, 200)

@@ -5,6 +5,7 @@
 
 import type { IncomingHttpHeaders } from 'node:http'
 import type { TimeSlice } from '@orbitkv/runtime'
+import type { RequestHead } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from './access.ts'
 import type { Statuses } from './errors.ts'
@@ -24,6 +25,8 @@ export interface ApiRequest<Query = unknown, Body = unknown> {
   readonly slice: TimeSlice
   /** The percent-decoded bytes of a path parameter. */
   param(name: string): Buffer
+  /** Opens another route's stream for the same sender. The data of its events is JSON text, and a refusal is an `error` event. */
+  follow(head: RequestHead, signal: AbortSignal): AsyncIterable<ServerEvent>
 }
 
 export interface ServerEvent {

@@ -22,6 +22,8 @@ export interface SharingOptions {
   readonly clock: Clock
   /** Work that the command line asks of the owner, by name. Each job checks its own options. */
   readonly jobs: Readonly<Record<string, (options: never) => Promise<unknown>>>
+  /** The routes of what else the process hosts on the store. */
+  readonly routes: readonly Route[]
 }
 
 const drainMsMax = 2 * second
@@ -30,6 +32,7 @@ const jobsMax = 1000
 /** How long the result of a job can be fetched. */
 const resultKeptMs = minute
 const commands = ['get', 'set', 'del', 'info', 'orbit.range', 'orbit.watch', 'orbit.at']
+const actorCommands = ['orbit.actor', 'scan', 'flushdb', 'config|set']
 
 /** Resolves to the function that stops serving. Call it before closing the store. */
 export async function shareStore(store: Store, options: SharingOptions): Promise<() => Promise<void>> {
@@ -37,7 +40,8 @@ export async function shareStore(store: Store, options: SharingOptions): Promise
   const onError = (error: unknown): void => process.emitWarning(error instanceof Error ? error : String(error))
   const host = hostStore(store, clock, onError)
   host.register(kvService())
-  const access = new AccessRegistry(new Catalogue(commands.map((name) => ({ name, classes: [], isOpen: false }))))
+  const rights = [...commands, ...actorCommands].map((name) => ({ name, classes: [], isOpen: false }))
+  const access = new AccessRegistry(new Catalogue(rights))
   const api = new HttpApi({ access, clock, onError })
   addStandardRoutes(api, host.router, {
     version: 'embedded',
@@ -45,7 +49,7 @@ export async function shareStore(store: Store, options: SharingOptions): Promise
     notReady: () => undefined,
     metrics: async () => [],
   })
-  api.add(jobRoute(options))
+  api.add(jobRoute(options), ...options.routes)
   try {
     await api.listen({ network: localNetwork(directory), address: { host: '127.0.0.1', port: 0 } })
   } catch (error) {

@@ -20,7 +20,7 @@ const sweepsPerTimeout = 4
 const controlHeaderBytes = 6
 
 /** The sender of an upgrade request. Throws `http.bad_request` unless it speaks this version. */
-export function senderOf({ headers, socket }: IncomingMessage): Sender {
+export function senderOf({ headers, socket }: Sender): Sender {
   const offered = (headers['sec-websocket-protocol'] ?? '').split(',').map((name) => name.trim())
   if (!offered.includes(subprotocol)) {
     throw httpErrors.bad_request({ problem: `this server speaks the WebSocket subprotocol ${subprotocol}` })

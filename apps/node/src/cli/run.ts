@@ -86,7 +86,7 @@ async function runCommand(command: Command, args: Arguments, host: Host, report:
       throw (await import('../config/written-paths.ts')).withSetting(error, config)
     },
   )
-  if (command.drains === true) return work
+  if (command.drains === true || command.drainingActions?.includes(args.operand(0)!)) return work
   // If the command cannot stop gracefully, stop waiting for it on interrupt. Its acknowledged writes are already
   // stored.
   const stopped = new Promise<never>((_, reject) => {

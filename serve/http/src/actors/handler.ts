@@ -12,7 +12,6 @@ import { type ActorGateway, type ActorType, actorErrors, typeNameOf } from '@orb
 import { MiB } from '@orbitkv/base'
 import { clusterVersionMax } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import { socketPath } from '@orbitkv/wire'
 import * as v from 'valibot'
 import { Caller } from '../access.ts'
 import { toResponse } from '../api.ts'
@@ -21,9 +20,12 @@ import { Dispatcher, refusal } from '../dispatcher.ts'
 import { httpErrors } from '../errors.ts'
 import { corsHeaders, isCrossOrigin, preflightHeaders } from '../origins.ts'
 import { type Route, route } from '../route.ts'
+import { streamsRoute } from '../routes/streams.ts'
 import { Sockets, senderOf } from '../sockets.ts'
+import { Visitor } from '../visitor.ts'
 import { callRoutes, followRoutes } from './call-routes.ts'
 import { textOf } from './requests.ts'
+import { claimUpgrade, type Handshake, refuseUpgrade, routeUpgrade } from './upgrades.ts'
 import { webhookRoutes } from './webhook-routes.ts'
 
 export interface HandlerOptions {
@@ -39,20 +41,30 @@ export interface ActorHandler {
   readonly fetch: (request: Request) => Promise<Response>
   /** Answers a request of `node:http` or Express. Mount it before any middleware that reads the body. */
   readonly node: (request: IncomingMessage, response: ServerResponse) => Promise<void>
-  /** Listens to the `upgrade` event of a Node server, and accepts WebSockets. Without it, clients use plain HTTP. */
+  /**
+   * Listens to the `upgrade` event of a Node server. It passes each handshake through the server's routes and middleware,
+   * and accepts the WebSocket if that reaches this handler. Without it, clients use plain HTTP.
+   */
   readonly upgrade: (request: IncomingMessage, socket: Duplex, head: Buffer) => void
   /** Refuses new requests and ends the open streams, so that the server can close. */
   readonly close: () => void
 }
 
+interface HandlerHost {
+  readonly clock: Clock
+  readonly onError: (error: unknown) => void
+  /** Once it is aborted, calls are still answered, but nothing keeps a connection open. */
+  readonly stopping?: AbortSignal | undefined
+}
+
 /** Room for the largest arguments, even if each byte is escaped. */
 const bodyBytesMax = 8 * MiB
-const routePath = /\/v1\/(?:(?:actors|webhooks)\/.*|cluster(?:\?.*)?)$/
+const routePath = /\/v1\/(?:(?:actors|webhooks)\/.*|(?:cluster|streams)(?:\?.*)?)$/
 
 export function mountActors(
   gateway: ActorGateway,
   { types, allowedOrigins = [] }: HandlerOptions,
-  { clock, onError }: { readonly clock: Clock; readonly onError: (error: unknown) => void },
+  { clock, onError, stopping }: HandlerHost,
 ): ActorHandler {
   if (!Array.isArray(types)) throw actorErrors.bad_argument({ name: 'types', expected: 'an array of definitions' })
   if (!Array.isArray(allowedOrigins)) throw actorErrors.bad_argument({ name: 'allowedOrigins', expected: 'an array' })
@@ -61,28 +73,32 @@ export function mountActors(
   const sockets = new Sockets({ ...limits, clock, dispatcher, isReady: () => true })
   const rights = ['orbit.actor', 'orbit.watch'].map((name) => ({ name, classes: [], isOpen: false }))
   const access = new AccessRegistry(new Catalogue(rights))
-  // Like the holder of a token, this caller has no user name to pass to `authenticate`.
-  const anyone = new Caller(
-    access,
-    clock,
-    { headers: {}, socket: {} },
-    { user: access.users.default, scope: access.users.default },
-  )
+  const node = getRequestListener(answer, { overrideGlobalObjects: false })
+  // Like the holder of a token, a caller has no user name to pass to `authenticate`.
+  const grant = { user: access.users.default, scope: access.users.default }
+  stopping?.addEventListener('abort', () => {
+    dispatcher.closeStreams()
+    sockets.drain()
+  })
+  if (stopping?.aborted) dispatcher.closeStreams()
 
   function admit(headers: IncomingHttpHeaders): Caller {
     if (isCrossOrigin(headers) && !allowedOrigins.includes(headers.origin ?? '')) throw httpErrors.cross_origin()
-    return anyone
+    return new Caller(access, clock, { headers, socket: {}, visitor: new Visitor(headers, 'application') }, grant)
   }
 
   async function answer(request: Request): Promise<Response> {
     const { method, signal, url: href } = request
     const { host, pathname, search } = new URL(href)
     const headers: IncomingHttpHeaders = { host, ...Object.fromEntries(request.headers) }
+    const handshake = claimUpgrade(request, node)
+    if (handshake !== undefined) return accept(handshake, headers)
     const cors = allowedOrigins.includes(headers.origin ?? '') ? corsHeaders(headers.origin!) : undefined
     if (cors !== undefined && method === 'OPTIONS') {
       return new Response(null, { status: 204, headers: { ...cors, ...preflightHeaders } })
     }
     const url = routePath.exec(pathname + search)?.[0] ?? '/'
+    let caller: Caller | undefined
     const ended = new AbortController()
     const outgoing = await dispatcher.dispatch({
       method,
@@ -90,7 +106,7 @@ export function mountActors(
       href,
       headers,
       // `onRequest` judges its senders itself, and may be the target of a link.
-      login: { caller: () => (url.startsWith('/v1/webhooks/') ? anyone : admit(headers)) },
+      login: { caller: () => (caller ??= admit(url.startsWith('/v1/webhooks/') ? {} : headers)) },
       readBody: () => readBody(request),
       onClose(end) {
         if (signal.aborted) end()
@@ -98,36 +114,37 @@ export function mountActors(
       },
     })
     Object.assign(outgoing.headers, cors)
+    // A server that is closing waits for the connections that become idle later.
+    if (stopping?.aborted || (stopping && outgoing.events)) outgoing.headers.connection = 'close'
     // A compressing middleware would hold the events back.
     if (outgoing.events !== undefined) outgoing.headers['cache-control'] = 'no-store, no-transform'
     if (outgoing.events === undefined || method === 'HEAD') ended.abort()
     return toResponse(outgoing, method === 'HEAD', () => ended.abort())
   }
 
-  function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
-    // Other WebSockets are the application's. If it has no listener for them, Node would leave them open.
-    const isOwn = request.url?.endsWith(socketPath) === true
-    if (!isOwn && Object(socket).server?.listenerCount('upgrade') !== 1) return
-    socket.on('error', () => {})
+  /** Only the application's middleware sees the response. */
+  function accept({ request, socket, head }: Handshake, headers: IncomingHttpHeaders): Response {
     try {
-      if (!isOwn) throw httpErrors.no_such_route()
       dispatcher.assertOpen()
-      const caller = admit(senderOf(request).headers)
+      if (stopping?.aborted) throw httpErrors.unavailable({ reason: 'it is shutting down' })
+      const caller = admit(senderOf({ headers, socket: {} }).headers)
       if (sockets.count >= limits.connectionsMax) throw httpErrors.unavailable({ reason: 'too many connections' })
       const { remoteAddress: host = '', remotePort: port = 0 } = request.socket
       const client = access.clients.open('http', { host, port }, () => socket.destroy())
       socket.once('close', () => client.close())
       sockets.accept(request, Object.assign(socket, { client }), { caller: () => caller }, head)
+      return new Response(null, { status: 204 })
     } catch (error) {
       const { status, body } = refusal(dispatcher.describe(error))
-      socket.end(`HTTP/1.1 ${status} Refused\r\nconnection: close\r\n\r\n${body}`, () => socket.destroy())
+      refuseUpgrade(socket, status, String(body))
+      return new Response(null, { status })
     }
   }
 
   return {
     fetch: answer,
-    node: getRequestListener(answer, { overrideGlobalObjects: false }),
-    upgrade,
+    node,
+    upgrade: (request, socket, head) => routeUpgrade({ request, socket, head }, node, clock),
     close() {
       dispatcher.close()
       sockets.drain()
@@ -153,7 +170,7 @@ function routesOf(gateway: ActorGateway, types: readonly string[]): Route[] {
     handle: () => ({ json: { nodes: [], slots: [], clusterVersion: clusterVersionMax } }),
   })
   const routes = [...callRoutes(gateway), ...followRoutes(gateway), ...webhookRoutes(gateway, 'application')]
-  return [discovery, ...routes.map(restricted)]
+  return [discovery, streamsRoute, ...routes.map(restricted)]
 }
 
 async function readBody({ body, bodyUsed, headers }: Request): Promise<Buffer> {

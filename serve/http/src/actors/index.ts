@@ -2,5 +2,7 @@
 
 export { callRoutes, followRoutes } from './call-routes.ts'
 export { type ActorHandler, type HandlerOptions, mountActors } from './handler.ts'
+export { ownerRoutes, relayPath } from './owner-routes.ts'
 export * from './requests.ts'
+export { actorRoutes } from './routes.ts'
 export { webhookRoutes } from './webhook-routes.ts'

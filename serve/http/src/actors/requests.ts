@@ -56,7 +56,7 @@ export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotenc
   const { timeout, ack } = request.query
   const idempotency = idempotencyOf(request)
   const after = request.headers['orbit-after']
-  const { credentials, user, connection } = senderOf(request)
+  const { credentials, user, connection, visitor } = senderOf(request)
   return {
     timeout,
     ack,
@@ -68,6 +68,7 @@ export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotenc
     credentials,
     user,
     connection,
+    visitor,
   }
 }
 
@@ -79,7 +80,7 @@ export function senderOf({ caller, headers }: ApiRequest): SenderOptions {
   // Pass no user for a token. A token's user is the application server that issued it, not the end user.
   const user = caller.hasToken ? undefined : caller.user.name
   try {
-    return { credentials: credentials && decodeURIComponent(credentials), user, connection }
+    return { credentials: credentials && decodeURIComponent(credentials), user, connection, visitor: caller.visitor }
   } catch (error) {
     throw actorErrors.bad_argument({ name: 'Orbit-Credentials', expected: 'percent-encoded UTF-8' }, error)
   }

@@ -9,11 +9,12 @@ import { leaseRoutes } from './leases.ts'
 import { packedRoutes } from './packed.ts'
 import { rangeRoutes } from './ranges.ts'
 import { type ServerInfo, serverRoutes } from './server.ts'
+import { streamsRoute } from './streams.ts'
 import { tokenRoutes } from './tokens.ts'
 import { watchRoute } from './watch.ts'
 
 export function addStandardRoutes(api: HttpApi, router: Router, info: ServerInfo): void {
   api.add(...keyRoutes(router), ...batchRoutes(router), ...rangeRoutes(router), ...leaseRoutes(router))
   api.add(...packedRoutes(router), ...tokenRoutes(router, api.attach(router, info)))
-  api.add(watchRoute(router), keyspaceRoute(router), ...serverRoutes(router, info, api.routes))
+  api.add(watchRoute(router), streamsRoute, keyspaceRoute(router), ...serverRoutes(router, info, api.routes))
 }

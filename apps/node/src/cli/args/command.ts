@@ -58,6 +58,8 @@ export interface Command {
   readonly exits: readonly ExitName[]
   /** The command shuts down gracefully when interrupted. Other commands exit immediately. */
   readonly drains?: boolean
+  /** The values of the first operand for which `drains` holds. */
+  readonly drainingActions?: readonly string[]
   /** The command runs even if the configuration is invalid. */
   readonly needsNoConfig?: boolean
 }

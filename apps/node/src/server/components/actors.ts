@@ -55,7 +55,7 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
   })
   host.register(service)
   if (config.get('http.port') >= 0) {
-    const { actorRoutes } = await import('../actors/routes.ts')
+    const { actorRoutes } = await import('@orbitkv/http/actors')
     worker.shared(httpExtensions).routes.push(...actorRoutes(gateway, { reload }))
   } else if (worker.index === 0) logger.tell('warn', 'actors cannot be called on this node without --http-port')
 

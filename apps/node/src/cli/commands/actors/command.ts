@@ -5,9 +5,10 @@ import { apiUrlFlag, commonFlags } from '../../flags.ts'
 
 export const actorsCommand: Command = {
   name: 'actors',
-  summary: 'list, inspect, call, repair and reload the actors of a server',
+  summary: 'list, inspect, call, repair and reload the actors of a server or application',
   description: [
     'Uses the HTTP API of a server started with --actors and --http-port. The password is read from ORBIT_REDIS_PASSWORD, and credentials for an `authenticate` hook from ORBIT_CLIENT_CREDENTIALS.',
+    'With --data, it reaches the actors that an application on this machine has mounted in that directory. `console` serves their page of the web console on a loopback port until it is interrupted, and prints its secret URL.',
     '`list` shows the types, or the stored actors of TYPE. `inspect` shows the state, lease, runs, reminders and dead letters of one actor. `call` runs a method and prints its result.',
     '`dead-letters` lists the dead letters of all actors, of TYPE or of one actor. `resend` and `drop` take TYPE, ID and a dead letter from that list, or --all.',
     '`run`, `signal`, `cancel` and `retry` take TYPE, ID and a run that `inspect` lists. `run` shows its steps, and `signal` also takes a name and an optional value.',
@@ -33,6 +34,7 @@ export const actorsCommand: Command = {
         'retry',
         'reload',
         'purge',
+        'console',
       ],
     },
     { name: 'TYPE', help: 'The actor type.', required: false },
@@ -42,6 +44,7 @@ export const actorsCommand: Command = {
   ],
   flags: [
     apiUrlFlag,
+    { name: 'data', kind: 'text', value: 'DIR', completes: 'folder', help: 'The directory of mounted actors.' },
     {
       name: 'limit',
       kind: 'count',
@@ -72,7 +75,9 @@ export const actorsCommand: Command = {
     { line: 'orbit actors resend mailer --all', does: 'redeliver the dead letters of all mailers' },
     { line: 'orbit actors signal order 7 checkout approval true', does: 'approve what the run checkout waits for' },
     { line: 'orbit actors runs order --status waiting --older-than 24h', does: 'find the orders that are stuck' },
+    { line: 'orbit actors runs --data ./data', does: 'list the runs of an application' },
     { line: 'orbit actors reload', does: 'deploy a changed module' },
   ],
+  drainingActions: ['console'],
   exits: ['store', 'network'],
 }

@@ -1,8 +1,10 @@
 /** `orbit actors`: a client of the HTTP API. */
 
+import { resolve } from 'node:path'
 import { type ActorInfo, type Actors, actorErrors } from '@orbitkv/actors/api'
 import { hasCode } from '@orbitkv/base'
-import { actorsOf } from 'orbitkv/client'
+import { actorsOf, connect } from 'orbitkv/client'
+import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
 import { connectApi } from '../../connect-api.ts'
 import type { Context } from '../../context.ts'
@@ -29,8 +31,12 @@ const actions: Readonly<Record<string, Action>> = {
 
 export async function actors(context: Context): Promise<number> {
   const { args, output } = context
-  const client = await connectApi(context)
+  const directory = args.text('data')
+  if (args.typed('data') && args.typed('url')) throw cliErrors.flags_conflict({ first: '--data', second: '--url' })
+  if (directory !== undefined && args.operand(0) === 'reload') throw actorErrors.not_reloadable()
+  const client = await (directory === undefined ? connectApi(context) : connect(resolve(directory)))
   try {
+    if (args.operand(0) === 'console') return await (await import('./console.ts')).serveConsole(context, client)
     const remote = actorsOf(client, { credentials: context.env.ORBIT_CLIENT_CREDENTIALS })
     const { document, lines } = await actions[args.operand(0)!](context, remote, client)
     await (context.json ? output.json(document) : output.lines(lines))

@@ -79,6 +79,11 @@ export const actorSchemas = {
     where,
     fields: { nodes: field('any', 'The id and the hosted types of each node.') },
   },
+  actorsConsole: {
+    name: 'actors console',
+    where,
+    fields: { url: field('text', 'The secret address of the page.') },
+  },
   actorsPurge: {
     name: 'actors purge',
     where,

@@ -1,17 +1,19 @@
 /**
- * The HTTP routes of actors. This file has those that read and delete actors. serve/http/src/actors has
- * those that call them, and explains how ACL rules apply.
+ * The HTTP routes of actors. This file has those that read and delete actors. call-routes.ts has those that call
+ * them, and requests.ts explains how ACL rules apply.
  */
 
 import { type ActorGateway, actorLimits, packBytes, type TypeInfo, unpackBytes } from '@orbitkv/actors'
-import { type ApiRequest, fields, type Route, route } from '@orbitkv/http'
+import * as v from 'valibot'
+import * as fields from '../fields.ts'
+import { type ApiRequest, type Route, route } from '../route.ts'
+import { deadLetterRoutes, deploymentRoutes, runRoutes } from './admin-routes.ts'
+import { callRoutes, followRoutes } from './call-routes.ts'
 import {
   args,
   authorized,
   bytes,
   callOptionsOf,
-  callRoutes,
-  followRoutes,
   idempotencyHeader,
   keyOf,
   names,
@@ -19,11 +21,9 @@ import {
   statuses,
   textOf,
   typesReply,
-  webhookRoutes,
   writeQuery,
-} from '@orbitkv/http/actors'
-import * as v from 'valibot'
-import { deadLetterRoutes, deploymentRoutes, runRoutes } from './admin-routes.ts'
+} from './requests.ts'
+import { webhookRoutes } from './webhook-routes.ts'
 
 const timeMax = 8.64e15
 const pageOf = <Row extends v.GenericSchema>(row: Row) => v.object({ actors: v.array(row), cursor: optionalText })

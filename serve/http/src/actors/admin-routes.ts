@@ -12,7 +12,9 @@ import {
   type TypeInfo,
   unpackBytes,
 } from '@orbitkv/actors'
-import { type ApiRequest, fields, type Route, route } from '@orbitkv/http'
+import * as v from 'valibot'
+import * as fields from '../fields.ts'
+import { type ApiRequest, type Route, route } from '../route.ts'
 import {
   authorized,
   bytes,
@@ -24,8 +26,7 @@ import {
   textOf,
   typesReply,
   writeQuery,
-} from '@orbitkv/http/actors'
-import * as v from 'valibot'
+} from './requests.ts'
 
 const allActors = Buffer.from('actor:')
 const found = v.object({ found: v.boolean() })

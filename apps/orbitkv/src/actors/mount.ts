@@ -1,0 +1,178 @@
+/**
+ * Actors that follow the life of a web application. Of the processes that mount a directory, the one with its lock is the
+ * *owner* and runs the actors. Each other one is a *guest*: it relays its calls through the directory's socket, and tries
+ * the lock whenever it has no owner. An owner that must stop becomes a guest, so that its last requests still get answers.
+ */
+
+import { setMaxListeners } from 'node:events'
+import { ActorGateway, actorErrors, type Embedded, inEmptyContext, Registry, Relay } from '@orbitkv/actors'
+import { hasCode, messageOf, minute, second } from '@orbitkv/base'
+import { connectToOwner, type OwnerConnection } from '@orbitkv/client/owner'
+import { relayPath } from '@orbitkv/http/actors'
+import {
+  type Call,
+  clusterVersionMax,
+  fromPlainError,
+  type PlainError,
+  type Reply,
+  Router,
+  routingErrors,
+  SlotMap,
+} from '@orbitkv/routing'
+import { awaited, realClock as clock } from '@orbitkv/runtime'
+import { decode, encode } from '@orbitkv/transport'
+import type { OpenActorsOptions } from '../actors.ts'
+import type { Store } from '../store.ts'
+import { hostActors, warn } from './host.ts'
+import { beforeSignals } from './signals.ts'
+
+export interface MountOptions extends OpenActorsOptions {
+  /** If false, SIGTERM and SIGINT are left to the application, which must call `close`. Default: true. */
+  readonly handleSignals?: boolean
+}
+
+const pollMs = 50
+const retryMs = second
+/** How long a call waits for an owner. */
+const heldMsMax = minute
+/** The same in a process that is stopping, which may have no successor. */
+const leavingHeldMsMax = 5 * second
+
+export class Mount {
+  readonly registry: Registry
+  readonly gateway: ActorGateway
+  /** Aborted when the streams of this process must end. */
+  readonly stopping: AbortController = new AbortController()
+  readonly #directory: string
+  readonly #options: MountOptions
+  readonly #relay = new Relay(clock)
+  readonly #router: Router
+  #owned: Embedded<Store> | undefined
+  #connection: OwnerConnection | undefined
+  /** The latest search for an owner. */
+  #search: Promise<void> | undefined
+  #leaving: Promise<void> | undefined
+  #isClosed = false
+  #stopListening: (() => void) | undefined
+
+  constructor(directory: string, options: MountOptions) {
+    const endpoint = { call: (call: Call) => this.#call(call) }
+    this.#directory = directory
+    this.#options = options
+    this.#router = new Router({ slots: SlotMap.even(1), locate: () => endpoint }, clock)
+    this.registry = new Registry(options.actors)
+    this.gateway = new ActorGateway(this.#router, this.registry, endpoint)
+    // In development, each edit makes another handler.
+    setMaxListeners(0, this.stopping.signal)
+  }
+
+  async start(): Promise<void> {
+    this.#begin()
+    await this.#search
+  }
+
+  async close(): Promise<void> {
+    this.gateway.shutDown()
+    try {
+      await this.#leave()
+    } finally {
+      this.#isClosed = true
+      this.#stopListening?.()
+      this.#connection?.close()
+    }
+  }
+
+  async #call(call: Call): Promise<Reply> {
+    this.#begin()
+    return this.#relay.call(call)
+  }
+
+  #begin(): void {
+    if (this.#isClosed) throw actorErrors.closed()
+    if (this.#search !== undefined) return
+    if (process.env.NEXT_PHASE === 'phase-production-build') {
+      throw this.#noOwner('a build must not run actors, so await connection() or cookies() first in this page')
+    }
+    if (this.#options.handleSignals !== false) this.#stopListening = beforeSignals(() => this.#leave())
+    void inEmptyContext(() => this.#follow())
+  }
+
+  /** Keeps the relay attached to an owner, and the process alive until it must stop. */
+  async #follow(): Promise<void> {
+    const { onError = warn } = this.#options
+    for (let failure: unknown; !this.#isClosed; ) {
+      try {
+        if (this.#owned === undefined && !this.#connection?.isOpen) this.#search = this.#findOwner()
+        await this.#search
+        failure = undefined
+      } catch (error) {
+        if (failure === undefined) onError(error)
+        failure = error
+        this.#relay.expire(0, () => error)
+      }
+      const hasLeft = this.#leaving !== undefined && this.#owned === undefined
+      if (hasLeft) this.#relay.expire(leavingHeldMsMax, () => this.#noOwner('this one is stopping'))
+      else this.#relay.expire(heldMsMax, () => this.#noOwner('the one that has it open does not share its actors'))
+      const keepsAlive = !this.stopping.signal.aborted || this.#relay.awaited.length > 0
+      await new Promise<void>((resolve) => clock.after(failure ? retryMs : pollMs, resolve, keepsAlive ? awaited : {}))
+    }
+    this.#relay.expire(0, actorErrors.closed)
+  }
+
+  async #findOwner(): Promise<void> {
+    const { handleSignals: _, store, ...options } = this.#options
+    if (this.#leaving !== undefined) return this.#join()
+    try {
+      const share = process.platform !== 'win32' && store?.backend !== 'memory'
+      this.#owned = await hostActors(this.#directory, { ...options, store: { share, ...store } }, this.registry)
+    } catch (error) {
+      if (hasCode(error, 'disk.locked')) return this.#join()
+      throw error
+    }
+    this.#router.clusterVersion = clusterVersionMax
+    this.#relay.attach(this.#owned.endpoint)
+  }
+
+  async #join(): Promise<void> {
+    const connection = await connectToOwner(this.#directory)
+    const description = await connection.send('GET', '/v1/cluster').catch(() => undefined)
+    if (description === undefined || this.#isClosed) return connection.close()
+    this.#connection = connection
+    this.#router.clusterVersion = Math.min(JSON.parse(String(description)).clusterVersion, clusterVersionMax)
+    this.#relay.attach({ call: (call) => callOwner(connection, call) })
+  }
+
+  #leave(): Promise<void> {
+    this.#leaving ??= inEmptyContext(() => this.#handOver())
+    return this.#leaving
+  }
+
+  /** Calls are served while the steps in progress end, so a slow step does not hold them up. */
+  async #handOver(): Promise<void> {
+    try {
+      await this.#search?.catch(() => {})
+      await this.#owned?.service().windDown()
+      await this.#owned?.close()
+    } finally {
+      this.#owned = undefined
+      await Promise.allSettled(this.#relay.awaited)
+      this.stopping.abort()
+    }
+  }
+
+  #noOwner(reason: string): Error {
+    return actorErrors.no_owner({ path: this.#directory, reason })
+  }
+}
+
+/** Reports the loss of the owner as a shard reports that of its leader. */
+async function callOwner(connection: OwnerConnection, call: Call): Promise<Reply> {
+  const bytes = await connection.send('POST', relayPath, encode(call)).catch((error: unknown) => {
+    if (hasCode(error, 'client.connection_lost')) throw routingErrors.outcome_unknown({ reason: messageOf(error) })
+    const isAway = ['client.unreachable', 'http.unavailable', 'http.no_such_route'].some((code) => hasCode(error, code))
+    throw isAway ? routingErrors.not_leader({ shard: 0 }) : error
+  })
+  const reply = decode(bytes) as Reply | { readonly error: PlainError }
+  if ('error' in reply) throw fromPlainError(reply.error)
+  return reply
+}

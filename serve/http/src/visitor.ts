@@ -1,0 +1,33 @@
+/**
+ * What an actor's `authenticate` may know of an HTTP request or a WebSocket handshake.
+ *
+ * Invariant: it learns nothing of a page of another origin, even an allowed one. A browser adds its cookies to any page's
+ * WebSocket, and a proxy may have turned them into other headers.
+ */
+
+import type { IncomingHttpHeaders } from 'node:http'
+import { isCrossOrigin } from './origins.ts'
+
+/** These describe one call or its transport. Without them, a visitor's calls share one result of `authenticate`. */
+const callHeader =
+  /^(orbit-|content-|sec-websocket-)|^(idempotency-key|last-event-id|traceparent|tracestate|connection|upgrade)$/
+
+export class Visitor {
+  readonly #headers: IncomingHttpHeaders
+  readonly #hidden: string | undefined
+  #text: string | undefined
+
+  /** On a server, `Authorization` is a database login, which actors must not see. */
+  constructor(headers: IncomingHttpHeaders, place: 'server' | 'application') {
+    this.#headers = headers
+    this.#hidden = place === 'server' ? 'authorization' : undefined
+  }
+
+  /** The headers as a JSON object. */
+  get headersText(): string | undefined {
+    if (this.#text !== undefined || isCrossOrigin(this.#headers)) return this.#text
+    const shown = Object.keys(this.#headers).filter((name) => name !== this.#hidden && !callHeader.test(name))
+    this.#text = JSON.stringify(this.#headers, shown)
+    return this.#text
+  }
+}
