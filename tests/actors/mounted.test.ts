@@ -161,5 +161,6 @@ test('server rendering makes a client and renders a hook without any request', a
     [true, false].map((enabled) => renderToString(createElement(Status, { enabled }))),
     ['connecting', 'closed'],
   )
+  assert.equal(Status({ enabled: true }), 'connecting', 'as when Next.js renders with another copy of React')
   await assert.rejects(actors.call('desk', 'a', 'who'), { message: /absolute outside a web page/ })
 })

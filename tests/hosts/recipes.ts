@@ -1,0 +1,62 @@
+/** Reads recipes from the manual, and runs the proxies that they configure on loopback ports. */
+
+import assert from 'node:assert/strict'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { TestContext } from 'node:test'
+import { root, temporaryFolder } from '../support/files.ts'
+import { freePort } from '../support/ports.ts'
+import { TestProcess } from '../support/process.ts'
+import { eventually } from '../support/wait.ts'
+
+export function recipesOf(page: string, language: string): string[] {
+  const blocks = readFileSync(join(root, 'docs', page), 'utf8').matchAll(
+    new RegExp(`^\`{3}(?:${language})\\n(.*?)^\`{3}`, 'gms'),
+  )
+  return Array.from(blocks, ([, text]) => text)
+}
+
+export function replaced(text: string, old: string, replacement: string): string {
+  assert.ok(text.includes(old), `the recipe has ${old}`)
+  return text.replace(old, () => replacement)
+}
+
+const temporaryPaths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`)
+
+/** The settings around a recipe are those of Debian's files, without their users, logs and paths. */
+const proxies = {
+  nginx: {
+    args: ['-p', '.', '-e', 'stderr', '-c'],
+    fileOf: (recipe: string, address: string) => `daemon off; master_process off; pid pid; events {}
+      http { access_log off; sendfile on; tcp_nopush on; gzip on; ${temporaryPaths.join(' ')}
+      ${replaced(recipe, 'listen 80', `listen ${address}`)} }`,
+  },
+  haproxy: {
+    args: ['-db', '-f'],
+    fileOf: (recipe: string, address: string) =>
+      `global\n maxconn 200\ndefaults\n mode http\n timeout connect 5000\n timeout client 50000\n timeout server 50000
+      ${replaced(recipe, 'bind :80', `bind ${address}`)}`,
+  },
+}
+
+/** `ports` replaces each upstream port of the page. Resolves to the proxy's origin. */
+export async function startProxy(
+  t: TestContext,
+  name: keyof typeof proxies,
+  page: string,
+  ports: Record<string, number>,
+): Promise<string> {
+  const folder = temporaryFolder(t).path
+  const address = `127.0.0.1:${await freePort()}`
+  const recipe = recipesOf(page, name)[0].replace(/(?<=127\.0\.0\.1:)\d+/g, (port) =>
+    String(ports[port] ?? assert.fail(port)),
+  )
+  writeFileSync(join(folder, 'proxy.conf'), proxies[name].fileOf(recipe, address))
+  const proxy = new TestProcess([name, ...proxies[name].args, 'proxy.conf'], { folder })
+  t.after(() => proxy.kill())
+  await eventually(
+    async () => proxy.child.exitCode !== null || fetch(`http://${address}/favicon.ico`, { method: 'HEAD' }),
+  )
+  assert.equal(proxy.child.exitCode, null, proxy.output)
+  return `http://${address}`
+}

@@ -1,0 +1,117 @@
+/** Without a WebSocket, a client's subscriptions share one request, and each still gets every event once. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { defineActor, openActors } from 'orbitkv/actors'
+import { actorHandler } from 'orbitkv/actors/http'
+import { actorsOf } from 'orbitkv/client'
+import { eventually } from '../support/wait.ts'
+import { clientOf, listen } from './application.ts'
+
+async function serve(t: TestContext, { hasRoute = true } = {}) {
+  const seen = { streams: 0, sharedRequests: 0, connects: 0, token: 'first' }
+  const Row = defineActor({
+    name: 'row',
+    state: () => ({}),
+    authenticate: ({ credentials = '' }) => credentials,
+    authorize: ({ caller }) => caller === '' || caller === seen.token,
+    onConnect: () => void seen.connects++,
+    methods: {
+      say(ctx, data: number | string) {
+        if (typeof data === 'number') ctx.stream(data)
+        ctx.emit('said', data)
+      },
+    },
+  })
+  const embedded = await openActors('streams', { actors: [Row], store: { backend: 'memory' } })
+  const handler = actorHandler(embedded, { types: [Row] })
+  const { url } = await listen(t, (request, response) => {
+    const isShared = request.url === '/v1/streams'
+    if (isShared) seen.sharedRequests++
+    if (isShared && !hasRoute) return response.writeHead(404).end()
+    if (isShared || request.method === 'PUT') {
+      seen.streams++
+      response.on('close', () => seen.streams--)
+    }
+    return handler.node(request, response)
+  })
+  const remote = actorsOf(clientOf(t, url, { transport: 'http' }))
+  t.after(() => embedded.close())
+  const say = (id: string, data: number | string) => embedded.get(Row, id).say(data)
+  return { seen, remote, say, url }
+}
+
+test('subscriptions that come and go share one stream, and disturb no other', async (t) => {
+  const { seen, remote, say } = await serve(t)
+  const [events, output, statuses]: unknown[][] = [[], [], []]
+  const first = remote.connect('row', 'a', {
+    onOutput: (data) => output.push(data),
+    onStatus: (status) => statuses.push(status),
+  })
+  await first.ready
+  const reading = (async () => {
+    for await (const { data } of first) events.push(data)
+  })()
+  const said: number[] = []
+  for (let index = 0; index < 10; index++) {
+    const other = remote.connect('row', `other ${index}`)
+    await assert.rejects(remote.connect('row', 'a', { credentials: 'wrong' }).ready, { code: 'actors.forbidden' })
+    await other.ready
+    if (index % 3 === 0) other.close()
+    await eventually(async () => {
+      await say('a', said.push(said.length + 1))
+      return seen.streams === 1
+    })
+  }
+  await eventually(() => events.length >= said.length)
+  assert.deepEqual([events, output, statuses, seen.connects], [said, said, ['connected'], 11])
+  first.close()
+  await reading
+})
+
+test('a subscription that is not read delays no other, and loses nothing', async (t) => {
+  const { seen, remote, say } = await serve(t)
+  const [idle, busy] = ['idle', 'busy'].map((id) => remote.connect('row', id))
+  await Promise.all([idle.ready, busy.ready])
+  const texts = [...'abcdefg'].map((letter) => letter.repeat(900_000))
+  for (const text of texts) await say('idle', text)
+  await eventually(() => seen.streams === 2)
+  await say('busy', 'now')
+  assert.equal((await busy.next()).value?.data, 'now')
+  for (const text of texts) assert.ok((await idle.next()).value?.data === text)
+  for (const subscription of [idle, busy]) subscription.close()
+  await eventually(() => seen.streams === 0)
+})
+
+test('a subscription whose credentials have expired gets new ones when it moves', async (t) => {
+  const { seen, remote, say } = await serve(t)
+  let asked = ''
+  const renewed = remote.connect('row', 'a', { credentials: () => (asked = seen.token) })
+  await renewed.ready
+  const next = renewed.next()
+  seen.token = 'second'
+  await remote.connect('row', 'b').ready
+  await eventually(() => asked === 'second')
+  await say('a', 'still here')
+  assert.equal((await next).value?.data, 'still here')
+})
+
+test('each subscription gets its own request from a server that lacks the route', async (t) => {
+  const { seen, remote, say } = await serve(t, { hasRoute: false })
+  const subscriptions = [1, 2, 3].map(() => remote.connect('row', 'a'))
+  await Promise.all(subscriptions.map(({ ready }) => ready))
+  await say('a', 'hello')
+  for (const subscription of subscriptions) assert.equal((await subscription.next()).value?.data, 'hello')
+  assert.deepEqual([seen.streams, seen.sharedRequests], [3, 1])
+})
+
+test('a shared stream carries only subscriptions to the listed types', async (t) => {
+  const { url } = await serve(t)
+  const send = (requests: unknown[]) =>
+    fetch(`${url}/v1/streams`, { method: 'POST', body: JSON.stringify({ requests }) })
+  const lines = ['POST /v1/streams', 'POST /v1/actors/row/a/say', 'GET /v1/webhooks/row/a', 'GET /v1/actors/x/a/events']
+  const heads = lines.map((line) => [...line.split(' '), {}])
+  const codes = (await (await send(heads)).text()).match(/no_such_route|unknown_type/g)
+  assert.deepEqual(codes?.sort(), [...Array(3).fill('no_such_route'), 'unknown_type'])
+  for (const wrong of [[], [['GET']], Array(101).fill(heads[3])]) assert.equal((await send(wrong)).status, 400)
+})
