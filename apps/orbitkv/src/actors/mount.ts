@@ -84,7 +84,10 @@ export class Mount {
 
   async #call(call: Call): Promise<Reply> {
     this.#begin()
-    return this.#relay.call(call)
+    if (!this.stopping.signal.aborted) return this.#relay.call(call)
+    // The polls no longer keep the process alive.
+    const timer = clock.after(heldMsMax, () => {}, awaited)
+    return this.#relay.call(call).finally(() => timer.cancel())
   }
 
   #begin(): void {
@@ -94,29 +97,27 @@ export class Mount {
       throw this.#noOwner('a build must not run actors, so await connection() or cookies() first in this page')
     }
     if (this.#options.handleSignals !== false) this.#stopListening = beforeSignals(() => this.#leave())
-    void inEmptyContext(() => this.#follow())
+    void inEmptyContext(() => this.#poll())
   }
 
-  /** Keeps the relay attached to an owner, and the process alive until it must stop. */
-  async #follow(): Promise<void> {
+  /** Keeps the relay attached to an owner, and the process alive until it must stop. It reports a lasting failure once. */
+  async #poll(hadFailed = false): Promise<void> {
     const { onError = warn } = this.#options
-    for (let failure: unknown; !this.#isClosed; ) {
-      try {
-        if (this.#owned === undefined && !this.#connection?.isOpen) this.#search = this.#findOwner()
-        await this.#search
-        failure = undefined
-      } catch (error) {
-        if (failure === undefined) onError(error)
-        failure = error
-        this.#relay.expire(0, () => error)
-      }
-      const hasLeft = this.#leaving !== undefined && this.#owned === undefined
-      if (hasLeft) this.#relay.expire(leavingHeldMsMax, () => this.#noOwner('this one is stopping'))
-      else this.#relay.expire(heldMsMax, () => this.#noOwner('the one that has it open does not share its actors'))
-      const keepsAlive = !this.stopping.signal.aborted || this.#relay.awaited.length > 0
-      await new Promise<void>((resolve) => clock.after(failure ? retryMs : pollMs, resolve, keepsAlive ? awaited : {}))
+    if (this.#isClosed) return this.#relay.expire(0, actorErrors.closed)
+    if (this.#owned === undefined && !this.#connection?.isOpen) this.#search = this.#findOwner()
+    let hasFailed = false
+    try {
+      await this.#search
+    } catch (error) {
+      hasFailed = true
+      this.#relay.expire(0, () => error)
+      if (!hadFailed) onError(error)
     }
-    this.#relay.expire(0, actorErrors.closed)
+    const hasLeft = this.#leaving !== undefined && this.#owned === undefined
+    if (hasLeft) this.#relay.expire(leavingHeldMsMax, () => this.#noOwner('this one is stopping'))
+    else this.#relay.expire(heldMsMax, () => this.#noOwner('the one that has it open does not share its actors'))
+    const options = this.stopping.signal.aborted ? undefined : awaited
+    clock.after(hasFailed ? retryMs : pollMs, () => void this.#poll(hasFailed), options)
   }
 
   async #findOwner(): Promise<void> {
