@@ -42,6 +42,8 @@ export class Book extends DeprecatedBook {
   isUpgraded: () => boolean = () => true
   /** Whether the additions of storage format 3 may be written. */
   writesV3: () => boolean = () => true
+  /** Whether every follower can tell a joined chunk from new events. */
+  joinsEvents: () => boolean = () => true
   /** Called after a transaction is written, for each instrument that has new events in its `pending` list. */
   onEvents: (instrument: Instrument) => void = () => {}
   /** Called after a transaction is written, for each instrument that it has changed without an event. */

@@ -10,7 +10,7 @@ import { firstSequenceIn } from './numbering.ts'
 import { OpenOrders } from './open/open-orders.ts'
 import { Rows } from './open/rows.ts'
 import type { Scales } from './record.ts'
-import { retiredKey, retiredKinds } from './retired.ts'
+import { purgedKey, retiredKey, retiredKinds } from './retired.ts'
 import { assertInstrumentName, type InstrumentRules, problemOf, Rules, scalesOf } from './rules.ts'
 import {
   formatVersion,
@@ -291,7 +291,8 @@ export class Instruments {
   named(name: string, coming?: InstrumentRules): Instrument {
     const stored = this.find(name)
     if (stored !== undefined) return stored
-    const configured = this.#rulesOf(name)
+    const isPurged = this.#get(keyspaces.retired, purgedKey(name)) !== undefined
+    const configured = isPurged ? this.#rules.get(name) : this.#rulesOf(name)
     const rules = coming ?? configured
     if (rules === undefined) throw ordersErrors.unknown_instrument({ instrument: name })
     const firstScales = problemOf(name, rules) ? { priceScale: 0, quantityScale: 0 } : scalesOf(rules)

@@ -95,6 +95,7 @@ export class Loader {
     this.book = new Book(store.owner, this.#rules, { loadsOrders: false })
     this.book.isUpgraded = () => router.clusterVersion >= clusterVersions.second
     this.book.writesV3 = () => router.clusterVersion >= clusterVersions.third
+    this.book.joinsEvents = () => router.clusterVersion >= clusterVersions.fifth
     this.#isWhole = false
     // A follower's store changes during the load, so it reads from a snapshot.
     const snapshot = role === 'follower' ? store.snapshot({ name: 'orders' }) : undefined

@@ -15,7 +15,17 @@ import type { Instrument } from './instruments.ts'
 import { firstSequenceIn } from './numbering.ts'
 import { idOf, lengthOf } from './record.ts'
 import { retiredKinds } from './retired.ts'
-import { instrumentInKey, jsonOf, keyOf, keysFrom, keyspaces, type Stored, u48Max, viewOf } from './schema.ts'
+import {
+  instrumentInKey,
+  jsonOf,
+  keyOf,
+  keysFrom,
+  keyspaces,
+  numberInKey,
+  type Stored,
+  u48Max,
+  viewOf,
+} from './schema.ts'
 import { chunkOf, visitPage } from './v1.ts'
 
 /**
@@ -213,7 +223,8 @@ function apply({ owner, instruments }: Book, keyspace: number, record: Stored): 
   if (instruments.unloaded.has(instrument)) return
   if (keyspace === keyspaces.settings) instrument.adopt(jsonOf(record))
   else if (keyspace === keyspaces.index) instrument.index.adopt(owner, instrument.number, jsonOf(record))
-  else {
+  // Archived events are written again only when their chunks are joined.
+  else if (numberInKey(record) > instrument.counters.archived) {
     const chunk = chunkOf(record, keyspace, instrument)
     for (let event = firstEvent; event < chunk.byteLength; event = endOf(chunk, event)) {
       instrument.open.put(chunk, orderOf(chunk, event))

@@ -28,6 +28,9 @@ export function retiredKey(name: string): Key {
   return [slotOfInstrument(name) * 0x1_0000 + 0xffff, ...pieces]
 }
 
+/** The key that keeps the rule `*` from reopening a purged instrument. No name has a piece of zeros. */
+export const purgedKey = (name: string): Key => [...retiredKey(name), 0]
+
 /** Two users with the same hash only make each other's lists search more instruments. */
 export const hashOfUser = (view: DataView, start: number, bytes: number): number => hashText(0, view, start, bytes)
 

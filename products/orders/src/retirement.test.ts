@@ -158,6 +158,20 @@ test('a purge leaves only the floor and the format marker, and a name that is us
   assert.deepEqual(ids, [1, 901, 1801])
 })
 
+test('the rule * does not reopen an instrument whose name is kept, but rules of its own do', async (t) => {
+  const venue = await open(t, { receiptsKeptMs: 1000, keepsRetiredNames: true })
+  await finish(venue.orders, 'SIXSIX', '0')
+  await venue.orders.retire('SIXSIX')
+  await venue.pass(5000)
+  assert.equal(keyCount(venue.store), 3)
+  venue.restart()
+  await assert.rejects(finish(venue.orders, 'SIXSIX', '1'), { code: 'orders.unknown_instrument' })
+  await assert.rejects(venue.orders.resume('SIXSIX'), { code: 'orders.unknown_instrument' })
+  await finish(venue.orders, 'SIXSIX0', '0')
+  await venue.orders.configure('SIXSIX', instruments['*'])
+  assert.equal(await finish(venue.orders, 'SIXSIX', '0'), 4)
+})
+
 test('retired instruments follow a split and a failover, and followers read them', async () => {
   const services = [
     ordersService({ instruments, archive: memoryArchive(), archiveIntervalMs: 200, receiptsKeptMs: 40_000 }),

@@ -14,7 +14,7 @@ import { finishesOrder, isBatchMarker, isExecution, orderOf, timeOf } from './ch
 import type { IndexWriter } from './index/index-writer.ts'
 import type { Instrument } from './instruments.ts'
 import { offsets, userBytesOf } from './record.ts'
-import { hashOfUser, retiredKey, retiredKinds, spanKey, type UserSpan } from './retired.ts'
+import { hashOfUser, purgedKey, retiredKey, retiredKinds, spanKey, type UserSpan } from './retired.ts'
 import { deleteRange, deleteValue, jsonOf, type Key, keyOf, keyspaces, putValue, slotKeyspaces } from './schema.ts'
 
 const scanStepBytes = 128 * KiB
@@ -117,11 +117,13 @@ export class Eviction {
 export class Purge {
   readonly #book: Book
   readonly #keptMs: number
+  readonly #keepsNames: boolean
   #spans: SpanScan | undefined
 
-  constructor(book: Book, keptMs: number) {
+  constructor(book: Book, keptMs: number, keepsNames = false) {
     this.#book = book
     this.#keptMs = keptMs
+    this.#keepsNames = keepsNames
   }
 
   /** Returns the cost in bytes, or 0 if there is nothing to do. */
@@ -156,6 +158,7 @@ export class Purge {
       for (const keyspace of slotKeyspaces)
         if (owner.count(keyspace, keys) > 0) deleteRange(batch, keyspace, [number], [number + 1])
       deleteValue(batch, keyspaces.retired, retiredKey(name))
+      if (this.#keepsNames) putValue(batch, keyspaces.retired, purgedKey(name), new Uint8Array(0))
       deleteValue(batch, keyspaces.retiredIndex, queueKey(instrument))
       putValue(batch, keyspaces.retiredIndex, [retiredKinds.sequenceFloor], json(floor))
     })

@@ -75,6 +75,11 @@ export interface OrdersOptions {
    */
   readonly receiptsKeptMs?: number | undefined
   /**
+   * Keeps the name of a retired instrument when `receiptsKeptMs` deletes the rest, so that the rule `*` never opens it again.
+   * Default: false.
+   */
+  readonly keepsRetiredNames?: boolean | undefined
+  /**
    * The archive's retention rule: how long after an order has finished its row or file may be deleted. Histories leave
    * out a missing order that is older, and fail with `orders.archive_missing` for a younger one. By default they fail
    * only for a gap among Parquet files, for an order from before a restore, or if files are merged.
@@ -164,6 +169,7 @@ export function ordersService(
     archiveIntervalMs = 5 * second,
     eventsKept = 10_000_000,
     receiptsKeptMs,
+    keepsRetiredNames,
     archiveKeptMs,
     archiveMergeIntervalMs,
   } = options ?? {}
@@ -177,7 +183,7 @@ export function ordersService(
   const rules = new Map(entriesOf(instruments))
   const problems = [...rules].flatMap(([name, given]) => problemOf(name, given) ?? [])
   if (problems.length === rules.size) throw problems[0]
-  const settings = { ...numbers, rules, problems, archive, settle, books: new WeakMap() }
+  const settings = { ...numbers, keepsRetiredNames, rules, problems, archive, settle, books: new WeakMap() }
   return {
     name: serviceName,
     onFollowers: true,

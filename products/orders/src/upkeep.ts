@@ -1,5 +1,5 @@
 /**
- * Schedules a leader's background writes: checkpoints, index flushes and merges, trimming of the event history,
+ * Schedules a leader's background writes: checkpoints, index flushes and merges, trimming and joining of the event history,
  * pruning of receipts, and the removal of retired instruments.
  *
  * Each event earns credit, measured in bytes of work. Before each batch of commands, the jobs run in short steps until
@@ -13,6 +13,7 @@ import { runInBackground, type Shard } from '@orbitkv/shard'
 import type { Book } from './book.ts'
 import { CheckpointWriter } from './checkpoint.ts'
 import { asUnreadable, isUnreadable } from './errors.ts'
+import { EventJoiner } from './event-joiner.ts'
 import { trimEvents } from './events.ts'
 import { flushEntries, flushEntriesMin, IndexWriter } from './index/index-writer.ts'
 import type { Instrument } from './instruments.ts'
@@ -46,6 +47,7 @@ interface Job {
 export interface Retention {
   readonly eventsKept: number
   readonly receiptsKeptMs: number | undefined
+  readonly keepsRetiredNames?: boolean | undefined
 }
 
 export class Upkeep {
@@ -70,7 +72,10 @@ export class Upkeep {
     this.#book = book
     this.#retention = retention
     this.#mayEvict = mayEvict
-    const purge = retention.receiptsKeptMs === undefined ? undefined : new Purge(book, retention.receiptsKeptMs)
+    const purge =
+      retention.receiptsKeptMs === undefined
+        ? undefined
+        : new Purge(book, retention.receiptsKeptMs, retention.keepsRetiredNames)
     this.#purge = purge && { step: () => purge.step(), retryAtMs: 0 }
     for (const instrument of book.instruments.stored()) this.noteChange(instrument)
   }
@@ -172,7 +177,15 @@ export class Upkeep {
     const { eventsKept, receiptsKeptMs } = this.#retention
     const gaps: Span[] = []
     const trim = (): number => trimEvents(this.#book, instrument, eventsKept, gaps)
-    const steps = [flush, () => index.backfill(), () => index.merge(), () => checkpoint.step(), trim]
+    const joiner = new EventJoiner(this.#book, instrument)
+    const steps = [
+      flush,
+      () => index.backfill(),
+      () => index.merge(),
+      () => checkpoint.step(),
+      trim,
+      () => joiner.step(),
+    ]
     if (receiptsKeptMs !== undefined) {
       const pruner = new Pruner(this.#book, instrument, index, receiptsKeptMs)
       steps.push(() => {

@@ -18,6 +18,7 @@ export interface OrdersFile {
   readonly operators: ReadonlySet<string>
   readonly eventsKept: number | undefined
   readonly receiptsKeptMs: number | undefined
+  readonly keepsRetiredNames: boolean
   readonly archiveIntervalMs: number | undefined
   readonly archiveKeptMs: number | undefined
   readonly archiveMergeIntervalMs: number | undefined
@@ -72,8 +73,16 @@ function ruleProblems(instruments: RuleSet): string[] {
 }
 
 function interpret(document: unknown): OrdersFile {
-  const top = tableOf(document, 'the file', ['instruments', 'operators', 'events_kept', 'receipts_kept', 'archive'])
-  const { operators = ['default'], events_kept: eventsKept } = top
+  const top = tableOf(document, 'the file', [
+    'instruments',
+    'operators',
+    'events_kept',
+    'receipts_kept',
+    'keeps_retired_names',
+    'archive',
+  ])
+  const { operators = ['default'], events_kept: eventsKept, keeps_retired_names: keepsRetiredNames = false } = top
+  if (typeof keepsRetiredNames !== 'boolean') throw new Error('keeps_retired_names must be true or false')
   if (!Array.isArray(operators) || operators.some((name) => typeof name !== 'string')) {
     throw new Error('operators must be a list of user names')
   }
@@ -94,6 +103,7 @@ function interpret(document: unknown): OrdersFile {
     operators: new Set(operators),
     eventsKept: eventsKept as number | undefined,
     receiptsKeptMs,
+    keepsRetiredNames,
     ...archiveOf(top.archive),
   }
 }

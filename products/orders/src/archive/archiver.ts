@@ -13,6 +13,7 @@
  */
 
 import { hasCode, KiB, messageOf, OrbitError, second } from '@orbitkv/base'
+import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
 import { chunkEventsMax, firstEvent } from '../chunks.ts'
@@ -217,6 +218,7 @@ export class Archiver {
     const sizesMax = this.#archive.sizesMax ?? sizesMaxDefault
     const isTransferable = consumesBatches(this.#archive)
     const restoredAt = this.#book.histories.at(-1)?.time
+    const hasOlderReaders = this.#shard.router.clusterVersion < clusterVersions.fifth
     const round = new Map<Instrument, Span>()
     const batches: ArchiveBatch[] = []
     let room = sizesMax.round
@@ -230,7 +232,9 @@ export class Archiver {
         }
         const { after, last, chunks } = batch
         if (chunks.length > 0)
-          batches.push(lazyBatch({ instrument: instrument.name, id: last, chunks, isTransferable, restoredAt }))
+          batches.push(
+            lazyBatch({ instrument: instrument.name, id: last, chunks, isTransferable, restoredAt, hasOlderReaders }),
+          )
         round.set(instrument, { after, last })
         room -= Math.min(instrument.counters.finished + instrument.counters.executions, last - after)
       } catch (error) {

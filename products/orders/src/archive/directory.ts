@@ -101,7 +101,7 @@ function* keysIn(disk: Disk, directory: string, prefix: string): Generator<strin
   if (folder !== '' && !disk.exists(path)) return
   for (const name of disk.list(path)) {
     if (!(folder + name).startsWith(prefix)) continue
-    const isFolder = /^(executions\/)?(executions|([A-Z0-9-]|_[0-9a-f]{2})+)$/.test(folder + name)
+    const isFolder = /^(executions\/)?(executions|(x(?=_))?([A-Z0-9-]|_[0-9a-f]{2})+)$/.test(folder + name)
     yield* isFolder ? keysIn(disk, directory, `${folder}${name}/`) : [folder + name]
   }
 }

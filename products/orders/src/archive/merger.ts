@@ -44,14 +44,15 @@ export class Merger {
 
   /** An instrument that fails delays no other, and is tried again in the next pass. */
   async #mergeAll(): Promise<void> {
-    const { signal } = this.#shard
+    const { signal, router } = this.#shard
+    const older = router.clusterVersion < clusterVersions.fifth && { hasOlderReaders: true }
     let failure: unknown
     for (const instrument of [...this.#book.instruments.stored()].filter((one) => this.isBehind(one))) {
       const after = this.#merged.get(instrument) ?? 0
       const last = instrument.counters.archived
       try {
         if (!this.#isMarked) await this.#mark()
-        await this.#archive.mergeBatches!({ instrument: instrument.name, after, last }, signal)
+        await this.#archive.mergeBatches!({ instrument: instrument.name, after, last, ...older }, signal)
         this.#merged.set(instrument, last)
       } catch (error) {
         failure ??= error

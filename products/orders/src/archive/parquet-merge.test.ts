@@ -216,3 +216,25 @@ test('without a recorded rule, any row may be deleted, and the files of one week
   await files.delete(keys[2]!)
   await assert.rejects(countOf(orders), { code: 'orders.archive_missing' })
 })
+
+test('no new folder is hidden once every node can read it, and the files of a hidden one stay in use', async () => {
+  const golden = directoryFiles(realDisk(), `${fixtures}/orders-archive-v4`)
+  const files = directoryFiles(new MemoryDisk(), '/archive')
+  const archive = await parquetArchive(files)
+  const orders = [1, 2, 3, 4].map((id) => ({ ...orderOf(id), instrument: 'eth' }))
+  const batches = orders.map((order) => ({ instrument: 'eth', id: order.id, orders: [order] }))
+  const findAll = (from: Archive) =>
+    Promise.all(orders.map(({ id }) => from.find({ instrument: 'eth', batch: id, id }, signal)))
+  const folders = () =>
+    keysOf(files)
+      .sort()
+      .map((key) => key.split('/')[0])
+  await archive.store([{ ...batches[0], hasOlderReaders: true }], signal)
+  await archive.store(batches, signal)
+  assert.deepEqual(folders(), ['_65_74_68', ...Array(3).fill('x_65_74_68')])
+  assert.deepEqual(keysOf(files).sort(), keysOf(golden).sort())
+  assert.deepEqual(await findAll(await parquetArchive(golden)), orders)
+  await archive.mergeBatches!({ ...everything, instrument: 'eth' }, signal)
+  assert.deepEqual(folders(), ['x_65_74_68'])
+  assert.deepEqual(await findAll(archive), orders)
+})

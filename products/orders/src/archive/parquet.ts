@@ -25,6 +25,7 @@ import { loadPicker } from './parquet-picker.ts'
 import { assertDecodesTo, loadDecoder } from './parquet-reader.ts'
 import { unstoredExecutions } from './parquet-repeats.ts'
 import { type ParquetTable, tableOfRows, tablesOf } from './parquet-tables.ts'
+import { withVisibleFolders } from './visible-folders.ts'
 
 /** A look-up gives up after merges have changed its files this many times. */
 const listingsMax = 20
@@ -40,12 +41,14 @@ export async function parquetArchive(objects: ArchiveFiles): Promise<Archive> {
   return { ...backend, find: joinedLookUps(findAll, realClock), sizesMax: { round: 5000, batch: 5000 } }
 }
 
-export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
+export async function openParquet(target: ArchiveFiles): Promise<Backend> {
+  const objects = withVisibleFolders(target)
   const encode = await loadEncoder()
   const decode = await loadDecoder()
   const pick = await loadPicker()
 
   async function storeFile<Row extends Order | Execution>(
+    objects: ArchiveFiles,
     relation: Relation<Row>,
     key: string,
     table: ParquetTable,
@@ -75,9 +78,10 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     const { orders, executions } = tablesOf(batch)
     const rows = await unstoredExecutions(objects, decode, batch, signal)
     const table = rows === batch.executions ? executions : tableOfRows(executionRelation, rows)
+    const files = withVisibleFolders(target, batch.hasOlderReaders)
     return allOf([
-      storeFile(orderRelation, key, orders, batch.orders, signal),
-      storeFile(executionRelation, `executions/${key}`, table, rows, signal),
+      storeFile(files, orderRelation, key, orders, batch.orders, signal),
+      storeFile(files, executionRelation, `executions/${key}`, table, rows, signal),
     ])
   }
 
@@ -97,7 +101,7 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     let needsListing = false
     const direct = await inGroups([...groupBy(locations, keyOfLocation)], async ([key, wanted]) => {
       const rows = needsListing ? undefined : await read(key, wanted, signal)
-      needsListing ||= rows === undefined && objects.list !== undefined
+      needsListing ||= rows === undefined && target.list !== undefined
       return rows ?? []
     })
     let found = direct.flat()
@@ -132,7 +136,7 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
   }
 
   const mergeBatches: Archive['mergeBatches'] = (range, signal) =>
-    mergeFiles({ files: objects, encode, decode }, range, signal)
+    mergeFiles({ files: withVisibleFolders(target, range.hasOlderReaders), encode, decode }, range, signal)
   return {
     async store(batches, signal) {
       await inGroups(batches, (batch) => storeBatch(batch, signal))
@@ -141,7 +145,7 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
       const byInstrument = groupBy(locations, ({ instrument }) => instrument)
       return (await inGroups([...byInstrument.values()], (some) => findIn(some, signal))).flat()
     },
-    ...(objects.list && objects.delete && { mergeBatches }),
+    ...(target.list && target.delete && { mergeBatches }),
     close: () => objects.close(),
   }
 }

@@ -9,7 +9,7 @@ import { viewOfBytes } from '../schema.ts'
 import type { Execution, Order } from '../types.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
 
-export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id' | 'restoredAt'> {
+export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id' | 'restoredAt' | 'hasOlderReaders'> {
   readonly chunks: readonly Uint8Array<ArrayBuffer>[]
   /**
    * Whether the archive's thread may take ownership of the chunks, which leaves the batch empty here. Cloning them
@@ -60,6 +60,7 @@ export function lazyBatch(packed: PackedBatch): ArchiveBatch {
     instrument: packed.instrument,
     id: packed.id,
     ...(packed.restoredAt !== undefined && { restoredAt: packed.restoredAt }),
+    ...(packed.hasOlderReaders && { hasOlderReaders: true }),
     get orders() {
       return contents().orders
     },

@@ -1,0 +1,56 @@
+/** Orders that are sent singly leave few keys once they are archived, and no reader sees a difference. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { MemoryDisk } from '@orbitkv/runtime'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { hostStore } from '@orbitkv/shard'
+import { Book } from './book.ts'
+import { anyInstrument as instruments, memoryArchive } from './churn-suite.ts'
+import { type OrderEvent, Orders, ordersService } from './index.ts'
+import { openStore, placement } from './orders-suite.ts'
+import { follow } from './replay.ts'
+import { keyspaces } from './schema.ts'
+
+const instrument = 'A'
+const count = 1000
+
+for (const share of [0, 0.3]) {
+  test(`small chunks are joined from cluster version 5 on, with a share of ${share} of reads from disk`, async (t) => {
+    const clock = new SimulatedClock()
+    const store = await openStore('/data', { clock, disk: new MemoryDisk(), misses: { seed: 1, share } })
+    const host = hostStore(store, clock, assert.ifError)
+    t.after(() => Promise.all([host.stop(), store.close()]))
+    host.router.clusterVersion = 4
+    host.register(ordersService({ instruments, archive: memoryArchive(), archiveIntervalMs: 500 }))
+    const orders = new Orders(host.router)
+    async function pass(): Promise<void> {
+      for (let tick = 0; tick < 70; tick++) {
+        await clock.advanceAwaiting(1000)
+        await new Promise(setImmediate)
+      }
+    }
+    async function eventsAfter(after: number): Promise<OrderEvent[]> {
+      const { events, sequence } = await orders.history({ instrument, after })
+      return events.length === 0 ? [] : [...events, ...(await eventsAfter(sequence))]
+    }
+    const ids: number[] = []
+    for (let index = 0; index < count; index++) {
+      ids.push((await orders.place(placement(`${index}`, { instrument, data: 'x'.repeat(1 + (index % 128)) }))).id)
+      if (ids.length > 5) await orders.cancel({ instrument, id: ids.shift()! })
+    }
+    await pass()
+    const before = await eventsAfter(0)
+    assert.equal(store.owner.count(keyspaces.events), 2 * count - 5)
+    const follower = new Book(store.owner, new Map())
+
+    host.router.clusterVersion = 5
+    await pass()
+    assert.ok(store.owner.count(keyspaces.events) < 700, 'only the last checkpoint and a part of a chunk are left')
+    for (const after of [0, 123, 1500]) assert.deepEqual(await eventsAfter(after), before.slice(after))
+    for (const _ of follow(follower));
+    assert.equal(follower.revision, store.owner.revision)
+    for (const book of [follower, new Book(store.owner, new Map())])
+      assert.equal(book.instruments.loaded(instrument).open.size, 5)
+  })
+}
