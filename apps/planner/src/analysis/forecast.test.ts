@@ -15,7 +15,7 @@ test('the simulated cluster matches the plan', () => {
   const { forecast } = forecastOf(planOf([preset('kv-100b-ops')]), options)
   assert.ok(forecast !== undefined)
   const { nodeCount, partitionCount, replicationFactor, bytesPerNode } = forecast.model
-  assert.deepEqual([nodeCount, partitionCount, replicationFactor, bytesPerNode], [100, 25_600, 3, 367.5e9])
+  assert.deepEqual([nodeCount, partitionCount, replicationFactor, bytesPerNode], [100, 4096, 3, 367.5e9])
   const section = forecastSection(forecast)
   assert.match(section.rows[0]?.join(' ') ?? '', /a read of any key 99\.99\d*% .* 99\.99% holds/)
 })

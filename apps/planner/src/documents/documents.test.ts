@@ -43,8 +43,8 @@ const oracles: Readonly<Record<string, Readonly<Record<string, number>>>> = {
     'storage.total_bytes': 33e12,
     'memory.total_bytes': 8.4e12,
     'nodes.chosen': 100,
-    'partitions.count': 25_600,
-    'partitions.bytes': 1.2890625e9,
+    'partitions.count': 4096,
+    'partitions.bytes': 33e12 / 4096,
     'network.client_in_average': 428_240_740.7,
     'network.client_out_average': 844_907_407.4,
     'network.replication_average': 1_041_666_666.7,
@@ -81,6 +81,6 @@ for (const [name, figures] of Object.entries(oracles))
 test('the report has a section and an availability verdict for each preset', () => {
   const report = sizingPage(new Map(sourceDocuments.map((one) => [one.preset, preset(one.preset)])), kinds)
   assert.match(report, /^Preset orbit-1pb: .* 35 of 58 claims agree\.$/m)
-  assert.match(report, /^Preset kv-100b-ops: .* 52 of 83 claims agree\.$/m)
+  assert.match(report, /^Preset kv-100b-ops: .* 50 of 83 claims agree\.$/m)
   assert.equal(report.match(/for any one key it \*\*holds\*\* for reads/g)?.length, 2)
 })

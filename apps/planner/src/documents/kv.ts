@@ -90,8 +90,13 @@ export const kvTables: readonly ClaimTable[] = [
         ours: figure('storage.raw_bytes', { 'data.value_bytes': sizes.least }),
         why: 'as above',
       },
-      { what: 'partitions', stated: '25,600', ours: figure('partitions.count') },
-      { what: 'size of a partition', stated: '1.3 GB', ours: figure('partitions.bytes') },
+      {
+        what: 'partitions',
+        stated: '25,600',
+        ours: figure('partitions.count'),
+        why: 'a cluster has at most 4,096 shards',
+      },
+      { what: 'size of a partition', stated: '1.3 GB', ours: figure('partitions.bytes'), why: 'as above' },
     ],
   },
   {

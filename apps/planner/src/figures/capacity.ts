@@ -98,7 +98,13 @@ export const storageFigures: readonly FigureSpec[] = [
     label: 'in the archive',
     formula: 'storage.archived_keys * storage.entry_bytes * storage.compression',
   },
-  { id: 'partitions.count', unit: 'partition', label: 'partitions', formula: 'nodes.chosen * partitions.per_node' },
+  // A cluster has at most 4,096 shards.
+  {
+    id: 'partitions.count',
+    unit: 'partition',
+    label: 'partitions',
+    formula: 'min(nodes.chosen * partitions.per_node, 4096 [partition])',
+  },
   {
     id: 'partitions.bytes',
     unit: 'B/partition',

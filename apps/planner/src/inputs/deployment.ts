@@ -87,7 +87,7 @@ export const machine: readonly InputSpec[] = [
   {
     id: 'partitions.per_node',
     unit: 'partition/node',
-    label: 'partitions (virtual nodes) per node',
+    label: 'partitions (shards) per node, up to 4,096 in all',
     default: 256,
     min: 1,
     max: 65_536,
