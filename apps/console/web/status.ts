@@ -23,6 +23,7 @@ export interface NodeStatus {
   readonly zone: string
   readonly url?: string
   readonly activity?: Activity
+  readonly warnings?: readonly string[]
   readonly problems?: readonly { readonly kind: string; readonly text: string }[]
 }
 

@@ -39,6 +39,12 @@ export const lsmConfig = config({
     why: 'Universal compaction: a run this much larger than a newer one is not merged with it',
   }),
   lsmBloomFilter: flag({ default: true, why: 'Bloom filters skip files that cannot hold a key' }),
+  lsmBloomBitsPerKey: count({
+    default: 0,
+    min: 0,
+    max: 32,
+    why: 'Size of the Bloom filters of new files; 0 is 10 bits for each key, or 14 with the read_heavy tuning',
+  }),
   lsmCompression: choice({ default: 'lz4', choices: ['lz4', 'none'], why: 'Compression of new sorted files' }),
   lsmSnapshotIntervalMs: duration({
     default: 5 * minute,

@@ -307,6 +307,7 @@ test('Bloom filters avoid nearly all reads for absent keys, and LZ4 shrinks the 
   }
   const [standard, plain] = [await measure({}), await measure({ lsmBloomFilter: false, lsmCompression: 'none' })]
   assert.ok(standard.blockReads < 60 && plain.blockReads > 2900)
+  assert.ok((await measure({ lsmBloomBitsPerKey: 15 })).blockReads < standard.blockReads / 2)
   assert.ok(standard.diskBytes < plain.diskBytes / 3)
 })
 

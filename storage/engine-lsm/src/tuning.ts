@@ -50,7 +50,7 @@ export function tuningOf(config: LsmConfig): Tuning {
     jobBytesMax: strategy === 'leveled' ? 4 * mergedBytes : Number.POSITIVE_INFINITY,
     fileBytes,
     keptBytesMin: fileBytes / 8,
-    bloomBitsPerKey: config.lsmBloomFilter ? preset.bloomBitsPerKey : 0,
+    bloomBitsPerKey: config.lsmBloomFilter ? config.lsmBloomBitsPerKey || preset.bloomBitsPerKey : 0,
     compresses: config.lsmCompression === 'lz4',
   }
 }

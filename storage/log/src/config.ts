@@ -1,6 +1,6 @@
 /** Settings of the log, which every backend has. */
 
-import { bytes, choice, config, duration, flag, KiB, MiB, text, type Values } from '@orbitkv/base'
+import { bytes, choice, config, day, duration, flag, KiB, MiB, text, type Values } from '@orbitkv/base'
 import { defaultLimits, valueBytesMaxMax } from '@orbitkv/engine'
 import { segmentBytesMax } from './segments/format.ts'
 
@@ -11,6 +11,12 @@ export const logSettings = config(
       min: 16 * KiB,
       max: segmentBytesMax,
       why: 'Size of a segment file, the unit of recovery and compaction; from 64 MiB, each new one triggers a garbage collection',
+    }),
+    segmentMs: duration({
+      default: 0,
+      min: 0,
+      max: 366 * day,
+      why: 'A write starts a new segment once the current one has been written for this long; each keeps a file open; 0 rotates only by size',
     }),
     zeroAheadBytes: bytes({
       default: 1 * MiB,

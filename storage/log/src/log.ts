@@ -109,6 +109,8 @@ export class Log {
   #isFreed = false
   #nextNumber = 1
   #cuts = 0
+  /** The monotonic time of this process's first write to the active segment. */
+  #firstWriteMs: number | undefined
 
   constructor(options: LogOptions) {
     this.#options = options
@@ -279,14 +281,23 @@ export class Log {
     this.#writer.catchUp()
     if (!deletesOnly && !this.space.reserveFile.take()) throw engineErrors.full({ path: this.directory })
     const segment = this.active
-    if (segment.end + bytes <= segment.zeroedEnd) return
+    const isOld = !deletesOnly && this.#isActiveOld()
+    if (segment.end + bytes <= segment.zeroedEnd && !isOld) return
     this.space.didAllocate = false
     const { diskFreeBytes, segmentBytes } = this.space.budget()
     if (!deletesOnly) this.space.assertFits(bytes, diskFreeBytes)
-    if (segment.end + bytes > segment.capacity || segment.zeroedEnd >= segmentBytes)
+    if (isOld || segment.end + bytes > segment.capacity || segment.zeroedEnd >= segmentBytes)
       this.#startSegment(bytes, deletesOnly)
     this.#preallocate(bytes, deletesOnly)
     this.space.didAllocate = true
+  }
+
+  #isActiveOld(): boolean {
+    const { clock, config } = this.#options
+    if (!config.segmentMs) return false
+    const nowMs = clock.monotonic()
+    if (this.#firstWriteMs === undefined || this.active.end === segmentHeaderBytes) this.#firstWriteMs = nowMs
+    return nowMs - this.#firstWriteMs >= config.segmentMs
   }
 
   #preallocate(bytes: number, deletesOnly: boolean): void {
@@ -508,6 +519,7 @@ export class Log {
     this.#index?.begin(segment)
     this.#publishImage(segment)
     this.#active = segment
+    this.#firstWriteMs = clock.monotonic()
     return segment
   }
 

@@ -73,11 +73,16 @@ export function Cluster(live: Live) {
 export function NodeCards({ status, samples }: Live) {
   return (
     <div class="nodes">
-      {status.nodes.map(({ id, state, zone, activity, problems = [] }) => (
+      {status.nodes.map(({ id, state, zone, activity, problems = [], warnings = [] }) => (
         <Card key={id} title={id} aside={<Badge state={problems.length > 0 ? 'degraded' : state} />}>
           {problems.map(({ text }) => (
             <p key={text}>
               <i class="dot bad" /> {text}
+            </p>
+          ))}
+          {warnings.map((text) => (
+            <p key={text}>
+              <i class="dot warn" /> {text}
             </p>
           ))}
           <Facts

@@ -111,7 +111,7 @@ function configPage(): string {
   return page([
     '# The configuration',
     made,
-    'Flags override `ORBIT_*` variables, which override `orbit.toml` in the working directory (or the file of `--config` or `ORBIT_CONFIG`). Amounts take units (`64MiB`, `100ms`, `1h`). `orbit config check` lists every error, and each effective value with its source. It also notes keys that are set for a backend or feature that is not in use. `orbit config show` prints an `orbit.toml` to start from.',
+    'Flags override `ORBIT_*` variables, which override `orbit.toml` in the working directory (or the file of `--config` or `ORBIT_CONFIG`). Amounts take units (`64MiB`, `100ms`, `1h`). `orbit config check` lists every error, and each effective value with its source. It also notes keys that are set for a backend or feature that is not in use, even to their defaults. A server logs those when it starts, with the line to add, and shows them in the console and as `warnings` in `/v1/status`. `orbit config show` prints an `orbit.toml` to start from; delete the sections that you do not use.',
     'An unknown key, section or `ORBIT_*` variable is an error. Variables that Kubernetes sets for services whose name begins with "orbit" (`ORBIT_RS_SERVICE_HOST`, `ORBIT_PORT_8080_TCP`) are ignored.',
     '## The keys that most users need',
     table(

@@ -7,6 +7,6 @@ export const laterKeys = [
   configKey(
     'monitoring.export_interval',
     duration({ default: 30 * second, min: 1 * second, max: 1 * hour, why: 'interval between exports' }),
-    { later: 'Prometheus pulls /metrics, so set its scrape_interval instead' },
+    { later: 'Prometheus pulls /metrics at its own scrape_interval' },
   ),
 ]

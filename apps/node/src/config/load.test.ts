@@ -204,7 +204,12 @@ test('a key of an unused backend or feature gets a note', () => {
   ])
   const unsynced = 'persistence.mmap.sync_mode = "none"\ncluster.coordinator = "http://127.0.0.1:2379"'
   assert.match(notes(unsynced).join(), /syncs every write/)
-  assert.deepEqual(notes('orders.port = 7377'), [], 'an explicitly set default')
+  assert.match(notes('orders.port = 7377').join(), /orders\.file is not set/, 'an explicitly set default')
+  assert.deepEqual(
+    notes('http.port = -1\nbackup.target = ""\ndata_tiering.enabled = false'),
+    [],
+    'features that are off',
+  )
 })
 
 test('the keys of [persistence.mmap] map to store options', () => {
@@ -259,4 +264,10 @@ test('every key has a distinct variable, and help shows one that works', () => {
   const names = configKeys.flatMap((key) => [key.env, ...key.aliases])
   assert.equal(new Set(names).size, names.length)
   for (const key of configKeys) assert.ok(names.includes(envOfKey(key.path) as string))
+})
+
+test("the LSM tree takes its filters' bits, and its cache in MiB", () => {
+  const config = load('[persistence.lsm_tree]\nbloom_filter_bits_per_key = 15\nblock_cache_size_mb = 1024\n')
+  const { lsmBloomBitsPerKey, lsmCacheBytes } = storeSettings(config.get)
+  assert.deepEqual([lsmBloomBitsPerKey, lsmCacheBytes], [15, GiB])
 })

@@ -14,7 +14,7 @@ import { applyBackendDirectory } from './backend-keys.ts'
 import { readDocument } from './document.ts'
 import type { ConfigKey } from './key.ts'
 import { type ComputedPath, type ConfigPath, configKeys, otherVariables, relationFaults, type ValueOf } from './keys.ts'
-import { unusedReason } from './unused-keys.ts'
+import { unusedKeys } from './unused-keys.ts'
 
 export const defaultConfigFile = 'orbit.toml'
 
@@ -36,6 +36,7 @@ export interface ConfigNote {
   readonly key: string
   readonly origin: Origin
   readonly note: string
+  readonly remedy?: string | undefined
 }
 
 export interface EffectiveValue {
@@ -117,7 +118,7 @@ export function loadConfig({ env, folder, args }: ConfigInput): Configuration {
   readEnvironment(reading, env)
   for (const { flag, raw } of args.overrides())
     reading.set(flag.configKey, raw, { kind: 'flag', label: `--${flag.name}` })
-  return reading.finish(file?.path)
+  return reading.finish(file?.path, env)
 }
 
 /** All errors on one line, separated by semicolons. */
@@ -158,7 +159,7 @@ class Reading {
     else this.#values.set(path, { key, value: parsed.value, origin })
   }
 
-  finish(file: string | undefined): Configuration {
+  finish(file: string | undefined, env: Env): Configuration {
     applyBackendDirectory(this.#values)
     // An invalid value is replaced by its default, so that the remaining checks can still run.
     const wrong = new Set(this.#faults.map(({ key }) => key))
@@ -167,25 +168,13 @@ class Reading {
       const { value, origin } = this.#values.get(path) as EffectiveValue
       this.fault({ key: path, value, origin, fault })
     }
-    const notes = [...this.#values.values()].flatMap((value) => this.#noteOn(value) ?? [])
-    const bucket = this.#values.get('persistence.s3.bucket') as EffectiveValue
-    const usesS3 = [...this.#values.values()].some(
-      ({ value }) => typeof value === 'string' && value.startsWith('s3://'),
-    )
-    if (bucket.value !== '' && !usesS3 && this.#values.get('backup.target')?.value === '') {
-      const note = 'no backup.target is set, so nothing is backed up to this bucket; set it to "s3://"'
-      notes.push({ key: bucket.key.path, origin: bucket.origin, note })
-    }
+    const notes = unusedKeys(this.#values, env).map(({ key, origin, reason, remedy }) => ({
+      key: key.path,
+      origin,
+      note: `has no effect: ${reason}`,
+      remedy,
+    }))
     return new Configuration(file, this.#faults, notes, this.#values)
-  }
-
-  #noteOn({ key, value, origin }: EffectiveValue): ConfigNote | undefined {
-    if (origin.kind === 'default') return undefined
-    // Do not report a key as unused if it has its default value, because a file from `orbit config show` sets every
-    // key.
-    const unused = value === key.setting.default ? undefined : unusedReason(key.path, this.#valueOf)
-    const reason = key.later ?? unused
-    return reason === undefined ? undefined : { key: key.path, origin, note: `has no effect: ${reason}` }
   }
 
   readonly #valueOf = ((path: string) => this.#values.get(path)?.value) as ValueOf

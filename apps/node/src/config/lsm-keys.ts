@@ -22,6 +22,12 @@ export const lsmKeys = keysOf(`${section}.`, {
     why: 'size of each of the two memtables; values above 1024 act as 1024',
   }),
   block_cache_size: settings.lsmCacheBytes,
+  block_cache_size_mb: count({
+    default: 0,
+    min: 0,
+    max: 65_536,
+    why: 'the same in MiB; 0 leaves it to block_cache_size',
+  }),
   tuning: settings.lsmTuning,
   max_levels: settings.lsmLevelsMax,
   level_size_multiplier: count({
@@ -32,6 +38,7 @@ export const lsmKeys = keysOf(`${section}.`, {
   }),
   compaction_strategy: compactionStrategy(),
   bloom_filter_enabled: settings.lsmBloomFilter,
+  bloom_filter_bits_per_key: settings.lsmBloomBitsPerKey,
   compression: compression(),
   enable_snapshots: flag({ default: true, why: 'save the memtable periodically, which shortens recovery' }),
   snapshot_interval_secs: count({ default: 300, min: 1, max: 86_400, why: 'time between snapshots' }),
@@ -42,13 +49,14 @@ export function lsmSettings(valueOf: ValueOf): LsmConfig {
   const percent = (fallback: unknown): number => Math.round(100 * Number(ratio ?? fallback))
   return lsmConfig.parse({
     lsmMemtableBytes: Math.min(valueOf(`${section}.memtable_size_mb`) * MiB, Number(settings.lsmMemtableBytes.max)),
-    lsmCacheBytes: valueOf(`${section}.block_cache_size`),
+    lsmCacheBytes: valueOf(`${section}.block_cache_size_mb`) * MiB || valueOf(`${section}.block_cache_size`),
     lsmTuning: valueOf(`${section}.tuning`),
     lsmCompaction: strategy.toLowerCase(),
     lsmLevelsMax: valueOf(`${section}.max_levels`),
     lsmLevelPercent: percent(valueOf(`${section}.level_size_multiplier`)),
     lsmUniversalPercent: percent(4),
     lsmBloomFilter: valueOf(`${section}.bloom_filter_enabled`),
+    lsmBloomBitsPerKey: valueOf(`${section}.bloom_filter_bits_per_key`),
     lsmCompression: valueOf(`${section}.compression`).toLowerCase(),
     lsmSnapshotIntervalMs: valueOf(`${section}.enable_snapshots`)
       ? valueOf(`${section}.snapshot_interval_secs`) * second

@@ -30,7 +30,8 @@ function checkLines({ config, output }: Context): string[] {
   const { faults, notes } = config
   const lines: string[] = []
   for (const fault of faults) lines.push(`${styles.bad('error')}  ${faultLine(fault)}`)
-  for (const { key, origin, note } of notes) lines.push(`${styles.accent('note')}   ${origin.label}: ${key}: ${note}`)
+  for (const { key, origin, note, remedy } of notes)
+    lines.push(`${styles.accent('note')}   ${origin.label}: ${key}: ${note}${remedy ? `; ${remedy}` : ''}`)
   if (faults.length + notes.length > 0) lines.push('')
   const acted = [...config.values.values()].filter(
     ({ key, origin }) => key.later === undefined || origin.kind !== 'default',

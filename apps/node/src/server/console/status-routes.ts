@@ -5,6 +5,7 @@ import type { NodeProblem } from '@orbitkv/cluster/health'
 import { type Route, route, type ServerInfo } from '@orbitkv/http'
 import type { Family } from '@orbitkv/metrics'
 import * as v from 'valibot'
+import { unusedKeyWarnings } from '../../config/unused-keys.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
 import { healthOf } from '../monitoring/problems.ts'
@@ -22,6 +23,7 @@ interface Report {
   readonly condition?: NodeCondition | undefined
   /** Those of `condition`, and those that need no cluster. Absent for a node that has not been upgraded yet. */
   readonly problems?: NodeProblem[]
+  readonly warnings?: string[]
 }
 
 const number = v.number()
@@ -46,6 +48,7 @@ const statusSchema = v.object({
       url: v.optional(v.string()),
       activity: v.optional(activitySchema),
       problems: v.optional(v.array(v.object({ kind: v.string(), text: v.string() }))),
+      warnings: v.optional(v.pipe(v.array(v.string()), v.description('Settings that have no effect'))),
     }),
   ),
   shards: v.array(
@@ -69,6 +72,7 @@ export function statusRoutes(worker: WorkerContext, info: NodeInfo): Route[] {
 
 function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
   const node = clusterOf(worker)
+  const warnings = unusedKeyWarnings(worker.config.values, worker.env)
   const askAll = onEveryNode(worker, 'status-report', async (): Promise<Report> => {
     const families = await info.metrics()
     const condition = await node?.nodeCondition()
@@ -80,6 +84,7 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
       ),
       shards: node === undefined ? [] : await ledShards(node),
       condition,
+      warnings,
       problems:
         condition === undefined ? [...own] : [...condition.problems, ...own.filter(({ kind }) => kind === 'quota')],
     }
@@ -102,12 +107,12 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
 type State = Omit<Status, 'version' | 'isCluster' | 'latencyBounds'>
 
 function standaloneState(reports: ReadonlyMap<string, Report>): State {
-  const [[id, { activity, hasFailed, problems = [] }]] = reports
+  const [[id, { activity, hasFailed, problems = [], warnings }]] = reports
   const isHung = problems.some(({ kind }) => kind === 'disk-hung')
   return {
     self: id,
     health: hasFailed || isHung ? 'failed' : problems.length > 0 ? 'degraded' : 'healthy',
-    nodes: [{ id, state: 'up', zone: '', activity, problems }],
+    nodes: [{ id, state: 'up', zone: '', activity, problems, warnings }],
     shards: [],
   }
 }
@@ -147,6 +152,7 @@ async function clusterState(node: ClusterNode, info: NodeInfo, reports: Readonly
       state: stateOf(id, state === 'draining'),
       url: urls.get(id),
       activity: reports.get(id)?.activity,
+      warnings: reports.get(id)?.warnings,
       problems: reports.get(id)?.problems ?? reports.get(id)?.condition?.problems.slice(),
     })),
     shards: shards.map((shard) => ({ ...shard, replicas: [...shard.replicas] })),

@@ -2,6 +2,7 @@
 
 import { formatDuration } from '@orbitkv/base'
 import { DiskMonitor, keepAllocatorTrimmed, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
+import { unusedKeyWarnings } from '../../../config/unused-keys.ts'
 import { unwritableSettings } from '../../../config/written-paths.ts'
 import type { NodeOptions } from '../../../server/component.ts'
 import { openDataDirectory, withStoredBackend } from '../../../server/data-directory.ts'
@@ -25,6 +26,7 @@ export async function serve(given: Context): Promise<number> {
     level: config.get('log.level'),
     debug: (env.ORBIT_DEBUG ?? '') !== '',
   })
+  for (const warning of unusedKeyWarnings(config.values, env)) logger.log('warn', warning)
   if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
   await prioritizeEventLoops()
   const options = {
