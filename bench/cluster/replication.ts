@@ -44,7 +44,9 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5, floor
   const { latenciesMs } = await runLoad({ ...writing, ports, durationMs: 4000, perSecond: comparison.ours.median / 2 })
   return {
     comparisons,
-    limits: [atMost('writes', 'p99 at half load', quantile(latenciesMs, 0.99), 10, 'ms')],
+    limits: Object.entries({ 50: 2, 95: 5, 99: 10, 99.9: 50 }).map(([rank, boundMs]) =>
+      atMost('writes', `p${rank} at half load`, quantile(latenciesMs, Number(rank) / 100), boundMs, 'ms'),
+    ),
   }
 }
 

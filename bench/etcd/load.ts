@@ -16,7 +16,9 @@ export interface Load {
 
 export interface LoadResult {
   readonly perSecond: number
+  readonly p50Ms: number
   readonly p99Ms: number
+  readonly p999Ms: number
   /** The generator's own share of one core. */
   readonly cpuShare: number
 }
@@ -106,6 +108,13 @@ export async function runLoad({ url, path, requests, inFlight, durationMs }: Loa
   }
   const tookMs = performance.now() - startedMs
   const { user, system } = process.cpuUsage(cpuBefore)
-  const p99Ms = Float64Array.from(latenciesMs).sort()[Math.floor(0.99 * latenciesMs.length)]!
-  return { perSecond: (1000 * latenciesMs.length) / tookMs, p99Ms, cpuShare: (user + system) / 1000 / tookMs }
+  const sorted = Float64Array.from(latenciesMs).sort()
+  const [p50Ms, p99Ms, p999Ms] = [0.5, 0.99, 0.999].map((share) => sorted[Math.floor(share * sorted.length)])
+  return {
+    perSecond: (1000 * latenciesMs.length) / tookMs,
+    p50Ms,
+    p99Ms,
+    p999Ms,
+    cpuShare: (user + system) / 1000 / tookMs,
+  }
 }

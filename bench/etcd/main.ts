@@ -37,12 +37,16 @@ const requests: Part = async (servers, { quick, rounds = quick ? 1 : 5 }) => {
     // The JIT compiler needs some 30,000 requests.
     if (!quick) for (const side of [0, 1]) await load(side, 7000)
     const results = await alternate(rounds, (side) => load(side, 1500))
-    const column = (metric: 'perSecond' | 'p99Ms'): number[][] =>
+    const column = (metric: 'perSecond' | 'p50Ms' | 'p99Ms' | 'p999Ms'): number[][] =>
       results.map((side) => side.map((result) => result[metric]))
     comparisons.push(
       compare({ part: 'requests', name, unit: 'op/s', target: name === 'Put' ? 1.2 : 1.5 }, column('perSecond')),
     )
-    comparisons.push(compare({ part: 'requests', name: `${name} p99`, unit: 'ms', target: 1 }, column('p99Ms')))
+    comparisons.push(
+      compare({ part: 'requests', name: `${name} p50`, unit: 'ms' }, column('p50Ms')),
+      compare({ part: 'requests', name: `${name} p99`, unit: 'ms', target: 1 }, column('p99Ms')),
+      compare({ part: 'requests', name: `${name} p99.9`, unit: 'ms' }, column('p999Ms')),
+    )
     cpuShare = Math.max(cpuShare, ...results.flat().map((result) => result.cpuShare))
   }
   const method = `10,000 keys of 1 KiB, 100 in flight on one connection, after a warm-up; the generator used at most ${Math.ceil(100 * cpuShare)}% of a core`

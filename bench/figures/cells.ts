@@ -7,6 +7,8 @@ import type { Result } from './results.ts'
 /** The unit in which a benchmark reports a value. A time is shown in the unit that suits its size. */
 export type Unit = 'ns' | 'µs' | 'ms' | 's' | '/s' | 'MiB' | 'MB' | ''
 
+export const notRecorded = 'not recorded'
+
 const secondsIn = { s: 1, ms: 1e-3, µs: 1e-6, ns: 1e-9 }
 
 /** Keys are those of results.ts, in which `*` stands for any text. Every cell of a run without a result is empty. */
@@ -29,13 +31,31 @@ export class Cells {
     return value === undefined ? '' : format(value, unit)
   }
 
+  /** A value that may be absent. Only the percentiles other than p99 are not then reported as missing, since older results lack them. */
+  number(key: string): number | undefined {
+    return this.#find(key, /\bp(50|95|99\.9)\b/.test(key))
+  }
+
+  /** The cells for p50, p99 and p99.9, which take the place of `%` in the key. */
+  percentiles(key: string, unit: Unit): string[] {
+    return ['p50', 'p99', 'p99.9'].map((rank) => {
+      const own = key.replace('%', rank)
+      const value = this.number(own)
+      if (value === undefined) return notRecorded
+      return own.endsWith(' | ratio') ? this.ratio(own.replace(' | ratio', '')) : format(value, unit)
+    })
+  }
+
   ours(comparison: string, unit: Unit = ''): string {
     return this.value(`${comparison} | ours`, unit)
   }
 
   ratio(comparison: string): string {
     const ratio = this.#find(`${comparison} | ratio`)
-    return ratio === undefined ? '' : this.boldIfLost(comparison, formatRatio(ratio))
+    if (ratio === undefined) return ''
+    const { min = ratio, max = ratio } = this.spread(comparison) ?? {}
+    const range = min === max ? '' : ` (${[min, max].map((one) => formatRatio(one).slice(0, -1)).join('–')})`
+    return this.boldIfLost(comparison, formatRatio(ratio)) + range
   }
 
   /** OrbitKV's value, the peer's value and their ratio. */
@@ -53,19 +73,19 @@ export class Cells {
     return median && min && max ? { median, min, max } : undefined
   }
 
-  #find(key: string): number | undefined {
+  #find(key: string, isOptional = false): number | undefined {
     if (this.#result === undefined) return undefined
     const pattern = new RegExp(`^${key.replace(/[^\w *]/g, '\\$&').replaceAll('*', '[^|]*')}$`)
     const found = Object.entries(this.#result.values).filter(([name]) => pattern.test(name))
     if (found.length === 1) return found[0][1]
-    this.#onMissing(key)
+    if (!isOptional) this.#onMissing(key)
     return undefined
   }
 }
 
-function format(value: number, unit: Unit): string {
+export function format(value: number, unit: Unit, digitsMin = 2): string {
   const digits = (number: number): string =>
-    number.toLocaleString('en-US', { maximumSignificantDigits: number < 100 ? 2 : 3 })
+    number.toLocaleString('en-US', { maximumSignificantDigits: number < 100 ? digitsMin : 3 })
   if (unit === '' || unit === '/s') return `${digits(value)}${unit}`
   if (unit === 'MiB') return `${digits(value)} MiB`
   if (unit === 'MB') return value < 1000 ? `${digits(value)} MB` : `${digits(value / 1000)} GB`

@@ -44,3 +44,12 @@ test('a loss is bold, a flawed result is announced, and a missing value is repor
   assert.doesNotMatch(readme(2), /Do not rely/)
   assert.match(readme(2, { flaw: 'a trial' }), /Do not rely/)
 })
+
+test('a verdict follows from the recorded value, and a target without one says so', () => {
+  const page = (values: Result['values']): string =>
+    render({ etcd: { ...results.etcd!, values } }).files.get('docs/targets.md')!
+  const recorded = page({ 'requests | Put | etcd | ours': 10_000, 'requests | Put p99 | etcd | ours': 5.1 })
+  assert.ok(recorded.includes('| etcd puts | 10,000/s | 10,000/s | met |'))
+  assert.ok(recorded.includes('| etcd put p99 | 5 ms | 5.1 ms | **missed** |'))
+  assert.ok(page({}).includes('| etcd puts | 10,000/s | | not recorded |'))
+})

@@ -9,12 +9,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { root } from '../../tools/toolchain.mjs'
 import type { Report } from '../harness/report.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
+import { pages } from './pages.ts'
 import { versionsOf } from './peers.ts'
 import { type Result, valuesOf } from './results.ts'
 import type { Run } from './runs.ts'
 
 /** The files that the command itself writes. */
-const outputs = ['bench/figures/results.json', 'docs/performance.md', 'docs/charts', 'README.md']
+const outputs = ['bench/figures/results.json', 'docs/charts', ...pages]
 const busyCoresMax = 0.25
 const idleWaitSecondsMax = 20
 /** A trial may share the machine with other work. */

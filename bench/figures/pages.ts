@@ -12,7 +12,7 @@ import type { Result, Results } from './results.ts'
 import { type RunName, runs } from './runs.ts'
 import { type Bar, type CellsByRun, coldBars, headlines, type Table, tables } from './tables.ts'
 
-export const pages: readonly string[] = ['README.md', 'docs/performance.md']
+export const pages: readonly string[] = ['README.md', 'docs/performance.md', 'docs/targets.md']
 export const generatedBlock: RegExp = /<!--figures:([\w-]+)-->\n.*?<!--\/figures-->/gs
 
 const charts = {
@@ -37,7 +37,9 @@ export function render(results: Results): Rendered {
   const blockOf = (name: string): string => {
     if (name === 'origin') return warningsOf(results) + originOf(results)
     if (!Object.hasOwn(tables, name)) throw new Error(`there is no table ${name}`)
-    return (name === 'headlines' ? warningsOf(results) : '') + markdownOf(tables[name](cells))
+    return (
+      (name === 'headlines' || name === 'latency-targets' ? warningsOf(results) : '') + markdownOf(tables[name](cells))
+    )
   }
   const files = new Map<string, string>()
   for (const page of pages) {

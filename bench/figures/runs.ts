@@ -80,6 +80,16 @@ const table = {
   },
   client: { args: 'http --part client,client-cluster --rounds 3', peers: ['ioredis'], seconds: 60 },
   backends: { args: 'backends --keys 300000', trialArgs: '--keys 20000', peers: ['rocksdb-js'], seconds: 120 },
+  node: { args: 'redis --part node --keys 200000 --rounds 3', trialArgs: '--keys 10000', peers: [], seconds: 90 },
+  queries: { args: 'actors --part lease,scale --keys 100000', trialArgs: '--keys 20000', peers: [], seconds: 60 },
+  lag: { args: 'cluster --part mixed', peers: [], seconds: 660, isLong: true },
+  large: {
+    args: 'engines --part large --peers lmdb --rounds 3',
+    trialArgs: '--keys 20000',
+    peers: ['lmdb-js'],
+    seconds: 1800,
+    isLong: true,
+  },
   upkeep: {
     args: 'cold --part lifecycle --keys 20000000',
     trialArgs: '--keys 500000',

@@ -2,6 +2,7 @@
 
 import type { Cells, Unit } from './cells.ts'
 import type { RunName } from './runs.ts'
+import { targetTables } from './targets.ts'
 
 export interface Table {
   readonly caption?: string
@@ -28,7 +29,7 @@ const coldPeers = 'lmdb-js or rocksdb-js'
 /** Each kind of use has a workload that suits OrbitKV and one that does not. They are chosen before they are measured. */
 export const headlines: readonly Bar[] = [
   bar('Embedded reads', 'lmdb-js', 'embedded', 'core | get | lmdb-js'),
-  bar('Embedded synced batches', 'better-sqlite3', 'embedded', 'core | synced, 100 per commit | better-sqlite3'),
+  bar('Embedded synced batches', 'RocksDB from C++', 'embedded', 'core | synced, 100 per commit | RocksDB from C++'),
   bar('Embedded scans', 'LMDB from C', 'embedded', 'core | scan of 1,000 | LMDB from C'),
   bar('Starting a process', 'lmdb-js', 'start', 'start | plain | lmdb'),
   bar('Reads of data larger than memory', coldPeers, 'cold', 'ycsb-c | mmap, uniform | *'),
@@ -37,7 +38,6 @@ export const headlines: readonly Bar[] = [
   bar('Redis SET of 1 KB, pipelined and logged', 'Valkey', 'redis', 'logged | 1 KB SET -P 16 | valkey'),
   bar('BullMQ jobs', 'Valkey', 'bullmq', 'bullmq | * | Valkey'),
   bar('etcd puts on one server', 'etcd', 'etcd', 'requests | Put | etcd'),
-  bar('Quorum writes on three shards', 'etcd', 'cluster', 'writes | quorum writes | etcd'),
   bar('Durable actor calls', 'workerd', 'actors', 'http | durable counter, 32 actors | workerd'),
 ]
 
@@ -52,7 +52,16 @@ export const coldBars: readonly Bar[] = Object.entries(ycsbParts).flatMap(([part
   ['mmap', 'lsm_tree'].map((backend) => bar(name, backend, 'cold', `${part} | ${backend}, uniform | *`)),
 )
 
+const latencyHeading = ['Latency', 'p50', 'p99', 'p99.9']
+
+function latencyRows(cells: Cells, label: string, peer: string, comparison: string, unit: Unit): string[][] {
+  const sides = Object.entries({ ours: 'OrbitKV', theirs: peer, ratio: 'ratio' })
+  return sides.map(([field, side]) => [`${label}, ${side}`, ...cells.percentiles(`${comparison} | ${field}`, unit)])
+}
+
 export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
+  ...targetTables,
+
   headlines: (cells) => ({
     rows: [
       ['Workload', 'Peer', 'Ratio'],
@@ -121,13 +130,13 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   cold({ cold }) {
     const row = (label: string, part: string, distribution: string): string[] => {
       const rate = (name: string): string => cold.value(`${part} | ${distribution} keys | operations/s | ${name}`)
-      const ours = (name: string): string => cold.boldIfLost(`${part} | ${name}, ${distribution} | *`, rate(name))
-      return [label, ours('mmap'), ours('lsm_tree'), rate('rocksdb-js'), rate('lmdb-js')]
+      const ours = (name: string): string[] => [rate(name), cold.ratio(`${part} | ${name}, ${distribution} | *`)]
+      return [label, ...ours('mmap'), ...ours('lsm_tree'), rate('rocksdb-js'), rate('lmdb-js')]
     }
     return {
-      caption: `Each store holds ${cold.keys} values of 1 KB, five times its memory limit. It has 64 operations in flight, and does not sync.`,
+      caption: `Each store holds ${cold.keys} values of 1 KB, five times its memory limit. It has 64 operations in flight, and does not sync. Ratios are to the faster peer.`,
       rows: [
-        ['YCSB operations/s', '`mmap`', '`lsm_tree`', 'rocksdb-js', 'lmdb-js'],
+        ['YCSB operations/s', '`mmap`', 'Ratio', '`lsm_tree`', 'Ratio', 'rocksdb-js', 'lmdb-js'],
         ...Object.entries(ycsbParts).flatMap(([part, name]) => [
           row(name, part, 'uniform'),
           row('The same, Zipfian', part, 'zipfian'),
@@ -192,13 +201,38 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
     }
   },
 
-  latency: ({ collections, bullmq }) => ({
+  latency: ({ collections }) => ({
+    caption: 'The mixed load has 20,000 operations a second on values of 1 KiB, of which 30% are synced writes.',
+    rows: [
+      latencyHeading,
+      ...latencyRows(collections, 'Read', 'Valkey', 'mixed | reads, % | valkey', 'µs'),
+      ...latencyRows(collections, 'Write', 'Valkey', 'mixed | writes, % | valkey', 'µs'),
+    ],
+  }),
+
+  bullmq: ({ bullmq }) => ({
     rows: [
       ['Workload', 'OrbitKV', 'Valkey', 'Ratio'],
-      ['Read p50 at 20,000/s, with 30% synced writes', ...collections.sides('mixed | reads, p50 | valkey', 'µs')],
-      ['Read p99', ...collections.sides('mixed | reads, p99 | valkey', 'µs')],
-      ['Write p99', ...collections.sides('mixed | writes, p99 | valkey', 'µs')],
       ['Server CPU for an unsynced BullMQ job of 10 KB', ...bullmq.sides('bullmq | * | Valkey', 'ns')],
+    ],
+  }),
+
+  'etcd-latency': ({ etcd }) => ({
+    rows: [
+      latencyHeading,
+      ...['Put', 'Range'].flatMap((name) => latencyRows(etcd, name, 'etcd', `requests | ${name} % | etcd`, 'ms')),
+    ],
+  }),
+
+  'cluster-latency': ({ cluster }) => ({
+    rows: [latencyHeading, ['Write at half the peak rate', ...cluster.percentiles('writes | % at half load', 'ms')]],
+  }),
+
+  'orders-latency': ({ orders }) => ({
+    rows: [
+      latencyHeading,
+      ['Batch at 25,000 placements/s', ...orders.percentiles('network | * | 25000 placements/s | % ms', 'ms')],
+      ['Batch at 50,000 placements/s', ...orders.percentiles('network | * | 50000 placements/s | % ms', 'ms')],
     ],
   }),
 
@@ -229,7 +263,6 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
     rows: [
       ['Workload', 'OrbitKV', 'etcd', 'Ratio'],
       ['Put', ...etcd.sides('requests | Put | etcd', '/s')],
-      ['Put p99', ...etcd.sides('requests | Put p99 | etcd', 'ms')],
       ['Range of one key', ...etcd.sides('requests | Range | etcd', '/s')],
       [
         `Page of 500 among ${etcd.keys} keys`,
@@ -250,7 +283,6 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
         ['Workload', 'OrbitKV', 'Peer', 'Ratio'],
         ['Writes, against three etcd members', ...cluster.sides('writes | quorum writes | etcd', '/s')],
         ['Strong reads, against one OrbitKV server', ...cluster.sides('reads | strong reads | one node', '/s')],
-        ['Write p99 at half the peak rate', cluster.value('writes | p99 at half load', 'ms'), '', ''],
         ['CPU of all nodes per write, at 10,000/s', cpu(3), '', ''],
         ['The same with 48 shards', cpu(48), '', ''],
         ['Slowest failover after a kill or freeze', failures.value('failover | worst of *', 'ms'), '', ''],
@@ -270,14 +302,11 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   }),
 
   orders({ orders }) {
-    const latency = (column: string): string => orders.value(`network | * | 25000 placements/s | ${column} ms`, 'ms')
     return {
       caption: `There are ${orders.keys} open orders. Each synced batch has 200 placements and 180 cancels. MariaDB has the same indexes, and records no events.`,
       rows: [
         ['Workload', 'OrbitKV', 'MariaDB', 'Ratio'],
         ['Placements, 8 batches in flight', ...orders.sides('network | placements | mariadb', '/s')],
-        ['Batch p50 at 25,000/s', latency('p50'), '', ''],
-        ['Batch p99', latency('p99'), '', ''],
         ['Start after a kill', orders.value('network | server start after kill -9', 's'), '', ''],
       ],
     }

@@ -94,9 +94,9 @@ async function network(run: Run): Promise<Partial<Findings>> {
     const rows = []
     served.pauses.clear()
     for (const perSecond of [targetPerSecond / 4, targetPerSecond / 2]) {
-      const { p50, p99 } = await served.latencyMs(perSecond, run.quick ? 0.5 : 5)
+      const { p50, p99, p999 } = await served.latencyMs(perSecond, run.quick ? 0.5 : 5)
       const name = `${perSecond} placements/s`
-      rows.push({ name, values: [p50, p99] })
+      rows.push({ name, values: [p50, p99, p999] })
       if (perSecond === targetPerSecond / 2) record(run, `batch latency at ${name}, p99`, 'ms', p99, 10)
       else note(`batch latency at ${name}, p99: ${formatNumber(p99)} ms`)
     }
@@ -109,7 +109,7 @@ async function network(run: Run): Promise<Partial<Findings>> {
     const alone = (seconds: number): Promise<number> => round(seconds).finally(() => served.archived())
     const comparisons = peer ? [compare(run, await takeTurns(run, alone, peer), 'mariadb', 6)] : []
     const grids = [
-      { part, title: 'Latency of a batch, from when it was due', columns: ['p50 ms', 'p99 ms'], rows },
+      { part, title: 'Latency of a batch, from when it was due', columns: ['p50 ms', 'p99 ms', 'p99.9 ms'], rows },
       pauses,
     ]
     return {

@@ -24,7 +24,7 @@ export interface Served {
   readonly pauses: PauseLog
   round(seconds: number, inFlight: number): Promise<number>
   /** Sends at a fixed rate, and times each batch from when it was due. */
-  latencyMs(perSecond: number, seconds: number): Promise<{ p50: number; p99: number }>
+  latencyMs(perSecond: number, seconds: number): Promise<{ p50: number; p99: number; p999: number }>
   /** Resolves to the seconds that it took for the archive to have every finished order. */
   archived(): Promise<number>
   /** The CPU time of all of the server's threads. */
@@ -76,7 +76,7 @@ export async function serve(folder: string, data: string, workload: Workload): P
         latencies.push(run(batch).then(() => performance.now() - due))
       }
       const all = await Promise.all(latencies)
-      return { p50: percentile(all, 0.5), p99: percentile(all, 0.99) }
+      return { p50: percentile(all, 0.5), p99: percentile(all, 0.99), p999: percentile(all, 0.999) }
     },
     async archived() {
       const start = performance.now()

@@ -14,6 +14,9 @@ const rows = [
   { kind: 'reads', percentile: 'p99', target: 2 },
   { kind: 'writes', percentile: 'p50' },
   { kind: 'writes', percentile: 'p99' },
+  ...(['reads', 'writes'] as const).flatMap((kind) =>
+    (['p95', 'p99.9'] as const).map((percentile) => ({ kind, percentile })),
+  ),
 ] as const
 
 export async function mixed({ rounds, scale, note }: PartOptions): Promise<Findings> {

@@ -10,7 +10,7 @@ import { GrpcClient, type Method } from '@orbitkv/grpc'
 import { ordersMethods } from '@orbitkv/orders-api'
 import { Redis } from 'ioredis'
 import { connect } from 'orbitkv/client'
-import { temporaryFolder } from '../support/files.ts'
+import { root, temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { assertFires, noPromtool, type Scrape, scrape } from './prometheus.ts'
@@ -126,6 +126,19 @@ test('every request counts', { skip: noSickDisk || noPromtool }, async (t) => {
       return true
     })
     waiting.abort()
+  })
+
+  await t.test('the reference has every series, with its type and labels', async () => {
+    const reference = readFileSync(join(root, 'docs/operating/metrics.md'), 'utf8')
+    const page = await (await fetch(listeners.metrics)).text()
+    const rows = Array.from(page.matchAll(/^# TYPE (\w+) (\w+)\n(.*)/gm), ([, name, type, sample]) => {
+      const labels = (sample.match(/\w+(?==")/g) ?? []).filter((label) => label !== 'le').sort()
+      return `| \`${name}\` | ${type} | ${labels.map((label) => `\`${label}\``).join(', ')} |`
+    })
+    assert.deepEqual(
+      rows.filter((row) => !reference.includes(row)),
+      [],
+    )
   })
 
   await t.test("the client's slow writes raise the alert", async () => {

@@ -41,7 +41,8 @@ export function manualSuite(installation: Installation, { isThorough }: { isThor
     await reader.run(reader.localize(defaultPorts))
     // tests/packages cannot run `npm test`, and the cluster has a test of its own.
     const readme = read('README.md').replace(/^```sh\n(npm start|npx orbit cluster dev)[\s\S]*?^```$/gm, '')
-    await reader.follow(readme)
+    // apps/orbitkv/src/readme.test.ts runs the samples that come before the installation.
+    await reader.follow(readme.slice(readme.indexOf('## Install')))
     assert.equal(await reader.run(reader.localize('redis-cli -p 7379 mget greeting a')), 'hello\n1\n')
   })
 

@@ -22,7 +22,8 @@ test('the log rotates by time only if asked to, and not while it is idle', async
     }
     await store.close()
     assert.equal(disk.list('/store/log-00').filter((name) => name.endsWith('.log')).length, expected)
-    await using reopened = await open('/store', options)
+    const reopened = await open('/store', options)
     assert.equal([...reopened.range()].length, 5)
+    await reopened.close()
   }
 })

@@ -25,6 +25,21 @@ export interface TracerOptions extends Sampling {
   readonly clock: Clock
 }
 
+type Attribute = readonly [name: string, meaning: string, read: (record: RequestRecord) => Attributes[string]]
+
+export const requestAttributes: readonly Attribute[] = [
+  ['db.system.name', 'Always `orbitkv`.', () => 'orbitkv'],
+  ['db.operation.name', 'The command, route or method.', (record) => record.operation],
+  ['user.name', 'The user, or empty if unknown.', (record) => Buffer.from(bytesOf(record.user)).toString()],
+  ['client.address', "The client's host, or empty if unknown.", (record) => record.address],
+  ['orbit.protocol', '`redis`, `http`, `websocket`, `etcd` or `orders`.', (record) => record.protocol],
+  ['orbit.forwarded', '`sent` or `received`, if another worker runs a Redis command.', (record) => record.forwarded],
+  ['orbit.queued_ms', 'The wait for earlier requests.', (record) => record.queuedMs],
+  ['orbit.loading_ms', 'The wait for the disk or the cold tier.', (record) => record.loadingMs],
+  ['orbit.running_ms', 'Its own work, and the wait for a lock or an actor.', (record) => record.runningMs],
+  ['orbit.committing_ms', 'The wait for the sync and the replicas.', (record) => record.committingMs],
+]
+
 /** Holds the worker's tracer if tracing is on. Get it with `worker.shared(tracerHandle)`. */
 export function tracerHandle(): { tracer?: Tracer } {
   return {}
@@ -54,7 +69,7 @@ export class Tracer {
   readonly endRequest = (record: RequestRecord): void => {
     const span = this.#early.has(record) ? this.#early.get(record) : this.#startRequest(record)
     if (span === undefined) return
-    span.setAttributes(attributesOf(record))
+    span.setAttributes(Object.fromEntries(requestAttributes.map(([name, , read]) => [name, read(record)])))
     const { startedMs, durationMs, outcome, status, faultCount } = record
     // By the semantic conventions, a server's span is not an error if the request was at fault, as with a status of 4xx.
     const isFault = status >= 500 || faultCount > 0
@@ -136,19 +151,4 @@ export function parseTraceparent(text: string): { traceId: string; spanId: strin
 function traceparentOf(span: Span): string {
   const { traceId, spanId } = span.spanContext()
   return `00-${traceId}-${spanId}-01`
-}
-
-function attributesOf(record: RequestRecord): Attributes {
-  return {
-    'db.system.name': 'orbitkv',
-    'db.operation.name': record.operation,
-    'user.name': Buffer.from(bytesOf(record.user)).toString(),
-    'client.address': record.address,
-    'orbit.protocol': record.protocol,
-    'orbit.forwarded': record.forwarded,
-    'orbit.queued_ms': record.queuedMs,
-    'orbit.loading_ms': record.loadingMs,
-    'orbit.running_ms': record.runningMs,
-    'orbit.committing_ms': record.committingMs,
-  }
 }

@@ -13,13 +13,19 @@ const families: readonly [name: string, help: string, read: (stats: OrdersStats)
   ['archive_failures_total', 'Failed attempts to archive.', ({ archive }) => archive?.failures],
 ]
 
+export const ordersFamilies = families.map(([name, help, read]) => ({
+  name: `orbit_orders_${name}`,
+  type: name.endsWith('_total') ? ('counter' as const) : ('gauge' as const),
+  help,
+  read,
+}))
+
 export function ordersMetrics(byShard: readonly (readonly [number, OrdersStats | undefined])[]): Family[] {
-  return families.flatMap(([name, help, read]): Family[] => {
+  return ordersFamilies.flatMap(({ read, ...family }): Family[] => {
     const samples = byShard.flatMap(([shard, stats]) => {
       const value = stats && read(stats)
       return value === undefined ? [] : [{ labels: { shard: String(shard) }, value }]
     })
-    const type = name.endsWith('_total') ? 'counter' : 'gauge'
-    return samples.length === 0 ? [] : [{ name: `orbit_orders_${name}`, type, help, samples }]
+    return samples.length === 0 ? [] : [{ ...family, samples }]
   })
 }

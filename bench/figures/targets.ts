@@ -1,0 +1,108 @@
+/** The tables of docs/targets.md. A verdict follows from a recorded value, and a target without one says so. */
+
+import { format, notRecorded, type Unit } from './cells.ts'
+import type { RunName } from './runs.ts'
+import type { CellsByRun, Table } from './tables.ts'
+
+/** A rate must reach its goal, and a time must stay within it. A target that no run measures has no `run`. */
+type Target = readonly [what: string, goal: number, unit: Unit, run?: RunName, key?: string]
+
+const mixedGoalsUs = {
+  Read: { p50: 500, p95: 1000, p99: 2000, 'p99.9': 10_000 },
+  Write: { p50: 2000, p95: 5000, p99: 10_000, 'p99.9': 50_000 },
+}
+
+const embedded = (name: string): [RunName, string] => ['embedded', `core | ${name} | lmdb-js | ours`]
+const redis = (test: string): [RunName, string] => ['redis', `${test}, wall clock | valkey | ours`]
+const backend = (step: string, name: string): [RunName, string] => ['backends', `* | * | ${step}, keys/s | ${name}`]
+
+const targets: Readonly<Record<string, readonly Target[]>> = {
+  latency: [
+    ...Object.entries(mixedGoalsUs).flatMap(([kind, goals]) =>
+      Object.entries(goals).map(([rank, goal]): Target => {
+        const key = `mixed | ${kind.toLowerCase()}s, ${rank} | valkey | ours`
+        return [`${kind} ${rank}, one server`, goal, 'µs', 'collections', key]
+      }),
+    ),
+    ...Object.entries(mixedGoalsUs.Write).map(
+      ([rank, goal]): Target => [`Quorum write ${rank}`, goal / 1000, 'ms', 'cluster', `writes | ${rank} at half load`],
+    ),
+    ['etcd put p99', 5, 'ms', 'etcd', 'requests | Put p99 | etcd | ours'],
+    ['etcd range p99', 5, 'ms', 'etcd', 'requests | Range p99 | etcd | ours'],
+    ['Batch of orders p99, at 50,000 orders/s', 10, 'ms', 'orders', 'network | * | 50000 placements/s | p99 ms'],
+    ["Embedded actor's call with its lease p99, unsynced", 50, 'µs', 'queries', 'lease | *, p99'],
+    ['Query of 10,000 actors', 500, 'ms', 'queries', 'scale | query of * by prefix'],
+    ['Embedded read p99', 10, 'µs'],
+    ['Embedded read, mean', 1051, 'ns', ...embedded('get')],
+    ['Embedded read without a copy, mean', 716, 'ns', ...embedded('view')],
+    ['Embedded insert, mean', 3970, 'ns', 'embedded', 'core | Time per operation, * | insert | OrbitKV'],
+    ['Embedded mix with 20% writes, mean', 2268, 'ns', ...embedded('mixed 80/20')],
+    ['Embedded read among 10 million keys, mean', 2100, 'ns', 'large', 'large | get | lmdb-js | ours'],
+  ],
+  throughput: [
+    ['Reads of 1 KB, pipelines of 16', 100_000, '/s', ...redis('strings | 1 KB GET -P 16')],
+    ['The same without pipelines', 100_000, '/s', ...redis('strings | 1 KB GET -P 1')],
+    ['Synced writes of 1 KB, pipelines of 16', 50_000, '/s', ...redis('durable | 1 KB SET -P 16')],
+    [
+      'Quorum writes of 1 KB, three nodes on one machine',
+      50_000,
+      '/s',
+      'cluster',
+      'writes | quorum writes | etcd | ours',
+    ],
+    ['Reads of a petabyte node, pipelines of 16', 500_000, '/s', ...redis('strings | 1 KB GET -P 16')],
+    ['Synced writes of a petabyte node, pipelines of 16', 100_000, '/s', ...redis('durable | 1 KB SET -P 16')],
+    ['Keys in batches', 1_000_000, '/s', 'node', 'node | keys in batches of 100'],
+    ['Keys from 1,000 scans at once', 100_000, '/s', 'node', 'node | keys from 1000 concurrent scans'],
+    ['etcd puts', 10_000, '/s', 'etcd', 'requests | Put | etcd | ours'],
+    ['etcd ranges of one key', 50_000, '/s', 'etcd', 'requests | Range | etcd | ours'],
+    ['Orders over gRPC', 100_000, '/s', 'orders', 'network | placements | mariadb | ours'],
+    ['Embedded inserts on `mmap`', 220_270, '/s', ...backend('insert', 'mmap')],
+    ['Embedded reads on `mmap`', 791_370, '/s', ...backend('read', 'mmap')],
+    ['Embedded scanned keys', 3_420_800, '/s', ...embedded('scan of 1,000')],
+    ...Object.entries({ btree: 50_000, lsm_tree: 100_000, rocksdb: 200_000 }).flatMap(([name, goal]) =>
+      ['insert', 'read'].map(
+        (step): Target => [`Embedded ${step}s on \`${name}\``, goal, '/s', ...backend(step, name)],
+      ),
+    ),
+  ],
+  recovery: [
+    ['Detecting a failure, measured with its failover', 5000, 'ms', 'failures', 'failover | worst of *'],
+    ['Failover', 30_000, 'ms', 'failures', 'failover | worst of *'],
+    [
+      'Opening 0.5 GB of values after a kill, at 10 s per GB',
+      5,
+      's',
+      'reopen',
+      'reopen | 5,000,000 * with a checkpoint *',
+    ],
+    [
+      'Replaying them without a checkpoint, at 10 GB a minute',
+      3,
+      's',
+      'reopen',
+      'reopen | 5,000,000 * without a checkpoint',
+    ],
+    ['Replication lag p99', 100, 'ms', 'lag', 'mixed | replication lag p99'],
+    ['Lag of a standby region', 1, 's'],
+    ['Promoting a standby region', 3600, 's'],
+  ],
+}
+
+function rowOf(cells: CellsByRun, [what, goal, unit, run, key = '']: Target): string[] {
+  const value = run && cells[run].number(key)
+  const shown = (number: number): string => format(number, unit, 3)
+  const source = run === undefined ? 'none' : `\`${run}\``
+  if (value === undefined) return [what, shown(goal), '', notRecorded, source]
+  const isMet = unit === '/s' ? value >= goal : value <= goal
+  return [what, shown(goal), shown(value), isMet ? 'met' : '**missed**', source]
+}
+
+export const targetTables: Readonly<Record<string, (cells: CellsByRun) => Table>> = Object.fromEntries(
+  Object.entries(targets).map(([name, list]) => [
+    `${name}-targets`,
+    (cells: CellsByRun) => ({
+      rows: [['Measure', 'Target', 'Today', 'Verdict', 'Run'], ...list.map((one) => rowOf(cells, one))],
+    }),
+  ]),
+)
