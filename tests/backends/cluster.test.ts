@@ -11,7 +11,7 @@ import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { orbitOk } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { coldEnv, directories, megabyteOf, text } from '../tiering/stores.ts'
-import { matrixOnly } from './backends.ts'
+import { matrixOnly, tableBackends } from './backends.ts'
 
 function backendsOf({ data }: TestNode): string[] {
   const manifests = globSync(`${data}/cluster/replicas/0/store-*/orbit.json`)
@@ -84,3 +84,55 @@ test('lsm_tree: cold values are read before and after a failover, and a rebuilt 
   await cluster.untilHealthy()
   await assertRead(rebuilt, 8, 'eventual')
 })
+
+for (const backend of tableBackends) {
+  test(`${backend}: the log archive goes on through a failover and a split`, {
+    skip: matrixOnly || missingEtcd,
+  }, async (t) => {
+    const args = [`--backend=${backend}`]
+    const cluster = new TestCluster(t, { args, env: { ORBIT_CLUSTER_SHARDS: '1' } })
+    const target = `${cluster.directory}/backups`
+    const env = { ORBIT_BACKUP_TARGET: target, ORBIT_BACKUP_ARCHIVE_EVERY: '1s' }
+    await cluster.start(() => ({ env }))
+    const first = await cluster.leaderOf(0)
+    const others = cluster.nodes.filter((node) => node !== first)
+    // The later leaders never finish a backup of their own.
+    for (const node of others) {
+      await node.kill()
+      node.env.ORBIT_BACKUP_BYTES_PER_SECOND = '1'
+      await node.start()
+      await cluster.untilHealthy()
+    }
+    const db = await connect(others[0].url, { timeout: 60_000 })
+    t.after(() => db.close())
+    const keys: string[] = []
+    const writeAndArchive = async (): Promise<void> => {
+      for (let i = 0; i < 20; i++) {
+        keys.push(`k${keys.length}`)
+        await db.put(keys.at(-1)!, 'v')
+      }
+      const writtenAt = Date.now()
+      await eventually(async () => (await cluster.status()).restorableUpTo! > writtenAt)
+    }
+    await writeAndArchive()
+    await first.kill()
+    await writeAndArchive()
+    first.env.ORBIT_BACKUP_BYTES_PER_SECOND = '1'
+    await first.start()
+    await cluster.untilHealthy()
+    const { code, stderr } = await cluster.command('split', '0', '--at', '8192')
+    assert.equal(code, 0, stderr)
+    await writeAndArchive()
+    await Promise.all(cluster.nodes.map((node) => node.kill()))
+    assert.deepEqual(globSync(`${target}/shard-001/*/manifests/*`), [])
+
+    const restored = new TestCluster(t, { args, size: 1 })
+    const data = `${restored.directory}/restored`
+    await orbitOk(['restore', '--from', target, '--data', data])
+    await restored.start(() => ({ data }))
+    const reader = await connect(restored.nodes[0].url)
+    t.after(() => reader.close())
+    for (const key of keys) assert.equal(text(await reader.get(key)), 'v', key)
+    assert.deepEqual(backendsOf(restored.nodes[0]), [backend])
+  })
+}
