@@ -5,7 +5,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { open } from 'orbitkv'
-import { mountActors } from 'orbitkv/actors/http'
+import { actorHandler, mountActors } from 'orbitkv/actors/http'
 import { actorsOf } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
 import { orbit, orbitOk, preferThisProcess, Run } from '../support/orbit.ts'
@@ -98,6 +98,22 @@ test('mounting a directory again replaces the code, and keeps state and connecti
   for (const number of [1, 2]) assert.equal((await connection.next()).value?.data, number)
   await actors.close()
   await assert.rejects(actors.start(), { code: 'actors.closed' })
+})
+
+test('a mount serves calls while it closes, and then asks clients to try again', async (t) => {
+  const { data, Job, actors, effects, finish } = site(t)
+  const handler = actorHandler(actors, { types: [Job] })
+  const add = () => handler.fetch(new Request('http://127.0.0.1/v1/actors/job/a/add', { method: 'POST', body: '{}' }))
+  const work = actors.get(Job, 'run').work('charge')
+  await eventually(effects)
+  const closed = actors.close()
+  const next = mountActors(data, { actors: [Job], handleSignals: false })
+  t.after(() => next.close())
+  await next.start()
+  assert.equal((await add()).status, 200)
+  finish('charge')
+  await closed
+  assert.deepEqual([await work, (await add()).status, await next.get(Job, 'a').add()], ['done', 503, 2])
 })
 
 test('a mount recovers from a failed start, and waits for an owner that has no actors', async (t) => {

@@ -55,7 +55,7 @@ const orderMethods = (release: number): string => `
         await fetch([process.env.PROVIDER_URL, step, user, ${release}, cookies].join('/'))
       })
       await tell('reserve')
-      await ctx.sleep(10_000)
+      await ctx.sleep(20_000)
       await tell('remind')
       await ctx.waitFor('approval')
       await tell('charge')
@@ -110,7 +110,7 @@ test('a Next.js application counts each effect once', async (t) => {
     const env = { NODE_OPTIONS, NEXT_TELEMETRY_DISABLED: '1', PROVIDER_URL: provider.url, DATA_DIR }
     const command = [process.execPath, join(project, 'node_modules/.bin', program), ...args]
     const child = new TestProcess(command, { folder: join(project, folder), env })
-    t.after(async () => t.diagnostic(`${program} ${args[0]}: ${(await child.kill('SIGTERM')).stderr}`))
+    t.after(async () => (await child.kill('SIGTERM')).stderr && t.diagnostic(`${program} ${args[0]}: ${child.stderr}`))
     return child
   }
   async function complete(folder: string, ...command: string[]): Promise<string> {

@@ -235,7 +235,8 @@ export class ActorGateway implements ActorsWithRuns {
     options: GatewayCallOptions = {},
   ): { readonly steps: AsyncGenerator<EventStep>; readonly result: Promise<unknown> } {
     const request = this.#request(type, id, method, args, options)
-    const { idempotency, credentials, user, headers = [] } = request
+    const { idempotency, credentials, user } = request
+    const headers = (!idempotency?.isSecret && request.headers) || []
     // The stream id derives from the idempotency key and the caller. A retry therefore reads the original call's
     // output, but a different caller with the same key cannot.
     const streamId = digest(JSON.stringify([idempotency?.key ?? randomKey(), credentials, user].concat(headers)))

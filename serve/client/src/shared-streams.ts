@@ -182,7 +182,9 @@ function isMergeable(members: Member[]): boolean {
 
 function isRouteRefused(error: unknown): boolean {
   const { status, details } = Object(error)
-  return status === 404 || status === 413 || (hasCode(error, 'client.bad_reply') && details.status < 500)
+  return hasCode(error, 'client.bad_reply')
+    ? [403, 404, 405, 413].includes(details.status)
+    : [404, 413].includes(status)
 }
 
 /** Includes an estimate for the object itself. */

@@ -19,7 +19,7 @@ import {
   routingErrors,
   SlotMap,
 } from '@orbitkv/routing'
-import { awaited, realClock as clock } from '@orbitkv/runtime'
+import { awaited, realClock as clock, pause } from '@orbitkv/runtime'
 import { decode, encode } from '@orbitkv/transport'
 import type { OpenActorsOptions } from '../actors.ts'
 import type { Store } from '../store.ts'
@@ -37,6 +37,8 @@ const retryMs = second
 const heldMsMax = minute
 /** The same in a process that is stopping, which may have no successor. */
 const leavingHeldMsMax = 5 * second
+/** Kubernetes kills a process 30 s after SIGTERM by default. */
+const drainMsMax = 25 * second
 
 export class Mount {
   readonly registry: Registry
@@ -72,10 +74,11 @@ export class Mount {
   }
 
   async close(): Promise<void> {
-    this.gateway.shutDown()
     try {
       await this.#leave()
+      await Promise.allSettled(this.#relay.awaited)
     } finally {
+      this.gateway.shutDown()
       this.#isClosed = true
       this.#stopListening?.()
       this.#connection?.close()
@@ -96,7 +99,7 @@ export class Mount {
     if (process.env.NEXT_PHASE === 'phase-production-build') {
       throw this.#noOwner('a build must not run actors, so await connection() or cookies() first in this page')
     }
-    if (this.#options.handleSignals !== false) this.#stopListening = beforeSignals(() => this.#leave())
+    if (this.#options.handleSignals !== false) this.#stopListening = beforeSignals(() => this.#leaveInTime())
     void inEmptyContext(() => this.#poll())
   }
 
@@ -141,6 +144,12 @@ export class Mount {
     this.#connection = connection
     this.#router.clusterVersion = Math.min(JSON.parse(String(description)).clusterVersion, clusterVersionMax)
     this.#relay.attach({ call: (call) => callOwner(connection, call) })
+  }
+
+  async #leaveInTime(): Promise<void> {
+    this.#leave().catch(this.#options.onError ?? warn)
+    await pause(clock, drainMsMax, this.stopping.signal)
+    this.stopping.abort()
   }
 
   #leave(): Promise<void> {

@@ -4,13 +4,9 @@
  * at the start are set aside, and called afterwards.
  */
 
-import { second } from '@orbitkv/base'
-import { pause, realClock } from '@orbitkv/runtime'
-import { warn } from './host.ts'
+import { realClock } from '@orbitkv/runtime'
 
 const signals = ['SIGTERM', 'SIGINT'] as const
-/** Kubernetes and Heroku kill a process after 30 s. */
-const drainMsMax = 25 * second
 /** The time for the last replies to be written, where nothing else closes the server. */
 const replyMs = 100
 
@@ -18,7 +14,7 @@ const drains = new Set<() => Promise<void>>()
 const setAside = new Map<NodeJS.Signals, NodeJS.SignalsListener[]>()
 let isDraining = false
 
-/** Returns a function that undoes it. */
+/** `drain` must limit its own time. Returns a function that undoes it. */
 export function beforeSignals(drain: () => Promise<void>): () => void {
   for (const signal of signals.filter((one) => !setAside.has(one))) {
     const listeners = process.rawListeners(signal) as NodeJS.SignalsListener[]
@@ -36,9 +32,7 @@ async function onSignal(signal: NodeJS.Signals): Promise<void> {
   isDraining = true
   const earlier = setAside.get(signal) ?? []
   const isFatal = earlier.length === 0 && process.listenerCount(signal) === 1
-  const drained = new AbortController()
-  void Promise.all(Array.from(drains, (drain) => drain().catch(warn))).then(() => drained.abort())
-  await pause(realClock, drainMsMax, drained.signal)
+  await Promise.all(Array.from(drains, (drain) => drain()))
   if (isFatal) await realClock.sleep(replyMs)
   isDraining = false
   restoreListeners()

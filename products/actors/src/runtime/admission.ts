@@ -23,6 +23,8 @@ import { type Environment, resume } from './environment.ts'
 /** How long an accepted caller is cached. Tokens are rechecked at the same interval. */
 const rememberedMs = 5 * second
 const rememberedMax = 10_000
+/** A longer input is remembered by its digest. */
+const keyCharsMax = 2048
 const runningMax = 10_000
 const callerBytesMax = 4096
 
@@ -96,7 +98,7 @@ export class Admission {
 
   #callerOf(type: HostedType, { id, credentials, user, headers }: ActorName & Sender): Promise<string> {
     const input = JSON.stringify({ id, credentials, user, headers })
-    const key = type.name + (headers === undefined ? input : ` ${digest(input)}`)
+    const key = type.name + (input.length <= keyCharsMax ? input : ` ${digest(input)}`)
     this.#forgetIfDue()
     let caller = this.#callers.get(key)
     if (caller === undefined) {

@@ -17,7 +17,7 @@ import { Caller } from '../access.ts'
 import { toResponse } from '../api.ts'
 import { httpConfig } from '../config.ts'
 import { Dispatcher, refusal } from '../dispatcher.ts'
-import { httpErrors } from '../errors.ts'
+import { httpErrors, type Statuses } from '../errors.ts'
 import { corsHeaders, isCrossOrigin, preflightHeaders } from '../origins.ts'
 import { type Route, route } from '../route.ts'
 import { streamsRoute } from '../routes/streams.ts'
@@ -69,7 +69,9 @@ export function mountActors(
   if (!Array.isArray(types)) throw actorErrors.bad_argument({ name: 'types', expected: 'an array of definitions' })
   if (!Array.isArray(allowedOrigins)) throw actorErrors.bad_argument({ name: 'allowedOrigins', expected: 'an array' })
   const limits = httpConfig.parse({ allowedOrigins: allowedOrigins.join(), bodyBytesMax })
-  const dispatcher = new Dispatcher(routesOf(gateway, types.map(typeNameOf)), { clock, onError })
+  // When a mount has closed, a client that tries again reaches the next instance.
+  const statuses = stopping && { 503: ['actors.closed'] }
+  const dispatcher = new Dispatcher(routesOf(gateway, types.map(typeNameOf), statuses), { clock, onError })
   const sockets = new Sockets({ ...limits, clock, dispatcher, isReady: () => true })
   const rights = ['orbit.actor', 'orbit.watch'].map((name) => ({ name, classes: [], isOpen: false }))
   const access = new AccessRegistry(new Catalogue(rights))
@@ -152,9 +154,10 @@ export function mountActors(
   }
 }
 
-function routesOf(gateway: ActorGateway, types: readonly string[]): Route[] {
+function routesOf(gateway: ActorGateway, types: readonly string[], statuses?: Statuses): Route[] {
   const restricted = (open: Route): Route => ({
     ...open,
+    statuses: { ...open.statuses, ...statuses },
     handle(request) {
       const type = textOf(request, 'type')
       if (!types.includes(type)) throw actorErrors.unknown_type({ type: typeNameOf(type) })
