@@ -41,7 +41,7 @@ test('scans wait for room', async (t) => {
 
   await t.test('of the client', async (t) => {
     const clients = await Promise.all(
-      times(10, () => connect(server.listeners.http.url, { timeout: 120_000, attemptTimeout: 120_000 })),
+      times(10, () => connect(server.listeners.http.url, { timeout: 300_000, attemptTimeout: 300_000 })),
     )
     t.after(() => Promise.all(clients.map((client) => client.close())))
     await Promise.all(keys.map((key) => clients[0].put(key, value)))

@@ -10,7 +10,7 @@ import type { Release } from './reply-room.ts'
 /** A room for 16 pages. */
 function newRoom() {
   const clock = new SimulatedClock()
-  const table = new ClientTable({ clock, buffersBytesMax: 128 * MiB })
+  const table = new ClientTable({ clock, buffersBytesMax: 128 * MiB, congestedBytes: 64 * MiB })
   const { room } = table
   const connect = (): ClientEntry => table.open('websocket', { host: '127.0.0.1', port: 1 }, () => {})
   const reserve = (client: ClientEntry, waitMsMax?: number) => Promise.resolve(room.reserve(client, 1000, waitMsMax))

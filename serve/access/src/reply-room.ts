@@ -45,7 +45,7 @@ export class ReplyRoom {
   }
 
   /** Reserves room for a reply of up to this many entries. It returns a promise only to wait, or to reject with `access.no_room`. */
-  reserve(client: ClientEntry, entriesMax: number, waitMsMax: number = minute): Release | Promise<Release> {
+  reserve(client: ClientEntry, entriesMax: number, waitMsMax: number = 5 * minute): Release | Promise<Release> {
     const { clock } = this.#table
     const bytes = Math.min(entriesMax * entryBytes, pageBytes)
     if (this.#hasRoom && !isBehind(client)) return this.#take(bytes)
@@ -91,8 +91,7 @@ export class ReplyRoom {
     const reservedBytes = this.reservedBytes - this.#stalled.reservedBytes
     const unsentBytes = this.#unsentBytes - this.#stalled.unsentBytes
     return (
-      reservedBytes < Math.min(2 * congestedBytes, reservedBytesMax) &&
-      reservedBytes + unsentBytes < buffersBytesMax / 2
+      reservedBytes < Math.min(congestedBytes, reservedBytesMax) && reservedBytes + unsentBytes < buffersBytesMax / 2
     )
   }
 
