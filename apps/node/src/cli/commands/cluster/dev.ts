@@ -40,15 +40,10 @@ export async function dev(context: Context, onServing = announce): Promise<numbe
   const nodes = Array.from({ length: size }, (_, index) => new Child(context, `node-${index + 1}`))
   try {
     const { etcd } = await coordinator.start({
-      CLUSTER_COORDINATOR: '',
       ETCD_PORT: port(-1),
       REDIS_PORT: 0,
       HTTP_PORT: -1,
       MONITORING_ENABLED: false,
-      BACKUP_TARGET: '',
-      ACTORS_MODULE: '',
-      ORDERS_FILE: '',
-      SERVER_WORKERS: 1,
     })
     const starting = nodes.map((node, index) =>
       node.start({
@@ -138,14 +133,15 @@ class Child {
     const { config, env, clock } = this.#context
     const { value, origin } = config.effective('persistence.mmap.data_dir')
     const data = join(origin.kind === 'default' ? 'data-cluster' : String(value), this.name)
-    // The coordinator gets an empty configuration file. The backup target and services in the user's file are meant for
-    // the nodes, and an empty environment variable would not override them.
-    const file = this.name === 'coordinator' ? devNull : config.file
+    // The passwords, backup target and services in the user's file and environment are meant for the nodes.
+    const isCoordinator = this.name === 'coordinator'
+    const file = isCoordinator ? devNull : config.file
+    const inherited = Object.entries(env).filter(([name]) => !isCoordinator || !/^ORBIT_(?!NATIVE$|DEBUG$)/.test(name))
     const args = ['serve', '--json', '--log-format', 'json', '--data', data, ...(file ? ['--config', file] : [])]
     const variables = Object.entries(settings).map(([name, setting]) => [`ORBIT_${name}`, String(setting)])
     // Detached, so that Ctrl-C reaches only this process, which stops the coordinator last.
     const child = fork(process.argv[1], args, {
-      env: { ...env, ...Object.fromEntries(variables) },
+      env: Object.fromEntries([...inherited, ...variables]),
       silent: true,
       detached: true,
       windowsHide: true,
