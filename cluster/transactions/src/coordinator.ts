@@ -7,6 +7,7 @@
  * 3. A transaction that is neither running here nor has a decision never commits (presumed abort).
  *    One that has a decision in the store always does, whatever `decide` throws.
  * 4. `prepare` is sent once. A repetition could arrive after the part was applied, and be applied again.
+ * 5. A transaction that explores holds all of its reservations at one moment, after it has taken the last.
  */
 
 import { assert, hasCode } from '@orbitkv/base'
@@ -14,13 +15,15 @@ import { Loads } from '@orbitkv/engine'
 import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
 import { loadAndRun, runInBackground, type Shard, type Unlock } from '@orbitkv/shard'
 import { Admission } from './admission.ts'
-import { participantOf } from './participant.ts'
+import { type PreparedParts, participantOf } from './participant.ts'
 import {
   type Decision,
   type Message,
   type Outcome,
   type Part,
   type Plan,
+  type Prepare,
+  type Reserve,
   type Step,
   serviceName,
   type Vote,
@@ -42,6 +45,7 @@ export class Coordinator {
   readonly #shard: Shard
   readonly #idPrefix: string
   readonly #admission: Admission
+  readonly #parts: PreparedParts
   #count = 0
   /** Transactions that may still commit, or that have a decision record. */
   readonly #known = new Set<string>()
@@ -52,7 +56,8 @@ export class Coordinator {
   #applied: string[] = []
   readonly #appliedRevisions = new Map<number, number>()
 
-  constructor(shard: Shard, idPrefix: string) {
+  constructor(shard: Shard, idPrefix: string, parts: PreparedParts) {
+    this.#parts = parts
     this.#shard = shard
     this.#idPrefix = idPrefix
     this.#admission = new Admission(shard.clock)
@@ -80,6 +85,7 @@ export class Coordinator {
     const votes: Vote<VoteValue>[] = []
     /** The other shards that may have prepared, with the revision of their record. */
     const prepared = new Map<number, number>()
+    const reserved = new Set<number>()
     let unlock: Unlock | undefined
     let decided: Decided | undefined
     /** Undefined if `decide` failed after it had committed. */
@@ -87,14 +93,24 @@ export class Coordinator {
     assert(!this.#known.has(id), 'a transaction id is used once')
     this.#known.add(id)
     try {
-      for (const [shard, part] of [...plan.parts].sort(([a], [b]) => a - b)) {
+      const parts = plan.explore === undefined ? inLockOrder(plan.parts) : await this.#explore(id, plan, reserved)
+      for (const [shard, part] of parts) {
         if (shard === this.#shard.id) {
           unlock = await this.#shard.locks.acquire(part.slots)
           const vote = () => participantOf(this.#shard, plan.service).vote(part.work) as Vote<VoteValue>
           votes.push(await loadAndRun(this.#shard, vote))
         } else {
           prepared.set(shard, 0)
-          const { value: vote, revision } = await this.#prepare<VoteValue>(shard, id, plan.service, part)
+          const message: Prepare = {
+            kind: 'prepare',
+            id,
+            coordinator: this.#shard.id,
+            service: plan.service,
+            slots: part.slots,
+            work: part.work,
+            ...(reserved.delete(shard) && { isReserved: true }),
+          }
+          const { value: vote, revision } = await this.#send<Step<Vote<VoteValue>>>(shard, message, part)
           prepared.set(shard, revision)
           votes.push(vote)
         }
@@ -104,7 +120,7 @@ export class Coordinator {
       await loadAndRun(this.#shard, () => {
         assert(this.#known.has(id), 'a transaction that was reported as aborted is not decided')
         const canCommit = votes.every((vote) => vote.canCommit)
-        assert(!canCommit || votes.length === plan.parts.size, 'a transaction commits only once every part has voted')
+        assert(!canCommit || votes.length === parts.length, 'a transaction commits only once every part has voted')
         const records = [decisionChange(id, participants), ...dependencyChanges(owner, prepared)]
         try {
           decision = plan.decide(votes, canCommit ? records : undefined)
@@ -118,8 +134,10 @@ export class Coordinator {
       })
     } finally {
       unlock?.()
-      if (decided === undefined) this.#abort(id, prepared.keys())
+      if (decided === undefined) this.#known.delete(id)
+      this.#abort(id, decided === undefined ? [...reserved, ...prepared.keys()] : reserved)
     }
+    if (decision?.announced !== undefined) await decision.announced
     const results = decided && (await this.#commit<Result>(decided, plan.acknowledgement))
     if (decision === undefined)
       throw routingErrors.outcome_unknown({ reason: 'the transaction has committed, but its result was lost' })
@@ -141,12 +159,38 @@ export class Coordinator {
     for (const decided of this.#unsent.splice(0)) this.#commit(decided, 'quorum').catch(() => {})
   }
 
-  async #prepare<Value>(shard: number, id: string, service: string, part: Part): Promise<Step<Vote<Value>>> {
-    const { router, id: coordinator } = this.#shard
-    const message: Message = { kind: 'prepare', id, coordinator, service, slots: part.slots, work: part.work }
-    const slots = part.slots === 'all' ? [part.lastSlot!] : part.slots
+  /** Locks the plan's slots and lets it explore. Returns the parts to prepare, and adds the locked shards to `reserved`. */
+  async #explore<Work, VoteValue>(
+    id: string,
+    plan: Plan<Work, VoteValue, unknown>,
+    reserved: Set<number>,
+  ): Promise<[number, Part][]> {
+    const { id: coordinator } = this.#shard
+    const reserve = async (shard: number, part: Part, mayWait = false): Promise<Vote | undefined> => {
+      const isReserved = reserved.has(shard)
+      const message: Reserve = { ...part, kind: 'reserve', id, coordinator, service: plan.service, isReserved, mayWait }
+      reserved.add(shard)
+      if (shard !== coordinator) return this.#send(shard, message, part)
+      for (const slot of ownedSlotsOf(part))
+        if (!this.#shard.owns(slot)) throw routingErrors.wrong_shard({ shard, slot })
+      return this.#parts.reserve(message)
+    }
+    for (const [shard, part] of inLockOrder(plan.parts)) await reserve(shard, { ...part, work: undefined }, true)
+    let hasGrown = false
+    const works = await plan.explore!((shard, part) => {
+      hasGrown ||= part.slots.length > 0
+      return reserve(shard, part) as Promise<Vote<VoteValue> | undefined>
+    })
+    assert(!works.has(coordinator), "the coordinator's own work is left to `decide`")
+    // A shard that was only read may have lost its locks before the last ones were taken elsewhere.
+    const unconfirmed = hasGrown ? [...reserved].filter((shard) => !works.has(shard)) : []
+    await Promise.all(unconfirmed.map((shard) => reserve(shard, { slots: [], work: undefined })))
+    return Array.from(works, ([shard, work]) => [shard, { slots: [], work }])
+  }
+
+  async #send<Value>(shard: number, message: Prepare | Reserve, part: Part): Promise<Value> {
     try {
-      return (await router.call<Step<Vote<Value>>>(shard, serviceName, message, { slots })).value
+      return (await this.#shard.router.call<Value>(shard, serviceName, message, { slots: ownedSlotsOf(part) })).value
     } catch (error) {
       // Whether or not the part was prepared, the transaction aborts, so its outcome is known.
       throw lostReplyCodes.some((code) => hasCode(error, code)) ? routingErrors.unavailable({ shard }) : error
@@ -155,10 +199,13 @@ export class Coordinator {
 
   #abort(id: string, shards: Iterable<number>): void {
     const { router, signal } = this.#shard
-    this.#known.delete(id)
     if (signal.aborted) return
     // A participant that misses this will inquire.
-    for (const shard of shards) router.call(shard, serviceName, { kind: 'abort', id } satisfies Message).catch(() => {})
+    for (const shard of shards) {
+      const message: Message = { kind: 'abort', id }
+      const aborted = shard === this.#shard.id ? this.#parts.abort(id) : router.call(shard, serviceName, message)
+      aborted?.catch(() => {})
+    }
   }
 
   async #commit<Result>(decided: Decided, level: Acknowledgement): Promise<Map<number, Reply<Result | undefined>>> {
@@ -193,4 +240,13 @@ export class Coordinator {
     append(owner, changes)
     for (const id of ids) this.#known.delete(id)
   }
+}
+
+function inLockOrder(parts: ReadonlyMap<number, Part>): [number, Part][] {
+  return [...parts].sort(([a], [b]) => a - b)
+}
+
+/** The slots that a shard must still own to take the part. */
+function ownedSlotsOf({ slots, lastSlot }: Part): readonly number[] {
+  return slots === 'all' ? [lastSlot!] : slots
 }

@@ -2,6 +2,6 @@
 
 export { abortUndecided, consistentCut, resolveTransactions } from './cut.ts'
 export { transactionErrors } from './errors.ts'
-export type { Decision, Outcome, Part, Participant, Plan, Vote } from './protocol.ts'
+export type { Ask, Decision, Outcome, Part, Participant, Plan, Vote } from './protocol.ts'
 export { dependenciesOf, dependencyOf, preparedKeyspace, readDecisions, readPrepared } from './records.ts'
 export { checkSize, coordinate, type TransactionServiceOptions, transactionService } from './service.ts'

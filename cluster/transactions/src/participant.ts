@@ -1,7 +1,8 @@
 /**
  * The participating side of two-phase commit: the parts that a shard has prepared for other shards' transactions.
  *
- * A prepared part holds its locks, on every later leader too, until the batch that applies or aborts it.
+ * A prepared part holds its locks, on every later leader too, until the batch that applies or aborts it. A reservation
+ * is a part without a record, whose locks end with this leader.
  */
 
 /// <reference lib="es2024.collection" />
@@ -9,7 +10,15 @@
 import { assert } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
 import { loadAndRun, type Shard, type Unlock } from '@orbitkv/shard'
-import { type Message, type Participant, type Prepare, type Step, serviceName, type Vote } from './protocol.ts'
+import {
+  type Message,
+  type Participant,
+  type Prepare,
+  type Reserve,
+  type Step,
+  serviceName,
+  type Vote,
+} from './protocol.ts'
 import {
   append,
   dependencyChanges,
@@ -51,7 +60,41 @@ export class PreparedParts {
     }
   }
 
+  /** Resolves to undefined if the slots are taken and the message may not wait. */
+  async reserve(message: Reserve): Promise<Vote | undefined> {
+    const { locks, clock } = this.#shard
+    const { id, slots, service, work } = message
+    const earlier = message.isReserved ? this.#reserved(id) : undefined
+    const had = earlier?.part.slots ?? []
+    const known = new Set(had === 'all' ? [] : had)
+    const added = slots === 'all' ? slots : [...new Set(slots)].filter((slot) => !known.has(slot))
+    if (earlier === undefined || (had !== 'all' && added.length > 0)) {
+      if (!message.mayWait && !locks.isFree(added)) return undefined
+      const unlockAdded = message.mayWait ? await locks.acquire(added) : locks.take(added)
+      const part: Prepared = { ...message, slots: added === 'all' ? added : [...known, ...added], chunks: 0 }
+      const unlock = (): void => {
+        earlier?.unlock()
+        unlockAdded()
+      }
+      this.#held.set(id, { part, unlock, sinceMs: earlier?.sinceMs ?? clock.monotonic() })
+    }
+    if (work === undefined) return { canCommit: true, value: undefined }
+    return loadAndRun(this.#shard, () => participantOf(this.#shard, service).vote(work))
+  }
+
+  #reserved(id: string): Held {
+    const held = this.#held.get(id)
+    if (held === undefined) throw routingErrors.unavailable({ shard: this.#shard.id })
+    return held
+  }
+
   async prepare(message: Prepare): Promise<Step<Vote>> {
+    if (message.isReserved) {
+      return loadAndRun(this.#shard, () => {
+        const { part, unlock } = this.#reserved(message.id)
+        return this.#vote({ ...message, slots: part.slots }, unlock)
+      })
+    }
     const unlock = await this.#shard.locks.acquire(message.slots)
     try {
       return await loadAndRun(this.#shard, () => this.#vote(message, unlock))
@@ -63,7 +106,7 @@ export class PreparedParts {
 
   #vote(message: Prepare, unlock: Unlock): Step<Vote> | Promise<Step<Vote>> {
     const { store, clock } = this.#shard
-    assert(!this.#held.has(message.id), 'a part is prepared once')
+    assert(!this.#held.get(message.id)?.part.chunks, 'a part is prepared once')
     const vote = participantOf(this.#shard, message.service).vote(message.work)
     if (!vote.canCommit) {
       unlock()
@@ -71,6 +114,7 @@ export class PreparedParts {
     }
     const changes = preparedChanges(message, this.#chunkBytes)
     append(store.owner, changes)
+    this.#held.delete(message.id)
     this.#held.set(message.id, { part: { ...message, chunks: changes.length }, unlock, sinceMs: clock.monotonic() })
     return this.#durable(vote)
   }
@@ -102,7 +146,7 @@ export class PreparedParts {
     return loadAndRun(this.#shard, () => {
       const held = this.#held.get(id)
       if (held === undefined) return
-      append(this.#shard.store.owner, preparedDeletes(held.part))
+      if (held.part.chunks > 0) append(this.#shard.store.owner, preparedDeletes(held.part))
       this.#release(held)
     })
   }

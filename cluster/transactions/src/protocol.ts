@@ -31,9 +31,17 @@ export interface Participant<Work = unknown, Value = unknown, Result = unknown> 
 }
 
 export interface Decision<Value> {
+  /** The other shards apply their parts only after this has resolved. It must not reject. */
+  readonly announced?: Promise<void>
   readonly isCommitted: boolean
   readonly value: Value
 }
+
+/**
+ * Adds a part's slots to the transaction's locks, and returns the shard's vote on its work without logging anything.
+ * Resolves to undefined if another transaction has one of the slots, since waiting out of order could deadlock.
+ */
+export type Ask<Work, Value> = (shard: number, part: Part<Work>) => Promise<Vote<Value> | undefined>
 
 export interface Plan<Work, VoteValue, Value> {
   /** The name of the service that is the `Participant` on every shard. */
@@ -41,6 +49,11 @@ export interface Plan<Work, VoteValue, Value> {
   /** By shard, the coordinator's included. */
   readonly parts: ReadonlyMap<number, Part<Work>>
   readonly acknowledgement: Acknowledgement
+  /**
+   * For work that depends on what other shards hold; cluster version 5. It runs once the slots of `parts` are locked, and
+   * returns the work to prepare instead, by shard. A shard that it leaves out was only read, and logs nothing.
+   */
+  explore?(ask: Ask<Work, VoteValue>): Promise<ReadonlyMap<number, Work>>
   /**
    * Runs on the coordinator instead of `apply`. If a shard refused, its vote is the last and `records` is undefined. To
    * commit, this method must write `records` in the same batch as its own work.
@@ -58,10 +71,19 @@ export interface Prepare extends Part {
   readonly id: string
   readonly coordinator: number
   readonly service: string
+  /** Whether the transaction has reserved slots here. The message fails if a change of leader has dropped them. */
+  readonly isReserved?: boolean
+}
+
+/** Locks slots in memory only, and returns a vote if `work` is defined. Cluster version 5. */
+export interface Reserve extends Omit<Prepare, 'kind'> {
+  readonly kind: 'reserve'
+  readonly mayWait: boolean
 }
 
 export type Message =
   | Prepare
+  | Reserve
   /** `revision` is that of the decision. */
   | { readonly kind: 'commit'; readonly id: string; readonly revision: number }
   | { readonly kind: 'abort'; readonly id: string }

@@ -58,14 +58,16 @@ class TransactionService implements Service<Message> {
 
   constructor(shard: Shard, { randomUint32, valueBytesMax = defaultLimits.valueBytesMax }: TransactionServiceOptions) {
     this.valueBytesMax = valueBytesMax
-    this.coordinator = new Coordinator(shard, randomId(randomUint32).slice(0, 16))
     this.#parts = new PreparedParts(shard, valueBytesMax)
+    this.coordinator = new Coordinator(shard, randomId(randomUint32).slice(0, 16), this.#parts)
   }
 
   call(message: Message): unknown {
     switch (message.kind) {
       case 'prepare':
         return this.#parts.prepare(message)
+      case 'reserve':
+        return this.#parts.reserve(message)
       case 'commit':
         return this.#parts.commit(message.id, message.revision)
       case 'abort':
