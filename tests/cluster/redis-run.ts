@@ -3,11 +3,13 @@
  *
  * Clients append to lists and read them: singly, in pipelines, in scripts, and in transactions across shards with and
  * without WATCH. The history must be strictly serializable, and an error that promises no effect must have had none.
+ * Even seeds set `redis.compatible`, and also run scripts that reach undeclared keys of any shard.
  */
 
 import assert from 'node:assert/strict'
 import { Random } from '@orbitkv/base'
 import { checkLists, type HistoryTransaction, type ListOperation } from '@orbitkv/checker'
+import { clusterVersions } from '@orbitkv/routing'
 import { injectFaults, type RunResult, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { transactionService } from '@orbitkv/transactions'
 import { type Command, ErrorReply, RedisClient, type Reply, serveRedis } from './simulated-redis.ts'
@@ -21,27 +23,33 @@ const clientCount = 5
 /** A list of numbers is stored in the Redis type that its key names. */
 const keys = ['string:a', 'string:b', 'string:c', 'list:a', 'list:b', 'list:c', 'hash:a', 'hash:c']
 const appendToField = `return redis.call('HSET', KEYS[1], 'f', (redis.call('HGET', KEYS[1], 'f') or '') .. ARGV[1])`
+const callAll = 'local r = {} for i, c in ipairs(ARGV) do r[i] = redis.pcall(unpack(cjson.decode(c))) end return r'
 
 export async function redisRun(seed: number): Promise<RunResult> {
   const random = new Random(~seed)
+  const compatible = seed % 2 === 0
   const cluster: SimulatedCluster = new SimulatedCluster({
     seed,
     services: [transactionService({ randomUint32: () => random.uint32() })],
     shards: 2,
     workers: [1, 2, 2, 3],
     missShare: random.pick([0, 0.1, 0.3]),
-    onWorker: (worker) => serveRedis(cluster, worker),
+    onWorker: (worker) => serveRedis(cluster, worker, { compatible }),
   })
   const history: HistoryTransaction<ListOperation>[] = []
   const values = { last: 0 }
   const clients = Array.from({ length: clientCount }, () => new ListClient(cluster, history, values))
   const scenario = async (): Promise<undefined> => {
     await cluster.untilHealthy()
+    // A fault could otherwise keep the new cluster at a version that has no scripts across shards.
+    const routers = cluster.machines.flatMap(({ workers }) => workers.map(({ host }) => host.router))
+    while (compatible && routers.some((router) => router.clusterVersion < clusterVersions.fifth))
+      await cluster.clock.sleep(100)
     const endMs = cluster.clock.monotonic() + faultMs
     await Promise.all([
       injectFaults(cluster, faultMs),
       random.chance(2) && splitAtRandom(cluster),
-      ...clients.map((client) => client.runUntil(endMs)),
+      ...clients.map((client) => client.runUntil(endMs, compatible)),
     ])
     await cluster.verify()
     await clients[0].readAll()
@@ -68,7 +76,7 @@ class ListClient {
     this.#values = values
   }
 
-  async runUntil(endMs: number): Promise<void> {
+  async runUntil(endMs: number, hasScripts: boolean): Promise<void> {
     const { clock, random } = this.#cluster
     for (; clock.monotonic() < endMs; await clock.sleep(random.below(100))) {
       if (!(await this.#connect())) continue
@@ -77,7 +85,8 @@ class ListClient {
         ...(random.chance(2) && { value: ++this.#values.last }),
       }))
       const watched = Array.from({ length: random.below(3) }, () => random.pick(keys))
-      await (random.chance(2) ? this.#pipeline(steps) : this.#transact(watched, steps))
+      if (hasScripts && random.chance(3)) await this.#script(watched, steps)
+      else await (random.chance(2) ? this.#pipeline(steps) : this.#transact(watched, steps))
     }
   }
 
@@ -102,6 +111,14 @@ class ListClient {
     const startedAt = this.#cluster.clock.monotonic()
     const replies = await this.#send(steps.map(commandOf))
     for (const [i, step] of steps.entries()) this.#record([step], [replies[i]], outcomeOf(replies[i]), startedAt)
+  }
+
+  async #script(declared: readonly string[], all: readonly Step[]): Promise<void> {
+    const startedAt = this.#cluster.clock.monotonic()
+    const steps = all.filter((step) => commandOf(step)[0] !== 'EVAL')
+    const commands = steps.map((step) => JSON.stringify(commandOf(step)))
+    const [result] = await this.#send([['EVAL', callAll, declared.length, ...declared, ...commands]])
+    this.#record(steps, Array.isArray(result) ? result : [], outcomeOf(result), startedAt)
   }
 
   /** A watched key is read before MULTI, and counts as a read of the transaction. */

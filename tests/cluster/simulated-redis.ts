@@ -1,7 +1,7 @@
 /** The Redis servers of a simulated cluster, wired as `orbit serve` wires them, and a client on the simulated network. */
 
 import assert from 'node:assert/strict'
-import { ClientCount, hostRedis, redisCluster } from '@orbitkv/redis'
+import { ClientCount, hostRedis, type RedisLimits, redisCluster } from '@orbitkv/redis'
 import { endpointName, Router, SlotMap } from '@orbitkv/routing'
 import type { Clock, Connection } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
@@ -27,7 +27,11 @@ async function compileLua(): Promise<void> {
 }
 
 /** Call it from the cluster's `onWorker`. A logged error that has no code is a bug, and fails the run. */
-export async function serveRedis(cluster: SimulatedCluster, { process, host, node }: RunningWorker): Promise<void> {
+export async function serveRedis(
+  cluster: SimulatedCluster,
+  { process, host, node }: RunningWorker,
+  limits: Partial<RedisLimits> = {},
+): Promise<void> {
   const { index, count } = node.workers
   const machine = cluster.machines.find(({ name }) => name === node.nodeId)!
   const addressOf = (worker: number) => ({ host: machine.name, port: firstPort + worker })
@@ -36,7 +40,7 @@ export async function serveRedis(cluster: SimulatedCluster, { process, host, nod
     version: '0',
     clock: process,
     network: process.network,
-    limits: { protectedMode: false, clusterTimeoutMs },
+    limits: { protectedMode: false, clusterTimeoutMs, ...limits },
     log(level, message, error) {
       if (level !== 'error' || !process.isAlive) return
       const { code = 'internal' } = (error ?? {}) as { code?: string }
@@ -52,6 +56,9 @@ export async function serveRedis(cluster: SimulatedCluster, { process, host, nod
 
 export class RedisClient {
   isClosed = false
+  replyMsMax: number = replyMsMax
+  /** The channel and text of each message that matched a subscribed pattern. */
+  readonly messages: string[] = []
   readonly #connection: Connection
   readonly #clock: Clock
   readonly #waiting: PromiseWithResolvers<Reply>[] = []
@@ -80,7 +87,7 @@ export class RedisClient {
     this.#waiting.push(...replies)
     const bytes = Buffer.from(commands.map(encode).join(''), 'latin1')
     this.#connection.send(bytes, 0, bytes.length)
-    const timer = this.#clock.after(replyMsMax, () => this.close())
+    const timer = this.#clock.after(this.replyMsMax, () => this.close())
     return Promise.all(replies.map(({ promise }) => promise)).finally(() => timer.cancel())
   }
 
@@ -102,6 +109,10 @@ export class RedisClient {
     this.#received += text
     for (let next = parse(this.#received, 0); next !== undefined; next = parse(this.#received, 0)) {
       this.#received = this.#received.slice(next.end)
+      if (Array.isArray(next.reply) && next.reply[0] === 'pmessage') {
+        this.messages.push(next.reply.slice(2).join(' '))
+        continue
+      }
       const waiting = this.#waiting.shift()
       assert.ok(waiting, `a reply has no command: ${next.reply}`)
       waiting.resolve(next.reply)

@@ -1,6 +1,7 @@
 /** The Redis server's limits on the resources that clients may use. */
 
-import { bytes, config, count, duration, flag, GiB, KiB, MiB, minute, second, type Values } from '@orbitkv/base'
+import { bytes, config, count, duration, flag, GiB, KiB, MiB, minute, second, text, type Values } from '@orbitkv/base'
+import { readClasses } from './protocol/event-classes.ts'
 import type { ParserLimits } from './protocol/parser.ts'
 
 export const redisConfig = config(
@@ -145,6 +146,34 @@ export const redisConfig = config(
       max: 60 * minute,
       why: "how long a forwarded command waits for its shard's leader",
     }),
+    compatible: flag({
+      default: false,
+      why: 'make several workers or nodes answer as one Redis does; it turns on the next five settings',
+    }),
+    crossSlot: flag({
+      default: false,
+      why: 'run commands and scripts on keys of several slots as transactions, instead of replying CROSSSLOT',
+    }),
+    orderedEffects: flag({
+      default: false,
+      why: "keep a pipeline's commands and notifications in order across shards, at a commit for each change of shard",
+    }),
+    scopeByPort: flag({
+      default: false,
+      why: 'count the whole cluster on the Redis port, and only one worker on each port that cluster clients are given',
+    }),
+    keepBlocked: flag({
+      default: false,
+      why: 'keep blocked clients waiting through a handover, move or split, instead of replying UNBLOCKED',
+    }),
+    closeOnUncertain: flag({
+      default: false,
+      why: 'close the connection instead of replying UNCERTAIN; a client that then resends may repeat a write',
+    }),
+    notifyKeyspaceEvents: text({
+      default: '',
+      why: 'the keyspace notifications to send from startup, in the letters of notify-keyspace-events',
+    }),
     protectedMode: flag({
       default: true,
       why: 'accept only loopback clients while the default user has no password',
@@ -156,11 +185,19 @@ export const redisConfig = config(
     if (limits.outputPauseBytes > limits.outputBytesMax) faults.push('outputPauseBytes must be at most outputBytesMax')
     if (limits.frameBytesMax > limits.buffersBytesMax) faults.push('frameBytesMax must be at most buffersBytesMax')
     if (limits.outputBytesMax > limits.buffersBytesMax) faults.push('outputBytesMax must be at most buffersBytesMax')
+    if (readClasses(limits.notifyKeyspaceEvents) === undefined)
+      faults.push('notifyKeyspaceEvents must consist of the letters Ag$lshzxeKEtmdn')
     return faults
   },
 )
 
 export type RedisLimits = Values<typeof redisConfig.settings>
+
+type Compatibility = 'crossSlot' | 'orderedEffects' | 'scopeByPort' | 'keepBlocked' | 'closeOnUncertain'
+
+export function isOn(limits: RedisLimits, setting: Compatibility): boolean {
+  return limits.compatible || limits[setting]
+}
 
 /** The request limits before authentication. As in Redis, they are just large enough to authenticate. */
 export function unauthenticatedLimitsOf({ lineBytesMax }: RedisLimits): ParserLimits {

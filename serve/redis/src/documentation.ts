@@ -104,7 +104,7 @@ function limitSection(): string {
   const lines = ['## Limits', '', 'Keys of the section `[redis]` of `orbit.toml`.', '']
   lines.push('| Key | Default | Range | Description |', '|---|---|---|---|')
   for (const [name, { default: value, kind, min, max, why }] of Object.entries(redisConfig.settings)) {
-    const range = kind === 'flag' ? 'true, false' : `${number(min)} to ${number(max)}`
+    const range = kind === 'flag' ? 'true, false' : kind === 'text' ? 'text' : `${number(min)} to ${number(max)}`
     const reason = renameSettings(why, redisConfig.settings, snakeCase)
     lines.push(`| \`${snakeCase(name)}\` | ${number(value)} | ${range} | ${reason} |`)
   }

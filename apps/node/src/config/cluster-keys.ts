@@ -184,12 +184,12 @@ export function clusterFaults(valueOf: ValueOf): { path: string; fault: string }
 }
 
 /**
- * Checks that the workers' port ranges are valid and include no other configured port. With several workers, each needs
- * a peer port and a Redis port. The Redis ports follow the peer ports unless `server.worker_port` is set.
+ * Checks that the workers' port ranges are valid and include no other configured port. With several workers or `redis.scope_by_port`,
+ * each needs a peer port and a Redis port. The Redis ports follow the peer ports unless `server.worker_port` is set.
  */
 function workerPortFaults(valueOf: ValueOf): { path: string; fault: string }[] {
   const workers = valueOf('server.workers')
-  if (workers === 1) return []
+  if (workers === 1 && !valueOf('redis.compatible') && !valueOf('redis.scope_by_port')) return []
   const ranges = [
     ['cluster.port', valueOf('server.worker_port') === 0 ? 2 * workers : workers],
     ['server.worker_port', workers],

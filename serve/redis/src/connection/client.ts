@@ -12,7 +12,7 @@ import type { Address, Connection } from '@orbitkv/runtime'
 import type { SlotLocks } from '@orbitkv/shard'
 import { unknownRevision } from '@orbitkv/shard'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
-import type { RedisLimits } from '../config.ts'
+import { isOn, type RedisLimits } from '../config.ts'
 import type { Subscriptions } from '../core/channels.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { ReplyMode, Session, TrackingState } from '../core/session.ts'
@@ -58,6 +58,7 @@ const laneParts = 16
 /** A command's wait for slot locks. */
 export interface LockWait {
   readonly locks: SlotLocks
+  readonly slots: readonly number[]
   /** `missed` means that the command neither holds the locks nor was refused them, and must request them again. */
   state: 'granted' | 'refused' | 'missed'
   release: () => void
@@ -102,6 +103,10 @@ export class Client implements Session, GateClient, ReplySlotClient {
   lockWait: LockWait | undefined
   /** The version of the hash slot map that was used to route the commands now in flight. */
   slotMapVersion = 0
+  /** Where the commands in flight went, while their effects are kept in order (workers/effect-order.ts). */
+  lastTarget: number | undefined
+  /** Whether the current command's script has reached beyond its shard, so that it must run again as a transaction. */
+  leavesShard = false
   readonly held: GateClient['held'] = []
   /** On a connection that forwards commands from another worker, the shard that they run on. */
   shard: LocalShard | undefined
@@ -246,6 +251,11 @@ export class Client implements Session, GateClient, ReplySlotClient {
     })
   }
 
+  /** Whether a write on a shard of this worker may still be waiting for its commit. */
+  get hasHeldWrite(): boolean {
+    return this.#lastWriteTurn === this.#host.gate.turn || this.held.length > 0
+  }
+
   recordWrite(): void {
     this.writesSent++
     this.#lastWriteTurn = this.#host.gate.turn
@@ -301,7 +311,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
     // The session has recorded revisions that may never commit, and must not report them as lost.
     for (const shard of this.revisions?.keys() ?? []) this.revisions!.set(shard, unknownRevision)
     const isPlain = !this.isLane && !this.isMonitor && this.subscriptions === undefined && this.#lastSetupTurn < turn
-    if (this.#host.isCluster && isPlain) {
+    if (this.#host.isCluster && isPlain && !isOn(this.#host.limits, 'closeOnUncertain')) {
       const bytes = this.#lastWriteTurn >= turn ? uncertainReply(error) : unavailableReply(error)
       this.#failure = { turn, scanner: new ReplyScanner(), bytes, slices: 0, release: () => {} }
     } else this.disconnect()

@@ -17,7 +17,7 @@ import type { SliceOwner, SliceSource, Slices } from '../protocol/output.ts'
 
 export interface GateClient extends SliceOwner {
   /** The commits that this client waits for, and the replies held behind them, oldest first. Only the gate uses it. */
-  readonly held: (Commit | HeldReply)[]
+  readonly held: (Commit | HeldReply | (() => void))[]
   readonly followed?: Followed | undefined
   /** Sends `chunk.bytes[start, end)` and releases the chunk. */
   deliver(chunk: SliceSource, start: number, end: number, turn: number): void
@@ -38,6 +38,8 @@ class Commit {
   readonly turn: number
   readonly clients: GateClient[] = []
   readonly callbacks: (() => void)[] = []
+  /** They start once the commit has succeeded, and its replies wait for them. */
+  relays: (() => Promise<void>)[] | undefined
   isDone = false
   error: Error | undefined
 
@@ -58,6 +60,7 @@ export class Gate {
   #open: Commit[] = []
   /** When each unfinished commit was requested, oldest first. */
   readonly #pending = new InFlightMap<Commit, number>()
+  readonly #releases: (readonly [GateClient, () => void])[] = []
 
   constructor(onFailure: (error: Error) => void) {
     this.#onFailure = onFailure
@@ -78,6 +81,18 @@ export class Gate {
   /** Calls `callback` once the shard has committed this turn's writes. It is not called if the commit fails. */
   afterCommit(owner: Committer, callback: () => void): void {
     this.#commitOf(owner, 'quorum').callbacks.push(callback)
+  }
+
+  /** Like `afterCommit`, and the replies that wait for that commit wait for `relay` too. It must not reject. */
+  beforeReplies(owner: Committer, relay: () => Promise<void>): void {
+    const commit = this.#commitOf(owner, 'quorum')
+    commit.relays ??= []
+    commit.relays.push(relay)
+  }
+
+  /** Resolves once nothing that the client has run, up to the end of this turn, waits for a commit. */
+  released(client: GateClient): Promise<void> {
+    return new Promise((resolve) => this.#releases.push([client, resolve]))
   }
 
   /** Requests the commits needed so far. Must be called before a shard changes its role. */
@@ -113,6 +128,10 @@ export class Gate {
       }
     }
     slices.count = 0
+    for (let next = this.#releases.pop(); next !== undefined; next = this.#releases.pop()) {
+      next[0].held.push(next[1])
+      deliverReleased(next[0])
+    }
     return isAnyHeld
   }
 
@@ -125,6 +144,12 @@ export class Gate {
 
   #finish(commit: Commit, error: Error | undefined): void {
     if (commit.isDone) return
+    const { relays } = commit
+    if (relays !== undefined && error === undefined) {
+      commit.relays = undefined
+      void Promise.all(relays.map((relay) => relay())).then(() => this.#finish(commit, undefined))
+      return
+    }
     this.#pending.take(commit)
     commit.isDone = true
     commit.error = error
@@ -140,7 +165,8 @@ function deliverReleased(client: GateClient): void {
     const next = held[0]!
     if (next instanceof Commit && !next.isDone) return
     held.shift()
-    if (!(next instanceof Commit)) client.deliver(next.chunk, next.start, next.end, next.turn)
+    if (typeof next === 'function') next()
+    else if (!(next instanceof Commit)) client.deliver(next.chunk, next.start, next.end, next.turn)
     else if (next.error !== undefined) client.fail(next.error, next.turn)
   }
 }

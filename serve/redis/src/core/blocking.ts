@@ -16,6 +16,7 @@ import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { latin1 } from '../protocol/text.ts'
 import type { Call, Command } from './command.ts'
+import { findKeys } from './key-positions.ts'
 import type { Session } from './session.ts'
 
 /** A timer with a longer delay would fire immediately, so timeouts are capped at about 24 days. */
@@ -43,6 +44,7 @@ export type End = 'timeout' | 'unblocked' | 'role-change'
 interface Waiting extends Wait {
   readonly names: readonly string[]
   timer: Timer | undefined
+  readonly sinceMs: number
 }
 
 /** What `Blocking` needs from its server. */
@@ -55,7 +57,7 @@ export interface BlockingHost {
    */
   serve(wait: Wait, name: string): boolean | Promise<void>
   /** Replies and resumes the client. */
-  end(wait: Wait, how: End): void
+  end(wait: Wait, how: End, waitedMs: number): void
   /** Resumes a client that already has its reply. */
   release(session: Session): void
 }
@@ -70,7 +72,7 @@ export class Blocking {
   readonly #byName = new Map<string, Set<Waiting>>()
   #ready = new Set<string>()
   /** Keys to serve again once an element has been loaded. */
-  readonly #fetching = new Set<string>()
+  readonly #fetching = new Map<string, Promise<void>>()
 
   /** `inTurn` runs a callback in the context of this shard, for work that no command triggered. */
   constructor(host: BlockingHost, inTurn: (run: () => void) => void) {
@@ -81,6 +83,24 @@ export class Blocking {
   /** The number of blocked clients. */
   get count(): number {
     return this.#bySession.size
+  }
+
+  /** Resolves once a waiter whose data is being loaded has had its turn. Undefined if there is none. */
+  get loading(): Promise<void> | undefined {
+    return this.#fetching.values().next().value
+  }
+
+  /** Like `loading`, if the command could otherwise overtake such a waiter, or one that a move serves in turn. */
+  servedBefore(command: Command, { arguments: args, session, server }: Call): Promise<void> | undefined {
+    if (this.#fetching.size === 0) return undefined
+    const hasHiddenKeys = /^(exec|eval|flush|swapdb|keys|dbsize)/.test(command.name)
+    if (hasHiddenKeys || (command.mayWrite && server.notifications.isOn)) return this.loading
+    const names = new Set(this.#fetching.keys())
+    for (const name of names) {
+      for (const wait of this.#byName.get(name) ?? [])
+        for (const other of namesOf(wait.command, wait.arguments, wait.session)) names.add(other)
+    }
+    return namesOf(command, args, session).some((name) => names.has(name)) ? this.loading : undefined
   }
 
   isWaiting(session: Session): boolean {
@@ -99,7 +119,7 @@ export class Blocking {
     const names = wait.keyIndexes.map((index) =>
       nameOf(database, latin1(args.bytes, args.start(index), args.end(index))),
     )
-    const waiting: Waiting = { ...wait, names, timer: undefined }
+    const waiting: Waiting = { ...wait, names, timer: undefined, sinceMs: this.#host.clock.monotonic() }
     if (wait.timeoutMs > 0) {
       waiting.timer = this.#host.clock.after(Math.min(wait.timeoutMs, timerMsMax), () =>
         this.end(wait.session, 'timeout'),
@@ -121,7 +141,7 @@ export class Blocking {
   end(session: Session, how: End): boolean {
     const waiting = this.#remove(session)
     if (waiting === undefined) return false
-    this.#host.end(waiting, how)
+    this.#host.end(waiting, how, this.#host.clock.monotonic() - waiting.sinceMs)
     return true
   }
 
@@ -178,12 +198,12 @@ export class Blocking {
   }
 
   #serveAfter(fetched: Promise<void>, name: string): void {
-    this.#fetching.add(name)
-    void fetched.then(() => {
+    const served = fetched.then(() => {
       this.#fetching.delete(name)
       this.#ready.add(name)
       this.#inTurn(() => this.serveReady())
     })
+    this.#fetching.set(name, served)
   }
 
   #remove(session: Session): Waiting | undefined {
@@ -198,6 +218,13 @@ export class Blocking {
     }
     return waiting
   }
+}
+
+function namesOf({ keys = [] }: Command, args: Arguments, { database }: Session): string[] {
+  const names: string[] = []
+  for (const spec of keys)
+    findKeys(spec, args, 0, (i) => names.push(nameOf(database, latin1(args.bytes, args.start(i), args.end(i)))))
+  return names
 }
 
 /** Builds a map key: one character for the database, followed by the key. */

@@ -113,6 +113,10 @@ export class Channels {
     return this.#channels.keys()
   }
 
+  patterns(): Iterable<string> {
+    return this.#patterns.keys()
+  }
+
   shardNames(): Iterable<string> {
     return this.#shardChannels.keys()
   }

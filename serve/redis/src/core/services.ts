@@ -12,8 +12,8 @@ import type {
 } from '@orbitkv/access'
 import type { WatchOptions } from '@orbitkv/store'
 import type { Arguments } from '../protocol/arguments.ts'
+import type { EventClass } from '../protocol/event-classes.ts'
 import type { Call, Command } from './command.ts'
-import type { EventClass } from './event-classes.ts'
 import type { Session, TrackingMode } from './session.ts'
 
 /**
@@ -96,6 +96,7 @@ export interface DenialCounts {
 export interface Script {
   /** The SHA-1 digest as 40 lowercase hexadecimal digits. */
   readonly digest: string
+  readonly source: Uint8Array
   /** The source without its shebang line, if any. The newline is kept so that line numbers do not change. */
   readonly text: Uint8Array
   /** Approximate memory usage, counted against the limit on all scripts. */

@@ -32,7 +32,7 @@ export type Spread =
   | { readonly kind: 'here' }
   /** Run on the shard of the single key. This common case is separate from `keys` for speed. */
   | { readonly kind: 'key'; readonly index: number }
-  /** Run on the shard of the keys. They must share a slot, except for WATCH, MSET, MSETNX and blocking pops. */
+  /** Run on the shard of the keys. Without `crossSlot` they must share a slot, except for WATCH, MSET, MSETNX and blocking pops. */
   | { readonly kind: 'keys' }
   /** Send each key to its own shard and merge the replies. */
   | { readonly kind: 'split'; readonly merge: 'agg_sum' | 'in_key_order' }

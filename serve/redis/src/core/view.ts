@@ -72,6 +72,8 @@ export interface ServerView {
   readonly log: Log
   readonly debugStore: DebugStore | undefined
   readonly address: Address
+  /** The address for plain clients, if `address` is this worker's own. */
+  readonly sharedAddress: Address | undefined
   readonly startedMs: number
   /** 40 hexadecimal digits, new at each start. */
   readonly runId: string

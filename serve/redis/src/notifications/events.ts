@@ -4,7 +4,7 @@
  */
 
 import type { Call, Command, CommandGroup } from '../core/command.ts'
-import type { EventClass } from '../core/event-classes.ts'
+import type { EventClass } from '../protocol/event-classes.ts'
 import type { RecordedChange } from './recording-owner.ts'
 
 export interface KeyEvent {

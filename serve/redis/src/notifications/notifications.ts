@@ -14,10 +14,10 @@ import { usesOf } from '../access/key-uses.ts'
 import { redisKeyspace } from '../collections/keyspaces.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { Databases } from '../core/databases.ts'
-import { type EventClass, readClasses, writeClasses, wrongClass } from '../core/event-classes.ts'
 import { deliverNow } from '../core/messages.ts'
 import { isLeftOver } from '../core/shard.ts'
 import type { ServerView } from '../core/view.ts'
+import { type EventClass, readClasses, writeClasses, wrongClass } from '../protocol/event-classes.ts'
 import { DatabaseWatches, type OpenWatcher } from './database-watches.ts'
 import { eventsOf } from './events.ts'
 import { type RecordedChange, RecordingOwner } from './recording-owner.ts'
@@ -39,7 +39,7 @@ export interface ExternalKeyEvent {
   readonly key: Uint8Array
 }
 
-interface Message {
+export interface Notification {
   readonly database: number
   readonly kind: EventClass
   readonly name: string
@@ -54,9 +54,9 @@ export class Notifications {
   /** The keys written by the current command. */
   #recorded: RecordedChange[] = []
   /** The events that the current command reported explicitly. */
-  #explicit: Message[] = []
+  #explicit: Notification[] = []
   /** The events of the commands of the running transaction. */
-  #waiting: Message[] = []
+  #waiting: Notification[] = []
   #missesBefore = 0
   readonly #watches: DatabaseWatches
 
@@ -136,14 +136,16 @@ export class Notifications {
   /**
    * Schedules the waiting events to be sent. Call it once the commands that caused them have been written to the store.
    */
-  committed(): void {
-    const waiting = this.#waiting
+  committed(waiting: readonly Notification[] = this.take()): void {
     if (waiting.length === 0) return
-    // A blocked client may be served before these are sent, and its failure or miss must not discard them.
-    this.#waiting = []
     this.#options.server.later(() => {
       for (const message of waiting) this.#publish(message)
     })
+  }
+
+  /** Removes the waiting events. A blocked client may be served before they are sent, and its miss must not discard them. */
+  take(): Notification[] {
+    return this.#waiting.splice(0)
   }
 
   /** Discards the events of a failed command, or of all commands of a failed transaction. */
@@ -164,7 +166,7 @@ export class Notifications {
     if (this.#classes.has(kind)) this.#waiting.push({ database, kind, name, key })
   }
 
-  #publish({ database, name, key }: Message): void {
+  #publish({ database, name, key }: Notification): void {
     const { server } = this.#options
     const keyText = Buffer.from(key).toString('latin1')
     const about: [letter: string, channel: string, message: Uint8Array][] = [

@@ -5,6 +5,8 @@
 
 import { decodeText, encodeText } from '@orbitkv/bytes'
 
+export const unblockedText = 'UNBLOCKED client unblocked via CLIENT UNBLOCK'
+export const leaderChangedText = "UNBLOCKED force unblock from blocking operation, the shard's leader changed"
 export const lockedText = 'TRYAGAIN the command had no effect: a transaction across shards has kept a key locked'
 export const sessionLostText =
   'SESSIONLOST a restore or a failure has lost a write that this session has seen; its next read returns the current state'
@@ -15,6 +17,10 @@ export function unavailableReply(cause: Error): Uint8Array {
 
 export function uncertainReply(cause: Error): Uint8Array {
   return errorReply('UNCERTAIN the command may or may not have taken effect', cause)
+}
+
+export function isUncertain(bytes: Uint8Array, start: number, end: number): boolean {
+  return bytes[start] === 0x2d && decodeText(bytes.subarray(start, end)).startsWith('-UNCERTAIN the command')
 }
 
 /** Whether the reply is an error that guarantees the command had no effect. */

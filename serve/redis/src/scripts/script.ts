@@ -21,11 +21,11 @@ export function readScript(source: Uint8Array): Script {
   const digest = sha1(source)
   const bytes = source.length + objectBytes
   const isMarked = source[0] === 0x23 && source[1] === 0x21
-  if (!isMarked) return { digest, text: source, bytes, flags: undefined }
+  if (!isMarked) return { digest, source, text: source, bytes, flags: undefined }
   const lineEnd = source.indexOf(0x0a)
   if (lineEnd < 0) throw new CommandError('ERR Invalid script shebang')
   const flags = readFlags(Buffer.from(source.subarray(0, lineEnd)).toString())
-  return { digest, text: source.subarray(lineEnd), bytes, flags }
+  return { digest, source, text: source.subarray(lineEnd), bytes, flags }
 }
 
 function readFlags(line: string): ReadonlySet<string> {

@@ -3,6 +3,7 @@
  * blocking pops.
  */
 
+import { Random } from '@orbitkv/base'
 import type { Change } from '@orbitkv/engine'
 import { type Acknowledgement, type Call, routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
@@ -10,6 +11,7 @@ import { loadAndRun, type Shard, sweepKeys } from '@orbitkv/shard'
 import { checkSize, coordinate, type Participant, type Vote } from '@orbitkv/transactions'
 import { collectionEviction } from '../collections/eviction.ts'
 import { databaseCount, keyspaceAt, redisKeyspace, stringTag } from '../collections/keyspaces.ts'
+import { typeName } from '../core/command.ts'
 import { hasChanged, nameOf, revisionOfName } from '../core/transaction.ts'
 import { Division } from '../workers/division.ts'
 import { indexesOfKeys } from '../workers/routed-keys.ts'
@@ -17,12 +19,16 @@ import {
   type Await,
   argumentsOf,
   type ExecResult,
+  type KeyState,
+  type PieceWork,
   type RedisRequest,
   serviceName,
   type Work,
 } from '../workers/shard-messages.ts'
 import type { PartRunner } from './part-runner.ts'
 import type { RedisShard } from './redis-shard.ts'
+import { Rehearsal } from './rehearsal.ts'
+import { type Trial, Trials } from './trials.ts'
 
 /**
  * A blocking pop on another worker waits here by long polling. Each poll ends after this long, so that it returns
@@ -38,10 +44,14 @@ const argumentOverheadBytes = 64
  */
 type Refusal = string | undefined
 
-export class CrossShardService implements Participant<Work, Refusal, Uint8Array[]> {
+export class CrossShardService implements Participant<Work | PieceWork, Refusal | Trial, Uint8Array[]> {
   readonly #hosted: Shard
   readonly #shard: RedisShard
   readonly #runner: PartRunner
+  readonly #trials: Trials
+  readonly #random: Random
+  /** Ends the call of each transaction that this shard coordinates. */
+  readonly #interrupts = new Set<() => void>()
   /** The function that ends each waiter's wait. */
   readonly #wakeByWaiter = new Map<string, () => void>()
   readonly #wakesByName = new Map<string, Set<() => void>>()
@@ -50,17 +60,26 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
     this.#hosted = hosted
     this.#shard = shard
     this.#runner = runner
+    this.#trials = new Trials(hosted, shard, runner)
+    this.#random = new Random(hosted.clock.now() + hosted.id)
     shard.onCollectionWritten = (database, key, start, end) => {
       if (this.#wakesByName.size === 0) return
       for (const wake of this.#wakesByName.get(nameOf(database, key, start, end)) ?? []) wake()
     }
   }
 
-  call(request: RedisRequest, { acknowledgement }: Call): Promise<ExecResult | undefined> {
-    return request.kind === 'await' ? this.#await(request) : this.#exec(request.work, acknowledgement)
+  call(request: RedisRequest, { acknowledgement }: Call): Promise<ExecResult | KeyState | undefined> {
+    if (request.kind === 'await') return this.#await(request)
+    return request.kind === 'exec'
+      ? this.#exec(request.work, acknowledgement)
+      : this.#rehearse(request.work, acknowledgement)
   }
 
-  vote({ watched, commands }: Work): Vote<Refusal> {
+  vote(work: Work | PieceWork): Vote<Refusal | Trial> {
+    return 'pieces' in work ? { canCommit: true, value: work.trial && this.#trials.try(work) } : this.#check(work)
+  }
+
+  #check({ watched, commands }: Work): Vote<Refusal> {
     let partBytes = 0
     for (const words of commands) {
       const args = argumentsOf(words)
@@ -79,9 +98,10 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
     return { canCommit: !hasChanged(this.#shard.databases, watched), value: undefined }
   }
 
-  apply(work: Work, records: readonly Change[]): Uint8Array[] {
-    if (this.#shard.isStopped) throw routingErrors.not_leader({ shard: this.#shard.id })
-    return this.#runner.run(this.#shard, this.#hosted, work, records)
+  apply(work: Work | PieceWork, records: readonly Change[]): Uint8Array[] {
+    if (!('pieces' in work)) return this.#runner.run(this.#shard, this.#hosted, work, records)
+    this.#trials.apply(work, records)
+    return []
   }
 
   /**
@@ -99,6 +119,28 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
 
   endWaits(): void {
     for (const wake of this.#wakeByWaiter.values()) wake()
+    for (const interrupt of this.#interrupts) interrupt()
+  }
+
+  /**
+   * A handover cannot wait for other shards. It need not either: an undecided transaction can no longer commit here, and a
+   * decided one has its replies, which the shard holds until the decision has committed.
+   */
+  #rehearse(work: Work, acknowledgement: Acknowledgement): Promise<ExecResult> {
+    const rehearsal = new Rehearsal(this.#trials, work, this.#random.uint32())
+    return new Promise((resolve, reject) => {
+      const end = (error: unknown): void => {
+        if (rehearsal.result === undefined) reject(error)
+        else if (acknowledgement !== 'all') resolve(rehearsal.result)
+        else reject(routingErrors.outcome_unknown({ reason: 'not every shard has confirmed the transaction yet' }))
+      }
+      const interrupt = (): void => end(routingErrors.not_leader({ shard: this.#shard.id }))
+      this.#interrupts.add(interrupt)
+      void rehearsal
+        .run(acknowledgement)
+        .then(resolve, end)
+        .then(() => this.#interrupts.delete(interrupt))
+    })
   }
 
   async #exec(whole: Work, acknowledgement: Acknowledgement): Promise<ExecResult> {
@@ -135,7 +177,7 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
     const unlock = await this.#hosted.locks.acquire(slots)
     try {
       return await loadAndRun(this.#hosted, () => {
-        const { canCommit, value: refusal } = this.vote(work)
+        const { canCommit, value: refusal } = this.#check(work)
         return canCommit ? { replies: this.apply(work, []) } : { refusal }
       })
     } finally {
@@ -143,11 +185,25 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
     }
   }
 
-  async #await({ waiter, database, keys }: Await): Promise<undefined> {
+  async #await({ waiter, database, keys, seen }: Await): Promise<KeyState | undefined> {
     const names = keys.map((key) => String.fromCharCode(database) + key)
-    this.#wakeByWaiter.get(waiter)?.()
-    if (names.some((name) => revisionOfName(this.#shard.databases, name) > 0)) return
-    await new Promise<void>((resolve) => {
+    const { databases, owner } = this.#shard
+    await loadAndRun(this.#hosted, () => {
+      const isUnchanged = names.every((name) => revisionOfName(databases, name) === (seen ?? 0))
+      this.#wakeByWaiter.get(waiter)?.()
+      return isUnchanged && !this.#shard.isStopped ? this.#untilWritten(waiter, names) : undefined
+    })
+    if (seen === undefined) return undefined
+    return loadAndRun(this.#hosted, () => {
+      // A later write must get a later revision.
+      owner.endBatch()
+      const record = databases.ownerOf(database).get(redisKeyspace, Buffer.from(keys[0], 'latin1'), 0, keys[0].length)
+      return { revision: record?.revision ?? 0, type: record === undefined ? 'none' : typeName(record) }
+    })
+  }
+
+  #untilWritten(waiter: string, names: readonly string[]): Promise<void> {
+    return new Promise((resolve) => {
       const wake = (): void => {
         timer.cancel()
         this.#wakeByWaiter.delete(waiter)

@@ -13,7 +13,9 @@ import type { BlockingHost, End, Wait } from '../core/blocking.ts'
 import type { Call } from '../core/command.ts'
 import type { Held } from '../core/pauses.ts'
 import type { Session } from '../core/session.ts'
+import { leaderChangedText, unblockedText } from '../protocol/cluster-errors.ts'
 import { OutputLimitReached, type Reply, type ReplyWriter } from '../protocol/reply.ts'
+import { repeatsWait } from '../workers/blocked-commands.ts'
 import type { Executor } from './executor.ts'
 
 /** What the exchange needs from its server. */
@@ -111,14 +113,13 @@ export class Exchange implements BlockingHost {
     return served
   }
 
-  end(wait: Wait, how: End): void {
+  end(wait: Wait, how: End, waitedMs: number): void {
     const { call, reply } = this.#host
     this.#host.openTurn()
     this.#encodeFor(wait.session as Client, () => {
       if (how === 'timeout') wait.replyTimeout(call)
-      else if (how === 'role-change')
-        reply.error("UNBLOCKED force unblock from blocking operation, the shard's leader changed")
-      else reply.error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
+      else if (how === 'unblocked') reply.error(unblockedText)
+      else if (!repeatsWait(wait, call, waitedMs)) reply.error(leaderChangedText)
     })
     wait.session.retry = undefined
     this.release(wait.session)

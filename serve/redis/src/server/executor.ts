@@ -58,9 +58,13 @@ export class Executor implements CommandRunner {
   refusals = 0
   /** Forwards commands to other shards. Undefined if there is only one shard. */
   router: CommandRouter | undefined
+  /** While set, it runs the commands of scripts, whose keys may then be on any shard. */
+  divert: ((call: Call) => void) | undefined
   readonly attempts = new Attempts()
   readonly #index: CommandIndex
   readonly #log: Log
+  /** The blocked clients whose turn has come, but whose data is still being loaded. */
+  #loadingWaiters = 0
 
   constructor(table: CommandTable, log: Log) {
     this.#index = new CommandIndex(table)
@@ -139,7 +143,8 @@ export class Executor implements CommandRunner {
     if (call.session.revisions !== undefined && isRejectedAsLost(command, call)) command.rejections++
     else if (call.server.conditions.isOn && this.#isRejectedByConditions(command, call)) command.rejections++
     else {
-      const loaded = this.attempts.run(command, call, this.#call)
+      const served = this.#loadingWaiters > 0 ? call.server.blocking.servedBefore(command, call) : undefined
+      const loaded = served ?? this.attempts.run(command, call, this.#call)
       if (loaded !== undefined) {
         if (call.session.followed?.isRunning !== true) follow(command, call)
         call.server.defer(command, call, loaded, 'loading')
@@ -217,6 +222,13 @@ export class Executor implements CommandRunner {
     }
   }
 
+  /** Runs a command of a rehearsed transaction, whose permissions and keys have been checked. */
+  runPiece(command: Command, call: Call): void {
+    if (!this.attempts.mayRun(command, call)) return
+    call.server.stats.commandsProcessed++
+    this.#call(command, call)
+  }
+
   runScripted(call: Call, mayWrite: boolean, mayGrow: boolean): void {
     const { arguments: args, reply, session, server } = call
     const command = this.find(args)
@@ -240,15 +252,16 @@ export class Executor implements CommandRunner {
       const denial = session.user.isFree ? undefined : server.access.refusalInScript(command, call)
       // The ACL log has recorded the denial.
       if (denial !== undefined) Loads.forbidRestart()
-      const problem = denial ?? this.router?.refusal(command, call)
+      const divert = command.name === 'select' ? undefined : this.divert
+      const problem = denial ?? (divert === undefined ? this.router?.refusal(command, call) : undefined)
       if (server.monitors.isOn) server.monitors.report(command, call, 'lua')
       if (command.isAudited && problem === undefined) server.access.audit(command, call, 'allowed')
       if (command.isDelete && problem === undefined) auditDelete(command, call, 'allowed', true)
-      if (problem === undefined) this.#call(command, call)
-      else {
+      if (problem !== undefined) {
         command.rejections++
         reply.error(problem)
-      }
+      } else if (divert === undefined) this.#call(command, call)
+      else divert(call)
     }
   }
 
@@ -288,7 +301,10 @@ export class Executor implements CommandRunner {
         if (!this.attempts.recordMiss(error)) this.#replyError(error, command, call)
       }
     }
-    return this.attempts.run(command, call, attempt) ?? isServed
+    const loaded = this.attempts.run(command, call, attempt)
+    if (loaded === undefined) return isServed
+    this.#loadingWaiters++
+    return loaded.then(() => void this.#loadingWaiters--)
   }
 
   /** Replies with an error. A rejected command aborts the open transaction at EXEC; a rejected EXEC discards it now. */

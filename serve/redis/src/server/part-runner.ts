@@ -7,10 +7,11 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import { type Change, Loads } from '@orbitkv/engine'
+import { type Change, coldMiss, Loads } from '@orbitkv/engine'
+import { routingErrors } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import { checkSize } from '@orbitkv/transactions'
-import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
+import { unauthenticatedUser } from '../access/built-in-users.ts'
 import { PendingChanges } from '../collections/pending.ts'
 import type { GateClient } from '../connection/gate.ts'
 import type { Call, Command } from '../core/command.ts'
@@ -19,7 +20,8 @@ import { runAtomically } from '../core/transaction.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { BuffersExhausted } from '../protocol/buffers.ts'
 import { OutputLimitReached, ReplyWriter } from '../protocol/reply.ts'
-import { argumentsOf, type Work } from '../workers/shard-messages.ts'
+import { replay } from '../workers/merge.ts'
+import { argumentsOf, type Piece, type Work, wordsOf } from '../workers/shard-messages.ts'
 import { runsOtherCommands } from '../workers/spread.ts'
 import { placeholderSession } from './placeholder-session.ts'
 import type { RedisShard } from './redis-shard.ts'
@@ -30,10 +32,15 @@ const recordOverheadBytes = 64
 
 export class PartRunner {
   readonly #turns: Turns
-  #reply: ReplyWriter<Session> | undefined
+  /** One for each level of nesting: a script has a writer, and so have the commands that it calls. */
+  readonly #spareWriters: ReplyWriter<Session>[] = []
 
   constructor(turns: Turns) {
     this.#turns = turns
+  }
+
+  get scriptMs(): number {
+    return this.#turns.limits.scriptMs
   }
 
   /** Looks up a command. This cannot fail, because the same lookup succeeded when the command was queued. */
@@ -44,21 +51,39 @@ export class PartRunner {
    * it writes nothing and throws. A part must always finish, so after `coldRetriesMax` attempts, misses become error replies.
    */
   run(shard: RedisShard, hosted: Shard, work: Work, records: readonly Change[]): Uint8Array[] {
+    return this.write(shard, new LimitedChanges(hosted, records), (call) => this.#runCommands(call, work))
+  }
+
+  /** Calls `run` as a transaction on `changes`, writes them, and sends what the transaction has queued for others. */
+  write<Result>(shard: RedisShard, changes: PendingChanges, run: (call: Call) => Result): Result {
+    return this.#transact(shard, changes, run, true)
+  }
+
+  /** Like `write`, but it leaves no trace. */
+  try<Result>(shard: RedisShard, changes: PendingChanges, run: (call: Call) => Result): Result {
+    return this.#transact(shard, changes, run, false)
+  }
+
+  #transact<Result>(shard: RedisShard, changes: PendingChanges, run: (call: Call) => Result, isKept: boolean): Result {
     const { call, exchange, executor } = this.#turns
-    const { reply } = call
-    const { notifications, owner } = shard
-    const changes = new LimitedChanges(hosted, records)
-    let replies: Uint8Array[] = []
+    const { random } = call
+    const { notifications, owner, blocking } = shard
+    if (shard.isStopped) throw routingErrors.not_leader({ shard: shard.id })
+    if (blocking.loading !== undefined) throw coldMiss(blocking.loading)
+    let result!: Result
+    let isWritten = false
     this.#turns.enterShard(shard)
-    call.session = sessionOf(work)
+    call.session = placeholderSession
     call.isInTransaction = true
     executor.attempts.begin(call)
     owner.endBatch()
     try {
       const runAll = (): void => {
-        replies = this.#runCommands(call, work)
+        result = run(call)
+        if (!isKept) changes.drop()
       }
       runAtomically(call, runAll, changes)
+      isWritten = isKept
       call.isInTransaction = false
       notifications.committed()
     } catch (error) {
@@ -67,37 +92,67 @@ export class PartRunner {
       executor.attempts.recordMiss(error)
       throw error
     } finally {
-      executor.attempts.end(call, Loads.hasMissed)
+      executor.attempts.end(call, !isWritten)
       owner.endBatch()
-      call.reply = reply
+      call.random = random
       Loads.outside(() => exchange.runAdded())
     }
-    return replies
+    return result
   }
 
-  #runCommands(call: Call, { commands, user }: Work): Uint8Array[] {
-    const { pool, limits } = this.#turns
-    const { server, session } = call
-    this.#reply ??= new ReplyWriter(pool, limits, server.stats)
-    call.reply = this.#reply
+  /** Resolves once the shard's writes of this turn have committed and their messages are delivered, or have failed. */
+  announced({ owner }: RedisShard): Promise<void> {
+    const session = sessionOf(placeholderSession)
+    this.#turns.gate.hold(session, owner, 'quorum')
+    return this.#turns.gate.released(session)
+  }
+
+  /** Removes and returns what the running transaction has queued for after its reply. */
+  takeEffects(): (() => void)[] {
+    return this.#turns.exchange.later.splice(0)
+  }
+
+  #runCommands(call: Call, work: Work): Uint8Array[] {
     let bytes = 0
-    return commands.map((words) => {
-      call.arguments = argumentsOf(words)
-      const command = this.find(call.arguments)
-      const isRestricted = user !== undefined && runsOtherCommands(command)
-      session.user = isRestricted ? (server.access.users.get(user) ?? unauthenticatedUser) : systemUser
-      const reply = this.#runCommand(command, call)
+    return work.commands.map((words) => {
+      const reply = this.#runAs(work.user, { ...work, words }, (command) => call.executor.runQueued(command, call))
       bytes += reply.length
-      return bytes > limits.outputBytesMax ? tooLarge : reply
+      return bytes > call.limits.outputBytesMax ? tooLarge : reply
     })
   }
 
-  #runCommand(command: Command, call: Call): Uint8Array {
-    const writer = this.#reply as ReplyWriter<Session>
+  /** Runs a command inside `write` or `try`, whichever shard its keys belong to. */
+  runPiece(piece: Piece, user?: string): Uint8Array {
+    const { call, executor } = this.#turns
+    return this.#runAs(user, piece, (command) => executor.runPiece(command, call))
+  }
+
+  /** Like `runPiece`, for a script whose commands `run` answers. */
+  runScript(script: Piece, user: string | undefined, run: (piece: Piece) => Uint8Array): Uint8Array {
+    const { executor } = this.#turns
+    executor.divert = ({ arguments: args, reply, session: { database } }) =>
+      replay(run({ database, protocol: reply.isVersion3 ? 3 : 2, words: wordsOf(args) }), reply)
+    try {
+      return this.runPiece(script, user)
+    } finally {
+      executor.divert = undefined
+    }
+  }
+
+  #runAs(user: string | undefined, piece: Piece, run: (command: Command) => void): Uint8Array {
+    const { call, pool, limits } = this.#turns
+    const { arguments: args, reply, session, server, databases } = call
+    const writer = this.#spareWriters.pop() ?? new ReplyWriter<Session>(pool, limits, server.stats)
     const { slices } = writer
+    call.reply = writer
+    call.arguments = argumentsOf(piece.words)
+    databases.enter(call, sessionOf(piece))
+    const command = this.find(call.arguments)
+    if (user !== undefined && runsOtherCommands(command))
+      call.session.user = server.access.users.get(user) ?? unauthenticatedUser
     writer.begin(call.session)
     try {
-      call.executor.runQueued(command, call)
+      run(command)
       writer.end()
       const parts = Array.from({ length: slices.count }, (_, i) =>
         slices.chunks[i].bytes.subarray(slices.starts[i], slices.ends[i]),
@@ -110,6 +165,10 @@ export class PartRunner {
       throw error
     } finally {
       slices.truncate(0, 0)
+      this.#spareWriters.push(writer)
+      call.reply = reply
+      call.arguments = args
+      databases.enter(call, session)
     }
   }
 }
@@ -118,22 +177,28 @@ export class PartRunner {
  * Builds a session for running a part. Its replies are returned to the shard host, which holds them until they commit,
  * so `deliver` and `fail` have nothing to do.
  */
-function sessionOf({ database, protocol }: Work): Session & GateClient {
+function sessionOf({ database, protocol }: Omit<Piece, 'words'>): Session & GateClient {
   return { ...placeholderSession, database, protocol, isLane: true, held: [], deliver: () => {}, fail: () => {} }
 }
 
 /**
  * Checks size limits at each write, so that an oversized write fails its own command instead of the whole batch later.
  */
-class LimitedChanges extends PendingChanges {
+export class LimitedChanges extends PendingChanges {
   readonly #shard: Shard
   /** An allowance for the index records that the store may add: an old and a new expiry or lease entry for each key. */
   #indexBytes = 0
+  readonly #nowMs: number | undefined
 
-  constructor(shard: Shard, records: readonly Change[]) {
+  constructor(shard: Shard, records: readonly Change[], nowMs?: number) {
     super(shard.store.owner)
     this.#shard = shard
+    this.#nowMs = nowMs
     super.write(records)
+  }
+
+  override now(): number {
+    return this.#nowMs ?? super.now()
   }
 
   override write(changes: readonly Change[]): void {

@@ -8,7 +8,8 @@ import { AccessRegistry } from '@orbitkv/access'
 import { Random } from '@orbitkv/base'
 import type { Family, MachineResources } from '@orbitkv/metrics'
 import { SlotMap } from '@orbitkv/routing'
-import type { Address, Clock, Connection, Log } from '@orbitkv/runtime'
+import type { Address, Clock, Connection, Log, Timer } from '@orbitkv/runtime'
+import type { Committer } from '@orbitkv/shard'
 import { countUserKeys } from '@orbitkv/store'
 import { Access, catalogueOf } from '../access/access.ts'
 import { systemUser } from '../access/built-in-users.ts'
@@ -17,7 +18,7 @@ import { CompactLimits } from '../collections/compact-limits.ts'
 import { allCommands } from '../commands/index.ts'
 import type { CommandTable } from '../commands/table.ts'
 import { commandsOf } from '../commands/table.ts'
-import { redisConfig } from '../config.ts'
+import { isOn, redisConfig } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
 import { ClientCount } from '../connection/client-count.ts'
 import { Connections } from '../connection/connections.ts'
@@ -61,6 +62,9 @@ import { settingsOf } from './settings.ts'
 import { Turns } from './turns.ts'
 
 const closeDeadlineMsDefault = 5000
+const unblockMs = 100
+/** Stands in for the shard of a transaction that has no keys. */
+const noStore: Committer = { settled: true, settle: (done) => done() }
 
 export class Server implements RedisServer, ServerView {
   readonly clock: Clock
@@ -374,11 +378,14 @@ export class Server implements RedisServer, ServerView {
   }
 
   sendToOtherWorkers({ kind, channel, message }: Message): void {
-    const { router, isGated, shard } = this.#turns
+    const { router, isGated, shard, limits, call } = this.#turns
     if (router === undefined) return
     const words = [kind === 'smessage' ? 'SPUBLISH' : 'PUBLISH', channel, latin1(message, 0, message.length)]
     const send = (): void => router.lanes.broadcast((lane) => lane.sendWords(words, discardReply))
-    if (isGated) this.gate.afterCommit(shard.owner, send)
+    if (isOn(limits, 'orderedEffects')) {
+      if (!isGated) this.gate.hold(call.session as Client, noStore, 'quorum')
+      this.gate.beforeReplies(isGated ? shard.owner : noStore, () => router.lanes.relay(words))
+    } else if (isGated) this.gate.afterCommit(shard.owner, send)
     else send()
   }
 
@@ -410,9 +417,17 @@ export class Server implements RedisServer, ServerView {
     this.pauses.stop()
     for (const shard of this.#turns.shards.all) shard.stopBackgroundWork()
     await this.#listeners.close()
-    // Unblock clients that wait on another shard, or their outstanding replies would delay shutdown until the deadline.
-    for (const client of this.#connections.clients.values()) this.#turns.router?.unblock(client, true)
-    await this.#connections.close(deadlineMs)
+    const closed = this.#connections.close(deadlineMs)
+    // A client that waits on another shard is closed without a reply, once that shard has confirmed that it popped nothing.
+    // This repeats, because a command that is still on its way cannot be unblocked yet.
+    let timer: Timer | undefined
+    const unblock = (): void => {
+      for (const client of this.sessions.values()) this.#turns.router?.unblock(client, true)
+      timer = this.clock.after(unblockMs, unblock)
+    }
+    unblock()
+    await closed
+    timer?.cancel()
   }
 }
 

@@ -48,10 +48,10 @@ export function settingsOf(server: ServerView, limits: RedisLimits, shards: Shar
       slowLog.commands.splice(entries)
     }),
   })
-  settings.set('notify-keyspace-events', {
-    get: () => server.notifications.classes,
-    change: (classes) => shards.configure('events', (shard) => shard.notifications.change(classes)),
-  })
+  const changeEvents = (classes: string) => shards.configure('events', (shard) => shard.notifications.change(classes))
+  settings.set('notify-keyspace-events', { get: () => server.notifications.classes, change: changeEvents })
+  const applyEvents = changeEvents(limits.notifyKeyspaceEvents)
+  if (typeof applyEvents !== 'string') applyEvents()
   settings.set('stream-node-max-entries', {
     get: () => server.streamNodeEntries,
     change: integer(0, Number.MAX_SAFE_INTEGER, (entries) => {

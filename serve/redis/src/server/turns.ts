@@ -151,6 +151,8 @@ export class Turns implements ClientHost, ExchangeHost {
       clock: this.clock,
       limits: this.limits,
       shards: this.shards,
+      scripts: server.scripts,
+      gate: this.gate,
       commands: server.commands(),
       use: (client, shard, level) => this.#use(client, shard as RedisShard, level),
       attach: (slot) => this.reply.attach(slot),

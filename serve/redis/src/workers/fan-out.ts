@@ -3,25 +3,31 @@
 /// <reference lib="es2024.collection" />
 
 import { encodeText } from '@orbitkv/bytes'
-import { slotOf } from '@orbitkv/routing'
+import { clusterVersions, slotOf } from '@orbitkv/routing'
 import { requestedDenialCount } from '../commands/acl.ts'
 import { killClients, noSuchClient } from '../commands/client.ts'
 import { hiddenArguments, requestedSlowLogCount } from '../commands/slowlog.ts'
-import type { ClientCall } from '../connection/client.ts'
+import { isOn } from '../config.ts'
+import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Command } from '../core/command.ts'
 import type { MergeKind } from '../core/spread.ts'
-import { isRefusal, uncertainReply } from '../protocol/cluster-errors.ts'
-import type { Forwarder, Request } from './forwarder.ts'
+import { isRefusal, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
+import { CommandError } from '../protocol/command-error.ts'
+import type { Forwarder, Request, Sender } from './forwarder.ts'
 import { Gather } from './gather.ts'
-import { discardReply, type Lane } from './lane.ts'
+import { discardReply, type Lane, NotRun } from './lane.ts'
+import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
-import { elementsOf, inKeyOrder, isError, list, mergeReplies } from './merge.ts'
+import { elementsOf, inKeyOrder, integer, isError, list, mergeReplies, wordOf } from './merge.ts'
 import type { Placement } from './placement.ts'
+import { type Words, wordsOf } from './shard-messages.ts'
+import { isOfAllKeys } from './spread.ts'
 
 type Merge = (replies: readonly Uint8Array[]) => Uint8Array
 
 const ok = encodeText('+OK\r\n')
+const notEveryNode = encodeText('-ERR notify-keyspace-events was not set on a node that is unreachable; try again\r\n')
 
 /** Methods that return a boolean return false if the command must run locally instead. */
 export class FanOut {
@@ -40,7 +46,7 @@ export class FanOut {
     const client = call.session
     const args = this.#forwarder.retain(call.arguments)
     const sum = mergerOf('agg_sum', call)
-    const send = (keyIndexes: readonly number[], sink: Sink): void => {
+    const send = (keyIndexes: readonly number[], sink: Sink, sender?: Sender): void => {
       const slots = keyIndexes.map((index) => slotOf(args.bytes, args.start(index), args.end(index)))
       const groups = [...Map.groupBy(keyIndexes.keys(), (i) => this.#placement.slots.shardOfSlot(slots[i]))]
       const order = (): number[][] => groups.map(([, indexes]) => indexes.map((i) => i + 1))
@@ -54,9 +60,9 @@ export class FanOut {
           isWrite,
           needsUser: false,
           write: (lane, to) => lane.send(args, to, own),
-          divide: (to) => send(own, to),
+          divide: (to, its) => send(own, to, its),
         }
-        this.#forwarder.send(client, request, gather.part(part))
+        this.#forwarder.send(client, request, gather.part(part), sender)
       }
     }
     send(
@@ -65,14 +71,88 @@ export class FanOut {
     )
   }
 
-  toAllShards({ isWrite }: Command, call: ClientCall, kind: MergeKind): void {
+  toAllShards(command: Command, call: ClientCall, kind: MergeKind): void {
+    const { isWrite } = command
     const client = call.session
     const args = this.#forwarder.retain(call.arguments)
-    const { shards } = this.#placement.slots
-    const gather = gatherShards(shards.length, isWrite, this.#forwarder.reserve(client), mergerOf(kind, call))
+    const merge = mergerOf(kind, call)
     const write = (lane: Lane, sink: Sink): void => lane.send(args, sink)
-    for (const [i, shard] of shards.entries()) {
-      this.#forwarder.send(client, { shard, isWrite, needsUser: false, write }, gather.part(i))
+    const send = (shards: readonly number[], sink: Sink, sender?: Sender): void => {
+      const before = this.#placement.slots
+      const gather = gatherShards(shards.length, isWrite, sink, merge)
+      for (const [i, shard] of shards.entries()) {
+        const heirs = (): number[] =>
+          this.#placement.slots.ranges.flatMap((range) =>
+            before.shardOfSlot(range.first) === shard ? range.shard : [],
+          )
+        const divide = (to: Sink, its: Sender): void => send(heirs(), to, its)
+        this.#forwarder.send(client, { shard, isWrite, needsUser: false, write, divide }, gather.part(i), sender)
+      }
+    }
+    const shards = isOnWorkerPort(call) && isOfAllKeys(command) ? this.ownShards() : this.#placement.slots.shards
+    if (shards.length > 0) send(shards, this.#forwarder.reserve(client))
+    else if (kind === 'any') call.reply.null()
+    else if (kind === 'agg_sum') call.reply.integer(0)
+    else if (kind === 'concatenate') call.reply.array(0)
+    else call.reply.ok()
+  }
+
+  /** The shards whose master this worker is to cluster clients. Throws if a sum over all masters would miss one. */
+  ownShards(): number[] {
+    const { self, shards } = this.#placement.map()
+    if (shards.some(({ leader }) => leader === undefined))
+      throw new CommandError(wordOf(unavailableReply(new NotRun())))
+    return shards.flatMap(({ id, leader }) => (leader === self ? id : [])).sort((a, b) => a - b)
+  }
+
+  /** Runs a command for all workers whose scope `scopeByPort` changes. Returns false for any other. */
+  byPort({ group, name, fullName }: Command, call: ClientCall, kind: MergeKind): boolean {
+    const { arguments: args, session: client } = call
+    if (!isOn(call.limits, 'scopeByPort')) return false
+    const { self, workers, router } = this.#placement
+    const words = wordsOf(args)
+    const events = words.findIndex((word, i) => i % 2 === 0 && word.toLowerCase() === 'notify-keyspace-events')
+    const setsEvents = fullName === 'config|set' && events > 0
+    if (group !== 'pubsub' && !setsEvents && !(name === 'info' && isOnWorkerPort(call))) return false
+    if (this.#forwarder.defersUntilIdle(client, args)) return true
+    const sink = this.#forwarder.reserveAndBlock(client)
+    const merge = mergerOf(kind, call)
+    if (setsEvents) {
+      // The other nodes get only this setting, and only if this node has accepted the whole command.
+      const feed: Sink['feed'] = (reply, start, end) => {
+        if (isError(reply)) sink.feed(reply, start, end, true)
+        else
+          this.#toEveryServer(client, ['CONFIG', 'SET', ...words.slice(events, events + 2)], sink, (replies, missed) =>
+            missed === 0 ? merge(replies) : notEveryNode,
+          )
+      }
+      this.#toServers(call, workers, { feed, fail: (error) => sink.fail(error) }, merge)
+    } else if (isOnWorkerPort(call)) this.#toServers(call, [self], sink, merge)
+    else if (name === 'numpat' && (router?.clusterVersion ?? 0) >= clusterVersions.fifth) {
+      this.#toEveryServer(client, [laneCommand, 'PATTERNS'], sink, (replies) =>
+        integer(new Set(replies.flatMap(elementsOf).map(wordOf)).size),
+      )
+    } else this.#toEveryServer(client, words, sink, merge)
+    return true
+  }
+
+  /** `merge` gets the replies of this node's workers, then those of other live nodes, and how many servers gave none. */
+  #toEveryServer(
+    client: Client,
+    words: Words,
+    sink: Sink,
+    merge: (replies: Uint8Array[], missed: number) => Uint8Array,
+  ): void {
+    const { self, workers } = this.#placement
+    const targets = [self, ...this.#placement.peers()]
+    const gather = new Gather(targets.length, sink, (all) => {
+      const replies = all.filter(({ length }) => length > 0)
+      return merge(replies, all.length - replies.length)
+    })
+    for (const [i, target] of targets.entries()) {
+      const part = gather.part(i)
+      const fail = workers.includes(target) ? part.fail : () => gather.part(i).feed(ok, 0, 0, true)
+      this.#lanes.shared(target, client).sendWords(words, { ...part, fail })
     }
   }
 
@@ -96,22 +176,24 @@ export class FanOut {
     const client = call.session
     if (!this.#placement.isCluster) return this.toWorkers(call, kind)
     if (this.#forwarder.defersUntilIdle(client, call.arguments)) return true
-    const targets = [this.#placement.self, ...this.#placement.peers()]
-    const gather = new Gather(targets.length, this.#forwarder.reserveAndBlock(client), ([own]) => own!)
-    for (const [i, target] of targets.entries()) {
-      const part = gather.part(i)
-      const sink = i === 0 ? part : { ...part, fail: () => part.feed(ok, 0, ok.length, true) }
-      this.#lanes.shared(target, client).send(call.arguments, sink)
-    }
+    this.#toEveryServer(client, wordsOf(call.arguments), this.#forwarder.reserveAndBlock(client), ([own]) => own)
     return true
   }
 
   /**
    * Sends PUBLISH to every server. As in Redis Cluster, the reply counts only this node's subscribers and does not wait
-   * for other nodes.
+   * for other nodes, unless a setting needs their replies.
    */
   publish(call: ClientCall): boolean {
     const { isCluster, workers } = this.#placement
+    const countsAll = isOn(call.limits, 'scopeByPort')
+    if (isCluster && (countsAll || isOn(call.limits, 'orderedEffects')) && !isOnWorkerPort(call)) {
+      const sum = mergerOf('agg_sum', call)
+      this.#toEveryServer(call.session, wordsOf(call.arguments), this.#forwarder.reserve(call.session), (replies) =>
+        sum(countsAll ? replies : replies.slice(0, workers.length)),
+      )
+      return true
+    }
     if (isCluster) {
       const elsewhere = this.#placement.peers().filter((peer) => !workers.includes(peer))
       this.#lanes.broadcast((lane) => lane.send(call.arguments, discardReply), elsewhere)
@@ -141,6 +223,11 @@ export class FanOut {
     this.#toServers(call, others, sink, (replies) => merge([own, ...replies]))
     return true
   }
+}
+
+/** Whether the client has come to the port that cluster clients are given, and must see only this worker there. */
+export function isOnWorkerPort({ limits, server, session }: ClientCall): boolean {
+  return isOn(limits, 'scopeByPort') && server.sharedAddress !== undefined && session.local.port === server.address.port
 }
 
 function mergerOf(kind: MergeKind, call: ClientCall): Merge {

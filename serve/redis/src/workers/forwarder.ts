@@ -9,13 +9,14 @@
 import { encodeText } from '@orbitkv/bytes'
 import { clusterVersions, type SlotMap } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import type { RedisLimits } from '../config.ts'
+import { unknownRevision } from '@orbitkv/shard'
+import { isOn, type RedisLimits } from '../config.ts'
 import type { Client } from '../connection/client.ts'
 import type { Inbox } from '../connection/inbox.ts'
 import { ReplyOrder, type ReplySlot, type Sink } from '../connection/reply-slot.ts'
 import { keepArguments } from '../core/transaction.ts'
 import type { Arguments } from '../protocol/arguments.ts'
-import { unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
+import { isUncertain, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import { Gather } from './gather.ts'
 import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
@@ -37,6 +38,12 @@ export interface ForwarderOptions {
   readonly release: (client: Client) => void
 }
 
+/** A connection's settings, as they were when it sent a command. */
+export type Sender = Pick<
+  Client,
+  'database' | 'protocol' | 'acknowledgement' | 'user' | 'revisions' | 'isClosed' | 'shard'
+>
+
 export interface Request {
   readonly shard: number
   /**
@@ -44,7 +51,7 @@ export interface Request {
    */
   readonly slots?: readonly number[] | undefined
   /** Resends the request in parts after a split has separated its keys. Without this, the request fails in that case. */
-  readonly divide?: (sink: Sink) => void
+  readonly divide?: ((sink: Sink, sender: Sender) => void) | undefined
   readonly isWrite: boolean
   /**
    * Whether the request runs nested commands, as a script does. The remote shard then needs the user to check their
@@ -53,8 +60,8 @@ export interface Request {
   readonly needsUser: boolean
   /** Whether this is an eventually consistent read, which a replica in another worker may answer. */
   readonly isReplicaRead?: boolean
-  /** A private connection of this client to use instead of a shared one. A request sent on it is not retried. */
-  readonly lane?: Lane | undefined
+  /** Whether it may block, and so needs a private lane. It is then retried only if it has not run. */
+  readonly isBlocking?: boolean
   /** Writes the request. `sink` receives the reply that the client gets. */
   readonly write: (lane: Lane, sink: Sink) => void
 }
@@ -62,6 +69,9 @@ export interface Request {
 export class Forwarder {
   readonly #options: ForwarderOptions
   readonly #lanes: Lanes
+  readonly #lastRetries = new WeakMap<Client, Promise<void>>()
+  /** While set, new requests are parts of the retry whose turn it is. */
+  #isRetrying = false
 
   constructor(options: ForwarderOptions, lanes: Lanes) {
     this.#options = options
@@ -72,7 +82,7 @@ export class Forwarder {
     client.order ??= new ReplyOrder(client, this.#options.inbox)
     const slot = client.order.newSlot(onFilled)
     this.#options.attach(slot)
-    return slot
+    return isOn(this.#options.limits, 'closeOnUncertain') ? closingIfUncertain(client, slot) : slot
   }
 
   /** Like `reserve`, and the client runs nothing else until the reply has arrived. */
@@ -94,9 +104,10 @@ export class Forwarder {
     return this.#options.placement.isCluster ? keepArguments(args) : args
   }
 
-  send(client: Client, request: Request, sink: Sink): void {
+  send(client: Client, request: Request, sink: Sink, sender: Sender = client): void {
     const { placement, clock, limits, requests } = this.#options
-    const { protocol, database, acknowledgement, writesSent, user, revisions } = client
+    const { protocol, database, acknowledgement, user, revisions } = sender
+    const { writesSent } = client
     const mode = { protocol, database, acknowledgement }
     const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs
     const map = placement.slots
@@ -107,7 +118,7 @@ export class Forwarder {
       (placement.router?.clusterVersion ?? clusterVersions.fifth) >= clusterVersions.fifth
     const attempt = (to: Sink, shard: number): void => {
       const target = (request.isReplicaRead ? placement.nearbyReplica(shard) : undefined) ?? shard
-      const lane = request.lane ?? this.#lanes.shared(target, mode, client)
+      const lane = request.isBlocking ? this.#lanes.private(client, shard) : this.#lanes.shared(target, mode, client)
       const namesUser = request.needsUser && (!user.allowsAll || requests.auditsDeletes)
       if (namesUser) lane.sendWords([laneCommand, 'USER', user.name], discardReply)
       if (revisions === undefined) request.write(lane, to)
@@ -115,21 +126,28 @@ export class Forwarder {
       if (namesUser) lane.sendWords([laneCommand, 'USER'], discardReply)
     }
     let hasReplyBegun = false
+    let hasTurn = this.#isRetrying
     const retrying: Sink = {
       feed: (bytes, start, end, isLast) => {
         hasReplyBegun = true
         sink.feed(bytes, start, end, isLast)
       },
       fail: (error) => {
+        if (!hasTurn && map.version !== placement.slots.version && isOn(limits, 'orderedEffects')) {
+          hasTurn = true
+          sink = this.#retryInTurn(client, sink, () => retrying.fail(error))
+          return
+        }
         const wasNotRun = error instanceof NotRun
         // A retried read must not see a write that the client sent after it.
-        const isRepeatable = wasNotRun || (!request.isWrite && client.writesSent === writesSent)
+        const isRepeatable = wasNotRun || (!request.isWrite && !request.isBlocking && client.writesSent === writesSent)
         const isCutOff = placement.isCutOff()
-        const mayRetry = isRepeatable && !isCutOff && request.lane === undefined && clock.monotonic() < deadlineMs
+        const mayRetry = isRepeatable && !isCutOff && clock.monotonic() < deadlineMs
         const shard = shardAfterSplits(request, map, placement.slots)
         if (hasReplyBegun || client.isClosed || this.#lanes.isClosed) sink.fail(error)
         else if (mayRetry && shard !== undefined) attempt(retrying, shard)
-        else if (mayRetry && request.divide !== undefined) request.divide(sink)
+        else if (mayRetry && request.divide !== undefined)
+          request.divide(sink, { ...mode, user, revisions, isClosed: false, shard: undefined })
         else {
           const reply = request.isWrite && !wasNotRun ? uncertainReply(error) : unavailableReply(error)
           if (isCutOff && client.consistency === 'strong') client.closeGracefully()
@@ -138,6 +156,32 @@ export class Forwarder {
       },
     }
     attempt(placement.isCluster ? retrying : sink, request.shard)
+  }
+
+  /** A split may send a client's commands to different shards, so each is retried once the one before has its reply. */
+  #retryInTurn(client: Client, sink: Sink, retry: () => void): Sink {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    void Promise.resolve(this.#lastRetries.get(client)).then(() => {
+      this.#isRetrying = true
+      retry()
+      this.#isRetrying = false
+      this.#options.inbox.flush()
+    })
+    this.#lastRetries.set(client, promise)
+    return new Gather(1, sink, ([reply]) => {
+      resolve()
+      return reply
+    }).part(0)
+  }
+}
+
+function closingIfUncertain(client: Client, slot: ReplySlot): Sink {
+  return {
+    feed(bytes, start, end, isLast) {
+      if (slot.bytesReceived === 0 && isUncertain(bytes, start, end)) client.disconnect()
+      slot.feed(bytes, start, end, isLast)
+    },
+    fail: (error) => slot.fail(error),
   }
 }
 
@@ -169,7 +213,7 @@ function writeWithRevision(
   write(lane, both.part(0))
   const second = both.part(1)
   // If only the revision query fails, the client still gets the reply to its request.
-  const fail = (): void => both.part(1).feed(unknownRevision, 0, unknownRevision.length, true)
+  const fail = (): void => both.part(1).feed(unknownReply, 0, unknownReply.length, true)
   lane.sendWords([laneCommand, 'REVISION', ...seen], { ...second, fail })
 }
 
@@ -177,4 +221,4 @@ function writeWithRevision(
  * Recorded when the revision query fails. No replica can have reached this revision, so the session's next read goes to
  * the leader, which supplies the real one.
  */
-const unknownRevision = encodeText(':999999999999999\r\n')
+const unknownReply = encodeText(`:${unknownRevision}\r\n`)

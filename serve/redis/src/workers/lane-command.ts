@@ -7,8 +7,10 @@ import { textOf } from '@orbitkv/access'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
 import type { Call } from '../core/command.ts'
 import type { ScanPosition } from '../core/scan-positions.ts'
+import type { Script, ScriptRunner } from '../core/services.ts'
 import { hasLostSession } from '../core/shard.ts'
 import { sessionLostText } from '../protocol/cluster-errors.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import { latin1 } from '../protocol/text.ts'
 import type { Lanes } from './lanes.ts'
 import { wordsOf } from './shard-messages.ts'
@@ -25,6 +27,16 @@ export async function sendScans(lanes: Lanes, positions: readonly ScanPosition[]
   const replies: Promise<unknown>[] = []
   lanes.broadcast((lane) => replies.push(new Promise((done) => lane.sendWords(words, { feed: done, fail: done }))))
   await Promise.all(replies)
+}
+
+/** Returns undefined for a script that does not compile. The command that runs it reports why. */
+export function cacheScript(scripts: ScriptRunner, source: Uint8Array): Script | undefined {
+  try {
+    return scripts.load(source, false)
+  } catch (error) {
+    if (error instanceof CommandError) return undefined
+    throw error
+  }
 }
 
 export function runLaneCommand({ arguments: args, owner, reply, server, session }: Call): void {
@@ -47,5 +59,11 @@ export function runLaneCommand({ arguments: args, owner, reply, server, session 
     for (let index = 2; index + 1 < args.count; index += 2)
       server.inheritedScans.add([Number(args.text(index)), args.copy(index + 1)])
     reply.ok()
+  } else if (args.count === 3 && args.is(1, 'SCRIPT')) {
+    cacheScript(server.scripts, args.copy(2))
+    reply.ok()
+  } else if (args.count === 2 && args.is(1, 'PATTERNS')) {
+    reply.array(server.channels.patternCount)
+    for (const pattern of server.channels.patterns()) reply.bulkText(pattern)
   } else reply.error('ERR unknown lane command')
 }

@@ -48,6 +48,8 @@ interface PrivateLane {
 const defaultMode: LaneMode = { protocol: 2, database: 0, acknowledgement: 'quorum' }
 /** The timeout for opening a shared lane to a shard or another node. Commands for a shard then retry on a new one. */
 const openMsMax = 1000
+/** How long a reply waits for another server to take its messages. */
+const relayMsMax = 500
 const stallCheckMs = 1000
 /** How long clients stay on separate lanes after a target has last waited for its disk. */
 const separateMs = 60_000
@@ -61,6 +63,8 @@ export class Lanes implements LaneHost {
   readonly #shared = new Map<number, Pool>()
   readonly #pools = new WeakMap<Lane, Pool>()
   readonly #private = new Map<Client, Map<number, PrivateLane>>()
+  /** The lanes of `relay`. On a shared lane, two servers' replies could each wait behind the other's. */
+  readonly #relays = new Map<number, Lane>()
   readonly #withCommands = new Set<Lane>()
   /** The lanes that have yet to ask for reports of waits, which needs cluster version 3. */
   readonly #unreported = new WeakSet<Lane>()
@@ -184,6 +188,22 @@ export class Lanes implements LaneHost {
     }
   }
 
+  /** Like `broadcast`, for a message. Resolves once every server has queued it for its subscribers, or is late. */
+  async relay(words: readonly string[]): Promise<void> {
+    const { placement, clock, limits } = this.#options
+    const replies = (this.#isClosed ? [] : placement.peers()).map((peer) => {
+      if (this.#relays.get(peer)?.isClosed !== false)
+        this.#relays.set(peer, new Lane(placement.connect(peer, openMsMax), this))
+      const lane = this.#relays.get(peer)!
+      if (lane.unsentBytes >= limits.messageBytesMax) return undefined
+      return new Promise((done) => lane.sendWords(words, { feed: done, fail: done }))
+    })
+    const late = Promise.withResolvers<void>()
+    const timer = clock.after(relayMsMax, late.resolve)
+    await Promise.race([Promise.all(replies), late.promise])
+    timer.cancel()
+  }
+
   /** Sends the commands of this turn. */
   flush(): void {
     if (this.#withCommands.size === 0) return
@@ -222,7 +242,7 @@ export class Lanes implements LaneHost {
   }
 
   #allShared(): Lane[] {
-    return [...this.#shared.values()].flatMap(({ lanes }) => lanes)
+    return [...this.#shared.values()].flatMap(({ lanes }) => lanes).concat([...this.#relays.values()])
   }
 
   drained(): void {

@@ -33,7 +33,7 @@ export function waitsForLocks(
   const slots = command.name === 'exec' ? slotsOfTransaction(client) : slotsOfKeys(command, call.arguments)
   const isOfAllKeys = slots.length === 0 && (command.isWrite || command.flags.includes('readonly'))
   if (!isOfAllKeys && (slots.length === 0 || locks.isFree(slots))) return false
-  const wait: LockWait = { locks, state: 'missed', release: () => {} }
+  const wait: LockWait = { locks, slots, state: 'missed', release: () => {} }
   const granted = (unlock: Unlock | undefined): void => {
     const timer = clock.after(turnMsMax, () => {
       wait.state = 'missed'

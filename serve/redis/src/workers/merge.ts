@@ -8,7 +8,9 @@
 import { assert } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import type { MergeKind } from '../core/spread.ts'
+import type { Reply } from '../protocol/reply.ts'
 import { ReplyScanner } from '../protocol/reply-scanner.ts'
+import { latin1 } from '../protocol/text.ts'
 import { mergeInfo } from './merge-info.ts'
 
 /**
@@ -87,12 +89,40 @@ export function isError(reply: Uint8Array): boolean {
   return reply[0] === 0x2d
 }
 
+export function isNull(reply: Uint8Array): boolean {
+  return reply[0] === 0x5f || ((reply[0] === 0x24 || reply[0] === 0x2a) && reply[1] === 0x2d)
+}
+
+/** The latin1 text of a string, status, error or number. */
+export function wordOf(reply: Uint8Array): string {
+  return latin1(reply, reply[0] === 0x24 ? reply.indexOf(0x0a) + 1 : 1, reply.length - 2)
+}
+
+/** Encodes a reply again, for a script. */
+export function replay(reply: Uint8Array, to: Reply): void {
+  const type = String.fromCharCode(reply[0])
+  if (isNull(reply)) to.null()
+  else if (type === '$') to.bulk(reply, reply.indexOf(0x0a) + 1, reply.length - 2)
+  else if (type === '=') to.verbatim(textOf(reply))
+  else if (type === ':') to.integer(BigInt(wordOf(reply)))
+  else if (type === ',') to.double(Number(wordOf(reply).replace('inf', 'Infinity')))
+  else if (type === '-') to.error(decodeText(reply.subarray(1, -2)))
+  else if (!'*~%'.includes(type)) to.status(wordOf(reply))
+  else {
+    const elements = elementsOf(reply)
+    if (type === '%') to.map(elements.length / 2)
+    else if (type === '~') to.set(elements.length)
+    else to.array(elements.length)
+    for (const element of elements) replay(element, to)
+  }
+}
+
 export function integerOf(reply: Uint8Array): number {
   assert(reply[0] === 0x3a, 'the reply is an integer')
   return Number(decodeText(reply.subarray(1, reply.length - 2)))
 }
 
-function integer(value: number): Uint8Array {
+export function integer(value: number): Uint8Array {
   return encodeText(`:${value}\r\n`)
 }
 
@@ -111,7 +141,10 @@ export function elementsOf(reply: Uint8Array): Uint8Array[] {
 }
 
 export function list(type: number, elements: readonly Uint8Array[]): Uint8Array {
-  return Buffer.concat([encodeText(`${String.fromCharCode(type)}${elements.length}\r\n`), ...elements])
+  return Buffer.concat([
+    encodeText(`${String.fromCharCode(type)}${type === 0x25 ? elements.length / 2 : elements.length}\r\n`),
+    ...elements,
+  ])
 }
 
 function elementWise(replies: readonly Uint8Array[], merge: (numbers: number[]) => number): Uint8Array {

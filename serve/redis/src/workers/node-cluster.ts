@@ -58,7 +58,7 @@ function mapOf(node: ClusterNode): ClusterMap {
     nodes: nodes.flatMap(({ id: nodeId, live, endpoints }) =>
       ids.get(nodeId)!.flatMap((id, worker) => {
         const isWorker = id !== nodeId
-        const address = endpoints[isWorker ? endpointName('redisWorker', worker) : 'redis']
+        const address = endpoints[endpointName('redisWorker', worker)] ?? (isWorker ? undefined : endpoints.redis)
         return address === undefined ? [] : { id, isLive: live, isWorker, address }
       }),
     ),

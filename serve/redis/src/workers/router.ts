@@ -6,29 +6,47 @@
  * sent: while one is still on a lane to a shard that has become local, the following ones take the same lane.
  */
 
+import { coldMiss, Loads } from '@orbitkv/engine'
 import { slotCount, slotOf } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import type { AckLevel } from '@orbitkv/store'
-import type { Client, ClientCall } from '../connection/client.ts'
+import { isOn } from '../config.ts'
+import { Client, type ClientCall } from '../connection/client.ts'
+import type { Gate } from '../connection/gate.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import { leaderOf } from '../core/cluster-map.ts'
 import type { Command, CommandRouter } from '../core/command.ts'
+import type { ScriptRunner } from '../core/services.ts'
 import { hasLostSession, isAdmitted, type LocalShard } from '../core/shard.ts'
 import type { Spread } from '../core/spread.ts'
+import { lockedText } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
+import { BlockedCommands } from './blocked-commands.ts'
 import { CrossShardRequests } from './cross-shard.ts'
-import { FanOut } from './fan-out.ts'
+import { waitsForEffects } from './effect-order.ts'
+import { FanOut, isOnWorkerPort } from './fan-out.ts'
 import { Forwarder, type ForwarderOptions } from './forwarder.ts'
 import type { Lane } from './lane.ts'
 import { Lanes, type LanesOptions } from './lanes.ts'
 import { waitsForLocks } from './lock-waits.ts'
 import { cursorStepOf, type Placement } from './placement.ts'
 import { commonShard, crossSlot, indexesOfKeys, isOneSlot, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
-import { allShardsError, changesConnection, popsFromAnyKey, runsOtherCommands, spreadOf } from './spread.ts'
+import { wordsOf } from './shard-messages.ts'
+import { SharedScripts } from './shared-scripts.ts'
+import {
+  allShardsError,
+  changesConnection,
+  isOfAllKeys,
+  popsFromAnyKey,
+  runsOtherCommands,
+  spreadOf,
+} from './spread.ts'
 import { RoutedTransactions } from './transactions.ts'
 
 export interface RouterOptions extends ForwarderOptions, LanesOptions {
   readonly commands: Iterable<Command>
+  readonly scripts: ScriptRunner
+  readonly gate: Gate
   readonly shards: { readonly home: LocalShard; get(id: number): LocalShard | undefined }
   /**
    * Selects the shard on which the current command runs. If `level` is given, the reply waits for that shard to commit
@@ -38,6 +56,9 @@ export interface RouterOptions extends ForwarderOptions, LanesOptions {
 }
 
 const scriptKeyIndex = 3
+const noSlots: readonly number[] = []
+const nonLocalKey =
+  'ERR Script attempted to access a non local key in a cluster node; set redis.compatible = true to allow that'
 
 export class Router implements CommandRouter {
   readonly lanes: Lanes
@@ -45,10 +66,14 @@ export class Router implements CommandRouter {
   readonly #placement: Placement
   readonly #forwarder: Forwarder
   readonly #fanOut: FanOut
-  readonly #crossShard: CrossShardRequests | undefined
+  readonly #crossShard: CrossShardRequests
+  readonly #blocked: BlockedCommands
+  readonly #scripts: SharedScripts
   readonly #transactions: RoutedTransactions
   /** Clients that may have a read in flight to a replica in another worker. */
   readonly #readingNearby = new WeakSet<Client>()
+  /** The slots whose turn the running command has, although others may be queued for them. */
+  #granted: readonly number[] = noSlots
 
   constructor(options: RouterOptions) {
     this.#options = options
@@ -56,14 +81,16 @@ export class Router implements CommandRouter {
     this.lanes = new Lanes(options)
     this.#forwarder = new Forwarder(options, this.lanes)
     this.#fanOut = new FanOut(options.placement, this.lanes, this.#forwarder)
-    const { router } = options.placement
     const forwarder = this.#forwarder
-    this.#crossShard = router && new CrossShardRequests({ ...options, router, forwarder })
+    this.#crossShard = new CrossShardRequests({ ...options, forwarder })
+    this.#blocked = new BlockedCommands({ ...options, forwarder }, this.#crossShard)
+    this.#scripts = new SharedScripts(options.scripts, this.lanes)
     this.#transactions = new RoutedTransactions({
       placement: options.placement,
       forwarder,
       fanOut: this.#fanOut,
       crossShard: this.#crossShard,
+      scripts: this.#scripts,
       useLeader: (client, shard, isWrite) => this.#useLeader(client, shard, isWrite),
       redirect: (slot) => this.#redirect(slot),
     })
@@ -72,16 +99,18 @@ export class Router implements CommandRouter {
 
   /** The number of clients in a blocking pop whose keys span shards. */
   get blockedClients(): number {
-    return this.#crossShard?.blockedClients ?? 0
+    return this.#blocked.count
   }
 
   tryForward(command: Command, call: ClientCall): boolean {
     const client = call.session
     const { lockWait } = client
+    this.#granted = lockWait?.state === 'granted' ? lockWait.slots : noSlots
     if (lockWait !== undefined) {
       client.lockWait = undefined
       lockWait.release()
     }
+    if (client.leavesShard) return this.#leaveShard(command, call)
     if (client.isLane) this.#useShardOfLane(command, client)
     else if (this.#tryForwardFromClient(command, call)) return true
     const { hosted } = call.server.shard
@@ -91,12 +120,27 @@ export class Router implements CommandRouter {
     return (lockWait !== undefined || !hosted.locks.isEmpty) && waitsForLocks(hosted, command, call, lockWait)
   }
 
+  /** Routes a script or transaction again after `refusal` has found that it needs more than its shard. */
+  #leaveShard(command: Command, call: ClientCall): boolean {
+    const client = call.session
+    if (this.#forwarder.defersUntilIdle(client, call.arguments)) return true
+    try {
+      if (command.name === 'exec') return this.#transactions.exec(call)
+      const slots = slotsOfKeys(command, call.arguments)
+      return this.#toSlots(command, call, slots.length > 0 ? slots : [0])
+    } finally {
+      client.leavesShard = false
+    }
+  }
+
   #useShardOfLane(command: Command, client: Client): void {
     // MULTI and the commands that set up a forwarding connection reveal no data, so they wait for no commit. Waiting
     // for a quorum would also delay neighbouring writes that asked for a lower acknowledgement level.
     const isSetup = (command.spread as Spread).kind === 'here' || command.name === 'orbit.consistency'
     if (client.shard !== undefined) {
-      const isGated = client.shard.isLeader && !isSetup
+      // A relayed message must not wait for a commit, which may itself be waiting for a relay.
+      const isRelayed = command.spread?.kind === 'publish' && isOn(this.#options.limits, 'orderedEffects')
+      const isGated = client.shard.isLeader && !isSetup && !isRelayed
       this.#options.use(client, client.shard, isGated ? levelOf(client, mayWrite(command, client)) : undefined)
     }
   }
@@ -108,6 +152,9 @@ export class Router implements CommandRouter {
     // After a split, this command could overtake an earlier one that is still in flight to the old shard.
     if (client.slotMapVersion !== version && this.#forwarder.defersUntilIdle(client, call.arguments)) return true
     client.slotMapVersion = version
+    const { limits, gate } = this.#options
+    if (isOn(limits, 'orderedEffects') && waitsForEffects(command, call, this.#placement.slots, this.#forwarder, gate))
+      return true
     if (mayWrite(command, client)) {
       if (this.#placement.isCluster && this.#waitsForNearbyReads(client, call)) return true
       client.recordWrite()
@@ -117,6 +164,7 @@ export class Router implements CommandRouter {
       const { bytes, starts, ends } = call.arguments
       return this.#toSlot(command, call, slotOf(bytes, starts[spread.index]!, ends[spread.index]!))
     }
+    if (this.#crossShard.waitsForVersion(command, call)) return true
     if (changesConnection(command)) client.recordSetup()
     this.#options.use(client, this.#options.shards.home, this.#placement.isCluster ? undefined : 'quorum')
     return this.#spread(command, call, spread)
@@ -130,21 +178,19 @@ export class Router implements CommandRouter {
    * Ends the client's blocking command on other shards, with an error or as a timeout. Returns false if there is none.
    */
   unblock(client: Client, isError: boolean): boolean {
-    return this.#crossShard?.unblock(client, isError) === true || this.lanes.unblock(client, isError)
+    return this.#blocked.unblock(client, isError) || this.lanes.unblock(client, isError)
   }
 
   refusal(command: Command, call: ClientCall): string | undefined {
-    const { kind } = command.spread as Spread
     const isOfKeys = command.isWrite || command.flags.includes('readonly')
-    if ((kind === 'all' || kind === 'cursor') && isOfKeys) return allShardsError(command)
-    if (kind === 'refused' && command.isWrite) return allShardsError(command)
-    const { arguments: args, server, session } = call
+    const { server, session } = call
     const { shard } = server
-    for (const index of indexesOfKeys(command, args)) {
-      const slot = slotOf(args.bytes, args.start(index), args.end(index))
-      const isOwned = shard.hosted?.owns(slot) ?? this.#placement.slots.shardOfSlot(slot) === shard.id
-      if (!isOwned || !isAdmitted(shard, true))
-        return 'ERR Script attempted to access a non local key in a cluster node'
+    const problem = this.#whyNotLocal(command, call)
+    if (problem !== undefined) {
+      if (!this.#crossShard.spansShards || !(session instanceof Client)) return problem
+      // The attempt is undone as if it had missed, and the next one is routed by `#leaveShard`.
+      session.leavesShard = Loads.running!.restartFor(coldMiss(Promise.resolve()))
+      return problem
     }
     // A script that declared no keys was not routed to a shard, so make its reply wait for this shard's commit now.
     if (isOfKeys && !server.isGated) this.#options.use(session, shard, 'quorum')
@@ -152,10 +198,27 @@ export class Router implements CommandRouter {
     return undefined
   }
 
+  #whyNotLocal(command: Command, { arguments: args, server: { shard }, session }: ClientCall): string | undefined {
+    const { slots } = this.#placement
+    const mayLeave = this.#crossShard.spansShards && session instanceof Client
+    if (isOfAllKeys(command)) {
+      const hasAll = mayLeave && slots.shards.length === 1 && isAdmitted(shard, true, [0, slotCount - 1])
+      return hasAll && command.spread?.kind !== 'refused' ? undefined : allShardsError(command)
+    }
+    for (const index of mayLeave && command.spread?.kind === 'publish' ? [] : indexesOfKeys(command, args)) {
+      const slot = slotOf(args.bytes, args.start(index), args.end(index))
+      const isOwned = shard.hosted?.owns(slot) ?? slots.shardOfSlot(slot) === shard.id
+      if (!isOwned || !isAdmitted(shard, true)) return nonLocalKey
+      // The command has waited for the locks of its declared keys only.
+      if (mayLeave && !shard.hosted!.locks.isFree([slot]) && !this.#granted.includes(slot)) return lockedText
+    }
+    return undefined
+  }
+
   /** Releases the state of a closed connection. */
   forget(client: Client): void {
     this.lanes.forget(client)
-    this.#crossShard?.unblock(client, true)
+    this.#blocked.unblock(client, true)
   }
 
   #spread(command: Command, call: ClientCall, spread: Exclude<Spread, { kind: 'key' }>): boolean {
@@ -171,6 +234,7 @@ export class Router implements CommandRouter {
       case 'split':
         return this.#split(command, call, spread.merge)
       case 'all':
+        if (this.#fanOut.byPort(command, call, spread.merge)) return true
         if (spread.of === 'nodes') return this.#fanOut.toNodes(call, spread.merge)
         if (spread.of === 'registries' && call.server.access.registry.shared !== undefined) return false
         if (spread.of !== 'shards') return this.#fanOut.toWorkers(call, spread.merge)
@@ -179,7 +243,7 @@ export class Router implements CommandRouter {
       case 'publish':
         return this.#fanOut.publish(call)
       case 'cursor':
-        return this.#toLeader(command, call, cursorShard(args.text(1), this.#placement))
+        return this.#scan(command, call)
       case 'slot': {
         const slot = Number(args.text(spread.index))
         return (
@@ -196,6 +260,17 @@ export class Router implements CommandRouter {
     }
   }
 
+  #scan(command: Command, call: ClientCall): boolean {
+    const from = cursorShard(call.arguments.text(1), this.#placement)
+    // A shard's last cursor names the next shard, and a shard starts from its first key for a cursor of another.
+    const shard = isOnWorkerPort(call) ? this.#fanOut.ownShards().find((id) => id >= from) : from
+    if (shard !== undefined) return this.#toLeader(command, call, shard, this.#placement.slots.rangesOf(shard)[0].first)
+    call.reply.array(2)
+    call.reply.bulkInteger(0)
+    call.reply.array(0)
+    return true
+  }
+
   #split(command: Command, call: ClientCall, merge: 'agg_sum' | 'in_key_order'): boolean {
     const slots = slotsOfKeys(command, call.arguments)
     if (isOneSlot(slots)) return this.#toSlot(command, call, slots[0])
@@ -203,6 +278,7 @@ export class Router implements CommandRouter {
     const shard = commonShard(this.#placement.slots, slots)
     if (shard !== undefined && this.#useReplica(command, client, shard, slots)) return false
     if (shard !== undefined && this.#useLeader(client, shard, command.mayWrite) !== undefined) return false
+    if (this.#crossShard.spansShards) return this.#toSlots(command, call, slots)
     this.#fanOut.split(command, call, merge, this.#forwarder.reserve(client))
     return true
   }
@@ -210,19 +286,36 @@ export class Router implements CommandRouter {
   #toKeys(command: Command, call: ClientCall): boolean {
     const { arguments: args } = call
     const slots = slotsOfKeys(command, args)
-    if (slots.length === 0) return false
-    if (isOneSlot(slots)) return this.#toSlot(command, call, slots[0])
+    const { spansShards } = this.#crossShard
+    if (spansShards) this.#scripts.remember(command, args)
+    if (slots.length === 0) return this.#crossShard.hasOneShard && this.#toLeader(command, call, 0, 0)
+    const mayRepeat = isOneSlot(slots)
+      ? this.#placement.isCluster && isOn(this.#options.limits, 'keepBlocked')
+      : spansShards
+    if (mayRepeat && this.#blocked.pinsLastIds(command, call)) return true
+    const isSessionScript = spansShards && command.group === 'scripting' && call.session.revisions !== undefined
+    if (isOneSlot(slots) && !isSessionScript) return this.#toSlot(command, call, slots[0])
     const isMset = command.name === 'mset' || command.name === 'msetnx'
-    if (this.#crossShard === undefined || !(isMset || popsFromAnyKey.has(command.name)))
-      throw new CommandError(crossSlot)
+    const isAllowed = isMset || popsFromAnyKey.has(command.name) || (spansShards && command.group !== 'orbit')
+    if (this.#placement.router === undefined || !isAllowed) throw new CommandError(crossSlot)
     // An MSET with a missing value runs locally, so that its handler reports the wrong number of arguments.
-    if (isMset && args.count % 2 === 0) return false
-    const client = call.session
-    const shard = commonShard(this.#placement.slots, slots)
-    if (shard !== undefined) return this.#toLeader(command, call, shard, slots)
+    return !(isMset && args.count % 2 === 0) && this.#toSlots(command, call, slots)
+  }
+
+  #toSlots(command: Command, call: ClientCall, slots: readonly number[]): boolean {
+    const { arguments: args, session: client } = call
+    const crossShard = this.#crossShard
+    const shard = crossShard.shardFor(client, slots, command.group === 'scripting')
+    // A shard serves its blocked clients without locks, so a move into a slot that may be locked must wait here.
+    const needsLocks = /^b(lmove|rpoplpush)/.test(command.name) && this.#placement.slots.shards.length > 1
+    if (shard !== undefined && !needsLocks) return this.#toLeader(command, call, shard, slots)
     if (this.#forwarder.defersUntilIdle(client, args)) return true
-    if (isMset) this.#crossShard.mset(command, call, slots[0])
-    else this.#crossShard.pop(command, call)
+    if (command.mayBlock) this.#blocked.wait(command, call)
+    else if (command.name.startsWith('mset') && !crossShard.spansShards) crossShard.mset(command, call, slots[0])
+    else {
+      const words = wordsOf(args)
+      crossShard.answer(client, () => crossShard.run(client, slots[0], words))
+    }
     return true
   }
 
@@ -235,7 +328,7 @@ export class Router implements CommandRouter {
     return this.#toLeader(command, call, shard, slot)
   }
 
-  #toLeader(command: Command, call: ClientCall, shard: number, slots?: number | readonly number[]): boolean {
+  #toLeader(command: Command, call: ClientCall, shard: number, slots: number | readonly number[]): boolean {
     const client = call.session
     if (this.#useLeader(client, shard, command.mayWrite) !== undefined) return false
     const forwarder = this.#forwarder
@@ -246,13 +339,22 @@ export class Router implements CommandRouter {
       this.lanes.shared(shard, client).send(call.arguments, forwarder.reserve(client))
       return true
     }
-    if (mayBlock && forwarder.defersUntilIdle(client, call.arguments)) return true
+    const all = typeof slots === 'number' ? [slots] : slots
+    if (mayBlock) {
+      if (!forwarder.defersUntilIdle(client, call.arguments)) this.#blocked.forward(command, call, shard, all)
+      return true
+    }
     const args = forwarder.retain(call.arguments)
-    const lane = mayBlock ? this.lanes.private(client, shard) : undefined
-    const sink = mayBlock ? forwarder.reserveAndBlock(client) : forwarder.reserve(client)
-    const write = (to: Lane, its: Sink): void => to.send(args, its)
-    const request = { shard, slots: typeof slots === 'number' ? [slots] : slots, isWrite, needsUser, lane, write }
-    forwarder.send(client, request, sink)
+    const crossShard = this.#crossShard
+    const write = (to: Lane, its: Sink): void => {
+      if (needsUser && crossShard.spansShards) this.#scripts.sendAhead(command, args, to)
+      to.send(args, its)
+    }
+    const divide =
+      all.length === 1
+        ? undefined
+        : crossShard.divider(client, (sender) => crossShard.run(sender, all[0], wordsOf(args)))
+    forwarder.send(client, { shard, slots: all, isWrite, needsUser, write, divide }, forwarder.reserve(client))
     return true
   }
 

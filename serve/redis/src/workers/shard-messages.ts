@@ -22,6 +22,22 @@ export interface Work {
   readonly watched: [name: string, revision: number][]
 }
 
+/** A command whose keys are all on one shard. */
+export interface Piece extends Pick<Work, 'database' | 'protocol'> {
+  readonly words: Words
+}
+
+/** One shard's share of a rehearsed transaction (server/rehearsal.ts). Cluster version 5. */
+export interface PieceWork {
+  /** The time that the pieces see, whenever they run. */
+  readonly nowMs: number
+  readonly pieces: readonly Piece[]
+  /** Set while the pieces are only tried. */
+  readonly trial?: { readonly seed: number; readonly watched: Work['watched'] }
+  /** RESTORE commands for keys that the trial saw. Each runs first if its key has expired since. */
+  readonly expiring?: readonly Piece[]
+}
+
 export interface ExecResult {
   /**
    * One encoded reply per command. Undefined if nothing ran, either because of `refusal` or because a watched key
@@ -42,9 +58,18 @@ export interface Await {
   readonly waiter: string
   readonly database: number
   readonly keys: Words
+  /** Wait while the keys have this revision, instead of while they are absent, and return a `KeyState`. Cluster version 5. */
+  readonly seen?: number
 }
 
-export type RedisRequest = { readonly kind: 'exec'; readonly work: Work } | Await
+export interface KeyState {
+  /** 0 if the key is absent. */
+  readonly revision: number
+  readonly type: string
+}
+
+/** `exec` needs each command's keys on one shard. `rehearse` does not, and needs cluster version 5. */
+export type RedisRequest = { readonly kind: 'exec' | 'rehearse'; readonly work: Work } | Await
 
 export function wordsOf(args: Arguments): string[] {
   return Array.from({ length: args.count }, (_, index) => latin1(args.bytes, args.start(index), args.end(index)))

@@ -135,6 +135,15 @@ export function runsOtherCommands({ group, name }: Command): boolean {
   return group === 'scripting' || name === 'orbit.txn'
 }
 
+/** Whether the command reads or writes the keys of every shard. */
+export function isOfAllKeys({ spread, isWrite, flags }: Command): boolean {
+  if (spread?.kind === 'refused') return isWrite
+  return (spread?.kind === 'all' || spread?.kind === 'cursor') && (isWrite || flags.includes('readonly'))
+}
+
+export const oneShardRemedy =
+  'A store with one shard has no such limit: create it with cluster.shards = 1, or with one worker'
+
 export function allShardsError({ name }: Command): string {
   return `CROSSSLOT ${name.toUpperCase()} applies to all shards and cannot run in a transaction or script`
 }

@@ -22,14 +22,15 @@ import { laneCommand } from './lane-command.ts'
 import { elementsOf, integerOf, isError } from './merge.ts'
 import type { Placement } from './placement.ts'
 import { commonShard, crossSlot, isOneSlot, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
-import { allShardsError, argumentsPerKey, notInTransactions, runsOtherCommands } from './spread.ts'
+import type { SharedScripts } from './shared-scripts.ts'
+import { allShardsError, argumentsPerKey, isOfAllKeys, notInTransactions, runsOtherCommands } from './spread.ts'
 
 export interface TransactionRouting {
   readonly placement: Placement
   readonly forwarder: Forwarder
   readonly fanOut: FanOut
-  /** Runs transactions across shards. Without it, all keys of a transaction must be in one slot. */
-  readonly crossShard: CrossShardRequests | undefined
+  readonly crossShard: CrossShardRequests
+  readonly scripts: SharedScripts
   readonly useLeader: (client: Client, shard: number, isWrite: boolean) => LocalShard | undefined
   readonly redirect: (slot: number) => void
 }
@@ -76,20 +77,27 @@ export class RoutedTransactions {
       throw new CommandError(`ERR ${name.toUpperCase()} is not allowed in a transaction with several shards`)
     }
     if (spread.kind === 'refused') throw new CommandError(spread.error)
-    if (spread.kind === 'all' || spread.kind === 'cursor') throw new CommandError(allShardsError(command))
+    const { crossShard, scripts } = this.#routing
+    const { spansShards } = crossShard
+    const mayUseAll = spansShards && isOfAllKeys(command) && (spread.kind === 'all' || crossShard.hasOneShard)
+    if ((spread.kind === 'all' || spread.kind === 'cursor') && !mayUseAll)
+      throw new CommandError(allShardsError(command))
     const slots = slotsOfKeys(command, call.arguments)
-    if (!isOneSlot(slots) && argumentsPerKey(command, call.arguments) === 0) throw new CommandError(crossSlot)
+    if (spansShards && command.group !== 'orbit') scripts.remember(command, call.arguments)
+    else if (!isOneSlot(slots) && argumentsPerKey(command, call.arguments) === 0) throw new CommandError(crossSlot)
     this.#admit(call.session, slots)
   }
 
   exec(call: ClientCall): boolean {
-    const { crossShard, forwarder, placement, useLeader } = this.#routing
+    const { crossShard, forwarder, useLeader, scripts } = this.#routing
     const client = call.session
     const { transaction, watched } = client
     if (transaction === undefined || transaction.isBroken) return false
     const slots = slotsOfTransaction(client)
+    if (slots.length === 0 && (client.leavesShard || crossShard.hasOneShard)) slots.push(0)
     if (slots.length === 0) return false
-    const shard = commonShard(placement.slots, slots)
+    const needsUser = transaction.commands.some(({ command }) => runsOtherCommands(command))
+    const shard = crossShard.shardFor(client, slots, needsUser)
     const isWrite = transaction.mayWrite
     if (shard !== undefined && useLeader(client, shard, isWrite) !== undefined) return false
     if (shard === undefined && forwarder.defersUntilIdle(client, call.arguments)) return true
@@ -98,24 +106,26 @@ export class RoutedTransactions {
     const denial = denialOf(call, transaction)
     if (denial !== undefined) throw new CommandError(denial)
     if (shard === undefined) {
-      crossShard!.exec(client, slots[0], transaction, watched)
+      crossShard.answer(client, () => crossShard.exec(client, slots[0], transaction, watched))
       return true
     }
     const write = (to: Lane, sink: Sink): void => {
+      if (crossShard.spansShards)
+        for (const queued of transaction.commands) scripts.sendAhead(queued.command, queued.arguments, to)
       if (watched !== undefined)
         to.sendWords([laneCommand, 'WATCHED', ...[...watched].flat().map(String)], discardReply)
       to.sendWords(['MULTI'], discardReply)
       for (const queued of transaction.commands) to.send(queued.arguments, discardReply)
       to.sendWords(['EXEC'], sink)
     }
-    const needsUser = transaction.commands.some(({ command }) => runsOtherCommands(command))
-    forwarder.send(client, { shard, slots, isWrite, needsUser, write }, forwarder.reserve(client))
+    const divide = crossShard.divider(client, (sender) => crossShard.exec(sender, slots[0], transaction, watched))
+    forwarder.send(client, { shard, slots, isWrite, needsUser, write, divide }, forwarder.reserve(client))
     return true
   }
 
   #admit(client: Client, slots: readonly number[]): void {
     if (slots.length === 0) return
-    if (this.#routing.crossShard === undefined && !isOneSlot([...slots, ...slotsOfTransaction(client, 1)])) {
+    if (this.#routing.placement.router === undefined && !isOneSlot([...slots, ...slotsOfTransaction(client, 1)])) {
       throw new CommandError(crossSlot)
     }
     if (isOneSlot(slots)) this.#routing.redirect(slots[0])

@@ -58,7 +58,8 @@ export async function start(worker: WorkerContext, data: RedisShare): Promise<Co
   else if (worker.workerCount > 1) registry.shared = shareAmongWorkers(registry, data.userPorts)
   let topology = topologyOf(worker, [])
   const isSharded = layout.kind === 'sharded'
-  const hasOwnPort = isSharded || worker.workerCount > 1
+  const isScoped = config.get('redis.compatible') || config.get('redis.scope_by_port')
+  const hasOwnPort = isSharded || worker.workerCount > 1 || (node !== undefined && isScoped)
   const server = isSharded
     ? await startSharded(worker, data, () => topology)
     : await hostRedis(worker.host, {

@@ -1,0 +1,217 @@
+/**
+ * One dry run of a rehearsed transaction (rehearsal.ts) on its coordinator. It divides the commands into pieces. Those of this
+ * shard run at once. The others get their replies from the last trials, or else a guess, so that one round finds many pieces.
+ */
+
+import { encodeText } from '@orbitkv/bytes'
+import { Loads } from '@orbitkv/engine'
+import type { SlotMap } from '@orbitkv/routing'
+import { databaseCount } from '../collections/keyspaces.ts'
+import { PendingChanges } from '../collections/pending.ts'
+import type { Call, Command } from '../core/command.ts'
+import { runAtomically } from '../core/transaction.ts'
+import type { Notification } from '../notifications/notifications.ts'
+import { CommandError } from '../protocol/command-error.ts'
+import { isError, mergeReplies, wordOf } from '../workers/merge.ts'
+import { runInPieces } from '../workers/pieces.ts'
+import { commonShard, crossSlot, indexesOfKeys, slotOfText, slotsOfKeys } from '../workers/routed-keys.ts'
+import { argumentsOf, type Piece, type Words, type Work } from '../workers/shard-messages.ts'
+import { allShardsError, isOfAllKeys, oneShardRemedy } from '../workers/spread.ts'
+import { restoreOf, type Trials, type TriedPiece } from './trials.ts'
+
+/** What a transaction does on one shard, and the results that the round went by. */
+export interface Share {
+  readonly pieces: Piece[]
+  readonly tried: TriedPiece[]
+}
+
+const firstGuess: TriedPiece = { reply: encodeText('$-1\r\n'), events: [] }
+/** A round may guess this often, and as often again as it knows replies. A wrong guess could make a script loop for ever. */
+const guessesMin = 64
+
+export class RehearsalRound {
+  readonly shares = new Map<number, Share>()
+  /** The commands without keys, such as TIME. They run once, and later rounds reuse their replies. */
+  readonly keyless: Share = { pieces: [], tried: [] }
+  readonly slots = new Set<number>()
+  readonly events: Notification[] = []
+  readonly publishes: Piece[] = []
+  replies: Uint8Array[] = []
+  /** What scripts have queued, such as entries of the audit log. */
+  effects: (() => void)[] = []
+  needsAllSlots = false
+  refusal: string | undefined
+  readonly #trials: Trials
+  readonly #call: Call
+  readonly #map: SlotMap
+  /** The known results of each piece, the last one first. */
+  readonly #known = new Map<string, TriedPiece[]>()
+  readonly #lastByName = new Map<string, TriedPiece>()
+  #guessesLeft = guessesMin
+
+  constructor(trials: Trials, call: Call, map: SlotMap, known: Iterable<readonly [shard: number, share: Share]>) {
+    this.#trials = trials
+    this.#call = call
+    this.#map = map
+    for (const [shard, { pieces, tried }] of known) {
+      this.#guessesLeft += pieces.length
+      for (const [id, results] of Map.groupBy(tried, (_, i) => idOf(shard, pieces[i])))
+        this.#known.set(id, results.reverse())
+    }
+  }
+
+  run({ database, protocol, commands, user }: Work): this {
+    this.replies = commands.map((words) => {
+      const piece = { database, protocol, words }
+      return /^eval/i.test(words[0]) ? this.#runScript(piece, user) : this.#run(piece)
+    })
+    this.effects = this.#trials.runner.takeEffects()
+    return this
+  }
+
+  #runScript(script: Piece, user: string | undefined): Uint8Array {
+    const { runner } = this.#trials
+    const command = runner.find(argumentsOf(script.words))
+    // Every round must draw the same numbers.
+    if (script.words[1].includes('random'))
+      runner.runPiece({
+        ...script,
+        words: ['eval', 'math.randomseed(ARGV[1])', '0', `${this.#call.random.below(2 ** 31)}`],
+      })
+    const { failures } = command
+    let hasCalled = false
+    const reply = runner.runScript(script, user, (piece) => {
+      hasCalled = true
+      return this.#guessesLeft < 0 ? encodeText('-ERR the round has ended\r\n') : this.#run(piece)
+    })
+    // A script that was stopped writes nothing, unlike one that raised an error.
+    if (hasCalled && command.failures > failures) this.refusal ??= wordOf(reply)
+    return reply
+  }
+
+  readonly #run = (piece: Piece): Uint8Array => {
+    try {
+      return this.#divide(piece)
+    } catch (error) {
+      if (error instanceof CommandError) return encodeText(`-${error.message}\r\n`)
+      throw error
+    }
+  }
+
+  #divide(piece: Piece): Uint8Array {
+    const args = argumentsOf(piece.words)
+    const command = this.#trials.runner.find(args)
+    const { spread } = command
+    if (isOfAllKeys(command)) {
+      if (spread?.kind !== 'all') throw new CommandError(`${allShardsError(command)}. ${oneShardRemedy}`)
+      this.needsAllSlots = true
+      const replies = this.#map.shards.map((shard) => this.#runOn(shard, piece))
+      return mergeReplies(spread.merge, replies, (below) => this.#call.random.below(below))
+    }
+    const slots = slotsOfKeys(command, args)
+    if (slots.length === 0) return this.#runKeyless(command, piece)
+    for (const slot of slots) this.slots.add(slot)
+    const shard = commonShard(this.#map, slots)
+    if (shard !== undefined) return this.#runOn(shard, piece)
+    if (command.group === 'orbit') throw new CommandError(crossSlot)
+    const keys = indexesOfKeys(command, args)
+    return (
+      runInPieces(command, piece.words, keys, (words) => this.#run({ ...piece, words })) ??
+      this.#runOnCopies(piece, keys)
+    )
+  }
+
+  #runKeyless({ spread }: Command, piece: Piece): Uint8Array {
+    const { server } = this.#call
+    const { laterCount } = server
+    const tried = this.#known.get(idOf(noShard, piece))?.pop() ?? this.#trials.tryPiece(this.#call, piece)
+    // A message goes to those who subscribe when the transaction commits.
+    server.laterCount = laterCount
+    if (spread?.kind === 'publish') this.publishes.push(piece)
+    this.keyless.pieces.push(piece)
+    this.keyless.tried.push(tried)
+    return tried.reply
+  }
+
+  #runOn(shard: number, piece: Piece, isSilent = false): Uint8Array {
+    const share = this.shares.get(shard) ?? { pieces: [], tried: [] }
+    const tried =
+      shard === this.#trials.shard.id ? this.#trials.tryPiece(this.#call, piece) : this.#recall(shard, piece)
+    this.shares.set(shard, share)
+    share.pieces.push(piece)
+    share.tried.push(tried)
+    return this.#note(tried, isSilent)
+  }
+
+  #note({ reply, events, refusal }: TriedPiece, isSilent: boolean): Uint8Array {
+    this.refusal ??= refusal
+    if (!isSilent) for (const event of events) this.events.push(event)
+    return reply
+  }
+
+  #recall(shard: number, piece: Piece): TriedPiece {
+    const known = this.#known.get(idOf(shard, piece))?.pop()
+    if (known === undefined) this.#guessesLeft--
+    else this.#lastByName.set(piece.words[0], known)
+    return known ?? this.#lastByName.get(piece.words[0]) ?? firstGuess
+  }
+
+  /** Runs a command here on copies of the other shards' keys, and then sends each key that it changed to its shard. */
+  #runOnCopies(piece: Piece, indexes: readonly number[]): Uint8Array {
+    const call = this.#call
+    const keys = indexes.map((index) => {
+      const key = piece.words[index]
+      const shard = this.#map.shardOfSlot(slotOfText(key))
+      const pieceOf = (words: Words): Piece => ({ ...piece, database: databaseOf(piece, index), words })
+      const here = (words: Words) => orThrow(this.#note(this.#trials.tryPiece(call, pieceOf(words)), true))
+      const there = (words: Words) => orThrow(this.#runOn(shard, pieceOf(words), true))
+      return { key, here, there, copy: shard === this.#trials.shard.id ? undefined : copyOf(key, there) }
+    })
+    const scratch = new PendingChanges(call.databases.base)
+    let tried!: TriedPiece
+    const writes = new Map<string, () => void>()
+    const run = (): void => {
+      for (const { copy, here } of keys) if (copy !== undefined) here(copy)
+      tried = this.#trials.tryPiece(call, piece)
+      for (const { key, here, there } of keys) {
+        const copy = tried.written?.includes(key) && copyOf(key, here)
+        if (copy) writes.set(key, () => there(copy))
+      }
+      scratch.drop()
+    }
+    try {
+      runAtomically(call, run, scratch)
+      for (const write of writes.values()) write()
+    } catch (error) {
+      if (!(error instanceof CommandError || Loads.hasMissed)) throw error
+      // Half of a rename must not commit.
+      this.refusal ??= (error as Error).message
+      throw new CommandError(this.refusal)
+    }
+    return this.#note(tried, false)
+  }
+}
+
+/** Stands for the shard of the commands without keys. */
+export const noShard = -1
+
+function idOf(shard: number, { database, protocol, words }: Piece): string {
+  return `${shard} ${database} ${protocol} ${words.map(({ length }) => length)} ${words.join('')}`
+}
+
+function copyOf(key: string, run: (words: Words) => Uint8Array): Words {
+  return restoreOf(key, run(['dump', key]), wordOf(run(['pexpiretime', key])))
+}
+
+function orThrow(reply: Uint8Array): Uint8Array {
+  if (isError(reply)) throw new CommandError(wordOf(reply))
+  return reply
+}
+
+/** The database of the key at an argument index. Only the destination of COPY can be in another. */
+function databaseOf({ database, words }: Piece, index: number): number {
+  const option = words.findLastIndex((word) => word.toUpperCase() === 'DB')
+  const other = Number(words[option + 1])
+  const isOther = words[0].toUpperCase() === 'COPY' && index === 2 && option > 2
+  return isOther && Number.isInteger(other) && other >= 0 && other < databaseCount ? other : database
+}

@@ -1,0 +1,164 @@
+/**
+ * Tries a shard's pieces of a rehearsed transaction, and later applies them.
+ *
+ * Invariant: applying has the effect that the trial showed. The slots stay locked in between, the pieces see the same time,
+ * a random choice is replaced by its result, and a key that expires meanwhile is put back first.
+ */
+
+import { minute, Random } from '@orbitkv/base'
+import { encodeText } from '@orbitkv/bytes'
+import { type Change, Loads } from '@orbitkv/engine'
+import type { Shard } from '@orbitkv/shard'
+import { checkSize } from '@orbitkv/transactions'
+import { redisKeyspace, storageIndexOfKeys, stringTag } from '../collections/keyspaces.ts'
+import { PendingChanges } from '../collections/pending.ts'
+import type { Call } from '../core/command.ts'
+import { hasChanged, revisionOfName, runAtomically } from '../core/transaction.ts'
+import type { Notification } from '../notifications/notifications.ts'
+import { storeErrorText } from '../protocol/store-errors.ts'
+import { latin1 } from '../protocol/text.ts'
+import { elementsOf, isError, isNull, wordOf } from '../workers/merge.ts'
+import { indexesOfKeys } from '../workers/routed-keys.ts'
+import { argumentsOf, type Piece, type PieceWork } from '../workers/shard-messages.ts'
+import { LimitedChanges, type PartRunner } from './part-runner.ts'
+import type { RedisShard } from './redis-shard.ts'
+
+export interface TriedPiece {
+  readonly reply: Uint8Array
+  readonly events: readonly Notification[]
+  /** The keys that it put or deleted. Undefined if it wrote nothing at all. */
+  readonly written?: readonly string[] | undefined
+  /** Why the shard cannot take the piece, which fails the whole transaction. */
+  readonly refusal?: string
+}
+
+export interface Trial {
+  readonly tried: TriedPiece[]
+  readonly expiring: readonly Piece[]
+  readonly isWatchBroken: boolean
+  readonly revision: number
+}
+
+/** A collection is copied into the prepared part only if it expires this soon, since the copy costs its size. */
+const expiringMsMax = minute
+
+export class Trials {
+  readonly runner: PartRunner
+  readonly hosted: Shard
+  readonly shard: RedisShard
+
+  constructor(hosted: Shard, shard: RedisShard, runner: PartRunner) {
+    this.hosted = hosted
+    this.shard = shard
+    this.runner = runner
+  }
+
+  /** Calls `run` on changes that are then dropped. Equal arguments give equal results. */
+  within<Result>(nowMs: number, seed: number, run: (call: Call) => Result): Result {
+    return this.runner.try(this.shard, new LimitedChanges(this.hosted, [], nowMs), (call) => {
+      call.random = new Random(seed)
+      return run(call)
+    })
+  }
+
+  try({ nowMs, pieces, trial }: PieceWork): Trial {
+    return this.within(nowMs, trial!.seed, (call) => {
+      const isWatchBroken = hasChanged(call.databases, trial!.watched)
+      const expiring = this.#copyExpiring(call, pieces)
+      let partBytes = expiring.reduce((sum, { words }) => sum + words[3].length, 0)
+      const tried = pieces.map((piece) => {
+        const one = this.tryPiece(call, piece)
+        partBytes += one.reply.length
+        checkSize(this.hosted, { partBytes })
+        return one
+      })
+      return { tried, expiring, isWatchBroken, revision: call.owner.revision }
+    })
+  }
+
+  tryPiece(call: Call, piece: Piece): TriedPiece {
+    const { conditions, notifications } = this.shard
+    const changes = new WrittenKeys(call.databases.base)
+    let refusal = conditions.isOn ? conditions.refusal(this.runner.find(argumentsOf(piece.words))) : undefined
+    let reply!: Uint8Array
+    try {
+      const run = (): void => {
+        reply = this.runner.runPiece(piece)
+      }
+      if (refusal === undefined) runAtomically(call, run, changes)
+    } catch (error) {
+      // After a miss the other pieces still run, which starts their loads too.
+      refusal = Loads.hasMissed ? 'ERR the data is being loaded' : storeErrorText(error)
+      if (refusal === undefined) throw error
+    }
+    const events = notifications.take()
+    return refusal === undefined
+      ? { reply, events, written: changes.keys }
+      : { reply: encodeText(`-${refusal}\r\n`), events, refusal }
+  }
+
+  /** The pieces' own notifications are dropped. The coordinator sends those of all shards, in order, from `announce`. */
+  apply(
+    { nowMs, pieces, expiring = [] }: PieceWork,
+    records: readonly Change[],
+    announce?: (call: Call) => void,
+  ): void {
+    const { runner, shard } = this
+    runner.write(shard, new LimitedChanges(this.hosted, records, nowMs), (call) => {
+      const expired = expiring.filter(
+        ({ database, words }) => revisionOfName(shard.databases, String.fromCharCode(database) + words[1]) === 0,
+      )
+      for (const piece of [...expired, ...pieces]) runner.runPiece(piece)
+      shard.notifications.take()
+      announce?.(call)
+    })
+  }
+
+  #copyExpiring({ databases, owner }: Call, pieces: readonly Piece[]): Piece[] {
+    const copies = new Map<string, Piece>()
+    for (const { database, protocol, words } of pieces) {
+      const args = argumentsOf(words)
+      const command = this.runner.find(args)
+      for (const index of command.mayWrite ? indexesOfKeys(command, args) : []) {
+        const key = words[index]
+        const name = String.fromCharCode(database) + key
+        const { expiresAt = 0, tag } =
+          databases.ownerOf(database).get(redisKeyspace, args.bytes, args.start(index), args.end(index)) ?? {}
+        if (expiresAt === 0 || copies.has(name) || (tag !== stringTag && expiresAt > owner.now() + expiringMsMax))
+          continue
+        const payload = this.runner.runPiece({ database, protocol, words: ['dump', key] })
+        if (!isError(payload))
+          copies.set(name, { database, protocol, words: restoreOf(key, payload, String(expiresAt)) })
+      }
+    }
+    return [...copies.values()]
+  }
+}
+
+/** The command that gives a key the state that DUMP and PEXPIRETIME showed. */
+export function restoreOf(key: string, payload: Uint8Array, expiresAt: string): string[] {
+  if (isNull(payload)) return ['del', key]
+  return ['restore', key, expiresAt === '-1' ? '0' : expiresAt, wordOf(payload), 'REPLACE', 'ABSTTL']
+}
+
+/** The pieces that have written, in a form that has the same effect on any replica. */
+export function writesOf(pieces: readonly Piece[], tried: readonly TriedPiece[]): Piece[] {
+  return pieces.flatMap((piece, i) => {
+    const { reply, written } = tried[i]
+    const [name, key, count] = piece.words
+    if (written === undefined) return []
+    if (name.toLowerCase() !== 'spop') return piece
+    return { ...piece, words: ['srem', key, ...(count === undefined ? [reply] : elementsOf(reply)).map(wordOf)] }
+  })
+}
+
+class WrittenKeys extends PendingChanges {
+  keys: string[] | undefined
+
+  override write(changes: readonly Change[]): void {
+    this.keys ??= []
+    for (const { keyspace, key, keyStart, keyEnd } of changes)
+      if (storageIndexOfKeys(keyspace) !== undefined) this.keys.push(latin1(key, keyStart, keyEnd))
+    super.write(changes)
+  }
+}

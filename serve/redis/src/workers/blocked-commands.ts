@@ -1,0 +1,217 @@
+/**
+ * Blocking commands whose keys are not all on a shard of this worker. One whose keys share a shard waits there, on a private
+ * lane. Any other waits here (key-waits.ts).
+ *
+ * Invariant: an element that was popped for a client is sent to it, even if its wait has been ended meanwhile.
+ */
+
+import { timeoutAt } from '../commands/types/blocking.ts'
+import { isOn } from '../config.ts'
+import type { Client, ClientCall } from '../connection/client.ts'
+import type { Sink } from '../connection/reply-slot.ts'
+import { tooManyBlocked, type Wait } from '../core/blocking.ts'
+import type { Call, Command } from '../core/command.ts'
+import type { Arguments } from '../protocol/arguments.ts'
+import { leaderChangedText, unblockedText } from '../protocol/cluster-errors.ts'
+import { CommandError } from '../protocol/command-error.ts'
+import { type CrossShardOptions, type CrossShardRequests, errorReply, noReply, nullArray } from './cross-shard.ts'
+import { Gather } from './gather.ts'
+import { KeyWaits } from './key-waits.ts'
+import { NotRun } from './lane.ts'
+import { elementsOf, isError, isNull, wordOf } from './merge.ts'
+import { withKeys } from './pieces.ts'
+import { indexesOfKeys, slotOfText } from './routed-keys.ts'
+import { argumentsOf, type Words, wordsOf } from './shard-messages.ts'
+import { popsFromAnyKey } from './spread.ts'
+
+const timerMsMax = 2 ** 31 - 1
+
+export class BlockedCommands {
+  readonly #options: CrossShardOptions
+  readonly #requests: CrossShardRequests
+  readonly #waits: KeyWaits
+  /** Ends the wait of each client that waits here, with the given reply. */
+  readonly #ends = new Map<Client, (reply: Uint8Array) => void>()
+
+  constructor(options: CrossShardOptions, requests: CrossShardRequests) {
+    this.#options = options
+    this.#requests = requests
+    this.#waits = new KeyWaits(options.placement)
+  }
+
+  get count(): number {
+    return this.#ends.size
+  }
+
+  /** Sends a command to the shard of its keys. If the leader changes, the client may run it again for the time left. */
+  forward(command: Command, call: ClientCall, shard: number, slots: readonly number[] | undefined): void {
+    const { forwarder, clock, limits } = this.#options
+    const client = call.session
+    const args = forwarder.retain(call.arguments)
+    const sinceMs = clock.monotonic()
+    const slot = forwarder.reserveAndBlock(client)
+    const repeat = (): Uint8Array => {
+      client.deferred = shortened(command, args, clock.monotonic() - sinceMs)
+      return noReply
+    }
+    const replace = ([error]: readonly Uint8Array[]): Uint8Array => {
+      if (client.isFinished && wordOf(error) === unblockedText) return noReply
+      // A read can also outlive a leader that has died, unless no other was elected in time.
+      const isLostRead =
+        !command.mayWrite && wordOf(error).startsWith('CLUSTERDOWN') && !wordOf(error).endsWith(new NotRun().message)
+      return (isLostRead || wordOf(error) === leaderChangedText) && isOn(limits, 'keepBlocked') ? repeat() : error
+    }
+    let to: Sink | undefined
+    const sink: Sink = {
+      feed(bytes, start, end, isLast) {
+        to ??= bytes[start] === 0x2d ? new Gather(1, slot, replace).part(0) : slot
+        to.feed(bytes, start, end, isLast)
+      },
+      fail: (error) => slot.fail(error),
+    }
+    forwarder.send(
+      client,
+      {
+        shard,
+        slots,
+        isWrite: command.mayWrite,
+        needsUser: false,
+        isBlocking: true,
+        write: (lane, its) => lane.send(args, its),
+        divide: (its) => its.feed(repeat(), 0, 0, true),
+      },
+      sink,
+    )
+  }
+
+  /**
+   * If XREAD would wait for entries after `$`, runs it with the streams' last IDs instead and returns true. It would
+   * otherwise miss the entries that arrive between two of its attempts.
+   */
+  pinsLastIds(command: Command, { arguments: args, session: client }: ClientCall): boolean {
+    if (command.name !== 'xread') return false
+    const words = wordsOf(args)
+    const keys = indexesOfKeys(command, args)
+    const open = keys.filter((key) => words[key + keys.length] === '$')
+    if (open.length === 0 || timeoutIndexOf(command, words) < 0) return false
+    if (this.#options.forwarder.defersUntilIdle(client, args)) return true
+    this.#requests.answer(client, async () => {
+      for (const key of open) {
+        const info = await this.#requests.run(client, slotOfText(words[key]), ['XINFO', 'STREAM', words[key]])
+        if (isError(info) && !/^(ERR no such key|WRONGTYPE)/.test(wordOf(info))) return info
+        const fields = elementsOf(info).map(wordOf)
+        words[key + keys.length] = isError(info) ? '0' : fields[fields.indexOf('last-generated-id') + 1]
+      }
+      client.deferred = argumentsOf(words)
+      return noReply
+    })
+    return true
+  }
+
+  /** Runs a command whose keys may span shards. It tries all of them, and then each one that changes. */
+  wait(command: Command, call: ClientCall): void {
+    const { clock, limits } = this.#options
+    const { arguments: args, server, session: client } = call
+    const words = wordsOf(args)
+    const keys = indexesOfKeys(command, args)
+    const isStream = command.group === 'stream'
+    const isMove = !isStream && !popsFromAnyKey.has(command.name)
+    const timeoutIndex = timeoutIndexOf(command, words)
+    const timeoutMs = isStream ? Number(words[timeoutIndex]) : timeoutAt(call, timeoutIndex)
+    if (server.blockedClients >= limits.blockedClientsMax) throw new CommandError(tooManyBlocked)
+    const run = async (some: readonly number[]): Promise<Uint8Array | undefined> => {
+      if (client.isClosed) return noReply
+      const narrowed = isMove || some === keys ? words : withKeys(command, words, keys, some)
+      const reply = await this.#requests.run(client, slotOfText(words[some[0]]), narrowed)
+      return isNull(reply) ? undefined : reply
+    }
+    const tries = new Tries()
+    const watch = (key: number): (() => void) =>
+      this.#waits.add(client.database, words[key], async (state) => {
+        const type = command.group === 'sorted-set' ? 'zset' : command.group
+        if (state !== undefined && state.type !== type && command.name !== 'xreadgroup') return false
+        return !(await tries.add(() => denialOf(command, argumentsOf(words), client, call) ?? run([key]))) && !isStream
+      })
+    this.#ends.set(client, (reply) => void tries.add(() => reply))
+    for (const some of this.#groupsOf(words, keys)) void tries.add(() => run(some))
+    const timer = timeoutMs > 0 && clock.after(Math.min(timeoutMs, timerMsMax), () => this.unblock(client, false))
+    this.#requests.answer(client, async () => {
+      const isDone = await tries.add(() => (timeoutIndex < 0 ? nullArray(client) : undefined))
+      const watches = isDone ? [] : keys.slice(0, isMove ? 1 : undefined).map(watch)
+      const reply = await tries.reply.promise
+      for (const end of watches) end()
+      if (timer) timer.cancel()
+      this.#ends.delete(client)
+      return reply
+    })
+  }
+
+  /** The keys that one call can try: all of them, or else the neighbours that share a shard. */
+  #groupsOf(words: Words, keys: readonly number[]): (readonly number[])[] {
+    if (this.#requests.spansShards) return [keys]
+    const shards = keys.map((key) => this.#options.placement.slots.shardOfSlot(slotOfText(words[key])))
+    const starts = [...shards.keys()].filter((i) => shards[i] !== shards[i - 1])
+    return starts.map((start, i) => keys.slice(start, starts[i + 1]))
+  }
+
+  /** Ends the client's wait with an error or as a timeout. Returns false if it does not wait here. */
+  unblock(client: Client, isError: boolean): boolean {
+    this.#ends.get(client)?.(client.isFinished ? noReply : isError ? errorReply(unblockedText) : nullArray(client))
+    return this.#ends.has(client)
+  }
+}
+
+/** Runs the tries of one command one after another, until one of them has a reply. */
+class Tries {
+  readonly reply = Promise.withResolvers<Uint8Array>()
+  #isDone = Promise.resolve(false)
+
+  /** Resolves to whether the command has its reply. */
+  add(run: () => Uint8Array | undefined | Promise<Uint8Array | undefined>): Promise<boolean> {
+    this.#isDone = this.#isDone.then(async (isDone) => {
+      const reply = isDone ? undefined : await run()
+      if (reply !== undefined) this.reply.resolve(reply)
+      return isDone || reply !== undefined
+    })
+    return this.#isDone
+  }
+}
+
+/** Makes a client whose shard has left this worker run its command again. Returns false if it gets an error instead. */
+export function repeatsWait({ command, arguments: args, session }: Wait, call: Call, waitedMs: number): boolean {
+  if (!isOn(call.limits, 'keepBlocked') || !call.server.isCluster || session.isLane || command.keys === undefined)
+    return false
+  const denial = denialOf(command, args, session as Client, call)
+  if (denial === undefined) session.deferred = shortened(command, args, waitedMs)
+  else call.reply.raw(denial)
+  return true
+}
+
+/** Permissions may have changed during a wait. */
+function denialOf(command: Command, args: Arguments, session: Client, call: Call): Uint8Array | undefined {
+  const denial = session.user.isFree
+    ? undefined
+    : call.server.access.refusalAfterWait(command, { ...call, session, arguments: args })
+  return denial === undefined ? undefined : errorReply(denial)
+}
+
+function shortened(command: Command, args: Arguments, waitedMs: number): Arguments {
+  const words = wordsOf(args)
+  const index = timeoutIndexOf(command, words)
+  const unitMs = command.group === 'stream' ? 1 : 1000
+  const timeoutMs = Math.min(Number(words[index]) * unitMs, timerMsMax)
+  if (timeoutMs > 0) words[index] = String(Math.max(1, Math.ceil(timeoutMs - waitedMs)) / unitMs)
+  return argumentsOf(words)
+}
+
+/** Returns -1 for a read of streams that does not block. */
+function timeoutIndexOf({ group, flags }: Command, words: Words): number {
+  if (group !== 'stream') return flags.includes('movablekeys') ? 1 : words.length - 1
+  for (let index = 1; index < words.length; index++) {
+    const word = words[index].toUpperCase()
+    if (word === 'STREAMS') break
+    if (word === 'BLOCK') return index + 1
+    if (word === 'GROUP') index += 2
+  }
+  return -1
+}

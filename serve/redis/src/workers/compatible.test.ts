@@ -1,0 +1,250 @@
+/** The limits, costs and failures behind `redis.compatible`. tests/redis/one-server.test.ts compares its replies. */
+
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { type TestContext, test } from 'node:test'
+import { Loads, putChange } from '@orbitkv/engine'
+import { clusterVersions, type Router } from '@orbitkv/routing'
+import { preparedKeyspace } from '@orbitkv/transactions'
+import { redisConfig } from '../config.ts'
+import { encode, type TestClient } from '../server/server-suite.ts'
+import { TestCluster } from './cluster-suite.ts'
+import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
+
+async function start(context: TestContext, options: TestWorkersOptions = {}) {
+  const workers = await startTestWorkers({ limits: { compatible: true }, ...options })
+  context.after(() => workers.close())
+  return { workers, a: workers.keyOf(0), b: workers.keyOf(1), client: await workers.connect(0) }
+}
+
+async function startCluster(context: TestContext, setting = 'compatible'): Promise<TestCluster> {
+  const cluster = await TestCluster.start(context)
+  for (const name of ['a', 'b', 'c'])
+    assert.equal(await ask(await cluster.connect(name), `CONFIG SET ${setting} yes`), '+OK')
+  return cluster
+}
+
+function flat(reply: string): string {
+  return reply
+    .replace(/\$\d+\r\n/g, '')
+    .trim()
+    .replaceAll('\r\n', ' ')
+}
+
+async function ask(client: TestClient, commands: string, ms = 300): Promise<string> {
+  return flat(await client.say(`${commands.replaceAll('; ', '\r\n')}\r\n`, ms))
+}
+
+/** Runs `step` before the first message of a kind that a router sends. */
+function before(router: Router, kind: string, step: () => unknown): void {
+  const { call } = router
+  router.call = async (shard, service, request, options) => {
+    if ((request as { kind: string }).kind === kind) {
+      router.call = call
+      await step()
+    }
+    return call.call(router, shard, service, request, options) as Promise<never>
+  }
+}
+
+test('a script that leaves its shard names the setting that allows it', async (context) => {
+  const { a, b, client } = await start(context, { limits: {} })
+  const script = ['EVAL', "return redis.call('INCR', ARGV[1])", 1, a, b]
+  assert.match(await client.call(...script), /non local key.*redis\.compatible = true/)
+  await ask(client, 'CONFIG SET compatible true')
+  assert.equal(await client.call(...script), ':1\r\n')
+})
+
+test('a script with too many dependent steps writes nothing, and runs on one shard as its error advises', async (context) => {
+  const chain = "redis.call('SET', KEYS[1], 1) for i = 1, 200 do assert(redis.call('INCR', ARGV[1]) == i) end"
+  const scan = "return #redis.call('SCAN', 0)[2]"
+  const { a, b, client } = await start(context)
+  assert.match(await client.say(encode(['EVAL', chain, 1, a, b]), 1000), /nothing was written.*cluster\.shards = 1/)
+  assert.match(await client.call('EVAL', scan, 0), /cluster\.shards = 1/)
+  assert.equal(await ask(client, 'DBSIZE'), ':0')
+  const alone = await startTestWorkers({ workers: 1, limits: { compatible: true } })
+  context.after(() => alone.close())
+  assert.equal(
+    flat(await (await alone.connect()).say(encode(['EVAL', chain, 1, a, b]) + encode(['EVAL', scan, 0]))),
+    '$-1 :2',
+  )
+})
+
+test('a script empties a queue of 1,000 jobs on another shard in few rounds', async (context) => {
+  const { a, b, client } = await start(context)
+  const fill = "for i = 1, 1000 do redis.call('RPUSH', ARGV[1], i) redis.call('SET', 'job:' .. i, i) end"
+  const empty =
+    "local n = 0 while true do local id = redis.call('LPOP', ARGV[1]) if not id then return n end n = n + redis.call('DEL', 'job:' .. id) end"
+  await client.call('EVAL', fill, 1, b, b)
+  assert.equal(await client.call('EVAL', empty, 1, a, b), ':1000\r\n')
+  assert.equal(await ask(client, 'DBSIZE'), ':0')
+})
+
+test('a script that is stopped or exceeds a size limit writes on no shard', async (context) => {
+  const { a, b, client } = await start(context, { limits: { compatible: true, scriptInstructionsMax: 100_000 } })
+  const both = "redis.call('SET', KEYS[1], 1) redis.call('SET', KEYS[2], 1)"
+  assert.match(await client.call('EVAL', `${both} while true do end`, 2, a, b), /Script stopped/)
+  for (const key of [a, b])
+    assert.match(await client.call('EVAL', `${both} redis.call('SETRANGE', '${key}', 2e6, 'x')`, 2, a, b), /^-ERR/)
+  assert.equal(await ask(client, 'DBSIZE'), ':0')
+  assert.match(await ask(client, `SET ${a} 1; RENAME ${a} {${b}}${'x'.repeat(20_000)}; GET ${a}`), /^\+OK -ERR .* 1$/)
+})
+
+test("a script across shards has its user's permissions", async (context) => {
+  const { workers, a, b, client } = await start(context)
+  await ask(client, `ACL SETUSER ann on >secret +@all ~${a} ~{${b}}*`)
+  for (const worker of [0, 1]) {
+    const ann = await workers.connect(worker)
+    await ask(ann, 'AUTH ann secret')
+    assert.match(
+      await ann.call('EVAL', `redis.call('INCR', '{${b}}n') redis.call('INCR', '${b}')`, 1, a),
+      /^-.*can't access/,
+    )
+  }
+  assert.equal(await ask(client, `MGET {${b}}n ${b}`), '*2 2 $-1')
+})
+
+test('a part has the effect that its script saw, on a later leader and after its keys have expired', async (context) => {
+  const cluster = await startCluster(context)
+  const client = await cluster.connect('c')
+  await ask(client, 'SET t 5 PX 1000; SET {t}lock me PX 1000; SADD {t}set 1 2 3 4 5 6 7 8')
+  before(cluster.nodes.a.host.router, 'commit', () => cluster.clock.sleep(1200))
+  const script = `redis.call('PEXPIRE', '{t}lock', 60000) redis.call('SADD', 's', unpack(redis.call('SPOP', '{t}set', 4)))
+    redis.call('SET', '{s}id', redis.call('XADD', '{t}log', '*', 'a', 1)) return redis.call('INCR', 't')`
+  assert.equal(await client.call('EVAL', script, 2, 's', 't'), '')
+  await cluster.handOver(1)
+  await cluster.pass(1500)
+  assert.equal(client.received, ':6\r\n')
+  assert.equal(await ask(client, 'GET t; GET {t}lock; SINTER s {t}set; SCARD {t}set'), '$-1 me *0 :4')
+  assert.equal(await ask(client, 'XRANGE {t}log - +'), `*1 *2 ${await ask(client, 'GET {s}id')} *2 a 1`)
+})
+
+test('the golden part of cluster version 5 applies', async (context) => {
+  const cluster = await TestCluster.start(context)
+  const bytes = readFileSync(new URL('../../../../fixtures/transactions-v1/redis-pieces.bin', import.meta.url))
+  cluster.store('b', 1).owner.write([putChange(preparedKeyspace, Buffer.from('a.1\0\0\0\0'), bytes)])
+  const { host } = cluster.nodes.b
+  host.attach(1, cluster.store('b', 1), { role: 'leader', epoch: 1 })
+  const committed = host.router.call(1, 'transactions', { kind: 'commit', id: 'a.1', revision: 1 })
+  assert.equal(await ask(await cluster.connect('c'), 'GET t; XRANGE {t}log - +'), '6 *1 *2 1000-0 *2 a 1')
+  await committed
+})
+
+test('a move starts again if a new leader has lost its locks', async (context) => {
+  const cluster = await startCluster(context)
+  const client = await cluster.connect('c')
+  const other = await cluster.connect('c')
+  before(cluster.nodes.a.host.router, 'prepare', () => cluster.clock.sleep(1000))
+  assert.equal(await ask(client, 'RPUSH s job; RPOPLPUSH s t'), ':1')
+  await cluster.handOver(1)
+  assert.equal(await ask(other, 'SET t text', 1500), '+OK')
+  assert.match(client.received, /WRONGTYPE/)
+  assert.equal(await ask(client, 'LLEN s'), ':1')
+})
+
+test('a forwarded script that has left its shard runs once and in order through a handover', async (context) => {
+  const cluster = await startCluster(context)
+  const client = await cluster.connect('c')
+  await ask(client, 'GET s')
+  before(cluster.nodes.a.host.router, 'prepare', () => cluster.clock.sleep(500))
+  before(cluster.nodes.b.host.router, 'prepare', () => cluster.clock.sleep(1000))
+  await ask(client, `EVAL "return redis.call('INCR', 's') + redis.call('INCR', 't')" 1 s; INCR s`)
+  await cluster.handOver(0)
+  await cluster.pass(2000)
+  assert.equal(flat(client.received), ':2 :2')
+})
+
+test('a session reads what its script wrote on another shard', async (context) => {
+  const client = await (await startCluster(context)).connect('b')
+  await ask(client, 'ORBIT.CONSISTENCY READ SESSION; GET s')
+  assert.equal(await ask(client, `EVAL "return redis.call('INCR', 's')" 1 t; GET s`), ':1 1')
+})
+
+test('commands stay on one slot until every node is upgraded', async (context) => {
+  const cluster = await startCluster(context)
+  for (const { host } of Object.values(cluster.nodes)) host.router.clusterVersion = clusterVersions.fourth
+  const client = await cluster.connect('c')
+  assert.match(await ask(client, 'RPOPLPUSH s t; BLPOP s t 0'), /^-CROSSSLOT [a-zA-Z' ]+$/)
+  await ask(await cluster.connect('a'), 'RPUSH t job')
+  assert.match(flat(client.received), /\*2 t job$/)
+})
+
+test('a command waits for a new cluster to raise its version', async (context) => {
+  const cluster = await startCluster(context)
+  const client = await cluster.connect('c')
+  const { router } = cluster.nodes.c.host
+  router.clusterVersion = clusterVersions.initial
+  assert.equal(await ask(client, 'RPOPLPUSH s t'), '')
+  router.clusterVersion = clusterVersions.fifth
+  assert.equal(await ask(client, 'PING'), '$-1 +PONG')
+})
+
+test('by default, a transaction that a failover has aborted waits for the new leader', async (context) => {
+  const cluster = await TestCluster.start(context)
+  const client = await cluster.connect('c')
+  cluster.shards[1].hasQuorum = false
+  await ask(client, 'MULTI; INCR s; INCR t; EXEC')
+  cluster.depose(1)
+  await cluster.pass(100)
+  cluster.elect(1, 'a')
+  await cluster.pass(500)
+  assert.match(flat(client.received), /\*2 :1 :1$/)
+})
+
+test('a blocked client keeps its deadline through a handover', async (context) => {
+  const cluster = await startCluster(context, 'keep-blocked')
+  const waiters = [await cluster.connect('a'), await cluster.connect('c')]
+  for (const waiter of waiters) waiter.send('BLPOP s 2\r\nPING\r\n')
+  await cluster.pass(1000)
+  await cluster.handOver(0)
+  await cluster.pass(900)
+  for (const { received } of waiters) assert.equal(received, '')
+  await cluster.pass(300)
+  for (const { received } of waiters) assert.equal(flat(received), '*-1 +PONG')
+})
+
+test('an unknown outcome closes the connection if the setting asks for it', async (context) => {
+  const cluster = await startCluster(context, 'close-on-uncertain')
+  const clients = [await cluster.connect('a'), await cluster.connect('c'), await cluster.connect('c')]
+  cluster.shards[0].hasQuorum = false
+  for (const [i, client] of clients.entries()) await ask(client, i < 2 ? 'INCR s' : 'MSET s 1 t 1')
+  cluster.depose(0)
+  await cluster.pass(300)
+  for (const { received, isClosed } of clients) assert.deepEqual([received, isClosed], ['', true])
+})
+
+test('a stopping server closes its blocked clients without a reply', async (context) => {
+  const { workers, a, b, client } = await start(context, { limits: {} })
+  const waiters = [client, await workers.connect(0), await workers.connect(0)]
+  for (const [i, keys] of [a, b, `${a} ${b}`].entries()) await ask(waiters[i], `BLPOP ${keys} 0`)
+  void workers.listeningServers[0].close()
+  await workers.pass(50)
+  for (const { received, isClosed } of waiters) assert.deepEqual([received, isClosed], ['', true])
+})
+
+for (const compatible of [false, true]) {
+  test(`idle clients add no work, and are served in arrival order, with compatible = ${compatible}`, async (context) => {
+    const attemptsWith = async (count: number): Promise<number> => {
+      const { workers, a, b, client } = await start(context, { limits: { compatible } })
+      const waiters: TestClient[] = []
+      while (waiters.length < count) waiters.push(await workers.connect(0))
+      for (const waiter of waiters) await ask(waiter, `BRPOP ${a} ${b} 0`, 20)
+      const { attempts } = Loads
+      for (let job = 0; job < 3; job++) {
+        await ask(client, `LPUSH ${b} ${job}`, 4000)
+        assert.equal(flat(waiters[job].received), `*2 ${b} ${job}`)
+      }
+      return Loads.attempts - attempts
+    }
+    const few = await attemptsWith(4)
+    assert.ok((await attemptsWith(60)) < 1.2 * few)
+  })
+}
+
+test('notifications can be on from startup', async (context) => {
+  const { workers, a, b, client } = await start(context, { limits: { notifyKeyspaceEvents: 'E$' } })
+  await ask(client, 'SUBSCRIBE __keyevent@0__:set')
+  await ask(await workers.connect(1), `SET ${a} 1; SET ${b} 1`)
+  assert.equal(client.received.match(/message/g)?.length, 2)
+  assert.throws(() => redisConfig.parse({ notifyKeyspaceEvents: 'yes' }), /must consist of the letters/)
+})
