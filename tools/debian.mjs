@@ -77,7 +77,7 @@ const proxies = {
 }
 
 /** Unpacks the programs, unless the cache has them. @param {typeof servers} set */
-function unpackPrograms(set) {
+export function unpackPrograms(set) {
   const { title, folder, packages, programs } = set
   const stamp = JSON.stringify({ packages, programs })
   if (existsSync(join(folder, 'stamp')) && readFileSync(join(folder, 'stamp'), 'utf8') === stamp) return

@@ -32,7 +32,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [all, upgrade, kills, backends, nodes, restore, alerts, install, git-install, next]
+        suite: [all, upgrade, kills, backends, nodes, restore, alerts, programs, install, git-install, next]
     uses: ./.github/workflows/on-debian.yml
     with:
       command: node tools/setup.mjs --test && npm run test:${{ matrix.suite }}

@@ -1,0 +1,34 @@
+/** Three Socket.IO servers with a client each. For each line of input, one server must find and reach all three clients. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import { createRequire } from 'node:module'
+import { createInterface } from 'node:readline'
+
+const load = createRequire(`${process.env.MODULES}/`)
+const Redis = load('ioredis')
+
+const urls = process.env.REDIS_URLS.split(',')
+const servers = []
+const connections = []
+for (let index = 0; index < 3; index++) {
+  const pair = [0, 1].map(() =>
+    new Redis(urls[index % urls.length], { maxRetriesPerRequest: null }).on('error', () => {}),
+  )
+  const http = createServer().listen(0, '127.0.0.1')
+  servers.push(load('socket.io')(http, { adapter: load('@socket.io/redis-adapter').createAdapter(...pair) }))
+  connections.push(...pair)
+  await once(http, 'listening')
+  const client = load('socket.io-client').io(`http://127.0.0.1:${http.address().port}`)
+  client.on('question', (answer) => answer(index))
+  await once(client, 'connect')
+}
+for await (const number of createInterface(process.stdin)) {
+  // After a restart, the reply comes once a connection has subscribed again.
+  await Promise.all(connections.map((connection) => connection.ping()))
+  const server = servers[number % 3]
+  assert.equal((await server.fetchSockets()).length, 3)
+  assert.deepEqual((await server.timeout(30_000).emitWithAck('question')).sort(), [0, 1, 2])
+  console.log(`ran ${number}\nsent ${number}`)
+}
