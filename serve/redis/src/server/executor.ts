@@ -150,7 +150,7 @@ export class Executor implements CommandRunner {
         call.server.defer(command, call, loaded, 'loading')
       }
     }
-    if (call.session.revisions !== undefined) recordRevision(call)
+    if (call.session.revisions !== undefined) recordRevision(command, call)
   }
 
   #finish(command: Command | undefined, call: Call): void {
@@ -295,7 +295,7 @@ export class Executor implements CommandRunner {
         const isTaken = take(call, name)
         call.collections.pending.commit(true)
         if (server.notifications.isOn) server.notifications.ended(command, call)
-        recordRevision(call)
+        recordRevision(command, call)
         isServed = isTaken
       } catch (error) {
         if (!this.attempts.recordMiss(error)) this.#replyError(error, command, call)
@@ -440,8 +440,10 @@ function waitsForRoom(command: Command, call: Call): boolean {
 }
 
 /** For session consistency: later reads must be at least as new as this command. */
-function recordRevision({ server, session }: Call): void {
-  if (server.isGated) session.revisions?.set(server.shard.id, server.shard.owner.revision)
+function recordRevision({ mayWrite }: Command, { server: { isGated, shard }, session: { revisions } }: Call): void {
+  // A command such as PING must not hide a loss from the next read.
+  if (isGated && (mayWrite || !hasLostSession(shard, revisions?.get(shard.id))))
+    revisions?.set(shard.id, shard.owner.revision)
 }
 
 /** CLIENT CACHING applies only to the next command or transaction. */

@@ -7,6 +7,7 @@ import { formatSession, type Position, parsePosition, revisionOfShard } from '@o
 import type { Consistency } from '@orbitkv/routing'
 import type { Call, CommandSpec } from '../../core/command.ts'
 import type { Session } from '../../core/session.ts'
+import { hasLostSession } from '../../core/shard.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
 
 const connection = {
@@ -81,7 +82,10 @@ function token({ arguments: args, reply, server, session }: Call): void {
   const position = positionOf(args.text(1))
   for (const shard of slots.shards) {
     const revision = revisionOfShard(position, slots, shard)
-    if (revision !== undefined) revisions.set(shard, Math.max(revision, revisions.get(shard) ?? 0))
+    if (revision === undefined) continue
+    // Outside a cluster, every command records the current revision of its own shard, which would hide a lost one.
+    const isLost = shard === server.shard.id && hasLostSession(server.shard, revision)
+    revisions.set(shard, isLost ? revision : Math.max(revision, revisions.get(shard) ?? 0))
   }
   reply.ok()
 }
