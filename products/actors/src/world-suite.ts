@@ -54,7 +54,9 @@ export class World {
 
   constructor(t: TestContext, disk: Disk = new MemoryDisk()) {
     this.disk = disk
-    t.after(() => this.actors?.close())
+    // node:test keeps its hooks until the process ends, and a thousand worlds take gigabytes.
+    const open: World[] = [this]
+    t.after(() => open.pop()?.actors?.close())
   }
 
   /** Opens embedded actors on the disk, after closing any that are already open. */
