@@ -57,6 +57,7 @@ export function writeGroup(group, path) {
   const lines = [
     "import { createRequire } from 'node:module'",
     "import { describe } from 'node:test'",
+    `import ${JSON.stringify(new URL('free-hooks.mjs', import.meta.url))}`,
     `process.env.TEST_PACKAGE = ${JSON.stringify(`${pathToFileURL(join(root, packageOf(group[0])))}/`)}`,
     `const load = createRequire(${JSON.stringify(join(root, 'package.json'))})`,
     // The tests of a file join its suite only if the file is loaded synchronously.
