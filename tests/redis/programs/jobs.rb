@@ -4,6 +4,9 @@ require "sidekiq"
 
 $stdout.sync = true
 
+# After its default of 5 s, which a loaded machine can exceed, the client sends a job a second time.
+Sidekiq.redis = { network_timeout: 30, size: 10 }
+
 class Work
   include Sidekiq::Worker
 

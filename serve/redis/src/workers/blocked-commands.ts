@@ -133,7 +133,9 @@ export class BlockedCommands {
         return !(await tries.add(() => denialOf(command, argumentsOf(words), client, call) ?? run([key]))) && !isStream
       })
     this.#ends.set(client, (reply) => void tries.add(() => reply))
-    for (const some of this.#groupsOf(words, keys)) void tries.add(() => run(some))
+    // An idle client asks again after each timeout. It must not hold locks across shards then, which would delay producers.
+    if (isMove) void tries.add(async () => ((await this.#hasNothingToMove(client, words)) ? undefined : run(keys)))
+    else for (const some of isStream ? [keys] : this.#groupsOf(words, keys)) void tries.add(() => run(some))
     const timer = timeoutMs > 0 && clock.after(Math.min(timeoutMs, timerMsMax), () => this.unblock(client, false))
     this.#requests.answer(client, async () => {
       const isDone = await tries.add(() => (timeoutIndex < 0 ? nullArray(client) : undefined))
@@ -146,9 +148,13 @@ export class BlockedCommands {
     })
   }
 
-  /** The keys that one call can try: all of them, or else the neighbours that share a shard. */
+  async #hasNothingToMove(client: Client, [, source, , ...options]: Words): Promise<boolean> {
+    const isValid = options.slice(0, -1).every((end) => /^(left|right)$/i.test(end))
+    return isValid && wordOf(await this.#requests.run(client, slotOfText(source), ['EXISTS', source])) === '0'
+  }
+
+  /** Groups the neighbouring keys that share a shard. */
   #groupsOf(words: Words, keys: readonly number[]): (readonly number[])[] {
-    if (this.#requests.spansShards) return [keys]
     const shards = keys.map((key) => this.#options.placement.slots.shardOfSlot(slotOfText(words[key])))
     const starts = [...shards.keys()].filter((i) => shards[i] !== shards[i - 1])
     return starts.map((start, i) => keys.slice(start, starts[i + 1]))

@@ -241,6 +241,13 @@ for (const compatible of [false, true]) {
   })
 }
 
+test('clients that find nothing to pop lock no other shard', async (context) => {
+  const cluster = await startCluster(context)
+  const client = await cluster.connect('c')
+  before(cluster.nodes.a.host.router, 'reserve', assert.fail)
+  assert.equal(await ask(client, 'BRPOP s t 0.05; BRPOPLPUSH s t 0.05'), '*-1 *-1')
+})
+
 test('notifications can be on from startup', async (context) => {
   const { workers, a, b, client } = await start(context, { limits: { notifyKeyspaceEvents: 'E$' } })
   await ask(client, 'SUBSCRIBE __keyevent@0__:set')
