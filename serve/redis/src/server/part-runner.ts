@@ -107,9 +107,9 @@ export class PartRunner {
     return this.#turns.gate.released(session)
   }
 
-  /** Removes and returns what the running transaction has queued for after its reply. */
-  takeEffects(): (() => void)[] {
-    return this.#turns.exchange.later.splice(0)
+  /** Removes and returns what the running transaction has queued for after its reply, since `laterCount`. */
+  takeEffects(laterCount: number): (() => void)[] {
+    return this.#turns.exchange.later.splice(laterCount)
   }
 
   #runCommands(call: Call, work: Work): Uint8Array[] {

@@ -48,6 +48,7 @@ export class RehearsalRound {
   readonly #known = new Map<string, TriedPiece[]>()
   readonly #lastByName = new Map<string, TriedPiece>()
   #guessesLeft = guessesMin
+  #heldBytes = 0
 
   constructor(trials: Trials, call: Call, map: SlotMap, known: Iterable<readonly [shard: number, share: Share]>) {
     this.#trials = trials
@@ -61,11 +62,12 @@ export class RehearsalRound {
   }
 
   run({ database, protocol, commands, user }: Work): this {
+    const { laterCount } = this.#call.server
     this.replies = commands.map((words) => {
       const piece = { database, protocol, words }
       return /^eval/i.test(words[0]) ? this.#runScript(piece, user) : this.#run(piece)
     })
-    this.effects = this.#trials.runner.takeEffects()
+    this.effects = this.#trials.runner.takeEffects(laterCount)
     return this
   }
 
@@ -134,12 +136,17 @@ export class RehearsalRound {
   }
 
   #runOn(shard: number, piece: Piece, isSilent = false): Uint8Array {
+    if (this.#heldBytes > this.#call.limits.outputBytesMax) {
+      this.refusal ??= 'ERR the commands and replies of a transaction across shards exceed the limit (outputBytesMax)'
+      throw new CommandError(this.refusal)
+    }
     const share = this.shares.get(shard) ?? { pieces: [], tried: [] }
     const tried =
       shard === this.#trials.shard.id ? this.#trials.tryPiece(this.#call, piece) : this.#recall(shard, piece)
     this.shares.set(shard, share)
     share.pieces.push(piece)
     share.tried.push(tried)
+    this.#heldBytes += piece.words.reduce((sum, { length }) => sum + length, tried.reply.length)
     return this.#note(tried, isSilent)
   }
 

@@ -90,6 +90,15 @@ test('a script that is stopped or exceeds a size limit writes on no shard', asyn
   assert.match(await ask(client, `SET ${a} 1; RENAME ${a} {${b}}${'x'.repeat(20_000)}; GET ${a}`), /^\+OK -ERR .* 1$/)
 })
 
+test('a transaction across shards holds a limited amount of replies', async (context) => {
+  const { a, b, client } = await start(context, { limits: { compatible: true, outputBytesMax: 2 ** 20 } })
+  const reads = `GET ${a}; `.repeat(8)
+  assert.match(
+    await ask(client, `SETRANGE ${a} 200000 x; MULTI; INCR ${b}; ${reads}EXEC; GET ${b}`),
+    /outputBytesMax\) \$-1$/,
+  )
+})
+
 test("a script across shards has its user's permissions", async (context) => {
   const { workers, a, b, client } = await start(context)
   await ask(client, `ACL SETUSER ann on >secret +@all ~${a} ~{${b}}*`)
