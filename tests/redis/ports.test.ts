@@ -33,6 +33,7 @@ async function assertCounts(context: TestContext, urls: readonly string[]): Prom
       await cluster.ping()
       assert.equal(cluster.nodes('master').length, 2)
       await assertSums(cluster.nodes('master'))
+      return true
     } finally {
       cluster.disconnect()
     }
