@@ -193,6 +193,31 @@ export const disasters = {
       { ...alone, shards: 2, backend: 'lsm_tree', workloads: [transactions] },
     ),
 
+  'a shard is not cut back for the transactions that the recovery of another gave up': () =>
+    withLife(
+      async (life) => {
+        const { primary: site, clients, bucket } = life
+        bucket.refused = /^shard-000/
+        await clients.write(16)
+        await loseShard(life)
+        bucket.refused = /^shard-000/
+        await recover(life, site)
+        await life.clock.sleep(archiveDelayMs)
+        const archived = storeOf(site, 1).publishedRevision
+        await life.clock.sleep(archiveDelayMs)
+        bucket.refused = /^shard/
+        await writeAndWait(life, 2 * backupSettings.archiveLag)
+        await faults.compact(site.cluster, site.cluster.leaderOf(0)!)
+        bucket.refused = /^shard-001/
+        await life.clock.sleep(2 * archiveDelayMs)
+        const { points } = await verify(life)
+        assert.ok(points[0].revision < 10 ** 9 && points[0].revisionHeld > 10 ** 9, 'the new history cannot be used')
+        assert.ok(points[1].revision >= archived, 'the other shard keeps its writes')
+        await loseAll(life)
+      },
+      { nodes: 2, replicas: 1, shards: 2, backend: 'lsm_tree', workloads: [transactions] },
+    ),
+
   'the status names the earliest time over all shards': () =>
     withLife(
       async (life) => {

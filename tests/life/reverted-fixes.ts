@@ -106,6 +106,15 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
     'lacks === undefined',
     'true',
   ],
+  'cut-needs-abandoned-revisions': [
+    {
+      drill: 'a shard is not cut back for the transactions that the recovery of another gave up',
+      violation: /the other shard keeps its writes/,
+    },
+    'restore/src/cut.ts',
+    'revision > tail.revisionMax',
+    'false',
+  ],
   'recovery-ignores-living-nodes': [
     {
       drill: 'no shard is forced beside nodes that refuse the command, or hold their leases',

@@ -14,7 +14,7 @@
 
 import { createHash } from 'node:crypto'
 import { backupErrors } from '@orbitkv/backup'
-import { highestCut, type ShardTail } from '@orbitkv/regions'
+import { highestCut, type Need, type ShardTail } from '@orbitkv/regions'
 import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { ShardProposal } from './cluster/records.ts'
 import { slotsOf } from './plan.ts'
@@ -111,7 +111,7 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
 
   await inParallel(own, async (one) => {
     const proposal = proposals.get(one.shard)!
-    const contents = await one.contentsAt(revisions)
+    const contents = await one.contentsAt(reachFor(options, one, revisions))
     if (proposal.contents !== undefined || (await avoidLack(options, one, contents.lacks))) return
     await records.set(one.shard, { ...proposal, contents })
   })
@@ -149,15 +149,32 @@ async function lower(
   await inParallel(own, async (one) => {
     const tail = await one.tail()
     assertNoLostNeeds(tail, (shard) => records.get(shard)?.suspect, where)
-    tails.set(one.shard, { revisionMin: tail.revisionMin, revisionMax: cut.get(one.shard)!, needs: tail.needs })
+    const needs = tail.needs.map((need) => withoutAbandonedPart(options, need))
+    tails.set(one.shard, { revisionMin: tail.revisionMin, revisionMax: cut.get(one.shard)!, needs })
   })
   const lowered = highestCut(tails)
   for (const one of own) {
     const tail = await one.tail()
-    if (await avoidLack(options, one, tail.lackOfBase(lowered))) continue
+    if (await avoidLack(options, one, tail.lackOfBase(reachFor(options, one, lowered)))) continue
     const revision = lowered.get(one.shard)!
-    await fallTo(options, one, revision, tail.pointAt(revision).droppedFrom, fingerprintOf(lowered))
+    await fallTo(options, one, revision, tail.pointAt(revision).droppedFrom, { accepts: fingerprintOf(lowered) })
   }
+}
+
+/** The other shards went on without the revisions that a recovery gave up, so a restore does not cut them back for those. */
+function withoutAbandonedPart({ records }: CutOptions, need: Need): Need {
+  const { after = 0, before = 0 } = records.get(need.shard)?.abandoned ?? {}
+  return after < need.revision && need.revision < before ? { ...need, revision: after } : need
+}
+
+/** The cut as it meets the needs of one shard: another that ends where it was recovered also stands for what it gave up. */
+function reachFor({ records }: CutOptions, one: PlannedShard, cut: ReadonlyMap<number, number>): Map<number, number> {
+  const reach = new Map(cut)
+  for (const [shard, revision] of cut) {
+    const abandoned = records.get(shard)?.abandoned
+    if (shard !== one.shard && abandoned?.after === revision) reach.set(shard, abandoned.before - 1)
+  }
+  return reach
 }
 
 /**
@@ -167,9 +184,21 @@ async function lower(
 async function avoidLack(options: CutOptions, one: PlannedShard, lacks: number | undefined): Promise<boolean> {
   // After an unrecorded recovery, that would discard all that the cluster has written since.
   if (lacks === undefined || options.records.get(lacks)?.suspect !== undefined) return false
+  const { histories = [] } = (await one.tail()).plan.base
   if (await one.planOlder()) {
     const tail = await one.tail()
-    await fallTo(options, one, tail.revisionMax, tail.pointAt(tail.revisionMax).time)
+    const left = histories.find(
+      ({ revision, parent }) => revision > tail.revisionMax && parent.revision >= tail.revisionMin,
+    )
+    const revision = Math.min(tail.revisionMax, left?.parent.revision ?? tail.revisionMax)
+    const since = Math.min(tail.pointAt(revision).time, left?.parent.time ?? Number.POSITIVE_INFINITY)
+    await fallTo(
+      options,
+      one,
+      revision,
+      since,
+      left && { abandoned: { after: left.parent.revision, before: left.revision } },
+    )
   } else if (options.base.shards.includes(one.shard)) return false
   else await drop(options, one)
   return true
@@ -186,10 +215,10 @@ async function fallTo(
   { shard }: PlannedShard,
   revision: number | null,
   since: number | undefined,
-  accepts?: string,
+  fields?: Pick<ShardProposal, 'accepts' | 'abandoned'>,
 ): Promise<void> {
-  const { held, suspect, droppedFrom } = records.get(shard)!
-  await records.set(shard, { revision, held, suspect, droppedFrom: since ?? droppedFrom, accepts })
+  const { held, suspect, abandoned, droppedFrom } = records.get(shard)!
+  await records.set(shard, { revision, held, suspect, abandoned, droppedFrom: since ?? droppedFrom, ...fields })
 }
 
 function fingerprintOf(cut: ReadonlyMap<number, number>): string {

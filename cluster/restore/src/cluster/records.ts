@@ -41,6 +41,8 @@ export interface ShardProposal {
   readonly accepts?: string | undefined
   /** Present if the shard's backup may follow a forced recovery that left no record. */
   readonly suspect?: SuspectEnd | undefined
+  /** Set if the proposal has fallen out of a history. A recovery had already given up the revisions between these two. */
+  readonly abandoned?: { readonly after: number; readonly before: number } | undefined
   /** Present once the shard's store is restored to that cut. */
   readonly contents?: ShardContents | undefined
 }
