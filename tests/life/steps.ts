@@ -3,6 +3,7 @@
  * operator has brought the cluster back.
  */
 
+import { OrbitError } from '@orbitkv/base'
 import {
   type ClusterClient,
   checkCoordinator,
@@ -97,7 +98,12 @@ async function failOver(life: Life): Promise<void> {
   const leader = site.cluster.leaderOf(life.random.pick(site.shards))
   if (leader === undefined) return
   life.tell(`  ${leader.name} is stopped`)
-  await faults.compact(site.cluster, leader)
+  try {
+    await faults.compact(site.cluster, leader)
+  } catch (error) {
+    // A compaction rightly fails on a disk that a fault has struck.
+    if (!life.hasFault || !(error instanceof OrbitError)) throw error
+  }
   await leader.stop()
   site.switchOff(leader)
   if (site.cluster.initial.replicas < 3) site.switchOn(leader)

@@ -241,8 +241,8 @@ export class Machine {
     const { running, workers } = this
     await Promise.all(workers.map(({ node }) => node.leave(10_000)))
     await Promise.all(workers.map(({ node }) => node.stop())).catch((error: unknown) => {
-      // A fault may kill the process while it stops.
-      if (running === this.running) throw error
+      // A fault may kill the process, or fail its disk, while it stops.
+      if (running === this.running && !this.#isDiskFault(error)) throw error
     })
     if (running === this.running) this.crash('keep-all')
   }
