@@ -66,6 +66,9 @@ const orderMethods = (release: number): string => `
 function filesOf(release: number): Record<string, string> {
   const files = Object.fromEntries(recipesOf('nextjs.md', 'js|tsx?').map((text) => [/^\/\/ (.*)/.exec(text)![1], text]))
   const counting = replaced(files['orbit.ts'], '+= 1', `+= ${release}`)
+  // The first build checks the recipe's types, which takes much of its time.
+  if (release > 1)
+    files['next.config.mjs'] = replaced(files['next.config.mjs'], '{', '{ typescript: { ignoreBuildErrors: true },')
   return { ...files, ...ownFiles, 'orbit.ts': replaced(counting, 'methods: {', `methods: {${orderMethods(release)}`) }
 }
 
