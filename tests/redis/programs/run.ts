@@ -23,6 +23,8 @@ interface Deployment {
 
 const jobsBetweenRestarts = 6
 const jobPauseMs = 100
+/** Without these, a worker of Celery 5.2 can stop taking jobs after it reconnects, on Redis too. */
+const celeryFlags = ['--without-mingle', '--without-gossip', '--without-heartbeat']
 const compatible = { ORBIT_REDIS_COMPATIBLE: 'true' }
 const { ruby, sidekiq, env: installed } = install()
 
@@ -34,7 +36,7 @@ const commandLines: Readonly<Record<string, readonly (readonly string[])[]>> = {
   ],
   Celery: [
     ['debian-python3', 'jobs.py', 'celery'],
-    ['debian-python3', '-m', 'celery', '--app=jobs', 'worker', '--concurrency=2'],
+    ['debian-python3', '-m', 'celery', '--app=jobs', 'worker', '--concurrency=2', ...celeryFlags],
   ],
   Sidekiq: [
     [ruby, 'jobs.rb'],

@@ -17,7 +17,11 @@ for (let index = 0; index < 3; index++) {
     new Redis(urls[index % urls.length], { maxRetriesPerRequest: null }).on('error', () => {}),
   )
   const http = createServer().listen(0, '127.0.0.1')
-  servers.push(load('socket.io')(http, { adapter: load('@socket.io/redis-adapter').createAdapter(...pair) }))
+  servers.push(
+    load('socket.io')(http, {
+      adapter: load('@socket.io/redis-adapter').createAdapter(...pair, { requestsTimeout: 30_000 }),
+    }),
+  )
   connections.push(...pair)
   await once(http, 'listening')
   const client = load('socket.io-client').io(`http://127.0.0.1:${http.address().port}`)
