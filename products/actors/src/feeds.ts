@@ -9,6 +9,7 @@ import type { Clock } from '@orbitkv/runtime'
 import { decodeValue } from './api/json.ts'
 import type { ActorEvent, OutputInfo } from './api/types.ts'
 import type { Refusals } from './code.ts'
+import type { InContext } from './empty-context.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import type { EventsReply, EventsRequest, OutputChunk, Reader } from './protocol-clients.ts'
 import { callActor } from './runtime/environment.ts'
@@ -43,6 +44,8 @@ export interface Page extends Pick<EventsReply, 'caller' | 'isGuarded'> {
 
 export interface PageReader {
   readonly identity: Reader
+  /** The asynchronous context in which it subscribed. */
+  readonly inContext: InContext
   onPage(page: Page): void
   end(reason: unknown): void
 }
@@ -139,13 +142,17 @@ export class Feed {
     return () => this.#held.delete(held)
   }
 
-  /** Passes a page to its readers, except those that `authorize` no longer allows. One request checks them all. */
+  /** Passes a page to its readers, except those that `authorize` no longer allows. One request checks all of a context. */
   async #deliver(page: Page, readers: readonly PageReader[]): Promise<void> {
-    let refusals: Refusals | undefined
     if (page.isGuarded && page.steps.length > 0) {
-      const request = { kind: 'authorize', ...this.#actor, readers: readers.map(({ identity }) => identity) } as const
-      refusals = await callActor<Refusals | undefined>(this.#router, request, { idempotent: true })
-    }
+      const groups = Map.groupBy(readers, ({ inContext }) => inContext)
+      await Promise.all(Array.from(groups, ([inContext, group]) => inContext(() => this.#deliverGuarded(page, group))))
+    } else for (const reader of readers) reader.onPage(page)
+  }
+
+  async #deliverGuarded(page: Page, readers: readonly PageReader[]): Promise<void> {
+    const request = { kind: 'authorize', ...this.#actor, readers: readers.map(({ identity }) => identity) } as const
+    const refusals = await callActor<Refusals | undefined>(this.#router, request, { idempotent: true })
     for (const [index, reader] of readers.entries()) {
       const refusal = refusals?.[index]
       if (refusal) reader.end(fromPlainError(refusal))

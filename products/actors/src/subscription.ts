@@ -9,6 +9,7 @@ import { checkPosition } from './api/reference.ts'
 import type { ActorEvent, ActorSubscription, ConnectionStatus, OnOutput, SubscribeOptions } from './api/types.ts'
 import { disconnectEvent } from './code.ts'
 import { randomKey } from './digest.ts'
+import { captureContext } from './empty-context.ts'
 import { type Cursor, type EventStep, type Feed, type Feeds, type Page, type PageReader, pageOf } from './feeds.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import type { ConnectReply, Reader } from './protocol-clients.ts'
@@ -48,6 +49,7 @@ export function followEvents(feeds: Feeds, actor: ActorName, options: FollowOpti
  */
 class Follower implements Steps, PageReader {
   identity!: Reader
+  readonly inContext = captureContext()
   readonly #feeds: Feeds
   readonly #actor: ActorName
   readonly #options: FollowOptions

@@ -40,6 +40,13 @@ const leavingHeldMsMax = 5 * second
 /** Kubernetes kills a process 30 s after SIGTERM by default. */
 const drainMsMax = 25 * second
 
+/** Mounted actors see no subscriber's context, so one request can authorize all subscribers. */
+class MountGateway extends ActorGateway {
+  override events(...args: Parameters<ActorGateway['events']>): ReturnType<ActorGateway['events']> {
+    return inEmptyContext(() => super.events(...args))
+  }
+}
+
 export class Mount {
   readonly registry: Registry
   readonly gateway: ActorGateway
@@ -63,7 +70,7 @@ export class Mount {
     this.#options = options
     this.#router = new Router({ slots: SlotMap.even(1), locate: () => endpoint }, clock)
     this.registry = new Registry(options.actors)
-    this.gateway = new ActorGateway(this.#router, this.registry, endpoint)
+    this.gateway = new MountGateway(this.#router, this.registry, endpoint)
     // In development, each edit makes another handler.
     setMaxListeners(0, this.stopping.signal)
   }

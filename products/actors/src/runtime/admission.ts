@@ -10,7 +10,7 @@ import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { KeySource, Refusals } from '../code.ts'
 import { digest } from '../digest.ts'
-import { inEmptyContext } from '../empty-context.ts'
+import { contextValues } from '../empty-context.ts'
 import { publicFailureOf } from '../failure.ts'
 import { type HostedType, requestMethod } from '../hosted-type.ts'
 import { type ActorName, labelOf, type Sender } from '../protocol.ts'
@@ -30,8 +30,8 @@ const callerBytesMax = 4096
 
 export class Admission {
   readonly #environment: Environment
-  /** Cached results of `authenticate`, keyed by its input. Sharing one promise keeps a sender's calls in order. */
-  readonly #callers = new Map<string, Promise<string>>()
+  /** Cached results of `authenticate`, keyed by its input. Each waits for the one that it replaces, which keeps calls in order. */
+  readonly #callers = new Map<string, { readonly caller: Promise<string>; readonly context: unknown[] }>()
   #clearedAtMs = 0
   #generation = 0
   #running = 0
@@ -89,7 +89,7 @@ export class Admission {
       return registry.find(type)?.manifest.errors === 'public' ? publicFailureOf(error, address, 'authorize') : error
     }
     try {
-      const refusals = await inEmptyContext(() => registry.authorize({ type, id, stored, readers }, keys))
+      const refusals = await registry.authorize({ type, id, stored, readers }, keys)
       return refusals.map((refusal) => refusal && toPlainError(shown(fromPlainError(refusal))))
     } catch (error) {
       throw shown(error)
@@ -100,13 +100,16 @@ export class Admission {
     const input = JSON.stringify({ id, credentials, user, headers })
     const key = type.name + (input.length <= keyCharsMax ? input : ` ${digest(input)}`)
     this.#forgetIfDue()
-    let caller = this.#callers.get(key)
-    if (caller === undefined) {
-      // Other requests get the same result, so it must depend on the input alone.
-      caller = inEmptyContext(() => this.#authenticate(type, id, input))
-      this.#callers.set(key, caller)
-      caller.catch(() => this.#callers.delete(key))
+    // Without credentials, the hook may find its user in an `AsyncLocalStorage`, so another context cannot share the result.
+    const context = credentials || this.#environment.registry.isIsolated ? [] : contextValues()
+    const known = this.#callers.get(key)
+    if (known?.context.length === context.length && known.context.every((value, at) => value === context[at])) {
+      return known.caller
     }
+    const own = this.#authenticate(type, id, input)
+    const caller = known === undefined ? own : Promise.allSettled([known.caller, own]).then(() => own)
+    this.#callers.set(key, { caller, context })
+    caller.catch(() => this.#callers.get(key)?.caller === caller && this.#callers.delete(key))
     return caller
   }
 
