@@ -55,7 +55,7 @@ const orderMethods = (release: number): string => `
         await fetch([process.env.PROVIDER_URL, step, user, ${release}, cookies].join('/'))
       })
       await tell('reserve')
-      await ctx.sleep(20_000)
+      await ctx.step('pause', async () => void (await fetch(process.env.PROVIDER_URL + '/pause')))
       await tell('remind')
       await ctx.waitFor('approval')
       await tell('charge')
@@ -96,8 +96,11 @@ test('a Next.js application counts each effect once', async (t) => {
   write(project, { 'package.json': '{}' })
   await npmOutput(['install', '--no-audit', '--no-fund', await tarballIn(project), ...packages], project)
   const effects: string[] = []
+  let pauses = 0
   const charged = Promise.withResolvers<void>()
   const provider = await listen(t, async ({ url = '' }, response) => {
+    // The first pause lasts until its process is killed.
+    if (url === '/pause') return ++pauses > 1 && response.end()
     effects.push(url)
     if (url.startsWith('/charge')) await charged.promise
     response.end()
@@ -170,7 +173,7 @@ test('a Next.js application counts each effect once', async (t) => {
 
   await t.test('after a kill, the run resumes without a visitor', async () => {
     assert.ok((await call('shop/order')).ok())
-    await eventually(async () => /order.*waiting/.test(await orbitActors('runs', '--status', 'waiting')))
+    await eventually(() => pauses === 1)
     await old.kill()
     assert.deepEqual(effects, ['/reserve/ann/1/none'])
     const unpublished = await serve('release-1', await freePort())
