@@ -26,8 +26,8 @@ for (const host of [openActors, mountActors]) {
     const Report = defineActor({
       name: 'report',
       state: () => ({}),
-      authenticate: () => note('authenticate'),
-      authorize: (_, { kind }) => kind === 'call' || note('authorize'),
+      authenticate: ({ credentials }) => note('authenticate', credentials) && credentials,
+      authorize: ({ caller }) => note('authorize', String(caller)),
       onError: () => void note('onError'),
       onDeactivate: () => void note('onDeactivate'),
       onDisconnect: () => void note('onDisconnect'),
@@ -58,18 +58,44 @@ for (const host of [openActors, mountActors]) {
     })
     const actors = await visitor.run('opener', async () => host('contexts', { actors: [Report, Other], store }))
     t.after(() => actors.close())
-    await visitor.run('reader', () => actors.connect(Report, 'a').ready)
-    await Promise.all(['ann', 'bob', 'cy'].map((user) => visitor.run(user, () => actors.get(Report, 'a').begin(user))))
-    await assert.rejects(visitor.run('dee', () => actors.get(Report, 'a').fail()))
+    const reportOf = (credentials: string) => actors.get(Report, 'a', { credentials })
+    for (const credentials of ['reader', 'second reader']) {
+      const connection = visitor.run(credentials, () => actors.connect(Report, 'a', { credentials }))
+      await connection.ready
+      connection.next().catch(() => {})
+    }
+    await Promise.all(['ann', 'bob', 'cy'].map((user) => visitor.run(user, () => reportOf(user).begin(user))))
+    await assert.rejects(visitor.run('dee', () => reportOf('dee').fail()))
     await eventually(() => seen.later && seen.reminder && seen.message && seen.onDisconnect)
     await visitor.run('closer', () => actors.close())
     assert.equal(Object.keys(seen).length, 11)
     for (const [place, contexts] of Object.entries(seen)) {
-      const isOwn = host === openActors && ['call', 'nested'].includes(place)
+      const isOwn = host === openActors && ['call', 'nested', 'authenticate', 'authorize'].includes(place)
       assert.deepEqual([...contexts], [isOwn ? 'own' : 'none'], place)
     }
   })
 }
+
+test('a login that authenticate finds in its context is not remembered for another, and calls keep their order', async (t) => {
+  const visitor = new AsyncLocalStorage<string>()
+  const checked: unknown[] = []
+  const Door = defineActor({
+    name: 'door',
+    state: () => ({ calls: 0 }),
+    async authenticate() {
+      if (checked.push(visitor.getStore()) === 1) await sleep(5)
+      return visitor.getStore() ?? assert.fail()
+    },
+    methods: { who: (ctx) => `${++ctx.state.calls} ${ctx.caller}` },
+  })
+  const actors = await openActors('logins', { actors: [Door], store })
+  t.after(() => actors.close())
+  const who = () => actors.get(Door, 'a').who()
+  const callers = await Promise.all(['ann', 'ann', 'bob'].map((user) => visitor.run(user, who)))
+  assert.deepEqual(callers, ['1 ann', '2 ann', '3 bob'])
+  assert.deepEqual(checked, ['ann', 'bob'])
+  await assert.rejects(who(), { code: 'actors.unauthenticated' })
+})
 
 type Headers = Record<string, string>
 
@@ -94,6 +120,38 @@ const transports = {
     const { result, error } = JSON.parse(Buffer.from(readFrame(new ByteReader(message)).body).toString())
     return error?.status ?? result
   },
+}
+
+const Payroll = defineActor({ name: 'payroll', state: () => ({}), methods: { who: () => 'payroll' } })
+
+test('a WebSocket does not open on a path that a login leaves open', async (t) => {
+  const actors = await openActors('exempt', { actors: [Payroll], store })
+  t.after(() => actors.close())
+  const handler = actorHandler(actors, { types: [Payroll] })
+  const { server, url } = await listen(t, handler.node)
+  server.on('upgrade', handler.upgrade)
+  for (const path of ['/v1/webhooks/shop/a', '/v1/actors/shop', '/v1/cluster?', '/health?']) {
+    assert.equal(await transports.websocket(url + path, 'payroll', {}), 404, path)
+  }
+})
+
+for (const host of [openActors, mountActors]) {
+  test(`with ${host.name}, a listener that calls upgrade itself bypasses no login`, async (t) => {
+    const actors = await host('chosen', { actors: [Payroll], store })
+    t.after(() => actors.close())
+    const handler = actorHandler(actors, { types: [Payroll] })
+    const other = actorHandler(actors, { types: [] })
+    const { server, url } = await listen(t, (request, response) => {
+      const status = Number(request.url!.split('/')[1])
+      return status ? response.writeHead(status).end() : other.node(request, response)
+    })
+    server.on('upgrade', (...args) => void sleep(1).then(() => handler.upgrade(...args)))
+    const unrouted = host === openActors ? 'payroll' : 404
+    for (const [path, result] of Object.entries({ 200: unrouted, 404: unrouted, 302: 404, 401: 401, other: 404 })) {
+      assert.equal(await transports.websocket(`${url}/${path}`, 'payroll', {}), result, path)
+    }
+    assert.notEqual(await transports.websocket(`${url}/404`, 'payroll', { origin: 'http://127.0.0.1:1' }), 'payroll')
+  })
 }
 
 for (const [transport, call] of Object.entries(transports)) {

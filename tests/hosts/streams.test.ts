@@ -3,13 +3,13 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { defineActor, openActors } from 'orbitkv/actors'
-import { actorHandler } from 'orbitkv/actors/http'
+import { actorHandler, mountActors } from 'orbitkv/actors/http'
 import { actorsOf } from 'orbitkv/client'
 import { eventually } from '../support/wait.ts'
 import { clientOf, listen } from './application.ts'
 
-async function serve(t: TestContext, { hasRoute = true } = {}) {
-  const seen = { streams: 0, sharedRequests: 0, connects: 0, token: 'first' }
+async function serve(t: TestContext, { isMounted = true, refusal = 0, body = '' } = {}) {
+  const seen = { streams: 0, sharedRequests: 0, connects: 0, token: 'first', isSignedOut: false }
   const Row = defineActor({
     name: 'row',
     state: () => ({}),
@@ -23,12 +23,16 @@ async function serve(t: TestContext, { hasRoute = true } = {}) {
       },
     },
   })
-  const embedded = await openActors('streams', { actors: [Row], store: { backend: 'memory' } })
+  const embedded = await (isMounted ? mountActors : openActors)('streams', {
+    actors: [Row],
+    store: { backend: 'memory' },
+  })
   const handler = actorHandler(embedded, { types: [Row] })
   const { url } = await listen(t, (request, response) => {
     const isShared = request.url === '/v1/streams'
+    if (seen.isSignedOut) return response.writeHead(401).end()
     if (isShared) seen.sharedRequests++
-    if (isShared && !hasRoute) return response.writeHead(404).end()
+    if (isShared && refusal > 0) return response.writeHead(refusal).end(body)
     if (isShared || request.method === 'PUT') {
       seen.streams++
       response.on('close', () => seen.streams--)
@@ -83,26 +87,47 @@ test('a subscription that is not read delays no other, and loses nothing', async
   await eventually(() => seen.streams === 0)
 })
 
-test('a subscription whose credentials have expired gets new ones when it moves', async (t) => {
-  const { seen, remote, say } = await serve(t)
-  let asked = ''
-  const renewed = remote.connect('row', 'a', { credentials: () => (asked = seen.token) })
-  await renewed.ready
-  const next = renewed.next()
-  seen.token = 'second'
-  await remote.connect('row', 'b').ready
-  await eventually(() => asked === 'second')
-  await say('a', 'still here')
-  assert.equal((await next).value?.data, 'still here')
-})
+for (const refusal of [0, 404]) {
+  test(`a subscription gets new credentials when it ${refusal ? 'fails to move' : 'moves'}`, async (t) => {
+    const { seen, remote, say } = await serve(t, { refusal })
+    let asked = ''
+    const renewed = remote.connect('row', 'a', { credentials: () => (asked = seen.token) })
+    await renewed.ready
+    const next = renewed.next()
+    seen.token = 'second'
+    await remote.connect('row', 'b').ready
+    await eventually(() => asked === 'second')
+    await say('a', 'still here')
+    assert.equal((await next).value?.data, 'still here')
+  })
+}
 
-test('each subscription gets its own request from a server that lacks the route', async (t) => {
-  const { seen, remote, say } = await serve(t, { hasRoute: false })
-  const subscriptions = [1, 2, 3].map(() => remote.connect('row', 'a'))
-  await Promise.all(subscriptions.map(({ ready }) => ready))
-  await say('a', 'hello')
-  for (const subscription of subscriptions) assert.equal((await subscription.next()).value?.data, 'hello')
-  assert.deepEqual([seen.streams, seen.sharedRequests], [3, 1])
+for (const [who, options] of Object.entries({
+  'openActors, whose middleware may guard single actors': { isMounted: false },
+  'a login that refuses other paths': { refusal: 401 },
+  'a login that redirects': { refusal: 302 },
+  'a login with its own error codes': { refusal: 403, body: '{"error":{"code":"DENIED"}}' },
+  'a page that answers other paths': { refusal: 200, body: '<html>' },
+})) {
+  test(`each subscription gets its own request with ${who}`, async (t) => {
+    const { seen, remote, say } = await serve(t, options)
+    const subscriptions = [1, 2, 3].map(() => remote.connect('row', 'a'))
+    await Promise.all(subscriptions.map(({ ready }) => ready))
+    await say('a', 'hello')
+    for (const subscription of subscriptions) assert.equal((await subscription.next()).value?.data, 'hello')
+    assert.deepEqual([seen.streams, seen.sharedRequests], [3, 1])
+  })
+}
+
+test('subscriptions share a stream again after a login has refused them all', async (t) => {
+  const { seen, remote } = await serve(t)
+  const connectAll = () => ['a', 'b', 'c'].map((id) => remote.connect('row', id).ready)
+  await remote.call('row', 'a', 'say', ['hello'])
+  seen.isSignedOut = true
+  await Promise.all(connectAll().map((ready) => assert.rejects(ready)))
+  seen.isSignedOut = false
+  await Promise.all(connectAll())
+  assert.equal(seen.streams, 1)
 })
 
 test('a shared stream carries only subscriptions to the listed types', async (t) => {

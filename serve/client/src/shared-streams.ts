@@ -10,6 +10,7 @@ import { hasCode, MiB } from '@orbitkv/base'
 import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
 import { sharedStreamsMax, sharedStreamsPath } from '@orbitkv/wire'
 import type { Request, StreamEvent } from './channel.ts'
+import { clientErrors, ServerError } from './errors.ts'
 
 type Events = AsyncGenerator<StreamEvent>
 
@@ -37,7 +38,7 @@ export class SharedStreams {
   readonly #carriers = new Map<Member[], AbortController>()
   readonly #newcomers: Member[] = []
   #mergeTimer: Timer | undefined
-  /** An older server lacks the route, and a proxy may not pass it. */
+  /** A server may lack the route, and a proxy or middleware may not pass it. */
   #isRefused = false
 
   constructor(open: (request: Request, signal: AbortSignal) => Events) {
@@ -81,16 +82,19 @@ export class SharedStreams {
     const isPlain = members.length === 1
     const requests = members.map(({ request }) => [request.method, request.url, request.headers])
     const shared = { method: 'POST', url: sharedStreamsPath, headers: {}, body: JSON.stringify({ requests }) }
+    let hasEvents = false
     this.#carriers.set(members, lifetime)
     try {
       for await (const event of this.#open(isPlain ? members[0].request : shared, lifetime.signal)) {
         lifetime.signal.throwIfAborted()
+        hasEvents = true
         if (event.event === 'part') {
           const [index, part] = JSON.parse(event.data)
           this.#receive(members[index], part)
         } else for (const member of members) this.#receive(member, event)
       }
-      throw new Error('the stream ended')
+      // A reply without events is some page of the application, such as its login.
+      throw hasEvents || isPlain ? new Error('the stream ended') : clientErrors.bad_reply({ status: 200 })
     } catch (error) {
       if (lifetime.signal.aborted) return
       const isRefused = !isPlain && isRouteRefused(error)
@@ -132,8 +136,11 @@ export class SharedStreams {
   #separate(member: Member): void {
     if (hasLeft(member)) return
     const events = this.#open(member.request, member.signal)
-    const first = events.next()
-    first.catch(() => {})
+    const opened = events.next()
+    // As in `#receive`, a moved member that is refused reconnects with new credentials.
+    const first = member.state === 'moving' ? opened.catch(() => events.return(undefined)) : opened
+    // If this fails too, the route was not the reason, and a login or a repair lets them share again.
+    opened.catch(() => (this.#isRefused = false))
     this.#remove(member, async function* () {
       const { done, value } = await first
       if (!done) yield value
@@ -180,11 +187,10 @@ function isMergeable(members: Member[]): boolean {
   return present.length < sharedStreamsMax && present.every(({ state }) => state === 'open')
 }
 
+/** Middleware may refuse an unknown path with any reply. */
 function isRouteRefused(error: unknown): boolean {
-  const { status, details } = Object(error)
-  return hasCode(error, 'client.bad_reply')
-    ? [403, 404, 405, 413].includes(details.status)
-    : [404, 413].includes(status)
+  const { status = 400 } = Object(error)
+  return hasCode(error, 'client.bad_reply') || (error instanceof ServerError && status < 500 && status !== 429)
 }
 
 /** Includes an estimate for the object itself. */

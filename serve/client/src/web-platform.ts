@@ -2,7 +2,7 @@
 
 import { messageOf } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { authorizationPrefix, subprotocol, subprotocolV2 } from '@orbitkv/wire'
+import { authorizationPrefix, sharedStreamsPath, subprotocol, subprotocolV2 } from '@orbitkv/wire'
 import { toBase64, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { HttpStack, Socket, SocketEvents, SocketOptions } from './platform.ts'
@@ -42,8 +42,10 @@ export function fetchHttp(): HttpStack {
         return next.finally(() => timer.cancel())
       }
       const signal = AbortSignal.any([silence.signal, stream])
+      // Subscriptions stop sharing after a redirect, so it must not look like an outage.
+      const redirect = url === sharedStreamsPath ? 'manual' : 'error'
       const response = await inTime(
-        fetch(origin + url, { method, headers, body: body ?? null, signal, redirect: 'error' }),
+        fetch(origin + url, { method, headers, body: body ?? null, signal, redirect }),
       ).catch((cause: unknown) => {
         // fetch does not report whether the request was sent. That matters only for a request that may write.
         throw clientErrors[method === 'GET' ? 'unreachable' : 'connection_lost'](

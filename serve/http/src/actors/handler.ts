@@ -53,7 +53,7 @@ export interface ActorHandler {
 interface HandlerHost {
   readonly clock: Clock
   readonly onError: (error: unknown) => void
-  /** Once it is aborted, calls are still answered, but nothing keeps a connection open. */
+  /** Only a mount has it. Once it is aborted, calls are still answered, but nothing keeps a connection open. */
   readonly stopping?: AbortSignal | undefined
 }
 
@@ -71,7 +71,10 @@ export function mountActors(
   const limits = httpConfig.parse({ allowedOrigins: allowedOrigins.join(), bodyBytesMax })
   // When a mount has closed, a client that tries again reaches the next instance.
   const statuses = stopping && { 503: ['actors.closed'] }
-  const dispatcher = new Dispatcher(routesOf(gateway, types.map(typeNameOf), statuses), { clock, onError })
+  const routes = routesOf(gateway, types.map(typeNameOf), statuses)
+  // With `openActors`, middleware may guard each actor's own path, which a shared stream would bypass.
+  if (stopping !== undefined) routes.push(streamsRoute)
+  const dispatcher = new Dispatcher(routes, { clock, onError })
   const sockets = new Sockets({ ...limits, clock, dispatcher, isReady: () => true })
   const rights = ['orbit.actor', 'orbit.watch'].map((name) => ({ name, classes: [], isOpen: false }))
   const access = new AccessRegistry(new Catalogue(rights))
@@ -125,8 +128,10 @@ export function mountActors(
   }
 
   /** Only the application's middleware sees the response. */
-  function accept({ request, socket, head }: Handshake, headers: IncomingHttpHeaders): Response {
+  function accept({ request, url, socket, head }: Handshake, headers: IncomingHttpHeaders): Response {
     try {
+      // A login may exempt webhooks or a public type, and their URLs can end like that of the socket.
+      if (routePath.test(url) || url.includes('?')) throw httpErrors.no_such_route()
       dispatcher.assertOpen()
       if (stopping?.aborted) throw httpErrors.unavailable({ reason: 'it is shutting down' })
       const caller = admit(senderOf({ headers, socket: {} }).headers)
@@ -146,7 +151,12 @@ export function mountActors(
   return {
     fetch: answer,
     node,
-    upgrade: (request, socket, head) => routeUpgrade({ request, socket, head }, node, clock),
+    upgrade(request, socket, head) {
+      const handshake = { request, url: request.url ?? '', socket, head }
+      // Node calls a listener on its server. Any other caller is the application, which has chosen this handler.
+      const isChosen = stopping === undefined && this !== Object(socket).server
+      routeUpgrade(handshake, node, clock, isChosen ? () => accept(handshake, request.headers) : undefined)
+    },
     close() {
       dispatcher.close()
       sockets.drain()
@@ -173,7 +183,7 @@ function routesOf(gateway: ActorGateway, types: readonly string[], statuses?: St
     handle: () => ({ json: { nodes: [], slots: [], clusterVersion: clusterVersionMax } }),
   })
   const routes = [...callRoutes(gateway), ...followRoutes(gateway), ...webhookRoutes(gateway, 'application')]
-  return [discovery, streamsRoute, ...routes.map(restricted)]
+  return [discovery, ...routes.map(restricted)]
 }
 
 async function readBody({ body, bodyUsed, headers }: Request): Promise<Buffer> {

@@ -2,7 +2,8 @@
  * Takes a WebSocket handshake through the application's routes and middleware, which Node's `upgrade` event bypasses. The
  * handshake is emitted as an ordinary request with a secret ticket, and goes to the handler at which that ticket arrives.
  *
- * Invariant: a WebSocket opens only if an HTTP request with its path and headers reaches the same handler.
+ * Invariant: a WebSocket opens only if an HTTP request with its path and headers reaches the same handler, or if the
+ * application has chosen the handler itself and no route objects.
  */
 
 import type { IncomingMessage, RequestListener, Server } from 'node:http'
@@ -17,6 +18,8 @@ const { ServerResponse } = process.getBuiltinModule('node:http')
 
 export interface Handshake {
   readonly request: IncomingMessage
+  /** As it arrived, since a router changes that of the request. */
+  readonly url: string
   readonly socket: Duplex
   readonly head: Buffer
 }
@@ -29,11 +32,19 @@ const routingMsMax = 30 * second
 const tickets = new WeakMap<IncomingMessage, string>()
 const waiting = new Map<string, Handshake & { readonly listeners: Set<RequestListener> }>()
 
-/** Handles an `upgrade` event for the handler that `listener` stands for. */
-export function routeUpgrade(handshake: Handshake, listener: RequestListener, clock: Clock): void {
-  const { request, socket } = handshake
+/**
+ * Handles an `upgrade` event for the handler that `listener` stands for. `acceptUnrouted` gets a handshake that reaches no
+ * handler, and that the application neither refuses nor redirects.
+ */
+export function routeUpgrade(
+  handshake: Handshake,
+  listener: RequestListener,
+  clock: Clock,
+  acceptUnrouted?: () => void,
+): void {
+  const { request, url, socket } = handshake
   const server: Server | undefined = Object(socket).server
-  if (request.url?.endsWith(socketPath) !== true) {
+  if (!url.endsWith(socketPath)) {
     // Other WebSockets are the application's. If it has no listener for them, Node would leave them open.
     if (server?.listenerCount('upgrade') === 1) refuseUpgrade(socket, 404)
     return
@@ -57,17 +68,23 @@ export function routeUpgrade(handshake: Handshake, listener: RequestListener, cl
   response.once('finish', () => {
     timer.cancel()
     sink.destroy()
-    refuse(response.statusCode < 400 ? 404 : response.statusCode)
+    const status = response.statusCode
+    const isUnrouted = status < 300 || status === 404 || status === 426
+    if (acceptUnrouted !== undefined && isUnrouted && waiting.delete(ticket)) acceptUnrouted()
+    else refuse(status < 400 ? 404 : status)
   })
   // Deferred until the other handlers' listeners have run.
   queueMicrotask(() => server?.emit('request', request, response) || listener(request, response))
 }
 
-/** Takes the handshake that a request stands for, if this handler listens for upgrades. */
+/** Takes the handshake that a request stands for, or refuses it if this handler does not listen for upgrades. */
 export function claimUpgrade({ headers }: Request, listener: RequestListener): Handshake | undefined {
   const ticket = headers.get(ticketHeader) ?? ''
   const handshake = waiting.get(ticket)
-  return handshake?.listeners.has(listener) && waiting.delete(ticket) ? handshake : undefined
+  waiting.delete(ticket)
+  if (handshake === undefined || handshake.listeners.has(listener)) return handshake
+  refuseUpgrade(handshake.socket, 404)
+  return undefined
 }
 
 export function refuseUpgrade(socket: Duplex, status: number, body = ''): void {
