@@ -1,6 +1,6 @@
 /**
  * Joins the small chunks of an instrument's history, on the leader. A command that is sent alone writes a chunk of its own, and
- * each chunk is a key in the store's memory. Spec: docs/formats/orders-v4.md
+ * each chunk is a key in the store's memory. Spec: docs/formats/orders-v5.md
  *
  * Invariant: a chunk keeps its end if anything depends on it. So only archived events before the checkpoint are joined, never
  * the newest chunk, and never across a jump in the sequence numbers.
