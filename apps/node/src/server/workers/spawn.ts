@@ -12,6 +12,7 @@ import { fromPlainError, type PlainError } from '@orbitkv/routing'
 import { DiskMonitor, type Timer } from '@orbitkv/runtime'
 import type { Env, Origin } from '../../config/load.ts'
 import { cliErrors } from '../../errors.ts'
+import { workerHeapLimits } from '../heap-budget.ts'
 import type { Logger } from '../log.ts'
 import { channelOver } from './ports.ts'
 import { watchLoop } from './watchdog.ts'
@@ -51,7 +52,12 @@ export function spawnWorker(
   const file = new URL(import.meta.url.endsWith('.ts') ? './thread.ts' : './thread.js', import.meta.url)
   // Turn off descriptor tracking. Otherwise Node would warn about every descriptor that the native addon opens, and
   // close them a second time when the thread ends.
-  const thread = new Worker(file, { workerData, transferList: [control, ...transfer], trackUnmanagedFds: false })
+  const thread = new Worker(file, {
+    workerData,
+    transferList: [control, ...transfer],
+    trackUnmanagedFds: false,
+    resourceLimits: workerHeapLimits(config),
+  })
   let isRunning = true
   let isStuck = false
   let watchdog: Timer | undefined

@@ -6,6 +6,7 @@ import { unusedKeyWarnings } from '../../../config/unused-keys.ts'
 import { unwritableSettings } from '../../../config/written-paths.ts'
 import type { NodeOptions } from '../../../server/component.ts'
 import { openDataDirectory, withStoredBackend } from '../../../server/data-directory.ts'
+import { fitHeapsToBudget } from '../../../server/heap-budget.ts'
 import { makeLogger } from '../../../server/log.ts'
 import { prioritizeEventLoops } from '../../../server/loop-priority.ts'
 import { requestReload } from '../../../server/reload.ts'
@@ -29,6 +30,7 @@ export async function serve(given: Context): Promise<number> {
   for (const warning of unusedKeyWarnings(config.values, env)) logger.log('warn', warning)
   if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
   await prioritizeEventLoops()
+  fitHeapsToBudget(config, clock, interrupts.signal)
   const options = {
     config,
     network: realNetwork,
