@@ -10,9 +10,10 @@ import { Redis } from 'ioredis'
 import { connect } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
+import { nodeFlags } from '../support/process.ts'
 
-/** Together, the replies of the default count are three times the budget of buffers. */
-const scanCount = Number(process.env.TEST_SCANS ?? 200)
+/** Together, the replies of the default count exceed the budget of buffers. */
+const scanCount = Number(process.env.TEST_SCANS ?? 70)
 const keys = Array.from({ length: 300 }, (_, index) => `key${index}`)
 const value = Buffer.alloc(6.5 * KiB, 'v')
 
@@ -25,7 +26,9 @@ test('scans wait for room', async (t) => {
     ORBIT_SERVER_BUFFERS_BYTES_MAX: '128MiB',
     ORBIT_REDIS_BUFFERS_BYTES_MAX: '256MiB',
   }
-  const server = await startServer(['--data', temporaryFolder(t).path, '--http-port=0', '--etcd-port=0'], { env })
+  // The server must size its own heap.
+  const options = { env, nodeFlags: nodeFlags.filter((flag) => !flag.includes('semi-space')) }
+  const server = await startServer(['--data', temporaryFolder(t).path, '--http-port=0', '--etcd-port=0'], options)
   t.after(() => server.stop('SIGKILL'))
   async function assertFit(scans: readonly Promise<number>[]): Promise<void> {
     assert.deepEqual(new Set(await Promise.all(scans)), new Set([keys.length]))
@@ -36,7 +39,7 @@ test('scans wait for room', async (t) => {
     if (process.platform !== 'linux') return
     const peakMiB = Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${server.pid}/status`, 'utf8'))?.[1]) / 1024
     t.diagnostic(`peak: ${Math.round(peakMiB)} MiB`)
-    assert.ok(peakMiB < 1024, `${peakMiB} MiB`)
+    assert.ok(peakMiB < 512, `${peakMiB} MiB`)
   }
 
   await t.test('of the client', async (t) => {
@@ -46,6 +49,13 @@ test('scans wait for room', async (t) => {
     t.after(() => Promise.all(clients.map((client) => client.close())))
     await Promise.all(keys.map((key) => clients[0].put(key, value)))
     await assertFit(times(scanCount, async (index) => (await clients[index % 10].page({ limit: 1000 })).entries.length))
+  })
+
+  await t.test('of batches of gets', async () => {
+    const body = JSON.stringify({ operations: keys.map((key) => ({ op: 'get', key })) })
+    const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body }
+    const read = async (): Promise<string> => (await fetch(`${server.listeners.http.url}/v1/batch`, request)).text()
+    await assertFit(times(scanCount, async () => JSON.parse(await read()).results.length))
   })
 
   await t.test('of Redis', async (t) => {

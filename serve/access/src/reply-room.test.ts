@@ -57,6 +57,24 @@ for (const stalled of ['client', 'shard']) {
   })
 }
 
+test('a few stalled connections with many requests never make another wait', () => {
+  const { clock, room, connect, reserve } = newRoom()
+  for (const stalled of [connect(), connect(), connect()]) for (let scan = 0; scan < 100; scan++) void reserve(stalled)
+  for (let round = 0; round < 5; round++) {
+    const release = room.reserve(connect(), 1000)
+    assert.ok(typeof release === 'function', `round ${round}`)
+    release()
+    clock.advance(10 * second)
+  }
+})
+
+test('small scans pass the queue, within a quarter of the room', async () => {
+  const { room, connect, fill } = newRoom()
+  await fill()
+  const started = [1000, 10, 10, 10, 10, 10].map((limit) => typeof room.reserve(connect(), limit) === 'function')
+  assert.deepEqual(started, [false, true, true, true, true, false])
+})
+
 test('a wait ends with its deadline or its connection, and the queue is limited', async () => {
   const { clock, room, connect, reserve, fill } = newRoom()
   await fill()

@@ -1,7 +1,8 @@
 /**
  * Makes requests whose replies may be large wait until a worker has memory for them. See docs/decisions/connections.md.
  *
- * A reply's size is known only once it is built, so a request reserves an estimate first. Connections take turns.
+ * A reply's size is known only once it is built, so a request reserves an estimate first. Connections take turns, and
+ * those that already hold a page leave half of the room to the others.
  *
  * Invariant: a stalled client or shard delays the others, but does not stop them. Whatever fills the room for a whole check
  * without progress no longer counts here, and the budget of the table of clients limits it.
@@ -16,6 +17,8 @@ import { accessErrors } from './errors.ts'
 const entryBytes = 1 * MiB
 const pageBytes = 4 * MiB
 const reservedBytesMax = 128 * MiB
+/** A request for this few entries may overfill the room by a quarter, so that it need not queue behind large ones. */
+const fewEntriesMax = 16
 const checkMs = 5 * second
 const waitersMax = 20_000
 
@@ -35,6 +38,7 @@ export class ReplyRoom {
   readonly #table: ClientTable
   /** No queue is empty, and the connection that was served last comes last. */
   readonly #queues = new Map<ClientEntry, Waiter[]>()
+  readonly #reservedBytesOf = new WeakMap<ClientEntry, number>()
   /** The parts of the reserved and of the unsent bytes that have stalled. */
   readonly #stalled = { reservedBytes: 0, unsentBytes: 0 }
   #hasProgressed = false
@@ -48,7 +52,8 @@ export class ReplyRoom {
   reserve(client: ClientEntry, entriesMax: number, waitMsMax: number = 5 * minute): Release | Promise<Release> {
     const { clock } = this.#table
     const bytes = Math.min(entriesMax * entryBytes, pageBytes)
-    if (this.#hasRoom && !isBehind(client)) return this.#take(bytes)
+    const extraShare = entriesMax <= fewEntriesMax ? 1 / 4 : 0
+    if (this.#admits(client, extraShare)) return this.#take(client, bytes)
     if (this.waiterCount === waitersMax) return Promise.reject(accessErrors.no_room())
     const queue = this.#queues.get(client) ?? []
     this.#queues.set(client, queue)
@@ -57,6 +62,11 @@ export class ReplyRoom {
     return new Promise((resolve, reject) =>
       queue.push({ bytes, deadlineMs: clock.monotonic() + waitMsMax, resolve, reject }),
     )
+  }
+
+  /** The limit on all reservations together. */
+  get bytesMax(): number {
+    return Math.min(this.#table.congestedBytes, reservedBytesMax)
   }
 
   /** Shows that a reply which takes long to build has not stalled. */
@@ -71,14 +81,14 @@ export class ReplyRoom {
     stalled.unsentBytes = Math.min(stalled.unsentBytes, this.#unsentBytes)
     if (this.waiterCount === 0) return
     for (const [client, queue] of this.#queues) {
-      if (!this.#hasRoom) return
-      if (isBehind(client)) continue
+      if (this.#usedShare >= 1) return
+      if (!this.#admits(client)) continue
       const waiter = queue.shift() as Waiter
       this.#queues.delete(client)
       if (queue.length > 0) this.#queues.set(client, queue)
       this.waiterCount--
       if (this.#isAbandoned(client, waiter)) waiter.reject(accessErrors.no_room())
-      else waiter.resolve(this.#take(waiter.bytes))
+      else waiter.resolve(this.#take(client, waiter.bytes))
     }
   }
 
@@ -86,22 +96,29 @@ export class ReplyRoom {
     return this.#table.bufferedBytes - this.#table.inputBytes
   }
 
-  get #hasRoom(): boolean {
-    const { congestedBytes, buffersBytesMax } = this.#table
+  get #usedShare(): number {
     const reservedBytes = this.reservedBytes - this.#stalled.reservedBytes
     const unsentBytes = this.#unsentBytes - this.#stalled.unsentBytes
-    return (
-      reservedBytes < Math.min(congestedBytes, reservedBytesMax) && reservedBytes + unsentBytes < buffersBytesMax / 2
-    )
+    return Math.max(reservedBytes / this.bytesMax, (reservedBytes + unsentBytes) / (this.#table.buffersBytesMax / 2))
   }
 
-  #take(bytes: number): Release {
-    this.reservedBytes += bytes
+  #admits(client: ClientEntry, extraShare = 0): boolean {
+    const heldBytes = (this.#reservedBytesOf.get(client) ?? 0) + client.bufferedBytes
+    return !isBehind(client) && this.#usedShare < (heldBytes < pageBytes ? 1 : 1 / 2) + extraShare
+  }
+
+  #take(client: ClientEntry, bytes: number): Release {
+    this.#count(client, bytes)
     this.#hasProgressed = true
     return () => {
-      this.reservedBytes -= bytes
+      this.#count(client, -bytes)
       this.wake()
     }
+  }
+
+  #count(client: ClientEntry, bytes: number): void {
+    this.reservedBytes += bytes
+    this.#reservedBytesOf.set(client, (this.#reservedBytesOf.get(client) ?? 0) + bytes)
   }
 
   #isAbandoned(client: ClientEntry, { deadlineMs }: Waiter): boolean {

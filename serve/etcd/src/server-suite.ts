@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
-import { AccessRegistry, Catalogue } from '@orbitkv/access'
+import { AccessRegistry, Catalogue, type ClientTableOptions } from '@orbitkv/access'
 import { type LogConfig, logConfig, openLogEngine } from '@orbitkv/engine-log'
 import { GrpcClient, type GrpcServer, type Init } from '@orbitkv/grpc'
 import { type Endpoint, etcdShard, Router, SlotMap } from '@orbitkv/routing'
@@ -38,6 +38,7 @@ export interface Harness {
 interface HarnessOptions extends Pick<EtcdServerOptions, 'tls' | 'limits' | 'cluster'> {
   /** Closed when the test ends. Default: a store in memory. */
   readonly store?: Store
+  readonly clients?: ClientTableOptions
 }
 
 /** The Redis commands from which an ACL user's etcd rights are derived. */
@@ -75,7 +76,7 @@ export async function startHarness(t: TestContext, options: HarnessOptions = {})
   const remote: Endpoint = { call: async (call) => structuredClone(await host.call(structuredClone(call))) }
   const router = new Router({ slots: SlotMap.even(1), locate: () => remote }, clock)
   const host: ShardHost = new ShardHost({ clock, router, onError: (error) => t.assert.ifError(error) })
-  const registry = new AccessRegistry(new Catalogue(commands))
+  const registry = new AccessRegistry(new Catalogue(commands), { clients: options.clients ?? {} })
   let onTick = (): void => {}
   host.register(etcdService({ registry, retentionMs: options.limits?.retentionMs ?? 0 }))
   host.register({ name: 'ticks', shard: etcdShard, start: () => ({ tick: () => onTick() }) })

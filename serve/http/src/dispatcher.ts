@@ -215,11 +215,12 @@ export class Dispatcher {
   }
 }
 
-/** Makes a listing, which is a GET with a `limit`, wait until there is memory for its reply. */
+/** Makes a listing, which is a GET with a `limit`, or another large read wait until there is memory for its reply. */
 function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<Handled>): Eventually<Handled> {
   const client = request.authenticated?.client
+  if (client === undefined || route.exemptRight !== undefined) return serve()
   const isListing = route.method === 'GET' && Object(route.query).entries?.limit !== undefined
-  if (!isListing || client === undefined || route.exemptRight !== undefined) return serve()
+  if (!isListing && route.hasLargeReply?.(request) !== true) return serve()
   const { limit = Number.POSITIVE_INFINITY, timeout } = request.query as { limit?: number; timeout?: number }
   return andThen(client.room.reserve(client, limit, timeout), async (release) => {
     try {

@@ -67,6 +67,8 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly statuses?: Statuses
   /** Further OpenAPI response objects, by status. */
   readonly responses?: Readonly<Record<number, object>>
+  /** Whether the request must wait for memory, as a listing does. */
+  hasLargeReply?(request: ApiRequest<Query, Body>): boolean
   handle(request: ApiRequest<Query, Body>): ApiReply<NoInfer<Json>> | Promise<ApiReply<NoInfer<Json>>>
 }
 

@@ -23,22 +23,22 @@ export function hasLongList(json: unknown): json is Record<string, unknown> {
   return Object.values(json).some((value) => Array.isArray(value) && value.length > partLength)
 }
 
-/** Produces the same text as `JSON.stringify`. */
+/** Produces the same text as `JSON.stringify`. It concatenates, because each `join` would copy the whole text. */
 export async function stringifyInSlices(json: Record<string, unknown>, slice: TimeSlice): Promise<string> {
-  const members: string[] = []
+  let members = ''
   for (const [name, value] of Object.entries(json)) {
     const text = Array.isArray(value) ? await stringifyList(value, slice) : JSON.stringify(value)
-    if (text !== undefined) members.push(`${JSON.stringify(name)}:${text}`)
+    if (text !== undefined) members += `${members && ','}${JSON.stringify(name)}:${text}`
   }
-  return `{${members.join(',')}}`
+  return `{${members}}`
 }
 
 async function stringifyList(list: readonly unknown[], slice: TimeSlice): Promise<string> {
-  const parts: string[] = []
+  let parts = ''
   for (let start = 0; start < list.length; start += partLength) {
     const part = JSON.stringify(list.slice(start, start + partLength)).slice(1, -1)
-    parts.push(part)
+    parts += `${parts && ','}${part}`
     if (slice.isOver(part.length, partLength)) await slice.next()
   }
-  return `[${parts.join(',')}]`
+  return `[${parts}]`
 }

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { test } from 'node:test'
-import { Random, seedsFor } from '@orbitkv/base'
-import type { Init } from '@orbitkv/grpc'
+import { MiB, Random, seedsFor } from '@orbitkv/base'
+import { GrpcClient, type Init } from '@orbitkv/grpc'
 import { etcdShard } from '@orbitkv/routing'
 import { allKeys } from '../key-range.ts'
 import { bytes, type Harness, startHarness } from '../server-suite.ts'
@@ -96,3 +96,25 @@ for (const [name, read] of Object.entries(readers)) {
     assert.equal(store.stats().oldestRevision, store.publishedRevision - 1)
   })
 }
+
+test('ranges that outgrow their reservations are built one at a time', async (t) => {
+  const { url, host, client } = await startHarness(t, { clients: { congestedBytes: 12 * MiB } })
+  const pageCount = 16
+  for (let page = 0; page < pageCount; page++)
+    await client.call(rpc.put, { key: bytes(`${page}`), value: Buffer.alloc(MiB) })
+  const call = host.call.bind(host)
+  let pages = 0
+  let pagesAtFirstEnd: number | undefined
+  t.mock.method(host, 'call', async (sent: Parameters<typeof call>[0]) => {
+    const reply = await call(sent)
+    pages++
+    if (Object(reply.value).page && Object(reply.value).rest === undefined) pagesAtFirstEnd ??= pages
+    return reply
+  })
+  const readers = Array.from({ length: 3 }, () => new GrpcClient(url))
+  const replies = await Promise.all(
+    readers.map((reader) => reader.call(rpc.range, allKeys).finally(() => reader.close())),
+  )
+  for (const { kvs } of replies) assert.equal(kvs.length, pageCount)
+  assert.ok(pagesAtFirstEnd! <= 2 * pageCount, `${pagesAtFirstEnd} pages were in memory`)
+})

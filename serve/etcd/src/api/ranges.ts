@@ -3,7 +3,7 @@
  * are collected here as encoded pages, because gRPC needs a message's total length before it can send the message.
  */
 
-import { GiB } from '@orbitkv/base'
+import { GiB, MiB, second } from '@orbitkv/base'
 import { type Call, type Init, PagedResponse, Pages, type WithPages } from '@orbitkv/grpc'
 import { TimeSlice } from '@orbitkv/runtime'
 import type { EncodedPart } from '../shard/paged-reads.ts'
@@ -24,12 +24,17 @@ import { isWrite } from './recorded-keys.ts'
 
 /** Limit on the total size of the large replies that one listener is building or sending. */
 const heldBytesMax = 2 * GiB
+/** What a reply reserved before it ran. Beyond that, replies grow one at a time once they fill the room. */
+const reservedBytes = 4 * MiB
+/** A stalled reader delays the next reply this long. The turns of a full room must end before a revision's hold does. */
+const turnMsMax = 3 * second
 
 type FirstPart = RangePart & Pick<RangeResponse, 'header'>
 
 export class Ranges {
   readonly #backend: Backend
   #heldBytes = 0
+  #lastTurn: Promise<unknown> = Promise.resolve()
 
   constructor(backend: Backend) {
     this.#backend = backend
@@ -61,8 +66,9 @@ export class Ranges {
   }
 
   #replyTo(call: Call): LargeReply {
-    const { signal } = call
+    const { signal, client } = call
     let bytes = 0
+    let turn: Promise<void> | undefined
     signal.addEventListener('abort', () => {
       this.#heldBytes -= bytes
     })
@@ -71,8 +77,22 @@ export class Ranges {
       if (this.#heldBytes + pageBytes > heldBytesMax) throw failures.tooManyRequests()
       this.#heldBytes += pageBytes
       bytes += pageBytes
-      call.client?.room.noteProgress()
+      client?.room.noteProgress()
+      const isFull = client !== undefined && this.#heldBytes > client.room.bytesMax
+      if (isFull && bytes > reservedBytes) turn ??= this.#takeTurn(signal)
+      return turn
     })
+  }
+
+  /** Waits for the earlier turns. This one lasts until its call ends, or for `turnMsMax`. */
+  async #takeTurn(signal: AbortSignal): Promise<void> {
+    const earlier = this.#lastTurn
+    const ended = Promise.withResolvers<void>()
+    this.#lastTurn = earlier.then(() => ended.promise)
+    signal.addEventListener('abort', () => ended.resolve())
+    await Promise.race([earlier, ended.promise])
+    const timer = this.#backend.clock.after(turnMsMax, ended.resolve)
+    void ended.promise.then(() => timer.cancel())
   }
 }
 
@@ -123,11 +143,11 @@ export async function* remainingParts(
 class LargeReply {
   readonly #backend: Backend
   readonly #call: Call
-  readonly #reserve: (bytes: number) => void
+  readonly #reserve: (bytes: number) => Promise<void> | undefined
   readonly #budget = new ReadBudget()
   readonly #slice: TimeSlice
 
-  constructor(backend: Backend, call: Call, reserve: (bytes: number) => void) {
+  constructor(backend: Backend, call: Call, reserve: (bytes: number) => Promise<void> | undefined) {
     this.#backend = backend
     this.#call = call
     this.#reserve = reserve
@@ -149,7 +169,7 @@ class LargeReply {
     const pages = [RangeResponse.encode({ kvs })]
     for await (const part of remainingParts(this.#backend, rest, this.#call)) {
       this.#budget.chargeBytes(part.page.length)
-      this.#reserve(part.page.length)
+      await this.#reserve(part.page.length)
       pages.push(part.page)
       more ||= part.more
       count += part.count

@@ -86,6 +86,9 @@ const conditionSchema = v.union(
 type Operation = v.InferOutput<typeof operationSchema>
 type Result = v.InferInput<typeof resultSchema>
 
+/** A batch of this few gets does not wait for memory, just as a single get does not. */
+export const fewGetsMax = 16
+
 export function batchRoutes(router: Router): Route[] {
   return [batchRoute(router), transactionRoute(router)]
 }
@@ -100,6 +103,9 @@ function batchRoute(router: Router): Route {
     headers: { ...sessionHeader, ...idempotencyHeader },
     body: v.strictObject({ operations: v.pipe(v.array(operationSchema), v.maxLength(operationsMax)) }),
     reply: v.object({ results: v.array(resultSchema) }),
+    // A batch with a write never waits, because later writes would overtake it.
+    hasLargeReply: ({ body: { operations } }) =>
+      operations.length > fewGetsMax && operations.every(({ op }) => op === 'get'),
     async handle(request) {
       const { operations } = request.body
       checkClusterVersion(router, operations)

@@ -1,6 +1,7 @@
 /** The client's fast path: independent reads, or independent writes, in a binary body. Spec: docs/formats/client-wire-v1.md */
 
-import { andThen, OrbitError } from '@orbitkv/base'
+import type { ClientEntry } from '@orbitkv/access'
+import { andThen, KiB, OrbitError } from '@orbitkv/base'
 import {
   accessKeyOf,
   type Entry,
@@ -29,6 +30,7 @@ import { type ErrorBody, errorBody, httpErrors } from '../errors.ts'
 import { integer, queryFlag, ttlMsMax, writeQuery } from '../fields.ts'
 import { validate } from '../input.ts'
 import { type Route, rawBody, route } from '../route.ts'
+import { fewGetsMax } from './batches.ts'
 import {
   type CallRequest,
   idempotencyMsDefault,
@@ -44,12 +46,15 @@ const commands = { get: 'get', put: 'set', delete: 'del' } as const
 const ttlSchema = integer(1, ttlMsMax)
 /** The space reserved for a result, apart from its value. */
 const resultBytes = 21
+const smallReplyBytesMax = 512 * KiB
 
 export function packedRoutes(router: Router): Route[] {
   return [readRoute(router), writeRoute(router)]
 }
 
 function readRoute(router: Router): Route {
+  // The client batches its plain gets too. They do not wait once their connection's last batch had a small reply.
+  const smallReaders = new WeakSet<ClientEntry>()
   return route({
     method: 'POST',
     path: packedReadPath,
@@ -59,6 +64,8 @@ function readRoute(router: Router): Route {
     headers: sessionHeader,
     body: rawBody,
     reply: 'bytes',
+    hasLargeReply: ({ caller: { client }, body }) =>
+      client !== undefined && !smallReaders.has(client) && readOperations(body).length > fewGetsMax,
     handle(request) {
       const keyspace = keyspaceOf(router, request.query)
       const { admitted, ...batch } = admit(request.caller, readOperations(request.body), keyspace, 'read')
@@ -67,7 +74,13 @@ function readRoute(router: Router): Route {
       const read = withSession(router, request, (session) => session.getAtOnce(gets))
       return andThen(read, (outcomes) => {
         const results = outcomes.map((outcome) => ('error' in outcome ? failureOf(outcome) : (outcome.value as Entry)))
-        return { bytes: encode(results, batch) }
+        const bytes = encode(results, batch)
+        const { client } = request.caller
+        if (client !== undefined && gets.length > fewGetsMax) {
+          if (bytes.length <= smallReplyBytesMax) smallReaders.add(client)
+          else smallReaders.delete(client)
+        }
+        return { bytes }
       })
     },
   })
