@@ -110,7 +110,6 @@ test('the sections of mmap and monitoring apply, and the variables of a cluster 
     ORBIT_NODE_ID: 'node-1',
     ORBIT_CLUSTER_SIZE: '3',
     ORBIT_CLUSTER_PEERS: `127.0.0.1:${await freePort()}`,
-    ORBIT_SERVER_WORKERS: '2',
   }
   const { backend, data, warnings, listeners } = await serve(t, folder, mmap + monitoring, env)
   assert.deepEqual([backend, data, warnings.length], ['mmap', 'mmap', 2])
@@ -119,20 +118,21 @@ test('the sections of mmap and monitoring apply, and the variables of a cluster 
   assert.match(await (await fetch(listeners.metrics)).text(), /threshold\{signal="error_rate"\} 0.001$/m)
 })
 
-for (const [backend, section] of Object.entries(tables)) {
-  test(`the section of ${backend} changes no directory until the backend is named`, async (t) => {
-    const folder = temporaryFolder(t).path
-    const before = await serve(t, folder, section)
+test('the section of a backend changes no directory until the backend is named', async (t) => {
+  const folder = temporaryFolder(t).path
+  const before = await serve(t, folder, Object.values(tables).join(''))
+  for (const [backend, section] of Object.entries(tables)) {
+    const warnings = before.warnings.filter((warning) => warning.startsWith(`persistence.${backend}`))
     assert.deepEqual([before.backend, before.data, existsSync(join(folder, backend))], ['mmap', './data', false])
-    for (const key of section.match(/^\w+/gm)!) assert.ok(before.warnings.join().includes(key), key)
-    const after = await serve(t, folder, follow(section, before.warnings[0]))
+    for (const key of section.match(/^\w+/gm)!) assert.ok(warnings.join().includes(key), key)
+    const after = await serve(t, folder, follow(section, warnings[0]))
     assert.deepEqual([after.backend, after.data, (await after.put()).ok], [backend, backend, true])
     assert.deepEqual(
       after.warnings.filter((warning) => !warning.includes('target_file_size_base')),
       [],
     )
-  })
-}
+  }
+})
 
 test('the sections of S3 and tiering apply with the lines that the server advises', { skip: noMinio }, async (t) => {
   const folder = temporaryFolder(t).path
