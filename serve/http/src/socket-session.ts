@@ -267,6 +267,8 @@ export class SocketSession {
     const { status, headers, body } = isDropped
       ? refusal(errorBody(httpErrors.reply_dropped({ max: backlogBytesMax })))
       : outgoing
+    // In this protocol a token's revisions have no leading zero. A client adds it to ask for `routing.session_lost`.
+    headers['orbit-session'] &&= headers['orbit-session'].replaceAll('.0', '.')
     if (wantsResults && status === 200) this.#send(frameTypes.results, id, headers['orbit-session'], body ?? '')
     else this.#send(frameTypes.reply, id, [status, headers], body ?? '')
   }
