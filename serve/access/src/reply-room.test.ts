@@ -71,8 +71,9 @@ test('a few stalled connections with many requests never make another wait', () 
 test('small scans pass the queue, within a quarter of the room', async () => {
   const { room, connect, fill } = newRoom()
   await fill()
-  const started = [1000, 10, 10, 10, 10, 10].map((limit) => typeof room.reserve(connect(), limit) === 'function')
-  assert.deepEqual(started, [false, true, true, true, true, false])
+  void room.reserve(connect(), 1000)
+  for (let scan = 0; scan < 65; scan++) void room.reserve(connect(), 16)
+  assert.deepEqual([room.waiterCount, room.reservedBytes], [2, 80 * MiB])
 })
 
 test('a wait ends with its deadline or its connection, and the queue is limited', async () => {

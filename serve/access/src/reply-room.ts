@@ -8,13 +8,13 @@
  * without progress no longer counts here, and the budget of the table of clients limits it.
  */
 
-import { MiB, minute, second } from '@orbitkv/base'
+import { KiB, MiB, minute, second } from '@orbitkv/base'
 import type { Timer } from '@orbitkv/runtime'
 import type { ClientEntry, ClientTable } from './clients.ts'
 import { accessErrors } from './errors.ts'
 
-/** What a reply reserves for each entry, and in all: a value and a page of the default limits. */
-const entryBytes = 1 * MiB
+/** What a reply reserves for each of a few entries, and for more: a generous value, and the largest page. */
+const entryBytes = 16 * KiB
 const pageBytes = 4 * MiB
 const reservedBytesMax = 128 * MiB
 /** A request for this few entries may overfill the room by a quarter, so that it need not queue behind large ones. */
@@ -51,9 +51,9 @@ export class ReplyRoom {
   /** Reserves room for a reply of up to this many entries. It returns a promise only to wait, or to reject with `access.no_room`. */
   reserve(client: ClientEntry, entriesMax: number, waitMsMax: number = 5 * minute): Release | Promise<Release> {
     const { clock } = this.#table
-    const bytes = Math.min(entriesMax * entryBytes, pageBytes)
-    const extraShare = entriesMax <= fewEntriesMax ? 1 / 4 : 0
-    if (this.#admits(client, extraShare)) return this.#take(client, bytes)
+    const isSmall = entriesMax <= fewEntriesMax
+    const bytes = isSmall ? entriesMax * entryBytes : pageBytes
+    if (this.#admits(client, isSmall ? 1 / 4 : 0)) return this.#take(client, bytes)
     if (this.waiterCount === waitersMax) return Promise.reject(accessErrors.no_room())
     const queue = this.#queues.get(client) ?? []
     this.#queues.set(client, queue)
