@@ -322,6 +322,10 @@ export class Client implements Session, GateClient, ReplySlotClient {
     this.updateFlow()
   }
 
+  beforeUncertain(): void {
+    if (isOn(this.#host.limits, 'closeOnUncertain')) this.disconnect()
+  }
+
   /** At server shutdown: answers the commands already received, then closes. */
   closeGracefully(): void {
     this.#reach('input-closed')

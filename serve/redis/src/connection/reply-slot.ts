@@ -16,6 +16,7 @@ import { assert } from '@orbitkv/base'
 import { databaseCount } from '../collections/keyspaces.ts'
 import type { Command } from '../core/command.ts'
 import type { Session } from '../core/session.ts'
+import { isUncertain } from '../protocol/cluster-errors.ts'
 import type { SliceSource } from '../protocol/output.ts'
 import type { ReplyOwner } from '../protocol/reply.ts'
 import type { Inbox } from './inbox.ts'
@@ -41,6 +42,8 @@ export interface ReplySlotClient extends ReplyOwner, LaneMode, Pick<Session, 'fo
   emit(chunk: SliceSource, start: number, end: number): void
   /** Called when a reply has arrived or been abandoned, so that the client can resume its commands. */
   proceed(): void
+  /** Called before an UNCERTAIN reply is sent, so that the client can close instead. */
+  beforeUncertain(): void
 }
 
 const noBytes = new Uint8Array(0)
@@ -75,7 +78,10 @@ export class ReplySlot implements Sink, SliceSource {
   }
 
   feed(bytes: Uint8Array, start: number, end: number, isLast: boolean): void {
-    if (this.bytesReceived === 0) this.#hasFailed = bytes[start] === errorByte
+    if (this.bytesReceived === 0 && bytes[start] === errorByte) {
+      this.#hasFailed = true
+      if (isUncertain(bytes, start, end)) this.#order.beforeUncertain()
+    }
     this.bytesReceived += end - start
     if (!this.isDropped) this.#order.feed(this, bytes, start, end)
     if (!isLast) return
@@ -207,6 +213,10 @@ export class ReplyOrder {
 
   fail(error: Error): void {
     if (!this.#client.isClosed) this.#inbox.abort(this.#client, error)
+  }
+
+  beforeUncertain(): void {
+    this.#client.beforeUncertain()
   }
 
   /** Discards the queue when the client has disconnected. */

@@ -3,7 +3,7 @@
  * another starts when they have committed and their messages are delivered.
  */
 
-import { type SlotMap, slotOf } from '@orbitkv/routing'
+import type { SlotMap } from '@orbitkv/routing'
 import type { ClientCall } from '../connection/client.ts'
 import type { Gate } from '../connection/gate.ts'
 import type { Command } from '../core/command.ts'
@@ -18,12 +18,11 @@ const several = Number.NaN
 export function waitsForEffects(
   command: Command,
   call: ClientCall,
-  map: SlotMap,
+  target: number | undefined,
   forwarder: Forwarder,
   gate: Gate,
 ): boolean {
   const client = call.session
-  const target = targetOf(command, call, map)
   if (target === undefined) return false
   if (client.lastTarget !== undefined && client.lastTarget !== target) {
     if (forwarder.defersUntilIdle(client, call.arguments)) return true
@@ -38,10 +37,8 @@ export function waitsForEffects(
 }
 
 /** Undefined for a command that concerns only its connection. */
-function targetOf(command: Command, { arguments: args, session }: ClientCall, map: SlotMap): number | undefined {
+export function targetOf(command: Command, { arguments: args, session }: ClientCall, map: SlotMap): number | undefined {
   const spread = command.spread!
-  if (spread.kind === 'key')
-    return map.shardOfSlot(slotOf(args.bytes, args.start(spread.index), args.end(spread.index)))
   if (spread.kind === 'here') return command.group === 'pubsub' ? several : undefined
   if (spread.kind === 'publish') return subscribers
   const slots = spread.kind === 'exec' ? slotsOfTransaction(session) : slotsOfKeys(command, args)

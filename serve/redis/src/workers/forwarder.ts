@@ -16,7 +16,7 @@ import type { Inbox } from '../connection/inbox.ts'
 import { ReplyOrder, type ReplySlot, type Sink } from '../connection/reply-slot.ts'
 import { keepArguments } from '../core/transaction.ts'
 import type { Arguments } from '../protocol/arguments.ts'
-import { isUncertain, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
+import { unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import { Gather } from './gather.ts'
 import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
@@ -82,7 +82,7 @@ export class Forwarder {
     client.order ??= new ReplyOrder(client, this.#options.inbox)
     const slot = client.order.newSlot(onFilled)
     this.#options.attach(slot)
-    return isOn(this.#options.limits, 'closeOnUncertain') ? closingIfUncertain(client, slot) : slot
+    return slot
   }
 
   /** Like `reserve`, and the client runs nothing else until the reply has arrived. */
@@ -172,16 +172,6 @@ export class Forwarder {
       resolve()
       return reply
     }).part(0)
-  }
-}
-
-function closingIfUncertain(client: Client, slot: ReplySlot): Sink {
-  return {
-    feed(bytes, start, end, isLast) {
-      if (slot.bytesReceived === 0 && isUncertain(bytes, start, end)) client.disconnect()
-      slot.feed(bytes, start, end, isLast)
-    },
-    fail: (error) => slot.fail(error),
   }
 }
 

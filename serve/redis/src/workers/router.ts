@@ -23,7 +23,7 @@ import { lockedText } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { BlockedCommands } from './blocked-commands.ts'
 import { CrossShardRequests } from './cross-shard.ts'
-import { waitsForEffects } from './effect-order.ts'
+import { targetOf, waitsForEffects } from './effect-order.ts'
 import { FanOut, isOnWorkerPort } from './fan-out.ts'
 import { Forwarder, type ForwarderOptions } from './forwarder.ts'
 import type { Lane } from './lane.ts'
@@ -148,22 +148,24 @@ export class Router implements CommandRouter {
   #tryForwardFromClient(command: Command, call: ClientCall): boolean {
     const client = call.session
     client.lastCommand = command
-    const { version } = this.#placement.slots
+    const map = this.#placement.slots
+    const { version } = map
     // After a split, this command could overtake an earlier one that is still in flight to the old shard.
     if (client.slotMapVersion !== version && this.#forwarder.defersUntilIdle(client, call.arguments)) return true
     client.slotMapVersion = version
     const { limits, gate } = this.#options
-    if (isOn(limits, 'orderedEffects') && waitsForEffects(command, call, this.#placement.slots, this.#forwarder, gate))
-      return true
+    const { bytes, starts, ends } = call.arguments
+    const spread = command.spread as Spread
+    const slot = spread.kind === 'key' ? slotOf(bytes, starts[spread.index]!, ends[spread.index]!) : -1
+    if (isOn(limits, 'orderedEffects')) {
+      const target = slot < 0 ? targetOf(command, call, map) : map.shardOfSlot(slot)
+      if (waitsForEffects(command, call, target, this.#forwarder, gate)) return true
+    }
     if (mayWrite(command, client)) {
       if (this.#placement.isCluster && this.#waitsForNearbyReads(client, call)) return true
       client.recordWrite()
     }
-    const spread = command.spread as Spread
-    if (spread.kind === 'key') {
-      const { bytes, starts, ends } = call.arguments
-      return this.#toSlot(command, call, slotOf(bytes, starts[spread.index]!, ends[spread.index]!))
-    }
+    if (spread.kind === 'key') return this.#toSlot(command, call, slot)
     if (this.#crossShard.waitsForVersion(command, call)) return true
     if (changesConnection(command)) client.recordSetup()
     this.#options.use(client, this.#options.shards.home, this.#placement.isCluster ? undefined : 'quorum')
