@@ -54,6 +54,7 @@ export interface ScriptRunner {
   load(source: Uint8Array, isPinned: boolean): Script
   flush(): void
   run(call: Call, script: Script, first: number, keyCount: number, mayWrite: boolean): void
+  limitAfterGuess(): void
 }
 
 /** Keyspace notifications; implemented in notifications/notifications.ts. */

@@ -7,6 +7,8 @@ import { decodeText, encodeText } from '@orbitkv/bytes'
 
 export const unblockedText = 'UNBLOCKED client unblocked via CLIENT UNBLOCK'
 export const leaderChangedText = "UNBLOCKED force unblock from blocking operation, the shard's leader changed"
+export const streamGoneText = 'UNBLOCKED the stream key no longer exists'
+export const groupGoneText = 'NOGROUP the consumer group this client was blocked on no longer exists'
 export const lockedText = 'TRYAGAIN the command had no effect: a transaction across shards has kept a key locked'
 export const sessionLostText =
   'SESSIONLOST a restore or a failure has lost a write that this session has seen; its next read returns the current state'

@@ -33,6 +33,8 @@ interface Run {
   readonly mayGrow: boolean
   readonly endsAtMs: number
   ticksLeft: number
+  /** The script is stopped when only this many ticks are left. */
+  ticksWithheld: number
 }
 
 /** Thrown when a script exceeds its time or instruction limit. */
@@ -48,6 +50,7 @@ const compileTicksMax = 20_000
 const reportMs = 5
 /** A script that has run more instructions is too costly to repeat after a miss, so its further reads wait for the disk. */
 const repeatedInstructionsMax = 1_000_000
+const guessedInstructionsMin = 200_000
 const compileMode = Buffer.from('compile')
 const runMode = Buffer.from('run')
 const logLevels = ['debug', 'debug', 'info', 'warn'] as const
@@ -158,7 +161,15 @@ export class Scripts implements LuaHost {
     this.#fill(script, spansOf(outer, first), runMode)
     const endsAtMs = call.server.clock.monotonic() + this.#limits.scriptMs
     const ticksLeft = Math.ceil(this.#limits.scriptInstructionsMax / instructionsPerTick)
-    this.#run = { script, call, mayWrite, mayGrow: mayGrow(call, script, mayWrite), endsAtMs, ticksLeft }
+    this.#run = {
+      script,
+      call,
+      mayWrite,
+      mayGrow: mayGrow(call, script, mayWrite),
+      endsAtMs,
+      ticksLeft,
+      ticksWithheld: 0,
+    }
     this.#reply.useProtocol(2)
     call.reply = this.#reply
     call.isInTransaction = true
@@ -179,6 +190,13 @@ export class Scripts implements LuaHost {
       session.database = database
       databases.enter(call, session)
     }
+  }
+
+  /** The running script has got a guessed reply, on which it may loop for ever. It may run about as long again as it has. */
+  limitAfterGuess(): void {
+    const run = this.#run as Run
+    const usedTicks = this.#limits.scriptInstructionsMax / instructionsPerTick - run.ticksLeft
+    run.ticksWithheld = Math.max(0, run.ticksLeft - usedTicks - guessedInstructionsMin / instructionsPerTick)
   }
 
   // ---- callbacks from the VM
@@ -221,7 +239,7 @@ export class Scripts implements LuaHost {
       throw new CommandError('ERR Error compiling script (new function): the script is too complex')
     }
     const nowMs = run.call.server.clock.monotonic()
-    if (--run.ticksLeft <= 0 || nowMs > run.endsAtMs) throw new ScriptStopped()
+    if (--run.ticksLeft <= run.ticksWithheld || nowMs > run.endsAtMs) throw new ScriptStopped()
     if (this.#limits.scriptInstructionsMax - run.ticksLeft * instructionsPerTick > repeatedInstructionsMax)
       Loads.forbidRestart()
     if (nowMs - this.#reportedAtMs < reportMs) return

@@ -84,6 +84,7 @@ export class RedisShard implements LocalShard {
       if (blocking.markReady(database, key, start, end)) server.later(() => blocking.serveReady())
     }
     databases.onExpired = (database, key) => {
+      this.onCollectionWritten(database, key, 0, key.length)
       if (blocking.markReady(database, key, 0, key.length)) serveInTurn(() => blocking.serveReady())
     }
     // Only the leader announces expired keys, or subscribers would hear of them once per replica.

@@ -47,13 +47,17 @@ export class RehearsalRound {
   /** The known results of each piece, the last one first. */
   readonly #known = new Map<string, TriedPiece[]>()
   readonly #lastByName = new Map<string, TriedPiece>()
+  readonly #lastShares: ReadonlyMap<number, Share>
   #guessesLeft = guessesMin
+  /** Whether the round has departed from the last trials, so that a reply may be wrong and another round will follow. */
+  #hasGuessed = false
   #heldBytes = 0
 
-  constructor(trials: Trials, call: Call, map: SlotMap, known: Iterable<readonly [shard: number, share: Share]>) {
+  constructor(trials: Trials, call: Call, map: SlotMap, known: ReadonlyMap<number, Share>) {
     this.#trials = trials
     this.#call = call
     this.#map = map
+    this.#lastShares = known
     for (const [shard, { pieces, tried }] of known) {
       this.#guessesLeft += pieces.length
       for (const [id, results] of Map.groupBy(tried, (_, i) => idOf(shard, pieces[i])))
@@ -82,9 +86,16 @@ export class RehearsalRound {
       })
     const { failures } = command
     let hasCalled = false
+    let limitedAtGuesses: number | undefined
     const reply = runner.runScript(script, user, (piece) => {
       hasCalled = true
-      return this.#guessesLeft < 0 ? encodeText('-ERR the round has ended\r\n') : this.#run(piece)
+      const its = this.#guessesLeft < 0 ? encodeText('-ERR the round has ended\r\n') : this.#run(piece)
+      // Only a new guess renews the limit, or a loop of local commands would never reach it.
+      if (this.#hasGuessed && limitedAtGuesses !== this.#guessesLeft) {
+        limitedAtGuesses = this.#guessesLeft
+        this.#call.server.scripts.limitAfterGuess()
+      }
+      return its
     })
     // A script that was stopped writes nothing, unlike one that raised an error.
     if (hasCalled && command.failures > failures) this.refusal ??= wordOf(reply)
@@ -158,6 +169,8 @@ export class RehearsalRound {
 
   #recall(shard: number, piece: Piece): TriedPiece {
     const known = this.#known.get(idOf(shard, piece))?.pop()
+    const position = this.shares.get(shard)?.tried.length ?? 0
+    this.#hasGuessed ||= known === undefined || known !== this.#lastShares.get(shard)!.tried[position]
     if (known === undefined) this.#guessesLeft--
     else this.#lastByName.set(piece.words[0], known)
     return known ?? this.#lastByName.get(piece.words[0]) ?? firstGuess

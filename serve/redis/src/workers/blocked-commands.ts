@@ -12,7 +12,7 @@ import type { Sink } from '../connection/reply-slot.ts'
 import { tooManyBlocked, type Wait } from '../core/blocking.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
-import { leaderChangedText, unblockedText } from '../protocol/cluster-errors.ts'
+import { groupGoneText, leaderChangedText, streamGoneText, unblockedText } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { type CrossShardOptions, type CrossShardRequests, errorReply, noReply, nullArray } from './cross-shard.ts'
 import { Gather } from './gather.ts'
@@ -115,6 +115,7 @@ export class BlockedCommands {
     const words = wordsOf(args)
     const keys = indexesOfKeys(command, args)
     const isStream = command.group === 'stream'
+    const isGroup = command.name === 'xreadgroup'
     const isMove = !isStream && !popsFromAnyKey.has(command.name)
     const timeoutIndex = timeoutIndexOf(command, words)
     const timeoutMs = isStream ? Number(words[timeoutIndex]) : timeoutAt(call, timeoutIndex)
@@ -127,10 +128,15 @@ export class BlockedCommands {
     }
     const tries = new Tries()
     const watch = (key: number): (() => void) =>
-      this.#waits.add(client.database, words[key], async (state) => {
+      this.#waits.add(client.database, words[key], isGroup, async (state) => {
         const type = command.group === 'sorted-set' ? 'zset' : command.group
-        if (state !== undefined && state.type !== type && command.name !== 'xreadgroup') return false
-        return !(await tries.add(() => denialOf(command, argumentsOf(words), client, call) ?? run([key]))) && !isStream
+        if (state !== undefined && state.type !== type && !isGroup) return false
+        const isDone = await tries.add(async () => {
+          const reply = denialOf(command, argumentsOf(words), client, call) ?? (await run([key]))
+          const isGone = isGroup && reply !== undefined && isError(reply) && /^(NOGROUP|WRONGTYPE)/.test(wordOf(reply))
+          return isGone ? errorReply(state?.type === type ? groupGoneText : streamGoneText) : reply
+        })
+        return !isDone && !isStream
       })
     this.#ends.set(client, (reply) => void tries.add(() => reply))
     // An idle client asks again after each timeout. It must not hold locks across shards then, which would delay producers.

@@ -7,6 +7,7 @@ import { Loads, putChange } from '@orbitkv/engine'
 import { clusterVersions, type Router } from '@orbitkv/routing'
 import { preparedKeyspace } from '@orbitkv/transactions'
 import { redisConfig } from '../config.ts'
+import { Scripts } from '../scripts/scripts.ts'
 import { encode, type TestClient } from '../server/server-suite.ts'
 import { TestCluster } from './cluster-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
@@ -263,4 +264,31 @@ test('notifications can be on from startup', async (context) => {
   await ask(await workers.connect(1), `SET ${a} 1; SET ${b} 1`)
   assert.equal(client.received.match(/message/g)?.length, 2)
   assert.throws(() => redisConfig.parse({ notifyKeyspaceEvents: 'yes' }), /must consist of the letters/)
+})
+
+test('a script that would loop on a guessed reply gets the true one after little work', async (context) => {
+  const { a, b, client } = await start(context, { limits: { compatible: true, scriptInstructionsMax: 10_000_000 } })
+  const ticks = context.mock.method(Scripts.prototype, 'tick')
+  const loop = "local step = redis.call('GET', KEYS[2]) or 0 local at = 0 while at < 10 do at = at + step end return at"
+  await ask(client, `SET ${b} 3`)
+  assert.equal(await client.call('EVAL', loop, 2, a, b), ':12\r\n')
+  assert.ok(ticks.mock.callCount() < 5000)
+  ticks.mock.restore()
+  const long = "local n for i = 1, 3 do n = redis.call('INCR', KEYS[2]) for j = 1, 500000 do end end return n"
+  assert.equal(await client.call('EVAL', long, 2, a, b), ':6\r\n')
+})
+
+test('a group that waits on several shards learns that its stream or group is gone', async (context) => {
+  const { workers, a, b, client } = await start(context)
+  const waiters = [await workers.connect(0), await workers.connect(0)]
+  // This leaves a poll behind that has last seen the key absent.
+  await ask(client, `BLPOP ${a} ${b} 0.05`)
+  for (const removal of [`DEL ${b}`, `SET ${b} text`, `PEXPIRE ${b} 1`, `XGROUP DESTROY ${b} g`, 'FLUSHALL']) {
+    await ask(client, `FLUSHALL; XGROUP CREATE ${a} g $ MKSTREAM; XGROUP CREATE ${b} g $ MKSTREAM`)
+    await ask(waiters[0], `XREADGROUP GROUP g c BLOCK 0 STREAMS ${b} >`)
+    await ask(waiters[1], `XREADGROUP GROUP g c BLOCK 0 STREAMS ${a} ${b} > >`)
+    await ask(client, removal, removal === 'FLUSHALL' ? 3100 : 300)
+    assert.match(waiters[0].received, /no longer exists/, removal)
+    assert.equal(waiters[1].received, waiters[0].received, removal)
+  }
 })

@@ -27,11 +27,11 @@ export class KeyWaits {
     this.#placement = placement
   }
 
-  /** Returns the function that ends the wait. */
-  add(database: number, key: string, serve: Serve): () => void {
+  /** Returns the function that ends the wait. With `needsKey`, an absent key is news to the waiter too. */
+  add(database: number, key: string, needsKey: boolean, serve: Serve): () => void {
     const name = String.fromCharCode(database) + key
     const queue = this.#queues.get(name) ?? { seen: new Map(), interrupt: undefined }
-    queue.seen.set(serve, 0)
+    queue.seen.set(serve, needsKey ? -1 : 0)
     queue.interrupt?.()
     if (!this.#queues.has(name)) void this.#watch(name, queue)
     return () => queue.seen.delete(serve)

@@ -23,6 +23,7 @@ import { type Call, type Command, lookUp } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
 import type { Pace, Steps } from '../../core/sliced.ts'
 import { keepArguments } from '../../core/transaction.ts'
+import { groupGoneText, streamGoneText } from '../../protocol/cluster-errors.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
 import { latin1 } from '../../protocol/text.ts'
 import { seeConsumer } from './stream-group-commands.ts'
@@ -316,11 +317,9 @@ function serveBlocked(call: Call, options: ReadOptions, key: number, from: From)
     replyStreams(call, [() => replyAfter(call, key, stream, from, count)])
     return true
   }
-  if (stream === undefined) throw new CommandError('UNBLOCKED the stream key no longer exists')
+  if (stream === undefined) throw new CommandError(streamGoneText)
   const group = findGroup(stream, call.arguments.copy(groupIndex))
-  if (group === undefined) {
-    throw new CommandError('NOGROUP the consumer group this client was blocked on no longer exists')
-  }
+  if (group === undefined) throw new CommandError(groupGoneText)
   if (stream.lastId <= group.lastId) return false
   replyStreams(call, [deliverNew(call, options, key, group, count)])
   return true
