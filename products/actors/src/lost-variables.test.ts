@@ -8,6 +8,7 @@ import { World } from './world-suite.ts'
 
 /** What each method does before and after a sleep. */
 const lossy = [
+  ['let x = 0, sum = 0; for (const n of [1, 2]) { sum += x; await ctx.step("a", () => { x = n }) }', 'return sum'],
   ['let x; await ctx.step("a", () => { x = 1 })', 'return x'],
   ['let x = 0; for (const n of [1, 2]) await ctx.step("a", async () => { x += n })', 'ctx.state.total = x'],
   ['let x = 0; await ctx.step("a", function () { x++ })', 'return ctx.step("b", () => ({ x }))'],
@@ -18,6 +19,7 @@ const lossy = [
   ['const x = { n: 0 }; await ctx.step("a", () => { ctx.state.order = x })', 'await ctx.step("b", () => x.n++)'],
 ]
 const sound = [
+  ['const x = { set: 1 }; await ctx.step("a", () => String(x.set))', 'return x'],
   ['let x = { n: 0 }; x = await ctx.step("a", () => (ctx.state.order = x))', 'x.n = 1'],
   ['let x = 0; x = await ctx.step("a", () => ++x)', 'return x'],
   ['let x = []; x = await ctx.step("a", () => x.push(1) && x)', 'return x'],

@@ -2,7 +2,7 @@
  * Warns of a step that changes a variable of its method. A replay skips the step, and JavaScript offers no way to record or restore
  * a variable, so the mistake shows only in the source text. It is no error, since the run may never come to use the lost value.
  *
- * Only steps that are written inside the method are seen. Whatever is unclear, such as a name that is declared twice, gives no warning.
+ * Only direct changes by steps inside the method are seen. Whatever is unclear, such as a name that is declared twice, gives no warning.
  */
 
 import { warnOnce } from '@orbitkv/base'
@@ -12,6 +12,7 @@ import type { AnyNode, VariableDeclarator } from 'acorn'
 type Path = readonly AnyNode[]
 
 const checked = new WeakSet<object>()
+const loops = /^(For|While|DoWhile)/
 const mutators = new Set(['push', 'unshift', 'splice', 'pop', 'shift', 'add', 'set', 'delete', 'clear'])
 
 /** Reads each method once. */
@@ -55,7 +56,8 @@ function isLost(mentions: readonly Path[]): boolean {
   return uses.some((use) => {
     const step = stepOf(use)
     if (step === undefined) return false
-    const later = uses.filter(([node]) => node.start >= step.end)
+    const loop = use.findLast((node) => loops.test(node.type) && !declaration.includes(node))
+    const later = uses.filter((one) => one[0].start >= step.end || (loop && one.includes(loop) && !one.includes(step)))
     const earlier = uses.filter(([node]) => node.start < step.start)
     if (later.length === 0 || isOverwritten(later[0])) return false
     if (isAssigned(use)) return !earlier.some((one) => isOverwritten(one) && use.includes(one[1]))
@@ -103,7 +105,10 @@ function isOverwritten([node, parent]: Path): boolean {
 
 function isMutated([node, member, parent]: Path): boolean {
   if (member.type !== 'MemberExpression' || member.object !== node) return false
-  return isAssigned([member, parent]) || (parent.type === 'CallExpression' && mutators.has(nameOf(member)))
+  return (
+    isAssigned([member, parent]) ||
+    (parent.type === 'CallExpression' && parent.callee === member && mutators.has(nameOf(member)))
+  )
 }
 
 function isStored([, parent]: Path): boolean {
