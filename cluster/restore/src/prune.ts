@@ -9,7 +9,7 @@ import {
   removeSuperseded,
   type SetMember,
 } from '@orbitkv/backup'
-import { OrbitError } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { BackupSet } from './catalog.ts'
 import { cutAlone } from './cut.ts'
@@ -87,7 +87,8 @@ async function firstAndLast(repository: BackupTarget, { directory, storeId }: Se
   return (await vault.history(storeId, keys.toSpliced(1, keys.length - 2))).manifests
 }
 
-/** A point that cannot be restored needs no backup. After any other error, such as an outage, nothing may be pruned. */
+/** A point that cannot be restored needs no backup. After any other error, such as an outage or damage, nothing may be pruned. */
 function ignoreUnrestorable(error: unknown): void {
-  if (!(error instanceof OrbitError && error.code.startsWith('backup.'))) throw error
+  const reasons = ['none', 'not_covered', 'shard_missing', 'inconsistent', 'unrecorded_recovery']
+  if (!reasons.some((reason) => hasCode(error, `backup.${reason}`))) throw error
 }

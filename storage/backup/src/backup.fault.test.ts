@@ -228,6 +228,20 @@ test('a damaged manifest is reported, and blocks pruning', async () => {
   )
 })
 
+test('pruning keeps the chain before a full backup that lacks a piece', async () => {
+  const { fixture, storeId } = await makeWorld(new Random(13))
+  const { vault, clock } = fixture
+  await fixture.backUp('incremental')
+  const { revision, state } = fixture.newest
+  await fixture.writes(30)
+  await fixture.backUp('full')
+  const { pieces } = (await vault.manifests(storeId)).at(-1)!
+  await vault.objects.delete(vault.pieceKey(storeId, pieces[0]))
+  clock.stepWall(90 * day)
+  await pruneBackups({ vault, clock, storeId, keepMs: day })
+  await assertRestores(fixture, '/restored', { revision }, state)
+})
+
 test('a malformed, misplaced or newer manifest is reported', async () => {
   const { fixture, storeId } = await makeWorld(new Random(21))
   const { vault } = fixture

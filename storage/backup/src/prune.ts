@@ -1,5 +1,5 @@
 /**
- * Removes expired backups, a whole chain at a time. The newest full backup that is older than the retention period is kept,
+ * Removes expired backups, a whole chain at a time. The newest complete full backup that is older than the retention period is kept,
  * along with everything after it. The chains before it stay while a restore would reach less far without them.
  *
  * Invariants: a chain's manifests are deleted before its pieces, newest first, so a crash leaves only complete backups.
@@ -40,7 +40,7 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
   const { manifests, unreadable, parts = [] } = await vault.history(storeId)
   const newer = unreadable.find(({ error }) => hasCode(error, 'backup.newer_format'))
   if (newer !== undefined) throw newer.error
-  const oldestWanted = firstKept(manifests, keepFrom)
+  const oldestWanted = firstKept(manifests, await anchorsOf(vault, manifests, keepFrom))
   const all = [...manifests.map(({ sequence }) => sequence), ...unreadable.map(({ key }) => sequenceOf(key))]
   all.sort((a, b) => a - b)
   const isStopped = (): boolean => signal?.aborted === true
@@ -93,13 +93,24 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
   return { backupsRemoved: removed.size, piecesRemoved, backupsKept: all.length - removed.size, ...retained }
 }
 
+/** The full backups of one store that can replace older ones: they had ended by `keepFrom`, and none of their pieces is missing. */
+export async function anchorsOf(
+  vault: BackupRepository,
+  manifests: readonly Manifest[],
+  keepFrom: number,
+): Promise<Manifest[]> {
+  const expired = manifests.filter(({ kind, finishedAt }) => kind === 'full' && finishedAt <= keepFrom)
+  if (expired.length === 0) return []
+  const { storeId } = expired[0]
+  const listed = new Set<string>()
+  for await (const key of vault.objects.list(dataPrefix(storeId))) listed.add(key)
+  return expired.filter(({ pieces }) => pieces.every((piece) => listed.has(vault.pieceKey(storeId, piece))))
+}
+
 /** The sequence number of the oldest full backup to keep, or 0 to keep everything. */
-function firstKept(manifests: readonly Manifest[], keepFrom: number): number {
+function firstKept(manifests: readonly Manifest[], anchors: readonly Manifest[]): number {
   const reach = reachOf(manifests)
-  const anchor = manifests.findLast(
-    ({ kind, finishedAt }, index) =>
-      kind === 'full' && finishedAt <= keepFrom && reachOf(manifests.slice(index)) >= reach,
-  )
+  const anchor = anchors.findLast((one) => reachOf(manifests.slice(manifests.indexOf(one))) >= reach)
   return anchor?.sequence ?? 0
 }
 

@@ -27,6 +27,13 @@ test('a former leader loses its backups only if all of them are readable and sup
   assert.equal((await vault.manifestKeys(former.storeId)).length, 2)
 
   await vault.objects.delete(damaged)
+  const [{ pieces }] = await vault.manifests(current.storeId)
+  const piece = vault.pieceKey(current.storeId, pieces[0])
+  const bytes = await vault.objects.get(piece)
+  await vault.objects.delete(piece)
+  assert.deepEqual(await removeSuperseded({ top: vault, vault }, members, clock.now()), members)
+
+  await vault.objects.put(piece, bytes)
   assert.deepEqual(await removeSuperseded({ top: vault, vault }, members, clock.now()), [current])
   assert.deepEqual(await vault.manifestKeys(former.storeId), [])
 })

@@ -11,6 +11,7 @@ import { tryDelete } from '@orbitkv/objects/write-once'
 import type { LogPart } from './log-parts.ts'
 import type { History, Manifest, Unreadable } from './manifest.ts'
 import { assertNoneNewer, endsOf, type Moment, planRestore, type RestorePlan, reaches, seenIn } from './plan.ts'
+import { anchorsOf } from './prune.ts'
 import type { BackupRepository } from './repository.ts'
 
 export interface SetMember {
@@ -134,7 +135,7 @@ export async function removeSuperseded(
 ): Promise<SetMember[]> {
   const histories = await Promise.all(members.map(({ storeId }) => vault.history(storeId)))
   const manifests = histories.map((history) => history.manifests)
-  const anchors = manifests.flat().filter(({ kind, finishedAt }) => kind === 'full' && finishedAt <= keepFrom)
+  const anchors = (await Promise.all(manifests.map((own) => anchorsOf(vault, own, keepFrom)))).flat()
   const anchorAt = Math.max(0, ...anchors.map(({ startedAt }) => startedAt))
   const anchor = anchors.find(({ startedAt }) => startedAt === anchorAt)
   const { revisionSeen } = seenIn(histories.filter((_, index) => members[index].storeId === anchor?.storeId))

@@ -58,7 +58,7 @@ export async function verify(context: Context, repository: Repository): Promise<
     return ok ? exitCodes.ok.code : exitCodes.damage.code
   }
   await output.lines([
-    ...(faults.length > 0 ? points.map(pointLine) : []),
+    ...(faults.length > 0 ? [...points.map(pointLine), ...losses.map(describeLoss)] : []),
     ...faults.map(({ object, file, problem }) => `${object}${file && ` (of ${file})`}: ${problem}`),
     ...reports.flatMap(({ directory, lost }) =>
       lost.length === 0
