@@ -120,11 +120,25 @@ export class BlockedCommands {
     const timeoutIndex = timeoutIndexOf(command, words)
     const timeoutMs = isStream ? Number(words[timeoutIndex]) : timeoutAt(call, timeoutIndex)
     if (server.blockedClients >= limits.blockedClientsMax) throw new CommandError(tooManyBlocked)
-    const run = async (some: readonly number[]): Promise<Uint8Array | undefined> => {
+    const run = async (some: readonly number[], at = some[0]): Promise<Uint8Array | undefined> => {
       if (client.isClosed) return noReply
       const narrowed = isMove || some === keys ? words : withKeys(command, words, keys, some)
-      const reply = await this.#requests.run(client, slotOfText(words[some[0]]), narrowed)
+      const reply = await this.#requests.run(client, slotOfText(words[at]), narrowed)
       return isNull(reply) ? undefined : reply
+    }
+    // A pop may take from a key only while the keys before it are empty, which needs a transaction on all of them.
+    const hasPriorities = !isStream && !isMove && this.#requests.spansShards
+    const runUpTo = (key: number) => run(keys.slice(0, keys.indexOf(key) + 1), key)
+    const tryGroup = async (some: readonly number[]): Promise<Uint8Array | undefined> => {
+      if (!hasPriorities || some[0] === keys[0]) return run(some)
+      const names = some.map((key) => words[key])
+      return (await this.#areAbsent(client, names)) ? undefined : runUpTo(some.at(-1)!)
+    }
+    const tryChanged = async (key: number): Promise<Uint8Array | undefined> => {
+      if (!hasPriorities) return run([key])
+      const reply = await runUpTo(key)
+      // A client that already waits ignores an earlier key of another type.
+      return reply !== undefined && isError(reply) && wordOf(reply).startsWith('WRONGTYPE') ? run([key]) : reply
     }
     const tries = new Tries()
     const watch = (key: number): (() => void) =>
@@ -132,7 +146,7 @@ export class BlockedCommands {
         const type = command.group === 'sorted-set' ? 'zset' : command.group
         if (state !== undefined && state.type !== type && !isGroup) return false
         const isDone = await tries.add(async () => {
-          const reply = denialOf(command, argumentsOf(words), client, call) ?? (await run([key]))
+          const reply = denialOf(command, argumentsOf(words), client, call) ?? (await tryChanged(key))
           const isGone = isGroup && reply !== undefined && isError(reply) && /^(NOGROUP|WRONGTYPE)/.test(wordOf(reply))
           return isGone ? errorReply(state?.type === type ? groupGoneText : streamGoneText) : reply
         })
@@ -141,7 +155,7 @@ export class BlockedCommands {
     this.#ends.set(client, (reply) => void tries.add(() => reply))
     // An idle client asks again after each timeout. It must not hold locks across shards then, which would delay producers.
     if (isMove) void tries.add(async () => ((await this.#hasNothingToMove(client, words)) ? undefined : run(keys)))
-    else for (const some of isStream ? [keys] : this.#groupsOf(words, keys)) void tries.add(() => run(some))
+    else for (const some of isStream ? [keys] : this.#groupsOf(words, keys)) void tries.add(() => tryGroup(some))
     const timer = timeoutMs > 0 && clock.after(Math.min(timeoutMs, timerMsMax), () => this.unblock(client, false))
     this.#requests.answer(client, async () => {
       const isDone = await tries.add(() => (timeoutIndex < 0 ? nullArray(client) : undefined))
@@ -156,7 +170,11 @@ export class BlockedCommands {
 
   async #hasNothingToMove(client: Client, [, source, , ...options]: Words): Promise<boolean> {
     const isValid = options.slice(0, -1).every((end) => /^(left|right)$/i.test(end))
-    return isValid && wordOf(await this.#requests.run(client, slotOfText(source), ['EXISTS', source])) === '0'
+    return isValid && this.#areAbsent(client, [source])
+  }
+
+  async #areAbsent(client: Client, keys: Words): Promise<boolean> {
+    return wordOf(await this.#requests.run(client, slotOfText(keys[0]), ['EXISTS', ...keys])) === '0'
   }
 
   /** Groups the neighbouring keys that share a shard. */
