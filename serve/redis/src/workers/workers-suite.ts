@@ -29,6 +29,8 @@ export interface TestWorkersOptions {
   readonly missShare?: number
   /** Uses `startRedis` for each shard instead of `hostRedis` for each worker. */
   readonly isServerPerShard?: boolean
+  /** Serves only the TLS listeners. The simulated network does not encrypt. */
+  readonly isTlsOnly?: boolean
   /** The disks to use, one for each shard. */
   readonly disks?: readonly SimulatedDisk[]
 }
@@ -100,6 +102,15 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
       host: '127.0.0.1',
       port: 0,
       limits,
+      ...(options.isTlsOnly && {
+        tls: {
+          network: network.host(`worker-${worker}`),
+          port: 0,
+          isOnly: true,
+          settings: () => ({}),
+          prepare: () => () => {},
+        },
+      }),
       log: (level, message, error) => {
         if (level !== 'debug') log.push(`${level} ${message} ${error}`)
       },
@@ -123,7 +134,7 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
     }
     if (own.length === 0) own.push(await hostRedis(host, { ...optionsOf(owned[0]!), version: '0.0.0' }))
     for (const [i, shard] of owned.entries()) crossing.addServer(shard, own[i] ?? own[0]!)
-    await own[0]!.listen()
+    await own[0]!.listen(options.isTlsOnly ? 0 : undefined)
     servers.push(...own)
     listeningServers.push(own[0]!)
   }
