@@ -1,7 +1,7 @@
 /** SUBSCRIBE, PUBLISH and related commands. Messages go to the current subscribers and are not stored. */
 
 import { compileGlob } from '@orbitkv/bytes'
-import { type Receiver, subscriptionCount } from '../core/channels.ts'
+import { type Receiver, type RemoteSubscribers, type SubscriptionKind, subscriptionCount } from '../core/channels.ts'
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
 import { deliver } from '../core/messages.ts'
@@ -21,7 +21,7 @@ const subcommands: readonly CommandSpec[] = [
     since: '2.8.0',
     summary: 'Lists active channels.',
     syntax: '[pattern]',
-    run: (call) => listNames(call, call.server.channels.names()),
+    run: (call) => listNames(call, namesOf(call, 'channels')),
   },
   {
     ...pubsub,
@@ -32,7 +32,8 @@ const subcommands: readonly CommandSpec[] = [
     complexity: 'O(1)',
     summary: 'Counts subscribed patterns.',
     syntax: '',
-    run: ({ reply, server }) => reply.integer(server.channels.patternCount),
+    run: (call) =>
+      call.reply.integer(remoteOf(call) ? namesOf(call, 'patterns').size : call.server.channels.patternCount),
   },
   {
     ...pubsub,
@@ -42,7 +43,7 @@ const subcommands: readonly CommandSpec[] = [
     since: '2.8.0',
     summary: 'Counts the subscribers of channels.',
     syntax: '[channel [channel ...]]',
-    run: (call) => countListeners(call, (name) => call.server.channels.listeners(name)),
+    run: (call) => countListeners(call, 'channels'),
   },
   {
     ...pubsub,
@@ -52,7 +53,7 @@ const subcommands: readonly CommandSpec[] = [
     since: '7.0.0',
     summary: 'Lists active shard channels.',
     syntax: '[pattern]',
-    run: (call) => listNames(call, call.server.channels.shardNames()),
+    run: (call) => listNames(call, namesOf(call, 'shardChannels')),
   },
   {
     ...pubsub,
@@ -62,7 +63,7 @@ const subcommands: readonly CommandSpec[] = [
     since: '7.0.0',
     summary: 'Counts the subscribers of shard channels.',
     syntax: '[shardchannel [shardchannel ...]]',
-    run: (call) => countListeners(call, (name) => call.server.channels.shardListeners(name)),
+    run: (call) => countListeners(call, 'shardChannels'),
   },
 ]
 
@@ -242,12 +243,23 @@ function publish(call: Call, kind: string, receiversOf: (channel: string) => rea
   const { arguments: args, reply, server } = call
   const channel = latin1(args.bytes, args.start(1), args.end(1))
   const receivers = receiversOf(channel)
-  reply.integer(receivers.length)
+  const remote = remoteOf(call)
+  const elsewhere = kind === 'message' ? remote?.receiverCount(channel) : remote?.countOf('shardChannels', channel)
+  reply.integer(receivers.length + (elsewhere ?? 0))
   const message = { kind, channel, message: args.copy(2) }
-  if (receivers.length > 0) deliver(server, receivers, message)
+  if (receivers.length > 0 && !(call.isInTransaction && server.ordersMessages)) deliver(server, receivers, message)
   // A plain PUBLISH is routed to every worker. Inside a transaction or script it runs on only one, which must pass the
   // message on.
   if (call.isInTransaction) server.later(() => server.sendToOtherWorkers(message))
+}
+
+/** Outside a script or transaction, the router asks each server instead. */
+function remoteOf({ isInTransaction, server }: Call): RemoteSubscribers | undefined {
+  return isInTransaction ? server.remoteSubscribers : undefined
+}
+
+function namesOf(call: Call, kind: SubscriptionKind): Set<string> {
+  return new Set([...call.server.channels.namesOf(kind), ...(remoteOf(call)?.namesOf(kind) ?? [])])
 }
 
 function listNames({ arguments: args, reply }: Call, all: Iterable<string>): void {
@@ -260,10 +272,12 @@ function listNames({ arguments: args, reply }: Call, all: Iterable<string>): voi
   for (const name of names) replyName(reply, name)
 }
 
-function countListeners({ arguments: args, reply }: Call, listeners: (name: string) => number): void {
+function countListeners(call: Call, kind: SubscriptionKind): void {
+  const { arguments: args, reply, server } = call
   reply.array((args.count - 2) * 2)
   for (let index = 2; index < args.count; index++) {
     reply.bulk(args.bytes, args.start(index), args.end(index))
-    reply.integer(listeners(latin1(args.bytes, args.start(index), args.end(index))))
+    const name = latin1(args.bytes, args.start(index), args.end(index))
+    reply.integer(server.channels.countOf(kind, name) + (remoteOf(call)?.countOf(kind, name) ?? 0))
   }
 }

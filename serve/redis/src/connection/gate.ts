@@ -32,6 +32,9 @@ interface HeldReply {
   readonly turn: number
 }
 
+/** Stands in for the shard of a command that has no keys. */
+export const noStore: Committer = { settled: true, settle: (done) => done() }
+
 class Commit {
   readonly owner: Committer
   readonly level: Hold
@@ -39,7 +42,7 @@ class Commit {
   readonly clients: GateClient[] = []
   readonly callbacks: (() => void)[] = []
   /** They start once the commit has succeeded, and its replies wait for them. */
-  relays: (() => Promise<void>)[] | undefined
+  relays: (() => Promise<unknown>)[] | undefined
   isDone = false
   error: Error | undefined
 
@@ -78,13 +81,21 @@ export class Gate {
     client.held.push(commit)
   }
 
+  /** Holds the client's replies, from this turn on, until `event` resolves. It must not reject. */
+  holdUntil(client: GateClient, event: Promise<void>): void {
+    const commit = new Commit(noStore, 'quorum', this.turn)
+    commit.clients.push(client)
+    client.held.push(commit)
+    void event.then(() => this.#finish(commit, undefined))
+  }
+
   /** Calls `callback` once the shard has committed this turn's writes. It is not called if the commit fails. */
   afterCommit(owner: Committer, callback: () => void): void {
     this.#commitOf(owner, 'quorum').callbacks.push(callback)
   }
 
   /** Like `afterCommit`, and the replies that wait for that commit wait for `relay` too. It must not reject. */
-  beforeReplies(owner: Committer, relay: () => Promise<void>): void {
+  beforeReplies(owner: Committer, relay: () => Promise<unknown>): void {
     const commit = this.#commitOf(owner, 'quorum')
     commit.relays ??= []
     commit.relays.push(relay)

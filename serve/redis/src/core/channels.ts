@@ -15,6 +15,15 @@ export interface Subscriptions {
   readonly shardChannels: Set<string>
 }
 
+export const subscriptionKinds = ['channels', 'patterns', 'shardChannels'] as const
+export type SubscriptionKind = keyof Subscriptions
+type OnChange = (session: Session, kind: SubscriptionKind, name: string) => void
+
+export interface RemoteSubscribers extends Pick<Channels, 'namesOf' | 'countOf'> {
+  /** Counts the subscriptions to a channel and to the patterns that match it. */
+  receiverCount(channel: string): number
+}
+
 interface Pattern {
   readonly glob: Glob
   readonly sessions: Set<Session>
@@ -33,26 +42,35 @@ export class Channels {
   readonly #channels: Listeners = new Map()
   readonly #shardChannels: Listeners = new Map()
   readonly #patterns = new Map<string, Pattern>()
+  readonly #changed: OnChange
+
+  constructor(changed: OnChange) {
+    this.#changed = changed
+  }
 
   subscribe(session: Session, channel: string): void {
     subscriptionsOf(session).channels.add(channel)
     listen(this.#channels, channel, session)
+    this.#changed(session, 'channels', channel)
   }
 
   unsubscribe(session: Session, channel: string): void {
     session.subscriptions?.channels.delete(channel)
     unlisten(this.#channels, channel, session)
+    this.#changed(session, 'channels', channel)
     dropIfNone(session)
   }
 
   subscribeShard(session: Session, channel: string): void {
     subscriptionsOf(session).shardChannels.add(channel)
     listen(this.#shardChannels, channel, session)
+    this.#changed(session, 'shardChannels', channel)
   }
 
   unsubscribeShard(session: Session, channel: string): void {
     session.subscriptions?.shardChannels.delete(channel)
     unlisten(this.#shardChannels, channel, session)
+    this.#changed(session, 'shardChannels', channel)
     dropIfNone(session)
   }
 
@@ -66,6 +84,7 @@ export class Channels {
         sessions: new Set([session]),
       })
     }
+    this.#changed(session, 'patterns', pattern)
   }
 
   unsubscribePattern(session: Session, pattern: string): void {
@@ -73,6 +92,7 @@ export class Channels {
     const known = this.#patterns.get(pattern)
     known?.sessions.delete(session)
     if (known?.sessions.size === 0) this.#patterns.delete(pattern)
+    this.#changed(session, 'patterns', pattern)
     dropIfNone(session)
   }
 
@@ -101,24 +121,13 @@ export class Channels {
     return Array.from(this.#shardChannels.get(channel) ?? [], (session) => ({ session, pattern: undefined }))
   }
 
-  listeners(channel: string): number {
-    return this.#channels.get(channel)?.size ?? 0
+  countOf(kind: SubscriptionKind, name: string): number {
+    if (kind === 'patterns') return this.#patterns.get(name)?.sessions.size ?? 0
+    return (kind === 'channels' ? this.#channels : this.#shardChannels).get(name)?.size ?? 0
   }
 
-  shardListeners(channel: string): number {
-    return this.#shardChannels.get(channel)?.size ?? 0
-  }
-
-  names(): Iterable<string> {
-    return this.#channels.keys()
-  }
-
-  patterns(): Iterable<string> {
-    return this.#patterns.keys()
-  }
-
-  shardNames(): Iterable<string> {
-    return this.#shardChannels.keys()
+  namesOf(kind: SubscriptionKind): Iterable<string> {
+    return { channels: this.#channels, patterns: this.#patterns, shardChannels: this.#shardChannels }[kind].keys()
   }
 
   get count(): number {

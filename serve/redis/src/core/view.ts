@@ -6,7 +6,7 @@ import type { Durability, Snapshot, StoreStats } from '@orbitkv/store'
 import type { CompactLimits } from '../collections/compact-limits.ts'
 import type { Reply } from '../protocol/reply.ts'
 import type { Blocking } from './blocking.ts'
-import type { Channels } from './channels.ts'
+import type { Channels, RemoteSubscribers } from './channels.ts'
 import type { ClusterMap } from './cluster-map.ts'
 import type { Call, Command } from './command.ts'
 import type { Conditions } from './conditions.ts'
@@ -122,6 +122,10 @@ export interface ServerView {
   readonly compactLimits: CompactLimits
   readonly conditions: Conditions
   readonly saves: Saves
+  /** The other servers' subscribers, if scripts and transactions count them. */
+  readonly remoteSubscribers: RemoteSubscribers | undefined
+  /** Whether `sendToOtherWorkers` delivers to this worker's subscribers too, in the order that all servers share. */
+  readonly ordersMessages: boolean
   /** Forwards a message to the other workers, for delivery to their subscribers. */
   sendToOtherWorkers(message: Message): void
   /** Unblocks the client with this ID, with an error or as if it had timed out. Returns false if it is not blocked. */

@@ -175,7 +175,7 @@ export class Notifications {
     ]
     for (const [letter, channel, message] of about) {
       if (!this.#classes.has(letter)) continue
-      const receivers = server.channels.receivers(channel)
+      const receivers = server.ordersMessages ? [] : server.channels.receivers(channel)
       if (receivers.length > 0) deliverNow(server, receivers, { kind: 'message', channel, message })
       server.sendToOtherWorkers({ kind: 'message', channel, message })
     }

@@ -9,7 +9,6 @@ import { Random } from '@orbitkv/base'
 import type { Family, MachineResources } from '@orbitkv/metrics'
 import { SlotMap } from '@orbitkv/routing'
 import type { Address, Clock, Connection, Log, Timer } from '@orbitkv/runtime'
-import type { Committer } from '@orbitkv/shard'
 import { countUserKeys } from '@orbitkv/store'
 import { Access, catalogueOf } from '../access/access.ts'
 import { systemUser } from '../access/built-in-users.ts'
@@ -22,10 +21,10 @@ import { isOn, redisConfig } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
 import { ClientCount } from '../connection/client-count.ts'
 import { Connections } from '../connection/connections.ts'
-import type { Gate } from '../connection/gate.ts'
+import { type Gate, noStore } from '../connection/gate.ts'
 import { Listeners } from '../connection/listeners.ts'
 import type { Blocking } from '../core/blocking.ts'
-import { Channels } from '../core/channels.ts'
+import { Channels, type RemoteSubscribers } from '../core/channels.ts'
 import type { ClusterMap } from '../core/cluster-map.ts'
 import type { Command } from '../core/command.ts'
 import type { Conditions } from '../core/conditions.ts'
@@ -63,8 +62,6 @@ import { Turns } from './turns.ts'
 
 const closeDeadlineMsDefault = 5000
 const unblockMs = 100
-/** Stands in for the shard of a transaction that has no keys. */
-const noStore: Committer = { settled: true, settle: (done) => done() }
 
 export class Server implements RedisServer, ServerView {
   readonly clock: Clock
@@ -73,7 +70,10 @@ export class Server implements RedisServer, ServerView {
   readonly runId: string
   readonly isCluster: boolean
   readonly stats: RedisStats = newStats()
-  readonly channels = new Channels()
+  readonly channels: Channels = new Channels((session, kind, name) => {
+    const announced = this.#turns.router?.subscribers.announce(kind, name)
+    if (announced !== undefined) this.gate.holdUntil(session as Client, announced)
+  })
   readonly monitors = new Monitors(this)
   readonly compactLimits = new CompactLimits()
   readonly inheritedScans = new ScanPositions(0)
@@ -167,6 +167,7 @@ export class Server implements RedisServer, ServerView {
   async listen(sharedPort?: number): Promise<void> {
     await this.#listeners.open(sharedPort)
     this.#rates.start()
+    this.#turns.router?.subscribers.start()
     this.#connections.start()
   }
 
@@ -377,6 +378,15 @@ export class Server implements RedisServer, ServerView {
     this.#turns.exchange.message(session, encode)
   }
 
+  get remoteSubscribers(): RemoteSubscribers | undefined {
+    const subscribers = this.#turns.router?.subscribers
+    return subscribers?.isOn ? subscribers : undefined
+  }
+
+  get ordersMessages(): boolean {
+    return this.#turns.router?.messages.isOn === true
+  }
+
   sendToOtherWorkers({ kind, channel, message }: Message): void {
     const { router, isGated, shard, limits, call } = this.#turns
     if (router === undefined) return
@@ -384,7 +394,10 @@ export class Server implements RedisServer, ServerView {
     const send = (): void => router.lanes.broadcast((lane) => lane.sendWords(words, discardReply))
     if (isOn(limits, 'orderedEffects')) {
       if (!isGated) this.gate.hold(call.session as Client, noStore, 'quorum')
-      this.gate.beforeReplies(isGated ? shard.owner : noStore, () => router.lanes.relay(words))
+      const { ordersMessages } = this
+      this.gate.beforeReplies(isGated ? shard.owner : noStore, () =>
+        ordersMessages ? router.messages.publish(words) : router.messages.relay(words),
+      )
     } else if (isGated) this.gate.afterCommit(shard.owner, send)
     else send()
   }
@@ -413,6 +426,7 @@ export class Server implements RedisServer, ServerView {
 
   async #close(deadlineMs: number): Promise<void> {
     this.#rates.stop()
+    this.#turns.router?.subscribers.stop()
     this.timings.stop()
     this.pauses.stop()
     for (const shard of this.#turns.shards.all) shard.stopBackgroundWork()

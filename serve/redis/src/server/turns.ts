@@ -14,7 +14,7 @@ import type { Access } from '../access/access.ts'
 import { redisKeyspace } from '../collections/keyspaces.ts'
 import { ElementsAhead } from '../commands/types/elements-ahead.ts'
 import { type RedisLimits, unauthenticatedLimitsOf } from '../config.ts'
-import type { Client, ClientHost } from '../connection/client.ts'
+import type { Client, ClientCall, ClientHost } from '../connection/client.ts'
 import { Gate } from '../connection/gate.ts'
 import { Inbox } from '../connection/inbox.ts'
 import { type Call, keysAheadMax } from '../core/command.ts'
@@ -153,6 +153,7 @@ export class Turns implements ClientHost, ExchangeHost {
       shards: this.shards,
       scripts: server.scripts,
       gate: this.gate,
+      channels: server.channels,
       commands: server.commands(),
       use: (client, shard, level) => this.#use(client, shard as RedisShard, level),
       attach: (slot) => this.reply.attach(slot),
@@ -383,7 +384,7 @@ export class Turns implements ClientHost, ExchangeHost {
         // A revision must commit before a session relies on it, also if its query arrives apart from the request.
         const isBareQuery = !this.isGated && this.shard.isLeader && call.arguments.is(1, 'REVISION')
         if (isBareQuery) this.#use(this.#running!, this.shard, 'quorum')
-        runLaneCommand(call)
+        if (!this.router?.runRelayed(call as ClientCall)) runLaneCommand(call)
       } else this.executor.run(call)
     } catch (error) {
       if (!(error instanceof OutputLimitReached || error instanceof BuffersExhausted)) throw error

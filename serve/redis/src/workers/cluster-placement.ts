@@ -122,6 +122,13 @@ export class ClusterPlacement implements Placement {
     return [...this.workers.slice(1), ...live.map(({ id }) => this.#targetOf(id))]
   }
 
+  servers(): number[] {
+    const { self } = this.map()
+    return [this.self, ...this.peers()].sort((a, b) =>
+      (this.#serverOf(a) ?? self) < (this.#serverOf(b) ?? self) ? -1 : 1,
+    )
+  }
+
   #targetOf(id: string): number {
     if (!this.#targets.has(id)) this.#targets.set(id, wholeServer - this.#nodeIds.push(id))
     return this.#targets.get(id)!

@@ -292,3 +292,88 @@ test('a group that waits on several shards learns that its stream or group is go
     assert.equal(waiters[1].received, waiters[0].received, removal)
   }
 })
+
+test('scripts and transactions count the subscribers of every server, without leaving their shard', async (context) => {
+  const cluster = await startCluster(context)
+  const [a, b, c] = [await cluster.connect('a'), await cluster.connect('b'), await cluster.connect('c')]
+  const publish = `EVAL "return redis.call('PUBLISH', 'news', 1)" 1 s`
+  cluster.acceptMs = 200
+  assert.equal(await ask(b, 'SUBSCRIBE news; PSUBSCRIBE n*', 100), '', 'the reply waits for the other servers')
+  cluster.acceptMs = 0
+  await ask(c, 'SUBSCRIBE news; PSUBSCRIBE n* x*; SSUBSCRIBE news')
+  assert.equal(await ask(a, `EVAL "return redis.call('PUBSUB', 'NUMPAT') + redis.call('INCR', 't')" 1 s`), ':3')
+  before(cluster.nodes.a.host.router, 'rehearse', assert.fail)
+  assert.equal(await ask(a, publish), ':4')
+  assert.match(
+    await ask(a, 'MULTI; SPUBLISH news 1; PUBSUB NUMSUB news; PUBSUB CHANNELS; PUBSUB SHARDNUMSUB news; EXEC'),
+    /\*4 :1 \*2 news :2 \*1 news \*2 news :1$/,
+  )
+  await cluster.pass(8000)
+  await ask(b, 'UNSUBSCRIBE')
+  assert.equal(await ask(a, publish), ':3')
+  await ask(b, 'QUIT')
+  assert.equal(await ask(a, publish), ':2')
+  cluster.nodes.c.server.closeLanes()
+  await cluster.pass(100)
+  assert.equal(await ask(a, publish, 1000), ':0')
+})
+
+test('subscribers from before an upgrade are counted after it', async (context) => {
+  const cluster = await startCluster(context)
+  const client = await cluster.connect('a')
+  for (const { host } of Object.values(cluster.nodes)) host.router.clusterVersion = clusterVersions.fourth
+  await ask(await cluster.connect('b'), 'SUBSCRIBE news')
+  assert.match(await ask(client, 'MULTI; PUBLISH news 1; EXEC'), /:0$/)
+  for (const { host } of Object.values(cluster.nodes)) host.router.clusterVersion = clusterVersions.fifth
+  await cluster.pass(1100)
+  assert.match(await ask(client, 'MULTI; PUBLISH news 1; EXEC'), /:1$/)
+})
+
+test('subscribers get concurrent messages in one order, also after the first server has gone', async (context) => {
+  const cluster = await startCluster(context)
+  const subscribers = [await cluster.connect('b'), await cluster.connect('c')]
+  const publishers = [await cluster.connect('b'), await cluster.connect('c')]
+  await ask(publishers[0], 'CONFIG SET notify-keyspace-events E$')
+  const race = async (): Promise<string[]> => {
+    for (const subscriber of subscribers) await ask(subscriber, 'PSUBSCRIBE *', 600)
+    for (const [i, publisher] of publishers.entries())
+      publisher.send(`MULTI\r\nPUBLISH a ${i}\r\nEXEC\r\nSET {t}${i} 1\r\nPUBLISH b ${i}\r\n`.repeat(3))
+    await cluster.pass(8000)
+    for (const { received } of publishers) assert.match(received, /^[^-]*:2\r\n$/)
+    for (const { received } of subscribers) assert.equal(received.match(/pmessage/g)?.length, 18)
+    return subscribers.map(({ received }) => flat(received))
+  }
+  assert.equal(new Set(await race()).size, 1)
+  cluster.nodes.a.server.closeLanes()
+  Object.assign(cluster.nodes.a, { peer: { host: 'a', port: 1 } })
+  await race()
+  assert.equal(new Set(await race()).size, 1)
+})
+
+test('a blocking pop does not pass over an earlier key that was filled first', async (context) => {
+  const cluster = await startCluster(context)
+  const client = await cluster.connect('c')
+  const producer = await cluster.connect('a')
+  const { router } = cluster.nodes.c.host
+  const delay = () => cluster.clock.sleep(1000)
+  for (const delayShard of [
+    () => before(router, 'rehearse', () => cluster.clock.after(0, () => before(router, 'rehearse', delay))),
+    () => before(router, 'await', delay),
+  ]) {
+    delayShard()
+    await ask(client, 'BLPOP s t 0')
+    await ask(producer, 'RPUSH s high; RPUSH t low', 1500)
+    assert.equal(flat(client.received), '*2 s high')
+    assert.equal(await ask(client, 'BLPOP s t 0'), '*2 t low')
+  }
+  await ask(client, 'BLPOP s t 0')
+  await ask(producer, 'SET s text; RPUSH t low')
+  assert.equal(flat(client.received), '*2 t low')
+})
+
+test('without a plaintext port, a sum over the masters counts each key once', async (context) => {
+  const { workers, a, b, client } = await start(context, { isTlsOnly: true })
+  assert.equal(await ask(client, `MSET ${a} 1 ${b} 1; DBSIZE`), '+OK :1')
+  assert.equal(await ask(await workers.connect(1), 'DBSIZE'), ':1')
+  for (const { sharedAddress, tlsAddress } of workers.listeningServers) assert.deepEqual(sharedAddress, tlsAddress)
+})

@@ -3,7 +3,7 @@
 /// <reference lib="es2024.collection" />
 
 import { encodeText } from '@orbitkv/bytes'
-import { clusterVersions, slotOf } from '@orbitkv/routing'
+import { slotOf } from '@orbitkv/routing'
 import { requestedDenialCount } from '../commands/acl.ts'
 import { killClients, noSuchClient } from '../commands/client.ts'
 import { hiddenArguments, requestedSlowLogCount } from '../commands/slowlog.ts'
@@ -109,7 +109,7 @@ export class FanOut {
   byPort({ group, name, fullName }: Command, call: ClientCall, kind: MergeKind): boolean {
     const { arguments: args, session: client } = call
     if (!isOn(call.limits, 'scopeByPort')) return false
-    const { self, workers, router } = this.#placement
+    const { self, workers } = this.#placement
     const words = wordsOf(args)
     const events = words.findIndex((word, i) => i % 2 === 0 && word.toLowerCase() === 'notify-keyspace-events')
     const setsEvents = fullName === 'config|set' && events > 0
@@ -128,7 +128,7 @@ export class FanOut {
       }
       this.#toServers(call, workers, { feed, fail: (error) => sink.fail(error) }, merge)
     } else if (isOnWorkerPort(call)) this.#toServers(call, [self], sink, merge)
-    else if (name === 'numpat' && (router?.clusterVersion ?? 0) >= clusterVersions.fifth) {
+    else if (name === 'numpat' && this.#lanes.hasFifthVersion) {
       this.#toEveryServer(client, [laneCommand, 'PATTERNS'], sink, (replies) =>
         integer(new Set(replies.flatMap(elementsOf).map(wordOf)).size),
       )

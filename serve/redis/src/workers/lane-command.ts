@@ -64,6 +64,6 @@ export function runLaneCommand({ arguments: args, owner, reply, server, session 
     reply.ok()
   } else if (args.count === 2 && args.is(1, 'PATTERNS')) {
     reply.array(server.channels.patternCount)
-    for (const pattern of server.channels.patterns()) reply.bulkText(pattern)
+    for (const pattern of server.channels.namesOf('patterns')) reply.bulkText(pattern)
   } else reply.error('ERR unknown lane command')
 }

@@ -48,8 +48,6 @@ interface PrivateLane {
 const defaultMode: LaneMode = { protocol: 2, database: 0, acknowledgement: 'quorum' }
 /** The timeout for opening a shared lane to a shard or another node. Commands for a shard then retry on a new one. */
 const openMsMax = 1000
-/** How long a reply waits for another server to take its messages. */
-const relayMsMax = 500
 const stallCheckMs = 1000
 /** How long clients stay on separate lanes after a target has last waited for its disk. */
 const separateMs = 60_000
@@ -63,8 +61,7 @@ export class Lanes implements LaneHost {
   readonly #shared = new Map<number, Pool>()
   readonly #pools = new WeakMap<Lane, Pool>()
   readonly #private = new Map<Client, Map<number, PrivateLane>>()
-  /** The lanes of `relay`. On a shared lane, two servers' replies could each wait behind the other's. */
-  readonly #relays = new Map<number, Lane>()
+  #dedicated: Lane[] = []
   readonly #withCommands = new Set<Lane>()
   /** The lanes that have yet to ask for reports of waits, which needs cluster version 3. */
   readonly #unreported = new WeakSet<Lane>()
@@ -84,6 +81,10 @@ export class Lanes implements LaneHost {
   get hasThirdVersion(): boolean {
     const { router } = this.#options.placement
     return router === undefined || router.clusterVersion >= clusterVersions.third
+  }
+
+  get hasFifthVersion(): boolean {
+    return (this.#options.placement.router?.clusterVersion ?? 0) >= clusterVersions.fifth
   }
 
   /** Whether a command run directly on the shard could overtake one that the client has forwarded to it. */
@@ -188,20 +189,11 @@ export class Lanes implements LaneHost {
     }
   }
 
-  /** Like `broadcast`, for a message. Resolves once every server has queued it for its subscribers, or is late. */
-  async relay(words: readonly string[]): Promise<void> {
-    const { placement, clock, limits } = this.#options
-    const replies = (this.#isClosed ? [] : placement.peers()).map((peer) => {
-      if (this.#relays.get(peer)?.isClosed !== false)
-        this.#relays.set(peer, new Lane(placement.connect(peer, openMsMax), this))
-      const lane = this.#relays.get(peer)!
-      if (lane.unsentBytes >= limits.messageBytesMax) return undefined
-      return new Promise((done) => lane.sendWords(words, { feed: done, fail: done }))
-    })
-    const late = Promise.withResolvers<void>()
-    const timer = clock.after(relayMsMax, late.resolve)
-    await Promise.race([Promise.all(replies), late.promise])
-    timer.cancel()
+  /** Opens a lane to a server that only the caller uses. */
+  dedicated(server: number): Lane {
+    const lane = new Lane(this.#options.placement.connect(server, openMsMax), this)
+    this.#dedicated = [...this.#dedicated.filter(({ isClosed }) => !isClosed), lane]
+    return lane
   }
 
   /** Sends the commands of this turn. */
@@ -242,7 +234,7 @@ export class Lanes implements LaneHost {
   }
 
   #allShared(): Lane[] {
-    return [...this.#shared.values()].flatMap(({ lanes }) => lanes).concat([...this.#relays.values()])
+    return [...this.#shared.values()].flatMap(({ lanes }) => lanes).concat(this.#dedicated)
   }
 
   drained(): void {

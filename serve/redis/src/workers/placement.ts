@@ -23,6 +23,8 @@ export interface Placement {
   readonly clientCount: ClientCount | undefined
   /** Returns the targets of all other servers, in this process or in the cluster. */
   peers(): readonly number[]
+  /** Returns this server and its peers, in an order that all of them share. */
+  servers(): readonly number[]
   /**
    * Opens a connection to a target, which may be used at once. It closes with `NotRun` if the target is unreachable for
    * `waitMs`.
@@ -70,6 +72,7 @@ export function workerPlacement(
     numbering: { index: shard, count: topology().shardCount },
     clientCount,
     peers: () => peers,
+    servers: () => workers,
     connect,
     nearbyReplica: () => undefined,
     isCutOff: () => false,

@@ -14,6 +14,7 @@ import { isOn } from '../config.ts'
 import { Client, type ClientCall } from '../connection/client.ts'
 import type { Gate } from '../connection/gate.ts'
 import type { Sink } from '../connection/reply-slot.ts'
+import { type Channels, subscriptionKinds } from '../core/channels.ts'
 import { leaderOf } from '../core/cluster-map.ts'
 import type { Command, CommandRouter } from '../core/command.ts'
 import type { ScriptRunner } from '../core/services.ts'
@@ -29,6 +30,8 @@ import { Forwarder, type ForwarderOptions } from './forwarder.ts'
 import type { Lane } from './lane.ts'
 import { Lanes, type LanesOptions } from './lanes.ts'
 import { waitsForLocks } from './lock-waits.ts'
+import { integer, mergeReplies } from './merge.ts'
+import { MessageOrder } from './message-order.ts'
 import { cursorStepOf, type Placement } from './placement.ts'
 import { commonShard, crossSlot, indexesOfKeys, isOneSlot, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
 import { wordsOf } from './shard-messages.ts'
@@ -41,12 +44,14 @@ import {
   runsOtherCommands,
   spreadOf,
 } from './spread.ts'
+import { SubscriberCounts } from './subscriber-counts.ts'
 import { RoutedTransactions } from './transactions.ts'
 
 export interface RouterOptions extends ForwarderOptions, LanesOptions {
   readonly commands: Iterable<Command>
   readonly scripts: ScriptRunner
   readonly gate: Gate
+  readonly channels: Channels
   readonly shards: { readonly home: LocalShard; get(id: number): LocalShard | undefined }
   /**
    * Selects the shard on which the current command runs. If `level` is given, the reply waits for that shard to commit
@@ -62,6 +67,8 @@ const nonLocalKey =
 
 export class Router implements CommandRouter {
   readonly lanes: Lanes
+  readonly messages: MessageOrder
+  readonly subscribers: SubscriberCounts
   readonly #options: RouterOptions
   readonly #placement: Placement
   readonly #forwarder: Forwarder
@@ -79,6 +86,8 @@ export class Router implements CommandRouter {
     this.#options = options
     this.#placement = options.placement
     this.lanes = new Lanes(options)
+    this.messages = new MessageOrder(options, this.lanes)
+    this.subscribers = new SubscriberCounts(options, this.lanes, options.channels)
     this.#forwarder = new Forwarder(options, this.lanes)
     this.#fanOut = new FanOut(options.placement, this.lanes, this.#forwarder)
     const forwarder = this.#forwarder
@@ -91,6 +100,7 @@ export class Router implements CommandRouter {
       fanOut: this.#fanOut,
       crossShard: this.#crossShard,
       scripts: this.#scripts,
+      subscribers: this.subscribers,
       useLeader: (client, shard, isWrite) => this.#useLeader(client, shard, isWrite),
       redirect: (slot) => this.#redirect(slot),
     })
@@ -220,6 +230,8 @@ export class Router implements CommandRouter {
   /** Releases the state of a closed connection. */
   forget(client: Client): void {
     this.lanes.forget(client)
+    this.messages.endTurn(client)
+    this.subscribers.forget(client)
     this.#blocked.unblock(client, true)
   }
 
@@ -243,7 +255,7 @@ export class Router implements CommandRouter {
         this.#fanOut.toAllShards(command, call, spread.merge)
         return true
       case 'publish':
-        return this.#fanOut.publish(call)
+        return this.messages.isOn ? this.#publishInOrder(call) : this.#fanOut.publish(call)
       case 'cursor':
         return this.#scan(command, call)
       case 'slot': {
@@ -260,6 +272,34 @@ export class Router implements CommandRouter {
       case 'refused':
         throw new CommandError(spread.error)
     }
+  }
+
+  #publishInOrder(call: ClientCall): boolean {
+    const client = call.session
+    const countsAll = isOn(call.limits, 'scopeByPort') && !isOnWorkerPort(call)
+    const sent = this.messages.publish(wordsOf(call.arguments))
+    const count = async (): Promise<Uint8Array> => {
+      const counted = [...(await sent)].filter(([server]) => countsAll || this.#placement.workers.includes(server))
+      const replies = await Promise.all(counted.map(([, reply]) => reply))
+      return mergeReplies('agg_sum', [integer(0), ...replies.filter((reply) => reply !== undefined)], () => 0)
+    }
+    const sink = this.messages.isFull ? this.#forwarder.reserveAndBlock(client) : this.#forwarder.reserve(client)
+    this.#crossShard.answer(client, count, sink)
+    return true
+  }
+
+  /** Runs a lane command that concerns publish and subscribe. Returns false for any other. */
+  runRelayed({ arguments: args, reply, session: lane }: ClientCall): boolean {
+    if (args.count === 2 && args.is(1, 'TURN')) this.#options.gate.holdUntil(lane, this.messages.grantTurn(lane))
+    else if (args.count === 2 && args.is(1, 'DONE')) this.messages.endTurn(lane)
+    else if (args.count === 6 && args.is(1, 'SUBSCRIBERS')) {
+      const [, , server, word, name, count] = wordsOf(args)
+      const kind = subscriptionKinds.find((one) => one === word)
+      if (kind === undefined) return false
+      this.subscribers.record(lane, server, kind, name, Number(count))
+    } else return false
+    reply.ok()
+    return true
   }
 
   #scan(command: Command, call: ClientCall): boolean {

@@ -24,6 +24,7 @@ import type { Placement } from './placement.ts'
 import { commonShard, crossSlot, isOneSlot, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
 import type { SharedScripts } from './shared-scripts.ts'
 import { allShardsError, argumentsPerKey, isOfAllKeys, notInTransactions, runsOtherCommands } from './spread.ts'
+import type { SubscriberCounts } from './subscriber-counts.ts'
 
 export interface TransactionRouting {
   readonly placement: Placement
@@ -31,6 +32,7 @@ export interface TransactionRouting {
   readonly fanOut: FanOut
   readonly crossShard: CrossShardRequests
   readonly scripts: SharedScripts
+  readonly subscribers: SubscriberCounts
   readonly useLeader: (client: Client, shard: number, isWrite: boolean) => LocalShard | undefined
   readonly redirect: (slot: number) => void
 }
@@ -77,7 +79,8 @@ export class RoutedTransactions {
       throw new CommandError(`ERR ${name.toUpperCase()} is not allowed in a transaction with several shards`)
     }
     if (spread.kind === 'refused') throw new CommandError(spread.error)
-    const { crossShard, scripts } = this.#routing
+    const { crossShard, scripts, subscribers } = this.#routing
+    if (name === 'pubsub' && subscribers.isOn) return
     const { spansShards } = crossShard
     const mayUseAll = spansShards && isOfAllKeys(command) && (spread.kind === 'all' || crossShard.hasOneShard)
     if ((spread.kind === 'all' || spread.kind === 'cursor') && !mayUseAll)
