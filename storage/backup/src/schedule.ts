@@ -122,9 +122,11 @@ export class BackupSchedule {
     const { clock, config } = this.#options
     if (this.#stop.signal.aborted) return
     this.#timer = clock.after(delayMs, () => {
+      // The interval counts from the start of a cycle, so that a slow upload does not also delay the next one.
+      const nextAtMs = clock.monotonic() + config.archiveEvery
       this.#running = this.#runCycle().finally(() => {
         this.#running = undefined
-        this.#schedule(config.archiveEvery)
+        this.#schedule(Math.max(0, nextAtMs - clock.monotonic()))
       })
     })
   }
