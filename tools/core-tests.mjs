@@ -47,6 +47,7 @@ export const coreTests = {
     'serve/etcd/src/auth/',
     'products/actors/src/access.',
     'tests/http/access.',
+    'tests/hosts/access.',
   ],
   tidy: ['tools/tidy/'],
 }
