@@ -131,7 +131,7 @@ const rules: readonly Rule[] = [
   {
     keys: /^persistence\.s3\./,
     isUnused: (valueOf) => !usesS3(valueOf),
-    reason: 'nothing is stored in a bucket',
+    reason: 'no backup.target is set to a bucket',
     remedy: add('backup.target = "s3://"'),
   },
   {
