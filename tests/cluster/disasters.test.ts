@@ -60,6 +60,7 @@ test('the page on disasters', { skip: missingEtcd }, async (t) => {
     await Promise.all([n2.start(), (await cluster.addNode({ env })).start()])
     await eventually(() => run('cluster remove NODE'))
     await run('cluster status --wait 5m')
+    await run('cluster status')
     await run('cluster verify')
     await run('backup --full --url URL')
     assert.match(await run('backup verify'), /^valid: .*\nshard-000 restores to revision \d{11} of 2/)
