@@ -28,7 +28,7 @@ export interface Disk {
    * `memory`, the first mapping at offset 0 aliases the file, so stray writes reach it, and other mappings are copies.
    */
   readonly kind: 'native' | 'javascript' | 'memory' | 'simulated'
-  /** @deprecated Nothing reads it, because any disk may queue its changes. */
+  /** @deprecated Any disk may queue its changes. It counts only for a truncation of a file that lacks `written`. */
   readonly queuesWrites?: boolean
   open(path: string, mode: OpenMode): DiskFile
   /** Opens an existing file for direct writes. Returns undefined where the system or the file system lacks them. */

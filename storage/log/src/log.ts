@@ -457,7 +457,8 @@ export class Log {
         segment.file.truncate(address.bytes)
       }
       // A sync says why a queued truncation has failed. The flush below would retry, and keep the removed batches.
-      if ((await segment.file.written?.()) === false) await segment.file.sync()
+      const isTruncated = (await segment.file.written?.()) ?? disk.queuesWrites !== true
+      if (!isTruncated) await segment.file.sync()
     } catch (error) {
       throw this.poisonWith(error)
     }
