@@ -244,8 +244,34 @@ async function loseCoordinator(life: Life): Promise<void> {
   const { coordinator } = site.cluster
   const revision = random.chance(2) ? 0 : Math.max(site.servingRevision!, coordinator.revision - random.between(1, 40))
   life.tell(`  the coordinator of ${site.name} goes back from revision ${coordinator.revision} to ${revision}`)
+  const { id } = site
   coordinator.restore(revision)
-  await life.clients.write(2)
+  try {
+    await life.clients.write(2)
+    await recover(life, site)
+    await settle(life)
+  } catch (error) {
+    if (!/stop and empty that node, empty the coordinator again/.test(String(error))) throw error
+    await removeStrayCluster(life, site, id)
+  }
+}
+
+/** A new node that finds the coordinator empty and no peer up cannot know of the cluster `id`, and creates another. */
+async function removeStrayCluster(life: Life, site: Site, id: string): Promise<void> {
+  life.tell('  a new node has created another cluster, so it and the coordinator are emptied')
+  const strays = site.machines.filter(
+    ({ running }) => running !== undefined && running.node.client.metadata.clusterId !== id,
+  )
+  for (const machine of strays) {
+    site.switchOff(machine)
+    machine.wipe()
+  }
+  site.cluster.coordinator.restore(0)
+  site.id = id
+  for (const machine of site.machines.filter(({ failure }) => failure !== undefined)) {
+    machine.failure = undefined
+    site.switchOn(machine)
+  }
   await recover(life, site)
   await settle(life)
 }

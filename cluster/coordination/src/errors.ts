@@ -20,6 +20,6 @@ export const coordinatorErrors = defineErrors('coordinator', {
   },
   wrong_cluster: {
     retry: 'no',
-    text: 'this data directory belongs to cluster {cluster}, but the coordinator holds cluster {found}',
+    text: 'this data directory belongs to cluster {cluster}, but the coordinator holds cluster {found}; check its address and cluster.name. If a new node created that cluster after the coordinator was lost, stop and empty that node, empty the coordinator again, start the old nodes and run orbit cluster recover',
   },
 })
