@@ -13,10 +13,11 @@
  */
 
 import { createHash } from 'node:crypto'
-import { backupErrors } from '@orbitkv/backup'
+import { backupErrors, readLog } from '@orbitkv/backup'
 import { highestCut, type Need, type ShardTail } from '@orbitkv/regions'
 import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { ShardProposal } from './cluster/records.ts'
+import type { PlannedStore } from './plan.ts'
 import { slotsOf } from './plan.ts'
 import type { PlannedShard } from './planned-shard.ts'
 import { assertNoLostNeeds, suspectEndOf } from './unrecorded.ts'
@@ -185,13 +186,16 @@ async function avoidLack(options: CutOptions, one: PlannedShard, lacks: number |
   // After an unrecorded recovery, that would discard all that the cluster has written since.
   if (lacks === undefined || options.records.get(lacks)?.suspect !== undefined) return false
   const { histories = [] } = (await one.tail()).plan.base
+  const newer = one.planned!
   if (await one.planOlder()) {
     const tail = await one.tail()
     const left = histories.find(
       ({ revision, parent }) => revision > tail.revisionMax && parent.revision >= tail.revisionMin,
     )
     const revision = Math.min(tail.revisionMax, left?.parent.revision ?? tail.revisionMax)
-    const since = Math.min(tail.pointAt(revision).time, left?.parent.time ?? Number.POSITIVE_INFINITY)
+    // The last write that is kept may be much older than the first that is dropped.
+    const droppedAt = (await timeOfRevision(newer, revision + 1)) ?? tail.pointAt(revision).time
+    const since = Math.min(droppedAt, left?.parent.time ?? Number.POSITIVE_INFINITY)
     await fallTo(
       options,
       one,
@@ -202,6 +206,15 @@ async function avoidLack(options: CutOptions, one: PlannedShard, lacks: number |
   } else if (options.base.shards.includes(one.shard)) return false
   else await drop(options, one)
   return true
+}
+
+/** Resolves to undefined if the planned log lacks the revision. */
+async function timeOfRevision({ vault, plan }: PlannedStore, revision: number): Promise<number | undefined> {
+  for await (const batches of readLog(vault, plan)) {
+    for (const batch of batches)
+      if (batch.revision >= revision) return batch.revision === revision ? batch.time : undefined
+  }
+  return undefined
 }
 
 async function drop(options: CutOptions, one: PlannedShard): Promise<void> {
