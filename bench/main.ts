@@ -25,6 +25,7 @@ import { memory } from './redis/memory.ts'
 import { soak } from './redis/soak.ts'
 import { release } from './release/main.ts'
 import { start } from './start/main.ts'
+import { steady } from './steady/main.ts'
 import { store } from './store/main.ts'
 
 const benches: readonly Bench[] = [
@@ -35,6 +36,7 @@ const benches: readonly Bench[] = [
   start,
   redis,
   aged,
+  steady,
   http,
   webConsole,
   etcd,
@@ -55,7 +57,8 @@ ${benches.map(({ name, question }) => `  ${name.padEnd(10)} ${question}`).join('
   --rounds N     rounds of each comparison; medians are taken over them
   --part A,B     run only these parts (${benches.map(({ name, parts }) => `${name}: ${parts.join(', ')}`).join('; ')})
   --peers A,B    compare only with these peers (${benches.flatMap(({ name, peers }) => (peers === undefined ? [] : [`${name}: ${peers.join(', ')}`])).join('; ')})
-  --rate N       requests per second (cluster: latency, mixed)
+  --rate N       requests per second (cluster: latency, mixed; steady)
+  --seconds N    duration of each measurement (steady)
   --floor LINE   command that starts a node of a baseline quorum log (cluster: writes, latency; see bench/cluster/floor.ts)
   --release REF  commit or checkout to compare with, instead of the last release (release)
   --json         print the report as JSON on standard output; progress goes to standard error
@@ -77,7 +80,7 @@ async function main(args: string[]): Promise<number> {
       throw new UsageError(`${bench.name} has no part ${part}; it has ${bench.parts.join(', ')}`)
     }
   }
-  const { keys, rounds, rate, floor, quick = false } = values
+  const { keys, rounds, rate, seconds, floor, quick = false } = values
   const peers = values.peers?.split(',')
   for (const peer of peers ?? []) {
     if (bench.peers?.includes(peer) !== true) {
@@ -89,6 +92,7 @@ async function main(args: string[]): Promise<number> {
     ...(keys === undefined ? {} : { keys: wholeNumber('--keys', keys, bench.keysMin) }),
     ...(rounds === undefined ? {} : { rounds: wholeNumber('--rounds', rounds, 1) }),
     ...(rate === undefined ? {} : { rate: wholeNumber('--rate', rate, 1) }),
+    ...(seconds === undefined ? {} : { seconds: wholeNumber('--seconds', seconds, 1) }),
     ...(floor === undefined ? {} : { floor }),
     ...(values.release === undefined ? {} : { release: values.release }),
     ...(parts === undefined ? {} : { parts }),
@@ -96,7 +100,7 @@ async function main(args: string[]): Promise<number> {
     // Prefixed with the elapsed time, to show which steps are slow.
     note: (text) => process.stderr.write(`${(performance.now() / 1000).toFixed(0).padStart(5)} s  ${text}\n`),
   }
-  const standard = !quick && [keys, rounds, peers, rate].every((option) => option === undefined)
+  const standard = !quick && [keys, rounds, peers, rate, seconds].every((option) => option === undefined)
   const startedAt = new Date().toISOString()
   const findings = await bench.run(options)
   const report: Report = {
@@ -124,6 +128,7 @@ function readArguments(args: string[]) {
         keys: { type: 'string' },
         rounds: { type: 'string' },
         rate: { type: 'string' },
+        seconds: { type: 'string' },
         floor: { type: 'string' },
         release: { type: 'string' },
         part: { type: 'string' },

@@ -15,7 +15,11 @@ const idleCoresMax = 0.1
 export interface ColdGroup extends MemoryGroup {
   /** Limits the group's disk reads. 0 removes the limit. */
   throttle(readsPerSecond: number): void
+  /** Limits operations or bytes per second, under the names of `io.max`. */
+  limitDisk(limits: Partial<Record<keyof typeof limitNamesV1, number>>): void
 }
+
+const limitNamesV1 = { riops: 'read_iops', wiops: 'write_iops', rbps: 'read_bps', wbps: 'write_bps' }
 
 const exitMsMax = 3000
 let groupsMade = 0
@@ -27,7 +31,7 @@ export function makeColdGroup(limitBytes: number, folder: string): ColdGroup {
   // An interrupted benchmark must not leave its processes and groups behind.
   const end = (): void => {
     const members = (): string[] => readFileSync(join(group.path, 'cgroup.procs'), 'utf8').split('\n').slice(0, -1)
-    group.throttle(0)
+    group.limitDisk({ riops: 0, wiops: 0, rbps: 0, wbps: 0 })
     for (const pid of members()) process.kill(Number(pid), 'SIGKILL')
     for (const untilMs = performance.now() + exitMsMax; members().length > 0 && performance.now() < untilMs; );
     group.remove()
@@ -35,6 +39,7 @@ export function makeColdGroup(limitBytes: number, folder: string): ColdGroup {
   process.prependOnceListener('exit', end)
   return {
     ...group,
+    throttle: (riops) => group.limitDisk({ riops }),
     remove() {
       process.off('exit', end)
       group.remove()
@@ -42,16 +47,18 @@ export function makeColdGroup(limitBytes: number, folder: string): ColdGroup {
   }
 }
 
-function makeGroup(limitBytes: number, folder: string): ColdGroup {
+function makeGroup(limitBytes: number, folder: string): Omit<ColdGroup, 'throttle'> {
   const name = `orbit-bench-${process.pid}-${groupsMade++}`
   const memory = makeMemoryGroup(limitBytes, name)
   if ('problem' in memory) throw new Error(memory.problem)
   const device = diskOf(folder)
   if (!existsSync('/sys/fs/cgroup/blkio')) {
     // With cgroup v2, one group has all controllers.
-    const throttle = (reads: number): void =>
-      writeFileSync(join(memory.path, 'io.max'), `${device} riops=${reads || 'max'}`)
-    return { ...memory, throttle }
+    const limitDisk: ColdGroup['limitDisk'] = (limits) => {
+      for (const [limit, value] of Object.entries(limits))
+        writeFileSync(join(memory.path, 'io.max'), `${device} ${limit}=${value || 'max'}`)
+    }
+    return { ...memory, limitDisk }
   }
   const path = join('/sys/fs/cgroup/blkio', name)
   const members = join(path, 'cgroup.procs')
@@ -63,7 +70,12 @@ function makeGroup(limitBytes: number, folder: string): ColdGroup {
       writeFileSync(members, String(pid))
     },
     enter: (command) => memory.enter(['sh', '-c', 'echo $$ > "$0" && exec "$@"', members, ...command]),
-    throttle: (reads) => writeFileSync(join(path, 'blkio.throttle.read_iops_device'), `${device} ${reads}`),
+    limitDisk(limits) {
+      for (const [limit, value] of Object.entries(limits)) {
+        const file = `blkio.throttle.${limitNamesV1[limit as keyof typeof limits]}_device`
+        writeFileSync(join(path, file), `${device} ${value}`)
+      }
+    },
     remove() {
       memory.remove()
       rmdirSync(path)

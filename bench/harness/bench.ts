@@ -12,6 +12,8 @@ export interface BenchOptions {
   readonly peers?: readonly string[]
   /** Requests per second, for the parts that have a fixed rate. */
   readonly rate?: number
+  /** The duration of each measurement of the `steady` benchmark. */
+  readonly seconds?: number
   /** The command that starts a node of the baseline quorum log. See cluster/floor.ts. */
   readonly floor?: string
   /** The commit or checkout that the `release` benchmark compares with. */

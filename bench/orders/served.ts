@@ -22,6 +22,8 @@ const encoded = { decode: (bytes) => bytes } as Message<Uint8Array>
 export interface Served {
   readonly recoverySeconds: number
   readonly pauses: PauseLog
+  execute(commands: Command[]): Promise<void>
+  get(instrument: string, id: number): Promise<unknown>
   round(seconds: number, inFlight: number): Promise<number>
   /** Sends at a fixed rate, and times each batch from when it was due. */
   latencyMs(perSecond: number, seconds: number): Promise<{ p50: number; p99: number; p999: number }>
@@ -63,6 +65,8 @@ export async function serve(folder: string, data: string, workload: Workload): P
   return {
     recoverySeconds,
     pauses,
+    execute: run,
+    get: (instrument, id) => client.call(ordersMethods.getOrder, { instrument, id }),
     round: (seconds, inFlight) => measure(workload, seconds, inFlight, run),
     async latencyMs(perSecond, seconds) {
       const intervalMs = (batchPlacements * 1000) / perSecond

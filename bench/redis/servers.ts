@@ -55,6 +55,8 @@ export interface ServerOptions {
   /** The core to pin the server to. Default: unpinned. */
   readonly core?: number
   readonly group?: MemoryGroup
+  /** Whether `longestStallMs` is measured, which takes a frequent timer. Default: as `durable`. */
+  readonly isProbed?: boolean
   /** Environment variables that configure OrbitKV. */
   readonly variables?: Readonly<Record<string, string>>
 }
@@ -64,7 +66,7 @@ export async function startServer(name: ServerName, options: ServerOptions): Pro
   const port = await freePort()
   const tls = options.tls === true ? await tlsIn(folder) : undefined
   const { command, settings } = (name === 'orbit' ? orbit : redis)(port, options, tls)
-  const isProbed = name === 'orbit' && options.durable
+  const isProbed = name === 'orbit' && (options.isProbed ?? options.durable)
   const stdio: StdioOptions = ['ignore', 'ignore', 'pipe', ...(isProbed ? ['ipc' as const] : [])]
   const env = { ...process.env, ...options.variables }
   const pinned = core === undefined ? command : ['taskset', '-c', String(core), ...command]
@@ -116,10 +118,14 @@ async function tlsIn(folder: string): Promise<TlsFiles> {
   return { port: await freePort(), authorityFile: authority.certificateFile, certificateFile, keyFile }
 }
 
-function orbit(port: number, { folder, durable }: ServerOptions, tls: TlsFiles | undefined): ServerCommand {
+function orbit(
+  port: number,
+  { folder, durable, isProbed = durable }: ServerOptions,
+  tls: TlsFiles | undefined,
+): ServerCommand {
   const durability = ['--durability', durable ? 'always' : 'none']
   const location = ['--data', join(folder, 'data'), '--redis-port', String(port), '--metrics-port', '0']
-  const node = [process.execPath, ...sourceFlags, ...(durable ? ['--import', stallProbe] : [])]
+  const node = [process.execPath, ...sourceFlags, ...(isProbed ? ['--import', stallProbe] : [])]
   const secured = tls === undefined ? [] : flagsOf({ port: tls.port, cert: tls.certificateFile, key: tls.keyFile })
   return {
     command: [...node, launcher, 'serve', ...location, ...durability, ...secured],
