@@ -12,11 +12,11 @@ import {
   serviceShardMin,
 } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
+import { Upkeep } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { LoadMeter } from './load.ts'
 import { SlotLocks } from './locks.ts'
 import { type Ownership, ownershipChange, readOwnership } from './ownership.ts'
-import { Pacer } from './pacer.ts'
 import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
 import { Steps } from './steps.ts'
 
@@ -168,11 +168,11 @@ export class HostedShard implements Shard {
     const { ownership, store } = this
     this.#isSweeping = true
     if (ownership?.isSwept !== false || ownership.freeze !== undefined) return
-    const pacer = new Pacer(this.clock)
+    const upkeep = new Upkeep(this.clock)
     store.owner.beginTurn()
     for (const service of this.services.values()) {
       for (const loaded of service.sweep?.() ?? []) {
-        await (loaded ?? this.commit().then(() => pacer.rest()))
+        await (loaded ?? this.commit().then(() => upkeep.rest()))
         this.signal.throwIfAborted()
         store.owner.beginTurn()
       }

@@ -1,24 +1,19 @@
-/** Limits background work to a share of the time. Steps take longer on a busy node, so the rests there grow too. */
+/** The released form of a job of upkeep. */
 
-import type { Clock } from '@orbitkv/runtime'
+import { type Clock, Upkeep } from '@orbitkv/runtime'
 
-const restPerWork = 4
-/** Bounds the cost of one slow step, and the wait of a shutdown. */
-const restMsMax = 200
-
+/** @deprecated Use `Upkeep` of @orbitkv/runtime. */
 export class Pacer {
   readonly #clock: Clock
-  #stepStartedMs: number
+  readonly #upkeep: Upkeep
 
   constructor(clock: Clock) {
     this.#clock = clock
-    this.#stepStartedMs = clock.monotonic()
+    this.#upkeep = new Upkeep(clock)
   }
 
-  /** Call between steps. */
   async rest(delayMsMin = 0): Promise<void> {
-    const workMs = this.#clock.monotonic() - this.#stepStartedMs
-    await this.#clock.sleep(Math.max(delayMsMin, Math.min(restMsMax, restPerWork * workMs)))
-    this.#stepStartedMs = this.#clock.monotonic()
+    await Promise.all([this.#upkeep.rest(), this.#clock.sleep(delayMsMin)])
+    this.#upkeep.begin()
   }
 }

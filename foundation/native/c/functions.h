@@ -23,6 +23,10 @@ napi_value resident_bytes(napi_env env, napi_callback_info info);
 napi_value prefer_node(napi_env env, napi_callback_info info);
 napi_value node_of(napi_env env, napi_callback_info info);
 
+/* upkeep.c */
+napi_value write_back(napi_env env, napi_callback_info info);
+napi_value shrink_removed(napi_env env, napi_callback_info info);
+
 /* file.c */
 napi_value read_file(napi_env env, napi_callback_info info);
 napi_value read_no_wait(napi_env env, napi_callback_info info);

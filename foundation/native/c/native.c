@@ -76,6 +76,8 @@ NAPI_MODULE_INIT() {
       FUNCTION("directWait", direct_wait),
       FUNCTION("directClose", direct_close),
       FUNCTION("fallocate", allocate_file),
+      {"writeBack", NULL, write_back, NULL, NULL, NULL, napi_enumerable, syncs},
+      {"shrinkRemoved", NULL, shrink_removed, NULL, NULL, NULL, napi_enumerable, syncs},
       {"dropCached", NULL, drop_cached, NULL, NULL, NULL, napi_enumerable, syncs},
       FUNCTION("lock", lock_file),
       FUNCTION("lockDirectory", lock_directory),

@@ -124,6 +124,10 @@ export interface NativeBinding {
   fallocate(fd: number, offset: number, length: number): void
   /** Evicts a range's clean, unmapped pages (POSIX_FADV_DONTNEED). The descriptor must stay open until it settles. */
   dropCached(fd: number, offset: number, length: number): Promise<void>
+  /** Starts to write a file's dirty pages, on Linux. A later sync does not repeat an error that this reports. */
+  writeBack(fd: number): Promise<void>
+  /** Truncates a removed file on ext4 or XFS. It rejects if the file has another name, or is open or mapped elsewhere. */
+  shrinkRemoved(fd: number, size: number): Promise<void>
   /** Locks this open file without blocking. False if another open file, in any process, holds the lock. */
   lock(fd: number): boolean
   /** Locks a directory until `fd` is closed. False if it is already locked; true if the file system has no such locks. */
@@ -238,6 +242,8 @@ const functionNames = [
   'directClose',
   'fallocate',
   'dropCached',
+  'writeBack',
+  'shrinkRemoved',
   'lock',
   'lockDirectory',
   'isLocked',

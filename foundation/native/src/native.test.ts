@@ -176,6 +176,11 @@ describe('invalid arguments', { skip }, () => {
       ['offset', 0],
       ['length', 10],
     ],
+    writeBack: [['fd', fd]],
+    shrinkRemoved: [
+      ['fd', fd],
+      ['size', 0],
+    ],
     preferNode: [
       ['buffer', buffer],
       ['node', 0],

@@ -9,6 +9,8 @@ import { clearTimeout, setImmediate, setTimeout } from 'node:timers'
 import { sinceBoot } from './boot-time.ts'
 
 export interface Clock {
+  /** The clock whose timers this one uses. Upkeep on the two shares one schedule. */
+  readonly base?: Clock
   /** Unix time in whole milliseconds. It may step backwards, so callers that need ordering must take the maximum. */
   now(): number
   /** Fractional milliseconds from an arbitrary origin. Never decreases; use it to measure durations. */

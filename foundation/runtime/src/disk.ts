@@ -45,7 +45,7 @@ export interface Disk {
   removeDirectoryAsync?(emptyDirectory: string): Promise<void>
   linkAsync?(target: string, path: string): Promise<void>
   remove(path: string): void
-  /** Like `remove`, but off the event loop, because freeing the blocks of a large file is slow. */
+  /** Like `remove`, but off the event loop, because freeing a large file is slow. Ample space may become free later. */
   discard(path: string): Promise<void>
   /** Renames a file atomically, replacing any file at `to`. */
   rename(from: string, to: string): void
@@ -111,6 +111,8 @@ export interface DiskFile {
   written?(): Promise<boolean>
   /** Call it through `changeNow`. */
   blocking?(change: () => void): void
+  /** Starts to send the earlier writes to the device. The next sync reports a failure. Call it through `WriteBack`. */
+  writeBack?(): Promise<void>
   /** Makes every earlier write durable. After a failure the caller must treat unsynced bytes as lost. */
   sync(): Promise<void>
   /**

@@ -117,6 +117,9 @@ export class NativeDisk extends RealFolders {
 export class NativeFile extends RealFile {
   readonly #native: NativeBinding
   readonly #window: WriteWindow
+  /** The write-backs since the last sync. The kernel reports a failure only once, so that sync must repeat theirs. */
+  #writtenBack: Promise<void> | undefined
+  #runningSyncs = 0
 
   constructor(native: NativeBinding, path: string, mode: OpenMode, fd: number) {
     super(path, mode, fd)
@@ -182,8 +185,29 @@ export class NativeFile extends RealFile {
     return this.#native.dropCached(fd, offset, length)
   }
 
-  protected override syncData(fd: number): Promise<void> {
-    return this.#native.fdatasync(fd)
+  writeBack(): Promise<void> {
+    return this.whilePending('sync', async (fd) => {
+      // It could take the failure that a running sync is about to report, and that sync writes the pages anyway.
+      if (this.#runningSyncs > 0) return
+      const start = (): Promise<void> => this.#native.writeBack(fd)
+      this.#writtenBack = this.#writtenBack?.then(start) ?? start()
+      await this.#writtenBack.catch(() => {})
+    })
+  }
+
+  override trySync(): boolean {
+    return this.#writtenBack === undefined && super.trySync()
+  }
+
+  protected override async syncData(fd: number): Promise<void> {
+    this.#runningSyncs++
+    try {
+      if (this.#writtenBack !== undefined) await this.#writtenBack
+      await this.#native.fdatasync(fd)
+    } finally {
+      this.#writtenBack = undefined
+      this.#runningSyncs--
+    }
   }
 
   protected override syncDataNow(fd: number): void {

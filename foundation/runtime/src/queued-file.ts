@@ -123,6 +123,10 @@ export class QueuedFile implements DiskFile {
     return this.#later(after(this.#jobs.last, true), () => this.#collectFailure() === undefined && !this.#didSyncFail)
   }
 
+  writeBack(): Promise<void> {
+    return this.#later(after(this.#jobs.last), (file) => file.writeBack?.())
+  }
+
   sync(): Promise<void> {
     return this.#later(after(this.#jobs.last), (file) => {
       this.#throwFailure()

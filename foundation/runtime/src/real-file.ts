@@ -91,7 +91,7 @@ export abstract class RealFile implements DiskFile {
   async readAsync(target: Uint8Array, start: number, length: number, offset: number): Promise<number> {
     const fd = this.#descriptor()
     checkSpan(target, start, length, offset)
-    // `#whilePending` would cost a second promise for each read.
+    // `whilePending` would cost a second promise for each read.
     this.#pending++
     try {
       return await this.readAsyncFrom(fd, target, start, length, offset)
@@ -128,8 +128,7 @@ export abstract class RealFile implements DiskFile {
   }
 
   async sync(): Promise<void> {
-    const fd = this.#descriptor()
-    await this.#whilePending('sync', () => this.syncData(fd))
+    await this.whilePending('sync', (fd) => this.syncData(fd))
   }
 
   trySync(): boolean {
@@ -139,8 +138,7 @@ export abstract class RealFile implements DiskFile {
   }
 
   async dropCached(offset: number, length: number): Promise<void> {
-    const fd = this.#descriptor()
-    await this.#whilePending('advising', () => this.dropFrom(fd, offset, length))
+    await this.whilePending('advising', (fd) => this.dropFrom(fd, offset, length))
   }
 
   truncate(size: number): void {
@@ -175,10 +173,11 @@ export abstract class RealFile implements DiskFile {
   }
 
   /** Keeps the descriptor open until `run` has settled. */
-  async #whilePending<Result>(operation: string, run: () => Promise<Result>): Promise<Result> {
+  protected async whilePending<Result>(operation: string, run: (fd: number) => Promise<Result>): Promise<Result> {
+    const fd = this.#descriptor()
     this.#pending++
     try {
-      return await run()
+      return await run(fd)
     } catch (error) {
       throw diskFailure(error, operation, this.path)
     } finally {

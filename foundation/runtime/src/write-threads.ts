@@ -5,6 +5,7 @@ import { dirname } from 'node:path'
 import { isMainThread } from 'node:worker_threads'
 import { MiB } from '@orbitkv/base'
 import { type NativeBinding, nameJob, writeJob } from '@orbitkv/native'
+import { realClock } from './clock.ts'
 import { openDirectFile } from './direct-file.ts'
 import type { Disk } from './disk.ts'
 import { diskFailure, systemCall } from './disk-failure.ts'
@@ -15,6 +16,7 @@ import { inheritOwner, ownerToInherit } from './ownership.ts'
 import { queueChanges } from './queued-disk.ts'
 import { isQueued, type Job, type JobKind, type JobTarget, type WriteQueue } from './queued-file.ts'
 import { openDescriptor } from './real-folders.ts'
+import { RemovedFiles } from './removed-files.ts'
 
 /** Once a queue holds this much, or an eighth of the memory, the next write waits for it. */
 const heldBytesMax = 256 * MiB
@@ -51,8 +53,9 @@ export function threadedDisk(native: NativeBinding): Disk | undefined {
 
   const disk = overrideDisk<Disk>(plain, {
     openDirect: (path) => openDirectFile(native, path, threadOf(dirname(path)).number),
-    discard: (path) => changeName(nameJob.remove, 'removal', path),
-    replace: (from, to) => changeName(nameJob.rename, 'renaming', from, to),
+    discard: (path) => threadOf(dirname(path)).removed.remove(path, () => changeName(nameJob.remove, 'removal', path)),
+    replace: (from, to) =>
+      threadOf(dirname(to)).removed.remove(to, () => changeName(nameJob.rename, 'renaming', from, to)),
     removeDirectoryAsync: (path) => changeName(nameJob.removeDirectory, 'removal', path),
     linkAsync: (target, path) => changeName(nameJob.link, 'linking', target, path),
     makeDirectory,
@@ -72,12 +75,14 @@ export function waitForWriteThreads(): void {
 
 class WriteThread implements WriteQueue {
   readonly number: number
+  readonly removed: RemovedFiles
   last: Job | undefined
   readonly #native: NativeBinding
 
   constructor(native: NativeBinding) {
     this.#native = native
     this.number = native.startWrites()
+    this.removed = new RemovedFiles(native, new NativeDisk(native), realClock)
   }
 
   open(path: string, mode: 'write' | 'create'): JobTarget {

@@ -11,10 +11,11 @@
  * kind.
  */
 
-import { hasCode, OrbitError, second } from '@orbitkv/base'
+import { hasCode, OrbitError, second, TokenBucket } from '@orbitkv/base'
 import type { HeldColdObject, HeldFile, TieredHold } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock, Disk } from '@orbitkv/runtime'
+import { shareOfRate, Upkeep } from '@orbitkv/runtime'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
 import { backupErrors } from './errors.ts'
@@ -29,8 +30,12 @@ import {
   sequencePrefix,
 } from './manifest.ts'
 import { PieceIndex } from './pieces.ts'
-import { RateLimit } from './rate.ts'
 import type { BackupRepository } from './repository.ts'
+
+/** Unused allowance of the rate limit accumulates for at most this long. */
+const burstMs = 100
+/** A log archive stops resting once it is behind by this fraction of its time. */
+const lateShareMax = 1 / 10
 
 type BackupHold = TieredHold & Pick<Manifest, 'shardState'>
 
@@ -155,12 +160,12 @@ class Backup {
   }
 
   /** Only its backend can verify a table's file. It does so just before the copy, which then finds the file cached. */
-  async #checkTable(file: HeldFile, rate: RateLimit): Promise<void> {
+  async #checkTable(file: HeldFile, limit: TokenBucket): Promise<void> {
     const { clock, signal } = this.#options
+    const upkeep = new Upkeep(clock, { limit, share: () => shareOfRate(limit.perSecond), signal })
     try {
       await this.#hold.verify?.([file], async (bytes) => {
-        await rate.take(bytes, signal)
-        await clock.turn()
+        await upkeep.rest(bytes)
         if (signal?.aborted === true) throw backupErrors.stopped()
       })
     } catch (error) {
@@ -231,8 +236,13 @@ class Backup {
     // A full backup may be preceded by a short archive. Report progress only for the full copy.
     const progress = isArchive && this.#kind === 'full' ? undefined : this.#options.progress
     const total = ranges.reduce((sum, { file, from }) => sum + file.bytes - from, 0)
-    const checkRate = new RateLimit(clock, this.#options.bytesPerSecond ?? 0)
+    const checkRate = new TokenBucket(this.#options.bytesPerSecond ?? 0, burstMs)
+    const limit = new TokenBucket(this.#bytesPerSecond(total, isArchive), burstMs)
+    const { archiveMsMax = Number.POSITIVE_INFINITY } = this.#options
+    const startedMs = clock.monotonic()
     let done = 0
+    const isLate = (): boolean =>
+      isArchive && (clock.monotonic() - startedMs) / archiveMsMax > done / total + lateShareMax
     progress?.(0, total)
     return copyRanges(ranges, {
       vault,
@@ -240,7 +250,8 @@ class Backup {
       clock,
       storeId,
       sequence,
-      rate: new RateLimit(clock, this.#bytesPerSecond(total, isArchive)),
+      limit,
+      share: () => (isLate() ? 1 : shareOfRate(limit.perSecond)),
       totalBytes: total,
       present,
       signal,

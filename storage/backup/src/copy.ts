@@ -5,14 +5,13 @@
  * because batches and records span piece boundaries.
  */
 
-import { forEachConcurrently, MiB } from '@orbitkv/base'
+import { forEachConcurrently, MiB, type TokenBucket } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { HeldFile } from '@orbitkv/engine'
 import { dropsCopied, FileCheck, type FileFault } from '@orbitkv/log'
-import { type Clock, type Disk, memoryBytes, readOrZerosAsync } from '@orbitkv/runtime'
+import { type Clock, type Disk, memoryBytes, readOrZerosAsync, Upkeep } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
-import type { RateLimit } from './rate.ts'
 import type { BackupRepository } from './repository.ts'
 
 /** Small enough that several fit in memory, and large enough that the overhead per request is negligible. */
@@ -21,9 +20,6 @@ export const pieceBytesMax = 16 * MiB
 const concurrentPiecesMax = 3
 /** The share of the memory that the pieces in flight may take from the store's cache. One piece is always allowed. */
 const memoryShareMax = 1 / 16
-const readBytes = 4 * MiB
-/** Bytes verified per turn of the event loop, which takes a millisecond or two. */
-const checkBytes = 1 * MiB
 
 /** The part of a file to copy: from an offset to its end. */
 export interface FileRange {
@@ -37,7 +33,9 @@ export interface CopyOptions {
   readonly clock: Clock
   readonly storeId: string
   readonly sequence: number
-  readonly rate: RateLimit
+  readonly limit: TokenBucket
+  /** The share of the time that the work on each piece needs now. */
+  readonly share: () => number
   /** The size of all ranges together. */
   readonly totalBytes: number
   /** The keys of pieces that an earlier attempt already uploaded. */
@@ -61,14 +59,14 @@ interface PieceRange {
 class OrderedVerifier {
   readonly #file: HeldFile
   readonly #check: FileCheck
-  readonly #clock: Clock
+  readonly #upkeep: Upkeep
   /** Resolves when all earlier pieces are verified. */
   #last: Promise<void> = Promise.resolve()
 
-  constructor(file: HeldFile, from: number, clock: Clock) {
+  constructor(file: HeldFile, from: number, upkeep: Upkeep) {
     this.#file = file
     this.#check = new FileCheck(file, from)
-    this.#clock = clock
+    this.#upkeep = upkeep
   }
 
   /** Verifies the next piece once `read` resolves to its bytes. Call it in piece order. */
@@ -76,10 +74,10 @@ class OrderedVerifier {
     const before = this.#last
     this.#last = (async () => {
       const [bytes] = await Promise.all([read, before])
-      for (let at = 0; at < bytes.length; at += checkBytes) {
-        this.#assertValid(this.#check.take(bytes.subarray(at, Math.min(bytes.length, at + checkBytes))))
-        await this.#clock.turn()
-      }
+      this.#upkeep.begin()
+      await this.#upkeep.inPieces(bytes.length, (start, end) =>
+        this.#assertValid(this.#check.take(bytes.subarray(start, end))),
+      )
       if (isLast) this.#assertValid(this.#check.end())
     })()
     return this.#last
@@ -94,7 +92,7 @@ class OrderedVerifier {
 
 /** Copies the ranges, and resolves to their pieces in the same order. */
 export async function copyRanges(ranges: readonly FileRange[], options: CopyOptions): Promise<Piece[]> {
-  const wanted = ranges.flatMap(({ file, from }) => piecesOf(file, from, options.clock))
+  const wanted = ranges.flatMap(({ file, from }) => piecesOf(file, from, options))
   const piecesLeft = new Map<HeldFile, number>()
   for (const { file } of wanted) piecesLeft.set(file, (piecesLeft.get(file) ?? 0) + 1)
   const tableChecks = new Map<HeldFile, Promise<void>>()
@@ -117,9 +115,9 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
   return pieces
 }
 
-function piecesOf(file: HeldFile, from: number, clock: Clock): PieceRange[] {
+function piecesOf(file: HeldFile, from: number, { clock, share, signal }: CopyOptions): PieceRange[] {
   const count = Math.ceil((file.bytes - from) / pieceBytesMax)
-  const check = new OrderedVerifier(file, from, clock)
+  const check = new OrderedVerifier(file, from, new Upkeep(clock, { share, signal }))
   return Array.from({ length: count }, (_, i) => {
     const at = from + i * pieceBytesMax
     return { file, from: at, to: Math.min(file.bytes, at + pieceBytesMax), check }
@@ -127,7 +125,7 @@ function piecesOf(file: HeldFile, from: number, clock: Clock): PieceRange[] {
 }
 
 async function copyPiece(range: PieceRange, bytes: Uint8Array, options: CopyOptions): Promise<Piece> {
-  const { vault, storeId, sequence, present, signal, progress } = options
+  const { vault, clock, storeId, sequence, present, share, signal, progress } = options
   const { file, from, to, check } = range
   const { kind, number, seed } = file
   const reading = readPiece(range, bytes, options)
@@ -146,26 +144,23 @@ async function copyPiece(range: PieceRange, bytes: Uint8Array, options: CopyOpti
       () => false,
     )
   const isPresent = present.has(vault.pieceKey(storeId, piece)) && (await isIntact())
-  if (!isPresent) await vault.writePiece(storeId, piece, bytes, signal)
+  if (!isPresent) await vault.writePiece(storeId, piece, bytes, signal, new Upkeep(clock, { share, signal }))
   progress(bytes.length)
   return piece
 }
 
 /** Fills `bytes` from the file, and resolves to their checksum. */
 async function readPiece({ file, from }: PieceRange, bytes: Uint8Array, options: CopyOptions): Promise<number> {
-  const { disk, rate, signal } = options
+  const { disk, clock, limit, share, signal } = options
   const source = disk.open(file.path, 'read')
   try {
     let checksum = 0
-    for (let at = 0; at < bytes.length; ) {
-      const wanted = Math.min(readBytes, bytes.length - at)
-      await rate.take(wanted, signal)
+    await new Upkeep(clock, { limit, share, signal }).inPieces(bytes.length, async (start, end) => {
       if (signal?.aborted === true) throw backupErrors.stopped()
-      const read = await readOrZerosAsync(source, bytes, at, wanted, from + at)
-      if (read === 0) throw backupErrors.source_short({ file: file.path, offset: from + at, bytes: file.bytes })
-      checksum = crc32c(checksum, bytes, at, at + read)
-      at += read
-    }
+      const readEnd = start + (await readOrZerosAsync(source, bytes, start, end - start, from + start))
+      if (readEnd < end) throw backupErrors.source_short({ file: file.path, offset: from + readEnd, bytes: file.bytes })
+      checksum = crc32c(checksum, bytes, start, end)
+    })
     if (dropsCopied(file, options.totalBytes)) await source.dropCached(from, bytes.length)
     return checksum
   } finally {

@@ -2,13 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { hasCode, MiB, Random } from '@orbitkv/base'
+import { hasCode, Random } from '@orbitkv/base'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { backUp } from './backup.ts'
 import { Cipher, parseKey } from './cipher.ts'
 import { assertSameState, Fixture, stateOf } from './fixture-suite.ts'
 import { pruneBackups } from './prune.ts'
-import { RateLimit } from './rate.ts'
 import { restore } from './restore.ts'
 import { verifyBackups } from './verify.ts'
 
@@ -144,21 +143,6 @@ test('a store rolled back to before its last backup gets a full backup', async (
   assert.match(because, /has diverged/)
   await other.close()
   await fixture.store.close()
-})
-
-test('the rate limit paces the copy', async () => {
-  const clock = new SimulatedClock()
-  const rate = new RateLimit(clock, 10 * MiB)
-  let done = 0
-  const copying = (async () => {
-    for (; done < 30; done++) await rate.take(MiB)
-  })()
-  await clock.advanceAwaiting(1000)
-  assert.ok(done >= 9 && done <= 13, `${done} MiB in a second`)
-  await clock.advanceAwaiting(1000)
-  assert.ok(done >= 19 && done <= 23, `${done} MiB in two seconds`)
-  await clock.advanceAwaiting(2000)
-  await copying
 })
 
 test('keys are 32 bytes, in hexadecimal or base64', () => {

@@ -7,7 +7,7 @@ import { hasCode } from '@orbitkv/base'
 import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
 import { type ObjectStore, waitingOutFailures } from '@orbitkv/objects'
 import { tryDelete, tryReplace } from '@orbitkv/objects/write-once'
-import type { Clock, RandomUint32 } from '@orbitkv/runtime'
+import type { Clock, RandomUint32, Upkeep } from '@orbitkv/runtime'
 import { Cipher, isEncrypted } from './cipher.ts'
 import { backupErrors } from './errors.ts'
 import { type LogPart, parsePart, partsPrefix } from './log-parts.ts'
@@ -192,9 +192,15 @@ export class BackupRepository {
     return pieceKey(storeId, piece, this.#cipher?.keyId)
   }
 
-  async writePiece(storeId: string, piece: Piece, bytes: Uint8Array, signal?: AbortSignal): Promise<void> {
+  async writePiece(
+    storeId: string,
+    piece: Piece,
+    bytes: Uint8Array,
+    signal?: AbortSignal,
+    upkeep?: Upkeep,
+  ): Promise<void> {
     const key = this.pieceKey(storeId, piece)
-    await this.objects.put(key, await this.#seal(key, bytes), signal === undefined ? {} : { signal })
+    await this.objects.put(key, await this.#seal(key, bytes), { ...(signal && { signal }), upkeep })
   }
 
   /** Reads, decrypts and verifies a piece. Throws `backup.damaged`, or an error of the object store. */

@@ -34,6 +34,9 @@ export const logConfig = config(
   logRelations,
 )
 
+/** Compaction and checkpoints offer to pause this often in `sliceMs`. With a backlog, several pieces run together. */
+export const piecesPerSlice = 4
+
 /** The smallest allowed `indexBytesMax`. The empty index tables alone would exceed a lower limit. */
 const indexBytesMaxMin = 1 * MiB
 

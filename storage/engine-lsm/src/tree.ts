@@ -7,7 +7,7 @@
  * 3. At most one memtable waits for the worker. A write that needs another one blocks until it is flushed.
  */
 
-import { second } from '@orbitkv/base'
+import { MiB, second } from '@orbitkv/base'
 import { discardPages } from '@orbitkv/bytes'
 import {
   EmptyRanges,
@@ -44,6 +44,8 @@ import { type Tuning, tuningOf } from './tuning.ts'
 const stallMsMax = 60 * second
 /** While a flush runs, `ready` delays writers once the active memtable is this full. */
 const backpressureShare = 0.75
+/** A flush runs at full speed once the next memtable is this full, or if its own was filled at this rate. */
+const urgent = { usedShare: 0.5, bytesPerMs: (64 * MiB) / second }
 
 interface Pending {
   readonly promise: Promise<void>
@@ -52,6 +54,7 @@ interface Pending {
 }
 
 export class LsmTree implements Table {
+  readonly prefersSmallWrites = true
   readonly #context: TableContext
   readonly #config: LsmConfig
   readonly #sizes: LsmSizes
@@ -73,6 +76,11 @@ export class LsmTree implements Table {
   /** The deadline until which writers block for a flush. After it, they are refused immediately. */
   #stallEndsMs: number | undefined
   #isCompacting = false
+  readonly #flushBacklog = new Int32Array(new SharedArrayBuffer(4))
+  /** The calls of `flush` that have not ended. */
+  #awaitedFlushes = 0
+  /** When the last memtable became full, and the backlog that follows from how fast it did. */
+  #filled: { readonly atMs: number; readonly backlog: number }
   /** Counts the changes of the memtables and files. */
   #generation = 0
   #snapshotTimer: Timer | undefined
@@ -87,6 +95,7 @@ export class LsmTree implements Table {
     this.#tuning = tuningOf(config)
     this.#files = new LiveFiles(context, manifest, new FileCache(config.lsmCacheBytes, sizes))
     this.#memtables = [new Memtable(sizes.lsmMemtableBytes)]
+    this.#filled = { atMs: context.clock.monotonic(), backlog: 0 }
     if (context.readOnly === true) return
     this.#scheduleSnapshot()
     this.#isCompacting = pickJob(manifest.runs, this.#tuning) !== undefined
@@ -132,11 +141,13 @@ export class LsmTree implements Table {
     this.#assertOpen()
     this.#channel?.poll()
     if (!this.#active.hasRoom(batch)) {
+      this.#noteFilled()
       this.#blockForFlush()
       this.#rotate(Memtable.capacityFor(batch))
-      this.#observeFlush(this.flush())
+      this.#observeFlush(this.#flush())
     }
     this.#active.apply(batch)
+    this.#publishBacklog()
     this.#generation++
     this.#emptyRanges.noteWritten(batch)
   }
@@ -146,7 +157,33 @@ export class LsmTree implements Table {
     return this.#outstanding.get('flush')?.promise.catch(() => {})
   }
 
-  async flush(): Promise<void> {
+  async flush(isBackground = false): Promise<void> {
+    if (isBackground) return this.#flush()
+    this.#awaitedFlushes++
+    this.#publishBacklog()
+    try {
+      await this.#flush()
+    } finally {
+      this.#awaitedFlushes--
+      this.#publishBacklog()
+    }
+  }
+
+  #noteFilled(): void {
+    const atMs = this.#context.clock.monotonic()
+    const isStalled = this.#memtables.length > 1
+    const bytesPerMs = this.#active.usedBytes / Math.max(1, atMs - this.#filled.atMs)
+    this.#filled = { atMs, backlog: isStalled ? 1 : bytesPerMs / urgent.bytesPerMs }
+    this.#publishBacklog()
+  }
+
+  #publishBacklog(): void {
+    const usedShare = this.#memtables.length > 1 ? this.#active.usedBytes / this.#active.bytes.length : 0
+    const backlog = Math.max(this.#awaitedFlushes, this.#filled.backlog, usedShare / urgent.usedShare)
+    Atomics.store(this.#flushBacklog, 0, 100 * Math.min(1, backlog))
+  }
+
+  async #flush(): Promise<void> {
     this.#assertOpen()
     const flushesBefore = this.#counters.flushes
     const wanted = this.#memtables.filter(({ isEmpty }) => !isEmpty).length
@@ -302,7 +339,12 @@ export class LsmTree implements Table {
 
   /** The worker starts when it is first needed. */
   #connect(): Channel {
-    const setup = { directory: this.#context.directory, tuning: this.#tuning, manifest: this.#files.manifest }
+    const setup = {
+      directory: this.#context.directory,
+      tuning: this.#tuning,
+      manifest: this.#files.manifest,
+      flushBacklog: this.#flushBacklog,
+    }
     const listener: Listener = {
       report: (report) => this.#receive(report),
       died: (error) => {
@@ -360,7 +402,7 @@ export class LsmTree implements Table {
   #scheduleSnapshot(): void {
     if (this.#config.lsmSnapshotIntervalMs === 0) return
     this.#snapshotTimer = this.#context.clock.after(this.#config.lsmSnapshotIntervalMs, () => {
-      this.#observeFlush(this.flush())
+      this.#observeFlush(this.#flush())
       this.#scheduleSnapshot()
     })
   }

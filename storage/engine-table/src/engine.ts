@@ -52,6 +52,8 @@ import { OverlayWriter } from './writer.ts'
 
 /** The overlay is drained at this size if the table is ready for it. */
 const drainAt = { changes: 512, bytes: 1 * MiB }
+/** After a sync, a table that prefers small writes gets them at this size, so that reads wait for less. */
+const earlyDrainAt = { changes: 16, bytes: 64 * KiB }
 /** At this size it is drained even if the table stalls the event loop. */
 const overlayMax = { changes: 65_536, bytes: 64 * MiB }
 /**
@@ -243,7 +245,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     this.assertWritable()
     const position = await this.#batches.sync()
     // A drain may have waited for the log.
-    this.#drainIfReady()
+    this.#drainIfReady(this.stored.table.prefersSmallWrites ? earlyDrainAt : drainAt)
     const { backlog } = this
     if (backlog !== undefined) await backlog
     return position
@@ -340,9 +342,9 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     return isLarge && !this.closed ? (this.stored.table.ready?.() ?? this.#loading) : undefined
   }
 
-  #drainIfReady(): void {
+  #drainIfReady(size = drainAt): void {
     if (this.#refusal !== undefined || this.#loading !== undefined || this.closed) return
-    if (this.#isOverlayAt(drainAt) && this.#isTableReady) this.#startDrain()
+    if (this.#isOverlayAt(size) && this.#isTableReady) this.#startDrain()
   }
 
   /** Drains one step without waiting for the disk. After a miss, the step and those that remain run in the background. */

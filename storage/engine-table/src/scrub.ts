@@ -7,8 +7,8 @@
 
 import { hasCode, messageOf, OrbitError } from '@orbitkv/base'
 import type { Fault, Pace, VerifyReport } from '@orbitkv/engine'
-import type { LogSettings } from '@orbitkv/log'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type LogSettings, scrubUpkeep } from '@orbitkv/log'
+import type { Clock, Timer, Upkeep } from '@orbitkv/runtime'
 
 export interface TableScrubOptions {
   readonly clock: Clock
@@ -27,12 +27,12 @@ export class TableScrub {
   faultCount = 0
   readonly #options: TableScrubOptions
   #timer: Timer | undefined
-  /** Interrupts the pause between two slices. */
-  #wake: (() => void) | undefined
+  readonly #upkeep: Upkeep
   #isStopped = false
 
   constructor(options: TableScrubOptions) {
     this.#options = options
+    this.#upkeep = scrubUpkeep(options)
   }
 
   start(): void {
@@ -45,11 +45,12 @@ export class TableScrub {
   stop(): void {
     this.#isStopped = true
     this.#timer?.cancel()
-    this.#wake?.()
+    this.#upkeep.wake()
   }
 
   async #pass(): Promise<void> {
     const { verify, onFault, directory } = this.#options
+    this.#upkeep.begin()
     try {
       this.faultCount = (await verify((bytes) => this.#wait(bytes))).faults.length
     } catch (error) {
@@ -62,13 +63,8 @@ export class TableScrub {
     this.start()
   }
 
-  #wait(bytes: number): Promise<void> {
-    const { clock, config } = this.#options
+  async #wait(bytes: number): Promise<void> {
     this.scrubbedBytes += bytes
-    return new Promise((resolve) => {
-      this.#wake = resolve
-      if (this.#isStopped) resolve()
-      else this.#timer = clock.after((bytes / config.scrubBytesPerSecond) * 1000, resolve)
-    })
+    if (!this.#isStopped) await this.#upkeep.rest(bytes)
   }
 }

@@ -121,3 +121,7 @@ export function segmentRelations(values: { readonly zeroAheadBytes: number; read
 }
 
 export type LogSettings = Values<typeof logSettings.settings>
+
+export function wantsDirectCommits({ directCommits, zeroAhead }: LogSettings): boolean {
+  return directCommits === 'on' && zeroAhead
+}

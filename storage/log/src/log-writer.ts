@@ -11,6 +11,7 @@
 import { assert, hasCode, KiB, messageOf, OrbitError } from '@orbitkv/base'
 import { engineErrors, type FlushLevel, isRefusal } from '@orbitkv/engine'
 import { changeNow, type DiskFile, writeZeros } from '@orbitkv/runtime'
+import { wantsDirectCommits } from './config.ts'
 import { DirectAppender } from './direct-appender.ts'
 import type { Log, LogAddress, LogOptions } from './log.ts'
 import { rewriteTail, type UnsyncedTail } from './recovery/rewrite-tail.ts'
@@ -137,10 +138,9 @@ export class LogWriter {
 
   /** Prepares to write to a segment that has become the active one. */
   begin(segment: Segment, isDirectoryDirty: boolean): void {
-    const { config } = this.#options
     this.#isDirectoryDirty ||= isDirectoryDirty
     this.#closeDirect()
-    if (config.directCommits === 'on' && config.zeroAhead) this.#awaitsDirect = segment
+    if (wantsDirectCommits(this.#options.config)) this.#awaitsDirect = segment
   }
 
   /** Has `start` make a new segment the active one, and seals `full` as soon as that does not block. */

@@ -1,7 +1,7 @@
 /**
  * The log: an ordered list of segments, of which the active one receives appends. The active segment is built in an
  * image, an in-memory copy of its file. It starts, seals and truncates segments. It leaves writing and syncing to
- * log-writer.ts, the policy for disk space to log-space.ts and for memory to sealed-images.ts, and the meaning of batches to
+ * log-writer.ts, the policy for disk space to log-space.ts and for memory to segment-memory.ts, and the meaning of batches to
  * the engine.
  *
  * Invariants:
@@ -20,11 +20,11 @@ import { LogSpace } from './log-space.ts'
 import { LogWriter } from './log-writer.ts'
 import type { WatermarkPublisher } from './readers/watermark-publisher.ts'
 import type { UnsyncedTail } from './recovery/rewrite-tail.ts'
-import { SealedImages } from './sealed-images.ts'
 import { emptySegmentManifest, type SegmentManifest } from './segment-manifest.ts'
-import { Blocks } from './segments/blocks.ts'
+import { SegmentMemory } from './segment-memory.ts'
+import type { Blocks } from './segments/blocks.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
-import { Images } from './segments/images.ts'
+import type { Images } from './segments/images.ts'
 import type { LiveCopy } from './segments/live-copy.ts'
 import { createSegment, type Segment } from './segments/segment.ts'
 
@@ -61,11 +61,6 @@ export interface LogAddress {
 
 /** Before a direct write, at least this much is allocated beyond the end of a segment that already holds as much. */
 const aheadBytesMin = 256 * KiB
-
-/** Ratio of segment size to streaming buffer (window) size. A 64 MiB segment is streamed through a 4 MiB window. */
-const windowsPerSegment = 16
-/** Minimum window size. With compression, a window must fit several blocks, or blocks would be cut short. */
-const windowBytesMin = { none: 4 * KiB, zstd: 64 * KiB }
 
 /** File descriptors reserved for deletes and compaction. Each segment holds a descriptor, and compaction frees them. */
 const reservedDescriptors = 8
@@ -104,7 +99,7 @@ export class Log {
   /** Tells readers in other processes and threads how far they may read. Absent if this log was opened by a reader. */
   publisher: WatermarkPublisher | undefined
   readonly #writer: LogWriter
-  readonly #sealed: SealedImages
+  readonly #memory: SegmentMemory
   #index: SegmentIndex | undefined
   #isFreed = false
   #nextNumber = 1
@@ -117,28 +112,21 @@ export class Log {
     this.directory = options.directory
     this.space = new LogSpace(options, this)
     this.#writer = new LogWriter(options, this)
-    const { segmentBytes, unpackedBytesMax, checksums, compression, imageBytesMax, residentBytesMax } = options.config
-    // On the in-memory disk a mapping is the file itself, so keeping an image gains nothing.
-    const keepsImages = residentBytesMax === 0 && options.disk.kind !== 'memory'
-    this.images = new Images(align8(segmentBytes), keepsImages ? imageBytesMax : 0, options.clock)
-    this.images.writtenBytes = () => this.#writer.writtenBytes
-    this.images.active = () => this.#active
-    this.images.roomBytes = () => this.#index?.imageRoomBytes() ?? Number.POSITIVE_INFINITY
-    this.#sealed = new SealedImages({
-      clock: options.clock,
-      images: this.images,
-      deadBytesOf: (number) => this.#deadBytesOf(number),
-      // A copy has no checksums of batches, so its reads could not be verified.
-      isLive: checksums === 'always' ? undefined : (number, at) => this.#index?.isSuperseded?.(number, at) === false,
+    this.#memory = new SegmentMemory(options, {
+      segments: this.segments,
+      index: () => this.#index,
+      active: () => this.#active,
+      writtenBytes: () => this.#writer.writtenBytes,
       map: (segment) => {
         this.map(segment)
         // A compaction's output has not been added to the log yet.
         if (this.segments[segment.number] === segment) this.#publishImage(segment)
       },
     })
-    this.copyOf = this.#sealed.copyOf
-    this.windows = new Images(align8(Math.max(windowBytesMin[compression], segmentBytes / windowsPerSegment)))
-    this.blocks = new Blocks({ bytesMax: unpackedBytesMax, checksReads: checksums === 'always' })
+    this.copyOf = this.#memory.copyOf
+    this.images = this.#memory.images
+    this.windows = this.#memory.windows
+    this.blocks = this.#memory.blocks
   }
 
   /** @deprecated Use `publisher`. */
@@ -220,7 +208,7 @@ export class Log {
     this.segments[segment.number] = undefined
     this.bytesOf[segment.number] = noBytes
     this.wordsOf[segment.number] = noWords
-    this.#sealed.forget(segment, releases)
+    this.#memory.forget(segment, releases)
     if (releases) {
       if (segment.mapping === undefined) this.images.giveBack(segment.bytes)
       else segment.mapping.release()
@@ -419,7 +407,7 @@ export class Log {
       const later = this.segments[number]
       if (later === undefined || later.kind === 'sorted') continue
       later.close()
-      this.#sealed.forget(later)
+      this.#memory.forget(later)
       laterPaths.push(later.file.path)
       this.segments[number] = undefined
       this.bytesOf[number] = noBytes
@@ -436,7 +424,7 @@ export class Log {
       segment.unverifiedEnd = address.bytes
       this.#publishImage(segment)
     }
-    this.#sealed.forget(segment)
+    this.#memory.forget(segment)
     segment.cutAt(address.bytes)
     this.#active = segment
     this.#writer.rewind(segment)
@@ -486,15 +474,13 @@ export class Log {
   close(): void {
     this.#isFreed = !this.isReadAfterClose
     this.#writer.close()
-    this.#sealed.close(this.#isFreed)
+    this.#memory.close(this.#isFreed)
     this.publisher?.close()
     for (const segment of this.inOrder()) {
       if (this.isReadAfterClose) segment.mapping = undefined
       else if (segment.mapping === undefined) freeBuffer(segment.bytes as Uint8Array<ArrayBuffer>)
       segment.close()
     }
-    this.images.close()
-    this.windows.close()
   }
 
   /** Starts a new segment with room for `bytes`, and seals the active one as soon as that does not block. */
@@ -529,6 +515,11 @@ export class Log {
     return this.images.areKept || !this.#maps
   }
 
+  /** Whether compaction's outputs have images. */
+  get keepsSortedImages(): boolean {
+    return !this.#maps || this.#memory.keepsSortedImages
+  }
+
   get isReplica(): boolean {
     return this.#options.isReplica === true
   }
@@ -543,13 +534,8 @@ export class Log {
    */
   seal(segment: Segment): void {
     if (!this.#maps || segment.mapping !== undefined) return
-    if (this.#active === undefined) this.#sealed.release(segment)
-    else this.#sealed.keep(segment)
-  }
-
-  /** A segment that a compaction is still writing is not in `segments` yet, and counts as having no dead bytes. */
-  #deadBytesOf(number: number): number {
-    return this.#index === undefined ? 0 : (this.segments[number]?.end ?? 0) - this.#index.liveBytes(number)
+    if (this.#active === undefined) this.#memory.release(segment)
+    else this.#memory.keep(segment)
   }
 
   /** Maps a segment's file. Unlike `seal`, this does not return the segment's in-memory image to the pool. */
@@ -562,7 +548,7 @@ export class Log {
     this.bytesOf[segment.number] = segment.bytes
     this.wordsOf[segment.number] = segment.words
     // Reads past the end of an array are slow, so it has a slot for every segment.
-    this.#sealed.copyOf[segment.number] ??= undefined
+    this.#memory.copyOf[segment.number] ??= undefined
     if (!this.#maps) noteLoadedStore(this.storedBytes)
   }
 

@@ -115,10 +115,10 @@ class AzureObjects implements ObjectStore {
     this.where = `the container ${container.containerName} at ${new URL(container.url).host}`
   }
 
-  async put(key: string, body: Uint8Array, { ifAbsent = false, signal }: PutOptions = {}): Promise<void> {
+  async put(key: string, body: Uint8Array, { ifAbsent = false, signal, upkeep }: PutOptions = {}): Promise<void> {
     const blob = this.#blob(key)
     if (body.length > objectBytesMax) throw objectsErrors.too_large({ key, bytes: body.length, max: objectBytesMax })
-    const checksums = checksumsToText(await makeChecksums(body, this.#clock))
+    const checksums = checksumsToText(await makeChecksums(body, this.#clock, upkeep))
     const metadata = { orbit_bytes: String(body.length), ...(checksums === '' ? {} : { orbit_crc32c: checksums }) }
     // After a retry, only a check before the upload can tell an existing copy from a lost response.
     if (ifAbsent && (await this.head(key, signal && { signal })) !== undefined) {

@@ -6,24 +6,29 @@
  */
 
 import { createHash } from 'node:crypto'
-import { MiB } from '@orbitkv/base'
+import { KiB, MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
-import type { Clock } from '@orbitkv/runtime'
+import { type Clock, Upkeep } from '@orbitkv/runtime'
 
 export const blockBytes = 1 * MiB
 /** The maximum object size. It keeps an object's checksums within S3's 2 KB limit on metadata. */
 export const objectBytesMax = 256 * MiB
 /** Blocks checksummed per turn of the event loop. */
 const blocksPerTurn = 4
+const hashedBytesPerTurn = 512 * KiB
 
 export function blockCount(bytes: number): number {
   return Math.ceil(bytes / blockBytes)
 }
 
-export async function makeChecksums(body: Uint8Array, clock: Clock): Promise<Uint32Array> {
+export async function makeChecksums(
+  body: Uint8Array,
+  clock: Clock,
+  upkeep: Upkeep = Upkeep.urgent(clock),
+): Promise<Uint32Array> {
   const checksums = new Uint32Array(blockCount(body.length))
   for (let block = 0; block < checksums.length; block++) {
-    if (block > 0 && block % blocksPerTurn === 0) await clock.turn()
+    if (block > 0) await upkeep.rest()
     checksums[block] = crc32c(0, body, block * blockBytes, Math.min(body.length, (block + 1) * blockBytes))
   }
   return checksums
@@ -62,9 +67,9 @@ export function checksumsFromText(text: string, bytes: number): Uint32Array | un
 /** The Content-MD5 digest with which the service verifies an upload. */
 export async function md5(body: Uint8Array, clock: Clock): Promise<Buffer> {
   const hash = createHash('md5')
-  for (let offset = 0; offset < body.length; offset += MiB) {
+  for (let offset = 0; offset < body.length; offset += hashedBytesPerTurn) {
     if (offset > 0) await clock.turn()
-    hash.update(body.subarray(offset, offset + MiB))
+    hash.update(body.subarray(offset, offset + hashedBytesPerTurn))
   }
   return hash.digest()
 }

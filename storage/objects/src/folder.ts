@@ -19,6 +19,8 @@ import {
   type RandomUint32,
   readOrZeros,
   readOrZerosAsync,
+  Upkeep,
+  WriteBack,
 } from '@orbitkv/runtime'
 import { blockBytes, blockCount, findDamage, makeChecksums, objectBytesMax } from './checksums.ts'
 import { objectsErrors } from './errors.ts'
@@ -34,7 +36,7 @@ const stagedName = /\.object\.[0-9a-f]{8}\.new$/
  * writes contains a long number or id, so other files are ignored.
  */
 const downloadedName = /^(?!lock\.).*[0-9a-f]{12}/
-/** Bytes read or written per turn of the event loop. */
+/** Bytes read per turn of the event loop. */
 const stepBytes = blockBytes
 /** A few retries suffice, because another process holds the folder's lock only while it writes a small object. */
 const lockRetries = 10
@@ -66,7 +68,8 @@ export class FolderObjects implements ObjectStore {
     this.#options = options
   }
 
-  async put(key: string, body: Uint8Array, { ifAbsent = false, signal }: PutOptions = {}): Promise<void> {
+  async put(key: string, body: Uint8Array, options: PutOptions = {}): Promise<void> {
+    const { ifAbsent = false, signal } = options
     checkKey(key)
     if (body.length > objectBytesMax) throw objectsErrors.too_large({ key, bytes: body.length, max: objectBytesMax })
     const path = this.#pathOf(key)
@@ -74,27 +77,29 @@ export class FolderObjects implements ObjectStore {
     const lock = ifAbsent ? await this.#lock(key, signal) : undefined
     try {
       if (ifAbsent && this.#filesOf(key).length > 0) throw objectsErrors.exists({ key, where: this.where })
-      await this.#write(key, path, body, signal)
+      await this.#write(key, path, body, options)
     } finally {
       lock?.release()
     }
   }
 
-  async #write(key: string, path: string, body: Uint8Array, signal: AbortSignal | undefined): Promise<void> {
+  async #write(key: string, path: string, body: Uint8Array, options: PutOptions): Promise<void> {
     const { disk, clock } = this.#options
+    const { signal, upkeep = Upkeep.urgent(clock) } = options
     // Use a unique name, because another process may be writing the same object.
     const staged = `${path}.${this.#options.randomUint32().toString(16).padStart(8, '0')}${stagedSuffix}`
-    const checksums = await makeChecksums(body, clock)
+    const checksums = await makeChecksums(body, clock, upkeep)
     const tail = encodeTail(body.length, checksums)
     const file = disk.open(staged, 'create')
     try {
-      for (let at = 0; at < body.length; at += stepBytes) {
+      const output = new WriteBack(file)
+      await upkeep.inPieces(body.length, async (start, end) => {
         if (signal?.aborted === true) throw objectsErrors.stopped({ operation: 'writing', key, where: this.where })
-        file.write(body, at, Math.min(stepBytes, body.length - at), at)
+        output.write(body, start, end - start, start)
         // A server's commits may share the queue of writes, and must not wait behind a whole object.
         await file.written?.()
-        await clock.turn()
-      }
+        await output.backlog
+      })
       file.write(tail, 0, tail.length, body.length)
       await file.sync()
       // Backups and cold values are rarely read, so they should not take the page cache from the store.

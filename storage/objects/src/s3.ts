@@ -59,10 +59,14 @@ class S3Objects implements ObjectStore {
     this.where = `the bucket ${bucket} at ${requests.endpoint}`
   }
 
-  async put(key: string, body: Uint8Array, { ifAbsent = false, heedsLock, signal }: PutOptions = {}): Promise<void> {
+  async put(
+    key: string,
+    body: Uint8Array,
+    { ifAbsent = false, heedsLock, signal, upkeep }: PutOptions = {},
+  ): Promise<void> {
     checkKey(key)
     if (body.length > objectBytesMax) throw objectsErrors.too_large({ key, bytes: body.length, max: objectBytesMax })
-    const checksums = checksumsToText(await makeChecksums(body, this.#options.clock))
+    const checksums = checksumsToText(await makeChecksums(body, this.#options.clock, upkeep))
     const metadata = { 'orbit-crc32c': checksums, 'orbit-bytes': String(body.length) }
     // Some services ignore or refuse If-None-Match, so check first as well. On those, a race remains between the check
     // and the put.

@@ -10,6 +10,8 @@
  * 5. Replacing or deleting an object may fail with `objects.retained`. Callers must work without either (write-once.ts).
  */
 
+import type { Upkeep } from '@orbitkv/runtime'
+
 export interface RequestOptions {
   /** Aborts the request with `objects.stopped`. It may or may not have taken effect. */
   readonly signal?: AbortSignal
@@ -26,6 +28,8 @@ export interface ChangeOptions extends RequestOptions {
 export interface PutOptions extends ChangeOptions {
   /** If the key exists, fails with `objects.exists` and leaves the object unchanged. */
   readonly ifAbsent?: boolean
+  /** The job whose pace the checksums and local writes keep. Default: full speed. */
+  readonly upkeep?: Upkeep | undefined
 }
 
 export interface ListOptions extends RequestOptions {

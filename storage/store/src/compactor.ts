@@ -9,7 +9,7 @@
 
 import { hasCode, isError, OrbitError } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
-import { type Clock, Sleeper, type Timer } from '@orbitkv/runtime'
+import { type Clock, Sleeper, type Timer, Upkeep } from '@orbitkv/runtime'
 import { idlePace, paceOf } from './compaction-pace.ts'
 import type { StoreConfig } from './config.ts'
 import type { History } from './history.ts'
@@ -24,8 +24,6 @@ const recordsPerCheck = 4096
  * been written, which keeps each trim small.
  */
 const recordsPerTick = 512
-/** Caps the pause after a slice, whose duration may include time spent waiting for the disk. */
-const sleepMsMax = 50
 /** A writer waits at most this long per slice, because a slice may itself be blocked by verification or the disk. */
 const waitMsPerSlice = 4
 /**
@@ -71,17 +69,16 @@ export class Compactor {
   #recordsSinceWait = 0
   #waiters = 0
   #slicesDone = 0
-  /** Compaction sleeps between slices, and throttled writers sleep during them. */
-  readonly #compaction: Sleeper
+  readonly #compaction: Upkeep
+  /** Throttled writers sleep during slices. */
   readonly #writers: Sleeper
   /** Whether compaction is pausing between two slices. */
   #isPausing = false
-  /** When the current slice started. */
-  #resumedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: CompactorOptions) {
     this.#options = options
-    this.#compaction = new Sleeper(options.clock)
+    const share = (): number => (this.#waiters > 0 || this.#stopped ? 1 : 1 / (1 + this.#pace.pauseFactor))
+    this.#compaction = new Upkeep(options.clock, { share })
     this.#writers = new Sleeper(options.clock)
     if (options.config.compaction && options.engine.capabilities.compaction) this.#schedule()
     else this.#stopped = true
@@ -150,7 +147,7 @@ export class Compactor {
   }
 
   get #isBlockedOnDisk(): boolean {
-    return !this.#isPausing && this.#options.clock.monotonic() - this.#resumedMs > sliceMsMax
+    return !this.#isPausing && this.#compaction.workedMs > sliceMsMax
   }
 
   /** Rewrites the whole store or, if there is not enough space, only the parts with garbage, one at a time. */
@@ -177,13 +174,7 @@ export class Compactor {
 
   /** Compacts without sleeping between slices. These slices also count as progress for throttled writers. */
   #compactNow(scope: 'garbage' | 'all'): Promise<number> {
-    const { engine, clock } = this.#options
-    const pause = async (): Promise<void> => {
-      this.#slicesDone++
-      this.#writers.wake()
-      await clock.turn()
-    }
-    return this.hurry(() => engine.compact(scope, pause))
+    return this.hurry(() => this.#options.engine.compact(scope, this.#pause))
   }
 
   /**
@@ -200,17 +191,15 @@ export class Compactor {
     }
   }
 
-  /** Called between two slices of compaction. */
+  /** Called between two pieces of compaction. A slice has one or more. */
   readonly #pause = async (): Promise<void> => {
-    const { clock } = this.#options
+    const rest = this.#compaction.rest()
+    if (rest === undefined) return
     this.#slicesDone++
     this.#writers.wake()
-    const workedMs = clock.monotonic() - this.#resumedMs
     this.#isPausing = true
-    if (this.#waiters > 0 || this.#stopped || workedMs <= 0) await clock.turn()
-    else await this.#compaction.sleep(Math.min(workedMs * this.#pace.pauseFactor, sleepMsMax))
+    await rest
     this.#isPausing = false
-    this.#resumedMs = clock.monotonic()
   }
 
   stop(): void {
@@ -262,7 +251,7 @@ export class Compactor {
 
   async #run(): Promise<void> {
     const { engine, clock } = this.#options
-    this.#resumedMs = clock.monotonic()
+    this.#compaction.begin()
     try {
       const freedBytes = await engine.compact('garbage', this.#pause)
       this.#failure = undefined

@@ -1,7 +1,7 @@
 /** Deletes expired keys in the background, in bounded slices and without waiting for the disk on the event loop. */
 
 import { retryCold } from '@orbitkv/engine'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, shareOfBacklog, type Timer, Upkeep } from '@orbitkv/runtime'
 import type { ExpiryIndex } from './expiry-index.ts'
 
 /**
@@ -10,9 +10,9 @@ import type { ExpiryIndex } from './expiry-index.ts'
  */
 export type Expired = 'done' | 'later' | 'never'
 
-const keysPerSlice = 500
-/** The pause between slices, which lets other work run. */
-const sliceGapMs = 1
+const keysPerPiece = { min: 32, max: 500 }
+/** Deletion runs at full speed once it is this far behind. Reads never see an expired key, so only space is at stake. */
+const lateMsMax = 20_000
 /**
  * The longest timer delay. Expiry times follow the wall clock, which may jump, so they are checked at least this often.
  */
@@ -22,6 +22,8 @@ export class Expirer {
   readonly #expiries: ExpiryIndex
   readonly #clock: Clock
   readonly #expire: (limit: number) => Expired
+  readonly #upkeep: Upkeep
+  #keyCount = keysPerPiece.max
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
   #stopped = true
@@ -31,6 +33,8 @@ export class Expirer {
     this.#expiries = expiries
     this.#clock = clock
     this.#expire = expire
+    const share = (): number => shareOfBacklog((clock.now() - this.#dueAt) / lateMsMax)
+    this.#upkeep = new Upkeep(clock, { share, keepsAlive: false })
   }
 
   start(): void {
@@ -63,7 +67,7 @@ export class Expirer {
     this.#timer?.cancel()
   }
 
-  #schedule(delayMsMin = sliceGapMs): void {
+  #schedule(after?: Expired): void {
     this.#timer?.cancel()
     this.#timer = undefined
     const next = this.#expiries.next()
@@ -72,14 +76,20 @@ export class Expirer {
       return
     }
     this.#dueAt = next
-    const delayMs = Math.min(Math.max(next - this.#clock.now(), delayMsMin), sleepMsMax)
-    this.#timer = this.#clock.after(delayMs, () => {
-      const expired = retryCold(() =>
-        this.#isActive && this.isDue(this.#clock.now()) ? this.#expire(keysPerSlice) : 'done',
-      )
-      if (typeof expired === 'string') this.#continue(expired)
-      else expired.then(this.#continue, () => this.#continue('later'))
-    })
+    const delayMs = after === 'later' ? sleepMsMax : Math.min(next - this.#clock.now(), sleepMsMax)
+    if (after === 'done' && delayMs <= 0) {
+      this.#keyCount = Math.min(Math.max(this.#upkeep.nextCount(this.#keyCount), keysPerPiece.min), keysPerPiece.max)
+      this.#timer = this.#upkeep.afterRest(this.#deleteSome)
+    } else this.#timer = this.#clock.after(Math.max(1, delayMs), this.#deleteSome)
+  }
+
+  readonly #deleteSome = (): void => {
+    this.#upkeep.begin()
+    const expired = retryCold(() =>
+      this.#isActive && this.isDue(this.#clock.now()) ? this.#expire(this.#keyCount) : 'done',
+    )
+    if (typeof expired === 'string') this.#continue(expired)
+    else expired.then(this.#continue, () => this.#continue('later'))
   }
 
   get #isActive(): boolean {
@@ -87,6 +97,6 @@ export class Expirer {
   }
 
   readonly #continue = (expired: Expired): void => {
-    if (expired !== 'never' && !this.#stopped) this.#schedule(expired === 'later' ? sleepMsMax : sliceGapMs)
+    if (expired !== 'never' && !this.#stopped) this.#schedule(expired)
   }
 }

@@ -10,13 +10,13 @@ import type { Clock, Timer, TimerOptions } from '@orbitkv/runtime'
 export class SteadyClock implements Clock {
   /** How far this clock was ahead of the wall clock at the last reading. */
   skewMs = 0
-  readonly #clock: Clock
+  readonly base: Clock
   #newest = 0
   /** The offset that converts the monotonic clock to the store's time. Set only while the wall clock is behind. */
   #offsetMs: number | undefined
 
   constructor(clock: Clock) {
-    this.#clock = clock
+    this.base = clock
   }
 
   now(): number {
@@ -25,7 +25,7 @@ export class SteadyClock implements Clock {
 
   /** Returns the current time, after first advancing this clock to `time` if that is later. */
   notBefore(time: number): number {
-    const wall = this.#clock.now()
+    const wall = this.base.now()
     if (wall >= this.#newest && wall >= time) {
       this.#offsetMs = undefined
       this.#newest = wall
@@ -44,7 +44,7 @@ export class SteadyClock implements Clock {
   }
 
   #advanceMonotonically(time: number): number {
-    const monotonic = this.#clock.monotonic()
+    const monotonic = this.base.monotonic()
     const now = monotonic + (this.#offsetMs ?? Number.NEGATIVE_INFINITY)
     const least = Math.max(this.#newest, time)
     if (now < least) this.#offsetMs = least - monotonic
@@ -53,18 +53,18 @@ export class SteadyClock implements Clock {
   }
 
   monotonic(): number {
-    return this.#clock.monotonic()
+    return this.base.monotonic()
   }
 
   after(delayMs: number, run: () => void, options?: TimerOptions): Timer {
-    return this.#clock.after(delayMs, run, options)
+    return this.base.after(delayMs, run, options)
   }
 
   turn(): Promise<void> {
-    return this.#clock.turn()
+    return this.base.turn()
   }
 
   sleep(ms: number): Promise<void> {
-    return this.#clock.sleep(ms)
+    return this.base.sleep(ms)
   }
 }

@@ -20,6 +20,7 @@ import {
 } from '@orbitkv/engine'
 import type { OpenObjectsOptions } from '@orbitkv/objects'
 import type { Timer } from '@orbitkv/runtime'
+import { Upkeep } from '@orbitkv/runtime'
 import {
   addSample,
   applyCopyMarks,
@@ -47,8 +48,6 @@ import { WarmTier } from './warm.ts'
 
 /** Passes per age threshold. Data moves late by at most one interval between them. */
 const passesPerThreshold = 24
-/** After each slice, an automatic pass sleeps for this multiple of the slice's duration, up to `msMax`. */
-const rest = { times: 4, msMax: 20 }
 /** The maximum number of attempts to move files to the warm tier while compaction keeps replacing them. */
 const warmRoundsMax = 4
 
@@ -178,7 +177,7 @@ class StoreTiering implements Tiering, StoreTiers {
 
   move(to?: Tier): Promise<TierStatus> {
     const { config } = this.#options
-    const pause = this.#newPause(0)
+    const pause = this.#newPause('awaited')
     return this.#pass('move', async (ownership) => {
       const everything = { time: Number.POSITIVE_INFINITY, revision: this.#engine.publishedRevision }
       if (to === undefined) return this.#moveByAge(ownership, true, pause)
@@ -198,12 +197,12 @@ class StoreTiering implements Tiering, StoreTiers {
       // Copies that are made from now on are not affected.
       const time = Math.min(before.getTime(), this.#options.clock.now() + 1)
       if (time > catalog.releasedBefore) catalog.releasedBefore = time
-      await this.#collect(ownership, this.#newPause(0))
+      await this.#collect(ownership, this.#newPause('awaited'))
     })
   }
 
   claim(): Promise<TierStatus> {
-    return this.#claim(this.#newPause(0))
+    return this.#claim(this.#newPause('awaited'))
   }
 
   retain(retention: Retention): void {
@@ -240,7 +239,7 @@ class StoreTiering implements Tiering, StoreTiers {
       const known = (): Map<string, ColdObject> => new Map(objectsOf(ownership.catalog))
       try {
         if (this.#options.config.coldTarget !== '')
-          await ownership.claim(() => this.#tiers.referencedObjects(this.#newPause(0)))
+          await ownership.claim(() => this.#tiers.referencedObjects(this.#newPause('awaited')))
       } finally {
         // A lost marker may have protected any object, so protect them all now: the next repair cannot tell.
         if (rebuilt.length > 0) for (const object of known().values()) object.keptAt = clock.now()
@@ -257,7 +256,7 @@ class StoreTiering implements Tiering, StoreTiers {
   }
 
   #findLosses(): Promise<ColdLoss[]> {
-    return findColdLosses(this.#engine, this.#storage, this.#newPause(0))
+    return findColdLosses(this.#engine, this.#storage, this.#newPause('awaited'))
   }
 
   #load(): Ownership | undefined {
@@ -290,7 +289,7 @@ class StoreTiering implements Tiering, StoreTiers {
       const again = (): void => {
         if (!this.#stopping.signal.aborted) this.#schedule(Math.min(hour, thresholdMs / passesPerThreshold))
       }
-      this.#pass('move', (ownership) => this.#moveByAge(ownership, false, this.#newPause(rest.times))).then(
+      this.#pass('move', (ownership) => this.#moveByAge(ownership, false, this.#newPause('background'))).then(
         again,
         again,
       )
@@ -322,7 +321,7 @@ class StoreTiering implements Tiering, StoreTiers {
     const end = (): void => {
       this.#isCatchingUp = false
     }
-    const pass = isReleaseDue ? this.release(new Date(requested)) : this.#claim(this.#newPause(rest.times))
+    const pass = isReleaseDue ? this.release(new Date(requested)) : this.#claim(this.#newPause('background'))
     pass.then(end, end)
   }
 
@@ -413,14 +412,13 @@ class StoreTiering implements Tiering, StoreTiers {
     return ownership.collect(() => this.#tiers.referencedObjects(pause), this.#retention)
   }
 
-  #newPause(restTimes: number): Pause {
+  #newPause(kind: 'awaited' | 'background'): Pause {
     const { clock } = this.#options
-    let resumedMs = clock.monotonic()
+    const { signal } = this.#stopping
+    const upkeep = kind === 'awaited' ? Upkeep.urgent(clock) : new Upkeep(clock, { signal })
     return async () => {
-      const restMs = Math.min(rest.msMax, restTimes * (clock.monotonic() - resumedMs))
-      await (restMs < 1 ? clock.turn() : clock.sleep(restMs))
-      this.#stopping.signal.throwIfAborted()
-      resumedMs = clock.monotonic()
+      await upkeep.rest()
+      signal.throwIfAborted()
     }
   }
 

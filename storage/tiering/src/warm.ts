@@ -6,14 +6,13 @@
  */
 
 import { basename, dirname, resolve } from 'node:path'
-import { assert, hasCode, MiB } from '@orbitkv/base'
+import { assert, hasCode } from '@orbitkv/base'
 import { type EngineTiers, engineErrors, type Pause } from '@orbitkv/engine'
 import { dataDirectoryNames } from '@orbitkv/log/layout'
-import { type Disk, makeDurableDirectory, readOrZerosAsync } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory, readOrZerosAsync, upkeepPieceBytes, WriteBack } from '@orbitkv/runtime'
 import { isCopied, readCatalog } from './catalog.ts'
 import { tierErrors } from './errors.ts'
 
-const copiedBytesPerSlice = 1 * MiB
 /** The temporary name of a link or recalled file, before it is renamed into place. */
 const stagedName = 'tiers.staged'
 
@@ -124,15 +123,17 @@ export class WarmTier {
       opened.push(source)
       const target = disk.open(to, 'create')
       opened.push(target)
-      const buffer = new Uint8Array(copiedBytesPerSlice)
+      const output = new WriteBack(target)
+      const buffer = new Uint8Array(upkeepPieceBytes)
       const refuse = (offset: number): never => {
         throw engineErrors.corrupt({ file: from, offset, problem: 'the disk cannot read this block' })
       }
       for (let offset = 0, size = source.size(); offset < size; ) {
         const bytes = await readOrZerosAsync(source, buffer, 0, Math.min(buffer.length, size - offset), offset, refuse)
         if (bytes === 0) throw engineErrors.corrupt({ file: from, offset, problem: 'it shrank while it was copied' })
-        target.write(buffer, 0, bytes, offset)
+        output.write(buffer, 0, bytes, offset)
         offset += bytes
+        await output.backlog
         await pause()
       }
       await target.sync()

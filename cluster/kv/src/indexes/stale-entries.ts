@@ -6,7 +6,8 @@
  */
 
 import { attempts } from '@orbitkv/engine'
-import { Pacer, type Shard } from '@orbitkv/shard'
+import { Upkeep } from '@orbitkv/runtime'
+import type { Shard } from '@orbitkv/shard'
 import type { StoreIndex } from '@orbitkv/store'
 import { append } from '../writes.ts'
 import { entriesPerStep, indexesOf, loadEntries, recordOf } from './entries.ts'
@@ -61,11 +62,11 @@ export class StaleEntries {
 
   async #run(index: StoreIndex): Promise<void> {
     const shard = this.#shard
-    const pacer = new Pacer(shard.clock)
+    const upkeep = new Upkeep(shard.clock)
     this.#isRunning = true
     try {
       for (const loaded of this.sweep(index)) {
-        await (loaded ?? shard.commit().then(() => pacer.rest()))
+        await (loaded ?? shard.commit().then(() => upkeep.rest()))
         shard.signal.throwIfAborted()
         shard.store.owner.beginTurn()
       }

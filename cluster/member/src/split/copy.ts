@@ -20,7 +20,8 @@ import {
   replicationErrors,
   writeStateFile,
 } from '@orbitkv/replication'
-import { Pacer, readOwnership } from '@orbitkv/shard'
+import { Upkeep } from '@orbitkv/runtime'
+import { readOwnership } from '@orbitkv/shard'
 import { isCancelled } from '../admin/splits.ts'
 import type { ClusterClient } from '../client.ts'
 import { type CopyStep, chunkBytesMax, type SourceProtocol, sourceMethod } from './source.ts'
@@ -107,12 +108,12 @@ export class SplitCopy {
 
   async #extend({ batches, limit, parentCommitted }: Extract<CopyStep, { kind: 'extend' }>): Promise<boolean> {
     const { log } = this.#copy.store
-    const pacer = new Pacer(this.#context.clock)
+    const upkeep = new Upkeep(this.#context.clock)
     this.#start ??= { own: log.head, parent: parentCommitted }
     await this.#copy.extend(batches, limit ?? Number.POSITIVE_INFINITY)
     if ((batches?.length ?? 0) <= chunkBytesMax / 2) return false
     const isGaining = log.head - this.#start.own > catchUpFactorMin * (parentCommitted - this.#start.parent)
-    if (isGaining && limit === undefined) await pacer.rest()
+    if (isGaining && limit === undefined) await upkeep.rest()
     return true
   }
 
@@ -125,10 +126,11 @@ export class SplitCopy {
 
   async *#snapshot(parent: number, isWanted: () => boolean): AsyncGenerator<Uint8Array> {
     const { throttle, clock, shard } = this.#context
-    const pacer = new Pacer(clock)
+    const upkeep = new Upkeep(clock)
     for (let chunk = await this.#ask(parent, 'chunk'); chunk !== undefined; chunk = await this.#ask(parent, 'chunk')) {
       throttle.charge(chunk.length)
-      await pacer.rest(throttle.delayMs)
+      await Promise.all([upkeep.rest(), clock.sleep(throttle.delayMs)])
+      upkeep.begin()
       if (!isWanted()) throw replicationErrors.not_ready({ shard })
       yield chunk
     }

@@ -5,7 +5,7 @@
 
 import { assert, MiB } from '@orbitkv/base'
 import { crc32c, writeUint64 } from '@orbitkv/bytes'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, WriteBack } from '@orbitkv/runtime'
 import {
   type BlockKind,
   blockBytesMax,
@@ -25,6 +25,7 @@ const unsyncedBytesMax = 16 * MiB
 export class CheckpointWriter {
   readonly #disk: Disk
   readonly #file: DiskFile
+  readonly #output: WriteBack
   readonly #seed: number
   readonly #bytes = new Uint8Array(blockBytesMax)
   readonly #words = new Uint32Array(this.#bytes.buffer)
@@ -40,6 +41,7 @@ export class CheckpointWriter {
     this.#seed = seed
     if (disk.exists(path)) disk.remove(path)
     this.#file = disk.open(path, 'create')
+    this.#output = new WriteBack(this.#file)
   }
 
   /** Bytes written so far. */
@@ -79,7 +81,7 @@ export class CheckpointWriter {
 
   /** Syncs the file if the unsynced bytes have reached the limit, and frees their page cache, since only opening reads them. */
   async syncSome(): Promise<void> {
-    if (this.#unsyncedBytes < unsyncedBytesMax) return
+    if (this.#unsyncedBytes < unsyncedBytesMax) return this.#output.backlog
     this.#unsyncedBytes = 0
     await this.#file.sync()
     await this.#file.dropCached(0, this.#fileBytes)
@@ -127,7 +129,7 @@ export class CheckpointWriter {
     words[blockHead.words / 4] = this.#at - headWords
     words[blockHead.ordinal / 4] = this.#blocks
     words[blockHead.checksum / 4] = crc32c(this.#seed, this.#bytes, blockHead.kind, end)
-    this.#file.write(this.#bytes, 0, end, this.#fileBytes)
+    this.#output.write(this.#bytes, 0, end, this.#fileBytes)
     this.#fileBytes += end
     this.#unsyncedBytes += end
     this.#blocks++

@@ -13,9 +13,9 @@
  * progress is abandoned and due again afterwards.
  */
 
-import { KiB, MiB, OrbitError } from '@orbitkv/base'
+import { GiB, KiB, MiB, OrbitError } from '@orbitkv/base'
 import { type BatchDirectory, checkpointPath, type Log, type LogBase, shardDirectoryOf } from '@orbitkv/log'
-import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, Sleeper } from '@orbitkv/runtime'
+import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, Upkeep } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import { shareBytesOf } from '../memory/memory.ts'
 import type { Horizon } from '../sorted/compaction-policy.ts'
@@ -43,6 +43,8 @@ export interface CheckpointsOptions {
   readonly isStopping: () => boolean
   /** Whether a caller is waiting for the checkpoint to finish, in which case it does not sleep between time slices. */
   readonly isAwaited: () => boolean
+  /** The pause of a compaction that waits for the checkpoint, which then takes over its pace. */
+  readonly inheritedPause: () => Promise<void> | undefined
 }
 
 /** How the store was opened. */
@@ -80,17 +82,15 @@ const overdueFactor = 4
 const essential = { always: 8, perByte: 10 }
 /**
  * A checkpoint is due once the input files of pending compactions take this `share` of the store, but not before they
- * are `perByteMin` times its size.
+ * are `perByteMin` times its size. Up to the limits of `spared`, it waits until they are `perByte` times its size.
  */
-const pendingMax = { share: 1 / 16, perByteMin: 2 }
+const pendingMax = { share: 1 / 16, perByteMin: 2, perByte: 10, spared: { share: 1 / 4, bytes: 1 * GiB } }
 /** A checkpoint is outdated once the log written since is this fraction of the store. */
 const outdatedShare = 1 / 32
 /** Fraction of an outdated checkpoint's size that counts as garbage, since the next compaction removes the file. */
 const garbageShare = 1 / 3
-/**
- * Pause between time slices. Running a slice on every event loop iteration would starve other work and delay replies.
- */
-const pauseMs = 1
+/** The share of the time that a checkpoint takes while nothing waits for it. */
+const idleShare = 1 / 8
 /**
  * After a checkpoint of at least `fromBytes`, the next one waits `ms`. Otherwise a busy store would constantly write
  * checkpoints only for compaction to remove them. Essential ones do not wait.
@@ -113,7 +113,7 @@ export class Checkpoints {
   #isWanted = false
   #isReading = false
   #shouldYield = false
-  readonly #sleeper: Sleeper
+  readonly #upkeep: Upkeep
   /** Whether the last checkpoint is still on disk, that is, compaction has not invalidated it. */
   #isOnDisk = false
   #count = 0
@@ -122,7 +122,7 @@ export class Checkpoints {
 
   constructor(options: CheckpointsOptions) {
     this.#options = options
-    this.#sleeper = new Sleeper(options.clock)
+    this.#upkeep = new Upkeep(options.clock, { share: () => (options.isAwaited() ? 1 : idleShare) })
   }
 
   /** True while a checkpoint is reading the indexes. No version may be dropped meanwhile. */
@@ -228,8 +228,12 @@ export class Checkpoints {
   /** Whether pending compactions hold so much disk space that a checkpoint should commit them. */
   get #isCommitDue(): boolean {
     const { log, pending } = this.#options
-    if (pending.bytes === 0 || pending.bytes < pendingMax.perByteMin * (this.#last?.bytes ?? 0)) return false
-    return pending.bytes >= log.storedBytes * pendingMax.share
+    const { share, perByteMin, perByte, spared } = pendingMax
+    const lastBytes = this.#last?.bytes ?? 0
+    if (pending.bytes === 0 || pending.bytes < perByteMin * lastBytes) return false
+    const { storedBytes } = log
+    const sparedBytes = Math.min(perByte * lastBytes, spared.share * storedBytes, spared.bytes)
+    return pending.bytes >= Math.max(share * storedBytes, sparedBytes)
   }
 
   /**
@@ -239,6 +243,7 @@ export class Checkpoints {
    */
   async create(): Promise<number> {
     const before = this.#last
+    this.#upkeep.begin()
     try {
       const settledPosition = (): number => this.#options.horizon().position
       await this.#create({ ...this.#options, settledPosition, pause: this.#pause })
@@ -261,12 +266,12 @@ export class Checkpoints {
 
   /** Cuts the current pause short because a caller is now waiting. */
   skipPause(): void {
-    this.#sleeper.wake()
+    this.#upkeep.wake()
   }
 
-  readonly #pause = (): Promise<void> => {
-    const { clock, isAwaited } = this.#options
-    return isAwaited() ? clock.turn() : this.#sleeper.sleep(pauseMs)
+  readonly #pause = async (): Promise<void> => {
+    const { isAwaited, inheritedPause } = this.#options
+    await ((isAwaited() ? undefined : inheritedPause()) ?? this.#upkeep.rest())
   }
 
   /** Writes a final checkpoint if it is worthwhile. Call after writes have stopped and the log is durable. */

@@ -10,8 +10,8 @@
 import { hasCode } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 import { type BatchDirectory, checkpointPath, type Log, type LogBase } from '@orbitkv/log'
-import type { Clock, Disk } from '@orbitkv/runtime'
-import type { LogConfig } from '../config.ts'
+import { type Clock, type Disk, upkeepPieceBytes } from '@orbitkv/runtime'
+import { type LogConfig, piecesPerSlice } from '../config.ts'
 import { LeafCopy, leafEntryWords } from '../ordered/leaf-copy.ts'
 import { tableCount } from '../point/point-index.ts'
 import { hashBits } from '../point/point-table.ts'
@@ -55,10 +55,6 @@ class Stopped extends Error {}
 
 /** Approximate number of hash table entries written per step, a fraction of a time slice. */
 const entriesPerStep = 2048
-/**
- * A checkpoint's time slices last this fraction of `sliceMs`. They are short because incoming requests wait for them.
- */
-const sliceShare = 1 / 4
 /** A checkpoint that has fallen behind the writers extends a slice by up to this many times `sliceMs`. */
 const catchUpFactor = 8
 /** The file's blocks are filled with items, which cannot span blocks. This many hash table entries form one item. */
@@ -104,6 +100,7 @@ class CheckpointTask {
   /** Whether the manifest on disk may be the one that only this checkpoint matches. */
   #mayBeNeeded = false
   #sliceEndMs = Number.NEGATIVE_INFINITY
+  #sliceEndBytes = 0
 
   constructor(options: WriteCheckpointOptions) {
     this.#options = options
@@ -349,7 +346,10 @@ class CheckpointTask {
   #hasTimeLeft(): boolean {
     const { clock, config, bytesOwed } = this.#options
     const overMs = clock.monotonic() - this.#sliceEndMs
-    return overMs < 0 || (overMs < catchUpFactor * config.sliceMs && this.#writer.bytes < bytesOwed())
+    const { bytes } = this.#writer
+    return (
+      (overMs < 0 && bytes < this.#sliceEndBytes) || (overMs < catchUpFactor * config.sliceMs && bytes < bytesOwed())
+    )
   }
 
   /** Yields to the event loop, then starts the next time slice. */
@@ -358,7 +358,8 @@ class CheckpointTask {
     await this.#writer.syncSome()
     await pause()
     this.#throwIfStopped()
-    this.#sliceEndMs = clock.monotonic() + config.sliceMs * sliceShare
+    this.#sliceEndMs = clock.monotonic() + config.sliceMs / piecesPerSlice
+    this.#sliceEndBytes = this.#writer.bytes + upkeepPieceBytes
   }
 
   #throwIfStopped(): void {

@@ -66,7 +66,7 @@ function make(residents: readonly number[], residentBytesMax: number) {
     turn: () => simulated.turn(),
   }
   const accesses = new Accesses(log)
-  const residency = new Residency({ log, clock, config: { residentBytesMax, sliceMs: 2 }, accesses })
+  const residency = new Residency({ log, clock, config: { residentBytesMax }, accesses })
   return { said, made, segments, accesses, residency, waitsMs }
 }
 

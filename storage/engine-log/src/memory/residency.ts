@@ -5,21 +5,21 @@
  * least-read segments, so that the kernel does not evict hot pages instead. Well under the budget, it reads ahead hot
  * segments that are not fully resident. Without a budget it does nothing and leaves paging to the kernel.
  *
- * Invariants: work runs in 1 MiB steps, blocks the event loop for about `sliceMs` at most, and takes at most a tenth of
+ * Invariants: work runs in 1 MiB steps, and takes at most a tenth of
  * the loop's time, so a round over many segments can exceed a second. Eviction never changes what a reader sees: clean
  * pages are reloaded from the file, and pages modified by stray writes are kept.
  */
 
 import { MiB } from '@orbitkv/base'
 import type { Log, Segment } from '@orbitkv/log'
-import type { Clock, Mapping, Timer } from '@orbitkv/runtime'
+import { type Clock, type Mapping, type Timer, Upkeep } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { Accesses } from './accesses.ts'
 
 export interface ResidencyOptions {
   readonly log: Pick<Log, 'inOrder' | 'segments'>
   readonly clock: Clock
-  readonly config: Pick<LogConfig, 'residentBytesMax' | 'sliceMs'>
+  readonly config: Pick<LogConfig, 'residentBytesMax'>
   readonly accesses: Accesses
 }
 
@@ -27,8 +27,7 @@ const everyMs = 1000
 const stepBytes = 1 * MiB
 /** Bytes whose residency is queried per step. */
 const measureBytes = 16 * MiB
-/** The pause after each time slice, as a multiple of `sliceMs`. */
-const idleSlices = 9
+const timeShare = 1 / 10
 /** Maximum read-ahead per round, which keeps rounds short and leaves disk bandwidth for other work. */
 const aheadBytesMax = 64 * MiB
 /** Read-ahead stops at this fraction of the budget, so that it does not immediately cause evictions. */
@@ -48,9 +47,7 @@ export class Residency {
   #timer: Timer | undefined
   #isStopped = false
   #running: Promise<void> | undefined
-  #sliceEndMs = 0
-  /** Ends the pause between two time slices early. */
-  #wake: (() => void) | undefined
+  readonly #upkeep: Upkeep
   #mappedBytes = 0
   #residentBytes = 0
   #hotSegments = 0
@@ -60,6 +57,7 @@ export class Residency {
 
   constructor(options: ResidencyOptions) {
     this.#options = options
+    this.#upkeep = new Upkeep(options.clock, { share: () => timeShare, keepsAlive: false })
   }
 
   start(): void {
@@ -70,7 +68,7 @@ export class Residency {
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#timer?.cancel()
-    this.#wake?.()
+    this.#upkeep.wake()
     await this.#running
   }
 
@@ -110,7 +108,7 @@ export class Residency {
   /** Measures all mappings, then evicts or reads ahead as needed. */
   async round(): Promise<void> {
     const { residentBytesMax } = this.#options.config
-    this.#sliceEndMs = Number.NEGATIVE_INFINITY
+    this.#upkeep.begin()
     const mapped = await this.#measure()
     this.#options.accesses.cool()
     const hottest = mapped.toSorted((a, b) => b.heat - a.heat)
@@ -190,7 +188,7 @@ export class Residency {
   ): Promise<boolean> {
     const { mapping } = target
     for (let start = 0; ; start += bytes) {
-      await this.#pause()
+      if (!this.#isStopped) await this.#upkeep.rest()
       if (this.#isStopped || !this.#isMapped(target)) return false
       if (start >= mapping.bytes.length) return true
       run(start, Math.min(bytes, mapping.bytes.length - start))
@@ -199,17 +197,6 @@ export class Residency {
 
   #isMapped({ segment, mapping }: Pick<Mapped, 'segment' | 'mapping'>): boolean {
     return this.#options.log.segments[segment.number] === segment && segment.mapping === mapping
-  }
-
-  /** Yields to the event loop if the time slice is used up. */
-  async #pause(): Promise<void> {
-    const { clock, config } = this.#options
-    if (clock.monotonic() < this.#sliceEndMs || this.#isStopped) return
-    await new Promise<void>((resolve) => {
-      this.#wake = resolve
-      this.#timer = clock.after(config.sliceMs * idleSlices, resolve)
-    })
-    this.#sliceEndMs = clock.monotonic() + config.sliceMs
   }
 }
 

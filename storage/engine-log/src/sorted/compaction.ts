@@ -2,7 +2,7 @@
  * Online compaction: rewrites a set of input segments into sorted segments that hold only the records still needed,
  * while reads and writes continue. Spec: docs/formats/sorted-v1.md
  *
- *   check   Read every input byte from disk and verify it. Collect the deletes to keep and, in a partial compaction,
+ *   check   Read every input byte and verify it. Collect the deletes to keep and, in a partial compaction,
  *           the records of all keys, both newest and superseded.
  *   write   Copy the needed records to new segments in key order. A partial compaction sorts the collected records; a
  *           full one scans the ordered indexes.
@@ -46,8 +46,8 @@ import {
   segmentHeaderBytes,
   sortedFooterBytes,
 } from '@orbitkv/log'
-import type { Clock, Disk } from '@orbitkv/runtime'
-import type { LogConfig } from '../config.ts'
+import { type Clock, type Disk, upkeepPieceBytes } from '@orbitkv/runtime'
+import { type LogConfig, piecesPerSlice } from '../config.ts'
 import type { ValueMover } from '../tiers/value-mover.ts'
 import { prefetchKeysMax } from '../versions/prefetch.ts'
 import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
@@ -170,7 +170,9 @@ class Compaction {
   #mayBeListed = false
   #sliceEndMs = Number.NEGATIVE_INFINITY
   #copiedSinceCheck = 0
-  readonly #hasTimeLeft = (): boolean => this.#options.clock.monotonic() < this.#sliceEndMs
+  #sliceBytes = 0
+  readonly #hasTimeLeft = (): boolean =>
+    this.#sliceBytes < upkeepPieceBytes && this.#options.clock.monotonic() < this.#sliceEndMs
   readonly #record = new LogRecord()
   readonly #other = new LogRecord()
   readonly #source = new LogRecord()
@@ -205,6 +207,7 @@ class Compaction {
         windows: this.#options.log.windows,
         trustsBatches: true,
         readsOnLoop: true,
+        prefersImage: true,
         visit: (record, offset) => {
           if (this.#options.order === 'records') this.#list(record, segment.number, offset >>> 3)
           if (record.isPut || record.revision < this.#deletesFrom) return
@@ -217,7 +220,10 @@ class Compaction {
           segment.markDamaged(offset, problem)
           throw engineErrors.corrupt({ file: segment.file.path, offset, problem })
         },
-        step: () => (this.#hasTimeLeft() ? this.#throwIfStopped() : this.#slice()),
+        step: (bytes) => {
+          this.#sliceBytes += bytes
+          return this.#hasTimeLeft() ? this.#throwIfStopped() : this.#slice()
+        },
       })
       // The kernel evicts pages that were read once before those that are mapped, and the copy needs these again.
       segment.mapping?.advise('prefault')
@@ -411,6 +417,7 @@ class Compaction {
     if (!this.#writer.hasRoom(record.recordBytes)) return false
     this.#writer.add(record)
     this.#copiedSinceCheck += record.recordBytes
+    this.#sliceBytes += record.recordBytes
     this.#moved.push(segment, offset8, locations.tag(index))
     this.#markCopied(segment, offset8)
     return true
@@ -433,7 +440,7 @@ class Compaction {
     const seed = log.randomUint32()
     const header = { kind: 'sorted', number, seed, createdAt: clock.now(), storeId, ...version } as const
     const packs = config.compression === 'zstd'
-    const image = log.readsImages ? log.images.take(capacity) : log.windows.take(0)
+    const image = log.keepsSortedImages ? log.images.take(capacity) : log.windows.take(0)
     return new SortedWriter({ disk, path, header, image, capacity, packs })
   }
 
@@ -444,7 +451,7 @@ class Compaction {
     const bounds = await writer.finish()
     const { segment } = writer
     const { log } = this.#options
-    if (log.readsImages) log.seal(segment)
+    if (log.keepsSortedImages) log.seal(segment)
     else {
       const window = segment.bytes
       log.map(segment)
@@ -578,9 +585,11 @@ class Compaction {
   /** Yields to the event loop, then starts the next time slice. */
   async #slice(mayStop = true): Promise<void> {
     const { clock, config, pause } = this.#options
+    await this.#writer?.output.backlog
     await pause()
     if (mayStop) this.#throwIfStopped()
-    this.#sliceEndMs = clock.monotonic() + config.sliceMs
+    this.#sliceEndMs = clock.monotonic() + config.sliceMs / piecesPerSlice
+    this.#sliceBytes = 0
   }
 
   #throwIfStopped(): void {

@@ -54,7 +54,8 @@ const uncachedOutputsFactor = 2
 const checkpointShareMax = 0.6
 
 /** What maintenance needs from the engine. */
-export interface MaintenanceOptions extends Omit<CheckpointsOptions, 'pending' | 'isStopping' | 'isAwaited'> {
+export interface MaintenanceOptions
+  extends Omit<CheckpointsOptions, 'pending' | 'isStopping' | 'isAwaited' | 'inheritedPause'> {
   /** Drops a bounded number of versions that no retained revision needs. Returns false if more remain. */
   readonly retain: () => boolean
   readonly sync: () => Promise<number>
@@ -71,6 +72,8 @@ export class Maintenance {
   #running: Promise<void> | undefined
   /** Number of tasks waiting for the running one, or for their own checkpoint. */
   #waiting = 0
+  /** The pauses of the compactions among them. */
+  readonly #waitingPauses: (() => Promise<void>)[] = []
   #isStopping = false
   /** Set during the delay after a compaction. */
   #cooldownTimer: Timer | undefined
@@ -95,7 +98,8 @@ export class Maintenance {
       ...options,
       pending: this.#pending,
       isStopping: () => this.#isStopping,
-      isAwaited: () => this.#isStopping || this.#waiting > 0,
+      isAwaited: () => this.#isStopping || this.#waiting > this.#waitingPauses.length,
+      inheritedPause: () => this.#waitingPauses.at(-1)?.(),
     })
   }
 
@@ -252,9 +256,10 @@ export class Maintenance {
       const movedOnlyLiveData = freedBytes === 0 && replaced.some(({ kind }) => kind === 'log')
       return movedOnlyLiveData && this.#isShortOfSpace ? compactTask() : freedBytes
     }
-    return this.exclusive(compactTask, () => {
+    const requestStop = (): void => {
       if (this.#isWorthwhile(scope)) this.#checkpoints.requestYield()
-    })
+    }
+    return this.exclusive(compactTask, requestStop, pause)
   }
 
   /** Rewrites all `inputs`: in one key order if they fit in memory, and otherwise in passes that each do. */
@@ -326,7 +331,8 @@ export class Maintenance {
     if (!defers) this.#checkpoints.wroteSorted(compacted.writtenBytes)
     this.#startCooldown()
     this.#checkpointIfDue()
-    await (defers ? this.#pending.dropCached(compacted.inputs) : this.#pending.removeInputs())
+    if (!defers) await this.#pending.removeInputs()
+    else if (log.storedBytes > shareBytesOf(memory)) await this.#pending.dropCached(compacted.inputs)
     if (log.storedBytes > uncachedOutputsFactor * usableBytesOf(memory)) {
       for (const segment of compacted.outputs) await evictSegment(segment, clock)
     }
@@ -455,15 +461,21 @@ export class Maintenance {
 
   /**
    * Runs a task once no other task is running. While waiting, it asks a running scrub to stop and calls `requestStop`,
-   * through which the caller can ask a running checkpoint to stop too.
+   * through which the caller can ask a running checkpoint to stop too. That goes on at the pace of `pause`, or at full speed.
    */
-  async exclusive<Result>(run: () => Promise<Result>, requestStop = () => {}): Promise<Result> {
+  async exclusive<Result>(
+    run: () => Promise<Result>,
+    requestStop = () => {},
+    pause?: () => Promise<void>,
+  ): Promise<Result> {
     while (this.#running !== undefined) {
       this.#scrub.requestYield()
       this.#checkpoints.skipPause()
       requestStop()
       this.#waiting++
+      if (pause !== undefined) this.#waitingPauses.push(pause)
       await this.#running
+      if (pause !== undefined) this.#waitingPauses.shift()
       this.#waiting--
     }
     return this.#runExclusive(run)

@@ -8,9 +8,9 @@
  * 3. A failure leaves the tree as it was.
  */
 
-import { assert, hasCode, KiB, Mutex, second } from '@orbitkv/base'
+import { assert, hasCode, Mutex, second } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
-import { type Clock, commitFile, type Disk, stagedPathOf, type Timer } from '@orbitkv/runtime'
+import { type Clock, commitFile, type Disk, shareOfBacklog, stagedPathOf, type Timer, Upkeep } from '@orbitkv/runtime'
 import { OpenFiles } from '../files/file-bytes.ts'
 import { FileWriter } from '../files/file-writer.ts'
 import { RunSource } from '../files/run-source.ts'
@@ -21,8 +21,6 @@ import { type Entry, Merge, type Source } from '../merge.ts'
 import { applyJob, bytesOf, filesOf, fullJob, isBottommost, type Job, partsOf, pickJob } from './policy.ts'
 import { type CompactorSetup, type Report, type Request, toFailure } from './protocol.ts'
 
-/** A merge yields after reading this many bytes, so that a flush or stop request can run. */
-const sliceBytes = 1024 * KiB
 const retryMs = 10 * second
 /** Writers count as busy for this long after they have filled a memtable. */
 const busyMs = 60 * second
@@ -38,7 +36,9 @@ interface RunInput {
   readonly bytes: number
   readonly writtenAt: number
   readonly dropsTombstones: boolean
-  readonly pause: () => Promise<void>
+  readonly pause?: () => Promise<void> | undefined
+  /** The fraction of the greatest backlog that the work has now. */
+  readonly backlog: () => number
 }
 
 export class Compactor {
@@ -55,6 +55,7 @@ export class Compactor {
   /** A flush that waits for compaction to shrink level 0. */
   #stalledFlush: Flush | undefined
   #isFullWanted = false
+  #isFullRunning = false
   #retry: Timer | undefined
   /** Set while writers are busy. */
   #busy: Timer | undefined
@@ -95,14 +96,28 @@ export class Compactor {
     if (this.#compacting === undefined) {
       const kind = this.#isFullWanted ? 'compact-all' : 'compact'
       const job = this.#isFullWanted ? fullJob(runs, tuning) : this.#retry ? undefined : pickJob(runs, tuning)
+      this.#isFullRunning = this.#isFullWanted
       if (job !== undefined || this.#isFullWanted) this.#compacting = this.#run(kind, () => this.#compact(job))
       this.#isFullWanted = false
     }
     const flush = this.#stalledFlush
-    const isBackedUp = runs.filter(({ level }) => level === 0).length >= tuning.runsMax
+    const isBackedUp = this.#youngRuns >= tuning.runsMax
     if (flush === undefined || (isBackedUp && this.#compacting !== undefined)) return
     this.#stalledFlush = undefined
     this.#flushing = this.#run('flush', () => this.#flush(flush))
+  }
+
+  get #youngRuns(): number {
+    return this.#manifest.runs.filter(({ level }) => level === 0).length
+  }
+
+  readonly #flushBacklog = (): number => Atomics.load(this.#setup.flushBacklog, 0) / 100
+
+  /** Merges keep up with the writers as flushes do, and reach full speed well before level 0 holds up a flush. */
+  readonly #mergeBacklog = (): number => {
+    if (this.#isFullRunning || this.#isFullWanted) return 1
+    const { busyRunsPerMerge, runsMax } = this.#setup.tuning
+    return Math.max(this.#flushBacklog(), (2 * (this.#youngRuns - busyRunsPerMerge)) / (runsMax - busyRunsPerMerge))
   }
 
   async #run(kind: Report['kind'], work: () => Promise<void>): Promise<void> {
@@ -141,8 +156,8 @@ export class Compactor {
   async #flush({ image, bytes }: Flush): Promise<void> {
     const source = new MemtableSource(new SortedEntries(image), false)
     const dropsTombstones = this.#manifest.runs.length === 0
-    const pause = (): Promise<void> => this.#clock.turn()
-    const files = await this.#writeRun({ source, bytes, writtenAt: this.#clock.now(), dropsTombstones, pause })
+    const backlog = this.#flushBacklog
+    const files = await this.#writeRun({ source, bytes, writtenAt: this.#clock.now(), dropsTombstones, backlog })
     if (files.length === 0) return
     await this.#commit(files, (runs) => {
       assert(!dropsTombstones || runs.length === 0, 'a flush drops tombstones only if no run is older')
@@ -184,17 +199,19 @@ export class Compactor {
         writtenAt: filesOf(inputs).reduce((newest, file) => Math.max(newest, file.writtenAt), 0),
         dropsTombstones,
         // Flushes go first: writers may be waiting for them.
-        pause: () => this.#flushing ?? this.#clock.turn(),
+        pause: () => this.#flushing,
+        backlog: this.#mergeBacklog,
       })
     } finally {
       for (const file of runs.flat()) file.close()
     }
   }
 
-  async #writeRun({ source, bytes, writtenAt, dropsTombstones, pause }: RunInput): Promise<FileMeta[]> {
+  async #writeRun({ source, bytes, writtenAt, dropsTombstones, pause, backlog }: RunInput): Promise<FileMeta[]> {
     const { directory, tuning } = this.#setup
     const files: FileMeta[] = []
     const names: string[] = []
+    const upkeep = new Upkeep(this.#clock, { share: () => shareOfBacklog(backlog()) })
     const sections = bytes >= tuning.keptBytesMin ? new Sections() : undefined
     try {
       let end: SliceEnd = source.seek(firstKey) ? 'file' : 'source'
@@ -206,8 +223,10 @@ export class Compactor {
         names.push(name)
         try {
           do {
-            end = copySlice(source, writer, { fileBytes: tuning.fileBytes, dropsTombstones, sections })
-            await pause()
+            const sliceBytes = upkeep.pieceBytes
+            end = copySlice(source, writer, { sliceBytes, fileBytes: tuning.fileBytes, dropsTombstones, sections })
+            await writer.output.backlog
+            await (pause?.()?.then(() => upkeep.begin()) ?? upkeep.rest(sliceBytes))
             if (this.#isStopping) throw engineErrors.closed({ path: directory })
           } while (end === 'slice')
           if (!writer.isEmpty) files.push(await writer.finish())
@@ -272,13 +291,18 @@ class Sections {
 }
 
 interface SliceRules {
+  readonly sliceBytes: number
   readonly fileBytes: number
   readonly dropsTombstones: boolean
   readonly sections: Sections | undefined
 }
 
 /** Copies entries until the slice, the file or the source ends, and returns which. */
-function copySlice(source: Source, writer: FileWriter, { fileBytes, dropsTombstones, sections }: SliceRules): SliceEnd {
+function copySlice(
+  source: Source,
+  writer: FileWriter,
+  { sliceBytes, fileBytes, dropsTombstones, sections }: SliceRules,
+): SliceEnd {
   for (let readBytes = 0; readBytes < sliceBytes; ) {
     const { entry } = source
     if (writer.bytes >= fileBytes || (sections?.startsFile(entry) === true && !writer.isEmpty)) return 'file'

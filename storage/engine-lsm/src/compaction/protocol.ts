@@ -10,6 +10,8 @@ export interface CompactorSetup {
   readonly directory: string
   readonly tuning: Tuning
   readonly manifest: Manifest
+  /** Shared memory. The tree stores the backlog of its flush there, in percent: 100 means that someone waits for it. */
+  readonly flushBacklog: Int32Array
 }
 
 /** The tree has at most one request of each kind outstanding. */

@@ -2,7 +2,7 @@
 
 import { assert, KiB } from '@orbitkv/base'
 import { compareBytes, copyPiece, crc32c, sharedPrefixBytes } from '@orbitkv/bytes'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, WriteBack } from '@orbitkv/runtime'
 import lz4 from 'lz4-wasm-nodejs'
 import { addToFilter, filterBytes, hashKey } from '../bloom.ts'
 import type { FileMeta } from '../manifest.ts'
@@ -28,6 +28,7 @@ const compressedShareMax = 7 / 8
 const plainBlocksPerTry = 16
 
 export class FileWriter {
+  readonly output: WriteBack
   readonly #identity: Pick<FileMeta, 'number' | 'name' | 'writtenAt'>
   readonly #tuning: Tuning
   readonly #file: DiskFile
@@ -59,6 +60,7 @@ export class FileWriter {
     this.#identity = identity
     this.#tuning = tuning
     this.#file = disk.open(`${directory}/${identity.name}`, 'create')
+    this.output = new WriteBack(this.#file)
   }
 
   get bytes(): number {
@@ -190,7 +192,7 @@ export class FileWriter {
   }
 
   #write(bytes: Uint8Array, length: number): void {
-    if (length > 0) this.#file.write(bytes, 0, length, this.#writtenBytes)
+    if (length > 0) this.output.write(bytes, 0, length, this.#writtenBytes)
     this.#writtenBytes += length
   }
 }

@@ -45,6 +45,8 @@ export interface CheckOptions {
   readonly trustsBatches?: boolean
   /** If true, cached pages are read synchronously, and `step` is responsible for yielding to the event loop. */
   readonly readsOnLoop?: boolean
+  /** If true, the segment's image is checked for as long as it has one, unless the file is in the page cache anyway. */
+  readonly prefersImage?: boolean
   /** If true, the file leaves the page cache afterwards, except for the pages that reads have mapped. */
   readonly dropsCached?: boolean
   /** Called after each step with the bytes read. Throwing aborts the check. */
@@ -67,7 +69,14 @@ async function checkThrough(
   window: Window,
   segment: Segment,
   end: number,
-  { visit = () => {}, fault, trustsBatches = false, readsOnLoop = false, step = () => {} }: CheckOptions,
+  {
+    visit = () => {},
+    fault,
+    trustsBatches = false,
+    readsOnLoop = false,
+    prefersImage = false,
+    step = () => {},
+  }: CheckOptions,
 ): Promise<Checked> {
   const isSorted = segment.kind === 'sorted'
   const fileEnd = isSorted ? end + sortedFooterBytes : end
@@ -82,7 +91,11 @@ async function checkThrough(
   while (readTo < fileEnd) {
     const wanted = Math.min(stepBytes, fileEnd - readTo)
     window.reserve(wanted)
-    let read = readsOnLoop ? segment.file.readResident(window.bytes, window.filled, wanted, readTo) : -1
+    let read = -1
+    if (prefersImage && segment.isUncached && segment.mapping === undefined) {
+      window.bytes.set(segment.bytes.subarray(readTo, readTo + wanted), window.filled)
+      read = wanted
+    } else if (readsOnLoop) read = segment.file.readResident(window.bytes, window.filled, wanted, readTo)
     if (read === -1) read = await readOrZerosAsync(segment.file, window.bytes, window.filled, wanted, readTo, onBad)
     if (read === 0) {
       fault(readTo, `the file ends here, ${fileEnd - readTo} bytes early`)

@@ -11,8 +11,9 @@
  * verifies cleanly or is removed, and they do not block writes.
  */
 
+import { TokenBucket } from '@orbitkv/base'
 import type { Fault } from '@orbitkv/engine'
-import { type Clock, memoryBytesPerStore, type Timer } from '@orbitkv/runtime'
+import { type Clock, memoryBytesPerStore, shareOfRate, type Timer, Upkeep } from '@orbitkv/runtime'
 import type { LogSettings } from '../config.ts'
 import type { Log } from '../log.ts'
 import type { Segment } from '../segments/segment.ts'
@@ -33,6 +34,12 @@ class Yielded extends Error {}
 /** Delay after yielding, and the minimum interval between passes. */
 const pauseMs = 60_000
 
+/** The job of a scrub, which keeps to the configured rate. */
+export function scrubUpkeep({ clock, config }: Pick<ScrubOptions, 'clock' | 'config'>): Upkeep {
+  const limit = new TokenBucket(config.scrubBytesPerSecond, 0)
+  return new Upkeep(clock, { limit, share: () => shareOfRate(limit.perSecond), keepsAlive: false })
+}
+
 export class Scrub {
   readonly #options: ScrubOptions
   #faults: readonly Fault[] = []
@@ -40,11 +47,11 @@ export class Scrub {
   #timer: Timer | undefined
   #isStopped = false
   #shouldYield = false
-  /** Ends the wait between two steps. */
-  #wake: (() => void) | undefined
+  readonly #upkeep: Upkeep
 
   constructor(options: ScrubOptions) {
     this.#options = options
+    this.#upkeep = scrubUpkeep(options)
   }
 
   /** Starts scrubbing, unless it is disabled. */
@@ -62,7 +69,7 @@ export class Scrub {
   /** Aborts the running check soon. It is retried later. */
   requestYield(): void {
     this.#shouldYield = true
-    this.#wake?.()
+    this.#upkeep.wake()
   }
 
   get faults(): readonly Fault[] {
@@ -132,6 +139,7 @@ export class Scrub {
       faults.push({ file, offset, problem })
     }
     let bytesRead = 0
+    this.#upkeep.begin()
     try {
       const step = async (bytes: number): Promise<void> => {
         bytesRead += bytes
@@ -153,15 +161,7 @@ export class Scrub {
   }
 
   async #wait(bytes: number): Promise<void> {
-    const { clock, config } = this.#options
-    const ms = (bytes / config.scrubBytesPerSecond) * 1000
-    if (!this.#shouldYield) {
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve
-        this.#timer = clock.after(ms, resolve)
-      })
-      this.#wake = undefined
-    }
+    if (!this.#shouldYield) await this.#upkeep.rest(bytes)
     if (this.#shouldYield) throw new Yielded()
   }
 }

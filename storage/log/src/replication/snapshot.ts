@@ -14,6 +14,7 @@ import {
   type RandomUint32,
   readOrZerosAsync,
   realRandomUint32,
+  WriteBack,
 } from '@orbitkv/runtime'
 import { dropsCopied } from '../held-files.ts'
 import { entriesOf, logDirectoryOf, shardDirectoryOf } from '../layout.ts'
@@ -146,6 +147,7 @@ async function readHeader(stream: ChunkReader): Promise<Header> {
 async function writeFile(disk: Disk, held: HeldFile, stream: ChunkReader, storeId: string): Promise<void> {
   const check = new FileCheck(held, 0)
   const file = disk.open(held.path, 'create')
+  const output = new WriteBack(file)
   let checksum = 0
   try {
     for (let offset = 0; offset < held.bytes; offset += chunkBytes) {
@@ -158,7 +160,8 @@ async function writeFile(disk: Disk, held: HeldFile, stream: ChunkReader, storeI
         if ('problem' in header) throw badSnapshot(header.problem)
         encodeHeader(chunk, { ...header, storeId })
       }
-      file.write(chunk, 0, chunk.length, offset)
+      output.write(chunk, 0, chunk.length, offset)
+      await output.backlog
     }
     if (held.kind === 'table' && new Uint32Array((await stream.read(4)).buffer)[0] !== checksum) {
       throw badSnapshot(`table file ${held.number} is damaged`)

@@ -44,6 +44,8 @@ export class Images {
   readonly #kept: Segment[] = []
   /** Bytes of the memory budget that are currently available for images of sealed segments. */
   roomBytes = (): number => Number.POSITIVE_INFINITY
+  /** How many unused buffers a growing log may keep, within its room. */
+  sparesMax = 1
   /** Bytes appended to the log so far. */
   writtenBytes = (): number => 0
   /** The segment that receives appends, if any. */
@@ -146,18 +148,20 @@ export class Images {
   }
 
   /**
-   * Releases the images of mostly overwritten segments, and then the oldest images until the rest fit in the memory
-   * budget. `unload` must take a segment's image and give it back. Returns whether any segment still has its image.
+   * Releases the images of mostly overwritten segments down to `sparedBytes`, and then the oldest until the rest fit in
+   * the budget. `unload` must take a segment's image and give it back. Returns whether any segment still has its image.
    */
-  trim(deadBytesOf: (segment: number) => number, unload: (segment: Segment) => void): boolean {
+  trim(deadBytesOf: (segment: number) => number, unload: (segment: Segment) => void, sparedBytes = 0): boolean {
     const release = (segment: Segment): void => {
       this.forget(segment)
       unload(segment)
     }
-    this.#kept.filter(({ number, end }) => deadBytesOf(number) >= end * trimmedDeadShare).forEach(release)
+    for (const segment of this.#kept.filter(({ number, end }) => deadBytesOf(number) >= end * trimmedDeadShare)) {
+      if (this.#kept.length * this.#bytes > sparedBytes) release(segment)
+    }
     const countMax = Math.max(0, Math.floor(this.roomBytes() / this.#bytes))
     while (this.#kept.length > countMax) release(this.#kept[0])
-    this.#freeSpares(1)
+    this.#freeSpares(this.sparesMax)
     return this.#kept.length > 0
   }
 
@@ -183,7 +187,7 @@ export class Images {
     this.#spareTimer?.cancel()
     this.#spareTimer = this.#clock?.after(spareCheckMs, () => {
       const isGrowing = this.writtenBytes() - writtenBefore >= this.#bytes * growthShareMin
-      this.#freeSpares(isGrowing ? 1 : 0)
+      this.#freeSpares(isGrowing ? this.sparesMax : 0)
       if (isGrowing) this.#expireSpares()
       else this.#freeUnusedEnds()
     })

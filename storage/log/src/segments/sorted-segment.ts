@@ -8,7 +8,7 @@
 
 import { assert } from '@orbitkv/base'
 import { crc32c, crc32cMany, largeBuffer, readUint64, writeUint64 } from '@orbitkv/bytes'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, upkeepPieceBytes, WriteBack } from '@orbitkv/runtime'
 import { blockStartOf, packRecords, unpackedBlockBytesMax } from './blocks.ts'
 import {
   blocksFormatVersion,
@@ -24,7 +24,7 @@ import { encodeHeader, Segment, type SegmentHeader } from './segment.ts'
 /**
  * Records are checksummed and written in chunks of about this size, or a quarter of the write buffer if that is less.
  */
-const stepBytesMax = 1024 * 1024
+const stepBytesMax = upkeepPieceBytes
 
 export interface SortedBounds {
   readonly recordCount: number
@@ -50,6 +50,7 @@ export interface SortedWriterOptions {
 /** Writes one sorted segment from records supplied in order. Offsets are relative to the segment, except in `#spans`. */
 export class SortedWriter {
   readonly segment: Segment
+  readonly output: WriteBack
   readonly #capacity: number
   readonly #stepBytes: number
   /** The segment offset at which the write buffer starts. */
@@ -75,6 +76,7 @@ export class SortedWriter {
     this.#capacity = capacity ?? image.length
     this.#stepBytes = Math.min(stepBytesMax, image.length / 4)
     const file = disk.open(path, 'create')
+    this.output = new WriteBack(file)
     const versioned = packs ? { version: blocksFormatVersion, ...header } : header
     encodeHeader(image, versioned)
     this.segment = new Segment(versioned, file, image, segmentHeaderBytes)
@@ -175,11 +177,11 @@ export class SortedWriter {
   }
 
   #write(): void {
-    const { bytes, seed, file } = this.segment
+    const { bytes, seed } = this.segment
     const writtenEnd = this.#writtenEnd
     crc32cMany(seed, bytes, this.#spans, this.#spanCount)
     this.#spanCount = 0
-    file.write(bytes, writtenEnd - this.#from, this.#end - writtenEnd, writtenEnd)
+    this.output.write(bytes, writtenEnd - this.#from, this.#end - writtenEnd, writtenEnd)
     this.#writtenEnd = this.#checkedEnd = this.#end
     if (bytes.length < this.#capacity) this.#from = this.#end
   }

@@ -12,7 +12,8 @@ import { prefixEnd } from '@orbitkv/bytes'
 import { copyKey, fixedKeyspaces, type KeyspaceOwner, type Range, type RecordView } from '@orbitkv/engine'
 import { describeNamedKeyspaces } from '@orbitkv/kv'
 import { routingErrors } from '@orbitkv/routing'
-import { loadAndRun, Pacer, type Shard } from '@orbitkv/shard'
+import { Upkeep } from '@orbitkv/runtime'
+import { loadAndRun, type Shard } from '@orbitkv/shard'
 import { type DescribeKeyspace, defaultKeyspace, type KeyspaceDescription, namedKeyspaceMin } from '@orbitkv/store'
 import { type FileGroup, surveyFiles } from './files.ts'
 
@@ -76,7 +77,7 @@ export class Survey {
   isCancelled = false
   readonly #shard: Shard
   readonly #request: SurveyRequest
-  readonly #pacer: Pacer
+  readonly #upkeep: Upkeep
   readonly #groups = new Map<string, Group>()
   #sliceStartedMs: number
   #isEstimate = false
@@ -86,7 +87,7 @@ export class Survey {
   constructor(shard: Shard, request: SurveyRequest) {
     this.#shard = shard
     this.#request = request
-    this.#pacer = new Pacer(shard.clock)
+    this.#upkeep = new Upkeep(shard.clock)
     this.#sliceStartedMs = shard.clock.monotonic()
   }
 
@@ -218,7 +219,7 @@ export class Survey {
   async #step<Result>(read: () => Result): Promise<Result> {
     const { clock, id } = this.#shard
     if (clock.monotonic() - this.#sliceStartedMs >= sliceMs) {
-      await this.#pacer.rest()
+      await this.#upkeep.rest()
       this.#sliceStartedMs = clock.monotonic()
     }
     if (this.isCancelled) throw routingErrors.not_leader({ shard: id })

@@ -1,0 +1,60 @@
+/** The calls with which upkeep writes and frees large files in pieces. They run on the pool of syncs, and need Linux. */
+
+#include "system.h"
+
+#include "functions.h"
+#include "pool.h"
+
+#ifdef __linux__
+
+#include <signal.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+
+enum { EXT4_MAGIC = 0xef53, XFS_MAGIC = 0x58465342 };
+
+static int run_write_back(struct job *job) {
+  if (sync_file_range(job->fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0) return 0;
+  // Some sandboxes lack the call, or these flags.
+  return errno == ENOSYS || errno == EPERM || errno == EOPNOTSUPP || errno == EINVAL ? 0 : errno;
+}
+
+/** The kernel grants a write lease only if no other open file refers to the inode. A mapping keeps its file open. */
+static int run_shrink(struct job *job) {
+  struct statfs system;
+  struct stat status;
+  if (fstatfs(job->fd, &system) != 0 || fstat(job->fd, &status) != 0) return errno;
+  // A network or overlay file system may have users that a lease does not reveal.
+  if (system.f_type != EXT4_MAGIC && system.f_type != XFS_MAGIC) return EOPNOTSUPP;
+  if (status.st_nlink > 0) return EBUSY;
+  // Breaking a lease sends a signal. The default one would end the process, and this one is ignored.
+  if (fcntl(job->fd, F_SETSIG, SIGURG) != 0 || fcntl(job->fd, F_SETLEASE, F_WRLCK) != 0) return errno;
+  fcntl(job->fd, F_SETLEASE, F_UNLCK);
+  return ftruncate(job->fd, job->offset) == 0 ? 0 : errno;
+}
+
+#else
+
+static int run_write_back(struct job *job) { return (void)job, 0; }
+static int run_shrink(struct job *job) { return (void)job, EOPNOTSUPP; }
+
+#endif
+
+/** writeBack(fd): a promise. It waits for the pages that are being written, and starts to write the other dirty ones. */
+napi_value write_back(napi_env env, napi_callback_info info) {
+  napi_value values[1];
+  struct job job = {.run = run_write_back, .operation = "sync_file_range"};
+  if (!read_arguments(env, info, 1, values) || !read_descriptor(env, values[0], &job.fd)) return NULL;
+  return promise_job(env, pool_of_call(env, info), job, NULL);
+}
+
+/** shrinkRemoved(fd, size): a promise. It truncates a file that only this descriptor can reach, and refuses any other. */
+napi_value shrink_removed(napi_env env, napi_callback_info info) {
+  napi_value values[2];
+  struct job job = {.run = run_shrink, .operation = "ftruncate"};
+  if (!read_arguments(env, info, 2, values) || !read_descriptor(env, values[0], &job.fd) ||
+      !read_integer(env, values[1], "size", SAFE_INTEGER_MAX, &job.offset)) {
+    return NULL;
+  }
+  return promise_job(env, pool_of_call(env, info), job, NULL);
+}

@@ -1,0 +1,170 @@
+/**
+ * Schedules upkeep: the work for which no request waits, such as compaction, checkpoints and backups. A job works in small
+ * pieces and rests between them, so that a request waits for one piece and not for a burst. Rationale: docs/decisions/upkeep.md
+ *
+ * Invariants:
+ * 1. A job takes its share of the time. Waiting for the disk counts as work, so a slower disk gets less of it.
+ * 2. Of all the jobs that rest on one clock, at most one resumes in a tick.
+ * 3. A job whose share is 1 waits only for its limit and for the next turn of the event loop, so it can always catch up.
+ */
+
+import { KiB, MiB, type TokenBucket } from '@orbitkv/base'
+import type { Clock, Timer } from './clock.ts'
+
+/** A local disk transfers this much in about the time of a commit, and a cloud volume counts it as one operation. */
+export const upkeepPieceBytes: number = 256 * KiB
+
+/** The share of a job that has no backlog. */
+const usualShare = 1 / 5
+const urgentPieceBytes = 1 * MiB
+const restingBytesPerSecondMax = 64 * MiB
+/** The resolution of timers. It is also the time after which any job yields. */
+const tickMs = 1
+/** A piece may have waited long for something other than the CPU or the disk. */
+const restMsMax = 50
+
+export interface UpkeepOptions {
+  /** The fraction of the time that the job needs now. It must reach 1 as the backlog grows, or when someone waits. */
+  readonly share?: () => number
+  /** Limits the bytes that are passed to `rest`. Jobs may have one limit together. */
+  readonly limit?: TokenBucket
+  /** Once it aborts, the job no longer rests. */
+  readonly signal?: AbortSignal | undefined
+  /** Whether a rest keeps the process alive. Default: true. */
+  readonly keepsAlive?: boolean
+}
+
+/** For each clock, the start of the first tick that no job has taken. */
+const freeTicks = new WeakMap<Clock, number>()
+
+/** One job. Its pieces run one after another. */
+export class Upkeep {
+  readonly #clock: Clock
+  readonly #options: UpkeepOptions
+  #resumedMs: number
+  #bytes = 0
+  #wake: (() => void) | undefined
+
+  constructor(clock: Clock, options: UpkeepOptions = {}) {
+    this.#clock = clock.base ?? clock
+    this.#options = options
+    this.#resumedMs = clock.monotonic()
+  }
+
+  /** A job for which a caller waits. */
+  static urgent(clock: Clock): Upkeep {
+    return new Upkeep(clock, { share: () => 1 })
+  }
+
+  /** How much the next piece should read or write. */
+  get pieceBytes(): number {
+    return this.#share < 1 ? upkeepPieceBytes : urgentPieceBytes
+  }
+
+  /** The time since the job last resumed. */
+  get workedMs(): number {
+    return this.#clock.monotonic() - this.#resumedMs
+  }
+
+  /** Call it before the first piece, if the job has been idle. */
+  begin(): void {
+    this.#resumedMs = this.#clock.monotonic()
+    this.#bytes = 0
+  }
+
+  /** How many items the next piece should have, if the one that ends now had `count`. It may be infinite. */
+  nextCount(count: number): number {
+    return this.#share < 1 ? Math.ceil((count * this.#sliceMs) / this.workedMs) : Number.POSITIVE_INFINITY
+  }
+
+  /** Call it after each piece. It returns undefined if the next may follow at once. */
+  rest(bytes = 0): Promise<void> | undefined {
+    const { workedMs } = this
+    this.#bytes += bytes
+    this.#options.limit?.take(this.#clock.monotonic(), bytes)
+    const isAborted = this.#options.signal?.aborted === true
+    if (this.#limitMs > 0 && !isAborted) return this.#sleep()
+    if (workedMs > 0 && workedMs < this.#sliceMs && this.#bytes < this.pieceBytes) return undefined
+    // Work takes no time on a simulated clock, which may never advance.
+    if (workedMs === 0 || this.#share === 1 || isAborted) return this.#clock.turn().then(() => this.begin())
+    return this.#sleep()
+  }
+
+  /** Calls `visit` for each piece of `length` bytes, and rests after each. */
+  async inPieces(length: number, visit: (start: number, end: number) => unknown): Promise<void> {
+    for (let start = 0; start < length; ) {
+      const end = Math.min(length, start + this.pieceBytes)
+      await visit(start, end)
+      await this.rest(end - start)
+      start = end
+    }
+  }
+
+  /** The form of `rest` for a job that timers drive. It always waits for at least a tick. */
+  afterRest(run: () => void): Timer {
+    const clock = this.#clock
+    const options = { keepsAlive: this.#options.keepsAlive ?? true }
+    const restMs = Math.min(this.workedMs * (1 / this.#share - 1), restMsMax)
+    const resume = (): void => {
+      this.begin()
+      run()
+    }
+    const takeTick = (): void => {
+      const nowMs = Math.floor(clock.monotonic())
+      const startMs = Math.max(nowMs, freeTicks.get(clock) ?? nowMs)
+      freeTicks.set(clock, startMs + tickMs)
+      if (startMs === nowMs) resume()
+      else timer = clock.after(startMs - nowMs, resume, options)
+    }
+    let timer = clock.after(
+      Math.max(tickMs, Math.round(restMs), this.#limitMs),
+      this.#share < 1 ? takeTick : resume,
+      options,
+    )
+    return { cancel: () => timer.cancel() }
+  }
+
+  /** Ends the current rest, because the job's share has risen or it must stop. */
+  wake(): void {
+    this.#wake?.()
+  }
+
+  get #share(): number {
+    return Math.min(1, this.#options.share?.() ?? usualShare)
+  }
+
+  /** The work that earns a rest of one tick. */
+  get #sliceMs(): number {
+    return tickMs * Math.min(1, 1 / (1 / this.#share - 1))
+  }
+
+  get #limitMs(): number {
+    return this.#options.limit?.waitMs(this.#clock.monotonic()) ?? 0
+  }
+
+  #sleep(): Promise<void> {
+    const { signal } = this.#options
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        timer.cancel()
+        signal?.removeEventListener('abort', wake)
+        this.#wake = undefined
+        this.begin()
+        resolve()
+      }
+      const timer = this.afterRest(wake)
+      signal?.addEventListener('abort', wake)
+      this.#wake = wake
+    })
+  }
+}
+
+/** The share of a job whose backlog is this fraction of the most that it may be. */
+export function shareOfBacklog(fraction: number): number {
+  return Math.min(1, Math.max(usualShare, fraction))
+}
+
+/** The share of a job that a configured rate paces, where 0 is no limit. Rests must not keep it from a high rate. */
+export function shareOfRate(bytesPerSecond: number): number {
+  return bytesPerSecond === 0 || bytesPerSecond > restingBytesPerSecondMax ? 1 : 1 / 2
+}
