@@ -81,13 +81,15 @@ export class Upkeep {
   rest(bytes = 0): Promise<void> | undefined {
     const { workedMs } = this
     this.#bytes += bytes
-    this.#options.limit?.take(this.#clock.monotonic(), bytes)
-    const isAborted = this.#options.signal?.aborted === true
-    if (this.#limitMs > 0 && !isAborted) return this.#sleep()
+    const { limit, signal } = this.#options
+    const limitMs = limit?.waitMs(this.#clock.monotonic()) ?? 0
+    limit?.take(this.#clock.monotonic(), bytes)
+    const isAborted = signal?.aborted === true
+    if (limitMs > 0 && !isAborted) return this.#sleep(limitMs)
     if (workedMs > 0 && workedMs < this.#sliceMs && this.#bytes < this.pieceBytes) return undefined
     // Work takes no time on a simulated clock, which may never advance.
     if (workedMs === 0 || this.#share === 1 || isAborted) return this.#clock.turn().then(() => this.begin())
-    return this.#sleep()
+    return this.#sleep(tickMs)
   }
 
   /** Calls `visit` for each piece of `length` bytes, and rests after each. */
@@ -100,27 +102,18 @@ export class Upkeep {
     }
   }
 
-  /** The form of `rest` for a job that timers drive. It always waits for at least a tick. */
-  afterRest(run: () => void): Timer {
-    const clock = this.#clock
-    const options = { keepsAlive: this.#options.keepsAlive ?? true }
+  /** The form of `rest` for a job that timers drive. It always waits. */
+  afterRest(run: () => void, delayMsMin: number = tickMs): Timer {
     const restMs = Math.min(this.workedMs * (1 / this.#share - 1), restMsMax)
     const resume = (): void => {
       this.begin()
       run()
     }
-    const takeTick = (): void => {
-      const nowMs = Math.floor(clock.monotonic())
-      const startMs = Math.max(nowMs, freeTicks.get(clock) ?? nowMs)
-      freeTicks.set(clock, startMs + tickMs)
-      if (startMs === nowMs) resume()
-      else timer = clock.after(startMs - nowMs, resume, options)
-    }
-    let timer = clock.after(
-      Math.max(tickMs, Math.round(restMs), this.#limitMs),
-      this.#share < 1 ? takeTick : resume,
-      options,
-    )
+    let timer = this.#after(Math.max(delayMsMin, Math.round(restMs)), () => {
+      const delayMs = this.#share < 1 ? takeTick(this.#clock) : 0
+      if (delayMs === 0) resume()
+      else timer = this.#after(delayMs, resume)
+    })
     return { cancel: () => timer.cancel() }
   }
 
@@ -138,11 +131,20 @@ export class Upkeep {
     return tickMs * Math.min(1, 1 / (1 / this.#share - 1))
   }
 
-  get #limitMs(): number {
-    return this.#options.limit?.waitMs(this.#clock.monotonic()) ?? 0
+  /** A sleep outlasts its cancellation, so it serves only a job that no signal can stop in a long wait for its limit. */
+  #after(delayMs: number, run: () => void): Timer {
+    const { keepsAlive = true, signal } = this.#options
+    if (!keepsAlive || signal !== undefined) return this.#clock.after(delayMs, run, { keepsAlive })
+    let isCancelled = false
+    void this.#clock.sleep(delayMs).then(() => isCancelled || run())
+    return {
+      cancel() {
+        isCancelled = true
+      },
+    }
   }
 
-  #sleep(): Promise<void> {
+  #sleep(delayMsMin: number): Promise<void> {
     const { signal } = this.#options
     return new Promise((resolve) => {
       const wake = (): void => {
@@ -152,11 +154,19 @@ export class Upkeep {
         this.begin()
         resolve()
       }
-      const timer = this.afterRest(wake)
+      const timer = this.afterRest(wake, delayMsMin)
       signal?.addEventListener('abort', wake)
       this.#wake = wake
     })
   }
+}
+
+/** Reserves the next free tick, and returns the time until it starts. */
+function takeTick(clock: Clock): number {
+  const nowMs = Math.floor(clock.monotonic())
+  const startMs = Math.max(nowMs, freeTicks.get(clock) ?? nowMs)
+  freeTicks.set(clock, startMs + tickMs)
+  return startMs - nowMs
 }
 
 /** The share of a job whose backlog is this fraction of the most that it may be. */

@@ -56,7 +56,6 @@ const receiptsBytesMin = 32 * KiB
  * one more chunk of events, which take up to 400 times 156 bytes if it has format version 1.
  */
 const continuedBytesMax = 3 * KiB
-const retireStepBytes = 256 * KiB
 let scratch = new Uint8Array(0)
 
 export class Outbox {
@@ -138,12 +137,12 @@ export class Outbox {
   }
 
   /** Replaces some confirmed events with receipts, and returns the number of finished orders among them. */
-  retire(instrument: Instrument): number {
+  retire(instrument: Instrument, stepBytes: number): number {
     return this.#book.write(() => {
       const counters = this.#book.touch(instrument)
       const { finished, confirmed } = counters
       // Format version 1 does not store `confirmed`, so its batches are replaced by receipts in one step.
-      this.#writeReceipts(instrument, counters.format === 1 ? Number.POSITIVE_INFINITY : retireStepBytes)
+      this.#writeReceipts(instrument, counters.format === 1 ? Number.POSITIVE_INFINITY : stepBytes)
       if (counters.archived === confirmed) counters.archiving = 0
       return finished - counters.finished
     })

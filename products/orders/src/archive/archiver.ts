@@ -12,8 +12,9 @@
  * Invariant: no event is replaced by a receipt before the archive has it durably.
  */
 
-import { hasCode, KiB, messageOf, OrbitError, second } from '@orbitkv/base'
+import { hasCode, messageOf, OrbitError, second } from '@orbitkv/base'
 import { clusterVersions } from '@orbitkv/routing'
+import { shareOfBacklog, Upkeep } from '@orbitkv/runtime'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
 import { chunkEventsMax, firstEvent } from '../chunks.ts'
@@ -27,7 +28,8 @@ import { consumesBatches, hasOrders, lazyBatch, takesExecutionsAlone } from './s
 /** The default limits are small because a user-supplied archive decodes its batches on the trading thread. */
 const sizesMaxDefault = { round: 5000, batch: 5000 }
 const roundInstrumentsMax = 1000
-const bytesPerTurn = 256 * KiB
+/** Each event is examined, so a step takes only this part of the bytes that a plain copy would. */
+const stepShare = 1 / 4
 const retryMsMax = 30 * second
 
 /** One pass over the events that await archiving. It may take several rounds, each of which calls `send` once. */
@@ -62,6 +64,9 @@ export class Archiver {
   readonly #archive: Archive
   readonly #intervalMs: number
   readonly #held = new Held()
+  readonly #upkeep: Upkeep
+  /** The calls of `run` that have not ended. */
+  #awaitedRuns = 0
   #dueAtMs: number
   #retryMs = 0
   #running: Promise<void> | undefined
@@ -72,19 +77,28 @@ export class Archiver {
     this.#archive = archive
     this.#intervalMs = intervalMs
     this.#dueAtMs = shard.clock.monotonic() + intervalMs
+    // An attempt reaches full speed once it has taken a whole interval.
+    const share = (): number => shareOfBacklog(this.#awaitedRuns || (shard.clock.monotonic() - this.#dueAtMs) / Math.max(1, intervalMs))
+    this.#upkeep = new Upkeep(shard.clock, { share, signal: shard.signal })
   }
 
   tick(): void {
     if (this.#running !== undefined || this.#shard.clock.monotonic() < this.#dueAtMs) return
     const isFailing = this.failure !== undefined
     // Log only the first failure of an outage. The metrics show whether it continues.
-    this.run().catch((error: unknown) => isFailing || this.#shard.reportError(error))
+    this.#runNext().catch((error: unknown) => isFailing || this.#shard.reportError(error))
   }
 
   /**
    * Archives the orders that have finished so far. If the archive has a `holdMs`, they stay in the store for that long.
    */
-  async run(): Promise<void> {
+  run(): Promise<void> {
+    this.#awaitedRuns++
+    this.#upkeep.wake()
+    return this.#runNext().finally(() => this.#awaitedRuns--)
+  }
+
+  async #runNext(): Promise<void> {
     while (this.#running !== undefined) await this.#running
     const attempt = this.#attempt()
     const done = (): void => {
@@ -260,10 +274,7 @@ export class Archiver {
     const chunks: Uint8Array<ArrayBuffer>[] = []
     let last = span.after
     const readUpTo = async (end: number): Promise<Uint8Array> => {
-      await this.#shard.clock.turn()
-      const { chunk, next } = await loadAndRun(this.#shard, () =>
-        this.#book.outbox.read(instrument, last, end, bytesPerTurn),
-      )
+      const { chunk, next } = await this.#step((bytes) => this.#book.outbox.read(instrument, last, end, bytes))
       if (chunk.length > firstEvent) chunks.push(chunk)
       last = next
       return chunk
@@ -281,9 +292,17 @@ export class Archiver {
   async #retire(instrument: Instrument): Promise<void> {
     const { outbox } = this.#book
     while (outbox.isRetiring(instrument)) {
-      const count = await loadAndRun(this.#shard, () => outbox.retire(instrument))
-      this.archivedCount += count
-      await this.#shard.clock.turn()
+      await this.#step((bytes) => {
+        this.archivedCount += outbox.retire(instrument, bytes)
+      })
     }
+  }
+
+  async #step<Result>(run: (bytes: number) => Result): Promise<Result> {
+    const { pieceBytes } = this.#upkeep
+    this.#upkeep.begin()
+    const result = await loadAndRun(this.#shard, () => run(stepShare * pieceBytes))
+    await this.#upkeep.rest(pieceBytes)
+    return result
   }
 }

@@ -10,8 +10,8 @@ import { LogRecord, recordBytesAt } from './record.ts'
 import type { Segment } from './segment.ts'
 
 /** A step of building a copy visits this many records, or copies this many bytes. */
-const recordsPerStep = 2048
-const bytesPerStep = 128 * KiB
+const recordsPerStep = 8192
+const bytesPerStep = 512 * KiB
 
 export class LiveCopy {
   readonly bytes: Uint8Array<ArrayBuffer>
