@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { root } from '../../tools/toolchain.mjs'
 import { drawChart } from '../harness/chart.ts'
+import { drawTimeline } from '../steady/timeline.ts'
 import { Cells } from './cells.ts'
 import type { Result, Results } from './results.ts'
 import { type RunName, runs } from './runs.ts'
@@ -52,6 +53,12 @@ export function render(results: Results): Rendered {
   for (const [path, { title, bars }] of Object.entries(charts)) {
     const chart = chartOf(title, bars, results, cells)
     if (chart !== undefined) files.set(path, chart)
+  }
+  if (results.steady !== undefined) {
+    const { values, flaw, commit, machine } = results.steady
+    const origin =
+      flaw === undefined ? `npm run figures, at ${commit}; ${machine}` : `Do not rely on this chart: ${flaw}`
+    files.set('docs/charts/steady.svg', drawTimeline(values, origin))
   }
   return { files, missing: [...missing] }
 }

@@ -47,11 +47,12 @@ const table = {
     seconds: 450,
   },
   collections: {
-    args: 'redis --part collections,mixed --peers valkey --keys 200000 --rounds 3',
+    args: 'redis --part collections --peers valkey --keys 200000 --rounds 3',
     trialArgs: '--keys 10000',
     peers: ['Valkey'],
     seconds: 240,
   },
+  steady: { args: 'steady --part mmap,valkey', peers: ['Valkey'], seconds: 780 },
   bullmq: {
     args: 'aged --part bullmq --keys 300000 --rounds 3',
     trialArgs: '--keys 20000',

@@ -201,12 +201,26 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
     }
   },
 
-  latency: ({ collections }) => ({
-    caption: 'The mixed load has 20,000 operations a second on values of 1 KiB, of which 30% are synced writes.',
+  latency: ({ steady }) => ({
+    caption:
+      'A million values of 1 KB are written three times. Then 20,000 requests a second arrive for five minutes, of which 30% are synced writes.',
     rows: [
       latencyHeading,
-      ...latencyRows(collections, 'Read', 'Valkey', 'mixed | reads, % | valkey', 'µs'),
-      ...latencyRows(collections, 'Write', 'Valkey', 'mixed | writes, % | valkey', 'µs'),
+      ...Object.entries({ Read: 'reads', Write: 'writes' }).flatMap(([label, kind]) => [
+        [`${label}, OrbitKV`, ...steady.percentiles(`mmap | Latency in ms | ${kind} | %`, 'ms')],
+        [`${label}, Valkey`, ...steady.percentiles(`valkey | Latency in ms | ${kind} | %`, 'ms')],
+        [`${label}, the floor`, ...steady.percentiles(`mmap | Latency in ms | floor ${kind} | %`, 'ms')],
+      ]),
+    ],
+  }),
+
+  'steady-resources': ({ steady }) => ({
+    rows: [
+      ['Fill included', 'OrbitKV', 'Valkey'],
+      ...['Private memory', 'Resident memory', 'Read from the disk', 'Most disk space'].map((name) => [
+        name,
+        ...['mmap', 'valkey'].map((part) => steady.value(`${part} | * | ${name.toLowerCase()} | MiB`, 'MiB')),
+      ]),
     ],
   }),
 

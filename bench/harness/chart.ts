@@ -15,7 +15,7 @@ const characterWidth = 6.6
 const ratioColumnWidth = 64
 const plotWidthMin = 280
 
-const style = `<style>
+export const style: string = `<style>
   svg { font: 12px system-ui, sans-serif }
   rect { fill: #fff } text { fill: #1f2328 } .note { fill: #59636e } .title { font-size: 15px; font-weight: bold }
   .grid { stroke: #d8dee4 } .line { stroke: #1f2328 } .win { stroke: #5b9bd5 } .loss { stroke: #e8913a }
@@ -121,7 +121,7 @@ export function formatRatio(ratio: number): string {
   return `${ratio < 9.95 ? ratio.toPrecision(2) : Math.round(ratio)}x`
 }
 
-function text(x: number, y: number, words: string, attributes?: string): string {
+export function text(x: number, y: number, words: string, attributes?: string): string {
   return `<text x="${x}" y="${y}"${attributes === undefined ? '' : ` ${attributes}`}>${escaped(words)}</text>`
 }
 

@@ -88,8 +88,10 @@ export const expiry: Part = async (trial) => {
   if (Date.now() > startsAt) throw new Error('setting the expiry times took too long')
   await sleep(startsAt - Date.now())
   return report(trial, filled, { floor, factors: { 99: 6 } }, async () => {
-    do await sleep(pollMs)
-    while (/expires=[1-9]/.test(await client.info('keyspace')))
+    for (let before = 0, count = 0; count === 0 || count > before; await sleep(pollMs)) {
+      before = count
+      count = Number(/expired_keys:(\d+)/.exec(await client.info('stats'))?.[1])
+    }
   })
 }
 

@@ -1,5 +1,6 @@
 /** What the parts of the steady benchmark share: their sizes, the floor, and the form of their results. */
 
+import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { freePort } from '../../tests/support/ports.ts'
@@ -32,6 +33,7 @@ export const timelineTitle = 'p99 in ms, by the second at which an interval ends
 
 const percents = [50, 95, 99, 99.9, 100]
 const floorRuns = 3
+const quiet = { syncMsMax: 20, waitMsMax: 60_000 }
 const timelinePoints = 30
 const floors = new Map<number, Latency>()
 
@@ -54,10 +56,27 @@ export function latencyOf(seconds: readonly Second[]): Latency {
   return (kind, percent) => percentileMs(seconds, kind, percent)
 }
 
+/** The host of a virtual machine may still be reclaiming the memory and blocks of the last part, which would slow the floor. */
+async function untilDiskIsQuiet(trial: Trial): Promise<void> {
+  const file = await open(join(trial.folder, 'probe'), 'w')
+  const deadlineMs = performance.now() + quiet.waitMsMax
+  for (
+    let stalledMs = performance.now();
+    performance.now() < Math.min(stalledMs + 500 * warmUpSeconds(trial), deadlineMs);
+  ) {
+    const startedMs = performance.now()
+    await file.write('x', 0)
+    await file.datasync()
+    if (performance.now() - startedMs > quiet.syncMsMax) stalledMs = performance.now()
+  }
+  await file.close()
+}
+
 /** The median of three runs on floor-node.ts, which are made once. Call it before a server starts. */
 export async function floorOf(trial: Trial, nodeCount: 1 | 3): Promise<Latency> {
   if (floors.has(nodeCount)) return floors.get(nodeCount)!
   trial.note('the floor')
+  await untilDiskIsQuiet(trial)
   const first = await freePort(nodeCount * nodeCount)
   const ports = Array.from({ length: nodeCount }, (_, node) => first + node * nodeCount)
   const nodes = ports.map((port, node) => {

@@ -8,6 +8,7 @@
 import { assert, hasCode, MiB, type OrbitError } from '@orbitkv/base'
 import { type EncodedBatches, Loads, type LogSnapshot, missed } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
+import type { UpkeepJob } from '@orbitkv/runtime'
 import type { ReplicaLog } from '@orbitkv/store'
 import type { Fence } from './core/epochs.ts'
 import { electionTicks } from './core/progress.ts'
@@ -54,6 +55,7 @@ interface Transfer {
   readonly id: string
   readonly snapshot: LogSnapshot
   readonly chunks: AsyncIterator<Uint8Array>
+  readonly upkeep: UpkeepJob
   sentBytes: number
 }
 
@@ -128,8 +130,8 @@ export class Sender {
   }
 
   async chunk(id: string): Promise<Uint8Array | undefined> {
-    const { clock, throttle, shard } = this.#context
-    if (throttle.delayMs > 0) await clock.sleep(throttle.delayMs)
+    const { throttle, shard } = this.#context
+    await this.#session?.transfer?.upkeep.rest()
     const transfer = this.#session?.transfer
     if (transfer?.id !== id) throw replicationErrors.not_ready({ shard })
     const { done, value } = await transfer.chunks.next()
@@ -259,7 +261,13 @@ export class Sender {
     this.#releaseSnapshot(session)
     const snapshot = await this.#source.log.exportSnapshot()
     if (session !== this.#session) return snapshot.release()
-    session.transfer = { id: newId(), snapshot, chunks: snapshot.chunks[Symbol.asyncIterator](), sentBytes: 0 }
+    session.transfer = {
+      id: newId(),
+      snapshot,
+      chunks: snapshot.chunks[Symbol.asyncIterator](),
+      sentBytes: 0,
+      upkeep: this.#context.throttle.newJob(),
+    }
     report('info', 'sending a snapshot', { to: this.#node, bytes: snapshot.bytes })
     session.sent = await call(this.#node, 'install', this.#source.fence.election, session.transfer.id)
     session.isInstalling = false

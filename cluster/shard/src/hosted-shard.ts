@@ -12,7 +12,7 @@ import {
   serviceShardMin,
 } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import { Upkeep } from '@orbitkv/runtime'
+import { UpkeepJob } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { LoadMeter } from './load.ts'
 import { SlotLocks } from './locks.ts'
@@ -168,7 +168,7 @@ export class HostedShard implements Shard {
     const { ownership, store } = this
     this.#isSweeping = true
     if (ownership?.isSwept !== false || ownership.freeze !== undefined) return
-    const upkeep = new Upkeep(this.clock)
+    const upkeep = new UpkeepJob(this.clock)
     store.owner.beginTurn()
     for (const service of this.services.values()) {
       for (const loaded of service.sweep?.() ?? []) {

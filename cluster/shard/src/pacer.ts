@@ -1,15 +1,15 @@
 /** The released form of a job of upkeep. */
 
-import { type Clock, Upkeep } from '@orbitkv/runtime'
+import { type Clock, UpkeepJob } from '@orbitkv/runtime'
 
-/** @deprecated Use `Upkeep` of @orbitkv/runtime. */
+/** @deprecated Use `UpkeepJob` of @orbitkv/runtime. */
 export class Pacer {
   readonly #clock: Clock
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
 
   constructor(clock: Clock) {
     this.#clock = clock
-    this.#upkeep = new Upkeep(clock)
+    this.#upkeep = new UpkeepJob(clock)
   }
 
   async rest(delayMsMin = 0): Promise<void> {

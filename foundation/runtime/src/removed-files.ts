@@ -14,7 +14,7 @@ import { GiB, MiB } from '@orbitkv/base'
 import type { NativeBinding } from '@orbitkv/native'
 import type { Clock } from './clock.ts'
 import type { Disk } from './disk.ts'
-import { Upkeep } from './upkeep.ts'
+import { UpkeepJob } from './upkeep.ts'
 
 /** Freeing is this many times as fast as writing. */
 const freedPerPiece = 2
@@ -34,7 +34,7 @@ interface Removed {
 export class RemovedFiles {
   readonly #native: Pick<NativeBinding, 'shrinkRemoved'>
   readonly #disk: Disk
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
   readonly #files = new Set<Removed>()
   #last: Promise<void> = Promise.resolve()
   /** The fraction of a limit that the files took when that was last measured. */
@@ -43,7 +43,7 @@ export class RemovedFiles {
   constructor(native: Pick<NativeBinding, 'shrinkRemoved'>, disk: Disk, clock: Clock) {
     this.#native = native
     this.#disk = disk
-    this.#upkeep = new Upkeep(clock, { share: () => Math.max(shareMin, this.#backlog ** 2), keepsAlive: false })
+    this.#upkeep = new UpkeepJob(clock, { share: () => Math.max(shareMin, this.#backlog ** 2), keepsAlive: false })
   }
 
   /** Runs `unlink`, which removes or replaces the file at `path`. A large file's space becomes free a little later. */

@@ -27,7 +27,7 @@ export interface UpkeepOptions {
   /** The fraction of the time that the job needs now. It must reach 1 as the backlog grows, or when someone waits. */
   readonly share?: () => number
   /** Limits the bytes that are passed to `rest`. Jobs may have one limit together. */
-  readonly limit?: TokenBucket
+  readonly limit?: Pick<TokenBucket, 'waitMs' | 'take'>
   /** Once it aborts, the job no longer rests. */
   readonly signal?: AbortSignal | undefined
   /** Whether a rest keeps the process alive. Default: true. */
@@ -38,7 +38,7 @@ export interface UpkeepOptions {
 const freeTicks = new WeakMap<Clock, number>()
 
 /** One job. Its pieces run one after another. */
-export class Upkeep {
+export class UpkeepJob {
   readonly #clock: Clock
   readonly #options: UpkeepOptions
   #resumedMs: number
@@ -52,8 +52,8 @@ export class Upkeep {
   }
 
   /** A job for which a caller waits. */
-  static urgent(clock: Clock): Upkeep {
-    return new Upkeep(clock, { share: () => 1 })
+  static urgent(clock: Clock): UpkeepJob {
+    return new UpkeepJob(clock, { share: () => 1 })
   }
 
   /** How much the next piece should read or write. */

@@ -8,6 +8,7 @@ import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
 import { Book } from './book.ts'
 import { anyInstrument as instruments, memoryArchive } from './churn-suite.ts'
+import { EventJoiner } from './event-joiner.ts'
 import { type OrderEvent, Orders, openOrders, ordersService } from './index.ts'
 import { openStore, placement, temporaryFolder } from './orders-suite.ts'
 import { follow } from './replay.ts'
@@ -56,6 +57,28 @@ for (const share of [0, 0.3]) {
       assert.equal(book.instruments.loaded(instrument).open.size, 5)
   })
 }
+
+test('passing over large chunks costs their size, so that a batch of commands waits for few of them', async (t) => {
+  const store = await openStore('/data', { disk: new MemoryDisk() })
+  t.after(() => store.close())
+  const orders = await openOrders(store, { instruments })
+  for (let batch = 0; batch < 20; batch++) {
+    const placements = Array.from({ length: 100 }, (_, index) =>
+      placement(`${batch}-${index}`, { instrument, user: `u${batch}` }),
+    )
+    await orders.execute(placements)
+  }
+  await orders.close()
+  const book = Object.assign(new Book(store.owner, new Map()), { joinsEvents: () => true })
+  const loaded = book.instruments.loaded(instrument)
+  const joiner = new EventJoiner(book, loaded)
+  Object.assign(loaded.counters, { archived: 2000, checkpointed: 2000 })
+  let costBytes = 0
+  for (let bytes = joiner.step(); bytes > 0; bytes = joiner.step()) costBytes += bytes
+  let storedBytes = 0
+  for (const { valueBytes } of store.owner.range(keyspaces.events, {})) storedBytes += valueBytes
+  assert.ok(costBytes > storedBytes / 2, `${costBytes} for ${storedBytes} bytes`)
+})
 
 test('the golden store of version 5 has every event of its joined chunks, and its purged name', async (t) => {
   const path = temporaryFolder(t)

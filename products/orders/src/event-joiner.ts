@@ -14,8 +14,8 @@ import { chunkOf } from './v1.ts'
 
 /** Fewer chunks take too little memory to be worth rewriting. */
 const chunksMin = 16
-/** The cost of a step that writes nothing. */
-const skipBytes = 1024
+/** The fixed cost of a step, expressed in bytes. */
+const overheadBytes = 4096
 
 export class EventJoiner {
   readonly #book: Book
@@ -52,13 +52,13 @@ export class EventJoiner {
         if (!fits) break
         end = copyWords(chunk, firstEvent, chunk.byteLength, batch.view, end)
       }
-      if (ends.length < chunksMin) return skipBytes
+      if (ends.length < chunksMin) return end - start
       putValue(batch, keyspaces.events, [number, ends.at(-1)!], batch.bytes, start, end)
       for (const last of ends.slice(0, -1)) deleteValue(batch, keyspaces.events, [number, last])
       return end - start
     })
     this.#passed = ends.at(-1) ?? this.#limit
-    return bytes
+    return bytes + overheadBytes
   }
 
   get #limit(): number {

@@ -15,7 +15,7 @@ import { hasCode, OrbitError, second, TokenBucket } from '@orbitkv/base'
 import type { HeldColdObject, HeldFile, TieredHold } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock, Disk } from '@orbitkv/runtime'
-import { shareOfRate, Upkeep } from '@orbitkv/runtime'
+import { shareOfRate, UpkeepJob } from '@orbitkv/runtime'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
 import { backupErrors } from './errors.ts'
@@ -162,7 +162,7 @@ class Backup {
   /** Only its backend can verify a table's file. It does so just before the copy, which then finds the file cached. */
   async #checkTable(file: HeldFile, limit: TokenBucket): Promise<void> {
     const { clock, signal } = this.#options
-    const upkeep = new Upkeep(clock, { limit, share: () => shareOfRate(limit.perSecond), signal })
+    const upkeep = new UpkeepJob(clock, { limit, share: () => shareOfRate(limit.perSecond), signal })
     try {
       await this.#hold.verify?.([file], async (bytes) => {
         await upkeep.rest(bytes)

@@ -9,7 +9,7 @@ import { forEachConcurrently, MiB, type TokenBucket } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { HeldFile } from '@orbitkv/engine'
 import { dropsCopied, FileCheck, type FileFault } from '@orbitkv/log'
-import { type Clock, type Disk, memoryBytes, readOrZerosAsync, Upkeep } from '@orbitkv/runtime'
+import { type Clock, type Disk, memoryBytes, readOrZerosAsync, UpkeepJob } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
 import type { BackupRepository } from './repository.ts'
@@ -59,11 +59,11 @@ interface PieceRange {
 class OrderedVerifier {
   readonly #file: HeldFile
   readonly #check: FileCheck
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
   /** Resolves when all earlier pieces are verified. */
   #last: Promise<void> = Promise.resolve()
 
-  constructor(file: HeldFile, from: number, upkeep: Upkeep) {
+  constructor(file: HeldFile, from: number, upkeep: UpkeepJob) {
     this.#file = file
     this.#check = new FileCheck(file, from)
     this.#upkeep = upkeep
@@ -117,7 +117,7 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
 
 function piecesOf(file: HeldFile, from: number, { clock, share, signal }: CopyOptions): PieceRange[] {
   const count = Math.ceil((file.bytes - from) / pieceBytesMax)
-  const check = new OrderedVerifier(file, from, new Upkeep(clock, { share, signal }))
+  const check = new OrderedVerifier(file, from, new UpkeepJob(clock, { share, signal }))
   return Array.from({ length: count }, (_, i) => {
     const at = from + i * pieceBytesMax
     return { file, from: at, to: Math.min(file.bytes, at + pieceBytesMax), check }
@@ -144,7 +144,7 @@ async function copyPiece(range: PieceRange, bytes: Uint8Array, options: CopyOpti
       () => false,
     )
   const isPresent = present.has(vault.pieceKey(storeId, piece)) && (await isIntact())
-  if (!isPresent) await vault.writePiece(storeId, piece, bytes, signal, new Upkeep(clock, { share, signal }))
+  if (!isPresent) await vault.writePiece(storeId, piece, bytes, signal, new UpkeepJob(clock, { share, signal }))
   progress(bytes.length)
   return piece
 }
@@ -155,7 +155,7 @@ async function readPiece({ file, from }: PieceRange, bytes: Uint8Array, options:
   const source = disk.open(file.path, 'read')
   try {
     let checksum = 0
-    await new Upkeep(clock, { limit, share, signal }).inPieces(bytes.length, async (start, end) => {
+    await new UpkeepJob(clock, { limit, share, signal }).inPieces(bytes.length, async (start, end) => {
       if (signal?.aborted === true) throw backupErrors.stopped()
       const readEnd = start + (await readOrZerosAsync(source, bytes, start, end - start, from + start))
       if (readEnd < end) throw backupErrors.source_short({ file: file.path, offset: from + readEnd, bytes: file.bytes })

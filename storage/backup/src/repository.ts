@@ -7,7 +7,7 @@ import { hasCode } from '@orbitkv/base'
 import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
 import { type ObjectStore, waitingOutFailures } from '@orbitkv/objects'
 import { tryDelete, tryReplace } from '@orbitkv/objects/write-once'
-import type { Clock, RandomUint32, Upkeep } from '@orbitkv/runtime'
+import type { Clock, RandomUint32, UpkeepJob } from '@orbitkv/runtime'
 import { Cipher, isEncrypted } from './cipher.ts'
 import { backupErrors } from './errors.ts'
 import { type LogPart, parsePart, partsPrefix } from './log-parts.ts'
@@ -197,7 +197,7 @@ export class BackupRepository {
     piece: Piece,
     bytes: Uint8Array,
     signal?: AbortSignal,
-    upkeep?: Upkeep,
+    upkeep?: UpkeepJob,
   ): Promise<void> {
     const key = this.pieceKey(storeId, piece)
     await this.objects.put(key, await this.#seal(key, bytes), { ...(signal && { signal }), upkeep })

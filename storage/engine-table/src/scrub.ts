@@ -7,8 +7,8 @@
 
 import { hasCode, messageOf, OrbitError } from '@orbitkv/base'
 import type { Fault, Pace, VerifyReport } from '@orbitkv/engine'
-import { type LogSettings, scrubUpkeep } from '@orbitkv/log'
-import type { Clock, Timer, Upkeep } from '@orbitkv/runtime'
+import { type LogSettings, scrubJob } from '@orbitkv/log'
+import type { Clock, Timer, UpkeepJob } from '@orbitkv/runtime'
 
 export interface TableScrubOptions {
   readonly clock: Clock
@@ -27,12 +27,12 @@ export class TableScrub {
   faultCount = 0
   readonly #options: TableScrubOptions
   #timer: Timer | undefined
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
   #isStopped = false
 
   constructor(options: TableScrubOptions) {
     this.#options = options
-    this.#upkeep = scrubUpkeep(options)
+    this.#upkeep = scrubJob(options)
   }
 
   start(): void {

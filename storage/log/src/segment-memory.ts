@@ -12,7 +12,7 @@
 
 import { KiB, OrbitError } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
-import { shareOfBacklog, type Timer, Upkeep } from '@orbitkv/runtime'
+import { shareOfBacklog, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import { wantsDirectCommits } from './config.ts'
 import type { LogOptions, SegmentIndex } from './log.ts'
 import { Blocks } from './segments/blocks.ts'
@@ -196,7 +196,7 @@ export class SegmentMemory {
     this.#copying.set(segment, task)
     images.countCopied(bytes)
     const steps = copyLiveRecords(segment, earlier, (offset8) => index?.isSuperseded?.(number, offset8) === false)
-    const upkeep = new Upkeep(clock, {
+    const upkeep = new UpkeepJob(clock, {
       share: () => shareOfBacklog(this.#copying.size / copyingMax),
       keepsAlive: false,
     })
@@ -243,7 +243,7 @@ export class SegmentMemory {
   async #readAndMap(segment: Segment): Promise<void> {
     this.#reading.add(segment)
     const share = (): number => shareOfBacklog(Math.floor(this.#reading.size / readingMax))
-    const upkeep = new Upkeep(this.#options.clock, { share, keepsAlive: false })
+    const upkeep = new UpkeepJob(this.#options.clock, { share, keepsAlive: false })
     try {
       for (let at = 0; at < segment.end && this.#reading.has(segment); ) {
         const bytes = Math.min(upkeep.pieceBytes, segment.end - at)

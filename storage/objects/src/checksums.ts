@@ -8,7 +8,7 @@
 import { createHash } from 'node:crypto'
 import { KiB, MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
-import { type Clock, Upkeep } from '@orbitkv/runtime'
+import { type Clock, UpkeepJob } from '@orbitkv/runtime'
 
 export const blockBytes = 1 * MiB
 /** The maximum object size. It keeps an object's checksums within S3's 2 KB limit on metadata. */
@@ -24,7 +24,7 @@ export function blockCount(bytes: number): number {
 export async function makeChecksums(
   body: Uint8Array,
   clock: Clock,
-  upkeep: Upkeep = Upkeep.urgent(clock),
+  upkeep: UpkeepJob = UpkeepJob.urgent(clock),
 ): Promise<Uint32Array> {
   const checksums = new Uint32Array(blockCount(body.length))
   for (let block = 0; block < checksums.length; block++) {

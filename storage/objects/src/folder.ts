@@ -19,7 +19,7 @@ import {
   type RandomUint32,
   readOrZeros,
   readOrZerosAsync,
-  Upkeep,
+  UpkeepJob,
   WriteBack,
 } from '@orbitkv/runtime'
 import { blockBytes, blockCount, findDamage, makeChecksums, objectBytesMax } from './checksums.ts'
@@ -85,7 +85,7 @@ export class FolderObjects implements ObjectStore {
 
   async #write(key: string, path: string, body: Uint8Array, options: PutOptions): Promise<void> {
     const { disk, clock } = this.#options
-    const { signal, upkeep = Upkeep.urgent(clock) } = options
+    const { signal, upkeep = UpkeepJob.urgent(clock) } = options
     // Use a unique name, because another process may be writing the same object.
     const staged = `${path}.${this.#options.randomUint32().toString(16).padStart(8, '0')}${stagedSuffix}`
     const checksums = await makeChecksums(body, clock, upkeep)

@@ -10,7 +10,7 @@
  * 5. Replacing or deleting an object may fail with `objects.retained`. Callers must work without either (write-once.ts).
  */
 
-import type { Upkeep } from '@orbitkv/runtime'
+import type { UpkeepJob } from '@orbitkv/runtime'
 
 export interface RequestOptions {
   /** Aborts the request with `objects.stopped`. It may or may not have taken effect. */
@@ -29,7 +29,7 @@ export interface PutOptions extends ChangeOptions {
   /** If the key exists, fails with `objects.exists` and leaves the object unchanged. */
   readonly ifAbsent?: boolean
   /** The job whose pace the checksums and local writes keep. Default: full speed. */
-  readonly upkeep?: Upkeep | undefined
+  readonly upkeep?: UpkeepJob | undefined
 }
 
 export interface ListOptions extends RequestOptions {

@@ -9,7 +9,7 @@
 
 import { hasCode, isError, OrbitError } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
-import { type Clock, Sleeper, type Timer, Upkeep } from '@orbitkv/runtime'
+import { type Clock, Sleeper, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import { idlePace, paceOf } from './compaction-pace.ts'
 import type { StoreConfig } from './config.ts'
 import type { History } from './history.ts'
@@ -69,7 +69,7 @@ export class Compactor {
   #recordsSinceWait = 0
   #waiters = 0
   #slicesDone = 0
-  readonly #compaction: Upkeep
+  readonly #compaction: UpkeepJob
   /** Throttled writers sleep during slices. */
   readonly #writers: Sleeper
   /** Whether compaction is pausing between two slices. */
@@ -78,7 +78,7 @@ export class Compactor {
   constructor(options: CompactorOptions) {
     this.#options = options
     const share = (): number => (this.#waiters > 0 || this.#stopped ? 1 : 1 / (1 + this.#pace.pauseFactor))
-    this.#compaction = new Upkeep(options.clock, { share })
+    this.#compaction = new UpkeepJob(options.clock, { share })
     this.#writers = new Sleeper(options.clock)
     if (options.config.compaction && options.engine.capabilities.compaction) this.#schedule()
     else this.#stopped = true

@@ -1,7 +1,7 @@
 /** Deletes expired keys in the background, in bounded slices and without waiting for the disk on the event loop. */
 
 import { retryCold } from '@orbitkv/engine'
-import { type Clock, shareOfBacklog, type Timer, Upkeep } from '@orbitkv/runtime'
+import { type Clock, shareOfBacklog, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import type { ExpiryIndex } from './expiry-index.ts'
 
 /**
@@ -22,7 +22,7 @@ export class Expirer {
   readonly #expiries: ExpiryIndex
   readonly #clock: Clock
   readonly #expire: (limit: number) => Expired
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
   #keyCount = keysPerPiece.max
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
@@ -34,7 +34,7 @@ export class Expirer {
     this.#clock = clock
     this.#expire = expire
     const share = (): number => shareOfBacklog((clock.now() - this.#dueAt) / lateMsMax)
-    this.#upkeep = new Upkeep(clock, { share, keepsAlive: false })
+    this.#upkeep = new UpkeepJob(clock, { share, keepsAlive: false })
   }
 
   start(): void {

@@ -20,7 +20,7 @@ import {
 } from '@orbitkv/engine'
 import type { OpenObjectsOptions } from '@orbitkv/objects'
 import type { Timer } from '@orbitkv/runtime'
-import { Upkeep } from '@orbitkv/runtime'
+import { UpkeepJob } from '@orbitkv/runtime'
 import {
   addSample,
   applyCopyMarks,
@@ -415,7 +415,7 @@ class StoreTiering implements Tiering, StoreTiers {
   #newPause(kind: 'awaited' | 'background'): Pause {
     const { clock } = this.#options
     const { signal } = this.#stopping
-    const upkeep = kind === 'awaited' ? Upkeep.urgent(clock) : new Upkeep(clock, { signal })
+    const upkeep = kind === 'awaited' ? UpkeepJob.urgent(clock) : new UpkeepJob(clock, { signal })
     return async () => {
       await upkeep.rest()
       signal.throwIfAborted()

@@ -6,7 +6,7 @@
  */
 
 import { attempts } from '@orbitkv/engine'
-import { Upkeep } from '@orbitkv/runtime'
+import { UpkeepJob } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import type { StoreIndex } from '@orbitkv/store'
 import { append } from '../writes.ts'
@@ -62,7 +62,7 @@ export class StaleEntries {
 
   async #run(index: StoreIndex): Promise<void> {
     const shard = this.#shard
-    const upkeep = new Upkeep(shard.clock)
+    const upkeep = new UpkeepJob(shard.clock)
     this.#isRunning = true
     try {
       for (const loaded of this.sweep(index)) {

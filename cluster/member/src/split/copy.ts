@@ -20,7 +20,7 @@ import {
   replicationErrors,
   writeStateFile,
 } from '@orbitkv/replication'
-import { Upkeep } from '@orbitkv/runtime'
+import { shareOfBacklog, UpkeepJob } from '@orbitkv/runtime'
 import { readOwnership } from '@orbitkv/shard'
 import { isCancelled } from '../admin/splits.ts'
 import type { ClusterClient } from '../client.ts'
@@ -108,7 +108,7 @@ export class SplitCopy {
 
   async #extend({ batches, limit, parentCommitted }: Extract<CopyStep, { kind: 'extend' }>): Promise<boolean> {
     const { log } = this.#copy.store
-    const upkeep = new Upkeep(this.#context.clock)
+    const upkeep = new UpkeepJob(this.#context.clock)
     this.#start ??= { own: log.head, parent: parentCommitted }
     await this.#copy.extend(batches, limit ?? Number.POSITIVE_INFINITY)
     if ((batches?.length ?? 0) <= chunkBytesMax / 2) return false
@@ -125,12 +125,10 @@ export class SplitCopy {
   }
 
   async *#snapshot(parent: number, isWanted: () => boolean): AsyncGenerator<Uint8Array> {
-    const { throttle, clock, shard } = this.#context
-    const upkeep = new Upkeep(clock)
+    const { throttle, shard } = this.#context
+    const upkeep = throttle.newJob(shareOfBacklog(0))
     for (let chunk = await this.#ask(parent, 'chunk'); chunk !== undefined; chunk = await this.#ask(parent, 'chunk')) {
-      throttle.charge(chunk.length)
-      await Promise.all([upkeep.rest(), clock.sleep(throttle.delayMs)])
-      upkeep.begin()
+      await upkeep.rest(chunk.length)
       if (!isWanted()) throw replicationErrors.not_ready({ shard })
       yield chunk
     }

@@ -86,6 +86,11 @@ export class SimulatedFile implements DiskFile {
     writeZeros(this, offset, length)
   }
 
+  /** A crash may keep any unsynced write anyway. */
+  async writeBack(): Promise<void> {
+    this.#check('sync')
+  }
+
   async sync(): Promise<void> {
     this.#check('sync')
     await this.#context.sync()

@@ -14,7 +14,7 @@
 
 import { hasCode, messageOf, OrbitError, second } from '@orbitkv/base'
 import { clusterVersions } from '@orbitkv/routing'
-import { shareOfBacklog, Upkeep } from '@orbitkv/runtime'
+import { shareOfBacklog, UpkeepJob } from '@orbitkv/runtime'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
 import { chunkEventsMax, firstEvent } from '../chunks.ts'
@@ -64,7 +64,7 @@ export class Archiver {
   readonly #archive: Archive
   readonly #intervalMs: number
   readonly #held = new Held()
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
   /** The calls of `run` that have not ended. */
   #awaitedRuns = 0
   #dueAtMs: number
@@ -78,8 +78,9 @@ export class Archiver {
     this.#intervalMs = intervalMs
     this.#dueAtMs = shard.clock.monotonic() + intervalMs
     // An attempt reaches full speed once it has taken a whole interval.
-    const share = (): number => shareOfBacklog(this.#awaitedRuns || (shard.clock.monotonic() - this.#dueAtMs) / Math.max(1, intervalMs))
-    this.#upkeep = new Upkeep(shard.clock, { share, signal: shard.signal })
+    const share = (): number =>
+      shareOfBacklog(this.#awaitedRuns || (shard.clock.monotonic() - this.#dueAtMs) / Math.max(1, intervalMs))
+    this.#upkeep = new UpkeepJob(shard.clock, { share, signal: shard.signal })
   }
 
   tick(): void {

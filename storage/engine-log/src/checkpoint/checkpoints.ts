@@ -15,7 +15,7 @@
 
 import { GiB, KiB, MiB, OrbitError } from '@orbitkv/base'
 import { type BatchDirectory, checkpointPath, type Log, type LogBase, shardDirectoryOf } from '@orbitkv/log'
-import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, Upkeep } from '@orbitkv/runtime'
+import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, UpkeepJob } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import { shareBytesOf } from '../memory/memory.ts'
 import type { Horizon } from '../sorted/compaction-policy.ts'
@@ -113,7 +113,7 @@ export class Checkpoints {
   #isWanted = false
   #isReading = false
   #shouldYield = false
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
   /** Whether the last checkpoint is still on disk, that is, compaction has not invalidated it. */
   #isOnDisk = false
   #count = 0
@@ -122,7 +122,7 @@ export class Checkpoints {
 
   constructor(options: CheckpointsOptions) {
     this.#options = options
-    this.#upkeep = new Upkeep(options.clock, { share: () => (options.isAwaited() ? 1 : idleShare) })
+    this.#upkeep = new UpkeepJob(options.clock, { share: () => (options.isAwaited() ? 1 : idleShare) })
   }
 
   /** True while a checkpoint is reading the indexes. No version may be dropped meanwhile. */

@@ -12,7 +12,7 @@
 
 import { MiB } from '@orbitkv/base'
 import type { Log, Segment } from '@orbitkv/log'
-import { type Clock, type Mapping, type Timer, Upkeep } from '@orbitkv/runtime'
+import { type Clock, type Mapping, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { Accesses } from './accesses.ts'
 
@@ -47,7 +47,7 @@ export class Residency {
   #timer: Timer | undefined
   #isStopped = false
   #running: Promise<void> | undefined
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
   #mappedBytes = 0
   #residentBytes = 0
   #hotSegments = 0
@@ -57,7 +57,7 @@ export class Residency {
 
   constructor(options: ResidencyOptions) {
     this.#options = options
-    this.#upkeep = new Upkeep(options.clock, { share: () => timeShare, keepsAlive: false })
+    this.#upkeep = new UpkeepJob(options.clock, { share: () => timeShare, keepsAlive: false })
   }
 
   start(): void {

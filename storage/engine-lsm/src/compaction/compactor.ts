@@ -10,7 +10,15 @@
 
 import { assert, hasCode, Mutex, second } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
-import { type Clock, commitFile, type Disk, shareOfBacklog, stagedPathOf, type Timer, Upkeep } from '@orbitkv/runtime'
+import {
+  type Clock,
+  commitFile,
+  type Disk,
+  shareOfBacklog,
+  stagedPathOf,
+  type Timer,
+  UpkeepJob,
+} from '@orbitkv/runtime'
 import { OpenFiles } from '../files/file-bytes.ts'
 import { FileWriter } from '../files/file-writer.ts'
 import { RunSource } from '../files/run-source.ts'
@@ -211,7 +219,7 @@ export class Compactor {
     const { directory, tuning } = this.#setup
     const files: FileMeta[] = []
     const names: string[] = []
-    const upkeep = new Upkeep(this.#clock, { share: () => shareOfBacklog(backlog()) })
+    const upkeep = new UpkeepJob(this.#clock, { share: () => shareOfBacklog(backlog()) })
     const sections = bytes >= tuning.keptBytesMin ? new Sections() : undefined
     try {
       let end: SliceEnd = source.seek(firstKey) ? 'file' : 'source'

@@ -13,7 +13,7 @@
 
 import { TokenBucket } from '@orbitkv/base'
 import type { Fault } from '@orbitkv/engine'
-import { type Clock, memoryBytesPerStore, shareOfRate, type Timer, Upkeep } from '@orbitkv/runtime'
+import { type Clock, memoryBytesPerStore, shareOfRate, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import type { LogSettings } from '../config.ts'
 import type { Log } from '../log.ts'
 import type { Segment } from '../segments/segment.ts'
@@ -35,9 +35,9 @@ class Yielded extends Error {}
 const pauseMs = 60_000
 
 /** The job of a scrub, which keeps to the configured rate. */
-export function scrubUpkeep({ clock, config }: Pick<ScrubOptions, 'clock' | 'config'>): Upkeep {
+export function scrubJob({ clock, config }: Pick<ScrubOptions, 'clock' | 'config'>): UpkeepJob {
   const limit = new TokenBucket(config.scrubBytesPerSecond, 0)
-  return new Upkeep(clock, { limit, share: () => shareOfRate(limit.perSecond), keepsAlive: false })
+  return new UpkeepJob(clock, { limit, share: () => shareOfRate(limit.perSecond), keepsAlive: false })
 }
 
 export class Scrub {
@@ -47,11 +47,11 @@ export class Scrub {
   #timer: Timer | undefined
   #isStopped = false
   #shouldYield = false
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
 
   constructor(options: ScrubOptions) {
     this.#options = options
-    this.#upkeep = scrubUpkeep(options)
+    this.#upkeep = scrubJob(options)
   }
 
   /** Starts scrubbing, unless it is disabled. */

@@ -12,7 +12,7 @@ import { prefixEnd } from '@orbitkv/bytes'
 import { copyKey, fixedKeyspaces, type KeyspaceOwner, type Range, type RecordView } from '@orbitkv/engine'
 import { describeNamedKeyspaces } from '@orbitkv/kv'
 import { routingErrors } from '@orbitkv/routing'
-import { Upkeep } from '@orbitkv/runtime'
+import { UpkeepJob } from '@orbitkv/runtime'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
 import { type DescribeKeyspace, defaultKeyspace, type KeyspaceDescription, namedKeyspaceMin } from '@orbitkv/store'
 import { type FileGroup, surveyFiles } from './files.ts'
@@ -77,7 +77,7 @@ export class Survey {
   isCancelled = false
   readonly #shard: Shard
   readonly #request: SurveyRequest
-  readonly #upkeep: Upkeep
+  readonly #upkeep: UpkeepJob
   readonly #groups = new Map<string, Group>()
   #sliceStartedMs: number
   #isEstimate = false
@@ -87,7 +87,7 @@ export class Survey {
   constructor(shard: Shard, request: SurveyRequest) {
     this.#shard = shard
     this.#request = request
-    this.#upkeep = new Upkeep(shard.clock)
+    this.#upkeep = new UpkeepJob(shard.clock)
     this.#sliceStartedMs = shard.clock.monotonic()
   }
 
