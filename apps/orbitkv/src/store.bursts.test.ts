@@ -143,7 +143,10 @@ test('the flushes and merges of an LSM tree', async () => {
 test('a backup at the default rate, and a scrub', async () => {
   const totals = await transferredBy({ scrubEveryMs: 60_000 }, async (store, clock) => {
     await overwrite(store, clock, keyCount)
+    const startedAt = clock.now()
     await store.backup('/backups', { bytesPerSecond: 32 * MiB })
+    const simulatedMs = clock.now() - startedAt
+    assert.ok(simulatedMs > 100 && simulatedMs < 300, `8 MiB took ${simulatedMs} ms`)
     await clock.sleep(200_000)
     assert.ok(Number(store.stats().details.scrubbedBytes) > 2 * MiB)
   })

@@ -266,7 +266,8 @@ export class Sender {
       snapshot,
       chunks: snapshot.chunks[Symbol.asyncIterator](),
       sentBytes: 0,
-      upkeep: this.#context.throttle.newJob(),
+      // The shard may lack a copy meanwhile, so only the limit slows the transfer.
+      upkeep: this.#context.throttle.newJob(1),
     }
     report('info', 'sending a snapshot', { to: this.#node, bytes: snapshot.bytes })
     session.sent = await call(this.#node, 'install', this.#source.fence.election, session.transfer.id)

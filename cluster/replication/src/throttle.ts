@@ -1,7 +1,7 @@
 /** Limits the rate at which a node sends data to new replicas. Shared by all its shards. */
 
 import { TokenBucket } from '@orbitkv/base'
-import { type Clock, shareOfRate, UpkeepJob } from '@orbitkv/runtime'
+import { type Clock, UpkeepJob } from '@orbitkv/runtime'
 
 const burstMs = 200
 
@@ -14,8 +14,8 @@ export class Throttle {
     this.#bucket = new TokenBucket(bytesPerSecond, burstMs)
   }
 
-  /** A job that copies a snapshot within the limit. A chunk's whole round trip counts as work, so a busy node gets rests. */
-  newJob(share: number = shareOfRate(this.#bucket.perSecond)): UpkeepJob {
+  /** A job that copies a snapshot within the limit. */
+  newJob(share: number): UpkeepJob {
     const limit = { waitMs: () => this.delayMs, take: (_nowMs: number, bytes: number) => this.charge(bytes) }
     return new UpkeepJob(this.#clock, { limit, share: () => share })
   }

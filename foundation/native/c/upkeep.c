@@ -9,9 +9,6 @@
 
 #include <signal.h>
 #include <sys/stat.h>
-#include <sys/statfs.h>
-
-enum { EXT4_MAGIC = 0xef53, XFS_MAGIC = 0x58465342 };
 
 static int run_write_back(struct job *job) {
   if (sync_file_range(job->fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0) return 0;
@@ -21,11 +18,8 @@ static int run_write_back(struct job *job) {
 
 /** The kernel grants a write lease only if no other open file refers to the inode. A mapping keeps its file open. */
 static int run_shrink(struct job *job) {
-  struct statfs system;
   struct stat status;
-  if (fstatfs(job->fd, &system) != 0 || fstat(job->fd, &status) != 0) return errno;
-  // A network or overlay file system may have users that a lease does not reveal.
-  if (system.f_type != EXT4_MAGIC && system.f_type != XFS_MAGIC) return EOPNOTSUPP;
+  if (fstat(job->fd, &status) != 0) return errno;
   if (status.st_nlink > 0) return EBUSY;
   // Breaking a lease sends a signal. The default one would end the process, and this one is ignored.
   if (fcntl(job->fd, F_SETSIG, SIGURG) != 0 || fcntl(job->fd, F_SETLEASE, F_WRLCK) != 0) return errno;

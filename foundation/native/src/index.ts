@@ -126,7 +126,7 @@ export interface NativeBinding {
   dropCached(fd: number, offset: number, length: number): Promise<void>
   /** Starts to write a file's dirty pages, on Linux. A later sync does not repeat an error that this reports. */
   writeBack(fd: number): Promise<void>
-  /** Truncates a removed file on ext4 or XFS. It rejects if the file has another name, or is open or mapped elsewhere. */
+  /** Truncates a removed file of a local disk. It rejects if the file has another name, or is open or mapped elsewhere. */
   shrinkRemoved(fd: number, size: number): Promise<void>
   /** Locks this open file without blocking. False if another open file, in any process, holds the lock. */
   lock(fd: number): boolean

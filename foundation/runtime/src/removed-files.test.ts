@@ -31,9 +31,11 @@ function sceneOf(t: TestContext, freeBytes: (steps: unknown[]) => number = () =>
   const openCount = (): number => fs.readdirSync('/proc/self/fd').length
   async function remove(name = path, unlink = async () => fs.unlinkSync(name)): Promise<unknown[]> {
     const before = openCount()
-    await files.remove(name, unlink).finally(async () => {
+    try {
+      await files.remove(name, unlink)
+    } finally {
       while (openCount() > before) await realClock.sleep(1)
-    })
+    }
     return steps
   }
   return { path, remove }

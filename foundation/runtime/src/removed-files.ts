@@ -23,6 +23,9 @@ const held = { filesMax: 64, bytesMax: 4 * GiB, freeSpaceShareMax: 1 / 8 }
 /** Files are removed in batches. Spreading a batch out also spreads the freeing of its cached pages, which stalls some virtual disks. */
 const shareMin = 1 / 50
 
+/** The magic numbers of ext4 and XFS. Elsewhere, an open file may hinder its removal, or have users that no lease reveals. */
+const fileSystems: readonly number[] = [0xef53, 0x58465342]
+
 const close = promisify(fs.close)
 
 interface Removed {
@@ -39,6 +42,7 @@ export class RemovedFiles {
   #last: Promise<void> = Promise.resolve()
   /** The fraction of a limit that the files took when that was last measured. */
   #backlog = 0
+  #isSupported: boolean | undefined
 
   constructor(native: Pick<NativeBinding, 'shrinkRemoved'>, disk: Disk, clock: Clock) {
     this.#native = native
@@ -59,6 +63,8 @@ export class RemovedFiles {
   #hold(path: string): Removed | undefined {
     const directory = dirname(path)
     try {
+      this.#isSupported ??= fileSystems.includes(fs.statfsSync(directory).type)
+      if (!this.#isSupported) return undefined
       const { size: bytes } = fs.lstatSync(path)
       if (bytes < fileBytesMin || !this.#hasRoom(directory, bytes)) return undefined
       if (this.#files.size === held.filesMax || this.#disk.openFilesLeft() < 2 * held.filesMax) return undefined

@@ -11,11 +11,11 @@
  * kind.
  */
 
-import { hasCode, OrbitError, second, TokenBucket } from '@orbitkv/base'
+import { hasCode, OrbitError, second } from '@orbitkv/base'
 import type { HeldColdObject, HeldFile, TieredHold } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock, Disk } from '@orbitkv/runtime'
-import { shareOfRate, UpkeepJob } from '@orbitkv/runtime'
+import { UpkeepJob } from '@orbitkv/runtime'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
 import { backupErrors } from './errors.ts'
@@ -30,12 +30,8 @@ import {
   sequencePrefix,
 } from './manifest.ts'
 import { PieceIndex } from './pieces.ts'
+import { CopyRate } from './rate.ts'
 import type { BackupRepository } from './repository.ts'
-
-/** Unused allowance of the rate limit accumulates for at most this long. */
-const burstMs = 100
-/** A log archive stops resting once it is behind by this fraction of its time. */
-const lateShareMax = 1 / 10
 
 type BackupHold = TieredHold & Pick<Manifest, 'shardState'>
 
@@ -160,9 +156,9 @@ class Backup {
   }
 
   /** Only its backend can verify a table's file. It does so just before the copy, which then finds the file cached. */
-  async #checkTable(file: HeldFile, limit: TokenBucket): Promise<void> {
+  async #checkTable(file: HeldFile, { limit, share }: CopyRate): Promise<void> {
     const { clock, signal } = this.#options
-    const upkeep = new UpkeepJob(clock, { limit, share: () => shareOfRate(limit.perSecond), signal })
+    const upkeep = new UpkeepJob(clock, { limit, share, signal })
     try {
       await this.#hold.verify?.([file], async (bytes) => {
         await upkeep.rest(bytes)
@@ -236,13 +232,8 @@ class Backup {
     // A full backup may be preceded by a short archive. Report progress only for the full copy.
     const progress = isArchive && this.#kind === 'full' ? undefined : this.#options.progress
     const total = ranges.reduce((sum, { file, from }) => sum + file.bytes - from, 0)
-    const checkRate = new TokenBucket(this.#options.bytesPerSecond ?? 0, burstMs)
-    const limit = new TokenBucket(this.#bytesPerSecond(total, isArchive), burstMs)
-    const { archiveMsMax = Number.POSITIVE_INFINITY } = this.#options
-    const startedMs = clock.monotonic()
+    const checkRate = new CopyRate(clock, this.#options.bytesPerSecond ?? 0, Number.POSITIVE_INFINITY)
     let done = 0
-    const isLate = (): boolean =>
-      isArchive && (clock.monotonic() - startedMs) / archiveMsMax > done / total + lateShareMax
     progress?.(0, total)
     return copyRanges(ranges, {
       vault,
@@ -250,8 +241,7 @@ class Backup {
       clock,
       storeId,
       sequence,
-      limit,
-      share: () => (isLate() ? 1 : shareOfRate(limit.perSecond)),
+      rate: new CopyRate(clock, this.#bytesPerSecond(total, isArchive), total),
       totalBytes: total,
       present,
       signal,

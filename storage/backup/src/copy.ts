@@ -5,13 +5,14 @@
  * because batches and records span piece boundaries.
  */
 
-import { forEachConcurrently, MiB, type TokenBucket } from '@orbitkv/base'
+import { forEachConcurrently, MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { HeldFile } from '@orbitkv/engine'
 import { dropsCopied, FileCheck, type FileFault } from '@orbitkv/log'
 import { type Clock, type Disk, memoryBytes, readOrZerosAsync, UpkeepJob } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
+import type { CopyRate } from './rate.ts'
 import type { BackupRepository } from './repository.ts'
 
 /** Small enough that several fit in memory, and large enough that the overhead per request is negligible. */
@@ -33,9 +34,7 @@ export interface CopyOptions {
   readonly clock: Clock
   readonly storeId: string
   readonly sequence: number
-  readonly limit: TokenBucket
-  /** The share of the time that the work on each piece needs now. */
-  readonly share: () => number
+  readonly rate: CopyRate
   /** The size of all ranges together. */
   readonly totalBytes: number
   /** The keys of pieces that an earlier attempt already uploaded. */
@@ -115,9 +114,9 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
   return pieces
 }
 
-function piecesOf(file: HeldFile, from: number, { clock, share, signal }: CopyOptions): PieceRange[] {
+function piecesOf(file: HeldFile, from: number, { clock, rate, signal }: CopyOptions): PieceRange[] {
   const count = Math.ceil((file.bytes - from) / pieceBytesMax)
-  const check = new OrderedVerifier(file, from, new UpkeepJob(clock, { share, signal }))
+  const check = new OrderedVerifier(file, from, new UpkeepJob(clock, { share: rate.share, signal }))
   return Array.from({ length: count }, (_, i) => {
     const at = from + i * pieceBytesMax
     return { file, from: at, to: Math.min(file.bytes, at + pieceBytesMax), check }
@@ -125,10 +124,10 @@ function piecesOf(file: HeldFile, from: number, { clock, share, signal }: CopyOp
 }
 
 async function copyPiece(range: PieceRange, bytes: Uint8Array, options: CopyOptions): Promise<Piece> {
-  const { vault, clock, storeId, sequence, present, share, signal, progress } = options
+  const { vault, clock, storeId, sequence, present, rate, signal, progress } = options
   const { file, from, to, check } = range
   const { kind, number, seed } = file
-  const reading = readPiece(range, bytes, options)
+  const reading = rate.read(bytes.length, () => readPiece(range, bytes, options))
   const checking = check.next(
     reading.then(() => bytes),
     to === file.bytes,
@@ -144,14 +143,16 @@ async function copyPiece(range: PieceRange, bytes: Uint8Array, options: CopyOpti
       () => false,
     )
   const isPresent = present.has(vault.pieceKey(storeId, piece)) && (await isIntact())
-  if (!isPresent) await vault.writePiece(storeId, piece, bytes, signal, new UpkeepJob(clock, { share, signal }))
+  if (!isPresent)
+    await vault.writePiece(storeId, piece, bytes, signal, new UpkeepJob(clock, { share: rate.share, signal }))
   progress(bytes.length)
   return piece
 }
 
 /** Fills `bytes` from the file, and resolves to their checksum. */
 async function readPiece({ file, from }: PieceRange, bytes: Uint8Array, options: CopyOptions): Promise<number> {
-  const { disk, clock, limit, share, signal } = options
+  const { disk, clock, signal } = options
+  const { limit, share } = options.rate
   const source = disk.open(file.path, 'read')
   try {
     let checksum = 0

@@ -157,8 +157,7 @@ export class LsmTree implements Table {
     return this.#outstanding.get('flush')?.promise.catch(() => {})
   }
 
-  async flush(isBackground = false): Promise<void> {
-    if (isBackground) return this.#flush()
+  async flush(): Promise<void> {
     this.#awaitedFlushes++
     this.#publishBacklog()
     try {

@@ -47,7 +47,7 @@ export const logSettings = config(
       default: 1,
       min: 1,
       max: 1000,
-      why: 'Time after which compaction and checkpoints yield to the event loop',
+      why: 'Longest time before compaction and checkpoints yield to the event loop',
     }),
     checkpointBytes: bytes({
       default: 256 * MiB,

@@ -520,6 +520,11 @@ export class Log {
     return !this.#maps || this.#memory.keepsSortedImages
   }
 
+  /** Keeps directly written segments from switching to their files, until the returned function is called. */
+  pinImages(segments: readonly Segment[]): () => void {
+    return this.#memory.pin(segments)
+  }
+
   get isReplica(): boolean {
     return this.#options.isReplica === true
   }

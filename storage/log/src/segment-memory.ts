@@ -36,8 +36,8 @@ const windowsPerSegment = 16
 /** Minimum window size. With compression, a window must fit several blocks, or blocks would be cut short. */
 const windowBytesMin = { none: 4 * KiB, zstd: 64 * KiB }
 /**
- * With direct commits, images stand in for the page cache. Up to `perLiveByte` times the live data they stay, however much of
- * them is dead, so that compaction usually gets to a segment before it must be read back. Beyond that and `segmentsMin`, none stays.
+ * With direct commits, images stand in for the page cache. Up to `perLiveByte` times the live data they stay, unless almost all of
+ * one is dead, so that compaction usually gets to a segment before it must be read back. Beyond that and `segmentsMin`, none stays.
  */
 const direct = { perLiveByte: 1.2, segmentsMin: 8, sparesMax: 4 }
 
@@ -69,6 +69,8 @@ export class SegmentMemory {
   /** The timer frees these. A write may drop the copy that holds its own value, so that cannot be freed at once. */
   #dropped: LiveCopy[] = []
   readonly #reading = new Set<Segment>()
+  /** The segments that must keep the image that they have, each with whether it would have given it up by now. */
+  readonly #pinned = new Map<Segment, boolean>()
   #timer: Timer | undefined
 
   constructor(options: LogOptions, log: HeldLog) {
@@ -117,8 +119,25 @@ export class SegmentMemory {
     if (evicted !== segment) this.#scheduleTrim()
   }
 
+  /** See `Log.pinImages`. */
+  pin(segments: readonly Segment[]): () => void {
+    for (const segment of segments) if (segment.isUncached) this.#pinned.set(segment, false)
+    return () => {
+      for (const segment of segments) {
+        const isDue = this.#pinned.get(segment) === true
+        this.#pinned.delete(segment)
+        try {
+          if (isDue) this.release(segment)
+        } catch (error) {
+          keepImageAfter(error)
+        }
+      }
+    }
+  }
+
   release(segment: Segment): void {
-    const mayRead = segment.isUncached && this.#log.index() !== undefined && this.#reading.size < readingMax
+    const isWanted = segment.isUncached && this.#log.index() !== undefined && !this.#pinned.has(segment)
+    const mayRead = isWanted && this.#reading.size < readingMax
     if (mayRead && this.#liveBytesOf(segment) >= segment.end * liveShareMin) void this.#readAndMap(segment)
     else this.#map(segment)
   }
@@ -126,12 +145,14 @@ export class SegmentMemory {
   /** Stops tracking a segment that was removed or became writable again. Pass `frees` if no view of it can still exist. */
   forget(segment: Segment, frees = false): void {
     this.images.forget(segment)
+    this.#pinned.delete(segment)
     this.#reading.delete(segment)
     this.#dropCopy(segment, frees)
   }
 
   close(frees: boolean): void {
     this.#reading.clear()
+    this.#pinned.clear()
     for (const segment of [...this.#copied.keys(), ...this.#copying.keys()]) this.#dropCopy(segment, frees)
     if (frees) this.#freeDropped()
     this.#timer?.cancel()
@@ -261,6 +282,7 @@ export class SegmentMemory {
   }
 
   #map(segment: Segment): void {
+    if (this.#pinned.has(segment)) return void this.#pinned.set(segment, true)
     const image = segment.bytes
     this.#log.map(segment)
     // New reads use the mapping. Views handed out earlier are valid only until the next write.

@@ -1,7 +1,7 @@
 /** Deletes expired keys in the background, in bounded slices and without waiting for the disk on the event loop. */
 
 import { retryCold } from '@orbitkv/engine'
-import { type Clock, shareOfBacklog, type Timer, UpkeepJob } from '@orbitkv/runtime'
+import { type Clock, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import type { ExpiryIndex } from './expiry-index.ts'
 
 /**
@@ -11,8 +11,8 @@ import type { ExpiryIndex } from './expiry-index.ts'
 export type Expired = 'done' | 'later' | 'never'
 
 const keysPerPiece = { min: 32, max: 500 }
-/** Deletion runs at full speed once it is this far behind. Reads never see an expired key, so only space is at stake. */
-const lateMsMax = 20_000
+/** Watchers wait for the deletions, so they take half of the time, and run at full speed once they are this far behind. */
+const lateMsMax = 5000
 /**
  * The longest timer delay. Expiry times follow the wall clock, which may jump, so they are checked at least this often.
  */
@@ -33,7 +33,7 @@ export class Expirer {
     this.#expiries = expiries
     this.#clock = clock
     this.#expire = expire
-    const share = (): number => shareOfBacklog((clock.now() - this.#dueAt) / lateMsMax)
+    const share = (): number => (clock.now() - this.#dueAt < lateMsMax ? 1 / 2 : 1)
     this.#upkeep = new UpkeepJob(clock, { share, keepsAlive: false })
   }
 

@@ -100,9 +100,12 @@ export interface Compacted {
 /** Compacts `inputs` into new sorted segments. If it is stopped before it commits, the result is empty. */
 export async function compactSegments(options: CompactionOptions, inputs: readonly Segment[]): Promise<Compacted> {
   const compaction = new Compaction(options, inputs)
+  // The copy must read the bytes that the check has verified, since it gives them new checksums.
+  const unpin = options.log.pinImages(inputs)
   try {
     return await run(compaction, options)
   } finally {
+    unpin()
     compaction.free()
   }
 }

@@ -45,7 +45,7 @@ export interface CheckOptions {
   readonly trustsBatches?: boolean
   /** If true, cached pages are read synchronously, and `step` is responsible for yielding to the event loop. */
   readonly readsOnLoop?: boolean
-  /** If true, the segment's image is checked for as long as it has one, unless the file is in the page cache anyway. */
+  /** If true, a directly written segment's image is checked instead of its file. The caller must have pinned the image. */
   readonly prefersImage?: boolean
   /** If true, the file leaves the page cache afterwards, except for the pages that reads have mapped. */
   readonly dropsCached?: boolean
