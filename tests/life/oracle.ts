@@ -3,6 +3,7 @@
  * passing of time, and never from what a command says.
  */
 
+import type { Manifest } from '@orbitkv/backup'
 import { second } from '@orbitkv/base'
 import { isQuorum, type ReplicaStatus } from '@orbitkv/replication'
 import { shardName } from '@orbitkv/routing'
@@ -33,23 +34,32 @@ export async function watchArchives(life: Life): Promise<never> {
 
 /** The time before which a restore of these shards must have every acknowledged write. */
 export function restorableUpTo(life: Life, site: Site, shards: readonly number[] = site.shards): number {
-  const held = Math.min(...shards.map((shard) => newestInBucket(life, site, shard)))
-  return Math.max(site.backups?.lastAt ?? 0, site.dueAt, held)
+  const spans = shards.map((shard) => spanInBucket(life, site, shard))
+  const held = Math.min(...spans.map(({ to }) => to))
+  return Math.max(site.backups?.lastAt ?? 0, site.dueAt, spans.every(({ from }) => from <= held) ? held : 0)
 }
 
-/** The time of the newest batch of a shard that any object holds, by the formats alone. */
-function newestInBucket({ bucket }: Life, site: Site, shard: number): number {
+/**
+ * The times of a shard that the objects hold, by the formats alone. After a recovery, they start with the oldest state of the
+ * new history's first backup, since the end of the old history may never have been archived.
+ */
+function spanInBucket({ bucket }: Life, site: Site, shard: number): { from: number; to: number } {
   const directory = site.serviceShards.includes(shard) ? 'etcd' : shardName(shard)
   let newest = 0
-  let hasBase = false
+  const manifests: Manifest[] = []
   for (const [key, body] of bucket.objects) {
     const [folder, store, kind, name] = key.split('/')
     if (folder !== directory || !bucket.objects.has(`sets/${site.id}-${shard}-${store}`)) continue
-    hasBase ||= kind === 'manifests'
-    if (kind === 'manifests') newest = Math.max(newest, JSON.parse(Buffer.from(body).toString()).end.time)
+    if (kind === 'manifests') manifests.push(JSON.parse(Buffer.from(body).toString()))
     if (kind === 'log-1') newest = Math.max(newest, Number(name.split('-')[4]))
   }
-  return hasBase ? newest : 0
+  if (manifests.length === 0) return { from: 0, to: 0 }
+  const historyOf = ({ histories }: Manifest): number => histories?.at(-1)?.revision ?? 0
+  const current = manifests.filter((one) => historyOf(one) === Math.max(...manifests.map(historyOf)))
+  return {
+    from: current.length < manifests.length ? Math.min(...current.map(({ oldest }) => oldest.time)) : 0,
+    to: Math.max(newest, ...manifests.map(({ end }) => end.time)),
+  }
 }
 
 /** The replicas that are open when a recovery begins. Those that a fault strikes meanwhile do not count. */

@@ -3,7 +3,8 @@
 // The product loads these on first use, which takes real time and would make a seed depend on the seeds before it.
 import '@orbitkv/engine-lsm'
 import '@orbitkv/engine-table'
-import { day } from '@orbitkv/base'
+import { day, Random } from '@orbitkv/base'
+import { realRandomUint32 } from '@orbitkv/runtime'
 import { SimulatedCluster } from '@orbitkv/simulation'
 import type { Drill } from './drills.ts'
 import { Life } from './life.ts'
@@ -25,6 +26,7 @@ export interface Outcome {
 
 /** With a `script`, the operator takes those steps instead of random ones, and every workload runs. A `drill` follows them. */
 export async function simulateLife(seed: number, script?: readonly string[], drill?: Drill): Promise<Outcome> {
+  seedRealRandomness(seed)
   const world = new SimulatedCluster({ seed, services: [], nodes: 0 })
   // Order ids after a restore follow the time since 2024, when the simulated clock starts.
   world.clock.stepWall(365 * day)
@@ -62,4 +64,18 @@ export async function simulateLife(seed: number, script?: readonly string[], dri
   life.counts.set('acknowledged writes', life.clients.model.writes.filter(({ state }) => state === 'kept').length)
   life.counts.set('simulated seconds', Math.round(world.clock.monotonic() / 1000))
   return { failure, story: life.story, trace: world.trace, counts: life.counts }
+}
+
+/** The order store draws the seeds of its hashes itself. They change the size of compressed files, and so the timing of a life. */
+function seedRealRandomness(seed: number): void {
+  const random = new Random(seed)
+  let isSeeded = false
+  Object.assign(crypto, {
+    getRandomValues(words: Uint32Array): Uint32Array {
+      isSeeded = true
+      words.set(words.map(() => random.uint32()))
+      return words
+    },
+  })
+  while (!isSeeded) realRandomUint32()
 }

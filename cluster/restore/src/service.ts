@@ -108,7 +108,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
   }
 
   get restorableUpTo(): number {
-    return ArchiveProgress.of(this.shard).time
+    return ArchiveProgress.of(this.shard).restorableUpTo
   }
 
   /** Archives the rest of the log at a clean shutdown. Call it after `stop`. */
@@ -161,7 +161,12 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
   async #holdFiles(): Promise<FilesHold> {
     const { id, store, router } = this.shard
     const isAlone = this.#options.directory === '' || id >= serviceShardMin
-    const hold = await (isAlone ? store.holdFiles() : holdShard(id, store, router.slots))
+    const hold: FilesHold & Pick<Manifest, 'shardState'> = await (isAlone
+      ? store.holdFiles()
+      : holdShard(id, store, router.slots))
+    const progress = ArchiveProgress.of(this.shard)
+    const canAskOthers = this.shard.epoch > 0 && router.clusterVersion >= clusterVersions.fifth
+    if (canAskOthers && progress.time === 0 && hold.shardState?.needs.length) progress.awaitedTime = hold.oldest.time
     try {
       const now = this.shard.clock.now()
       const member = now >= this.#recordDueAt ? await this.#options.member(hold.storeId) : undefined

@@ -4,13 +4,13 @@
  */
 
 import { type BackupConfig, historyOf } from '@orbitkv/backup'
-import { hasCode, minute } from '@orbitkv/base'
+import { hasCode, minute, second } from '@orbitkv/base'
 import { clusterVersions } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { backupServiceName, historiesOf, type Service, type Shard } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 
-type ArchivedPoint = Pick<ArchiveProgress, 'revision' | 'time'>
+type ArchivedPoint = Pick<ArchiveProgress, 'revision' | 'time' | 'awaitedTime'>
 
 /** A time that is further in the future comes from a wrong clock, and says nothing about the archive. */
 const aheadMsMax = minute
@@ -20,6 +20,11 @@ const progressByStore = new WeakMap<Store, ArchiveProgress>()
 export class ArchiveProgress {
   /** The target has all writes up to this revision and up to `time`. Both are 0 while nothing is known. */
   revision = 0
+  /**
+   * A first backup cannot be cut before its oldest state, which may hold parts of transactions. This is the time of that
+   * state, until every other shard has been archived up to it. Otherwise it is 0.
+   */
+  awaitedTime = 0
   #time = 0
   readonly #store: Store
   readonly #clock: Clock
@@ -38,6 +43,10 @@ export class ArchiveProgress {
   /** The backups of an earlier history do not count, because no log is archived on top of them. */
   get time(): number {
     return this.revision < historyOf(historiesOf(this.#store)) ? 0 : this.#unlessAhead(this.#time)
+  }
+
+  get restorableUpTo(): number {
+    return this.#unlessAhead(this.awaitedTime) > 0 ? 0 : this.time
   }
 
   readonly advance = (revision: number, time: number): void => {
@@ -76,6 +85,7 @@ export class UnarchivedLog implements Service {
   isNeglected = false
   readonly #config: BackupConfig
   #dueAtMs = 0
+  #askAtMs = 0
 
   constructor(shard: Shard, config: BackupConfig) {
     this.shard = shard
@@ -85,7 +95,8 @@ export class UnarchivedLog implements Service {
   }
 
   call(): ArchivedPoint {
-    return { revision: this.progress.revision, time: this.progress.time }
+    const { revision, time, awaitedTime } = this.progress
+    return { revision, time, awaitedTime }
   }
 
   isRead(): boolean {
@@ -94,19 +105,41 @@ export class UnarchivedLog implements Service {
 
   tick(): void {
     const { id, role, epoch, clock, router } = this.shard
+    if (role === 'leader' && this.progress.awaitedTime > 0 && clock.monotonic() >= this.#askAtMs) void this.#askOthers()
     // A standby's replicas are in epoch 0, and have no leader.
     if (clock.monotonic() < this.#dueAtMs || epoch === 0 || router.clusterVersion < clusterVersions.fifth) return
     this.#dueAtMs = clock.monotonic() + this.#config.archiveEvery
     this.progress.pin(clock.monotonic(), this.#config.archiveLag)
     if (role === 'leader') return
-    router.call<ArchivedPoint>(id, unarchivedLogName(id), undefined, { idempotent: true }).then(
+    this.#ask(id).then(
       ({ value }) => {
         this.isNeglected = false
         this.progress.advance(value.revision, value.time)
+        this.progress.awaitedTime = value.awaitedTime
       },
       (error: unknown) => {
         this.isNeglected ||= hasCode(error, 'routing.no_such_service')
       },
     )
+  }
+
+  async #askOthers(): Promise<void> {
+    const { id, clock, router } = this.shard
+    const { awaitedTime } = this.progress
+    this.#askAtMs = Number.POSITIVE_INFINITY
+    try {
+      for (const other of router.slots.shards) {
+        if (other !== id && (await this.#ask(other)).value.time < awaitedTime) return
+      }
+      if (this.progress.awaitedTime === awaitedTime) this.progress.awaitedTime = 0
+    } catch {
+      // A shard that does not answer is not known to be archived.
+    } finally {
+      this.#askAtMs = clock.monotonic() + second
+    }
+  }
+
+  #ask(shard: number): Promise<{ readonly value: ArchivedPoint }> {
+    return this.shard.router.call<ArchivedPoint>(shard, unarchivedLogName(shard), undefined, { idempotent: true })
   }
 }

@@ -128,7 +128,7 @@ function metricsOf(services: readonly BackupService[], logs: readonly Unarchived
     gauge(
       'orbit_backup_restorable_timestamp_seconds',
       'The backup target has every write of the shard before this Unix time. It is 0 while no backup is known.',
-      ofLogs(({ progress }) => progress.time / 1000),
+      ofLogs(({ progress }) => progress.restorableUpTo / 1000),
     ),
     gauge(
       'orbit_backup_working',
