@@ -7,11 +7,11 @@ import type { Life } from './life.ts'
 import { archiveDelayMs } from './oracle.ts'
 import { recover } from './recover.ts'
 import { withLife } from './with-life.ts'
-import { transactions } from './workloads/transactions.ts'
+import { transactions } from './workloads/keys.ts'
 
 async function recoverWhileOneArchiveFails(life: Life): Promise<void> {
   const { primary: site, bucket, clock } = life
-  const promised = () => restorableUpTo(site.cluster.leaderOf(1)!.workerFor(1)!.host.get(1)!)
+  const promised = () => restorableUpTo(site.cluster.leaderOf(1)!.workerFor(1)!.host.shard(1)!)
   await life.clients.write(20)
   bucket.refused = /^shard-000/
   for (const machine of site.machines.slice(1)) machine.wipe()

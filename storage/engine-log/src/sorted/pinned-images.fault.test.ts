@@ -30,7 +30,7 @@ test('whenever new segments crowd out the image, no damaged value gets a new che
       }
     }
     await write(20)
-    const hold = await engine.holdFiles()
+    const hold = await engine.holdFiles!()
     await hold.release()
     const file = disk.open(hold.files[0].path, 'write')
     const bytes = Buffer.alloc(file.size())
