@@ -13,6 +13,8 @@ import { backupSettings, type Site } from './site.ts'
 
 /** Once every shard has a leader, the archive interval and the time of an upload bound the loss. */
 export const archiveDelayMs: number = backupSettings.archiveEvery + 1.5 * second
+/** A rate limit may spread an upload over half of the interval, as docs/operating/backup.md says. */
+const slowArchiveDelayMs = 1.5 * backupSettings.archiveEvery + 200
 const sampleMs = 250
 
 /** Moves `dueAt` of the primary forward while its backups have no excuse. It runs until the simulation ends. */
@@ -27,7 +29,8 @@ export async function watchArchives(life: Life): Promise<never> {
     const hasBase = site.backups !== undefined && site.backups.lastAt > site.recoveredAt
     const areLed = leaders.every((machine) => machine !== undefined && machine !== site.withoutTarget)
     if (!hasBase || !areLed || life.hasFault || life.bucket.refused || state !== before) calmSince = clock.now()
-    if (clock.now() - calmSince > archiveDelayMs) site.dueAt = clock.now() - archiveDelayMs
+    const delayMs = site.slowShards.length > 0 ? slowArchiveDelayMs : archiveDelayMs
+    if (clock.now() - calmSince > delayMs) site.dueAt = clock.now() - delayMs
     before = state
   }
 }
