@@ -9,6 +9,8 @@
 import type { SlotMap } from '@orbitkv/routing'
 import type { Holdings, Receipt } from './workloads/workload.ts'
 
+const lateWriteMsMax = 10_000
+
 /** The checks of the life test. */
 export type Check =
   | 'lost write'
@@ -115,7 +117,8 @@ export class Model {
       if (held === 'whole' && write.state !== 'kept') {
         this.#settle(write, 'kept', now)
         for (const [shard, revision] of revisionsOf(write)) write.revisions.set(shard, revision)
-      } else if (held === undefined && write.state === 'doubtful') this.#settle(write, 'gone', now)
+      } else if (held === undefined && write.state === 'doubtful' && !mayStillRun(write, now))
+        this.#settle(write, 'gone', now)
     }
     this.#suspect = 'lost write'
   }
@@ -124,6 +127,11 @@ export class Model {
     write.state = state
     write.since = now
   }
+}
+
+/** A write that got no answer during a recovery may still be waiting for a shard, and then runs in the new history. */
+function mayStillRun({ receipt, mayBePartial, sentAt }: Write, now: number): boolean {
+  return receipt === undefined && mayBePartial && now - sentAt < lateWriteMsMax
 }
 
 function problemOf({ state, mayBePartial }: Write, held: 'whole' | 'part' | undefined): string | undefined {
