@@ -9,6 +9,7 @@ import {
   type Service,
   type ServiceDefinition,
   type Shard,
+  slotKeyspacesOf,
   sweepKeys,
 } from '@orbitkv/shard'
 import { suppliedUpdates } from '@orbitkv/store'
@@ -34,9 +35,9 @@ import {
 } from './messages.ts'
 import { ownsKey, slotOfRead } from './ranges.ts'
 import { beforeDeletion, entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
-import { receiptKeyspace, receiptOf } from './receipt.ts'
+import { receiptOf } from './receipt.ts'
 import { historyInSlices, partSize, scanInSlices } from './slices.ts'
-import { runTokenRequest, tokenKeyspace } from './tokens.ts'
+import { runTokenRequest } from './tokens.ts'
 import { WatchTable } from './watch-table.ts'
 import { applyWriteGroup } from './write-group.ts'
 import { append, applyWrite } from './writes.ts'
@@ -56,7 +57,7 @@ export function kvService(options: KvServiceOptions = {}): ServiceDefinition {
   return {
     name: serviceName,
     onFollowers: true,
-    slotKeyspaces: [receiptKeyspace, tokenKeyspace],
+    slotKeyspaces: slotKeyspacesOf.kv,
     start: (shard) => new KvService(shard, options),
   }
 }

@@ -16,7 +16,7 @@ import {
 } from '@orbitkv/backup'
 import { SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
-import { ownershipChange, readOwnership } from '@orbitkv/shard'
+import { foreignSlotDeletes, ownershipChange, readOwnership, slotKeyspacesOf } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
 import type { ShardContents } from './cluster/records.ts'
@@ -217,5 +217,8 @@ export class StagedShard extends PlannedShard {
 function completeSplit({ owner }: Store): void {
   owner.beginTurn()
   const { first, freeze } = readOwnership(owner)!
-  if (freeze !== undefined) owner.write([ownershipChange({ first, last: freeze.first - 1, isSwept: false })])
+  if (freeze === undefined) return
+  const kept = { first, last: freeze.first - 1, isSwept: false }
+  const keyspaces = Object.values(slotKeyspacesOf).flat()
+  owner.write([...keyspaces.flatMap((keyspace) => foreignSlotDeletes(keyspace, kept)), ownershipChange(kept)])
 }

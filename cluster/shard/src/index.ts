@@ -8,7 +8,15 @@ export type { ShardHostOptions } from './hosted-shard.ts'
 export { type LoadMeter, type LoadReport, loadWindowMs } from './load.ts'
 export { type LockedSlots, SlotLocks, type Unlock } from './locks.ts'
 export { type LongPollOptions, LongPolls, longPollsMax } from './long-polls.ts'
-export { type Freeze, type Ownership, ownershipChange, ownershipKeyspace, readOwnership } from './ownership.ts'
+export {
+  type Freeze,
+  foreignSlotDeletes,
+  type Ownership,
+  ownershipChange,
+  ownershipKeyspace,
+  readOwnership,
+  slotKeyspacesOf,
+} from './ownership.ts'
 export { Pacer } from './pacer.ts'
 export type * from './service.ts'
 export { hasLostRevision, historiesOf, unknownRevision } from './session.ts'

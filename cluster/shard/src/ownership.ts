@@ -21,6 +21,17 @@ export const ownershipKeyspace = keyspaceTable.shard.ownership
 const version = 1
 const noKey = new Uint8Array(0)
 
+const { kv, actors, orders } = keyspaceTable
+const { directory, due, runIndex, ...actorsBySlot } = actors
+const { retiredIndex, ...ordersBySlot } = orders
+
+/** The keyspaces that a split divides. They are listed here because a restore completes a split without any service. */
+export const slotKeyspacesOf: Readonly<Record<'kv' | 'actors' | 'orders', readonly Keyspace[]>> = {
+  kv: [kv.receipts, kv.tokens],
+  actors: Object.values(actorsBySlot),
+  orders: Object.values(ordersBySlot),
+}
+
 export interface Ownership extends SlotRange {
   /** No keys of other slots are left. */
   readonly isSwept: boolean

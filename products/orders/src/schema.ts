@@ -8,11 +8,12 @@
 import { keyspaceTable } from '@orbitkv/engine'
 import type { WriteBatch } from '@orbitkv/records'
 import { slotOf } from '@orbitkv/routing'
+import { slotKeyspacesOf } from '@orbitkv/shard'
 
 export const formatVersion = 2
 export const keyspaces: Record<keyof typeof keyspaceTable.orders, number> = keyspaceTable.orders
 /** The keyspaces whose keys start with a slot. */
-export const slotKeyspaces: readonly number[] = Object.values(keyspaces).filter((one) => one !== keyspaces.retiredIndex)
+export const slotKeyspaces: readonly number[] = slotKeyspacesOf.orders
 export const u48Max = 2 ** 48 - 1
 
 export function slotOfInstrument(name: string): number {

@@ -2,7 +2,14 @@
 
 import { readHistories } from '@orbitkv/engine'
 import { fromPlainError } from '@orbitkv/routing'
-import { loadAndRun, type Service, type ServiceDefinition, type Shard, type Sweep } from '@orbitkv/shard'
+import {
+  loadAndRun,
+  type Service,
+  type ServiceDefinition,
+  type Shard,
+  type Sweep,
+  slotKeyspacesOf,
+} from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
@@ -21,7 +28,7 @@ import {
 } from '../protocol.ts'
 import type { EventsReply, EventsRequest } from '../protocol-clients.ts'
 import { eraseSome } from '../storage/erasure.ts'
-import { ActorAddress, dueKeyOf, dueKeyspace, keyspaces, parseDueKey, sequencesPerRevision } from '../storage/keys.ts'
+import { ActorAddress, dueKeyOf, dueKeyspace, parseDueKey, sequencesPerRevision } from '../storage/keys.ts'
 import { Records } from '../storage/records.ts'
 import { sweepIndexes } from '../storage/sweep.ts'
 import { Acknowledgements, acknowledge } from './acknowledgements.ts'
@@ -87,7 +94,7 @@ export function actorService(options: ActorServiceOptions): ServiceDefinition<Ac
   }
   return {
     name: serviceName,
-    slotKeyspaces: Object.values(keyspaces),
+    slotKeyspaces: slotKeyspacesOf.actors,
     start: (shard) =>
       new ActorService(shard, { registry, node, observer, onDeadLetter, onFailure, onParked, config }, trace),
   }
