@@ -47,7 +47,12 @@ for (const seed of seedsFor('redis full disk', { kept: [400637482], fresh })) {
     contentsOf(setup.store.owner)
     assert.equal(await client.call('STRLEN', 'large:0'), `:${valueBytes}\r\n`)
 
-    for (let i = 0; i < filled / 2; i++) assert.equal(await client.call('DEL', `large:${i}`), ':1\r\n')
+    for (let i = 0; i < filled / 2; i++) {
+      await client.call('DEL', `large:${i}`)
+      // A delete may wait for a compaction, each piece of which takes a turn of the event loop.
+      for (let turn = 0; !client.received.endsWith('\n') && turn < 100; turn++) await setup.pass(1)
+      assert.equal(client.received, ':1\r\n')
+    }
     let reply = ''
     for (let waited = 0; reply !== '+OK\r\n' && waited < 60; waited++) {
       await setup.pass(1000)

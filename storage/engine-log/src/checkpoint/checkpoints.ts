@@ -270,8 +270,8 @@ export class Checkpoints {
   }
 
   readonly #pause = async (): Promise<void> => {
-    const { isAwaited, inheritedPause } = this.#options
-    await ((isAwaited() ? undefined : inheritedPause()) ?? this.#upkeep.rest())
+    const { clock, isAwaited, inheritedPause } = this.#options
+    await ((isAwaited() ? undefined : inheritedPause()) ?? this.#upkeep.rest() ?? clock.turn())
   }
 
   /** Writes a final checkpoint if it is worthwhile. Call after writes have stopped and the log is durable. */
