@@ -26,7 +26,7 @@ test('a writer gets at most 4 MiB ahead of a write-back that has not ended', asy
 })
 
 test('the sync reports the failure that a write-back has taken from the kernel', {
-  skip: native === undefined,
+  skip: native === undefined && 'it needs the addon',
 }, async (t) => {
   const folder = fs.mkdtempSync(`${tmpdir()}/orbit-write-back-`)
   t.after(() => fs.rmSync(folder, { recursive: true }))

@@ -30,7 +30,7 @@
  * A version link records that one write replaced an older record, which reads at old revisions may still need.
  */
 
-import { assert, hasCode, KiB, MiB } from '@orbitkv/base'
+import { assert, hasCode, MiB } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
 import {
   Blocks,
@@ -46,14 +46,15 @@ import {
   segmentHeaderBytes,
   sortedFooterBytes,
 } from '@orbitkv/log'
-import { type Clock, type Disk, upkeepPieceBytes } from '@orbitkv/runtime'
-import { type LogConfig, piecesPerSlice } from '../config.ts'
+import type { Clock, Disk } from '@orbitkv/runtime'
+import type { LogConfig } from '../config.ts'
 import type { ValueMover } from '../tiers/value-mover.ts'
 import { prefetchKeysMax } from '../versions/prefetch.ts'
 import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
 import { compareRecords, KeyOrder } from './key-order.ts'
 import { LocationList } from './location-list.ts'
 import { noLink, notCopied, type SegmentSet } from './relocation.ts'
+import { SliceBudget } from './slice-budget.ts'
 
 export interface CompactionOptions {
   readonly disk: Disk
@@ -131,8 +132,6 @@ const unpackedBytesMax = 16 * MiB
 
 /** Records copied between clock checks, and prefetched together. */
 const copiesPerCheck = 32
-/** The clock is also checked after this many bytes, since large records are slow to copy and slower to compress. */
-const copiedBytesPerCheck = 32 * KiB
 
 class Compaction {
   readonly #options: CompactionOptions
@@ -171,11 +170,8 @@ class Compaction {
   #isMoverBusy = false
   /** Whether the manifest on disk may list the outputs, although the commit failed. */
   #mayBeListed = false
-  #sliceEndMs = Number.NEGATIVE_INFINITY
-  #copiedSinceCheck = 0
-  #sliceBytes = 0
-  readonly #hasTimeLeft = (): boolean =>
-    this.#sliceBytes < upkeepPieceBytes && this.#options.clock.monotonic() < this.#sliceEndMs
+  readonly #budget: SliceBudget
+  readonly #hasTimeLeft = (): boolean => !this.#budget.isSpent
   readonly #record = new LogRecord()
   readonly #other = new LogRecord()
   readonly #source = new LogRecord()
@@ -187,6 +183,7 @@ class Compaction {
   constructor(options: CompactionOptions, inputs: readonly Segment[]) {
     this.#options = options
     this.#inputs = inputs
+    this.#budget = new SliceBudget(options.clock, options.config)
     const { segments } = options.log
     this.#inputSet = new Uint8Array(segments.length)
     this.#scannedSet = new Uint8Array(segments.length)
@@ -224,7 +221,7 @@ class Compaction {
           throw engineErrors.corrupt({ file: segment.file.path, offset, problem })
         },
         step: (bytes) => {
-          this.#sliceBytes += bytes
+          this.#budget.spend(bytes)
           return this.#hasTimeLeft() ? this.#throwIfStopped() : this.#slice()
         },
       })
@@ -326,7 +323,7 @@ class Compaction {
           if (!this.#hasTimeLeft()) await this.#slice()
           this.#touch(found, i)
         }
-        if (this.#isCheckDue() && !this.#hasTimeLeft()) await this.#slice()
+        if (this.#budget.isCheckDue() && !this.#hasTimeLeft()) await this.#slice()
         if (this.#orderAt < this.#order.length) await this.#writeExtrasBefore(space.id, found, i)
         if (this.#isCopied(found.segment(i), found.offset8(i))) continue
         if (!this.#copy(found, i)) await this.#copyToNext(found, i)
@@ -356,7 +353,7 @@ class Compaction {
         await this.#copyToNext(extras, index)
         record = next()
       }
-      const isCheckDue = this.#isCheckDue() || this.#orderAt % copiesPerCheck === 0
+      const isCheckDue = this.#budget.isCheckDue() || this.#orderAt % copiesPerCheck === 0
       if (isCheckDue && !this.#hasTimeLeft()) {
         await this.#slice()
         record = next()
@@ -386,12 +383,6 @@ class Compaction {
     this.#prefetchedTo = to
   }
 
-  #isCheckDue(): boolean {
-    if (this.#copiedSinceCheck < copiedBytesPerCheck) return false
-    this.#copiedSinceCheck = 0
-    return true
-  }
-
   /** Prefetches the next records to copy, so that their cache misses overlap. */
   #touch(found: LocationList, from: number): void {
     const { wordsOf } = this.#options.log
@@ -419,8 +410,7 @@ class Compaction {
     this.#writer ??= this.#newOutput(record.recordBytes)
     if (!this.#writer.hasRoom(record.recordBytes)) return false
     this.#writer.add(record)
-    this.#copiedSinceCheck += record.recordBytes
-    this.#sliceBytes += record.recordBytes
+    this.#budget.spend(record.recordBytes)
     this.#moved.push(segment, offset8, locations.tag(index))
     this.#markCopied(segment, offset8)
     return true
@@ -587,12 +577,10 @@ class Compaction {
 
   /** Yields to the event loop, then starts the next time slice. */
   async #slice(mayStop = true): Promise<void> {
-    const { clock, config, pause } = this.#options
     await this.#writer?.output.backlog
-    await pause()
+    await this.#options.pause()
     if (mayStop) this.#throwIfStopped()
-    this.#sliceEndMs = clock.monotonic() + config.sliceMs / piecesPerSlice
-    this.#sliceBytes = 0
+    this.#budget.renew()
   }
 
   #throwIfStopped(): void {
