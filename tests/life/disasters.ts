@@ -103,6 +103,32 @@ export const disasters = {
       { backend: 'lsm_tree' },
     ),
 
+  'a recovered shard continues the archive, whether it is ahead of it or behind': async () => {
+    for (const isAhead of [true, false]) {
+      await withLife(
+        async (life) => {
+          const site = life.primary
+          const survivor = site.machines.find((machine) => machine !== site.cluster.leaderOf(0))!
+          if (isAhead) life.bucket.refused = /^shard-000/
+          else site.switchOff(survivor)
+          await writeAndWait(life)
+          site.slowShards = site.shards
+          for (const machine of site.machines) if (machine !== survivor) machine.wipe()
+          life.bucket.refused = undefined
+          site.switchOn(survivor)
+          site.cluster.heal()
+          await life.clock.sleep(second)
+          await recover(life, site)
+          await settle(life)
+          await writeAndWait(life, 2 * backupSettings.keep)
+          await prune(life)
+          await loseAll(life)
+        },
+        { nodes: 3, replicas: 3, shards: 2, backend: 'lsm_tree', workloads: [transactions] },
+      )
+    }
+  },
+
   'shards that were split off restore from their parents, also after pruning': () =>
     withLife(
       async (life) => {
@@ -156,13 +182,13 @@ export const disasters = {
       { ...alone, shards: 2, backend: 'lsm_tree', workloads: [transactions] },
     ),
 
-  'a new history counts as not backed up until its first backup ends': () =>
+  'a new history counts as not backed up until the archive has its start': () =>
     withLife(async (life) => {
       const site = life.primary
       await writeAndWait(life)
       const survivor = site.machines.find((one) => one !== site.cluster.leaderOf(0))
       for (const machine of site.machines) if (machine !== survivor) site.switchOff(machine)
-      life.bucket.refused = /manifests/
+      life.bucket.refused = /manifests|-branch-/
       const client = site.connect()
       const call = client.peers.call.bind(client.peers)
       client.peers.call = (peer, method, body) =>

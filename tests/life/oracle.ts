@@ -24,9 +24,9 @@ export async function watchArchives(life: Life): Promise<never> {
   for (let before = ''; ; await clock.sleep(sampleMs)) {
     const site = life.primary
     const leaders = site.shards.map((shard) => site.cluster.leaderOf(shard))
-    const state = [site.name, life.victims.length, ...leaders.map((machine) => machine?.name)].join()
-    // A new history needs a first backup, which the manual tells the operator to make.
-    const hasBase = site.backups !== undefined && site.backups.lastAt > site.recoveredAt
+    const state = [site.name, site.recoveredAt, life.victims.length, ...leaders.map((machine) => machine?.name)].join()
+    // A shard that starts empty needs a first backup, like a new cluster.
+    const hasBase = site.backups !== undefined && site.backups.lastAt > site.emptiedAt
     const areLed = leaders.every((machine) => machine !== undefined && machine !== site.withoutTarget)
     if (!hasBase || !areLed || life.hasFault || life.bucket.refused || state !== before) calmSince = clock.now()
     const delayMs = site.slowShards.length > 0 ? slowArchiveDelayMs : archiveDelayMs
@@ -43,24 +43,27 @@ export function restorableUpTo(life: Life, site: Site, shards: readonly number[]
 }
 
 /**
- * The times of a shard that the objects hold, by the formats alone. After a recovery, they start with the oldest state of the
- * new history's first backup, since the end of the old history may never have been archived.
+ * The times of a shard that the objects hold, by the formats alone. If no log joins a history to the one before, they start
+ * with the oldest state of its first backup. `watchArchives` limits how long that may last.
  */
 function spanInBucket({ bucket }: Life, site: Site, shard: number): { from: number; to: number } {
   const directory = site.serviceShards.includes(shard) ? 'etcd' : shardName(shard)
   let newest = 0
+  const joined = new Set<number>()
   const manifests: Manifest[] = []
   for (const [key, body] of bucket.objects) {
     const [folder, store, kind, name] = key.split('/')
     if (folder !== directory || !bucket.objects.has(`sets/${site.id}-${shard}-${store}`)) continue
     if (kind === 'manifests') manifests.push(JSON.parse(Buffer.from(body).toString()))
     if (kind === 'log-1') newest = Math.max(newest, Number(name.split('-')[4]))
+    if (name?.includes('-branch-')) joined.add(Number(name.split('-')[0]))
   }
   if (manifests.length === 0) return { from: 0, to: 0 }
   const historyOf = ({ histories }: Manifest): number => histories?.at(-1)?.revision ?? 0
   const current = manifests.filter((one) => historyOf(one) === Math.max(...manifests.map(historyOf)))
+  const isJoined = current.length === manifests.length || joined.has(historyOf(current[0]))
   return {
-    from: current.length < manifests.length ? Math.min(...current.map(({ oldest }) => oldest.time)) : 0,
+    from: isJoined ? 0 : Math.min(...current.map(({ oldest }) => oldest.time)),
     to: Math.max(newest, ...manifests.map(({ end }) => end.time)),
   }
 }

@@ -117,6 +117,7 @@ function assertNeeded(plans: Plans, survivors: Survivors): void {
 function announce(life: Life, site: Site, plans: Plans, due: ReadonlyMap<number, number>): void {
   const { slots } = site
   if (plans.length > 0) site.recoveredAt = life.clock.now()
+  if (plans.some(({ source }) => source === 'nothing')) site.emptiedAt = life.clock.now()
   for (const { id: shard, revision, source } of plans) {
     const coveredAt = source === 'backup' ? due.get(shard) : undefined
     life.clients.model.loseAfter({ shard, revision, slots, isAlone: true, coveredAt })

@@ -70,6 +70,12 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
     'epoch === 0',
     'true',
   ],
+  'recovered-shard-archives-nothing': [
+    { drill: 'a recovered shard continues the archive, whether it is ahead of it or behind', violation: /is missing/ },
+    'restore/src/shard-archive.ts',
+    'target === undefined',
+    'true',
+  ],
   'pruning-forgets-the-forks': [
     {
       drill: 'shards that were split off restore from their parents, also after pruning',

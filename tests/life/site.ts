@@ -94,6 +94,7 @@ export class Site {
   servingRevision: number | undefined
   /** When a forced recovery last announced a loss. */
   recoveredAt = 0
+  emptiedAt = 0
   /** The earliest time from which its restore has announced that it leaves writes out. */
   droppedFrom: number = Number.POSITIVE_INFINITY
   /** The time before which the schedule must have archived every write (oracle.ts). */

@@ -30,6 +30,9 @@ import type { Site } from './site.ts'
 const shardsMax = 3
 const checksMax = 5
 
+/** It is never drawn, but ends every third life. Another step to draw from would change the lives of the kept seeds. */
+export const closingStep = 'lose all after a recovery'
+
 export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> = {
   'back up': backUpAndVerify,
   prune,
@@ -42,6 +45,7 @@ export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> =
   'restore twice': restoreTwice,
   'lose all after a failover': (life) => loseAllAfter(life, failOver),
   'lose all after a split': (life) => loseAllAfter(life, split),
+  [closingStep]: (life) => loseAllAfter(life, life.random.pick([loseMajority, loseShard])),
   'start a node without a target': forgetTarget,
   'recover with another secret': (life) => settle(life).then(() => recoverWithOtherSecret(life)),
   split,
@@ -79,7 +83,7 @@ async function loseAllAfter(life: Life, change: (life: Life) => Promise<void>): 
   const { clock, clients, random } = life
   await settle(life)
   const site = life.primary
-  if (site.recoveredAt > site.backups!.lastAt) await backUp(life)
+  if (site.emptiedAt > site.backups!.lastAt) await backUp(life)
   const isSlow = !random.chance(3)
   if (isSlow) site.slowShards = [...site.shards, site.slots.shards.length]
   await clients.write(8)
@@ -201,7 +205,8 @@ async function loseMajority(life: Life): Promise<void> {
     site.switchOff(survivor)
     await clients.write(random.pick([4, 40]))
     // The backups then hold writes that the survivor lacks.
-    if (site === life.primary && site.backups !== undefined && random.chance(2)) await backUp(life)
+    if (site === life.primary && site.backups !== undefined && site.slowShards.length === 0 && random.chance(2))
+      await backUp(life)
     await clients.write(8)
   }
   const lost = holders.filter((machine) => machine !== survivor)

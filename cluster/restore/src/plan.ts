@@ -20,6 +20,7 @@ import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, shardN
 import { readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { BackupSet } from './catalog.ts'
+import { chooseBranch } from './choose-branch.ts'
 import type { BackupTail } from './tail.ts'
 import type { BackupTarget } from './target.ts'
 import { assertNoLostNeeds, suspectEndOf, withoutAbandoned } from './unrecorded.ts'
@@ -142,19 +143,29 @@ export async function planStore(
   const histories = await withoutAbandoned(vault, await historiesOf(source, shard), moment)
   const inherited = await planFromChild(source, shard, seenIn(histories).revisionSeen)
   if (inherited !== undefined) return { shard, directory, ...inherited }
-  let own: RestorePlan | undefined
-  let absence: unknown
+  let planned: Pick<PlannedStore, 'vault' | 'plan'> | undefined
+  let failure: unknown
   try {
-    own = planReplicas(histories, moment, vault)
+    planned = { vault, plan: planReplicas(histories, moment, vault) }
   } catch (error) {
-    if (!isAbsent(error)) throw error
-    absence = error
+    if (!isAbsent(error) && !hasCode(error, 'backup.log_gap')) throw error
+    failure = error
   }
-  const planned = (await planFromParent(source, shard, histories, own)) ?? (own && { vault, plan: own })
+  // A gap does no harm if it lies in what a recovery has abandoned.
+  const hasGap = hasCode(failure, 'backup.log_gap')
+  if (!hasGap) planned = (await planFromParent(source, shard, histories, planned?.plan)) ?? planned
+  const branch = chooseBranch(histories, moment, planned && endOf(planned.plan))
+  if (hasGap && branch === undefined) throw failure
+  try {
+    if (branch !== undefined) planned = await planBranch(source, shard, histories, branch.first)
+  } catch (error) {
+    if (!isAbsent(error) || hasGap) throw error
+    if (branch?.isRequired) [planned, failure] = [undefined, error]
+  }
   if (planned) return { shard, directory, vault: planned.vault, plan: { ...planned.plan, ...seenIn(histories) } }
   // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
   // `slotsOf` fails because its slots have no owner.
-  if (required.includes(shard) || shard >= serviceShardMin) throw absence
+  if (required.includes(shard) || shard >= serviceShardMin) throw failure
   return undefined
 }
 
@@ -218,4 +229,16 @@ async function planFromParent(
     if (!isAbsent(error)) throw error
     return undefined
   }
+}
+
+/** Plans an earlier history up to where a recovery left it, and the log parts from `first` on. */
+async function planBranch(
+  source: RestoreSource,
+  shard: number,
+  histories: readonly History[],
+  first: LogPart,
+): Promise<Pick<PlannedStore, 'vault' | 'plan'>> {
+  const { vault, plan } = (await planStore({ ...source, moment: { revision: first.branch!.from } }, shard, [shard]))!
+  const parts = histories.flatMap((history) => history.parts ?? [])
+  return { vault, plan: planFork(plan, first, parts, source.moment) }
 }

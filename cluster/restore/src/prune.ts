@@ -13,7 +13,7 @@ import { hasCode } from '@orbitkv/base'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { BackupSet } from './catalog.ts'
 import { cutAlone } from './cut.ts'
-import { type PlannedStore, slotMapOf } from './plan.ts'
+import { type PlannedStore, planStore, slotMapOf } from './plan.ts'
 import { PlannedShard } from './planned-shard.ts'
 import type { BackupTarget } from './target.ts'
 
@@ -41,14 +41,18 @@ export async function pruneSet(
 
 /**
  * The time from which each shard's backups are needed, by the plans for `keepFrom` and for the newest state. It is
- * earlier than `keepFrom` if the other half of a split starts from them, or if another shard's backups hold the cut back.
+ * earlier than `keepFrom` if a split or a recovery starts from them, or if another shard's backups hold the cut back.
  */
 export async function neededFrom(
   repository: BackupTarget,
   set: BackupSet,
   keepFrom: number,
 ): Promise<(vault: BackupRepository) => number> {
-  const uses = (await plansBefore(repository, set, keepFrom)).flatMap(({ vault, fork, plan: { base, parts = [] } }) => [
+  const plans = [
+    ...(await plansBefore(repository, set, keepFrom)),
+    ...(await plansOfBranches(repository, set, keepFrom)),
+  ]
+  const uses = plans.flatMap(({ vault, fork, plan: { base, parts = [] } }) => [
     { where: vault.where, time: fork?.time ?? base.finishedAt },
     ...parts.map(({ part }) => ({ where: part.vault.where, time: part.end.time })),
   ])
@@ -77,6 +81,21 @@ async function plansBefore(repository: BackupTarget, set: BackupSet, keepFrom: n
     plans.push(...shards.flatMap(({ planned }) => planned ?? []))
     if (hasStalled) await cutAlone(shards, base, repository.where).catch(ignoreUnrestorable)
     plans.push(...shards.flatMap(({ planned }) => planned ?? []))
+  }
+  return plans
+}
+
+/** A recovery may have gone back to a state that is older than the retention period. */
+async function plansOfBranches(repository: BackupTarget, set: BackupSet, keepFrom: number): Promise<PlannedStore[]> {
+  const plans: PlannedStore[] = []
+  for (const { shard, directory, storeId } of set.members) {
+    for (const { branch } of await repository.at(directory).parts(storeId)) {
+      if (branch === undefined) continue
+      for (const moment of [{ time: Math.max(keepFrom, branch.time) }, undefined]) {
+        const planned = await planStore({ repository, set, moment }, shard, []).catch(ignoreUnrestorable)
+        if (planned) plans.push(planned)
+      }
+    }
   }
   return plans
 }

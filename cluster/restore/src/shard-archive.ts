@@ -1,6 +1,7 @@
 /**
  * Continues a shard's log archive where the previous leader left it, for as long as this leader's own backups cannot
- * take the log. A shard that was split off starts at the last batch that it shares with its parent.
+ * take the log. A shard that was split off starts at the last batch that it shares with its parent, and a recovered shard
+ * after the last that it shares with its archive.
  * Spec: docs/formats/backup-log-v1.md
  *
  * Invariant: only committed batches are archived, so a deposed leader that goes on does no harm.
@@ -8,16 +9,20 @@
 
 import { type BackupRepository, historyOf, partsAfter, type SetMember, writePart } from '@orbitkv/backup'
 import { hasCode, MiB } from '@orbitkv/base'
-import { readAllHistories, retryCold } from '@orbitkv/engine'
+import { type HistoryStart, readAllHistories, retryCold } from '@orbitkv/engine'
 import { decodeShipped, type LogBase } from '@orbitkv/log'
 import { NeedScanner } from '@orbitkv/regions'
 import type { Shard } from '@orbitkv/shard'
+import { findBranchPoint } from './branch-point.ts'
+import { pickSet } from './catalog.ts'
+import type { BackupTarget } from './target.ts'
 
 const partBytesMax = 4 * MiB
 
 export interface ShardArchiveOptions {
   readonly top: BackupRepository
   readonly vault: BackupRepository
+  readonly target?: BackupTarget
   readonly member: SetMember
   /** Told when the target has all writes up to a revision and a time. */
   readonly onArchived: (revision: number, time: number) => void
@@ -40,14 +45,16 @@ export class ShardArchive {
   }
 
   /**
-   * Archives all that has committed. It does nothing if the shard's history has no archive yet, and throws
+   * Archives all that has committed. It does nothing if the shard has no archive to continue, and throws
    * `engine.compacted` if this replica no longer has the log that the archive lacks.
    */
   async catchUp(signal: AbortSignal): Promise<void> {
     const { store, clock } = this.#shard
     const { vault, onArchived } = this.#options
-    const history = historyOf(await retryCold(() => readAllHistories(store.owner)))
-    this.#archive ??= (await this.#findEnd(history)) ?? (await this.#fork(history, signal))
+    const starts = await retryCold(() => readAllHistories(store.owner))
+    const history = historyOf(starts)
+    this.#archive ??=
+      (await this.#findEnd(history)) ?? (await this.#fork(history, signal)) ?? (await this.#branch(starts, signal))
     const archive = this.#archive
     if (archive === undefined) return
     const startedAt = clock.now()
@@ -68,13 +75,30 @@ export class ShardArchive {
       const { manifests } = await vault.history(storeId, (await vault.manifestKeys(storeId)).slice(-2))
       const parts = await vault.parts(storeId)
       const current = manifests.filter(({ histories }) => histories !== undefined && historyOf(histories) === history)
-      for (const start of [...current, ...parts.filter((part) => part.isFork && part.history === history)]) {
+      const firsts = parts.filter((part) => (part.isFork || part.branch) && part.history === history)
+      for (const start of [...current, ...firsts]) {
         const { end } = partsAfter(parts, history, start.end.position).at(-1)?.part ?? start
         if (end.position > (furthest?.end.position ?? -1)) furthest = { storeId, end }
       }
       for (const { end, startedAt } of current) onArchived(end.revision, startedAt)
     }
     return furthest
+  }
+
+  async #branch(starts: readonly HistoryStart[], signal: AbortSignal): Promise<ArchiveEnd | undefined> {
+    const { id, store } = this.#shard
+    const { target, vault, member } = this.#options
+    const start = starts.find(({ revision }) => revision === historyOf(starts))
+    if (start === undefined || target === undefined) return undefined
+    const source = { repository: target, set: await pickSet(target, member.set) }
+    const shared = await findBranchPoint(source, id, store.log, starts)
+    const last = store.log.committed
+    if (shared === undefined || shared.position >= last) return undefined
+    const { bytes } = await retryCold(() => store.log.read(shared.position, partBytesMax)!)
+    const { parent } = starts.find(({ revision, keepsPositions }) => !keepsPositions && revision > shared.revision)!
+    const branch = { from: shared.revision, parent: parent.revision, time: start.time }
+    const first = { history: start.revision, after: shared.position, last, isFork: false, branch }
+    return { storeId: member.storeId, end: await writePart(vault, member.storeId, first, bytes, signal) }
   }
 
   /** The first epoch of a shard that was split off follows its parent's freeze. */

@@ -40,7 +40,7 @@ export class ArchiveProgress {
     return progressByStore.get(store)!
   }
 
-  /** The backups of an earlier history do not count, because no log is archived on top of them. */
+  /** The backups of an earlier history do not count until the archive has the start of the present one. */
   get time(): number {
     return this.revision < historyOf(historiesOf(this.#store)) ? 0 : this.#unlessAhead(this.#time)
   }

@@ -5,7 +5,7 @@ export { Chain } from './chain.ts'
 export { parseKey } from './cipher.ts'
 export { type BackupConfig, backupConfig } from './config.ts'
 export { backupErrors } from './errors.ts'
-export { historyOf, type LogPart, partsAfter, writePart } from './log-parts.ts'
+export { historyOf, type LogPart, parsePart, partsAfter, writePart } from './log-parts.ts'
 export {
   type BackupKind,
   type History,

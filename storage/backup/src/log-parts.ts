@@ -23,6 +23,17 @@ export interface LogPart {
   readonly bytes: number
   /** Whether it is the last batch that a shard shares with the one from which it was split. */
   readonly isFork: boolean
+  /** Set if it is the first part of a history that a recovery began. */
+  readonly branch?: Branch | undefined
+}
+
+export interface Branch {
+  /** The revision before the part's first batch. The backups of an earlier history restore it. */
+  readonly from: number
+  /** The last revision of that history in the branch. */
+  readonly parent: number
+  /** When the history began. */
+  readonly time: number
 }
 
 /** The positions that a restore takes from a part. */
@@ -48,23 +59,28 @@ export function historyOf(histories: readonly HistoryStart[]): number {
 
 /** Undefined if the key is not that of a part. */
 export function parsePart(vault: BackupRepository, key: string): LogPart | undefined {
-  const match = /\/(\d{1,16}(?:-\d{1,16}){5})(-fork)?$/.exec(key)
+  const match = /\/(\d{1,16}(?:-\d{1,16}){5})(?:(-fork)|-branch((?:-\d{1,16}){3}))?$/.exec(key)
   if (match === null) return undefined
   const [history, after, position, revision, time, bytes] = match[1].split('-').map(Number)
-  return { vault, key, history, after, end: { position, revision, time }, bytes, isFork: match[2] !== undefined }
+  const part = { vault, key, history, after, end: { position, revision, time }, bytes, isFork: match[2] !== undefined }
+  if (match[3] === undefined) return part
+  const [, from, parent, startedAt] = match[3].split('-').map(Number)
+  return { ...part, branch: { from, parent, time: startedAt } }
 }
 
 /** Adds the batches of `ReplicaLog.read` in `(after, last]` to a store's archive. Resolves to the last one that it added. */
 export async function writePart(
   vault: BackupRepository,
   storeId: string,
-  { history, after, last, isFork }: Pick<LogPart, 'history' | 'after' | 'isFork'> & { readonly last: number },
+  part: Pick<LogPart, 'history' | 'after' | 'isFork' | 'branch'> & { readonly last: number },
   shipped: Uint8Array,
   signal: AbortSignal,
 ): Promise<LogBase> {
+  const { history, after, last, isFork, branch } = part
   const { offset, end } = seek(shipped, seedOf(shipped), prefixBytes, last)
   const name = [history, after, end!.position, end!.revision, end!.time, offset].join('-')
-  await vault.writeObject(partsPrefix(storeId) + name + (isFork ? '-fork' : ''), shipped.subarray(0, offset), signal)
+  const suffix = (isFork ? '-fork' : '') + (branch ? `-branch-${branch.from}-${branch.parent}-${branch.time}` : '')
+  await vault.writeObject(partsPrefix(storeId) + name + suffix, shipped.subarray(0, offset), signal)
   return end!
 }
 

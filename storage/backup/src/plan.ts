@@ -95,8 +95,8 @@ export function planRestore(history: History, moment: Moment, where: string, res
 }
 
 /**
- * Plans the restore of a shard that was split off, from its parent's plan for the revision of the fork and its own log
- * parts. Throws `backup.not_covered` or `backup.log_gap`.
+ * Plans the restore of a shard that was split off or recovered, from the plan for the revision at which its log forks and
+ * its own log parts. Throws `backup.not_covered` or `backup.log_gap`.
  */
 export function planFork(parent: RestorePlan, fork: LogPart, own: readonly LogPart[], moment: Moment): RestorePlan {
   const { where } = fork.vault

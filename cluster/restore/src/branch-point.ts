@@ -1,0 +1,73 @@
+/** Finds the batch at which the log of a recovered shard leaves its archive. Spec: docs/formats/backup-log-v1.md */
+
+import { endsOf, readLog } from '@orbitkv/backup'
+import { type CommittedBatch, type HistoryStart, retryCold } from '@orbitkv/engine'
+import { decodeShipped, type LogBase } from '@orbitkv/log'
+import type { ReplicaLog } from '@orbitkv/store'
+import { historiesOf, isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
+
+/**
+ * The last batch of `log` to which the backups can restore the shard. `starts` are the histories of that log. Resolves to
+ * undefined if there is none, and may throw `engine.compacted`.
+ */
+export async function findBranchPoint(
+  source: Omit<RestoreSource, 'moment'>,
+  shard: number,
+  log: ReplicaLog,
+  starts: readonly HistoryStart[],
+): Promise<LogBase | undefined> {
+  const planAt = async (revision: number): Promise<PlannedStore | undefined> => {
+    try {
+      const planned = await planStore({ ...source, moment: { revision } }, shard, [])
+      return planned?.fork === undefined && planned?.plan.last.histories !== undefined ? planned : undefined
+    } catch (error) {
+      if (!isAbsent(error)) throw error
+      return undefined
+    }
+  }
+  const ends = (await historiesOf(source, shard)).flatMap(endsOf)
+  for (const { parent } of starts.toReversed()) {
+    const archived = ends.reduce(
+      (most, end) => (end.revision < parent.revision ? Math.max(most, end.revision) : most),
+      0,
+    )
+    const planned = (await planAt(parent.revision)) ?? (await planAt(archived))
+    const shared = planned && (await lastShared(planned, log, starts))
+    if (shared !== undefined && (await planAt(shared.revision)) !== undefined) return shared
+  }
+  return undefined
+}
+
+/** Positions do not suffice, because a recovery commits batches that a later leader may have replaced in the archive. */
+async function lastShared(
+  { vault, plan }: PlannedStore,
+  log: ReplicaLog,
+  starts: readonly HistoryStart[],
+): Promise<LogBase | undefined> {
+  const { storeId, files, parts = [] } = plan
+  const epochs = log.epochs()
+  const isShared = ({ position, revision, epoch }: CommittedBatch): boolean =>
+    revision < starts.at(-1)!.revision &&
+    epoch === (epochs.findLast(({ start }) => start <= position)?.epoch ?? 0) &&
+    !starts.some((start) => start.parent.revision < revision && revision < start.revision)
+  const sections = [
+    ...files.map((file) => ({ storeId, files: [file] })),
+    ...parts.map((part) => ({ storeId, files: [], parts: [part] })),
+  ]
+  for (const section of sections.toReversed()) {
+    let last: LogBase | undefined
+    for await (const batches of readLog(vault, section)) {
+      for (const batch of batches)
+        if (isShared(batch)) last = { position: batch.position, revision: batch.revision, time: batch.time }
+    }
+    if (last !== undefined) return last
+  }
+  // Of the batch before a backup's log, only the time is known.
+  const { base } = plan.base.contents
+  const isBase = ({ revision, time }: HistoryStart['parent']): boolean =>
+    revision === base.revision && time === base.time
+  if (base.position === 0 || starts.some(({ parent }) => isBase(parent))) return base
+  if (base.position > log.committed) return undefined
+  const [own] = decodeShipped((await retryCold(() => log.read(base.position - 1, 1)!)).bytes)
+  return isBase(own) ? base : undefined
+}
