@@ -23,6 +23,8 @@ const partBytesMax = 128 * KiB
 /** The open files of a directory. At the limit, the one opened first is closed. */
 export class OpenFiles {
   readonly disk: Disk
+  /** A server's disk is a proxy, which is too slow to ask for each read. */
+  readonly diskKind: Disk['kind']
   readonly directory: string
   readonly gate: MissGate | undefined
   readonly #files = new Set<FileBytes>()
@@ -31,6 +33,7 @@ export class OpenFiles {
   constructor(disk: Disk, directory: string, gate?: MissGate) {
     this.gate = gate
     this.disk = disk
+    this.diskKind = disk.kind
     this.directory = directory
     const left = disk.openFilesLeft()
     this.#countMax = Math.max(8, Math.min(fewFiles, left / 4), Math.min(openFilesMax, left / 16))
@@ -198,16 +201,16 @@ export class FileBytes {
   }
 
   #readIfResident(bytes: Uint8Array, offset: number): number {
-    const { disk, gate } = this.#openFiles
+    const { diskKind, gate } = this.#openFiles
     const file = this.#opened
     // A failed `readResident` makes this thread submit the read, so while misses are likely the file is asked first.
-    if (disk.kind === 'native' && gate?.isOpen === true) {
+    if (diskKind === 'native' && gate?.isOpen === true) {
       this.#mapping ??= file.size() === this.#sizeBytes ? file.map(0, this.#sizeBytes) : undefined
       if (this.#mapping?.isResident?.(offset, bytes.length) === false) return -1
       return readOrZeros(file, bytes, 0, bytes.length, offset)
     }
     // The plain JavaScript disk cannot tell what is in memory, so only an attempt treats its reads as misses.
-    if (disk.kind === 'javascript' && !Loads.mayMiss) return readOrZeros(file, bytes, 0, bytes.length, offset)
+    if (diskKind === 'javascript' && !Loads.mayMiss) return readOrZeros(file, bytes, 0, bytes.length, offset)
     return file.readResident(bytes, 0, bytes.length, offset)
   }
 
