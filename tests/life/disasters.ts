@@ -103,6 +103,28 @@ export const disasters = {
       { backend: 'lsm_tree' },
     ),
 
+  'a leader that has just been copied from a snapshot continues the archive': () =>
+    withLife(
+      async (life) => {
+        const site = life.primary
+        const next = site.machines.find((machine) => machine !== site.cluster.leaderOf(0))!
+        await life.clients.write(80)
+        await writeAndWait(life, 3 * archiveDelayMs)
+        await faults.compact(site.cluster, site.cluster.leaderOf(0)!)
+        life.bucket.refused = /^shard/
+        await life.clients.write(8)
+        site.slowShards = [0]
+        next.wipe()
+        site.switchOn(next)
+        await settle(life, { isFinal: true })
+        await failOver(life, 0)
+        life.bucket.refused = undefined
+        await writeAndWait(life, 2 * archiveDelayMs)
+        await loseAll(life)
+      },
+      { backend: 'lsm_tree' },
+    ),
+
   'a recovered shard continues the archive, whether it is ahead of it or behind': async () => {
     for (const isAhead of [true, false]) {
       await withLife(

@@ -91,7 +91,7 @@ export class ShardArchive {
     const start = starts.find(({ revision }) => revision === historyOf(starts))
     if (start === undefined || target === undefined) return undefined
     const source = { repository: target, set: await pickSet(target, member.set) }
-    const shared = await findBranchPoint(source, id, store.log, starts)
+    const shared = await findBranchPoint(source, id, store.log, starts.slice(0, starts.indexOf(start) + 1))
     const last = store.log.committed
     if (shared === undefined || shared.position >= last) return undefined
     const { bytes } = await retryCold(() => store.log.read(shared.position, partBytesMax)!)

@@ -160,7 +160,6 @@ export class BackupSchedule {
             ...this.#common,
             kind: 'archive',
             chain: this.#chain,
-            archiveMsMax: config.archiveEvery * archiveShare,
             onBase: () => this.#options.onWaiting?.(true),
           }),
         )
@@ -198,7 +197,8 @@ export class BackupSchedule {
 
   get #common(): Omit<BackupOptions, 'kind'> {
     const { vault, disk, clock, config } = this.#options
-    return { vault, disk, clock, bytesPerSecond: config.bytesPerSecond, signal: this.#stop.signal, isScheduled: true }
+    const pace = { bytesPerSecond: config.bytesPerSecond, archiveMsMax: config.archiveEvery * archiveShare }
+    return { vault, disk, clock, ...pace, signal: this.#stop.signal, isScheduled: true }
   }
 
   async #attempt(kind: 'archive' | 'copy', work: () => Promise<unknown>): Promise<void> {
