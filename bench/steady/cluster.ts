@@ -12,12 +12,13 @@ const rebuildPollsMax = 600
 export const cluster: Part = async (whole) => {
   const trial = { ...whole, keys: Math.ceil(whole.keys / 2), perSecond: whole.perSecond / 2 }
   const floor = await floorOf(trial, 3)
-  const nodes = await new TestCluster(trial).start()
+  const nodes = await new TestCluster(trial, { env: trial.waits.env }).start()
   const target: Target = { ports: await leaderPorts(nodes), keys: trial.keys, sizes: 'fixed' }
   trial.note('filling')
   await fill(target, fillRounds)
   trial.note('measuring')
   const usual = await measure(trial, target)
+  const usualWaits = trial.waits.grid('cluster')
 
   trial.note('rebuilding a node')
   const lost = nodes.nodes[2]
@@ -35,6 +36,11 @@ export const cluster: Part = async (whole) => {
       ...limitsOf('cluster', latencyOf(usual), floor, 1.5),
       ...limitsOf('rebuild', latencyOf(rebuilding), floor, 3),
     ],
-    grids: [...gridsOf('cluster', usual, floor), ...gridsOf('rebuild', rebuilding)],
+    grids: [
+      ...gridsOf('cluster', usual, floor),
+      usualWaits,
+      ...gridsOf('rebuild', rebuilding),
+      trial.waits.grid('rebuild'),
+    ],
   }
 }

@@ -6,6 +6,7 @@ import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { cluster } from './cluster.ts'
 import { orders } from './orders.ts'
 import { backup, expiry, lsmTree, mmap, rate, sizes, throttled, valkey } from './server.ts'
+import { Waits } from './waits.ts'
 
 const parts = { mmap, valkey, backup, expiry, lsm_tree: lsmTree, sizes, rate, throttled, cluster, orders }
 
@@ -22,9 +23,10 @@ export const steady: Bench = {
       const { path: folder, remove } = temporaryFolder('orbit-steady-')
       const cleanups: (() => unknown)[] = [remove]
       const note = (text: string): void => options.note(`${part}: ${text}`)
+      const waits = new Waits(folder)
       try {
         found.push(
-          await measure({ part, keys, perSecond, seconds, folder, note, after: (one) => cleanups.unshift(one) }),
+          await measure({ part, keys, perSecond, seconds, folder, waits, note, after: (one) => cleanups.unshift(one) }),
         )
       } finally {
         for (const cleanup of cleanups) await cleanup()

@@ -132,12 +132,13 @@ export const throttled: Part = async (trial) => {
 }
 
 async function filledServer(
-  { folder, keys, note, after }: Trial,
+  { folder, keys, waits, note, after }: Trial,
   options: Pick<ServerOptions, 'peer' | 'variables' | 'group'> = {},
   sizes: Target['sizes'] = 'fixed',
 ): Promise<Filled> {
   const server = await startServer(options.peer ? 'redis' : 'orbit', {
     ...options,
+    variables: { ...waits.env, ...options.variables },
     folder,
     durable: true,
     isProbed: false,
@@ -179,6 +180,10 @@ async function report(
     limits: Object.entries(bar?.factors ?? {}).flatMap(([percent, factor]) =>
       limitsOf(part, latencyOf(seconds), bar!.floor, factor, Number(percent)),
     ),
-    grids: [{ part, title: 'Resources, fill included', columns: ['MiB'], rows }, ...gridsOf(part, seconds, bar?.floor)],
+    grids: [
+      { part, title: 'Resources, fill included', columns: ['MiB'], rows },
+      ...gridsOf(part, seconds, bar?.floor),
+      trial.waits.grid(part),
+    ],
   }
 }

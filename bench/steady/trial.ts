@@ -8,6 +8,7 @@ import { Daemon } from '../../tests/support/process.ts'
 import type { Findings, Grid, Limit } from '../harness/report.ts'
 import { median } from '../harness/statistics.ts'
 import { type Kind, kinds, percentileMs, runLoad, type Second, type Target } from './load.ts'
+import type { Waits } from './waits.ts'
 
 export interface Trial {
   readonly part: string
@@ -15,6 +16,8 @@ export interface Trial {
   readonly perSecond: number
   readonly seconds: number
   readonly folder: string
+  /** Those of the last measurement. */
+  readonly waits: Waits
   readonly note: (text: string) => void
   /** Registers a cleanup for the end of the part. */
   after(cleanup: () => Promise<void>): void
@@ -46,7 +49,7 @@ export function warmUpSeconds({ seconds }: Trial): number {
 export async function measure(trial: Trial, target: Target, during?: () => Promise<unknown>): Promise<Second[]> {
   const seconds = await runLoad(target, trial.perSecond, async () => {
     await sleep(1000 * warmUpSeconds(trial) + 100)
-    await (during?.() ?? sleep(1000 * trial.seconds))
+    await trial.waits.during(during?.() ?? sleep(1000 * trial.seconds))
   })
   if (trial.part !== 'expiry' && seconds.some(({ absent }) => absent > 0)) throw new Error('a read found no key')
   return seconds.slice(warmUpSeconds(trial))
