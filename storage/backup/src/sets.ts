@@ -8,7 +8,7 @@
 
 import type { HistoryStart } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
-import type { LogPart } from './log-parts.ts'
+import { historyOf, type LogPart } from './log-parts.ts'
 import type { History, Manifest, Unreadable } from './manifest.ts'
 import { assertNoneNewer, endsOf, type Moment, planRestore, type RestorePlan, reaches, seenIn } from './plan.ts'
 import { anchorsOf } from './prune.ts'
@@ -81,7 +81,7 @@ export function planShard(
     unreadable: unreadable[index] ?? [],
     parts: manifests.length > 0 ? (parts[index] ?? []) : [],
   }))
-  const all = histories.map((history) => candidateOf(history, moment))
+  const all = histories.map((history) => candidateOf(history, moment)).flatMap(withAbandonedParts)
   const positionOf = ({ manifests }: History): number => Math.max(0, ...manifests.map(({ end }) => end.position))
   const newestFirst = all
     .filter((one) => !all.some((other) => supersedes(other.started, one.started)))
@@ -112,6 +112,17 @@ function candidateOf(history: History, moment: Moment): Candidate {
   const parting = starts[count]?.parent
   const revision = parting?.revision ?? endsOf(history).reduce((most, end) => Math.max(most, end.revision), -1)
   return { ...history, started: starts.slice(0, count), parting, revision }
+}
+
+/** Other leaders may have continued a replica's archive beyond the point from which that replica was later recovered. */
+function withAbandonedParts(candidate: Candidate): Candidate[] {
+  const { started, parting } = candidate
+  const current = historyOf(started)
+  const manifests = candidate.manifests.filter(({ histories = [] }) => historyOf(histories) <= current)
+  const parts = candidate.parts?.filter(({ history }) => history === current) ?? []
+  const revision = parts.reduce((most, { end }) => Math.max(most, end.revision), 0)
+  if (parting === undefined || revision <= parting.revision || manifests.length === 0) return [candidate]
+  return [candidate, { manifests, unreadable: [], parts, started, parting: undefined, revision }]
 }
 
 /** Whether the shard left the last history of `older` for that of `newer`. */
