@@ -23,22 +23,21 @@ function open(disk: SimulatedDisk): Promise<Engine> {
   return openTableEngine('/store', { disk, backend: 'lsm_tree', openTable, config })
 }
 
-/** Inserts the keys of two and a half memtables, and waits for the flushes of the full ones, which are paced. */
-async function insert(engine: Engine): Promise<void> {
-  for (let from = 0; from < 7500; from += keysPerBatch) {
+async function insert(engine: Engine, keys: number): Promise<void> {
+  for (let from = 0; from < keys; from += keysPerBatch) {
     const numbers = Array.from({ length: keysPerBatch }, (_, i) => from + i)
     const changes = numbers.map((number) => putChange(0, keyOf(number), encodeText(valueOf(number))))
     engine.append({ changes, revision: engine.appendedRevision + 1, time: 0 })
     engine.publish(await engine.sync())
     await realClock.turn()
   }
-  while (flushesOf(engine) < 2 || engine.stats().details.isCompacting) await realClock.turn()
+  while (engine.stats().details.isCompacting) await realClock.turn()
 }
 
 test('checkpoints and reclaiming the log use the flushes of full memtables, and a power cut then loses nothing', async () => {
   const disk = simulatedServerDisk()
   const engine = await open(disk)
-  await insert(engine)
+  await insert(engine, 7500)
   assert.equal(flushesOf(engine), 2)
   engine.retain(engine.publishedRevision)
   assert.ok((await engine.compact('garbage')) > 4 * MiB)
@@ -59,7 +58,7 @@ test('checkpoints and reclaiming the log use the flushes of full memtables, and 
 test('verify reads the table once', async () => {
   const disk = simulatedServerDisk()
   const engine = await open(disk)
-  await insert(engine)
+  await insert(engine, 7500)
   disk.readsAreResident = false
   const before = disk.counts.readBytes
   const { faults, bytesChecked } = await engine.verify()

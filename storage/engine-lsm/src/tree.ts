@@ -238,7 +238,7 @@ export class LsmTree implements Table {
       details: {
         ...this.#counters,
         compactionStrategy: this.#tuning.strategy,
-        isCompacting: this.#isCompacting,
+        isCompacting: this.#isCompacting || this.#outstanding.has('flush'),
         compactionFailure: (this.#workerFailure ?? this.#flushFailure ?? this.#compactionFailure)?.message ?? '',
         sortedFiles: all.length,
         runs: manifest.runs.map(({ level, files }) => `L${level}:${files.length}`).join(' '),
