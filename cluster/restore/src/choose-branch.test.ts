@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type BackupRepository, type Manifest, type Moment, parsePart } from '@orbitkv/backup'
+import { type BackupRepository, endOf, type Manifest, type Moment, parsePart, planShard } from '@orbitkv/backup'
 import { chooseBranch } from './choose-branch.ts'
 
 const archived = { position: 100, revision: 100, time: 1000 }
@@ -40,4 +40,26 @@ test('a late upload of the deposed leader hides nothing of a branch', () => {
 test('the loss of the first part of a branch does not bring the abandoned history back', () => {
   assert.throws(() => chosen([afterFirst], undefined), { code: 'backup.log_gap' })
   assert.equal(chosen([afterFirst], { time: 900 }), undefined)
+})
+
+test('a time before a recovery has the parts that the recovered replica had missed', () => {
+  const start = { revision: 5000, time: 2000, parent: archived }
+  const contents = { base: archived, logStart: 1 }
+  const full = {
+    kind: 'full',
+    sequence: 1,
+    chain: 1,
+    oldest: archived,
+    end: archived,
+    contents,
+    files: [],
+    pieces: [],
+    histories: [],
+  }
+  const end = { position: 101, revision: 5000, time: 2000 }
+  const recovered = { ...full, kind: 'archive', sequence: 2, follows: true, end, histories: [start] }
+  const missed = parsePart({} as BackupRepository, '/0-100-103-103-1100-64')!
+  const manifests = [full, recovered] as unknown as Manifest[]
+  for (const moment of [{ time: 1500 }, { revision: 102 }])
+    assert.deepEqual(endOf(planShard([manifests], moment, '', [], [[missed]])), missed.end)
 })
