@@ -62,10 +62,19 @@ async function promote(life: Life, standby: Site, { isPlanned }: { readonly isPl
     }
     return 'again'
   }
+  const restoreUnlessCopied = async (): Promise<'again' | 'done'> => {
+    await life.untilFaultEnds()
+    await life.clock.sleep(1000)
+    const now = new Survivors(life, standby)
+    if (former.shards.every((shard) => survivors.revisionOf(shard) + now.revisionOf(shard) > 0)) return 'again'
+    await restore(life)
+    return 'done'
+  }
   const newHistory = !isPlanned && life.random.chance(2)
   const run = (client: ClusterClient) => promoteRegion(client, { newHistory })
   const record = await command(life, standby, `region promote${newHistory ? ' --new-history' : ''}`, run, [
     [/stop its nodes before promoting/, stopPrimary],
+    [/if none has one, restore a backup/, restoreUnlessCopied],
     [/a snapshot has put it ahead|needs revision/, () => restore(life).then(() => 'done')],
   ])
   if (record === undefined) return settle(life)

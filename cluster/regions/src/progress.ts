@@ -65,7 +65,8 @@ export function inconsistencyOf(reports: Reports, slots: SlotMapData, shards: re
     shards.includes(shard) && reports.has(shard) ? mostPublished(reports.get(shard)!).revisionMin : 0
   for (const shard of shards) {
     const replicas = reports.get(shard)?.filter(({ epoch }) => epoch > 0) ?? []
-    if (replicas.length === 0) return `no running node has a copy of shard ${shard}`
+    if (replicas.length === 0)
+      return `no running node has a copy of shard ${shard}; start all nodes or, if none has one, restore a backup`
     const { dependencies, owned } = mostPublished(replicas)
     const unmet = dependencies.find(([other, revision]) => revision > revisionOf(other))
     if (unmet !== undefined) return `shard ${shard} has part of a transaction that shard ${unmet[0]} has not received`
