@@ -48,7 +48,7 @@ import type { VersionReader } from './versions/version-reader.ts'
 import { deadBit } from './versions/versions.ts'
 
 /** Versions dropped per call of `retain`, about a quarter of a millisecond of work. */
-const retiredPerCall = 256
+const retiredPerCall = 1024
 /** Prefetching fewer keys than this gains nothing. */
 export const prefetchKeysMin = 8
 

@@ -24,8 +24,6 @@ const recordsPerCheck = 4096
  * been written, which keeps each trim small.
  */
 const recordsPerTick = 512
-/** Writers trim this many old versions for each new one, so that the history shrinks even if they starve its timer. */
-const trimmedPerVersion = 2
 /** A writer waits at most this long per slice, because a slice may itself be blocked by verification or the disk. */
 const waitMsPerSlice = 4
 /**
@@ -58,7 +56,6 @@ export class Compactor {
   #running: Promise<void> | undefined
   #recordsSinceCheck = 0
   #recordsSinceTick = 0
-  #versionsSinceTick = 0
   #timer: Timer | undefined
   #stopped = false
   /** The error of the last attempt. Compaction is retried when there is more garbage, or after `retryMs`. */
@@ -98,12 +95,10 @@ export class Compactor {
     this.#recordsSinceCheck += records
     this.#recordsSinceWait += records
     this.#recordsSinceTick += records
-    this.#versionsSinceTick += count
     if (this.#recordsSinceTick < recordsPerTick) return
     this.#recordsSinceTick = 0
     const { engine, config, history } = this.#options
-    if (engine.versionsRetained > config.historyVersionsMax) history.tick(trimmedPerVersion * this.#versionsSinceTick)
-    this.#versionsSinceTick = 0
+    if (engine.versionsRetained > config.historyVersionsMax) history.tick()
     if (this.#recordsSinceCheck < recordsPerCheck) return
     this.#recordsSinceCheck = 0
     if (!this.#stopped) this.#check()

@@ -23,7 +23,7 @@ import {
   retryCold,
   unlessCorrupt,
 } from '@orbitkv/engine'
-import { type Clock, type Timer, UpkeepJob } from '@orbitkv/runtime'
+import type { Clock, Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
 import { historyKeyspace } from './keyspaces.ts'
@@ -31,7 +31,9 @@ import type { ForcedRecovery } from './replication/types.ts'
 
 const tickMs = 1000
 /** The maximum number of `Engine.retain` calls in one `tick`. Each call drops a bounded number of old versions. */
-const callsPerTick = 16
+const callsPerTick = 4
+/** The delay before the next tick if this one left work undone. */
+const continueMs = 5
 const empty = new Uint8Array(0)
 /** The maximum number of pins that `pins` lists, oldest first. */
 const pinsListedMax = 16
@@ -105,16 +107,14 @@ export class History {
   #loading: Promise<unknown> | undefined
   #timer: Timer | undefined
   #stopped = false
-  readonly #upkeep: UpkeepJob
 
   constructor(engine: Engine, clock: Clock, config: StoreConfig) {
     this.#engine = engine
     this.#clock = clock
     this.#config = config
-    this.#upkeep = new UpkeepJob(clock, { keepsAlive: false })
     // If the record is corrupt, the store opens without it, and at worst serves history that was discarded.
     unlessCorrupt(() => this.reload())
-    this.#schedule(true)
+    this.#schedule(tickMs)
   }
 
   /**
@@ -217,26 +217,15 @@ export class History {
     this.#timer?.cancel()
   }
 
-  #schedule(isDone: boolean): void {
+  #schedule(delayMs: number): void {
     if (this.#stopped) return
-    const run = (): void => {
-      this.#upkeep.begin()
-      this.#schedule(this.tick(0))
-    }
-    this.#timer = isDone ? this.#clock.after(tickMs, run) : this.#upkeep.afterRest(run)
+    this.#timer = this.#clock.after(delayMs, () => this.#schedule(this.tick() ? tickMs : continueMs))
   }
 
-  /**
-   * Discards a bounded amount of history, without blocking on the disk, and stops early after `versionsWanted` versions.
-   * Returns true if nothing more can be discarded now.
-   */
-  tick(versionsWanted: number = Number.POSITIVE_INFINITY): boolean {
+  /** Discards a bounded amount of history, without blocking on the disk. Returns true if nothing more can be discarded now. */
+  tick(): boolean {
     if (this.#loading !== undefined) return false
-    // Timers and writes call this method, and a corrupt log must not make them fail. `Store.health` reports the
-    // corruption.
-    const isDone = retryCold(
-      () => unlessCorrupt(() => (this.#stopped && Loads.isRepeat) || this.#tick(versionsWanted)) ?? true,
-    )
+    const isDone = retryCold(this.#tickUnlessCorrupt)
     if (typeof isDone === 'boolean') return isDone
     // A failed load is repeated by the next tick, and reported by the reads that need the same data.
     const ended = (): void => {
@@ -246,17 +235,19 @@ export class History {
     return false
   }
 
-  #tick(versionsWanted: number): boolean {
+  readonly #tickUnlessCorrupt = (): boolean => {
+    // Timers and writes call this method, and a corrupt log must not make them fail. `Store.health` reports the
+    // corruption.
+    return unlessCorrupt(() => (this.#stopped && Loads.isRepeat) || this.#tick()) ?? true
+  }
+
+  #tick(): boolean {
     const engine = this.#engine
     if (engine.capabilities.follows === true) this.reload()
     this.#revokePins()
     if (engine.versionsRetained === 0 && engine.oldestRevision === engine.publishedRevision) return true
     const target = this.#clampToPins(this.#oldestKept())
-    const enoughLeft = engine.versionsRetained - versionsWanted
-    for (let call = 0; call < callsPerTick; call++) {
-      if (engine.retain(target)) return true
-      if (engine.versionsRetained <= enoughLeft) break
-    }
+    for (let call = 0; call < callsPerTick; call++) if (engine.retain(target)) return true
     return false
   }
 

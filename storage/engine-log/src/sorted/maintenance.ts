@@ -224,7 +224,7 @@ export class Maintenance {
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
     const compactTask = async (): Promise<number> => {
-      const { log, index, retain } = this.#options
+      const { clock, log, index, retain } = this.#options
       const pendingBytes = this.#pending.bytes
       if (pendingBytes > 0 && !this.#isStopping && !this.#hasRoomToDefer(0)) {
         await this.commitNow()
@@ -241,7 +241,7 @@ export class Maintenance {
       }
       // Drop expired versions only now, because retention may have advanced during the waits above. The version history
       // must no longer list any write in the input segments.
-      while (!retain()) await pause()
+      while (!retain()) await clock.turn()
       const inputs = this.#pick(scope)
       if (inputs.length === 0 || this.#isStopping) return 0
       if (scope === 'all') return this.#compactAll(inputs, pause)
@@ -264,14 +264,14 @@ export class Maintenance {
 
   /** Rewrites all `inputs`: in one key order if they fit in memory, and otherwise in passes that each do. */
   async #compactAll(inputs: readonly Segment[], pause: () => Promise<void>): Promise<number> {
-    const { log, memory, retain } = this.#options
+    const { clock, log, memory, retain } = this.#options
     const fits = log.storedBytes <= shareBytesOf(memory)
     const how = { order: fits ? 'keys' : 'records', pause, isStopping: () => this.#isStopping } as const
     const checkpoint = (): Promise<void> => this.#hurried(() => this.#checkpoint())
     let freedBytes = 0
     for (const pass of fits ? [inputs] : inPasses(inputs, this.#passBytesMax)) {
       if (this.#checkpoints.isWanted && this.#checkpoints.isEssential) await checkpoint()
-      while (!retain()) await pause()
+      while (!retain()) await clock.turn()
       const compacted = await this.#compactInputs(pass, how)
       if (compacted.inputs.length === 0) break
       freedBytes += compacted.freedBytes
@@ -282,9 +282,9 @@ export class Maintenance {
 
   /** Compacts the segments that `pick` returns, even if they hold no garbage. `pick` is called when the task starts. */
   rewrite(pick: () => Segment[], mover: ValueMover | undefined, pause: () => Promise<void>): Promise<void> {
-    const { retain } = this.#options
+    const { clock, retain } = this.#options
     const rewriteTask = async (): Promise<void> => {
-      while (!retain()) await pause()
+      while (!retain()) await clock.turn()
       const inputs = pick()
       if (inputs.length === 0 || this.#isStopping) return
       // If `pause` throws, ask the compaction to stop and rethrow afterwards, because a compaction that has committed
