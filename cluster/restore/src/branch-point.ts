@@ -3,36 +3,36 @@
 import { endsOf, readLog } from '@orbitkv/backup'
 import { type CommittedBatch, type HistoryStart, retryCold } from '@orbitkv/engine'
 import { decodeShipped, type LogBase } from '@orbitkv/log'
-import type { ReplicaLog } from '@orbitkv/store'
+import { UpkeepJob } from '@orbitkv/runtime'
+import type { Shard } from '@orbitkv/shard'
 import { historiesOf, isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
 
 /**
- * The last batch of `log` to which the backups can restore the shard. `starts` are the histories of that log. Resolves to
+ * The last batch of a shard's log to which the backups can restore it. `starts` are the histories of that log. Resolves to
  * undefined if there is none, and may throw `engine.compacted`.
  */
 export async function findBranchPoint(
   source: Omit<RestoreSource, 'moment'>,
-  shard: number,
-  log: ReplicaLog,
+  shard: Shard,
   starts: readonly HistoryStart[],
 ): Promise<LogBase | undefined> {
   const planAt = async (revision: number): Promise<PlannedStore | undefined> => {
     try {
-      const planned = await planStore({ ...source, moment: { revision } }, shard, [])
+      const planned = await planStore({ ...source, moment: { revision } }, shard.id, [])
       return planned?.fork === undefined && planned?.plan.last.histories !== undefined ? planned : undefined
     } catch (error) {
       if (!isAbsent(error)) throw error
       return undefined
     }
   }
-  const ends = (await historiesOf(source, shard)).flatMap(endsOf)
+  const ends = (await historiesOf(source, shard.id)).flatMap(endsOf)
   for (const { parent } of starts.toReversed()) {
     const archived = ends.reduce(
       (most, end) => (end.revision < parent.revision ? Math.max(most, end.revision) : most),
       0,
     )
     const planned = (await planAt(parent.revision)) ?? (await planAt(archived))
-    const shared = planned && (await lastShared(planned, log, starts))
+    const shared = planned && (await lastShared(planned, shard, starts))
     if (shared !== undefined && (await planAt(shared.revision)) !== undefined) return shared
   }
   return undefined
@@ -41,7 +41,7 @@ export async function findBranchPoint(
 /** Positions do not suffice, because a recovery commits batches that a later leader may have replaced in the archive. */
 async function lastShared(
   { vault, plan }: PlannedStore,
-  log: ReplicaLog,
+  { store: { log }, clock, signal }: Shard,
   starts: readonly HistoryStart[],
 ): Promise<LogBase | undefined> {
   const { storeId, files, parts = [] } = plan
@@ -54,11 +54,16 @@ async function lastShared(
     ...files.map((file) => ({ storeId, files: [file] })),
     ...parts.map((part) => ({ storeId, files: [], parts: [part] })),
   ]
+  const upkeep = new UpkeepJob(clock, { signal })
   for (const section of sections.toReversed()) {
     let last: LogBase | undefined
     for await (const batches of readLog(vault, section)) {
-      for (const batch of batches)
+      upkeep.begin()
+      for (const batch of batches) {
         if (isShared(batch)) last = { position: batch.position, revision: batch.revision, time: batch.time }
+        await upkeep.rest()
+        if (signal.aborted) return undefined
+      }
     }
     if (last !== undefined) return last
   }

@@ -38,6 +38,8 @@ export class ShardArchive {
   readonly #shard: Shard
   readonly #options: ShardArchiveOptions
   #archive: ArchiveEnd | undefined
+  /** A search that finds no branch point may have downloaded the whole archived log, so it is not repeated. */
+  #lacksBranchPoint = false
 
   constructor(shard: Shard, options: ShardArchiveOptions) {
     this.#shard = shard
@@ -86,12 +88,13 @@ export class ShardArchive {
   }
 
   async #branch(starts: readonly HistoryStart[], signal: AbortSignal): Promise<ArchiveEnd | undefined> {
-    const { id, store } = this.#shard
+    const { store } = this.#shard
     const { target, vault, member } = this.#options
     const start = starts.find(({ revision }) => revision === historyOf(starts))
-    if (start === undefined || target === undefined) return undefined
+    if (start === undefined || target === undefined || this.#lacksBranchPoint) return undefined
     const source = { repository: target, set: await pickSet(target, member.set) }
-    const shared = await findBranchPoint(source, id, store.log, starts.slice(0, starts.indexOf(start) + 1))
+    const shared = await findBranchPoint(source, this.#shard, starts.slice(0, starts.indexOf(start) + 1))
+    this.#lacksBranchPoint = shared === undefined
     const last = store.log.committed
     if (shared === undefined || shared.position >= last) return undefined
     const { bytes } = await retryCold(() => store.log.read(shared.position, partBytesMax)!)
