@@ -49,7 +49,8 @@ test('a copy that a standby has made is deleted when it moves after the promotio
     const hasCopy = (): boolean => disk.exists(`${path}/replicas/0/replica.json`)
     assert.ok(hasCopy())
     const added = standby.addMachine()!
-    await life.until(() => client.metadata.refresh().then(() => client.isLive(added.name)))
+    const hasJoined = (): boolean => client.metadata.get('nodes', added.name) !== undefined
+    assert.ok(await life.until(() => client.metadata.refresh().then(hasJoined)))
     await drainNode(client, name)
     assert.ok(await life.until(() => !hasCopy()))
   }))
