@@ -155,10 +155,11 @@ async function bestCopy(
       problems.push(`${holder.node}: ${(error as Error).message}`)
     }
   }
+  const [furthest] = copies.sort((a, b) => compareEntries(b.head, a.head))
   // Of equal logs, the one that is known to have committed most tells best what the recovery keeps.
-  const [best] = copies.sort(
-    (a, b) => compareEntries(b.head, a.head) || a.losses.length - b.losses.length || b.revision - a.revision,
-  )
+  const [best] = copies
+    .filter(({ head }) => compareEntries(head, furthest.head) === 0)
+    .sort((a, b) => a.losses.length - b.losses.length || b.revision - a.revision)
   // A node that has lost its disk has an empty replica, which is used only if the data cannot be anywhere else.
   const mayBeEmpty = problems.length === 0 && (!mayHaveBackup || fence.members.includes(best?.head.replica))
   const isCopy = best?.head.position > 0 || mayBeEmpty
