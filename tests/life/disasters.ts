@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { second } from '@orbitkv/base'
 import { clusterStatus, type ForcedPlan, recoverCluster, requestSplit, requestTransfer } from '@orbitkv/cluster'
 import { promoteRegion } from '@orbitkv/regions'
+import { backUpAll } from '@orbitkv/restore'
 import { etcdShard } from '@orbitkv/routing'
 import { faults } from '@orbitkv/simulation'
 import type { Store } from '@orbitkv/store'
@@ -150,6 +151,31 @@ export const disasters = {
       )
     }
   },
+
+  'pruning keeps the expired backup from which a recovered shard branches': () =>
+    withLife(
+      async (life) => {
+        const site = life.primary
+        const leader = site.cluster.leaderOf(0)!
+        const survivor = site.machines.find((machine) => machine !== leader)!
+        site.switchOff(survivor)
+        await writeAndWait(life)
+        await writeAndWait(life)
+        await faults.compact(site.cluster, leader)
+        await leader.request((router) => backUpAll(router, [], { id: 'later', kind: 'full' }))
+        site.slowShards = site.shards
+        for (const machine of site.machines) if (machine !== survivor) machine.wipe()
+        site.switchOn(survivor)
+        site.cluster.heal()
+        await life.clock.sleep(second)
+        await recover(life, site)
+        await settle(life)
+        await writeAndWait(life, 2 * backupSettings.keep)
+        await prune(life)
+        await loseAll(life)
+      },
+      { nodes: 3, replicas: 3, backend: 'lsm_tree' },
+    ),
 
   'shards that were split off restore from their parents, also after pruning': () =>
     withLife(

@@ -76,6 +76,15 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
     'target === undefined',
     'true',
   ],
+  'pruning-forgets-the-branches': [
+    {
+      drill: 'pruning keeps the expired backup from which a recovered shard branches',
+      violation: /cannot be restored/,
+    },
+    'restore/src/prune.ts',
+    'branch === undefined',
+    'true',
+  ],
   'pruning-forgets-the-forks': [
     {
       drill: 'shards that were split off restore from their parents, also after pruning',
