@@ -3,12 +3,13 @@
 import type { Moment } from '@orbitkv/backup'
 import { OrbitError, second } from '@orbitkv/base'
 import { clusterStatus } from '@orbitkv/cluster'
-import { ClusterRestore, type Loss, pickSet, restoreDirectory } from '@orbitkv/restore'
+import { ClusterRestore, type Loss } from '@orbitkv/restore'
 import { type Machine, peerPort } from '@orbitkv/simulation'
 import { verify } from './backups.ts'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
 import { restorableUpTo } from './oracle.ts'
+import { rehearse } from './rehearsal.ts'
 import { backupSettings, dataPath, type Site } from './site.ts'
 
 const restoreAttemptsMax = 10
@@ -89,26 +90,12 @@ function outcomeOf(points: readonly { shard: number; revision: number }[], losse
   }
 }
 
-function restoreOntoOneMachine(life: Life, source: Site): Promise<Outcome> {
-  const [host] = source.cluster.machines
-  life.tell(`  ${host.name}$ orbit restore`)
+async function restoreOntoOneMachine(life: Life, source: Site): Promise<Outcome> {
+  life.tell(`  ${source.cluster.machines[0].name}$ orbit restore`)
   life.count('restores onto one machine')
   source.cluster.heal()
-  host.wipe()
-  return host.runProgram(async (clock) => {
-    const machine = source.restoreMachine(clock)
-    const repository = source.backupTarget(clock)
-    const { stores, losses } = await restoreDirectory({
-      repository,
-      set: await pickSet(repository, source.id),
-      moment: undefined,
-      machine,
-      path: '/rehearsal',
-      open: ({ directory }) => source.openRestored(`/rehearsal/${directory}`, machine),
-      progress: () => {},
-    })
-    return outcomeOf(stores, losses)
-  })
+  const { stores, losses } = await rehearse(source, source.id, undefined)
+  return outcomeOf(stores, losses)
 }
 
 /** Resolves to undefined if the backups do not cover the moment, as when it falls into the outage of a shard. */

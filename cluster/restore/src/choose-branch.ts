@@ -18,7 +18,7 @@ export interface ChosenBranch {
   readonly isRequired: boolean
 }
 
-interface Start {
+export interface Start {
   readonly revision: number
   readonly time: number
   readonly parentRevision: number
@@ -63,7 +63,7 @@ export function chooseBranch(
 }
 
 /** Oldest first. A part that is no branch tells only that its history had begun by its end. */
-function startsIn(histories: readonly History[]): Start[] {
+export function startsIn(histories: readonly History[]): Start[] {
   const starts = new Map<number, Start>()
   const parts = histories.flatMap((history) => history.parts ?? []).filter(({ history }) => history > 0)
   for (const { history: revision, end, branch } of parts.sort((a, b) => b.after - a.after))

@@ -17,6 +17,7 @@ import { backupErrors, readLog } from '@orbitkv/backup'
 import { highestCut, type Need, type ShardTail } from '@orbitkv/regions'
 import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { ShardProposal } from './cluster/records.ts'
+import { describeLostNeed, gapsBefore, lostNeedsOf } from './gaps.ts'
 import type { PlannedStore } from './plan.ts'
 import { slotsOf } from './plan.ts'
 import type { PlannedShard } from './planned-shard.ts'
@@ -51,6 +52,8 @@ export interface FinalCut {
   /** The newest revision of each shard that the backups hold. */
   readonly held: ReadonlyMap<number, number>
   readonly losses: readonly Loss[]
+  /** Names the shards that may hold half of a transaction, in words. */
+  readonly warnings: readonly string[]
   readonly slots: SlotMap
   readonly decided: ReadonlySet<string>
 }
@@ -93,7 +96,9 @@ async function propose({ records, own }: CutOptions): Promise<void> {
   })
   await inParallel(fresh, async (one) => {
     const tail = await one.tail()
-    await records.set(one.shard, { revision: tail.revisionMax, held: tail.revisionMax, suspect: suspectEndOf(tail) })
+    const { revision, time } = tail.pointAt(tail.revisionMax)
+    const gaps = gapsBefore(one.planned!.starts ?? [], revision)
+    await records.set(one.shard, { revision, held: revision, heldAt: time, gaps, suspect: suspectEndOf(tail) })
   })
 }
 
@@ -114,7 +119,9 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
     const proposal = proposals.get(one.shard)!
     const contents = await one.contentsAt(reachFor(options, one, revisions))
     if (proposal.contents !== undefined || (await avoidLack(options, one, contents.lacks))) return
-    await records.set(one.shard, { ...proposal, contents })
+    const [first] = lostNeedsOf(await one.tail(), (shard) => records.get(shard)).sort((a, b) => a.time - b.time)
+    const lostNeed = first && { shard: first.shard, time: first.time }
+    await records.set(one.shard, { ...proposal, contents: { ...contents, lostNeed } })
   })
   const unfinished = shardsWhere(({ contents }) => contents === undefined)
   if (unfinished.length > 0) return unfinished.filter((shard) => !own.some((one) => one.shard === shard))
@@ -135,7 +142,8 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
     return since === undefined ? [] : { shard, since }
   })
   const held = new Map(shards.map((shard) => [shard, records.get(shard)!.held ?? 0]))
-  return { revisions, held, losses, slots, decided: new Set(contents.flatMap(({ decided }) => decided)) }
+  const warnings = contents.flatMap(({ shard, lostNeed }) => (lostNeed ? describeLostNeed(shard, lostNeed) : []))
+  return { revisions, held, losses, warnings, slots, decided: new Set(contents.flatMap(({ decided }) => decided)) }
 }
 
 /** Lowers this node's proposals as far as those of the others require. */
@@ -145,6 +153,8 @@ async function lower(
   cut: ReadonlyMap<number, number>,
 ): Promise<void> {
   const { records, where } = options
+  await inParallel(own, (one) => one.tail())
+  for (const one of own) if (await avoidLostNeed(options, one)) return
   const tails = new Map<number, ShardTail>()
   for (const [shard, revision] of cut) tails.set(shard, { revisionMin: revision, revisionMax: revision, needs: [] })
   await inParallel(own, async (one) => {
@@ -160,6 +170,25 @@ async function lower(
     const revision = lowered.get(one.shard)!
     await fallTo(options, one, revision, tail.pointAt(revision).droppedFrom, { accepts: fingerprintOf(lowered) })
   }
+}
+
+/**
+ * A shard that awaits its recovery stops before the first transaction that it will give up, and that another shard has
+ * given up already. Resolves to whether this has lowered the proposal.
+ */
+async function avoidLostNeed(options: CutOptions, one: PlannedShard): Promise<boolean> {
+  const { records } = options
+  const { held, gaps = [] } = records.get(one.shard)!
+  const next = one.planned!.starts?.find(({ revision }) => revision > held!)
+  if (next === undefined) return false
+  const tail = await one.tail()
+  const kept = Math.max(next.parentRevision, tail.revisionMin)
+  const need = lostNeedsOf(tail, (shard) => records.get(shard)).find(({ at }) => at > kept)
+  if (need === undefined) return false
+  const abandoned = { after: need.at - 1, before: next.revision }
+  const fields = { abandoned, gaps: [{ ...abandoned, time: need.time }, ...gaps] }
+  await fallTo(options, one, abandoned.after, tail.pointAt(abandoned.after).droppedFrom, fields)
+  return true
 }
 
 /** The other shards went on without the revisions that a recovery gave up, so a restore does not cut them back for those. */
@@ -228,10 +257,10 @@ async function fallTo(
   { shard }: PlannedShard,
   revision: number | null,
   since: number | undefined,
-  fields?: Pick<ShardProposal, 'accepts' | 'abandoned'>,
+  fields?: Pick<ShardProposal, 'accepts' | 'abandoned' | 'gaps'>,
 ): Promise<void> {
-  const { held, suspect, abandoned, droppedFrom } = records.get(shard)!
-  await records.set(shard, { revision, held, suspect, abandoned, droppedFrom: since ?? droppedFrom, ...fields })
+  const { accepts: _accepts, contents: _contents, ...lasting } = records.get(shard)!
+  await records.set(shard, { ...lasting, revision, droppedFrom: since ?? lasting.droppedFrom, ...fields })
 }
 
 function fingerprintOf(cut: ReadonlyMap<number, number>): string {
@@ -242,7 +271,10 @@ function fingerprintOf(cut: ReadonlyMap<number, number>): string {
 }
 
 /** After a failure, starts nothing more, and rejects once the running tasks have ended. */
-async function inParallel(shards: readonly PlannedShard[], run: (shard: PlannedShard) => Promise<void>): Promise<void> {
+async function inParallel(
+  shards: readonly PlannedShard[],
+  run: (shard: PlannedShard) => Promise<unknown>,
+): Promise<void> {
   const queue = [...shards]
   const work = async (): Promise<void> => {
     try {

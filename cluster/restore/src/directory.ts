@@ -24,6 +24,7 @@ export interface DirectoryRestoreOptions extends RestoreSource {
 export interface RestoredDirectory {
   readonly stores: (Location & RestoreReport)[]
   readonly losses: readonly Loss[]
+  readonly warnings: readonly string[]
   /** Set if the directory is sharded. It is then still marked as unfinished, until the caller has recorded the map. */
   readonly slots: SlotMap | undefined
 }
@@ -57,7 +58,7 @@ export async function restoreDirectory(options: DirectoryRestoreOptions): Promis
       else await one.complete()
       stores.unshift({ shard: one.shard, directory: directories.get(one.shard)!, ...one.report! })
     }
-    return { stores, losses: cut?.losses ?? [], slots: cut?.slots }
+    return { stores, losses: cut?.losses ?? [], warnings: cut?.warnings ?? [], slots: cut?.slots }
   } finally {
     await Promise.all(shards.map((one) => one.close()))
   }

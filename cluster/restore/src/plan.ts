@@ -20,7 +20,7 @@ import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, shardN
 import { readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { BackupSet } from './catalog.ts'
-import { chooseBranch } from './choose-branch.ts'
+import { chooseBranch, type Start, startsIn } from './choose-branch.ts'
 import type { BackupTail } from './tail.ts'
 import type { BackupTarget } from './target.ts'
 import { assertNoLostNeeds, suspectEndOf, withoutAbandoned } from './unrecorded.ts'
@@ -39,6 +39,8 @@ export interface PlannedStore {
   readonly plan: RestorePlan
   /** Set if the plan uses the backups of a shard that was split off this one. It ends where the two part. */
   readonly fork?: Fork
+  /** All histories that the shard's backups know, also those after the restore point. */
+  readonly starts?: readonly Start[]
 }
 
 export interface Fork {
@@ -162,7 +164,10 @@ export async function planStore(
     if (!isAbsent(error) || hasGap) throw error
     if (branch?.isRequired) [planned, failure] = [undefined, error]
   }
-  if (planned) return { shard, directory, vault: planned.vault, plan: { ...planned.plan, ...seenIn(histories) } }
+  if (planned) {
+    const plan = { ...planned.plan, ...seenIn(histories) }
+    return { shard, directory, vault: planned.vault, plan, starts: startsIn(histories) }
+  }
   // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
   // `slotsOf` fails because its slots have no owner.
   if (required.includes(shard) || shard >= serviceShardMin) throw failure

@@ -91,15 +91,20 @@ export class BackupTail implements ShardTail {
     return record?.slots ?? this.plan.base.shardState?.slots
   }
 
-  /** A shard of which even the oldest state of the base backup needs more than the cut has. */
-  lackOfBase(cut: ReadonlyMap<number, number>): number | undefined {
+  /** What even the oldest state of the base backup needs of other shards. */
+  get needsOfBase(): Need[] {
     const { revision: recordedAt = 0, needs: recorded = [] } = this.plan.base.shardState ?? {}
     const since = this.needs.filter(({ at }) => this.revisionMin < at && at <= recordedAt)
     const raised = new Set(since.map(({ shard }) => shard))
     return [
       ...this.needs.filter(({ at }) => at <= this.revisionMin),
-      ...recorded.flatMap(([shard, revision]) => (raised.has(shard) ? [] : { shard, revision })),
-    ].find(({ shard, revision }) => shard !== this.shard && revision > (cut.get(shard) ?? 0))?.shard
+      ...recorded.flatMap(([shard, revision]) => (raised.has(shard) ? [] : { at: this.revisionMin, shard, revision })),
+    ].filter(({ shard }) => shard !== this.shard)
+  }
+
+  /** A shard of which the base backup needs more than the cut has. */
+  lackOfBase(cut: ReadonlyMap<number, number>): number | undefined {
+    return this.needsOfBase.find(({ shard, revision }) => revision > (cut.get(shard) ?? 0))?.shard
   }
 
   /** When the batch with this need was written. */

@@ -28,6 +28,7 @@ export interface SetReport {
   readonly points: readonly RestorePoint[]
   /** What a restore of the newest state leaves out. */
   readonly losses?: readonly Loss[]
+  readonly warnings?: readonly string[]
   readonly reports: readonly StoreReport[]
   readonly faults: readonly BackupFault[]
 }
@@ -66,9 +67,9 @@ export async function verifySet(
   const faults = faultsOf(set, reports)
   if (faults.length > 0) return { reports, faults, points: [] }
   try {
-    const { points, losses } = await planNewest(repository, set)
+    const { points, losses, warnings } = await planNewest(repository, set)
     const overdue = losses.filter(({ since }) => since < archivedBy)
-    return { reports, faults: overdue.map((loss) => dropFault(loss, points)), points, losses }
+    return { reports, faults: overdue.map((loss) => dropFault(loss, points)), points, losses, warnings }
   } catch (error) {
     if (!(error instanceof OrbitError) || !error.code.startsWith('backup.')) throw error
     return { reports, faults: [{ object: set.id, file: '', problem: error.message }], points: [] }
@@ -78,7 +79,7 @@ export async function verifySet(
 async function planNewest(
   repository: BackupTarget,
   set: BackupSet,
-): Promise<Required<Pick<SetReport, 'points' | 'losses'>>> {
+): Promise<Required<Pick<SetReport, 'points' | 'losses' | 'warnings'>>> {
   const source = { repository, set, moment: undefined }
   const base = slotMapOf(set)
   const directories = new Map(set.members.map(({ shard, directory }) => [shard, directory]))
@@ -97,7 +98,7 @@ async function planNewest(
       points.push({ shard, directory, revision, time, revisionHeld, ...(loss && { droppedFrom: loss.since }) })
     }
   }
-  return { points, losses: cut?.losses ?? [] }
+  return { points, losses: cut?.losses ?? [], warnings: cut?.warnings ?? [] }
 }
 
 function dropFault(loss: Loss, points: readonly RestorePoint[]): BackupFault {

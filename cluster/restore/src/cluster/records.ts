@@ -35,6 +35,10 @@ export interface ShardProposal {
   readonly revision: number | null
   /** The newest revision that the backups hold at the restore point. */
   readonly held?: number | undefined
+  /** When that revision was written. */
+  readonly heldAt?: number | undefined
+  /** What the shard's recoveries have given up by the restore point. */
+  readonly gaps?: readonly Gap[] | undefined
   /** The time from which writes that the backups hold are left out. */
   readonly droppedFrom?: number | undefined
   /** The fingerprint of the last cut that met this shard's needs. */
@@ -47,6 +51,13 @@ export interface ShardProposal {
   readonly contents?: ShardContents | undefined
 }
 
+/** The revisions between `after` and `before` were given up at `time`. */
+export interface Gap {
+  readonly after: number
+  readonly before: number
+  readonly time: number
+}
+
 /** What the other nodes must know of a restored store. */
 export interface ShardContents {
   readonly claims: readonly SlotAssignment[]
@@ -54,6 +65,8 @@ export interface ShardContents {
   readonly decided: readonly string[]
   /** A shard of which it needs more than the cut includes. */
   readonly lacks?: number | undefined
+  /** A shard that gave up its part of one of this store's transactions, and when it did. */
+  readonly lostNeed?: { readonly shard: number; readonly time: number } | undefined
 }
 
 export interface NodeProgress {

@@ -69,6 +69,8 @@ export interface ClusterRestoreReport {
   readonly cluster: string
   /** The shards that this run has restored. */
   readonly shards: readonly { readonly shard: number; readonly revision: number; readonly bytes: number }[]
+  /** Present if a shard may hold half of a transaction. */
+  readonly warnings?: readonly string[]
 }
 
 export class ClusterRestore {
@@ -221,7 +223,7 @@ export class ClusterRestore {
       revision: cut.revisions.get(shard)!,
       bytes: bytesTotal,
     }))
-    return { cluster: id, shards }
+    return { cluster: id, shards, ...(cut.warnings.length > 0 && { warnings: cut.warnings }) }
   }
 
   /**

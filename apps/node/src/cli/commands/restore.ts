@@ -34,11 +34,15 @@ export async function restore(context: Context): Promise<number> {
   const open = (location: StoreLocation): Promise<Store> => openFolder(context, 'change', location)
   const losses: Loss[] = []
   const onLoss = (loss: Loss): number => losses.push(loss)
+  const warnings: string[] = []
+  const onWarning = (warning: string): number => warnings.push(warning)
   const stores = await pickSet(repository, args.text('store'))
-    .then((set) => restoreSet({ repository, set, moment, path, clock, open, onLoss, progress: progress.update }))
+    .then((set) =>
+      restoreSet({ repository, set, moment, path, clock, open, onLoss, onWarning, progress: progress.update }),
+    )
     .finally(() => repository.close())
   progress.finish()
-  for (const loss of losses) context.progress.write(`${describeLoss(loss)}\n`)
+  for (const line of [...losses.map(describeLoss), ...warnings]) context.progress.write(`${line}\n`)
   const checks = await eachStore(context, { path, stores }, 'change', (store) => check(context, store))
   const keys = checks.map((one) => one.keys)
   const unchecked = [...new Set(checks.flatMap((one) => one.unchecked))]
@@ -55,6 +59,7 @@ export async function restore(context: Context): Promise<number> {
       ...(all.length > 1 ? { stores: all } : {}),
       ...(unchecked.length > 0 ? { unchecked } : {}),
       ...(losses.length > 0 && { losses }),
+      ...(warnings.length > 0 && { warnings }),
       seconds,
     })
     return exitCodes.ok.code

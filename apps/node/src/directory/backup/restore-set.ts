@@ -19,6 +19,7 @@ export interface RestoreSetOptions extends RestoreSource {
   readonly open: (location: StoreLocation) => Promise<Store>
   readonly progress: (bytesDone: number, bytesTotal: number) => void
   readonly onLoss?: (loss: Loss) => void
+  readonly onWarning?: (warning: string) => void
 }
 
 export type RestoredStore = StoreLocation & RestoreReport
@@ -28,8 +29,9 @@ export async function restoreSet(options: RestoreSetOptions): Promise<RestoredSt
   const disk = realDisk()
   const remove = (directory: string): Promise<void> => rm(directory, { recursive: true, force: true })
   const machine = { disk, clock, randomUint32: realRandomUint32, remove }
-  const { stores, losses, slots } = await restoreDirectory({ ...options, machine })
+  const { stores, losses, warnings, slots } = await restoreDirectory({ ...options, machine })
   for (const loss of losses) options.onLoss?.(loss)
+  for (const warning of warnings) options.onWarning?.(warning)
   if (slots === undefined) return stores
   const shards = slots.shards.length
   const isEven = rangesText(slots) === rangesText(SlotMap.even(shards))

@@ -70,10 +70,11 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     },
     report: (state) => progress.write(`${progressLine(state)}\n`),
   })
-  const { cluster, shards } = await restore.run().finally(() => {
+  const { cluster, shards, warnings } = await restore.run().finally(() => {
     coordinator.close()
     repository.close()
   })
+  for (const warning of warnings ?? []) progress.write(`${warning}\n`)
   const bytes = total(shards, 'bytes')
   const seconds = (clock.monotonic() - startedMs) / 1000
   if (json)
@@ -86,6 +87,7 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
       bytes,
       ...(unchecked.size > 0 && { unchecked: [...unchecked] }),
       ...(losses.length > 0 && { losses }),
+      ...(warnings && { warnings }),
       seconds,
     })
   else if (shards.length === 0)

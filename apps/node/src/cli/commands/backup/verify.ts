@@ -26,7 +26,7 @@ export async function verify(context: Context, repository: Repository): Promise<
   // Shards archive their logs at different moments, so the newest transactions of a running server are incomplete.
   const archivedBy = context.clock.now() - 2 * scheduleConfig(context.config).archiveEvery
   const verified = await verifySet(repository, set, (where) => byteProgress(context, `checking ${where}`), archivedBy)
-  const { reports, points, losses = [] } = verified
+  const { reports, points, losses = [], warnings = [] } = verified
   const coldObjects = new Map(reports.flatMap((report) => report.coldObjects.map((object) => [object.id, object])))
   const cold = await verifyCold(context, [...coldObjects.values()])
   const faults = [...verified.faults, ...cold.faults]
@@ -50,6 +50,7 @@ export async function verify(context: Context, repository: Repository): Promise<
       faults,
       points,
       ...(losses.length > 0 && { losses }),
+      ...(warnings.length > 0 && { warnings }),
       ...notes,
       backupsChecked,
       piecesChecked,
@@ -57,8 +58,10 @@ export async function verify(context: Context, repository: Repository): Promise<
     })
     return ok ? exitCodes.ok.code : exitCodes.damage.code
   }
+  const plan = [...points.map(pointLine), ...losses.map(describeLoss), ...warnings]
+  const isOnlyBehind = faults.length > 0 && points.length > 0 && cold.faults.length === 0
   await output.lines([
-    ...(faults.length > 0 ? [...points.map(pointLine), ...losses.map(describeLoss)] : []),
+    ...(faults.length > 0 ? plan : []),
     ...faults.map(({ object, file, problem }) => `${object}${file && ` (of ${file})`}: ${problem}`),
     ...reports.flatMap(({ directory, lost }) =>
       lost.length === 0
@@ -66,13 +69,15 @@ export async function verify(context: Context, repository: Repository): Promise<
         : `cannot be restored in full: backup ${lost.join(', ')}${directory && ` of ${directory}`}`,
     ),
     ...unchecked.map((what) => `not checked: ${what}`),
+    ...(isOnlyBehind
+      ? ['No object is damaged. Only the end of a log is missing, and a restore gives the points above.']
+      : []),
   ])
   if (faults.length > 0) throw cliErrors.backup_damaged({ faults: faults.length, target })
   const verdict = unchecked.length === 0 ? output.styles.good('valid') : 'no damage found'
   await output.lines([
     `${verdict}: ${target}, ${counted(backupsChecked, 'backup')}, ${counted(piecesChecked, 'object')}, ${formatBytes(bytesChecked)}`,
-    ...points.map(pointLine),
-    ...losses.map(describeLoss),
+    ...plan,
   ])
   return exitCodes.ok.code
 }
