@@ -17,7 +17,7 @@ import { backupErrors, readLog } from '@orbitkv/backup'
 import { highestCut, type Need, type ShardTail } from '@orbitkv/regions'
 import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { ShardProposal } from './cluster/records.ts'
-import { describeLostNeed, gapsBefore, lostNeedsOf } from './gaps.ts'
+import { describeOrphan, jumpsBefore, orphansOf } from './orphans.ts'
 import type { PlannedStore } from './plan.ts'
 import { slotsOf } from './plan.ts'
 import type { PlannedShard } from './planned-shard.ts'
@@ -62,7 +62,7 @@ type Proposals = ReadonlyMap<number, ShardProposal & { readonly revision: number
 
 export function describeLoss({ shard, since }: Loss): string {
   const loss = `shard ${shard} is restored without its writes since ${new Date(since).toISOString()}`
-  return `${loss}, because they follow a transaction or split that another shard's backup lacks`
+  return `${loss}, because they follow a transaction or split that another shard's backup lacks, or that a recovery gave up`
 }
 
 /** The plan of a machine that has all shards. */
@@ -97,8 +97,8 @@ async function propose({ records, own }: CutOptions): Promise<void> {
   await inParallel(fresh, async (one) => {
     const tail = await one.tail()
     const { revision, time } = tail.pointAt(tail.revisionMax)
-    const gaps = gapsBefore(one.planned!.starts ?? [], revision)
-    await records.set(one.shard, { revision, held: revision, heldAt: time, gaps, suspect: suspectEndOf(tail) })
+    const jumps = jumpsBefore(one.planned!.starts ?? [], revision)
+    await records.set(one.shard, { revision, held: revision, heldAt: time, jumps, suspect: suspectEndOf(tail) })
   })
 }
 
@@ -119,9 +119,7 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
     const proposal = proposals.get(one.shard)!
     const contents = await one.contentsAt(reachFor(options, one, revisions))
     if (proposal.contents !== undefined || (await avoidLack(options, one, contents.lacks))) return
-    const [first] = lostNeedsOf(await one.tail(), (shard) => records.get(shard)).sort((a, b) => a.time - b.time)
-    const lostNeed = first && { shard: first.shard, time: first.time }
-    await records.set(one.shard, { ...proposal, contents: { ...contents, lostNeed } })
+    await records.set(one.shard, { ...proposal, contents })
   })
   const unfinished = shardsWhere(({ contents }) => contents === undefined)
   if (unfinished.length > 0) return unfinished.filter((shard) => !own.some((one) => one.shard === shard))
@@ -142,7 +140,9 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
     return since === undefined ? [] : { shard, since }
   })
   const held = new Map(shards.map((shard) => [shard, records.get(shard)!.held ?? 0]))
-  const warnings = contents.flatMap(({ shard, lostNeed }) => (lostNeed ? describeLostNeed(shard, lostNeed) : []))
+  const warnings = [...proposals].flatMap(([shard, { orphanedBy }]) =>
+    orphanedBy ? describeOrphan(shard, orphanedBy) : [],
+  )
   return { revisions, held, losses, warnings, slots, decided: new Set(contents.flatMap(({ decided }) => decided)) }
 }
 
@@ -154,7 +154,7 @@ async function lower(
 ): Promise<void> {
   const { records, where } = options
   await inParallel(own, (one) => one.tail())
-  for (const one of own) if (await avoidLostNeed(options, one)) return
+  for (const one of own) if (await avoidOrphan(options, one)) return
   const tails = new Map<number, ShardTail>()
   for (const [shard, revision] of cut) tails.set(shard, { revisionMin: revision, revisionMax: revision, needs: [] })
   await inParallel(own, async (one) => {
@@ -168,7 +168,9 @@ async function lower(
     const tail = await one.tail()
     if (await avoidLack(options, one, tail.lackOfBase(reachFor(options, one, lowered)))) continue
     const revision = lowered.get(one.shard)!
-    await fallTo(options, one, revision, tail.pointAt(revision).droppedFrom, { accepts: fingerprintOf(lowered) })
+    const [first] = orphansOf(tail, revision, records).sort((a, b) => a.time - b.time)
+    const fields = { accepts: fingerprintOf(lowered), orphanedBy: first && { shard: first.shard, time: first.time } }
+    await fallTo(options, one, revision, tail.pointAt(revision).droppedFrom, fields)
   }
 }
 
@@ -176,17 +178,17 @@ async function lower(
  * A shard that awaits its recovery stops before the first transaction that it will give up, and that another shard has
  * given up already. Resolves to whether this has lowered the proposal.
  */
-async function avoidLostNeed(options: CutOptions, one: PlannedShard): Promise<boolean> {
+async function avoidOrphan(options: CutOptions, one: PlannedShard): Promise<boolean> {
   const { records } = options
-  const { held, gaps = [] } = records.get(one.shard)!
+  const { revision: cut, held, jumps = [] } = records.get(one.shard)!
   const next = one.planned!.starts?.find(({ revision }) => revision > held!)
   if (next === undefined) return false
   const tail = await one.tail()
   const kept = Math.max(next.parentRevision, tail.revisionMin)
-  const need = lostNeedsOf(tail, (shard) => records.get(shard)).find(({ at }) => at > kept)
+  const need = orphansOf(tail, cut!, records).find(({ at }) => at > kept)
   if (need === undefined) return false
   const abandoned = { after: need.at - 1, before: next.revision }
-  const fields = { abandoned, gaps: [{ ...abandoned, time: need.time }, ...gaps] }
+  const fields = { abandoned, jumps: [{ ...abandoned, time: need.time }, ...jumps] }
   await fallTo(options, one, abandoned.after, tail.pointAt(abandoned.after).droppedFrom, fields)
   return true
 }
@@ -257,7 +259,7 @@ async function fallTo(
   { shard }: PlannedShard,
   revision: number | null,
   since: number | undefined,
-  fields?: Pick<ShardProposal, 'accepts' | 'abandoned' | 'gaps'>,
+  fields?: Pick<ShardProposal, 'accepts' | 'abandoned' | 'jumps' | 'orphanedBy'>,
 ): Promise<void> {
   const { accepts: _accepts, contents: _contents, ...lasting } = records.get(shard)!
   await records.set(shard, { ...lasting, revision, droppedFrom: since ?? lasting.droppedFrom, ...fields })

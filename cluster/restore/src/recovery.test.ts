@@ -20,7 +20,9 @@ import { readOwnership } from '@orbitkv/shard'
 import { type Machine, peerPort, removeDirectory, SimulatedCluster, type SimulationOptions } from '@orbitkv/simulation'
 import type { Store } from '@orbitkv/store'
 import { transactionService } from '@orbitkv/transactions'
-import { BackupTarget, pickSet, shardBackups, verifySet } from './index.ts'
+import { agreeOnCut } from './cut.ts'
+import { BackupTarget, pickSet, shardBackups, slotMapOf, verifySet } from './index.ts'
+import { PlannedShard } from './planned-shard.ts'
 
 /** Each hash tag belongs to another of four shards. */
 const tags = ['{b}', '{c}', '{d}', '{a}']
@@ -308,6 +310,28 @@ drill('verify fails once a shard that is behind would make a restore drop writes
   assert.ok(points.some(({ revision, revisionHeld }) => revision < revisionHeld))
   assert.deepEqual(points[3], before.points[3])
   assert.deepEqual((await d.verify(writtenAt)).faults, [])
+})
+
+drill('a resumed restore reads no log again once the cut is accepted', { shards: 2 }, async (d) => {
+  await d.put(...tags)
+  await d.backUp()
+  const source = { repository: d.target, set: await pickSet(d.target, undefined), moment: undefined }
+  const options = {
+    records: new Map(),
+    shards: [0, 1],
+    base: slotMapOf(source.set)!,
+    where: '',
+    waitFor: async () => {},
+  }
+  const own = options.shards.map((shard) => new PlannedShard(source, shard))
+  const cut = await agreeOnCut({ ...options, own })
+  for (const one of own) {
+    const { contents, ...accepted } = options.records.get(one.shard)
+    options.records.set(one.shard, accepted)
+    one.contentsAt = async () => contents
+    one.tail = () => assert.fail('a completed store would be deleted and downloaded again')
+  }
+  assert.deepEqual(await agreeOnCut({ ...options, own }), cut)
 })
 
 drill('a copy from before a split gives up the slots of the new shard', { nodes: 4, replicas: 3 }, async (d) => {

@@ -38,7 +38,7 @@ export interface ShardProposal {
   /** When that revision was written. */
   readonly heldAt?: number | undefined
   /** What the shard's recoveries have given up by the restore point. */
-  readonly gaps?: readonly Gap[] | undefined
+  readonly jumps?: readonly Jump[] | undefined
   /** The time from which writes that the backups hold are left out. */
   readonly droppedFrom?: number | undefined
   /** The fingerprint of the last cut that met this shard's needs. */
@@ -47,12 +47,14 @@ export interface ShardProposal {
   readonly suspect?: SuspectEnd | undefined
   /** Set if the proposal has fallen out of a history. A recovery had already given up the revisions between these two. */
   readonly abandoned?: { readonly after: number; readonly before: number } | undefined
+  /** A shard that gave up its part of one of this shard's transactions, and when it did. */
+  readonly orphanedBy?: { readonly shard: number; readonly time: number } | undefined
   /** Present once the shard's store is restored to that cut. */
   readonly contents?: ShardContents | undefined
 }
 
 /** The revisions between `after` and `before` were given up at `time`. */
-export interface Gap {
+export interface Jump {
   readonly after: number
   readonly before: number
   readonly time: number
@@ -65,8 +67,6 @@ export interface ShardContents {
   readonly decided: readonly string[]
   /** A shard of which it needs more than the cut includes. */
   readonly lacks?: number | undefined
-  /** A shard that gave up its part of one of this store's transactions, and when it did. */
-  readonly lostNeed?: { readonly shard: number; readonly time: number } | undefined
 }
 
 export interface NodeProgress {

@@ -70,7 +70,7 @@ export async function verify(context: Context, repository: Repository): Promise<
     ),
     ...unchecked.map((what) => `not checked: ${what}`),
     ...(isOnlyBehind
-      ? ['No object is damaged. Only the end of a log is missing, and a restore gives the points above.']
+      ? ['Only objects with the end of a log are missing. The others are intact, and restore to the points above.']
       : []),
   ])
   if (faults.length > 0) throw cliErrors.backup_damaged({ faults: faults.length, target })
