@@ -8,7 +8,7 @@ import { frame } from '@orbitkv/grpc'
 import { startEtcd, TestCluster } from '../../tests/cluster/harness.ts'
 import { startServer } from '../../tests/support/orbit.ts'
 import { runLoad as runGrpcLoad } from '../etcd/load.ts'
-import { residentMemory } from '../harness/process-stats.ts'
+import { busyMs, residentMemory } from '../harness/process-stats.ts'
 import { startFloor } from './floor.ts'
 import { keys, quantile, runLoad, value } from './load.ts'
 import { atMost, compare, fill, leaderPorts, type Part, seededCluster, writing } from './parts.ts'
@@ -41,9 +41,21 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5, floor
       await compare({ part: 'writes', name: 'quorum writes', other: 'floor', target: 0.85 }, rounds, runs),
     )
   }
-  const { latenciesMs } = await runLoad({ ...writing, ports, durationMs: 4000, perSecond: comparison.ours.median / 2 })
+  const rows: { name: string; values: number[] }[] = []
+  const runAt = async (name: string, share: number) => {
+    const perSecond = share * comparison.ours.median
+    const before = { busyMs: busyMs(), atMs: performance.now() }
+    const { latenciesMs } = await runLoad({ ...writing, ports, durationMs: 4000, perSecond })
+    const busyCores = (busyMs() - before.busyMs) / (performance.now() - before.atMs)
+    rows.push({ name, values: [perSecond, busyCores, quantile(latenciesMs, 0.99)] })
+    return latenciesMs
+  }
+  const latenciesMs = await runAt('half', 1 / 2)
+  await runAt('a quarter', 1 / 4)
+  await runAt('half again', 1 / 2)
   return {
     comparisons,
+    grids: [{ part: 'writes', title: 'Below the peak', columns: ['writes/s', 'busy cores', 'p99 ms'], rows }],
     limits: Object.entries({ 50: 2, 95: 5, 99: 10, 99.9: 50 }).map(([rank, boundMs]) =>
       atMost('writes', `p${rank} at half load`, quantile(latenciesMs, Number(rank) / 100), boundMs, 'ms'),
     ),

@@ -2,11 +2,11 @@
 
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { cpus } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { root } from '../../tools/toolchain.mjs'
+import { busyMs } from '../harness/process-stats.ts'
 import type { Report } from '../harness/report.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { pages } from './pages.ts'
@@ -87,10 +87,6 @@ async function runBench(args: string, timeoutSeconds: number, signal: AbortSigna
   if (json.trimEnd().endsWith('\n}')) return JSON.parse(json.slice(json.search(/^\{$/m)))
   if (wasStopped) throw new Error(signal.aborted ? 'it was interrupted' : `it took more than ${timeoutSeconds} s`)
   throw new Error(`it ended with ${child.signalCode ?? child.exitCode} and no report`)
-}
-
-function busyMs(): number {
-  return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0)
 }
 
 function isDirty(): boolean {

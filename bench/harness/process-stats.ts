@@ -1,6 +1,7 @@
 /** CPU time and memory of a process, from /proc. */
 
 import { readFileSync } from 'node:fs'
+import { cpus } from 'node:os'
 import { outputOf } from './machine.ts'
 
 /** Clock ticks per second, the kernel's unit of CPU time. */
@@ -31,4 +32,9 @@ export function residentMemory(pid: number): ResidentMemory {
   const text = readFileSync(`/proc/${pid}/status`, 'utf8')
   const bytesOf = (name: string) => Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(text)?.[1] ?? 0) * 1024
   return { allBytes: bytesOf('VmRSS'), anonymousBytes: bytesOf('RssAnon') }
+}
+
+/** The time for which all cores of the machine have worked. */
+export function busyMs(): number {
+  return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0)
 }
