@@ -22,6 +22,8 @@ export class BlockCache {
   readonly #lengths: Uint16Array
   readonly #referenced: Uint8Array
   readonly #allowedBytes: () => number
+  /** The slots of released blocks, which are used before the cache grows or evicts. */
+  #freeSlots: number[] = []
   #hand = 0
 
   /** `allowedBytes` returns how much of the capacity may currently be used. */
@@ -59,8 +61,14 @@ export class BlockCache {
     this.#maps[slot] = map
     this.#blockIndexes[slot] = index
     this.#lengths[slot] = bytes.length
+    this.#referenced[slot] = 0
     map[index] = slot + 1
     return true
+  }
+
+  /** Drops the blocks of a file. Its map must not be used again. */
+  release(map: SlotMap): void {
+    for (const entry of map) if (entry > 0) this.#freeSlots.push(entry - 1)
   }
 
   close(): void {
@@ -71,6 +79,7 @@ export class BlockCache {
     const capacity = this.#lengths.length
     const slots = Math.min(capacity, Math.floor(this.#allowedBytes() / blockBytesMax))
     if (this.#maps.length > slots) this.#shrink(slots)
+    if (this.#freeSlots.length > 0) return this.#freeSlots.pop()!
     const used = this.#maps.length
     if (used < slots) {
       const pageBytes = Math.min(slotsPerPage, capacity - used) * blockBytesMax
@@ -91,6 +100,7 @@ export class BlockCache {
   #shrink(slots: number): void {
     for (let slot = slots; slot < this.#maps.length; slot++) this.#maps[slot]![this.#blockIndexes[slot]!] = 0
     this.#maps.length = slots
+    this.#freeSlots = this.#freeSlots.filter((slot) => slot < slots)
     for (const page of this.#pages.splice(Math.ceil(slots / slotsPerPage))) freeBuffer(page)
     this.#hand = 0
   }

@@ -111,7 +111,8 @@ export class SortedFile {
   close(): void {
     this.#bytes.release()
     if (this.#index !== undefined) this.#cache?.deleteIndex(this.#index)
-    this.#index = this.#footer = undefined
+    this.#index?.evict()
+    this.#footer = undefined
   }
 
   /** The offsets that delimit the blocks to read together with one. */
@@ -155,6 +156,7 @@ export class SortedFile {
       memoryBytes: bytes.length + slots.byteLength,
       isUsed: true,
       evict: () => {
+        this.#cache?.blocks.release(slots)
         this.#index = undefined
       },
     }
