@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { removeSuperseded } from '@orbitkv/backup'
 import { drainNode, recoverCluster, requestSplit, shardsLeftOn } from '@orbitkv/cluster'
 import { promoteRegion } from '@orbitkv/regions'
-import { pickSet, verifySet } from '@orbitkv/restore'
+import { pickSet, planStore, verifySet } from '@orbitkv/restore'
 import { backUp } from './backups.ts'
 import type { Life } from './life.ts'
 import { startStandby } from './regions.ts'
@@ -143,6 +143,19 @@ for (const count of [0, 24]) {
       else assert.ok(sentAt <= droppedFrom && droppedFrom <= writtenAt, `${droppedFrom} is not the time of the writes`)
     }))
 }
+
+test('a resumed restore can plan a new shard for a cut before its split', () =>
+  withLife(async (life) => {
+    const { primary: site, clock, bucket } = life
+    const revision = site.cluster.leaderOf(0)!.running!.node.replica(0).store.publishedRevision
+    bucket.refused = /^shard-001\/\w+\/manifests/
+    await requestSplit(site.connect(), { parent: 0, first: 1 })
+    await clock.sleep(8000)
+    const repository = site.backupTarget(clock)
+    const source = { repository, set: await pickSet(repository, site.id), moment: { revision } }
+    assert.equal(await planStore(source, 1, []), undefined)
+    assert.deepEqual((await planStore(source, 1, [1]))!.plan.files, (await planStore(source, 0, [0]))!.plan.files)
+  }))
 
 for (const read of ['sets/', '/manifests/', '/data/']) {
   test(`backups verify although those of a former leader are pruned before a read of ${read}`, () =>

@@ -168,6 +168,13 @@ export async function planStore(
     const plan = { ...planned.plan, ...seenIn(histories) }
     return { shard, directory, vault: planned.vault, plan, starts: startsIn(histories) }
   }
+  // While a cut is being agreed on, it may take a new shard back into the log of its parent.
+  const forkedAt = forkOf(histories, undefined)?.end.revision ?? 0
+  if (required.includes(shard) && moment !== undefined && 'revision' in moment && moment.revision < forkedAt) {
+    const parentShard = parentOf(shard, newestSlotsOf(set)!)!
+    const parent = (await planStore(source, parentShard, [parentShard]))!
+    return { shard, directory, vault: parent.vault, plan: { ...parent.plan, ...seenIn(histories) } }
+  }
   // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
   // `slotsOf` fails because its slots have no owner.
   if (required.includes(shard) || shard >= serviceShardMin) throw failure
