@@ -152,6 +152,26 @@ export const disasters = {
     }
   },
 
+  'a replica keeps the log that is not archived through a long outage': () =>
+    withLife(
+      async (life) => {
+        const site = life.primary
+        const survivor = site.machines.find((machine) => machine !== site.cluster.leaderOf(0))!
+        life.bucket.refused = /^shard/
+        await life.clients.write(80)
+        await writeAndWait(life, second)
+        for (const machine of site.machines) if (machine !== survivor) site.switchOff(machine)
+        await life.clock.sleep(4 * backupSettings.archiveLag)
+        await faults.compact(site.cluster, survivor)
+        life.bucket.refused = /manifests/
+        await recover(life, site)
+        await life.clock.sleep(archiveDelayMs)
+        assert.equal((await verify(life)).points[0].revision, storeOf(site).publishedRevision, 'the archive goes on')
+        await loseAll(life)
+      },
+      { nodes: 3, replicas: 3, backend: 'lsm_tree' },
+    ),
+
   'pruning keeps the expired backup from which a recovered shard branches': () =>
     withLife(
       async (life) => {

@@ -76,6 +76,12 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
     'target === undefined',
     'true',
   ],
+  'an-outage-counts-as-lag': [
+    { drill: 'a replica keeps the log that is not archived through a long outage', violation: /the archive goes on/ },
+    'restore/src/unarchived-log.ts',
+    'log.isDiskFull',
+    'true',
+  ],
   'pruning-forgets-the-branches': [
     {
       drill: 'pruning keeps the expired backup from which a recovered shard branches',

@@ -1,6 +1,6 @@
 /**
  * Keeps the log that is not archived yet on every replica, so that whichever leads next can continue the archive.
- * Followers ask the leader how far the archive has come. No log is kept for longer than `archiveLag`.
+ * Followers ask the leader how far the archive has come. No log is kept for longer than `archiveLag`, outages aside.
  */
 
 import { type BackupConfig, historyOf } from '@orbitkv/backup'
@@ -28,7 +28,7 @@ export class ArchiveProgress {
   #time = 0
   readonly #store: Store
   readonly #clock: Clock
-  readonly #pins: { readonly snapshot: ReturnType<Store['snapshot']>; readonly atMs: number }[] = []
+  readonly #pins: { readonly snapshot: ReturnType<Store['snapshot']>; atMs: number }[] = []
 
   private constructor(store: Store, clock: Clock) {
     this.#store = store
@@ -67,6 +67,13 @@ export class ArchiveProgress {
     while (nowMs - pins[1]?.atMs > lagMsMax) pins.shift()!.snapshot.close()
   }
 
+  /** A recovery will need the log, so a time without a leader is no lag, unless the log grows or the disk is full. */
+  excuseOutage(ms: number): void {
+    const { publishedRevision, log } = this.#store
+    if (this.#pins.at(-1)?.snapshot.revision !== publishedRevision || log.isDiskFull) return
+    for (const pin of this.#pins) pin.atMs += ms
+  }
+
   #unlessAhead(time: number): number {
     return time > this.#clock.now() + aheadMsMax ? 0 : time
   }
@@ -86,6 +93,8 @@ export class UnarchivedLog implements Service {
   readonly #config: BackupConfig
   #dueAtMs = 0
   #askAtMs = 0
+  /** When the leader was last asked, unless it has answered. */
+  #unansweredAtMs: number | undefined
 
   constructor(shard: Shard, config: BackupConfig) {
     this.shard = shard
@@ -109,10 +118,14 @@ export class UnarchivedLog implements Service {
     // A standby's replicas are in epoch 0, and have no leader.
     if (clock.monotonic() < this.#dueAtMs || epoch === 0 || router.clusterVersion < clusterVersions.fifth) return
     this.#dueAtMs = clock.monotonic() + this.#config.archiveEvery
+    if (this.#unansweredAtMs !== undefined && !this.isNeglected)
+      this.progress.excuseOutage(clock.monotonic() - this.#unansweredAtMs)
     this.progress.pin(clock.monotonic(), this.#config.archiveLag)
     if (role === 'leader') return
+    this.#unansweredAtMs = clock.monotonic()
     this.#ask(id).then(
       ({ value }) => {
+        this.#unansweredAtMs = undefined
         this.isNeglected = false
         this.progress.advance(value.revision, value.time)
         this.progress.awaitedTime = value.awaitedTime
