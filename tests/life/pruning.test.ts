@@ -1,10 +1,12 @@
-/** Pruning beside a shard whose backups have stalled and are damaged. */
+/** Pruning beside a shard whose backups have stalled. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { pickSet, pruneSet } from '@orbitkv/restore'
 import { faults } from '@orbitkv/simulation'
 import { backUp, verify } from './backups.ts'
+import { recover } from './recover.ts'
+import { rehearse } from './rehearsal.ts'
 import { backupSettings } from './site.ts'
 import { withLife } from './with-life.ts'
 import { transactions } from './workloads/keys.ts'
@@ -36,4 +38,35 @@ test('a damaged manifest of a stalled shard costs the other shards no backup', (
       bucket.refused = undefined
     },
     { nodes: 1, replicas: 1, shards: 2, backend: 'lsm_tree', workloads: [transactions] },
+  ))
+
+test('pruning after a recovery keeps the base for a time in the outage', () =>
+  withLife(
+    async (life) => {
+      const { clock, bucket, clients, primary: site } = life
+      const [healthy, lost] = site.shards.map((shard) => site.cluster.leaderOf(shard)!)
+      await backUp(life)
+      const saved = clients.model.writes.filter(({ state }) => state === 'kept')
+      bucket.refused = /^shard-001/
+      await clients.write(16)
+      lost.wipe()
+      site.switchOn(lost)
+      bucket.refused = undefined
+      await clock.sleep(backupSettings.keep)
+      await faults.compact(site.cluster, healthy)
+      await clock.sleep(3 * backupSettings.keep)
+      const time = clock.now()
+      await recover(life, site)
+      await backUp(life)
+      const target = site.backupTarget(clock)
+      await pruneSet(target, await pickSet(target, site.id), { clock, keepMs: backupSettings.keep })
+      for (const machine of site.machines) site.switchOff(machine)
+      const { keys } = await rehearse(site, site.id, { time })
+      for (const { id } of saved)
+        assert.ok(
+          keys.some((key) => key.endsWith(`}${id}`)),
+          id,
+        )
+    },
+    { nodes: 2, replicas: 1, shards: 2, backend: 'lsm_tree', workloads: [transactions] },
   ))

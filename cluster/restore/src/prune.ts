@@ -70,7 +70,10 @@ async function plansBefore(repository: BackupTarget, set: BackupSet, keepFrom: n
   for (const [shard, members] of membersByShard) {
     const ends = (await Promise.all(members.map((member) => firstAndLast(repository, member)))).flat()
     if (!base.shards.includes(shard) && ends.every(({ finishedAt }) => finishedAt > keepFrom)) young.push(shard)
-    hasStalled ||= ends.every(({ startedAt }) => startedAt < keepFrom)
+    const expired = ends.filter(({ startedAt }) => startedAt < keepFrom)
+    // The archive of an abandoned history never catches up, however current the next one is.
+    const wasRecovered = ends.some(({ histories = [] }) => histories.some(({ time }) => time > keepFrom))
+    hasStalled ||= expired.length === ends.length || (expired.length > 0 && wasRecovered)
   }
   const plans: PlannedStore[] = []
   for (const moment of [{ time: keepFrom }, undefined]) {
