@@ -145,7 +145,7 @@ export class Supervisor implements ShardScope {
 
   tick(): void {
     const { leader } = this.replica
-    this.replica.tick()
+    this.replica.tick(this.#record)
     if (leader?.progress.hasQuorum === false) this.#options.health.noteLostQuorum()
     this.#watchLeader()
     if (this.#isStopping || (this.replica.leader === undefined && this.#rests())) return

@@ -236,7 +236,10 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
-  tick(): void {
+  /** A replica stops serving reads once the shard's record shows that a forced recovery went on without it. */
+  tick(record?: Fence): void {
+    if (record && this.#hostedAs && this.#predates(record.forcedAt) && !votersOf(record).includes(this.id))
+      this.#host(undefined)
     const following = this.#following
     if (following !== undefined)
       following.silentTicks = this.#context.isBusy?.(nodeOf(following.leader)) ? 0 : following.silentTicks + 1

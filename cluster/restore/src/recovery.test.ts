@@ -193,6 +193,21 @@ drill('a forced recovery records its history, and ends a watch that waits in the
   assert.deepEqual(readHistories(d.store(0).owner), [start])
 })
 
+drill('a former replica that returns serves no read of the abandoned history', {}, async (d) => {
+  const { admin, clock } = d.cluster
+  await d.put('kept')
+  const survivor = await d.loseMajority(() => d.put('lost').then(() => clock.sleep(2000)))
+  await d.recover(true)
+  // Without a leader, nothing replaces or removes the former copy.
+  survivor.crash()
+  await admin.metadata.update('shards', 0, (record) => ({ ...record!, leader: undefined }))
+  const former = d.cluster.machines.find((machine) => machine !== survivor)!
+  former.start()
+  await clock.sleep(3000)
+  const read = former.request((router) => new KvSession(router, { consistency: 'eventual' }).get(Buffer.from('lost')))
+  await assert.rejects(read, { code: /^routing\./ })
+})
+
 drill('a second recovery, from a copy that missed the first, issues no revision of either history', {}, async (d) => {
   await d.put('kept')
   const survivor = await d.loseMajority(() => d.put('lost'))
