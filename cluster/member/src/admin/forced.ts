@@ -163,7 +163,19 @@ async function bestCopy(
   // A node that has lost its disk has an empty replica, which is used only if the data cannot be anywhere else.
   const mayBeEmpty = problems.length === 0 && (!mayHaveBackup || fence.members.includes(best?.head.replica))
   const isCopy = best?.head.position > 0 || mayBeEmpty
-  return isCopy ? { best, problems } : { problems }
+  if (!isCopy || best === undefined) return { problems }
+  // A power cut may erase what a copy knew of its commits, and the backups would then seem to reach further.
+  const witnesses = copies.filter((other) => other === best || hasCommitsOf(best, other, shard))
+  const [{ revision, time }] = witnesses.sort((a, b) => b.revision - a.revision)
+  return { best: { ...best, revision, time }, problems }
+}
+
+/** Within a history, a log holds all that was committed up to its own last epoch and position. */
+function hasCommitsOf(copy: HeldCopy, other: HeldCopy, shard: number): boolean {
+  const [own, theirs] = [copy, other].map(({ holder }) => holder.replicas.get(shard)!)
+  if ([own, theirs].some(({ head }) => head.lost ?? head.damage) || copy.losses.length > 0) return false
+  const isEarlier = theirs.fence.epoch <= copy.head.epoch || other.head.epoch === copy.head.epoch
+  return own.fence.forcedAt === theirs.fence.forcedAt && isEarlier && other.head.position <= copy.head.position
 }
 
 /** Asks the nodes in turn, because some may have no backup target or run an older release. */
