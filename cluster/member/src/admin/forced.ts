@@ -170,12 +170,15 @@ async function bestCopy(
   return { best: { ...best, revision, time }, problems }
 }
 
-/** Within a history, a log holds all that was committed up to its own last epoch and position. */
+/** Within a history, the log of an open store holds all that was committed up to its own last entry. */
 function hasCommitsOf(copy: HeldCopy, other: HeldCopy, shard: number): boolean {
-  const [own, theirs] = [copy, other].map(({ holder }) => holder.replicas.get(shard)!)
-  if ([own, theirs].some(({ head }) => head.lost ?? head.damage) || copy.losses.length > 0) return false
-  const isEarlier = theirs.fence.epoch <= copy.head.epoch || other.head.epoch === copy.head.epoch
-  return own.fence.forcedAt === theirs.fence.forcedAt && isEarlier && other.head.position <= copy.head.position
+  const [own, theirs] = [copy, other].map(({ holder }) => holder.replicas.get(shard)!.fence)
+  const areOpen = copy.time !== undefined && other.time !== undefined
+  if (!areOpen || own.forcedAt !== theirs.forcedAt) return false
+  // A log starts its last epoch with all that earlier epochs have committed, or that this one will.
+  return other.head.epoch === copy.head.epoch
+    ? other.head.position <= copy.head.position
+    : theirs.epoch <= copy.head.epoch
 }
 
 /** Asks the nodes in turn, because some may have no backup target or run an older release. */
