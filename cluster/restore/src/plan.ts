@@ -20,7 +20,7 @@ import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, shardN
 import { readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { BackupSet } from './catalog.ts'
-import { chooseBranch, type Start, startsIn } from './choose-branch.ts'
+import { chooseBranch, historyAt, type Start, startsIn } from './choose-branch.ts'
 import type { BackupTail } from './tail.ts'
 import type { BackupTarget } from './target.ts'
 import { assertNoLostNeeds, suspectEndOf, withoutAbandoned } from './unrecorded.ts'
@@ -238,7 +238,9 @@ async function planFromParent(
   try {
     return parent && { vault: parent.vault, plan: planFork(parent.plan, fork, parts, moment) }
   } catch (error) {
-    if (!isAbsent(error)) throw error
+    // The parts pause while the shard's own backups take the log, and a later history branches from those backups.
+    const isLater = historyAt(startsIn(histories), moment) > fork.history
+    if (!isAbsent(error) && !(isLater && hasCode(error, 'backup.log_gap'))) throw error
     return undefined
   }
 }
