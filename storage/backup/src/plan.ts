@@ -228,7 +228,11 @@ function manifestsFor(
     if (!reaches(manifest.end, moment) || ('time' in moment! && wasAhead(manifest))) continue
     // An incremental backup that was being copied meanwhile has inherited the pieces of the archives before this one.
     const heir = manifests.find((one) => isComplete(one) && one.sequence >= manifest.sequence)
-    if (heir?.kind === 'incremental' && heir.follows && heir.end.position < manifest.end.position) taken.push(heir)
+    // An archive also outlives those before it if its upload seemed to fail, so that the heir did not know of it.
+    const sinceBackup = taken.slice(taken.findLastIndex(isComplete))
+    const hasLostSome = manifest.sequence - sinceBackup[0].sequence >= sinceBackup.length
+    if (heir?.kind === 'incremental' && heir.follows && (hasLostSome || heir.end.position < manifest.end.position))
+      taken.push(heir)
     return { taken, outcome: 'covered' }
   }
   return { taken, outcome: 'ended' }
