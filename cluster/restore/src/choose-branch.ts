@@ -76,7 +76,7 @@ export function startsIn(histories: readonly History[]): Start[] {
 }
 
 /** If neither of two histories descends from the other, the later one counts. */
-export function historyAt(starts: readonly Start[], moment: Moment): number {
+function historyAt(starts: readonly Start[], moment: Moment): number {
   let current = { revision: 0, time: 0 }
   for (const start of starts) {
     if (holds(start, moment) && (start.parentRevision >= current.revision || start.time > current.time)) current = start

@@ -5,6 +5,7 @@ import {
   backupErrors,
   endOf,
   type History,
+  historyOf,
   holds,
   type LogPart,
   type Moment,
@@ -20,7 +21,7 @@ import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, shardN
 import { readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { BackupSet } from './catalog.ts'
-import { chooseBranch, historyAt, type Start, startsIn } from './choose-branch.ts'
+import { chooseBranch, type Start, startsIn } from './choose-branch.ts'
 import type { BackupTail } from './tail.ts'
 import type { BackupTarget } from './target.ts'
 import { assertNoLostNeeds, suspectEndOf, withoutAbandoned } from './unrecorded.ts'
@@ -161,7 +162,7 @@ export async function planStore(
   try {
     if (branch !== undefined) planned = await planBranch(source, shard, histories, branch.first)
   } catch (error) {
-    if (!isAbsent(error) || hasGap) throw error
+    if (hasGap || !(isAbsent(error) || isPause(error, histories, branch!.first))) throw error
     if (branch?.isRequired) [planned, failure] = [undefined, error]
   }
   if (planned) {
@@ -179,6 +180,15 @@ export async function planStore(
   // `slotsOf` fails because its slots have no owner.
   if (required.includes(shard) || shard >= serviceShardMin) throw failure
   return undefined
+}
+
+/** Whether the log parts from `first` on have a gap only because the shard's own backups took the log meanwhile. */
+function isPause(error: unknown, histories: readonly History[], first: LogPart): boolean {
+  if (!(error instanceof OrbitError) || error.code !== 'backup.log_gap') return false
+  const manifests = histories.flatMap((history) => history.manifests)
+  return manifests.some(
+    (one) => historyOf(one.histories ?? []) === first.history && one.end.position >= Number(error.details.last),
+  )
 }
 
 function planReplicas(histories: readonly History[], moment: Moment, { where }: BackupRepository): RestorePlan {
@@ -238,9 +248,7 @@ async function planFromParent(
   try {
     return parent && { vault: parent.vault, plan: planFork(parent.plan, fork, parts, moment) }
   } catch (error) {
-    // The parts pause while the shard's own backups take the log, and a later history branches from those backups.
-    const isLater = historyAt(startsIn(histories), moment) > fork.history
-    if (!isAbsent(error) && !(isLater && hasCode(error, 'backup.log_gap'))) throw error
+    if (!isAbsent(error) && !isPause(error, histories, fork)) throw error
     return undefined
   }
 }
