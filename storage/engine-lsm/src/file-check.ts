@@ -26,6 +26,8 @@ export class FileCheck {
   readonly checked = new Set<FileMeta>()
   /** The bytes read since the last pause. */
   unpacedBytes = 0
+  /** Their size once they are decompressed, which sets the time that they take. */
+  decodedBytes = 0
   readonly #openFiles: OpenFiles
   readonly #pace: Pace
 
@@ -46,7 +48,7 @@ export class FileCheck {
     // A move that misses leaves the merge where it was, so the next attempt continues from there.
     const readSlice = (): boolean => {
       if (state.isOutdated()) return false
-      for (let entries = 0; entries < slice.entries && this.unpacedBytes < slice.bytes; entries++) {
+      for (let entries = 0; entries < slice.entries && this.decodedBytes < slice.bytes; entries++) {
         hasEntry = hasEntry === undefined ? merge.seek(firstKey) : merge.next()
         if (!hasEntry) break
         const { bytes, keyStart, valueEnd } = merge.entry
@@ -58,6 +60,7 @@ export class FileCheck {
       while (hasEntry !== false && (await retryCold(readSlice))) {
         await this.#pace(Math.round(this.unpacedBytes))
         this.unpacedBytes = 0
+        this.decodedBytes = 0
       }
       return hasEntry === false ? counts : undefined
     } finally {
@@ -78,6 +81,7 @@ class CheckedFile extends SortedFile {
   override loadBlock(index: number, into: Block, fillsCache: boolean, ahead?: ReadAhead): void {
     super.loadBlock(index, into, fillsCache, ahead)
     this.#check.unpacedBytes += this.meta.bytes / this.blockCount
+    this.#check.decodedBytes += into.end - into.start
     if (index === this.blockCount - 1) this.#check.checked.add(this.meta)
   }
 }

@@ -1,6 +1,6 @@
 /** Reads a run: sorted files in key order whose ranges do not overlap. */
 
-import { compareBytes } from '@orbitkv/bytes'
+import { compareBytes, freeBuffer } from '@orbitkv/bytes'
 import { Loads, type TableRange } from '@orbitkv/engine'
 import { Entry, type Source } from '../merge.ts'
 import { Block } from './block.ts'
@@ -36,6 +36,8 @@ export class RunSource implements Source, ReadAhead {
   readonly #block = new Block()
   /** A copy of the current block, which other reads may evict from the cache. */
   #buffer: Uint8Array | undefined
+  /** The current block, if it is large and no reader keeps it. The garbage collector would let tens of MiB accumulate. */
+  #decompressed: Uint8Array | undefined
   #fileIndex = 0
   #blockIndex = 0
   #slot = 0
@@ -112,6 +114,10 @@ export class RunSource implements Source, ReadAhead {
     this.#fileIndex = fileIndex
     this.#blockIndex = blockIndex
     const length = block.end - block.start
+    if (this.#decompressed !== undefined) freeBuffer(this.#decompressed as Uint8Array<ArrayBuffer>)
+    // A block that is stored uncompressed shares its buffer, at least with its trailer.
+    const isOwn = this.#range === undefined && length > blockBytesMax && length === block.bytes.buffer.byteLength
+    this.#decompressed = isOwn ? block.bytes : undefined
     if (length > blockBytesMax) return
     this.#buffer ??= spareBuffers.pop() ?? new Uint8Array(blockBytesMax)
     this.#buffer.set(block.bytes.subarray(block.start, block.end))
