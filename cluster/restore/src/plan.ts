@@ -162,7 +162,7 @@ export async function planStore(
   try {
     if (branch !== undefined) planned = await planBranch(source, shard, histories, branch.first)
   } catch (error) {
-    if (hasGap || !(isAbsent(error) || isPause(error, histories, branch!.first))) throw error
+    if (!isAbsent(error) || hasGap) throw error
     if (branch?.isRequired) [planned, failure] = [undefined, error]
   }
   if (planned) {
@@ -182,13 +182,13 @@ export async function planStore(
   return undefined
 }
 
-/** Whether the log parts from `first` on have a gap only because the shard's own backups took the log meanwhile. */
-function isPause(error: unknown, histories: readonly History[], first: LogPart): boolean {
+/** Whether a gap in the log parts after a fork does not matter, because the shard's own backups take over by the restore point. */
+function isPause(error: unknown, histories: readonly History[], fork: LogPart, moment: Moment): boolean {
   if (!(error instanceof OrbitError) || error.code !== 'backup.log_gap') return false
-  const manifests = histories.flatMap((history) => history.manifests)
-  return manifests.some(
-    (one) => historyOf(one.histories ?? []) === first.history && one.end.position >= Number(error.details.last),
-  )
+  return histories
+    .flatMap(({ manifests }) => manifests)
+    .filter((manifest) => historyOf(manifest.histories ?? []) === fork.history)
+    .some(({ oldest, end }) => holds(oldest, moment) && end.position >= Number(error.details.last))
 }
 
 function planReplicas(histories: readonly History[], moment: Moment, { where }: BackupRepository): RestorePlan {
@@ -248,7 +248,7 @@ async function planFromParent(
   try {
     return parent && { vault: parent.vault, plan: planFork(parent.plan, fork, parts, moment) }
   } catch (error) {
-    if (!isAbsent(error) && !isPause(error, histories, fork)) throw error
+    if (!isAbsent(error) && !(own === undefined && isPause(error, histories, fork, moment))) throw error
     return undefined
   }
 }
