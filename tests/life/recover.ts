@@ -118,7 +118,8 @@ function announce(life: Life, site: Site, plans: Plans, due: ReadonlyMap<number,
   const { slots } = site
   if (plans.length > 0) site.recoveredAt = life.clock.now()
   const isTooOld = plans.some(
-    ({ id, source, revision }) => source === 'replica' && precedesBackups(life, site, id, revision),
+    ({ id, source, revision, revisionLogged = revision }) =>
+      source === 'replica' && precedesBackups(life, site, id, revisionLogged),
   )
   if (isTooOld) life.count('plans from before all backups')
   if (isTooOld || plans.some(({ source }) => source === 'nothing')) site.emptiedAt = life.clock.now()

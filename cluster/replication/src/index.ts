@@ -17,6 +17,6 @@ export { type HeartbeatRequest, Heartbeats, heartbeatMethod } from './heartbeats
 export type { Leader } from './leader.ts'
 export * from './protocol.ts'
 export { Replica } from './replica.ts'
-export { bestCopy } from './salvage.ts'
+export { bestCopy, lastLoggedRevision } from './salvage.ts'
 export { readStateFile, writeStateFile } from './state-file.ts'
 export { Throttle } from './throttle.ts'

@@ -49,6 +49,8 @@ export interface SalvagedCopy {
   readonly revision: number
   /** When that revision was written, if the copy is an open store. */
   readonly time?: number | undefined
+  /** The end of an open store's log, which may be later than what it knows to be committed. */
+  readonly revisionLogged?: number | undefined
   /** What is missing from it, in words. */
   readonly losses: readonly string[]
   /** Why a copy that reaches further cannot be used. */

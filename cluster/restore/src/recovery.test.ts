@@ -208,6 +208,22 @@ drill('a former replica that returns serves no read of the abandoned history', {
   await assert.rejects(read, { code: /^routing\./ })
 })
 
+drill('a plan names the end of the log of a survivor that has forgotten its commits', {}, async (d) => {
+  await d.put('old')
+  await d.backUp()
+  await times(5, () => d.put('new'))
+  const survivor = d.cluster.leaderOf(0)!
+  await d.cluster.clock.sleep(50)
+  const { publishedRevision } = d.store(0)
+  for (const machine of d.cluster.machines) machine.crash('drop-all')
+  survivor.start()
+  await d.cluster.clock.sleep(5000)
+  await assert.rejects(d.recover(false, [[0, 'backup']]), { code: 'cluster.majority_lost' })
+  assert.match(d.plans[0].losses.join(), new RegExp(`which reaches revision ${publishedRevision}$`))
+  await d.recover(true)
+  assert.deepEqual([d.plans[0].revisionLogged, await d.has('new')], [publishedRevision, true])
+})
+
 drill('a second recovery, from a copy that missed the first, issues no revision of either history', {}, async (d) => {
   await d.put('kept')
   const survivor = await d.loseMajority(() => d.put('lost'))

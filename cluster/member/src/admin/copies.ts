@@ -6,7 +6,7 @@
  */
 
 import { Mutex } from '@orbitkv/base'
-import { replicationErrors, type SalvagedCopy } from '@orbitkv/replication'
+import { lastLoggedRevision, replicationErrors, type SalvagedCopy } from '@orbitkv/replication'
 import type { ClusterClient } from '../client.ts'
 import type { NodeOptions } from '../options.ts'
 import type { Supervisor } from '../supervisor.ts'
@@ -46,7 +46,7 @@ async function salvage({ supervisors }: CopiesOptions, shard: number, dryRun: bo
   if (!replica.isHealthy || replica.store.publishedRevision !== copy.revision) return copy
   const snapshot = replica.store.snapshot({ name: 'recovery' })
   try {
-    return { ...copy, time: snapshot.time }
+    return { ...copy, time: snapshot.time, revisionLogged: await lastLoggedRevision(replica.store) }
   } finally {
     snapshot.close()
   }

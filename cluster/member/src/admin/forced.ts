@@ -37,6 +37,8 @@ export interface ForcedPlan {
   readonly revision: number
   /** When that revision was written, if it is known. */
   readonly time?: number | undefined
+  /** Present if the replica's log goes on beyond what is known to be committed. The shard keeps all of it. */
+  readonly revisionLogged?: number
   /** What is lost, in words. */
   readonly losses: readonly string[]
   /** The newest backup, if it reaches further than the source. */
@@ -100,11 +102,12 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
   const hosts = nodes.toSorted((a, b) => a.replicas.size - b.replicas.size)
   const { host = hosts[0], backup, problem, mayExist } = await findBackup(client, id, hosts)
   const { best, problems } = await bestCopy({ ...scope, nodes }, mayExist)
+  const revisionLogged = best?.revisionLogged ?? best?.revision ?? 0
   if (source === 'nothing' || (source === 'backup' && backup !== undefined)) {
     const point = source === 'backup' ? backup! : { revision: 0 }
     const losses = [source === 'backup' ? 'all later writes' : 'all of its data']
-    if (best !== undefined && best.revision > point.revision)
-      losses.push(`the copy on ${best.holder.node}, which reaches revision ${best.revision}`)
+    if (best !== undefined && revisionLogged > point.revision)
+      losses.push(`the copy on ${best.holder.node}, which reaches revision ${revisionLogged}`)
     return {
       plan: { id, source, node: host.node, ...point, losses, backup: source === 'nothing' ? backup : undefined },
       prepare: () => client.peers.call(host.record.endpoints.peer, 'restart', [id, source]),
@@ -129,6 +132,7 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
       node: best.holder.node,
       revision: best.revision,
       time: best.time,
+      ...(revisionLogged > best.revision && { revisionLogged }),
       losses: [...(best.head.position === 0 ? ['all of its data'] : tail), ...best.losses, ...problems],
       backup: backup !== undefined && backup.revision > best.revision ? backup : undefined,
     },

@@ -56,7 +56,7 @@ function sourcesOf({ args }: Context): Map<number, NewSource> {
 }
 
 function planLines(plan: ForcedPlan): string[] {
-  const { id, source, node, losses } = plan
+  const { id, source, node, losses, revisionLogged } = plan
   const start = {
     replica: `from the copy on ${node}, at ${pointText(plan)}`,
     backup: `from its backup, at ${pointText(plan)}, on ${node}`,
@@ -64,6 +64,9 @@ function planLines(plan: ForcedPlan): string[] {
   }[source]
   return [
     `A forced recovery starts shard ${shardName(id)} ${start}.`,
+    ...(revisionLogged === undefined
+      ? []
+      : [`  It also keeps the rest of that log, up to revision ${revisionLogged}.`]),
     ...losses.map((loss) => `  lost: ${loss}`),
     ...(source === 'nothing' || id >= serviceShardMin
       ? []
