@@ -196,6 +196,11 @@ test('the records of version 1', async (t) => {
   assert.ok(droppedFrom > 0)
   Object.assign(expected['restore/shards/0'], { held: 1 })
   Object.assign(expected['restore/shards/1'], { held: 2, droppedFrom })
+  for (const key of ['restore/shards/0', 'restore/shards/1']) {
+    const { heldAt } = records[key]
+    assert.ok(heldAt > 0 && heldAt <= droppedFrom)
+    Object.assign(expected[key], { heldAt, jumps: [] })
+  }
   assert.deepEqual(records, expected)
 })
 
