@@ -5,7 +5,7 @@ import { type ClusterClient, clusterStatus, recoverCluster } from '@orbitkv/clus
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
 import { command } from './operator.ts'
-import { precedesBackups, restorableUpTo, Survivors } from './oracle.ts'
+import { restorableUpTo, Survivors } from './oracle.ts'
 import { restore } from './restore.ts'
 import { otherSecret, type Site } from './site.ts'
 
@@ -117,12 +117,7 @@ function assertNeeded(plans: Plans, survivors: Survivors): void {
 function announce(life: Life, site: Site, plans: Plans, due: ReadonlyMap<number, number>): void {
   const { slots } = site
   if (plans.length > 0) site.recoveredAt = life.clock.now()
-  const isTooOld = plans.some(
-    ({ id, source, revision, revisionLogged = revision }) =>
-      source === 'replica' && precedesBackups(life, site, id, revisionLogged),
-  )
-  if (isTooOld) life.count('plans from before all backups')
-  if (isTooOld || plans.some(({ source }) => source === 'nothing')) site.emptiedAt = life.clock.now()
+  if (plans.some(({ source }) => source === 'nothing')) site.emptiedAt = life.clock.now()
   for (const { id: shard, revision, source } of plans) {
     const coveredAt = source === 'backup' ? due.get(shard) : undefined
     life.clients.model.loseAfter({ shard, revision, slots, isAlone: true, coveredAt })
