@@ -25,7 +25,7 @@ export async function watchArchives(life: Life): Promise<never> {
     const site = life.primary
     const leaders = site.shards.map((shard) => site.cluster.leaderOf(shard))
     const state = [site.name, site.recoveredAt, life.victims.length, ...leaders.map((machine) => machine?.name)].join()
-    // A shard that starts empty needs a first backup, like a new cluster.
+    // A shard that starts empty, or from before its backups, needs a first backup, like a new cluster.
     const hasBase = site.backups !== undefined && site.backups.lastAt > site.emptiedAt
     const areLed = leaders.every((machine) => machine !== undefined && machine !== site.withoutTarget)
     if (!hasBase || !areLed || life.hasFault || life.bucket.refused || state !== before) calmSince = clock.now()
@@ -46,26 +46,39 @@ export function restorableUpTo(life: Life, site: Site, shards: readonly number[]
  * The times of a shard that the objects hold, by the formats alone. If no log joins a history to the one before, they start
  * with the oldest state of its first backup. `watchArchives` limits how long that may last.
  */
-function spanInBucket({ bucket }: Life, site: Site, shard: number): { from: number; to: number } {
-  const directory = site.serviceShards.includes(shard) ? 'etcd' : shardName(shard)
-  let newest = 0
-  const joined = new Set<number>()
-  const manifests: Manifest[] = []
-  for (const [key, body] of bucket.objects) {
-    const [folder, store, kind, name] = key.split('/')
-    if (folder !== directory || !bucket.objects.has(`sets/${site.id}-${shard}-${store}`)) continue
-    if (kind === 'manifests') manifests.push(JSON.parse(Buffer.from(body).toString()))
-    if (kind === 'log-1') newest = Math.max(newest, Number(name.split('-')[4]))
-    if (name?.includes('-branch-')) joined.add(Number(name.split('-')[0]))
-  }
+function spanInBucket(life: Life, site: Site, shard: number): { from: number; to: number } {
+  const { manifests, parts } = objectsOf(life, site, shard)
+  const joined = new Set(parts.filter(({ kind }) => kind === 'branch').map(({ history }) => history))
   if (manifests.length === 0) return { from: 0, to: 0 }
   const historyOf = ({ histories }: Manifest): number => histories?.at(-1)?.revision ?? 0
   const current = manifests.filter((one) => historyOf(one) === Math.max(...manifests.map(historyOf)))
   const isJoined = current.length === manifests.length || joined.has(historyOf(current[0]))
   return {
     from: isJoined ? 0 : Math.min(...current.map(({ oldest }) => oldest.time)),
-    to: Math.max(newest, ...manifests.map(({ end }) => end.time)),
+    to: Math.max(...parts.map(({ time }) => time), ...manifests.map(({ end }) => end.time)),
   }
+}
+
+/** Whether a state is older than all that the objects hold of a shard, so that no log can lead from them to it. */
+export function precedesBackups(life: Life, site: Site, shard: number, revision: number): boolean {
+  const { manifests, parts } = objectsOf(life, site, shard)
+  const firsts = [...manifests.map(({ oldest }) => oldest), ...parts.filter(({ kind }) => kind === 'fork')]
+  return firsts.length > 0 && firsts.every((first) => first.revision > revision)
+}
+
+function objectsOf({ bucket }: Life, site: Site, shard: number) {
+  const directory = site.serviceShards.includes(shard) ? 'etcd' : shardName(shard)
+  const manifests: Manifest[] = []
+  const parts: { history: number; revision: number; time: number; kind?: string }[] = []
+  for (const [key, body] of bucket.objects) {
+    const [folder, store, group, name] = key.split('/')
+    if (folder !== directory || !bucket.objects.has(`sets/${site.id}-${shard}-${store}`)) continue
+    if (group === 'manifests') manifests.push(JSON.parse(Buffer.from(body).toString()))
+    if (group !== 'log-1') continue
+    const [history, , , revision, time, , kind] = name.split('-')
+    parts.push({ history: Number(history), revision: Number(revision), time: Number(time), kind })
+  }
+  return { manifests, parts }
 }
 
 /** The replicas that are open when a recovery begins. Those that a fault strikes meanwhile do not count. */

@@ -105,7 +105,7 @@ export class Supervisor implements ShardScope {
     this.client = client
     this.shard = context.shard
     this.tickMs = context.tickMs
-    this.replica = new Replica(context)
+    this.replica = new Replica(context, () => this.#record)
     this.copy = new SplitCopy(this.replica, context, client)
     this.source = new SplitSource(this.shard, () => this.replica.store, context.clock)
     this.#context = context
@@ -145,7 +145,7 @@ export class Supervisor implements ShardScope {
 
   tick(): void {
     const { leader } = this.replica
-    this.replica.tick(this.#record)
+    this.replica.tick()
     if (leader?.progress.hasQuorum === false) this.#options.health.noteLostQuorum()
     this.#watchLeader()
     if (this.#isStopping || (this.replica.leader === undefined && this.#rests())) return

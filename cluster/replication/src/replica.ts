@@ -26,6 +26,7 @@ import { nodeOf, type ReplicaId, votersOf } from './core/quorum.ts'
 import { DamagedStore } from './damaged-store.ts'
 import { ReplicaDirectory } from './directory.ts'
 import { replicationErrors } from './errors.ts'
+import { Hosting } from './hosting.ts'
 import { Leader } from './leader.ts'
 import {
   type Acknowledged,
@@ -55,6 +56,7 @@ export class Replica implements ReplicaProtocol {
   readonly #context: ReplicaContext
   readonly #directory: ReplicaDirectory
   readonly #hold: VoteHold
+  readonly #hosting: Hosting
   #store: Store | undefined
   #damaged: DamagedStore | undefined
   #leader: Leader | undefined
@@ -63,13 +65,13 @@ export class Replica implements ReplicaProtocol {
   #following: Following | undefined
   /** The election that this replica may still win. */
   #candidacy: string | undefined
-  #hostedAs: 'leader' | 'follower' | undefined
   readonly #mutex = new Mutex()
 
-  constructor(context: ReplicaContext) {
+  constructor(context: ReplicaContext, record: () => Fence | undefined = () => undefined) {
     this.#context = context
     this.#directory = new ReplicaDirectory(context)
     this.#hold = new VoteHold(context.clock)
+    this.#hosting = new Hosting(context, this, record)
   }
 
   get id(): ReplicaId {
@@ -236,10 +238,8 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
-  /** A replica stops serving reads once the shard's record shows that a forced recovery went on without it. */
-  tick(record?: Fence): void {
-    if (record && this.#hostedAs && this.#predates(record.forcedAt) && !votersOf(record).includes(this.id))
-      this.#host(undefined)
+  tick(): void {
+    this.#hosting.tick()
     const following = this.#following
     if (following !== undefined)
       following.silentTicks = this.#context.isBusy?.(nodeOf(following.leader)) ? 0 : following.silentTicks + 1
@@ -300,7 +300,7 @@ export class Replica implements ReplicaProtocol {
       this.#candidacy = undefined
       const { id, fence } = this.#directory
       assert(fence.election === election, 'a replica leads only the epoch of its fence')
-      const leader = new Leader(this.#context, { id, fence, log: this.store.log }, () => this.#updateHost())
+      const leader = new Leader(this.#context, { id, fence, log: this.store.log }, () => this.#hosting.update())
       const forced =
         fence.forcedAt === undefined ? undefined : { epoch: fence.forcedAt, revision: fence.forcedRevision }
       this.store.lead(fence.epoch, leader, forced && { ...forced, keepsPositions: fence.keepsPositions })
@@ -308,7 +308,7 @@ export class Replica implements ReplicaProtocol {
       this.#ledEpoch = fence.epoch
       leader.setLearners([])
       if (forced !== undefined) this.#context.host.narrowOwnership(this.#context.shard, this.store)
-      this.#updateHost()
+      this.#hosting.update()
       this.#context.report('info', 'leading', { epoch: fence.epoch })
     })
   }
@@ -502,7 +502,7 @@ export class Replica implements ReplicaProtocol {
     this.#endRole()
     await this.#hold.waitOut(this.#directory.holdMs)
     await this.#directory.setFence(fence)
-    this.#updateHost()
+    this.#hosting.update()
     return true
   }
 
@@ -517,26 +517,10 @@ export class Replica implements ReplicaProtocol {
     this.#leader = this.#following = this.#candidacy = undefined
     if (leader !== undefined) {
       leader.stop()
-      this.#host(undefined)
+      this.#hosting.stop()
       this.store.follow()
     }
-    this.#updateHost()
-  }
-
-  /** A learner serves nothing, and neither does a leader whose first entry has not committed. */
-  #updateHost(): void {
-    const { fence } = this.#directory
-    if (!this.isHealthy || fence.forming || !votersOf(fence).includes(this.id)) this.#host(undefined)
-    else if (this.#leader === undefined) this.#host('follower')
-    else this.#host(this.#leader.isEstablished ? 'leader' : undefined)
-  }
-
-  #host(role: 'leader' | 'follower' | undefined): void {
-    const { host, shard } = this.#context
-    if (role === this.#hostedAs) return
-    this.#hostedAs = role
-    if (role === undefined) host.detach(shard)
-    else host.attach(shard, this.store, { role, epoch: this.epoch })
+    this.#hosting.update()
   }
 
   /** Whether the replica may hold writes that the forced recovery at epoch `forcedAt` lost. */
@@ -559,12 +543,12 @@ export class Replica implements ReplicaProtocol {
   #adopt(store: Store | DamagedStore): void {
     if (store instanceof DamagedStore) this.#damaged = store
     else this.#store = store
-    this.#updateHost()
+    this.#hosting.update()
   }
 
   async #closeStore(): Promise<void> {
     this.#endRole()
-    this.#host(undefined)
+    this.#hosting.stop()
     const store = this.#store
     this.#store = this.#damaged = this.#ledEpoch = undefined
     await store?.close().catch(this.#context.onError)
