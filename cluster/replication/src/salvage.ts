@@ -1,6 +1,6 @@
 /** A node's part in a forced recovery: finds the best of its copies of a shard, and starts again from it (rule 10). */
 
-import { formatBytes, messageOf, OrbitError } from '@orbitkv/base'
+import { formatBytes, messageOf } from '@orbitkv/base'
 import { retryCold } from '@orbitkv/engine'
 import { createCommitMark, decodeShipped, logDirectoryOf } from '@orbitkv/log'
 import type { Store } from '@orbitkv/store'
@@ -55,14 +55,8 @@ export async function bestCopy(context: ReplicaContext, directory: ReplicaDirect
 /** The revision of the last batch in an open store's log, whether or not it is known to be committed. */
 export async function lastLoggedRevision({ log, publishedRevision }: Store): Promise<number> {
   if (log.head <= log.committed) return publishedRevision
-  try {
-    const [last] = decodeShipped((await retryCold(() => log.read(log.head - 1, 1)!)).bytes)
-    return last.revision
-  } catch (error) {
-    // The revision only informs the operator, so a failed read must not keep the shard down.
-    if (!(error instanceof OrbitError)) throw error
-    return publishedRevision
-  }
+  const [last] = decodeShipped((await retryCold(() => log.read(log.head - 1, 1)!)).bytes)
+  return last.revision
 }
 
 /** Makes what is intact of a closed copy the replica's store. Opening it must be allowed to cut a torn tail. */

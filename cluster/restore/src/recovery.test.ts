@@ -32,13 +32,15 @@ class Drill {
   readonly target: BackupTarget
   plans: readonly ForcedPlan[] = []
   lost: readonly LostShard[] = []
+  targetFailure: Error | undefined
 
   constructor(options: Partial<SimulationOptions>) {
     const randomUint32 = (): number => this.cluster.random.uint32()
     const backupsOn = (name: string) => {
       const { disk } = this.machine(name).running!.process
       const remove = async (path: string) => removeDirectory(disk, path, randomUint32)
-      return shardBackups(async () => this.target, { disk, clock: this.cluster.clock, randomUint32, remove })
+      const openTarget = async () => (this.targetFailure ? Promise.reject(this.targetFailure) : this.target)
+      return shardBackups(openTarget, { disk, clock: this.cluster.clock, randomUint32, remove })
     }
     this.cluster = new SimulatedCluster({
       seed: 1,
@@ -204,6 +206,11 @@ drill('a former replica that returns serves no read of the abandoned history', {
   const former = d.cluster.machines.find((machine) => machine !== survivor)!
   former.start()
   await clock.sleep(3000)
+  const { node, host } = former.running!
+  assert.ok(!host.shard(0), 'the copy does not serve')
+  await node.replica(0).close()
+  await node.replica(0).open()
+  assert.ok(!host.shard(0), 'the copy does not serve once it is reopened')
   const read = former.request((router) => new KvSession(router, { consistency: 'eventual' }).get(Buffer.from('lost')))
   await assert.rejects(read, { code: /^routing\./ })
 })
@@ -222,6 +229,14 @@ drill('a plan names the end of the log of a survivor that has forgotten its comm
   assert.match(d.plans[0].losses.join(), new RegExp(`which reaches revision ${publishedRevision}$`))
   await d.recover(true)
   assert.deepEqual([d.plans[0].revisionLogged, await d.has('new')], [publishedRevision, true])
+})
+
+drill('a plan says that the backups cannot be read', {}, async (d) => {
+  await d.put('kept')
+  await d.loseMajority(() => d.put('lost').then(() => d.backUp()))
+  d.targetFailure = new Error('the target is down')
+  await assert.rejects(d.recover(false), { code: 'cluster.majority_lost' })
+  assert.match(d.plans[0].losses.join(), /a backup may reach further, but cannot be read: .*the target is down/)
 })
 
 drill('a second recovery, from a copy that missed the first, issues no revision of either history', {}, async (d) => {

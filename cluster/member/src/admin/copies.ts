@@ -5,7 +5,7 @@
  * A node that has lost its coordinator cannot join, and must still answer these calls.
  */
 
-import { Mutex } from '@orbitkv/base'
+import { Mutex, OrbitError } from '@orbitkv/base'
 import { lastLoggedRevision, replicationErrors, type SalvagedCopy } from '@orbitkv/replication'
 import type { ClusterClient } from '../client.ts'
 import type { NodeOptions } from '../options.ts'
@@ -47,6 +47,14 @@ async function salvage({ supervisors }: CopiesOptions, shard: number, dryRun: bo
   const snapshot = replica.store.snapshot({ name: 'recovery' })
   try {
     return { ...copy, time: snapshot.time, revisionLogged: await lastLoggedRevision(replica.store) }
+  } catch (error) {
+    // The revision only informs the operator, so a failed read must not keep the shard down.
+    if (!(error instanceof OrbitError)) throw error
+    return {
+      ...copy,
+      time: snapshot.time,
+      problem: copy.problem ?? `the end of its log cannot be read: ${error.message}`,
+    }
   } finally {
     snapshot.close()
   }

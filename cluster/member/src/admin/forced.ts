@@ -125,6 +125,7 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
   const heads = nodes.flatMap(({ replicas }) => replicas.get(id)?.head ?? [])
   const missing = votersOf(fence).filter((voter) => !heads.some(({ replica, lost }) => replica === voter && !lost))
   const tail = missing.length === 0 ? [] : [`any later writes that reached only ${missing.map(nodeOf).join(', ')}`]
+  if (backup === undefined && mayExist) problems.push(`a backup may reach further, but cannot be read: ${problem}`)
   return {
     plan: {
       id,
@@ -197,7 +198,7 @@ async function findBackup(
     try {
       const backup = await peers.call<ShardPoint | undefined>(host.record.endpoints.peer, 'backup-point', shard)
       if (backup !== undefined) return { host, backup, mayExist: true }
-      problem = `backup.target is not set on ${host.node}`
+      if (!mayExist) problem = `backup.target is not set on ${host.node}`
     } catch (error) {
       if (hasCode(error, 'peer.no_such_method')) continue
       problem = messageOf(error)
