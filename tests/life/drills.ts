@@ -21,6 +21,7 @@ export const drills: Readonly<Record<string, Drill>> = {
   'recovery-starts-no-history': { steps: [steps['lose a majority']], picks: [manyWrites] },
   'promotion-starts-no-history': { steps: [steps['lose the region']], takesEvenChances: true, waitsLongest: true },
   'restore-takes-the-longest-log': { steps: [abandonLongHistory, steps.restore] },
+  'recovery-hides-a-better-backup': { steps: [abandonLongHistory] },
   'lost-shard-blocks-the-others': { steps: [steps['lose a shard']], picks: [threeNodesWithTwoReplicas, twoShards] },
   'recovery-ends-a-standby': {
     steps: [steps['start a standby'], steps['lose the coordinator']],

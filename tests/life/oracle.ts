@@ -4,8 +4,9 @@
  */
 
 import type { Manifest } from '@orbitkv/backup'
-import { second } from '@orbitkv/base'
-import { isQuorum, type ReplicaStatus } from '@orbitkv/replication'
+import { OrbitError, second } from '@orbitkv/base'
+import { decodeShipped } from '@orbitkv/log'
+import { isQuorum, type Replica, type ReplicaStatus } from '@orbitkv/replication'
 import { shardName } from '@orbitkv/routing'
 import type { Machine } from '@orbitkv/simulation'
 import type { Life } from './life.ts'
@@ -24,14 +25,18 @@ export async function watchArchives(life: Life): Promise<never> {
   for (let before = ''; ; await clock.sleep(sampleMs)) {
     const site = life.primary
     const leaders = site.shards.map((shard) => site.cluster.leaderOf(shard))
-    const state = [site.name, site.recoveredAt, life.victims.length, ...leaders.map((machine) => machine?.name)].join()
-    // A shard that starts empty, or from before its backups, needs a first backup, like a new cluster.
+    const backedUp = [...site.beforeBackups].filter(([, { recoveredAt }]) => recoveredAt < (site.backups?.lastAt ?? 0))
+    const names = leaders.map((machine) => machine?.name)
+    const state = [site.name, site.recoveredAt, life.victims.length, backedUp.length, ...names].join()
+    // A shard that starts empty needs a first backup, like a new cluster.
     const hasBase = site.backups !== undefined && site.backups.lastAt > site.emptiedAt
     const areLed = leaders.every((machine) => machine !== undefined && machine !== site.withoutTarget)
     if (!hasBase || !areLed || life.hasFault || life.bucket.refused || state !== before) calmSince = clock.now()
     const delayMs = site.slowShards.length > 0 ? slowArchiveDelayMs : archiveDelayMs
-    if (clock.now() - calmSince > delayMs) site.dueAt = clock.now() - delayMs
     before = state
+    if (clock.now() - calmSince <= delayMs) continue
+    site.dueAt = clock.now() - delayMs
+    for (const [shard] of backedUp) site.beforeBackups.delete(shard)
   }
 }
 
@@ -39,7 +44,8 @@ export async function watchArchives(life: Life): Promise<never> {
 export function restorableUpTo(life: Life, site: Site, shards: readonly number[] = site.shards): number {
   const spans = shards.map((shard) => spanInBucket(life, site, shard))
   const held = Math.min(...spans.map(({ to }) => to))
-  return Math.max(site.backups?.lastAt ?? 0, site.dueAt, spans.every(({ from }) => from <= held) ? held : 0)
+  const dueAt = Math.min(...shards.map((shard) => (site.beforeBackups.get(shard) ?? site).dueAt))
+  return Math.max(site.backups?.lastAt ?? 0, dueAt, spans.every(({ from }) => from <= held) ? held : 0)
 }
 
 /**
@@ -59,11 +65,11 @@ function spanInBucket(life: Life, site: Site, shard: number): { from: number; to
   }
 }
 
-/** Whether a state is older than all that the objects hold of a shard, so that no log can lead from them to it. */
-export function precedesBackups(life: Life, site: Site, shard: number, revision: number): boolean {
+/** The oldest revision that the objects hold of a shard. No log can lead from them to an earlier state. */
+export function oldestInBucket(life: Life, site: Site, shard: number): number {
   const { manifests, parts } = objectsOf(life, site, shard)
   const firsts = [...manifests.map(({ oldest }) => oldest), ...parts.filter(({ kind }) => kind === 'fork')]
-  return firsts.length > 0 && firsts.every((first) => first.revision > revision)
+  return firsts.length === 0 ? 0 : Math.min(...firsts.map(({ revision }) => revision))
 }
 
 function objectsOf({ bucket }: Life, site: Site, shard: number) {
@@ -81,20 +87,57 @@ function objectsOf({ bucket }: Life, site: Site, shard: number) {
   return { manifests, parts }
 }
 
+interface Copy {
+  readonly machine: Machine
+  readonly shard: number
+  readonly status: ReplicaStatus
+  readonly revisionLogged: number
+}
+
+/** The revision of the last batch in a replica's log. It is infinite if the log cannot be read, which excuses nothing. */
+function revisionLoggedBy(replica: Replica): number {
+  if (!replica.isHealthy) return Number.POSITIVE_INFINITY
+  const { log, publishedRevision } = replica.store
+  if (log.head <= log.committed) return publishedRevision
+  try {
+    const [last] = decodeShipped(log.read(log.head - 1, 1)!.bytes)
+    return last.revision
+  } catch (error) {
+    if (!(error instanceof OrbitError)) throw error
+    return Number.POSITIVE_INFINITY
+  }
+}
+
 /** The replicas that are open when a recovery begins. Those that a fault strikes meanwhile do not count. */
 export class Survivors {
   readonly #life: Life
   readonly #faultsBefore: number
-  readonly #copies: { readonly machine: Machine; readonly shard: number; readonly status: ReplicaStatus }[]
+  readonly #copies: Copy[]
 
   constructor(life: Life, site: Site) {
     this.#life = life
     this.#faultsBefore = life.victims.length - Number(life.hasFault)
     this.#copies = site.listening.flatMap((machine) =>
       machine.workers.flatMap(({ node }) =>
-        Array.from(node.replicas, ([shard, replica]) => ({ machine, shard, status: replica.status() })),
+        Array.from(node.replicas, ([shard, replica]) => ({
+          machine,
+          shard,
+          status: replica.status(),
+          revisionLogged: revisionLoggedBy(replica),
+        })),
       ),
     )
+  }
+
+  get areUndisturbed(): boolean {
+    return this.#life.victims.length === this.#faultsBefore
+  }
+
+  /** Whether there are copies, and each of their logs ends before a revision. */
+  endBefore(shard: number, revision: number): boolean {
+    const copies = this.#copies.filter((one) => one.shard === shard)
+    const end = Math.max(0, ...copies.map(({ revisionLogged }) => revisionLogged))
+    return end > 0 && end < revision
   }
 
   /** The highest committed revision that one of them has. */
@@ -108,7 +151,7 @@ export class Survivors {
     const epoch = Math.max(...copies.map(({ fence }) => fence.epoch))
     const current = copies.filter(({ fence }) => fence.epoch === epoch)
     const leader = current.find(({ followers }) => followers !== undefined)
-    const isSettled = leader !== undefined && this.#life.victims.length === this.#faultsBefore
+    const isSettled = leader !== undefined && this.areUndisturbed
     return (
       isSettled &&
       isQuorum(

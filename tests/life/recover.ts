@@ -5,13 +5,22 @@ import { type ClusterClient, clusterStatus, recoverCluster } from '@orbitkv/clus
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
 import { command } from './operator.ts'
-import { restorableUpTo, Survivors } from './oracle.ts'
+import { oldestInBucket, restorableUpTo, Survivors } from './oracle.ts'
 import { restore } from './restore.ts'
 import { otherSecret, type Site } from './site.ts'
 
 type Options = Parameters<typeof recoverCluster>[1]
 type Plans = Parameters<NonNullable<Options['onForced']>>[0]
 type LostShards = Parameters<NonNullable<Options['onLost']>>[0]
+
+/** What the machines and the bucket show before the command runs. */
+interface Evidence {
+  readonly survivors: Survivors
+  /** The time up to which each shard's backup must reach. */
+  readonly due: ReadonlyMap<number, number>
+  /** The shards whose copies are all older than their oldest backup. */
+  readonly tooOld: readonly number[]
+}
 
 /** Runs `orbit cluster recover`. It accepts a loss only after the missing nodes have had their chance to start. */
 export async function recover(life: Life, site: Site): Promise<void> {
@@ -24,6 +33,8 @@ export async function recover(life: Life, site: Site): Promise<void> {
     let plans: Plans = []
     const survivors = new Survivors(life, site)
     const due = new Map(site.shards.map((shard) => [shard, restorableUpTo(life, site, [shard])]))
+    const tooOld = site.shards.filter((shard) => survivors.endBefore(shard, oldestInBucket(life, site, shard)))
+    const evidence = { survivors, due, tooOld }
     const onForced = (offered: Plans): void => {
       if (site !== life.primary) throw new Violation('second primary', `a recovery would elect leaders in ${site.name}`)
       assertNeeded(offered, survivors)
@@ -31,8 +42,9 @@ export async function recover(life: Life, site: Site): Promise<void> {
       for (const { id, source, node, revision } of plans) {
         life.tell(`    shard ${id} starts on ${node} from ${source} at revision ${revision}`)
         life.count(`recoveries from ${source}`)
+        if (source === 'replica' && tooOld.includes(id)) life.count('recoveries from before all backups')
       }
-      announce(life, site, plans, due)
+      announce(life, site, plans, evidence)
     }
     const onLost = (shards: LostShards): void => {
       lost = shards
@@ -42,7 +54,7 @@ export async function recover(life: Life, site: Site): Promise<void> {
     try {
       await recoverCluster(client, { peers: site.addresses, acceptDataLoss, sources, onForced, onLost })
     } finally {
-      announce(life, site, plans, due)
+      announce(life, site, plans, evidence)
     }
   }
   const unlessNodesStart = (otherwise: () => Promise<'again' | 'done'>) => async (): Promise<'again' | 'done'> => {
@@ -113,13 +125,19 @@ function assertNeeded(plans: Plans, survivors: Survivors): void {
   }
 }
 
-/** `due` has the time up to which each shard's backup must reach, whatever the plan says. */
-function announce(life: Life, site: Site, plans: Plans, due: ReadonlyMap<number, number>): void {
+function announce(life: Life, site: Site, plans: Plans, { survivors, due, tooOld }: Evidence): void {
   const { slots } = site
   if (plans.length > 0) site.recoveredAt = life.clock.now()
   if (plans.some(({ source }) => source === 'nothing')) site.emptiedAt = life.clock.now()
-  for (const { id: shard, revision, source } of plans) {
-    const coveredAt = source === 'backup' ? due.get(shard) : undefined
+  const canReadBackups = survivors.areUndisturbed && site.withoutTarget === undefined
+  for (const { id: shard, revision, source, backup } of plans) {
+    if (source === 'replica' && tooOld.includes(shard)) {
+      const { dueAt } = site.beforeBackups.get(shard) ?? site
+      site.beforeBackups.set(shard, { recoveredAt: site.recoveredAt, dueAt })
+    }
+    // Archived writes may be lost only if the operator has declined a backup that the plan named.
+    const keepsArchived = source === 'backup' || (source === 'replica' && backup === undefined && canReadBackups)
+    const coveredAt = keepsArchived ? due.get(shard) : undefined
     life.clients.model.loseAfter({ shard, revision, slots, isAlone: true, coveredAt })
   }
 }

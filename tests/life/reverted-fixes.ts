@@ -20,6 +20,12 @@ export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>>
     'fence.forcedAt === undefined',
     'true',
   ],
+  'recovery-hides-a-better-backup': [
+    { violation: /^lost write/ },
+    'admin/forced.ts',
+    'backup.revision > best.revision',
+    'false',
+  ],
   'restore-takes-the-longest-log': [
     { violation: /^wrong backup/ },
     'backup/src/sets.ts',
