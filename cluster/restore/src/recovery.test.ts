@@ -235,8 +235,14 @@ drill('a plan says that the backups cannot be read', {}, async (d) => {
   await d.put('kept')
   await d.loseMajority(() => d.put('lost').then(() => d.backUp()))
   d.targetFailure = new Error('the target is down')
-  await assert.rejects(d.recover(false), { code: 'cluster.majority_lost' })
-  assert.match(d.plans[0].losses.join(), /a backup may reach further, but cannot be read: .*the target is down/)
+  for (const sources of [[], [[0, 'nothing']]] satisfies [number, NewSource][][]) {
+    await assert.rejects(d.recover(false, sources), { code: 'cluster.majority_lost' })
+    assert.match(d.plans[0].losses.join(), /a backup may reach further, but cannot be read: .*the target is down/)
+  }
+  await assert.rejects(d.recover(true, [[0, 'backup']]), /cannot be read .*run the command again once it can/)
+  d.targetFailure = undefined
+  await d.recover(true, [[0, 'backup']])
+  assert.ok(await d.has('lost'))
 })
 
 drill('a second recovery, from a copy that missed the first, issues no revision of either history', {}, async (d) => {

@@ -50,11 +50,8 @@ async function salvage({ supervisors }: CopiesOptions, shard: number, dryRun: bo
   } catch (error) {
     // The revision only informs the operator, so a failed read must not keep the shard down.
     if (!(error instanceof OrbitError)) throw error
-    return {
-      ...copy,
-      time: snapshot.time,
-      problem: copy.problem ?? `the end of its log cannot be read: ${error.message}`,
-    }
+    const problem = [copy.problem ?? [], `the end of its log cannot be read: ${error.message}`].flat().join('; ')
+    return { ...copy, time: snapshot.time, problem }
   } finally {
     snapshot.close()
   }

@@ -103,9 +103,10 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
   const { host = hosts[0], backup, problem, mayExist } = await findBackup(client, id, hosts)
   const { best, problems } = await bestCopy({ ...scope, nodes }, mayExist)
   const revisionLogged = best?.revisionLogged ?? best?.revision ?? 0
+  const unread = backup === undefined && mayExist ? [`a backup may reach further, but cannot be read: ${problem}`] : []
   if (source === 'nothing' || (source === 'backup' && backup !== undefined)) {
     const point = source === 'backup' ? backup! : { revision: 0 }
-    const losses = [source === 'backup' ? 'all later writes' : 'all of its data']
+    const losses = [source === 'backup' ? 'all later writes' : 'all of its data', ...problems, ...unread]
     if (best !== undefined && revisionLogged > point.revision)
       losses.push(`the copy on ${best.holder.node}, which reaches revision ${revisionLogged}`)
     return {
@@ -114,9 +115,11 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
     }
   }
   if (best !== undefined && best.head.position > 0 && source !== undefined) {
-    const found = `it has a copy on ${best.holder.node}, and no backup (${problem})`
+    const advice = mayExist
+      ? `its backup cannot be read (${problem}); run the command again once it can, or leave out --restore`
+      : `no backup (${problem}); leave out --restore`
     throw clusterErrors.cannot_recover({
-      reason: `shard ${id} is not lost, so it keeps its data: ${found}; leave out --restore`,
+      reason: `shard ${id} is not lost, so it keeps its data: it has a copy on ${best.holder.node}, and ${advice}`,
     })
   }
   if (best === undefined || source !== undefined) {
@@ -125,7 +128,6 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
   const heads = nodes.flatMap(({ replicas }) => replicas.get(id)?.head ?? [])
   const missing = votersOf(fence).filter((voter) => !heads.some(({ replica, lost }) => replica === voter && !lost))
   const tail = missing.length === 0 ? [] : [`any later writes that reached only ${missing.map(nodeOf).join(', ')}`]
-  if (backup === undefined && mayExist) problems.push(`a backup may reach further, but cannot be read: ${problem}`)
   return {
     plan: {
       id,
@@ -134,7 +136,7 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
       revision: best.revision,
       time: best.time,
       ...(revisionLogged > best.revision && { revisionLogged }),
-      losses: [...(best.head.position === 0 ? ['all of its data'] : tail), ...best.losses, ...problems],
+      losses: [...(best.head.position === 0 ? ['all of its data'] : tail), ...best.losses, ...problems, ...unread],
       backup: backup !== undefined && backup.revision > best.revision ? backup : undefined,
     },
     prepare: () => salvage(client, best.holder, id, false),
@@ -201,7 +203,7 @@ async function findBackup(
       if (!mayExist) problem = `backup.target is not set on ${host.node}`
     } catch (error) {
       if (hasCode(error, 'peer.no_such_method')) continue
-      problem = messageOf(error)
+      if (!mayExist) problem = messageOf(error)
       mayExist ||= !noBackupCodes.some((code) => hasCode(error, code))
     }
   }
