@@ -54,6 +54,19 @@ test('a load that was started ahead spares a key its miss, and starts only once'
   )
 })
 
+test('the blocks of compacted files leave the cache', async (t) => {
+  const tree = await openTree(realDisk(), temporary(t), { lsmMemtableBytes: 256 * KiB, lsmCacheBytes: 4096 * KiB })
+  const cacheBytes: number[] = []
+  for (let round = 0; round < 20; round++) {
+    write(tree, puts(0, 500))
+    await untilIdle(tree)
+    for (let number = 0; number < 500; number++) get(tree, keyOf(number))
+    cacheBytes.push(Number(tree.stats().details.blockCacheBytes))
+  }
+  await tree.close()
+  assert.ok(cacheBytes[0] > 0 && cacheBytes.at(-1)! <= 10 * cacheBytes[0], cacheBytes.join())
+})
+
 test('memory stays bounded while the event loop never turns', async (t) => {
   const directory = temporary(t)
   const tree = await openTree(realDisk(), directory, { lsmMemtableBytes: 256 * KiB })
