@@ -25,18 +25,21 @@ export async function watchArchives(life: Life): Promise<never> {
   for (let before = ''; ; await clock.sleep(sampleMs)) {
     const site = life.primary
     const leaders = site.shards.map((shard) => site.cluster.leaderOf(shard))
-    const backedUp = [...site.beforeBackups].filter(([, { recoveredAt }]) => recoveredAt < (site.backups?.lastAt ?? 0))
-    const names = leaders.map((machine) => machine?.name)
-    const state = [site.name, site.recoveredAt, life.victims.length, backedUp.length, ...names].join()
+    const state = [site.name, site.recoveredAt, life.victims.length, ...leaders.map((machine) => machine?.name)].join()
     // A shard that starts empty needs a first backup, like a new cluster.
     const hasBase = site.backups !== undefined && site.backups.lastAt > site.emptiedAt
     const areLed = leaders.every((machine) => machine !== undefined && machine !== site.withoutTarget)
     if (!hasBase || !areLed || life.hasFault || life.bucket.refused || state !== before) calmSince = clock.now()
     const delayMs = site.slowShards.length > 0 ? slowArchiveDelayMs : archiveDelayMs
+    const isCalm = clock.now() - calmSince > delayMs
+    if (isCalm) site.dueAt = clock.now() - delayMs
     before = state
-    if (clock.now() - calmSince <= delayMs) continue
-    site.dueAt = clock.now() - delayMs
-    for (const [shard] of backedUp) site.beforeBackups.delete(shard)
+    for (const [shard, recovery] of site.beforeBackups) {
+      // Only a rate limit may delay the backup that such a shard needs.
+      const isBackedUp = objectsOf(life, site, shard).manifests.some(({ end }) => end.time > recovery.recoveredAt)
+      if (!isBackedUp && site.slowShards.includes(shard)) recovery.lackedBaseAt = clock.now()
+      else if (isCalm && recovery.lackedBaseAt < site.dueAt) site.beforeBackups.delete(shard)
+    }
   }
 }
 
@@ -133,11 +136,11 @@ export class Survivors {
     return this.#life.victims.length === this.#faultsBefore
   }
 
-  /** Whether there are copies, and each of their logs ends before a revision. */
-  endBefore(shard: number, revision: number): boolean {
+  /** The nodes of the copies, if each of their logs ends before a revision. */
+  endingBefore(shard: number, revision: number): string[] {
     const copies = this.#copies.filter((one) => one.shard === shard)
     const end = Math.max(0, ...copies.map(({ revisionLogged }) => revisionLogged))
-    return end > 0 && end < revision
+    return end > 0 && end < revision ? copies.map(({ machine }) => machine.name) : []
   }
 
   /** The highest committed revision that one of them has. */

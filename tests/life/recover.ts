@@ -2,6 +2,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { type ClusterClient, clusterStatus, recoverCluster } from '@orbitkv/cluster'
+import { FixedChoices } from './fixed-choices.ts'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
 import { command } from './operator.ts'
@@ -18,8 +19,8 @@ interface Evidence {
   readonly survivors: Survivors
   /** The time up to which each shard's backup must reach. */
   readonly due: ReadonlyMap<number, number>
-  /** The shards whose copies are all older than their oldest backup. */
-  readonly tooOld: readonly number[]
+  /** For each shard whose copies are all older than its oldest backup, their nodes. */
+  readonly tooOld: ReadonlyMap<number, readonly string[]>
 }
 
 /** Runs `orbit cluster recover`. It accepts a loss only after the missing nodes have had their chance to start. */
@@ -29,20 +30,21 @@ export async function recover(life: Life, site: Site): Promise<void> {
   let acceptDataLoss = false
   let hasWaited = false
   let lost: LostShards = []
+  let shown: Plans = []
   const run = async (client: ClusterClient): Promise<void> => {
     let plans: Plans = []
     const survivors = new Survivors(life, site)
     const due = new Map(site.shards.map((shard) => [shard, restorableUpTo(life, site, [shard])]))
-    const tooOld = site.shards.filter((shard) => survivors.endBefore(shard, oldestInBucket(life, site, shard)))
+    const tooOld = new Map(site.shards.map((id) => [id, survivors.endingBefore(id, oldestInBucket(life, site, id))]))
     const evidence = { survivors, due, tooOld }
     const onForced = (offered: Plans): void => {
       if (site !== life.primary) throw new Violation('second primary', `a recovery would elect leaders in ${site.name}`)
       assertNeeded(offered, survivors)
       if (acceptDataLoss) plans = offered
+      else shown = offered
       for (const { id, source, node, revision } of plans) {
         life.tell(`    shard ${id} starts on ${node} from ${source} at revision ${revision}`)
         life.count(`recoveries from ${source}`)
-        if (source === 'replica' && tooOld.includes(id)) life.count('recoveries from before all backups')
       }
       announce(life, site, plans, evidence)
     }
@@ -65,6 +67,12 @@ export async function recover(life: Life, site: Site): Promise<void> {
     return 'again'
   }
   const accept = async (): Promise<'again'> => {
+    // The operator takes a third of the better backups that the plans name. A drill always starts from the replica.
+    for (const { id, backup } of random instanceof FixedChoices ? [] : shown) {
+      if (acceptDataLoss || backup === undefined || backup.revision % 3 > 0) continue
+      sources.set(id, 'backup')
+      life.count('backups preferred to a replica')
+    }
     acceptDataLoss = true
     return 'again'
   }
@@ -130,11 +138,11 @@ function announce(life: Life, site: Site, plans: Plans, { survivors, due, tooOld
   if (plans.length > 0) site.recoveredAt = life.clock.now()
   if (plans.some(({ source }) => source === 'nothing')) site.emptiedAt = life.clock.now()
   const canReadBackups = survivors.areUndisturbed && site.withoutTarget === undefined
-  for (const { id: shard, revision, source, backup } of plans) {
-    if (source === 'replica' && tooOld.includes(shard)) {
+  for (const { id: shard, revision, source, node, backup } of plans) {
+    if (source === 'replica' && tooOld.get(shard)?.includes(node)) {
       const { dueAt } = site.beforeBackups.get(shard) ?? site
-      site.beforeBackups.set(shard, { recoveredAt: site.recoveredAt, dueAt })
-    }
+      site.beforeBackups.set(shard, { recoveredAt: site.recoveredAt, dueAt, lackedBaseAt: 0 })
+    } else if (source === 'backup') site.beforeBackups.delete(shard)
     // Archived writes may be lost only if the operator has declined a backup that the plan named.
     const keepsArchived = source === 'backup' || (source === 'replica' && backup === undefined && canReadBackups)
     const coveredAt = keepsArchived ? due.get(shard) : undefined

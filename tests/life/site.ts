@@ -100,7 +100,10 @@ export class Site {
   /** The time before which the schedule must have archived every write (oracle.ts). */
   dueAt = 0
   /** The shards that were recovered to a state before all their backups, with `dueAt` as it was then. */
-  readonly beforeBackups = new Map<number, { readonly recoveredAt: number; readonly dueAt: number }>()
+  readonly beforeBackups = new Map<
+    number,
+    { readonly recoveredAt: number; readonly dueAt: number; lackedBaseAt: number }
+  >()
   /** The shards whose next leaders take longer than a life for a full backup, as they would for a large shard. */
   slowShards: readonly number[] = []
   /** The machine whose node starts without a backup target. */
