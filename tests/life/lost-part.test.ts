@@ -26,11 +26,11 @@ async function loseMajority(life: Life): Promise<void> {
   await recover(life, life.primary)
 }
 
-for (const [name, change, directory] of [
-  ['a split', split, 'shard-001'],
-  ['a recovery', loseMajority, 'shard-000'],
+for (const [name, change, directory, code] of [
+  ['a split', split, 'shard-001', 'backup.log_gap'],
+  ['a recovery', loseMajority, 'shard-000', 'backup.not_covered'],
 ] as const) {
-  test(`a restore reports a log part that was lost after ${name}`, () =>
+  test(`a restore fails if it needs a log part that was lost after ${name}`, () =>
     withLife(
       async (life) => {
         const { primary: site, clients, clock, bucket } = life
@@ -50,7 +50,7 @@ for (const [name, change, directory] of [
         for (const machine of site.machines) site.switchOff(machine)
         await rehearse(site, site.id, { time })
         assert.ok(bucket.objects.delete(lost))
-        await assert.rejects(rehearse(site, site.id, { time }), { code: 'backup.log_gap' })
+        await assert.rejects(rehearse(site, site.id, { time }), { code })
       },
       { nodes: 3, replicas: 3, shards: 1, backend: 'lsm_tree' },
     ))
