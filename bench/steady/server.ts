@@ -39,6 +39,7 @@ interface Bar {
 }
 
 const pollMs = 500
+const expiriesSetPerSecondMin = 10_000
 /** 3,000 operations and 125 MB a second. The kernel limits reads and writes separately, so each has a part. */
 const cloudVolume = { riops: 750, wiops: 2250, rbps: 45e6, wbps: 80e6 }
 /** A key, its value and a record's header. */
@@ -79,7 +80,7 @@ export const expiry: Part = async (trial) => {
   const floor = await floorOf(trial, 1)
   const filled = await filledServer(trial)
   const { client, keys } = filled
-  const startsAt = Date.now() + 1000 + keys / 100
+  const startsAt = Date.now() + 1000 + (1000 * keys) / 3 / expiriesSetPerSecondMin
   const expiresAt = Math.round(startsAt + 1000 * warmUpSeconds(trial))
   for (let first = Math.ceil((2 * keys) / 3); first < keys; first += 1000) {
     const commands = Array.from({ length: 1000 }, (_, index) => ['pexpireat', keyOf(first + index), expiresAt])
