@@ -59,11 +59,11 @@ test('a rest ends when the job is woken or aborted, and leaves no timer', async 
 })
 
 test('the number of items in a piece follows their cost and the share', () => {
-  const counts = [0.2, 0.5, 1].map((share) => {
+  const counts = [0.2, 0.5, 0.8, 1].map((share) => {
     const clock = new SimulatedClock()
     const job = new UpkeepJob(clock, { share: () => share })
     clock.advance(5)
     return job.nextCount(500)
   })
-  assert.deepEqual(counts, [25, 100, Number.POSITIVE_INFINITY])
+  assert.deepEqual(counts, [25, 100, 400, Number.POSITIVE_INFINITY])
 })

@@ -72,9 +72,9 @@ export class UpkeepJob {
     this.#bytes = 0
   }
 
-  /** How many items the next piece should have, if the one that ends now had `count`. It may be infinite. */
+  /** How many items earn a rest of one tick, if the piece that ends now had `count`. It is infinite at a share of 1. */
   nextCount(count: number): number {
-    return this.#share < 1 ? Math.ceil((count * this.#sliceMs) / this.workedMs) : Number.POSITIVE_INFINITY
+    return Math.ceil((count * this.#sliceMs) / this.workedMs)
   }
 
   /** Call it after each piece. It returns undefined if the next may follow at once. */
@@ -86,7 +86,7 @@ export class UpkeepJob {
     limit?.take(this.#clock.monotonic(), bytes)
     const isAborted = signal?.aborted === true
     if (limitMs > 0 && !isAborted) return this.#sleep(limitMs)
-    if (workedMs > 0 && workedMs < this.#sliceMs && this.#bytes < this.pieceBytes) return undefined
+    if (workedMs > 0 && workedMs < Math.min(this.#sliceMs, tickMs) && this.#bytes < this.pieceBytes) return undefined
     // Work takes no time on a simulated clock, which may never advance.
     if (workedMs === 0 || this.#share === 1 || isAborted) return this.#clock.turn().then(() => this.begin())
     return this.#sleep(tickMs)
@@ -128,7 +128,7 @@ export class UpkeepJob {
 
   /** The work that earns a rest of one tick. */
   get #sliceMs(): number {
-    return tickMs * Math.min(1, 1 / (1 / this.#share - 1))
+    return tickMs / (1 / this.#share - 1)
   }
 
   /** A sleep outlasts its cancellation, so it serves only a job that no signal can stop in a long wait for its limit. */

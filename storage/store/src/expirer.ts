@@ -11,8 +11,8 @@ import type { ExpiryIndex } from './expiry-index.ts'
 export type Expired = 'done' | 'later' | 'never'
 
 const keysPerPiece = { min: 32, max: 500 }
-/** Watchers wait for the deletions, so they take half of the time, and run at full speed once they are this far behind. */
-const lateMsMax = 5000
+/** Watchers wait for the deletions, so they take at least half of the time, and all of it once they are this far behind. */
+const lateMsMax = 20_000
 /**
  * The longest timer delay. Expiry times follow the wall clock, which may jump, so they are checked at least this often.
  */
@@ -33,7 +33,7 @@ export class Expirer {
     this.#expiries = expiries
     this.#clock = clock
     this.#expire = expire
-    const share = (): number => (clock.now() - this.#dueAt < lateMsMax ? 1 / 2 : 1)
+    const share = (): number => Math.max(1 / 2, (clock.now() - this.#dueAt) / lateMsMax)
     this.#upkeep = new UpkeepJob(clock, { share, keepsAlive: false })
   }
 
