@@ -17,6 +17,7 @@
 #include <math.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sched.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -229,6 +230,8 @@ int main(int count, char **words) {
     if (time_us >= end_us && idle_count == client_count) break;
     struct epoll_event ready[EVENTS_MAX];
     int ready_count = epoll_wait(events, ready, EVENTS_MAX, 0);
+    /* A kernel thread completes direct writes. If it runs on this core, it would wait a whole tick for the loop. */
+    if (ready_count == 0) sched_yield();
     if (ready_count > 0) heard_us = time_us;
     else if (idle_count < client_count && time_us - heard_us > SILENCE_SECONDS_MAX * 1e6) fail("the server stopped replying");
     for (int i = 0; i < ready_count; i++) {
