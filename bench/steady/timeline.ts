@@ -33,7 +33,7 @@ export function drawTimeline(values: Readonly<Record<string, number>>, origin: s
       text(left, bottom - panelHeight - 8, `p99 of ${kind}`),
       ...levelsMs.flatMap((ms) => [
         `<path class="grid" d="M${left} ${yOf(ms)}H${right}"/>`,
-        text(left - 6, yOf(ms) + 4, `${ms.toLocaleString('en-US')} ms`, 'class="note" text-anchor="end"'),
+        text(left - 6, yOf(ms) + 4, ms < 1000 ? `${ms} ms` : `${ms / 1000} s`, 'class="note" text-anchor="end"'),
       ]),
       ...[0, 1, 2, 3, 4, 5]
         .map((fifths) => Math.round((seconds * fifths) / 5))
