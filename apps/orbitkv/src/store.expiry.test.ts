@@ -27,6 +27,18 @@ async function pass({ clock }: Setup, ms: number): Promise<void> {
 }
 
 describe('expiry', () => {
+  storeTest('deletions keep up with a writer of large batches', async (setup) => {
+    const { store } = setup
+    const batchKeys = 1000
+    for (let round = 0; round < 8; round++) {
+      const batch = store.batch()
+      for (let i = 0; i < batchKeys; i++) batch.put(`${round}/${i}`, 'v', { ttl: 1 })
+      await batch.commit()
+      await pass(setup, 1)
+    }
+    assert.ok(store.stats().keysLive <= batchKeys, `${store.stats().keysLive} keys are left`)
+  })
+
   storeTest('a key exists until its expiry time, and not after it', async (setup) => {
     const { store } = setup
     await store.put('k', 'v', { ttl: 1000 })

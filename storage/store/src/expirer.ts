@@ -1,4 +1,4 @@
-/** Deletes expired keys in the background, in bounded slices and without waiting for the disk on the event loop. */
+/** Deletes expired keys in the background, in bounded pieces and without waiting for the disk on the event loop. */
 
 import { retryCold } from '@orbitkv/engine'
 import { type Clock, type Timer, UpkeepJob } from '@orbitkv/runtime'
@@ -13,6 +13,8 @@ export type Expired = 'done' | 'later' | 'never'
 const keysPerPiece = { min: 32, max: 500 }
 /** Watchers wait for the deletions, so they take at least half of the time, and all of it once they are this far behind. */
 const lateMsMax = 20_000
+/** While keys are overdue, each write with an expiry adds deletions that need no rest, so that writers cannot outrun them. */
+const owedKeys = { perWrite: 2, max: 50_000 }
 /**
  * The longest timer delay. Expiry times follow the wall clock, which may jump, so they are checked at least this often.
  */
@@ -24,6 +26,9 @@ export class Expirer {
   readonly #expire: (limit: number) => Expired
   readonly #upkeep: UpkeepJob
   #keyCount = keysPerPiece.max
+  /** Whether the last piece left expired keys. */
+  #isBehind = false
+  #owedKeyCount = 0
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
   #stopped = true
@@ -42,8 +47,9 @@ export class Expirer {
     this.#schedule()
   }
 
-  /** Reschedules the timer if a key expires earlier than any known so far. */
-  scheduleBy(at: number): void {
+  /** Call it after a batch of `writeCount` changes, whose first key expires at `at`. */
+  scheduleBy(at: number, writeCount = 1): void {
+    if (this.#isBehind) this.#owedKeyCount = Math.min(this.#owedKeyCount + owedKeys.perWrite * writeCount, owedKeys.max)
     if (at < this.#dueAt) this.#schedule()
   }
 
@@ -71,20 +77,23 @@ export class Expirer {
     this.#timer?.cancel()
     this.#timer = undefined
     const next = this.#expiries.next()
-    if (!this.#isActive || next === undefined) {
-      this.#dueAt = Number.POSITIVE_INFINITY
+    this.#dueAt = this.#isActive && next !== undefined ? next : Number.POSITIVE_INFINITY
+    const delayMs = after === 'later' ? sleepMsMax : Math.min(this.#dueAt - this.#clock.now(), sleepMsMax)
+    this.#isBehind = after === 'done' && delayMs <= 0
+    if (!this.#isBehind) {
+      this.#owedKeyCount = 0
+      if (Number.isFinite(this.#dueAt)) this.#timer = this.#clock.after(Math.max(1, delayMs), this.#deleteSome)
       return
     }
-    this.#dueAt = next
-    const delayMs = after === 'later' ? sleepMsMax : Math.min(next - this.#clock.now(), sleepMsMax)
-    if (after === 'done' && delayMs <= 0) {
-      this.#keyCount = Math.min(Math.max(this.#upkeep.nextCount(this.#keyCount), keysPerPiece.min), keysPerPiece.max)
-      this.#timer = this.#upkeep.afterRest(this.#deleteSome)
-    } else this.#timer = this.#clock.after(Math.max(1, delayMs), this.#deleteSome)
+    const count = Math.max(this.#upkeep.nextCount(this.#keyCount), this.#owedKeyCount, keysPerPiece.min)
+    this.#keyCount = Math.min(count, keysPerPiece.max)
+    if (this.#owedKeyCount > 0) queueMicrotask(this.#deleteSome)
+    else this.#timer = this.#upkeep.afterRest(this.#deleteSome)
   }
 
   readonly #deleteSome = (): void => {
     this.#upkeep.begin()
+    this.#owedKeyCount = Math.max(0, this.#owedKeyCount - this.#keyCount)
     const expired = retryCold(() =>
       this.#isActive && this.isDue(this.#clock.now()) ? this.#expire(this.#keyCount) : 'done',
     )

@@ -258,7 +258,7 @@ export class WritePath {
     if (joining !== undefined) this.#isBatchOver = false
     this.keyspaces.appended()
     const revision = this.engine.appendedRevision
-    if (firstExpiry !== Number.POSITIVE_INFINITY) this.expirer.scheduleBy(firstExpiry)
+    if (firstExpiry !== Number.POSITIVE_INFINITY) this.expirer.scheduleBy(firstExpiry, changes.length)
     this.evictor?.run()
     if (this.#skew.hasChanged) this.#saveSkew()
     return revision
