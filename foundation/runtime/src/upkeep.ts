@@ -5,7 +5,7 @@
  * Invariants:
  * 1. A job takes its share of the time. Waiting for the disk counts as work, so a slower disk gets less of it.
  * 2. Of all the jobs that rest on one clock, at most one resumes in a tick.
- * 3. A job whose share is 1 waits only for its limit and for the next turn of the event loop, so it can always catch up.
+ * 3. At a share of 1, `rest` waits only for the job's limit and for the next turn of the event loop.
  */
 
 import { KiB, MiB, type TokenBucket } from '@orbitkv/base'
@@ -24,7 +24,7 @@ const tickMs = 1
 const restMsMax = 50
 
 export interface UpkeepOptions {
-  /** The fraction of the time that the job needs now. It must reach 1 as the backlog grows, or when someone waits. */
+  /** The fraction of the time that the job needs now. If the job has a backlog, it must reach 1 as that grows. */
   readonly share?: () => number
   /** Limits the bytes that are passed to `rest`. Jobs may have one limit together. */
   readonly limit?: Pick<TokenBucket, 'waitMs' | 'take'>
