@@ -198,6 +198,21 @@ test('the end of a log is certain only if nothing suggests that it continued', a
   assert.equal(survey(disk, '/missing').isEndCertain, false)
 })
 
+test('an unreadable block makes the end of a log uncertain, unless a valid batch follows it', async () => {
+  for (const [index, isEndCertain] of [
+    [0, true],
+    [-1, false],
+  ] as const) {
+    const { disk } = await twoReplicas()
+    const { path, end } = survey(disk, '/a').runs.at(index)!
+    // After a power cut, neither mark need cover the last batches.
+    for (const name of ['committed', 'durable']) disk.remove(`${logDirectoryOf('/a')}/${name}`)
+    for (let offset = 0; offset < end; offset += 4 * KiB) disk.spoil(path, offset)
+    for (const scope of ['tail', 'all'] as const)
+      assert.equal(runAtOnce(surveyLog(disk, '/a', scope)).isEndCertain, isEndCertain, `${scope} of ${path}`)
+  }
+})
+
 test('a patch whose sync fails is made again, although the page cache would keep it', async () => {
   const { disk, segments, patch, expectIntact } = await twoReplicas()
   disk.flipBit(segments('/a')[0], 5000, 1)

@@ -136,11 +136,15 @@ function baseOf(disk: Disk, logDirectory: string, logStart: number, revision: nu
 }
 
 /** Reads a whole file into an 8-byte-aligned buffer that is at least as large as a segment header. */
-export function readWhole(disk: Disk, path: string): { bytes: Uint8Array; size: number } {
+export function readWhole(
+  disk: Disk,
+  path: string,
+  onUnreadable?: (start: number, end: number) => void,
+): { bytes: Uint8Array; size: number } {
   const file = disk.open(path, 'read')
   try {
     const bytes = new Uint8Array(align8(Math.max(file.size(), segmentHeaderBytes)))
-    return { bytes, size: readOrZeros(file, bytes, 0, file.size(), 0) }
+    return { bytes, size: readOrZeros(file, bytes, 0, file.size(), 0, onUnreadable) }
   } finally {
     file.close()
   }

@@ -102,6 +102,8 @@ class Scan {
   /** The invalid ranges after the last valid batch. */
   #gaps: Gap[] = []
   #hasSkippedSegment = false
+  /** Where the last unreadable block ends. It reads as zeros, but may hold synced batches. */
+  #unreadableEnd: LogAddress = { segment: 0, bytes: 0 }
 
   /**
    * `base` is the point in the log just before the first segment. Without it, the scan starts at the first valid batch.
@@ -151,6 +153,7 @@ class Scan {
     const isEndCertain =
       this.#last !== undefined &&
       !this.#hasSkippedSegment &&
+      !isBeyond(this.#unreadableEnd, this.#end) &&
       this.#gaps.every(({ isBlank }) => isBlank) &&
       committed <= last.position &&
       (last.epoch === undefined || !isBeyond(readDurableWatermark(this.#disk, this.#directory), this.#end))
@@ -182,7 +185,9 @@ class Scan {
   #read(path: string, number: number): { bytes: Uint8Array; size: number } | undefined {
     let image: { bytes: Uint8Array; size: number }
     try {
-      image = readWhole(this.#disk, path)
+      image = readWhole(this.#disk, path, (_, end) => {
+        this.#unreadableEnd = { segment: number, bytes: end }
+      })
     } catch (error) {
       if (hasCode(error, 'disk.failed')) return undefined
       throw error
