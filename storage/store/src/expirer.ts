@@ -87,6 +87,7 @@ export class Expirer {
     }
     const count = Math.max(this.#upkeep.nextCount(this.#keyCount), this.#owedKeyCount, keysPerPiece.min)
     this.#keyCount = Math.min(count, keysPerPiece.max)
+    // A microtask runs before the writers get another turn, and keeps the stack flat.
     if (this.#owedKeyCount > 0) queueMicrotask(this.#deleteSome)
     else this.#timer = this.#upkeep.afterRest(this.#deleteSome)
   }
