@@ -8,14 +8,21 @@ export class Entry {
   bytes: Uint8Array = new Uint8Array(0)
   keyStart = 0
   keyEnd = 0
+  /** It has no meaning for a tombstone. */
   valueStart = 0
   /** -1 for a tombstone. */
   valueEnd = 0
 }
 
+export function bytesOfEntry({ keyStart, keyEnd, valueStart, valueEnd }: Entry): number {
+  return keyEnd - keyStart + (valueEnd < 0 ? 0 : valueEnd - valueStart)
+}
+
 /** Entries in one direction, at most one per key. Both moves return false at the end. */
 export interface Source {
   readonly entry: Entry
+  /** The size of the older entries that the last `next` passed over. */
+  readonly skippedBytes?: number
   /** Moves to the first key at or after `key`; in reverse, to the last key before it. */
   seek(key: Uint8Array): boolean
   next(): boolean
@@ -24,6 +31,7 @@ export interface Source {
 
 export class Merge implements Source {
   entry = new Entry()
+  skippedBytes = 0
   readonly #sources: readonly Source[]
   readonly #sign: number
   /** Indexes of the sources that have an entry: ordered by its key, then newest first. */
@@ -48,8 +56,12 @@ export class Merge implements Source {
 
   next(): boolean {
     const order = this.#order
+    this.skippedBytes = 0
     // Skip the key's older entries first, while the newest one's bytes are still valid.
-    while (order.length > 1 && this.#compare(order[0]!, order[1]!) === 0) this.#advance(1)
+    while (order.length > 1 && this.#compare(order[0]!, order[1]!) === 0) {
+      this.skippedBytes += bytesOfEntry(this.#sources[order[1]!]!.entry)
+      this.#advance(1)
+    }
     this.#advance(0)
     return this.#settle()
   }

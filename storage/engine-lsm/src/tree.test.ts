@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url'
 import { KiB, Random } from '@orbitkv/base'
 import { encodeText, largeBufferPlacement } from '@orbitkv/bytes'
 import { loadCounts, retryCold, type TableReport } from '@orbitkv/engine'
-import { realClock, realDisk } from '@orbitkv/runtime'
+import { makeDurableDirectory, realClock, realDisk, UpkeepJob } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { lsmTable } from './open.ts'
 import { applyTo, get, type Operation, openTree, scan, sorted, untilIdle, write } from './tree-suite.ts'
@@ -428,4 +428,25 @@ test('the tree in fixtures/lsm-v1 opens', async (t) => {
   assert.deepEqual(scan(tree), sorted(model))
   for (const [key] of puts(0, 1000)) assert.equal(get(tree, key), model.get(key))
   await tree.close()
+})
+
+test('tombstones are flushed and merged in pieces that follow the bytes read', async (t) => {
+  const [disk, clock] = [new SimulatedDisk(), new SimulatedClock()]
+  await makeDurableDirectory(disk, '/tree')
+  const tree = await lsmTable({ lsmMemtableBytes: 16_384 * KiB })({ disk, directory: '/tree', clock })
+  t.after(() => tree.close())
+  // Both memtables are left with bytes that read as negative offsets.
+  for (const first of [0, 1000]) {
+    write(tree, puts(first, 1000, 'é'.repeat(5000)))
+    await tree.compact()
+  }
+  const { mock } = t.mock.method(UpkeepJob.prototype, 'rest')
+  write(
+    tree,
+    puts(0, 2000).map(([key]) => [key, undefined]),
+  )
+  await tree.compact()
+  assert.deepEqual(scan(tree), [])
+  const pieces = mock.callCount()
+  assert.ok(pieces >= 19 && pieces <= 90, `${pieces} pieces for 2,000 tombstones that hide 19 MiB`)
 })

@@ -25,7 +25,7 @@ import { RunSource } from '../files/run-source.ts'
 import { SortedFile } from '../files/sorted-file.ts'
 import { copyManifest, type FileMeta, type Manifest, manifestName, type Run, writeManifest } from '../manifest.ts'
 import { MemtableSource, SortedEntries } from '../memtable.ts'
-import { type Entry, Merge, type Source } from '../merge.ts'
+import { bytesOfEntry, type Entry, Merge, type Source } from '../merge.ts'
 import { applyJob, bytesOf, filesOf, fullJob, isBottommost, type Job, partsOf, pickJob } from './policy.ts'
 import { type CompactorSetup, type Report, type Request, toFailure } from './protocol.ts'
 
@@ -315,8 +315,9 @@ function copySlice(
     const { entry } = source
     if (writer.bytes >= fileBytes || (sections?.startsFile(entry) === true && !writer.isEmpty)) return 'file'
     if (entry.valueEnd >= 0 || !dropsTombstones) writer.add(entry)
-    readBytes += entry.keyEnd - entry.keyStart + Math.max(0, entry.valueEnd - entry.valueStart)
+    readBytes += bytesOfEntry(entry)
     if (!source.next()) return 'source'
+    readBytes += source.skippedBytes ?? 0
   }
   return 'slice'
 }
