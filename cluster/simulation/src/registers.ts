@@ -47,9 +47,11 @@ export function assertLinearizable(history: readonly RegisterOperation[]): void 
   )
   const step = (state: string, { value = state, expected = state, result = state }: RegisterOperation['call']) =>
     result === state ? { state: expected === state ? value : state } : undefined
+  const isRead = ({ value, expected, result }: RegisterOperation['call']): boolean =>
+    value === undefined || (expected !== undefined && result !== undefined && result !== expected)
   for (const key of new Set(relevant.map(({ call }) => call.key))) {
     const operations = relevant.filter(({ call }) => call.key === key)
-    assert.ok(isLinearizable(operations, { initial: '', step }), `the history of ${key} is not linearizable`)
+    assert.ok(isLinearizable(operations, { initial: '', step, isRead }), `the history of ${key} is not linearizable`)
   }
 }
 

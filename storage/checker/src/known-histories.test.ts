@@ -92,6 +92,7 @@ describe('a register in etcd', { skip }, () => {
       const operations = registerOperations(readFileSync(join(folder, 'registers', file), 'utf8'))
       assert.ok(operations.length > 50)
       assert.equal(String(isLinearizable(operations, register)), verdict)
+      assert.equal(String(isLinearizable(operations, { ...register, isRead: ({ kind }) => kind === 'read' })), verdict)
     })
   }
 })

@@ -16,6 +16,8 @@ export interface ObjectModel<Call, State extends string | number | undefined> {
   readonly initial: State
   /** The state after a call, or undefined if its observed response is impossible in this state. */
   step(state: State, call: Call): { readonly state: State } | undefined
+  /** Whether a call changes no state in which it is possible. The search then tries only one order of concurrent reads. */
+  isRead?(call: Call): boolean
 }
 
 interface Event {
@@ -80,7 +82,8 @@ export function isLinearizable<Call, State extends string | number | undefined>(
     restore(last.at)
     flip(operation)
     state = last.state
-    at = next[last.at]
+    // A read that is possible now loses nothing by going first, so no other choice can succeed where it has failed.
+    at = model.isRead?.(operations[operation].call) ? end : next[last.at]
   }
   return true
 }
