@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
@@ -380,4 +382,23 @@ test('a value limit that is too low for orders stops the server', async (t) => {
   const flags = ['--backend=memory', '--redis-port=0', '--metrics-port=0', '--orders-port=0']
   const { code, stderr } = await orbit(['serve', '--orders=orders.toml', '--config=small.toml', ...flags], { folder })
   assert.deepEqual([code, /store.value_bytes_max\) must be at least 65536/.test(stderr)], [3, true], stderr)
+})
+
+test('a stop during a call to the archive logs no failure', async (t) => {
+  const folder = temporaryFolder(t).path
+  const silent = createServer().listen(0, '127.0.0.1')
+  t.after(() => silent.close().closeAllConnections())
+  await once(silent, 'listening')
+  const called = once(silent, 'request')
+  const archive = `[archive]\nclickhouse = "http://127.0.0.1:${(silent.address() as AddressInfo).port}"\ninterval = "100ms"`
+  writeFileSync(join(folder, 'orders.toml'), `[instruments."BTC/USD"]\ntick = "0.01"\nlot = "1"\n${archive}`)
+  const flags = ['--orders=orders.toml', '--orders-port=0', '--http-port=0', '--data=data']
+  const server = await startServer(flags, { folder, env: { ORBIT_BACKUP_TARGET: 'backups' } })
+  const { url } = server.listeners.http
+  assert.equal((await call(`${url}/v1/orders`, order)).json.id, 1)
+  assert.equal((await call(`${url}/v1/instruments/BTC%2FUSD/orders/1/cancel`, {})).status, 200)
+  await called
+  const { code, stderr } = await server.stop()
+  assert.equal(code, 0)
+  assert.doesNotMatch(stderr, /archive is unavailable/)
 })

@@ -65,8 +65,11 @@ export interface WorkerContext extends NodeOptions {
    * way.
    */
   shared<Value>(create: (worker: WorkerContext) => Value): Value
-  /** Registers a function to run when the worker stops or fails to start. They run in reverse order of registration. */
-  onStop(release: () => unknown): void
+  /**
+   * Registers a function to run when the worker stops or fails to start. They run in reverse order of registration, except
+   * that one with `last` runs after the shards have stopped, and so can release what their services use.
+   */
+  onStop(release: () => unknown, order?: 'last'): void
   /** The metrics of all components of this worker. */
   metrics(machine: MachineResources): Promise<Family[]>
   /** The metrics of all workers, merged. */

@@ -34,7 +34,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
     logger.log('warn', `the rule "*" reopens a retired instrument once receipts_kept has passed; ${remedy}`)
   }
   const archive = await openArchive(file, config)
-  worker.onStop(() => archive?.close())
+  worker.onStop(() => archive?.close(), 'last')
   const definition = ordersService({ ...file, archive }, config.get('store.value_bytes_max'))
   worker.host.register(definition)
   const services = () => worker.host.shards.map(({ id }) => [id, worker.host.service(id, definition)] as const)

@@ -81,7 +81,10 @@ export class LocalWorker implements WorkerControl {
         return this.#shared.get(create) as Value
       },
       metrics: (machine) => this.metrics(machine),
-      onStop: (release) => void this.#releases.push(release),
+      onStop: (release, order) => {
+        if (order === 'last') this.#releases.unshift(release)
+        else this.#releases.push(release)
+      },
     }
   }
 
