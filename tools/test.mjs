@@ -133,6 +133,7 @@ async function staticChecks(linted) {
   const steps = {
     types: [...types, '.cache/types.tsbuildinfo', '-p', '.'],
     'types of the console': [...types, '.cache/console.tsbuildinfo', '-p', 'apps/console/web'],
+    'types of the example pages': [...types, '.cache/pages.tsbuildinfo', '-p', 'examples/actors/web/pages'],
     ...(linted.length > 0 && { lint: [...lint, '--no-errors-on-unmatched', '--files-ignore-unknown=true', ...linted] }),
   }
   console.log(`test: ${Object.keys(steps).join(', ')}`)

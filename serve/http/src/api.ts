@@ -171,7 +171,7 @@ export function toResponse({ status, headers, body, events }: Outgoing, isHead =
   if (events !== undefined) Object.assign(headers, { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' })
   else headers['content-type'] ??= typeof body === 'string' ? 'application/json' : 'application/octet-stream'
   if (isHead) return new Response(null, { status, headers })
-  if (events === undefined) return new Response(body, { status, headers })
+  if (events === undefined) return new Response(body as string | Uint8Array<ArrayBuffer> | null, { status, headers })
   const chunks = serverSentEvents(events)
   const source = {
     async pull(controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> {
