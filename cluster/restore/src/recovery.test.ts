@@ -1,7 +1,7 @@
 /** Forced recoveries of a simulated cluster, and what its clients and backups see afterwards. */
 
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { mock, test } from 'node:test'
 import { backUp, planShard } from '@orbitkv/backup'
 import {
   clusterStatus,
@@ -11,7 +11,7 @@ import {
   recoverCluster,
   requestSplit,
 } from '@orbitkv/cluster'
-import { historyRevisionStep, readAllHistories, readHistories } from '@orbitkv/engine'
+import { engineErrors, historyRevisionStep, readAllHistories, readHistories } from '@orbitkv/engine'
 import { KvSession, kvService } from '@orbitkv/kv'
 import { FolderObjects } from '@orbitkv/objects'
 import { slotOf } from '@orbitkv/routing'
@@ -229,6 +229,23 @@ drill('a plan names the end of the log of a survivor that has forgotten its comm
   assert.match(d.plans[0].losses.join(), new RegExp(`which reaches revision ${publishedRevision}$`))
   await d.recover(true)
   assert.deepEqual([d.plans[0].revisionLogged, await d.has('new')], [publishedRevision, true])
+})
+
+drill("a plan says that the end of the survivor's log cannot be read", {}, async (d) => {
+  await times(5, () => d.put('kept'))
+  const survivor = d.cluster.leaderOf(0)!
+  await d.cluster.clock.sleep(50)
+  for (const machine of d.cluster.machines) machine.crash('drop-all')
+  survivor.start()
+  await d.cluster.clock.sleep(5000)
+  const read = mock.method(survivor.running!.node.replica(0).store.log, 'read', () => {
+    throw engineErrors.corrupt({ file: 'the log', offset: 0, problem: 'a sector is unreadable' })
+  })
+  await assert.rejects(d.recover(false), { code: 'cluster.majority_lost' })
+  assert.match(JSON.stringify(d.plans[0]), /the end of its log cannot be read: .*a sector is unreadable/)
+  read.mock.restore()
+  await d.recover(true)
+  assert.equal(await d.has('kept'), true)
 })
 
 drill('a plan says that the backups cannot be read', {}, async (d) => {
