@@ -127,7 +127,9 @@ export class Clients {
     const saw = (shard: number, revision: number): void => raise(revisions, shard, revision)
     const found = new Map<string, Holdings>()
     const slots = await this.#connect(site, readTimeoutMs, saw, async (connection) => {
-      await Promise.all(this.#workloads.map(async (one) => found.set(one.name, await one.read(connection))))
+      await Promise.all(
+        this.#workloads.map(async (one) => found.set(one.name, await one.read(connection, this.model.repeatable))),
+      )
       return connection.router.slots
     })
     const revisionsOf = (write: Write): [number, number][] => {
