@@ -161,7 +161,7 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     await Promise.all([n2.wipe(), n4.wipe()])
     assert.match(
       (await cluster.command('recover')).stderr,
-      /starts shard 0 from the copy on n1.*cluster\.majority_lost/s,
+      /starts shard 0 from the copy on n1.*actors of this shard may repeat.*cluster\.majority_lost/s,
     )
     await run(0, 'recover', '--accept-data-loss')
     await eventually(async () => (await readiness(n1)) === 200)
