@@ -450,3 +450,27 @@ test('tombstones are flushed and merged in pieces that follow the bytes read', a
   const pieces = mock.callCount()
   assert.ok(pieces >= 19 && pieces <= 90, `${pieces} pieces for 2,000 tombstones that hide 19 MiB`)
 })
+
+test('an idle compaction thread frees its garbage', async (t) => {
+  const started = once(process, 'worker')
+  const tree = await openTree(realDisk(), temporary(t), { lsmMemtableBytes: 8192 * KiB })
+  t.after(() => tree.close())
+  const externalBytes = async (): Promise<number> => {
+    const [worker] = await started
+    return (await worker.getHeapStatistics()).external_memory
+  }
+  // The statistics of an idle worker do not keep the process alive.
+  const hold = setInterval(() => {}, 1000)
+  t.after(() => clearInterval(hold))
+  write(tree, puts(0, 1))
+  await untilIdle(tree)
+  const limitBytes = (await externalBytes()) + 2048 * KiB
+  for (let round = 0; round < 50 && (await externalBytes()) < limitBytes + 2048 * KiB; round++) {
+    write(tree, puts(0, 20_000))
+    await untilIdle(tree)
+  }
+  for (let polls = 0; (await externalBytes()) > limitBytes; polls++) {
+    assert.ok(polls < 600, 'the garbage stays')
+    await realClock.sleep(100)
+  }
+})

@@ -1,10 +1,15 @@
 /** The entry point of the compaction thread. Started by channel.ts. */
 
 import { workerData } from 'node:worker_threads'
-import { OwnedDirectory, realClock, realDisk } from '@orbitkv/runtime'
+import { second } from '@orbitkv/base'
+import { OwnedDirectory, realClock, realDisk, shrinkHeap, type Timer } from '@orbitkv/runtime'
 import type { WorkerSetup } from './channel.ts'
 import { Compactor } from './compactor.ts'
 import type { Request } from './protocol.ts'
+
+/** An idle thread allocates nothing, so V8 may leave its garbage for a long time. It is collected after this delay. */
+const idleMs = 5 * second
+let shrinking: Timer | undefined
 
 const { isNative, port, signal, ...setup } = workerData as WorkerSetup
 
@@ -14,5 +19,10 @@ const compactor = new Compactor(directory.disk, realClock, setup, (report) => {
   port.postMessage(report)
   Atomics.add(signal, 0, 1)
   Atomics.notify(signal, 0)
+  shrinking?.cancel()
+  if (report.isIdle) shrinking = realClock.after(idleMs, () => void shrinkHeap())
 })
-port.on('message', (request: Request) => compactor.handle(request))
+port.on('message', (request: Request) => {
+  shrinking?.cancel()
+  compactor.handle(request)
+})
