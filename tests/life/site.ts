@@ -27,7 +27,7 @@ import {
   removeDirectory,
   SimulatedCluster,
 } from '@orbitkv/simulation'
-import { open } from 'orbitkv'
+import { open, repairStore } from 'orbitkv'
 import { serveRedis } from '../cluster/simulated-redis.ts'
 import type { Bucket } from './bucket.ts'
 
@@ -133,6 +133,7 @@ export class Site {
       ...options,
       seed: 0,
       openStore: this.openStore,
+      repairStore: options.backend === 'mmap' ? undefined : repairStore,
       beside: world,
       node: this.#node,
       optionsOf: (process) => ({

@@ -8,7 +8,15 @@ import type { ServiceDefinition } from '@orbitkv/shard'
 import { BitFlips } from './bit-flips.ts'
 import { SimulatedCoordinator } from './coordinator.ts'
 import { Invariants } from './invariants.ts'
-import { clientSettings, Machine, type OpenStore, openLogStore, type World, withMisses } from './machine.ts'
+import {
+  clientSettings,
+  Machine,
+  type OpenStore,
+  openLogStore,
+  type RepairStore,
+  type World,
+  withMisses,
+} from './machine.ts'
 import { type RandomStreams, randomStreams } from './random-streams.ts'
 
 export interface SimulationOptions {
@@ -25,6 +33,8 @@ export interface SimulationOptions {
   readonly node?: Partial<NodeOptions>
   /** Default: the log engine, with small files. */
   readonly openStore?: OpenStore
+  /** Salvages what `openStore` has written. The default knows only `mmap`. */
+  readonly repairStore?: RepairStore | undefined
   /** The share of reads that miss as if their data were on a slow disk. Default: none. */
   readonly missShare?: number
   /** Starts a protocol's server on a worker that has joined, before the worker opens its shards. */
@@ -57,6 +67,7 @@ export class SimulatedCluster implements World {
   readonly initial: NodeOptions['initial']
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
+  readonly repairStore?: RepairStore | undefined
   readonly onWorker: World['onWorker']
   readonly optionsOf: World['optionsOf']
   readonly extend: World['extend']
@@ -84,6 +95,7 @@ export class SimulatedCluster implements World {
     workers = [1],
     node,
     openStore = openLogStore,
+    repairStore,
     missShare = 0,
     onWorker,
     optionsOf,
@@ -107,6 +119,7 @@ export class SimulatedCluster implements World {
     this.split = split
     this.workers = workers
     this.openStore = missShare === 0 ? openStore : withMisses(openStore, missShare)
+    this.repairStore = repairStore
     this.onWorker = onWorker
     this.optionsOf = optionsOf
     this.extend = extend

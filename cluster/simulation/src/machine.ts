@@ -4,7 +4,7 @@ import { assert, hasCode, KiB, MiB } from '@orbitkv/base'
 import { ClusterNode, GuardedClock, type NodeOptions, WorkerState } from '@orbitkv/cluster'
 import type { Coordinator } from '@orbitkv/coordination'
 import { injectMisses } from '@orbitkv/engine/suite'
-import { openLogEngine, repairStore } from '@orbitkv/engine-log'
+import { openLogEngine, repairStore as repairLogStore } from '@orbitkv/engine-log'
 import { installSnapshot } from '@orbitkv/log'
 import { type CallOptions, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
 import { type Clock, type Disk, DiskMonitor } from '@orbitkv/runtime'
@@ -43,6 +43,8 @@ export type OpenStore = (
   options: { disk: Disk; clock: Clock; randomUint32: () => number; createIfMissing: boolean; replica: boolean },
 ) => Promise<Store>
 
+export type RepairStore = typeof repairLogStore
+
 export const openLogStore: OpenStore = (path, options) =>
   openLogStoreWith(options.randomUint32() % 4 === 0 ? 'off' : 'on', path, options)
 
@@ -73,6 +75,7 @@ export interface World {
   readonly initial: NodeOptions['initial']
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
+  readonly repairStore?: RepairStore | undefined
   readonly onWorker: ((worker: RunningWorker) => Promise<void>) | undefined
   readonly optionsOf: ((process: SimulatedProcess) => Partial<NodeOptions>) | undefined
   readonly extend: ((worker: RunningWorker, options: NodeOptions) => Extension) | undefined
@@ -360,7 +363,7 @@ export class Machine {
   }
 
   #nodeOptions(process: SimulatedProcess, diskMonitor: DiskMonitor): Omit<NodeOptions, 'listen' | 'host' | 'onFatal'> {
-    const { streams, services, initial, split, openStore } = this.#world
+    const { streams, services, initial, split } = this.#world
     const random = streams.ids
     const { name } = this
     const storeClock = new GuardedClock(process)
@@ -378,7 +381,12 @@ export class Machine {
       split,
       serviceShards: services.flatMap(({ shard }) => shard ?? []),
       path: '/data',
-      storage: simulatedStorage(diskMonitor.watch(process.disk, '/data'), storeClock, () => random.uint32(), openStore),
+      storage: simulatedStorage(
+        diskMonitor.watch(process.disk, '/data'),
+        storeClock,
+        () => random.uint32(),
+        this.#world,
+      ),
       diskMonitor,
       storeClock,
       joinTimeoutMs: 300_000,
@@ -410,7 +418,7 @@ function simulatedStorage(
   disk: Disk,
   clock: Clock,
   randomUint32: () => number,
-  openStore: OpenStore,
+  { openStore, repairStore = repairLogStore }: World,
 ): NodeOptions['storage'] {
   return {
     disk,
