@@ -127,9 +127,7 @@ export class Clients {
     const saw = (shard: number, revision: number): void => raise(revisions, shard, revision)
     const found = new Map<string, Holdings>()
     const slots = await this.#connect(site, readTimeoutMs, saw, async (connection) => {
-      await Promise.all(
-        this.#workloads.map(async (one) => found.set(one.name, await one.read(connection, this.model.repeatable))),
-      )
+      await Promise.all(this.#workloads.map(async (one) => found.set(one.name, await one.read(connection))))
       return connection.router.slots
     })
     const revisionsOf = (write: Write): [number, number][] => {

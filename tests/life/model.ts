@@ -10,7 +10,6 @@ import type { SlotMap } from '@orbitkv/routing'
 import type { Holdings, Receipt } from './workloads/workload.ts'
 
 const lateWriteMsMax = 10_000
-const deliveryMsMax = 10_000
 
 /** The checks of the life test. */
 export type Check =
@@ -57,8 +56,6 @@ export interface Loss {
 
 export class Model {
   readonly writes: Write[] = []
-  /** The writes whose messages may arrive twice. */
-  readonly repeatable = new Set<string>()
   readonly #owners = new Map<string, string>()
   /** What a wrong audit is blamed on. */
   #suspect: Check = 'lost write'
@@ -99,14 +96,6 @@ export class Model {
       if (write.since < coveredAt && write.state !== 'unanswered') continue
       write.state = 'doubtful'
       write.mayBePartial ||= isAlone
-    }
-  }
-
-  /** A shard continues from a replica of this time, which may lack the deliveries of its last messages. */
-  allowRepeats(shard: number, slots: SlotMap, time: number): void {
-    for (const write of this.writes) {
-      const isOwner = write.slots.some((slot) => slots.shardOfSlot(slot) === shard)
-      if (isOwner && write.sentAt > time - deliveryMsMax) this.repeatable.add(write.id)
     }
   }
 

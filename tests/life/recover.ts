@@ -138,7 +138,7 @@ function announce(life: Life, site: Site, plans: Plans, { survivors, due, tooOld
   if (plans.length > 0) site.recoveredAt = life.clock.now()
   if (plans.some(({ source }) => source === 'nothing')) site.emptiedAt = life.clock.now()
   const canReadBackups = survivors.areUndisturbed && site.withoutTarget === undefined
-  for (const { id: shard, revision, time, source, node, backup } of plans) {
+  for (const { id: shard, revision, source, node, backup } of plans) {
     if (source === 'replica' && tooOld.get(shard)?.includes(node)) {
       const { dueAt } = site.beforeBackups.get(shard) ?? site
       site.beforeBackups.set(shard, { recoveredAt: site.recoveredAt, dueAt, lackedBaseAt: 0 })
@@ -147,9 +147,6 @@ function announce(life: Life, site: Site, plans: Plans, { survivors, due, tooOld
     const keepsArchived = source === 'backup' || (source === 'replica' && backup === undefined && canReadBackups)
     const coveredAt = keepsArchived ? due.get(shard) : undefined
     life.clients.model.loseAfter({ shard, revision, slots, isAlone: true, coveredAt })
-    // A receiver remembers a message only until the sender's backups have its delivery.
-    if (source === 'replica' && !keepsArchived && time !== undefined)
-      life.clients.model.allowRepeats(shard, slots, time)
   }
 }
 

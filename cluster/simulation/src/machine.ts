@@ -197,9 +197,7 @@ export class Machine {
     }
     const router = new Router({ slots: SlotMap.even(1), locate: () => undefined }, process)
     const onError = (error: unknown): void => {
-      // The order archiver wraps the errors of its store.
-      const cause = hasCode(error, 'orders.archive_unavailable') ? (error as Error).cause : error
-      if (!loggedCodes.some((code) => hasCode(cause, code)) && !this.#isDiskFault(cause)) fail(error)
+      if (!loggedCodes.some((code) => hasCode(error, code)) && !this.#isDiskFault(error)) fail(error)
     }
     const host = new ShardHost({ clock: process, router, onError })
     for (const service of this.#world.services) host.register(service)

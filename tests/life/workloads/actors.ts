@@ -1,7 +1,6 @@
 /**
  * An actor for each tag, which keeps a list and emits an event for each entry. A subscriber notes the events' ids. Each
- * entry also goes to the next tag's ledger as a message, and starts a run. Neither may take effect twice, except a message
- * whose sender was recovered from a replica that is older than its backups.
+ * entry also goes to the next tag's ledger as a message, and starts a run. Neither may take effect twice.
  */
 
 import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
@@ -65,16 +64,14 @@ export const actors: CreateWorkload = () => {
             }),
         }
       }),
-    async read({ router, clock }, repeatable) {
+    async read({ router, clock }) {
       const gateway = new ActorGateway(router, registry, undefined, clock)
       const once = () => ({ idempotencyKey: `read ${++reads}` })
       const effects = tags.flatMap((tag) => [
         gateway.get(Ledger, tag, once()).list(),
         gateway.get(Journal, tag, once()).filed(),
       ])
-      for (const [at, all] of (await Promise.all(effects)).entries()) {
-        const isLedger = at % 2 === 0
-        const entries = isLedger ? all.filter((entry) => !repeatable?.has(entry)) : all
+      for (const entries of await Promise.all(effects)) {
         const repeated = entries.find((entry, index) => entries.indexOf(entry) < index)
         if (repeated !== undefined) throw new Violation('repeated effect', `the message or run of ${repeated}`)
       }

@@ -41,8 +41,7 @@ export interface Workload {
   readonly services: readonly ServiceDefinition[]
   /** Resolves once the write is acknowledged. */
   write(connection: Connection, id: string, tags: readonly string[]): Promise<Receipt>
-  /** `repeatable` has the ids of the writes whose messages may have arrived twice. */
-  read(connection: Connection, repeatable?: ReadonlySet<string>): Promise<Holdings>
+  read(connection: Connection): Promise<Holdings>
 }
 
 /** Called once for each life, before simulated time starts. */
