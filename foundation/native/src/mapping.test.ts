@@ -47,7 +47,7 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
    * Runs `script` in a child process that has the addon, a descriptor of the file and a function that counts its
    * mappings.
    */
-  const runChild = (script: string) => {
+  const runChild = (script: string, flags: readonly string[] = []) => {
     const text = `
       import fs from 'node:fs'
       import { setImmediate } from 'node:timers/promises'
@@ -56,7 +56,7 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
       const mapped = () => fs.readFileSync('/proc/self/maps', 'latin1').split('mapped-file').length - 1
       ${script}`
     const options = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning', '--expose-gc']
-    return spawnSync(process.execPath, [...options, '--input-type=module', '-e', text], childOptions)
+    return spawnSync(process.execPath, [...options, ...flags, '--input-type=module', '-e', text], childOptions)
   }
 
   const cutShort = `
@@ -368,23 +368,28 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
     assert.ok(Number(stdout) <= 6, `${stdout} collections`)
   })
 
-  test('a large store that grows slowly stays below the limit at which V8 collects its heap in one pause', () => {
-    const traceOfGrowth = (pauseMs: number): string => {
-      const { stdout, stderr } = runChild(`
-        import { setFlagsFromString } from 'node:v8'
-        const images = Array.from({ length: 64 }, () => native.mapMemory(${mappedBytes}))
-        await new Promise((resolve) => setTimeout(resolve, ${pauseMs}))
-        gc()
-        setFlagsFromString('--trace-gc')
-        // These use up exactly one credit.
-        for (let i = 0; i < 50; i++) images.push(native.mapMemory(${mappedBytes}))`)
-      assert.equal(stderr, '')
-      return stdout
-    }
-    // V8 may also collect for other reasons, such as a failed allocation on a compiler's thread.
-    const pastLimit = /Mark-Compact.*external memory pressure/
-    assert.match(traceOfGrowth(0), pastLimit, 'the doubled credit of a store that is opening passes the limit')
-    assert.doesNotMatch(traceOfGrowth(2100), pastLimit)
+  test('a large store that grows slowly never makes V8 collect its heap in one pause', () => {
+    // A failed allocation on a compiler's thread would also start a collection.
+    const flags = ['--no-concurrent-sparkplug', '--no-concurrent-recompilation']
+    const { stdout, stderr } = runChild(
+      `
+      import { PerformanceObserver } from 'node:perf_hooks'
+      import { setFlagsFromString } from 'node:v8'
+      const images = Array.from({ length: 64 }, () => native.mapMemory(${mappedBytes}))
+      await new Promise((resolve) => setTimeout(resolve, 2100))
+      setFlagsFromString('--trace-gc')
+      let hasCollected = false
+      new PerformanceObserver((list) => {
+        hasCollected ||= list.getEntries().some((entry) => entry.detail.kind === 4)
+      }).observe({ entryTypes: ['gc'] })
+      for (let i = 0; i < 100 && !hasCollected; i++) {
+        images.push(native.mapMemory(${mappedBytes}))
+        await new Promise((resolve) => setTimeout(resolve, 10))
+      }`,
+      flags,
+    )
+    assert.equal(stderr, '')
+    assert.match(/^.*Mark-Compact.*$/m.exec(stdout)![0], /since start of marking/)
   })
 
   const endings = {
