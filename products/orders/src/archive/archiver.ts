@@ -47,6 +47,15 @@ export function asArchiveError(error: unknown): OrbitError {
   return ordersErrors.archive_unavailable({ reason: messageOf(error) || String((error as OrbitError).code) }, error)
 }
 
+/** Blames the archive only for its own failures, so that a full or failing disk of the store is logged as that. */
+export async function callArchive<Result>(call: () => Result | Promise<Result>): Promise<Result> {
+  try {
+    return await call()
+  } catch (error) {
+    throw asArchiveError(error)
+  }
+}
+
 /** Whether the archive stored nothing of a round because it cannot hold this instrument's amounts. */
 const refuses = (error: unknown, instrument: string): boolean =>
   hasCode(error, 'orders.archive_too_narrow') &&
@@ -96,7 +105,9 @@ export class Archiver {
   run(): Promise<void> {
     this.#awaitedRuns++
     this.#upkeep.wake()
-    return this.#runNext().finally(() => this.#awaitedRuns--)
+    return this.#runNext()
+      .catch((error: unknown) => Promise.reject(asArchiveError(error)))
+      .finally(() => this.#awaitedRuns--)
   }
 
   async #runNext(): Promise<void> {
@@ -119,7 +130,7 @@ export class Archiver {
       this.failure = asArchiveError(error)
       this.failureCount++
       this.#retryMs = Math.min(retryMsMax, this.#retryMs * 2 || this.#intervalMs)
-      throw this.failure
+      throw error
     } finally {
       this.#dueAtMs = clock.monotonic() + (this.#retryMs || this.#intervalMs)
     }
@@ -136,7 +147,7 @@ export class Archiver {
     const waiting = outbox.waiting().filter(({ counters }) => counters.finished > 0 || !needsOrders)
     const targets = new Map(waiting.map((instrument) => [instrument, instrument.counters.sequence]))
     if (targets.size === 0) return
-    const holdMs = (await archive.holdMs?.(signal)) ?? 0
+    const holdMs = (await callArchive(() => archive.holdMs?.(signal))) ?? 0
     const failures: Error[] = []
     if (holdMs === 0) {
       this.#held.clear()
@@ -208,7 +219,7 @@ export class Archiver {
       // Commit first, so that the archive gets no event that a failover could undo.
       await this.#shard.commit()
       try {
-        if (batches.length > 0) await pass.send(batches)
+        if (batches.length > 0) await callArchive(() => pass.send(batches))
       } catch (error) {
         const refused = [...round.keys()].filter(({ name }) => refuses(error, name))
         if (refused.length === 0) throw error

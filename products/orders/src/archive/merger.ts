@@ -9,7 +9,7 @@ import type { Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
 import { type Instrument, putFormatMarker } from '../instruments.ts'
 import type { Archive } from './archive.ts'
-import { asArchiveError } from './archiver.ts'
+import { callArchive } from './archiver.ts'
 
 export class Merger {
   readonly #shard: Shard
@@ -52,14 +52,15 @@ export class Merger {
       const last = instrument.counters.archived
       try {
         if (!this.#isMarked) await this.#mark()
-        await this.#archive.mergeBatches!({ instrument: instrument.name, after, last, ...older }, signal)
+        const range = { instrument: instrument.name, after, last, ...older }
+        await callArchive(() => this.#archive.mergeBatches!(range, signal))
         this.#merged.set(instrument, last)
       } catch (error) {
         failure ??= error
       }
       if (signal.aborted) return
     }
-    if (failure !== undefined) this.#shard.reportError(asArchiveError(failure))
+    if (failure !== undefined) this.#shard.reportError(failure)
   }
 
   async #mark(): Promise<void> {
