@@ -31,7 +31,7 @@ const waitMsMax = 30_000
 const pollMs = 200
 
 /** What every cluster of a life has in common. The rest is drawn for each. */
-export type Shape = Partial<Pick<SiteOptions, 'backend' | 'nodes' | 'replicas' | 'shards' | 'workers'>>
+export type Shape = Partial<Pick<SiteOptions, 'backend' | 'nodes' | 'replicas' | 'shards' | 'workers' | 'services'>>
 
 export class Life {
   readonly world: SimulatedCluster
@@ -84,7 +84,6 @@ export class Life {
       backend: this.backend,
       world: this.world,
       bucket: this.bucket,
-      services: this.#workloads.flatMap(({ services }) => services),
       nodes,
       replicas,
       shards: random.pick([1, 2, 2]),
@@ -92,6 +91,7 @@ export class Life {
       workers: random.chance(4) ? [1, 2, 2] : [1],
       servesRedis: this.#workloads.some(({ name }) => name === 'redis'),
       ...this.#shape,
+      services: [...this.#workloads, this.#shape].flatMap(({ services = [] }) => services),
     })
     this.sites.push(site)
     this.tell(

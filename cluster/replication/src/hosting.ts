@@ -57,7 +57,8 @@ export class Hosting {
     const { host, shard } = this.#context
     if (role === this.#role) return
     this.#role = role
+    const { currentFence, leader } = this.#replica
     if (role === undefined) host.detach(shard)
-    else host.attach(shard, this.#replica.store, { role, epoch: this.#replica.currentFence.epoch })
+    else host.attach(shard, this.#replica.store, { role, epoch: currentFence.epoch, replication: leader?.progress })
   }
 }

@@ -36,6 +36,7 @@ export class HostedShard implements Shard {
   readonly store: Store
   readonly role: ShardRole['role']
   readonly epoch: number
+  readonly replication: ShardRole['replication']
   readonly clock: Clock
   readonly router: Router
   readonly signal: AbortSignal
@@ -55,11 +56,12 @@ export class HostedShard implements Shard {
   /** The commits that calls of the current turn share. */
   readonly #nextCommits = new Map<CommitLevel, Promise<void>>()
 
-  constructor(id: number, store: Store, { role, epoch }: ShardRole, options: ShardHostOptions) {
+  constructor(id: number, store: Store, { role, epoch, replication }: ShardRole, options: ShardHostOptions) {
     this.id = id
     this.store = store
     this.role = role
     this.epoch = epoch
+    this.replication = replication
     this.clock = options.clock
     this.router = options.router
     this.#onError = options.onError

@@ -11,6 +11,8 @@ export interface ShardRole {
   readonly role: 'leader' | 'follower'
   /** 0 outside a cluster. */
   readonly epoch: number
+  /** Only a leader in a cluster has this. Every voting replica has synced the log up to the position `durableOnAll`. */
+  readonly replication?: { readonly durableOnAll: number } | undefined
 }
 
 /** A shard in one role and epoch, and on a leader with one set of slots: a split restarts its services. */

@@ -71,6 +71,11 @@ export class Progress<Reply> {
     return this.#tick - this.#syncedTick > electionTicks
   }
 
+  /** The position up to which every voter has synced the log. */
+  get durableOnAll(): number {
+    return Math.min(...votersOf(this.#set).map((id) => this.durable(id)))
+  }
+
   durable(replica: ReplicaId): number {
     return this.#replicas.get(replica)?.durable ?? 0
   }
@@ -109,7 +114,7 @@ export class Progress<Reply> {
     return this.#take(({ level, position, round }) => {
       if (level === 'one') return position <= this.durable(this.#self)
       if (position > this.committed || round > this.confirmed) return false
-      return level === 'quorum' || votersOf(this.#set).every((id) => position <= this.durable(id))
+      return level === 'quorum' || position <= this.durableOnAll
     })
   }
 

@@ -3,8 +3,8 @@
  * work that is unacknowledged. A shard collects acknowledgements for a few seconds, and sends them once. If one is
  * lost, the record stays until its own expiry.
  *
- * Invariant: an acknowledgement leaves only after the write that ends the repeats has committed. In a cluster with
- * backups it also waits until that write is archived, because the shard may be restored without the others.
+ * Invariant: an acknowledgement leaves only after the write that ends the repeats has committed. In a cluster it
+ * also waits until every replica and the log archive have that write, because the shard may be recovered from any of them.
  */
 
 import { hour, second } from '@orbitkv/base'
@@ -25,6 +25,14 @@ interface Collected {
   readonly calls: string[]
 }
 
+interface Held {
+  readonly all: readonly Collected[]
+  readonly count: number
+  readonly committedAt: number
+  /** The log position that covers their writes, or 0 outside a cluster. */
+  readonly position: number
+}
+
 /**
  * How long after its time an acknowledged message is still refused from the receiver's own record. The receiver asks
  * the sender about an older message of which it has no record, so this does not depend on their clocks agreeing.
@@ -33,17 +41,17 @@ export const rememberedMs = 20 * second
 const collectMs = 5 * second
 /** This many acknowledgements are sent without further delay. */
 const collectedMax = 1000
-/** Beyond this many acknowledgements of one worker that wait for the log archive, the oldest are sent all the same. */
+/** Beyond this many acknowledgements of one worker that wait for a copy, the oldest are sent all the same. */
 const heldMax = 200_000
-/** How long a message is remembered if its acknowledgement cannot wait for the archive. */
-const unarchivedMs = hour
+/** How long a message is remembered if its acknowledgement cannot wait for every copy. */
+const uncopiedMs = hour
 const heldByWorker = new WeakMap<Router, { count: number }>()
 
 export class Acknowledgements {
   readonly #environment: Environment
   #collected = new Map<string, Collected>()
-  /** Committed, and waiting for the log archive. The oldest come first. */
-  readonly #held: { readonly all: readonly Collected[]; readonly count: number; readonly committedAt: number }[] = []
+  /** Committed, and waiting for a replica or the log archive. The oldest come first. */
+  readonly #held: Held[] = []
   readonly #heldInWorker: { count: number }
   #archivedAt = Number.POSITIVE_INFINITY
   #count = 0
@@ -97,8 +105,9 @@ export class Acknowledgements {
     this.#collected = new Map()
     this.#count = 0
     const count = all.reduce((sum, { messages, calls }) => sum + messages.size + calls.length, 0)
+    const position = shard.replication === undefined ? 0 : shard.store.log.head
     const hold = (): void => {
-      this.#held.push({ all, count, committedAt: shard.clock.now() })
+      this.#held.push({ all, count, committedAt: shard.clock.now(), position })
       this.#heldInWorker.count += count
       if (this.#isDraining || shard.signal.aborted) this.#releaseAll()
       else this.#release()
@@ -114,12 +123,13 @@ export class Acknowledgements {
   #release(isForced: boolean = this.#heldInWorker.count > heldMax): void {
     const { shard } = this.#environment
     if (shard.epoch > 0) this.#archivedAt = restorableUpTo(shard) ?? this.#archivedAt
-    const isArchived = this.#archivedAt > this.#held[0].committedAt
-    if (!isArchived && !isForced) return
-    const { all, count } = this.#held.shift()!
+    const [{ all, count, committedAt, position }] = this.#held
+    const isCopied = this.#archivedAt > committedAt && position <= (shard.replication?.durableOnAll ?? 0)
+    if (!isCopied && !isForced) return
+    this.#held.shift()
     this.#heldInWorker.count -= count
     // A receiver counts from the time of the message.
-    const timeMin = isArchived ? 0 : shard.clock.now() + unarchivedMs
+    const timeMin = isCopied ? 0 : shard.clock.now() + uncopiedMs
     for (const { receiver, messages: last, calls } of all) {
       const messages = Array.from(last.values(), (one) => ({ ...one, time: Math.max(one.time, timeMin) }))
       const request = { kind: 'acknowledge', ...receiver, messages, calls } as const
