@@ -2,7 +2,7 @@
 
 import type { Coordinator } from '@orbitkv/coordination'
 import type { ReplicaStorage, Report } from '@orbitkv/replication'
-import type { SlotMap } from '@orbitkv/routing'
+import type { SlotMap, SlotMapData } from '@orbitkv/routing'
 import type { Address, Clock, DiskMonitor, Network, RandomUint32 } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
 import type { Resources } from './capacity.ts'
@@ -37,11 +37,14 @@ export interface ShardPoint {
   readonly time: number
 }
 
-/** The cluster's backups, from which a recovery can restore one shard. Both methods throw the errors of a restore. */
+/**
+ * The cluster's backups, from which a recovery can restore one shard. Both methods throw the errors of a restore. `slots`
+ * is the cluster's slot map, which names the parent of a shard that the backups do not know yet.
+ */
 export interface ShardBackups {
-  newest(cluster: string, shard: number): Promise<ShardPoint>
+  newest(cluster: string, shard: number, slots?: SlotMapData): Promise<ShardPoint>
   /** Writes the newest state as a closed store at `path`. It resumes an interrupted call. */
-  restore(cluster: string, shard: number, path: string): Promise<void>
+  restore(cluster: string, shard: number, path: string, slots?: SlotMapData): Promise<void>
 }
 
 export interface NodeOptions extends ClientOptions {

@@ -5,7 +5,7 @@ import { type CommittedBatch, type HistoryStart, retryCold } from '@orbitkv/engi
 import { decodeShipped, type LogBase } from '@orbitkv/log'
 import { UpkeepJob } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
-import { historiesOf, isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
+import { findInheritance, historiesOf, isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
 
 /**
  * The last batch of a shard's log to which the backups can restore it. `starts` are the histories of that log. Resolves to
@@ -16,23 +16,37 @@ export async function findBranchPoint(
   shard: Shard,
   starts: readonly HistoryStart[],
 ): Promise<LogBase | undefined> {
+  const own = await search(source, shard, starts, { shard: shard.id, revision: Number.POSITIVE_INFINITY })
+  if (own !== undefined) return own
+  const inheritance = await findInheritance(source, shard.id)
+  return inheritance && search(source, shard, starts, inheritance)
+}
+
+/** Searches the backups of the shard `within`, up to its revision. */
+async function search(
+  source: Omit<RestoreSource, 'moment'>,
+  shard: Shard,
+  starts: readonly HistoryStart[],
+  within: { readonly shard: number; readonly revision: number },
+): Promise<LogBase | undefined> {
   const planAt = async (revision: number): Promise<PlannedStore | undefined> => {
     try {
-      const planned = await planStore({ ...source, moment: { revision } }, shard.id, [])
+      const moment = { revision: Math.min(revision, within.revision) }
+      const planned = await planStore({ ...source, moment }, within.shard, [])
       return planned?.fork === undefined && planned?.plan.last.histories !== undefined ? planned : undefined
     } catch (error) {
       if (!isAbsent(error)) throw error
       return undefined
     }
   }
-  const ends = (await historiesOf(source, shard.id)).flatMap(endsOf)
+  const ends = (await historiesOf(source, within.shard)).flatMap(endsOf)
   for (const { parent } of starts.toReversed()) {
     const archived = ends.reduce(
       (most, end) => (end.revision < parent.revision ? Math.max(most, end.revision) : most),
       0,
     )
     const planned = (await planAt(parent.revision)) ?? (await planAt(archived))
-    const shared = planned && (await lastShared(planned, shard, starts))
+    const shared = planned && (await lastShared(planned, shard, starts, within.revision))
     if (shared !== undefined && (await planAt(shared.revision)) !== undefined) return shared
   }
   return undefined
@@ -43,10 +57,12 @@ async function lastShared(
   { vault, plan }: PlannedStore,
   { store: { log }, clock, signal }: Shard,
   starts: readonly HistoryStart[],
+  revisionMax: number,
 ): Promise<LogBase | undefined> {
   const { storeId, files, parts = [] } = plan
   const epochs = log.epochs()
   const isShared = ({ position, revision, epoch }: CommittedBatch): boolean =>
+    revision <= revisionMax &&
     revision < starts.at(-1)!.revision &&
     epoch === (epochs.findLast(({ start }) => start <= position)?.epoch ?? 0) &&
     !starts.some((start) => start.parent.revision < revision && revision < start.revision)

@@ -4,6 +4,7 @@ import {
   type BackupRepository,
   backupErrors,
   endOf,
+  endsOf,
   type History,
   historyOf,
   holds,
@@ -16,12 +17,14 @@ import {
   seenIn,
 } from '@orbitkv/backup'
 import { hasCode, OrbitError } from '@orbitkv/base'
+import type { ShardPoint } from '@orbitkv/cluster'
 import { highestCut } from '@orbitkv/regions'
 import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, shardName, slotCount } from '@orbitkv/routing'
 import { readOwnership } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { BackupSet } from './catalog.ts'
 import { chooseBranch, type Start, startsIn } from './choose-branch.ts'
+import { lastOwning } from './last-owning.ts'
 import type { BackupTail } from './tail.ts'
 import type { BackupTarget } from './target.ts'
 import { assertNoLostNeeds, suspectEndOf, withoutAbandoned } from './unrecorded.ts'
@@ -49,6 +52,11 @@ export interface Fork {
   /** Of the last batch that the two shards share. */
   readonly revision: number
   readonly time: number
+}
+
+/** The last state in the backups of `shard` that has the slots of a shard which was later split off it. */
+export interface Inheritance extends ShardPoint {
+  readonly shard: number
 }
 
 /** @deprecated Use `cutAlone`, which also chooses the backups and lists the losses. */
@@ -117,6 +125,12 @@ export function parentOf(shard: number, { version, ranges }: SlotMapData): numbe
   return ranges.slice(0, Math.max(0, index)).findLast((range) => range.shard < shard)?.shard
 }
 
+/** The shards that were split off one, the latest first. */
+export function childrenOf(shard: number, set: BackupSet): SlotAssignment[] {
+  const slots = newestSlotsOf(set)
+  return slots?.ranges.filter((range) => parentOf(range.shard, slots) === shard) ?? []
+}
+
 /** The backups of each replica that has led a shard. */
 export function historiesOf({ repository, set }: Omit<RestoreSource, 'moment'>, shard: number): Promise<History[]> {
   const members = set.members.filter((member) => member.shard === shard)
@@ -169,16 +183,78 @@ export async function planStore(
     const plan = { ...planned.plan, ...seenIn(histories) }
     return { shard, directory, vault: planned.vault, plan, starts: startsIn(histories) }
   }
-  // While a cut is being agreed on, it may take a new shard back into the log of its parent.
-  const forkedAt = forkOf(histories, undefined)?.end.revision ?? 0
-  if (required.includes(shard) && moment !== undefined && 'revision' in moment && moment.revision < forkedAt) {
-    const parentShard = parentOf(shard, newestSlotsOf(set)!)!
-    const parent = (await planStore(source, parentShard, [parentShard]))!
-    return { shard, directory, vault: parent.vault, plan: { ...parent.plan, ...seenIn(histories) } }
+  // A cut that is being agreed on, or a recovery, may take a new shard back into the log of its parent.
+  if (required.includes(shard) && moment !== undefined && 'revision' in moment) {
+    const parent = await planShared({ ...source, moment }, shard, histories)
+    if (parent) return { shard, directory, vault: parent.vault, plan: { ...parent.plan, ...seenIn(histories) } }
   }
   // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
   // `slotsOf` fails because its slots have no owner.
   if (required.includes(shard) || shard >= serviceShardMin) throw failure
+  return undefined
+}
+
+/** Plans a revision from before a shard was split off. Resolves to undefined unless the backups show it to be one. */
+async function planShared(
+  source: RestoreSource & { readonly moment: { readonly revision: number } },
+  shard: number,
+  histories: readonly History[],
+): Promise<PlannedStore | undefined> {
+  const { revision } = source.moment
+  const plan = (ancestor: number): Promise<PlannedStore | undefined> => planStore(source, ancestor, [ancestor])
+  const forkedAt = forkOf(histories, undefined)?.end.revision ?? 0
+  const parent = revision < forkedAt && (await plan(parentOf(shard, newestSlotsOf(source.set)!)!))
+  if (parent) return parent
+  const inheritance = await findInheritance(source, shard)
+  return inheritance !== undefined && revision <= inheritance.revision ? plan(inheritance.shard) : undefined
+}
+
+/** Plans the newest state of a shard before a revision. Resolves to undefined if its backups have none. */
+export async function planBefore(
+  source: Omit<RestoreSource, 'moment'>,
+  shard: number,
+  before: number,
+): Promise<(PlannedStore & { readonly revision: number }) | undefined> {
+  const ends = (await historiesOf(source, shard)).flatMap(endsOf)
+  const archived = ends.reduce((most, { revision }) => (revision < before ? Math.max(most, revision) : most), -1)
+  for (const revision of [before - 1, archived]) {
+    const planned = await planStore({ ...source, moment: { revision } }, shard, [])
+    if (planned !== undefined) return { ...planned, revision }
+  }
+  return undefined
+}
+
+/** Searches the backups of a shard's parent, or of that one's parent if it has none from before the split. */
+export async function findInheritance(
+  source: Omit<RestoreSource, 'moment'>,
+  heir: number,
+  slots: SlotMapData | undefined = newestSlotsOf(source.set),
+): Promise<Inheritance | undefined> {
+  const range = slots?.ranges.find(({ shard }) => shard === heir)
+  if (slots === undefined || range === undefined) return undefined
+  for (let shard = parentOf(heir, slots); shard !== undefined; shard = parentOf(shard, slots)) {
+    const newest = await planStore({ ...source, moment: undefined }, shard, [])
+    let last = await searchBack(source, newest, range.first)
+    const start = newest?.starts?.find(({ revision }) => revision === last?.revision)
+    // A parent that was recovered after the split gave the slots up at once, and may have had less than its backups.
+    if (start !== undefined && start.revision < endOf(newest!.plan).revision)
+      last = (await searchBack(source, await planBefore(source, shard, start.revision), range.first)) ?? last
+    if (last !== undefined) return { shard, ...last }
+  }
+  return undefined
+}
+
+/** The last state that owns a slot, in a plan or in the backups before it. */
+async function searchBack(
+  source: Omit<RestoreSource, 'moment'>,
+  first: (PlannedStore & { readonly revision?: number }) | undefined,
+  slot: number,
+): Promise<ShardPoint | undefined> {
+  for (let planned = first; planned !== undefined; ) {
+    const last = await lastOwning(planned, slot, planned.revision ?? planned.fork?.revision)
+    if (last !== undefined) return last
+    planned = await planBefore(source, planned.shard, planned.plan.base.oldest.revision)
+  }
   return undefined
 }
 
@@ -209,9 +285,7 @@ async function planFromChild(
 ): Promise<Pick<PlannedStore, 'vault' | 'plan' | 'fork'> | undefined> {
   const { repository, set, moment } = source
   const wanted = moment !== undefined && 'revision' in moment ? moment.revision : undefined
-  const slots = newestSlotsOf(set)
-  // In slot order, the latest split comes first.
-  for (const child of slots?.ranges.filter((range) => parentOf(range.shard, slots) === shard) ?? []) {
+  for (const child of childrenOf(shard, set)) {
     const histories = await historiesOf(source, child.shard)
     const end = forkOf(histories, wanted === undefined ? moment : undefined)?.end
     if (end === undefined || end.revision < revisionSeen) continue

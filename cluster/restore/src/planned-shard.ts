@@ -4,7 +4,6 @@
  */
 
 import {
-  endsOf,
   holds,
   isBeingRestored,
   type Moment,
@@ -20,7 +19,17 @@ import { foreignSlotDeletes, ownershipChange, readOwnership, slotKeyspacesOf } f
 import type { Store } from '@orbitkv/store'
 import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
 import type { ShardContents } from './cluster/records.ts'
-import { claimsOf, forkOf, historiesOf, type PlannedStore, planStore, type RestoreSource, slotMapOf } from './plan.ts'
+import {
+  childrenOf,
+  claimsOf,
+  forkOf,
+  historiesOf,
+  type PlannedStore,
+  planBefore,
+  planStore,
+  type RestoreSource,
+  slotMapOf,
+} from './plan.ts'
 import { BackupTail } from './tail.ts'
 
 /** The machine that restores. */
@@ -59,10 +68,8 @@ export class PlannedShard {
   /** Chooses the newest state that is older than the planned base backup. Resolves to false if there is none. */
   async planOlder(): Promise<boolean> {
     const { revisionMin } = await this.tail()
-    if (await this.#plan({ revision: revisionMin - 1 }, [])) return true
-    const ends = (await historiesOf(this.#source, this.shard)).flatMap(endsOf)
-    const revision = ends.reduce((most, end) => (end.revision < revisionMin ? Math.max(most, end.revision) : most), -1)
-    return this.#plan({ revision }, [])
+    const older = await planBefore(this.#source, this.shard, revisionMin)
+    return this.#choose(older, older && { revision: older.revision })
   }
 
   /** When the shard was split off, if its archive shows that this was before the restore point. */
@@ -94,9 +101,13 @@ export class PlannedShard {
     this.planned = undefined
   }
 
+  protected emptyTail(plan: RestorePlan): BackupTail {
+    return new BackupTail(this.shard, plan, this.planned!.fork, childrenOf(this.shard, this.#source.set))
+  }
+
   protected async readTail(): Promise<BackupTail> {
-    const { vault, plan, moment, fork } = this.planned!
-    const tail = new BackupTail(this.shard, plan, fork)
+    const { vault, plan, moment } = this.planned!
+    const tail = this.emptyTail(plan)
     const last = moment !== undefined && 'revision' in moment ? moment.revision : Number.POSITIVE_INFINITY
     for await (const batches of readLog(vault, plan)) {
       for (const batch of batches) if (batch.revision <= last) tail.add([batch])
@@ -105,7 +116,10 @@ export class PlannedShard {
   }
 
   async #plan(moment: Moment, required: readonly number[]): Promise<boolean> {
-    const store = await planStore({ ...this.#source, moment }, this.shard, required)
+    return this.#choose(await planStore({ ...this.#source, moment }, this.shard, required), moment)
+  }
+
+  #choose(store: PlannedStore | undefined, moment: Moment): boolean {
     if (store === undefined) return false
     this.planned = {
       ...store,
@@ -193,7 +207,7 @@ export class StagedShard extends PlannedShard {
 
   protected override async readTail(): Promise<BackupTail> {
     const staged = await this.#stage()
-    return new BackupTail(this.shard, staged.plan, this.planned!.fork).add(staged.batches())
+    return this.emptyTail(staged.plan).add(staged.batches())
   }
 
   async #stage(): Promise<StagedRestore> {

@@ -13,7 +13,7 @@ import { hasCode } from '@orbitkv/base'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { BackupSet } from './catalog.ts'
 import { cutAlone } from './cut.ts'
-import { type PlannedStore, planStore, slotMapOf } from './plan.ts'
+import { newestSlotsOf, type PlannedStore, planStore, slotMapOf } from './plan.ts'
 import { PlannedShard } from './planned-shard.ts'
 import type { BackupTarget } from './target.ts'
 
@@ -63,6 +63,8 @@ export async function neededFrom(
 async function plansBefore(repository: BackupTarget, set: BackupSet, keepFrom: number): Promise<PlannedStore[]> {
   const ofKeys = set.members.filter(({ shard }) => shard < serviceShardMin)
   const membersByShard = Map.groupBy(ofKeys, ({ shard }) => shard)
+  // A new shard may have written nothing to the target, and its keys are then only in its parent's backups.
+  for (const { shard } of newestSlotsOf(set)?.ranges ?? []) membersByShard.set(shard, membersByShard.get(shard) ?? [])
   const base = slotMapOf(set)
   if (base === undefined || membersByShard.size < 2) return []
   const young: number[] = []

@@ -4,7 +4,7 @@ import type { RestorePlan } from '@orbitkv/backup'
 import type { ShardPoint } from '@orbitkv/cluster'
 import type { CommittedBatch } from '@orbitkv/engine'
 import { holdsUserData, type Need, NeedScanner, type ShardTail } from '@orbitkv/regions'
-import { type SlotRange, serviceShardMin } from '@orbitkv/routing'
+import { type SlotAssignment, type SlotRange, serviceShardMin, slotCount } from '@orbitkv/routing'
 import { ownershipKeyspace } from '@orbitkv/shard'
 import type { Fork } from './plan.ts'
 import { slotsIn } from './shard-state.ts'
@@ -17,6 +17,8 @@ interface Boundary {
   writtenAt?: number
 }
 
+const allSlots: SlotRange = { first: 0, last: slotCount - 1 }
+
 export class BackupTail implements ShardTail {
   readonly shard: number
   readonly plan: RestorePlan
@@ -26,16 +28,19 @@ export class BackupTail implements ShardTail {
   epoch = 0
   readonly #scanner: NeedScanner
   readonly #fork: Fork | undefined
+  readonly #children: readonly SlotAssignment[]
   /** By revision. */
   readonly #boundaries = new Map<number, Boundary>()
   /** The boundaries that no user's write has followed yet. */
   #unwritten: Boundary[] = []
-  readonly #owned: { readonly revision: number; readonly slots: SlotRange }[] = []
+  readonly #owned: { readonly revision: number; readonly slots: SlotRange; readonly isNarrower?: boolean }[] = []
   #time: number
   /** The first user's write in the log that does not come from the shard's parent. */
   #firstWrite: ShardPoint | undefined
 
-  constructor(shard: number, plan: RestorePlan, fork?: Fork) {
+  /** `children` are the shards that were split off this one. */
+  constructor(shard: number, plan: RestorePlan, fork?: Fork, children: readonly SlotAssignment[] = []) {
+    this.#children = children
     this.#fork = fork
     this.shard = shard
     this.plan = plan
@@ -55,13 +60,13 @@ export class BackupTail implements ShardTail {
       const { revision, time } = batch
       const needCount = this.needs.length
       this.#scanner.add(batch)
+      for (const record of batch.records) {
+        if (record.keyspace === ownershipKeyspace) this.#addOwned(revision, slotsIn(this.shard, record))
+      }
       if (this.needs.length > needCount) {
         const boundary = { time, timeBefore: this.#time }
         this.#boundaries.set(revision, boundary)
         this.#unwritten.push(boundary)
-      }
-      for (const record of batch.records) {
-        if (record.keyspace === ownershipKeyspace) this.#owned.push({ revision, slots: slotsIn(this.shard, record) })
       }
       if (this.#fork?.revision === revision) this.#completeSplit(this.#fork)
       if (this.#scanner.forkedAt === revision) this.#firstWrite = undefined
@@ -77,6 +82,17 @@ export class BackupTail implements ShardTail {
     return this
   }
 
+  /** A shard that is recovered to before a split gives up the slots without a freeze, and then needs their owners too. */
+  #addOwned(at: number, slots: SlotRange): void {
+    const { shardState } = this.plan.base
+    const before = this.#owned.at(-1)?.slots ?? (shardState && (shardState.slots ?? allSlots)) ?? slots
+    const heirs = this.#children.filter(({ first }) => slots.last < first && first <= before.last)
+    this.#owned.push({ revision: at, slots, isNarrower: heirs.length > 0 })
+    for (const { shard } of heirs) this.#scanner.needs.push({ at, shard, revision: 1 })
+    // A need of the shard itself marks the end of a split, so that the others are not taken for a transaction's.
+    if (heirs.length > 0) this.#scanner.needs.push({ at, shard: this.shard, revision: at })
+  }
+
   /** The log ends with the freeze, but the new shard's backups prove its outcome. */
   #completeSplit({ child, revision }: Fork): void {
     const others = this.needs.filter(({ at, shard }) => at < revision || shard !== this.shard)
@@ -87,7 +103,8 @@ export class BackupTail implements ShardTail {
   /** The slots that the shard owns at a revision. Undefined if nothing shows that it has been part of a split. */
   slotsAt(revision: number): SlotRange | undefined {
     // A split begins with a record that changes no slots, so the first record also tells what was owned before it.
-    const record = this.#owned.findLast((one) => one.revision <= revision) ?? this.#owned[0]
+    const first = this.#owned[0]?.isNarrower ? undefined : this.#owned[0]
+    const record = this.#owned.findLast((one) => one.revision <= revision) ?? first
     return record?.slots ?? this.plan.base.shardState?.slots
   }
 

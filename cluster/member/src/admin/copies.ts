@@ -31,7 +31,7 @@ export function serveCopies(options: CopiesOptions): void {
     salvage(options, shard, dryRun),
   )
   workers.handleShard('backup-point', Number, (shard: number) =>
-    options.backups?.newest(client.peers.name.cluster!, shard),
+    options.backups?.newest(client.peers.name.cluster!, shard, client.metadata.cluster?.slots),
   )
   // A command that is run again waits for the download of the first.
   workers.handleShard<[number, NewSource]>('restart', shardOf, ([shard, source]) =>
@@ -67,7 +67,7 @@ async function restart(options: CopiesOptions, shard: number, source: NewSource)
   const supervisor = options.supervise(shard)
   await supervisor.open()
   const path = `${options.path}/replicas/${shard}/restoring`
-  if (source === 'backup') await options.backups!.restore(client.config.id, shard, path)
+  if (source === 'backup') await options.backups!.restore(client.config.id, shard, path, client.config.slots)
   else {
     await storage.remove(path)
     await (await storage.open(shard, path, true)).close()
