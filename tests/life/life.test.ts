@@ -13,7 +13,10 @@ const { simulateLife } = await import('./simulate.ts')
 const { drills } = await import('./drills.ts')
 
 for (const seed of seedsFor('life', {
-  kept: [27, 562, 4252, 4492, 4689, 6328, 6483, 6519, 6522, 6613, 7386, 7430, 7904, 7992, 12066, 12150, 12674, 13373],
+  kept: [
+    27, 562, 4252, 4492, 4689, 6328, 6483, 6519, 6522, 6613, 7386, 7430, 7904, 7992, 12066, 12150, 12674, 13373, 15120,
+    15204,
+  ],
   fresh: 2,
 })) {
   test(`the operator keeps the data through ten steps, seed ${seed}`, async () => {

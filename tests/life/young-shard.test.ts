@@ -107,15 +107,17 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
       }, shape))
   }
 
-  test(`a restore on ${backend} has the keys of a new shard if only its parent was recovered`, () =>
-    withLife(async (life) => {
-      await backUp(life)
-      life.bucket.refused = /^shard/
-      await split(life, 0, 4096)
-      await loseDisk(life)
-      await assert.rejects(recover(life, { 0: 'backup' }), /--restore 1 /)
-      await life.clock.sleep(archiveDelayMs)
-      await restore(life)
-      await settle(life)
-    }, shape))
+  for (const recovered of [{ 0: 'backup' }, { 0: 'backup', 1: 'backup' }] as const)
+    test(`a restore on ${backend} has the keys of two new shards after a recovery of ${Object.keys(recovered)}`, () =>
+      withLife(async (life) => {
+        await backUp(life)
+        life.bucket.refused = /^shard/
+        await split(life, 0, 4096)
+        await split(life, 1, 8192)
+        await loseDisk(life)
+        await assert.rejects(recover(life, recovered), /--restore (1,)?2 /)
+        await life.clock.sleep(archiveDelayMs)
+        await restore(life)
+        await settle(life)
+      }, shape))
 }

@@ -5,7 +5,8 @@ import { type CommittedBatch, type HistoryStart, retryCold } from '@orbitkv/engi
 import { decodeShipped, type LogBase } from '@orbitkv/log'
 import { UpkeepJob } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
-import { findInheritance, historiesOf, isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
+import { findInheritance } from './inheritance.ts'
+import { historiesOf, isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
 
 /**
  * The last batch of a shard's log to which the backups can restore it. `starts` are the histories of that log. Resolves to
@@ -29,11 +30,14 @@ async function search(
   starts: readonly HistoryStart[],
   within: { readonly shard: number; readonly revision: number },
 ): Promise<LogBase | undefined> {
+  // A parent may itself have been recovered from its own parent's backups.
+  const required = within.shard === shard.id ? [] : [within.shard]
   const planAt = async (revision: number): Promise<PlannedStore | undefined> => {
     try {
       const moment = { revision: Math.min(revision, within.revision) }
-      const planned = await planStore({ ...source, moment }, within.shard, [])
-      return planned?.fork === undefined && planned?.plan.last.histories !== undefined ? planned : undefined
+      // Once the branch is written, a restore no longer takes this shard from a backup of its child.
+      const planned = await planStore({ ...source, moment, ignoresChildren: true }, within.shard, required)
+      return planned?.plan.last.histories !== undefined ? planned : undefined
     } catch (error) {
       if (!isAbsent(error)) throw error
       return undefined

@@ -15,7 +15,7 @@
 import { createHash } from 'node:crypto'
 import { backupErrors, readLog } from '@orbitkv/backup'
 import { highestCut, type Need, type ShardTail } from '@orbitkv/regions'
-import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
+import { type SlotAssignment, type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { ShardProposal } from './cluster/records.ts'
 import { describeOrphan, jumpsBefore, orphansOf } from './orphans.ts'
 import type { PlannedStore } from './plan.ts'
@@ -125,10 +125,11 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
   if (unfinished.length > 0) return unfinished.filter((shard) => !own.some((one) => one.shard === shard))
 
   const contents = Array.from(proposals, ([shard, proposal]) => ({ shard, ...proposal.contents! }))
-  const slots = slotsOf(
-    contents.flatMap(({ claims }) => claims),
-    where,
-  )
+  const claims = contents.flatMap((one) => one.claims)
+  const unsplit = [...proposals.keys()].filter((shard) => isBeforeItsSplit(shard, claims, options.base))
+  for (const one of own.filter(({ shard }) => unsplit.includes(shard))) await drop(options, one)
+  if (unsplit.length > 0) return unsplit
+  const slots = slotsOf(claims, where)
   // A shard is dropped if its parent's backup lacks the split. Others may have depended on it, so the rounds start again.
   const incomplete = [...proposals.keys()].filter((shard) => shard < serviceShardMin && !slots.shards.includes(shard))
   for (const one of own.filter(({ shard }) => incomplete.includes(shard))) await drop(options, one)
@@ -144,6 +145,13 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
     orphanedBy ? describeOrphan(shard, orphanedBy) : [],
   )
   return { revisions, held, losses, warnings, slots, decided: new Set(contents.flatMap(({ decided }) => decided)) }
+}
+
+/** Whether a new shard is cut at a state that it has from its parent, in which it has no slots of its own yet. */
+function isBeforeItsSplit(shard: number, claims: readonly SlotAssignment[], base: SlotMap): boolean {
+  if (shard >= serviceShardMin || base.shards.includes(shard)) return false
+  const own = claims.find((claim) => claim.shard === shard)
+  return own === undefined || claims.some((other) => other.shard < shard && other.first === own.first)
 }
 
 /** Lowers this node's proposals as far as those of the others require. */

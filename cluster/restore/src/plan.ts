@@ -17,7 +17,6 @@ import {
   seenIn,
 } from '@orbitkv/backup'
 import { hasCode, OrbitError } from '@orbitkv/base'
-import type { ShardPoint } from '@orbitkv/cluster'
 import { highestCut } from '@orbitkv/regions'
 import { type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin, shardName, slotCount } from '@orbitkv/routing'
 import { readOwnership } from '@orbitkv/shard'
@@ -34,6 +33,8 @@ export interface RestoreSource {
   readonly repository: BackupTarget
   readonly set: BackupSet
   readonly moment: Moment
+  /** If set, no shard is planned from the backups of one that was split off it. */
+  readonly ignoresChildren?: boolean
 }
 
 export interface PlannedStore {
@@ -52,11 +53,6 @@ export interface Fork {
   /** Of the last batch that the two shards share. */
   readonly revision: number
   readonly time: number
-}
-
-/** The last state in the backups of `shard` that has the slots of a shard which was later split off it. */
-export interface Inheritance extends ShardPoint {
-  readonly shard: number
 }
 
 /** @deprecated Use `cutAlone`, which also chooses the backups and lists the losses. */
@@ -123,6 +119,17 @@ export function parentOf(shard: number, { version, ranges }: SlotMapData): numbe
   if (shard <= ranges.length - version) return undefined
   const index = ranges.findIndex((range) => range.shard === shard)
   return ranges.slice(0, Math.max(0, index)).findLast((range) => range.shard < shard)?.shard
+}
+
+/** A shard's parent, that one's parent, and so on. Each once owned `slot`, the shard's first. */
+export function* ancestorsOf(
+  shard: number,
+  slots: SlotMapData | undefined,
+): Iterable<{ ancestor: number; slot: number }> {
+  const range = slots?.ranges.find((one) => one.shard === shard)
+  if (slots === undefined || range === undefined) return
+  for (let ancestor = parentOf(shard, slots); ancestor !== undefined; ancestor = parentOf(ancestor, slots))
+    yield { ancestor, slot: range.first }
 }
 
 /** The shards that were split off one, the latest first. */
@@ -201,12 +208,16 @@ async function planShared(
   histories: readonly History[],
 ): Promise<PlannedStore | undefined> {
   const { revision } = source.moment
-  const plan = (ancestor: number): Promise<PlannedStore | undefined> => planStore(source, ancestor, [ancestor])
+  const slots = newestSlotsOf(source.set)
   const forkedAt = forkOf(histories, undefined)?.end.revision ?? 0
-  const parent = revision < forkedAt && (await plan(parentOf(shard, newestSlotsOf(source.set)!)!))
-  if (parent) return parent
-  const inheritance = await findInheritance(source, shard)
-  return inheritance !== undefined && revision <= inheritance.revision ? plan(inheritance.shard) : undefined
+  for (const { ancestor, slot } of ancestorsOf(shard, slots)) {
+    const planned = await planStore(source, ancestor, [])
+    if (planned === undefined) continue
+    // After the split, the two shards use the same revisions for different writes.
+    const isBeforeFork = revision < forkedAt && ancestor === parentOf(shard, slots!)
+    if (isBeforeFork || (await lastOwning(planned, slot, revision))?.revision === revision) return planned
+  }
+  return undefined
 }
 
 /** Plans the newest state of a shard before a revision. Resolves to undefined if its backups have none. */
@@ -220,40 +231,6 @@ export async function planBefore(
   for (const revision of [before - 1, archived]) {
     const planned = await planStore({ ...source, moment: { revision } }, shard, [])
     if (planned !== undefined) return { ...planned, revision }
-  }
-  return undefined
-}
-
-/** Searches the backups of a shard's parent, or of that one's parent if it has none from before the split. */
-export async function findInheritance(
-  source: Omit<RestoreSource, 'moment'>,
-  heir: number,
-  slots: SlotMapData | undefined = newestSlotsOf(source.set),
-): Promise<Inheritance | undefined> {
-  const range = slots?.ranges.find(({ shard }) => shard === heir)
-  if (slots === undefined || range === undefined) return undefined
-  for (let shard = parentOf(heir, slots); shard !== undefined; shard = parentOf(shard, slots)) {
-    const newest = await planStore({ ...source, moment: undefined }, shard, [])
-    let last = await searchBack(source, newest, range.first)
-    const start = newest?.starts?.find(({ revision }) => revision === last?.revision)
-    // A parent that was recovered after the split gave the slots up at once, and may have had less than its backups.
-    if (start !== undefined && start.revision < endOf(newest!.plan).revision)
-      last = (await searchBack(source, await planBefore(source, shard, start.revision), range.first)) ?? last
-    if (last !== undefined) return { shard, ...last }
-  }
-  return undefined
-}
-
-/** The last state that owns a slot, in a plan or in the backups before it. */
-async function searchBack(
-  source: Omit<RestoreSource, 'moment'>,
-  first: (PlannedStore & { readonly revision?: number }) | undefined,
-  slot: number,
-): Promise<ShardPoint | undefined> {
-  for (let planned = first; planned !== undefined; ) {
-    const last = await lastOwning(planned, slot, planned.revision ?? planned.fork?.revision)
-    if (last !== undefined) return last
-    planned = await planBefore(source, planned.shard, planned.plan.base.oldest.revision)
   }
   return undefined
 }
@@ -285,7 +262,7 @@ async function planFromChild(
 ): Promise<Pick<PlannedStore, 'vault' | 'plan' | 'fork'> | undefined> {
   const { repository, set, moment } = source
   const wanted = moment !== undefined && 'revision' in moment ? moment.revision : undefined
-  for (const child of childrenOf(shard, set)) {
+  for (const child of source.ignoresChildren ? [] : childrenOf(shard, set)) {
     const histories = await historiesOf(source, child.shard)
     const end = forkOf(histories, wanted === undefined ? moment : undefined)?.end
     if (end === undefined || end.revision < revisionSeen) continue

@@ -4,7 +4,8 @@ import { backupErrors, endOf, isBeingRestored, stageRestore } from '@orbitkv/bac
 import type { ShardBackups, ShardPoint } from '@orbitkv/cluster'
 import type { SlotMapData } from '@orbitkv/routing'
 import { pickSet } from './catalog.ts'
-import { findInheritance, isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
+import { findInheritance } from './inheritance.ts'
+import { isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
 import type { RestoreMachine } from './planned-shard.ts'
 import type { BackupTarget } from './target.ts'
 
