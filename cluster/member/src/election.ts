@@ -68,6 +68,13 @@ export async function pollVoters(
   return poll()
 }
 
+/** Whether a voter answers that it has a leader. The record goes on naming one after all of them are lost. */
+export async function isLed(scope: ShardScope, record: ShardRecord): Promise<boolean> {
+  const showsLeader = ({ statuses }: Poll): boolean =>
+    statuses.some(({ hasLeader, fence }) => hasLeader && fence.epoch >= record.epoch)
+  return showsLeader(await pollVoters(scope, record, showsLeader))
+}
+
 /** The nodes of the voters that could lead and have no obstacle. */
 export function soundNodes(record: ShardRecord, statuses: readonly ReplicaStatus[]): string[] {
   return statuses

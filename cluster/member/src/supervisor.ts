@@ -21,6 +21,7 @@ import { type ClusterClient, isNamedIn, voterNodes } from './client.ts'
 import {
   elect,
   isCurrent,
+  isLed,
   leaderless,
   needsElection,
   type Poll,
@@ -364,8 +365,11 @@ export class Supervisor implements ShardScope {
     // A standby opens its replicas without the supervisor, and they stay open through a promotion.
     this.#hasFiles ||= replica.isOpen
     if (!this.#hasFiles || this.#record?.leader === undefined) return
-    // A replica that is ahead of its record stays open, for recovery.
-    if (replica.epoch <= this.#record.epoch) await replica.close()
+    // A replica stays open for recovery if it is ahead of its record, or may be the last copy.
+    if (replica.epoch <= this.#record.epoch) {
+      if (!(await isLed(this, this.#record))) return
+      await replica.close()
+    }
     // A closed replica cannot be promoted. If the refreshed shard record omits it, it is safe to delete.
     await this.client.metadata.refresh()
     const record = this.#record

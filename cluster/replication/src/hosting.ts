@@ -46,11 +46,13 @@ export class Hosting {
     this.#serveAs(undefined)
   }
 
-  /** Whether a forced recovery went on without the replica, which may therefore hold lost writes. */
+  /** Whether the shard went on without the replica, which is therefore stale, and after a recovery may hold lost writes. */
   #isAbandoned(): boolean {
     const record = this.#record()
-    const { id, currentFence } = this.#replica
-    return record !== undefined && currentFence.epoch < (record.forcedAt ?? 0) && !votersOf(record).includes(id)
+    const { id, currentFence, leader } = this.#replica
+    // A leader that has removed itself serves until it has handed over.
+    const epochMin = leader === undefined ? record?.epoch : record?.forcedAt
+    return record !== undefined && currentFence.epoch < (epochMin ?? 0) && !votersOf(record).includes(id)
   }
 
   #serveAs(role: Role): void {
