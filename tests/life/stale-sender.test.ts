@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
 import { defineActor } from '@orbitkv/actors/api'
 import { minute, second } from '@orbitkv/base'
-import { recoverCluster } from '@orbitkv/cluster'
+import { recoverCluster, requestSplit, requestTransfer } from '@orbitkv/cluster'
 import type { Machine } from '@orbitkv/simulation'
 import type { Life } from './life.ts'
 import { withLife } from './with-life.ts'
@@ -32,12 +32,15 @@ const Account = defineActor({
 })
 const registry = Registry.fromExports({ Account })
 
+type Scenario = (life: Life, stale: Machine) => Promise<void>
+
 /** Delivers a payment while one replica, which has it in the sender's outbox, is switched off. */
-function withStaleReplica(scenario: (life: Life, stale: Machine) => Promise<void>): Promise<void> {
+function withStaleReplica(scenario: Scenario, prepare?: (life: Life) => Promise<void>): Promise<void> {
   const shape = { nodes: 3, replicas: 3, shards: 2, services: [actorService({ registry })] }
   return withLife(async (life) => {
     const { primary: site, clock } = life
-    const stale = site.machines.find((one) => site.shards.every((shard) => site.cluster.leaderOf(shard) !== one))!
+    await prepare?.(life)
+    const stale = site.machines.find((one) => [0, 1].every((shard) => site.cluster.leaderOf(shard) !== one))!
     delivery = Promise.withResolvers()
     await call(life, senderId, 'pay')
     await clock.sleep(second)
@@ -54,16 +57,35 @@ function call({ primary, clock }: Life, id: string, method: 'pay' | 'payments'):
   return primary.cluster.leaderOf(0)!.request((router) => gateway(router).get(Account, id)[method]())
 }
 
-test('a sender that is recovered from a stale replica repeats no message', () =>
+const assertNoRepeat: Scenario = async (life, stale) => {
+  const { primary: site, clock } = life
+  for (const machine of site.machines) if (machine !== stale) machine.wipe()
+  site.switchOn(stale)
+  site.cluster.heal()
+  await clock.sleep(8 * second)
+  await recoverCluster(site.connect(), { peers: [], acceptDataLoss: true, sources: new Map([[1, 'backup']]) })
+  await clock.sleep(10 * second)
+  assert.equal(await call(life, receiverId, 'payments'), 1)
+}
+
+test('a sender that is recovered from a stale replica repeats no message', () => withStaleReplica(assertNoRepeat))
+
+test('it repeats none if a split has restarted its services', () =>
+  withStaleReplica(assertNoRepeat, async ({ primary, clock }) => {
+    await requestSplit(primary.connect(), { parent: 0, first: 8000 })
+    await clock.sleep(10 * second)
+  }))
+
+test('it repeats none if its leader has changed meanwhile', () =>
   withStaleReplica(async (life, stale) => {
     const { primary: site, clock } = life
-    for (const machine of site.machines) if (machine !== stale) machine.wipe()
-    site.switchOn(stale)
-    site.cluster.heal()
-    await clock.sleep(8 * second)
-    await recoverCluster(site.connect(), { peers: [], acceptDataLoss: true, sources: new Map([[1, 'backup']]) })
-    await clock.sleep(10 * second)
-    assert.equal(await call(life, receiverId, 'payments'), 1)
+    const next = site.machines.find((one) => one !== stale && one !== site.cluster.leaderOf(0))!
+    const client = site.connect()
+    await client.metadata.refresh()
+    await requestTransfer(client, 0, next.name)
+    await clock.sleep(30 * second)
+    assert.equal(site.cluster.leaderOf(0), next)
+    await assertNoRepeat(life, stale)
   }))
 
 test('the receiver forgets the message once the replica has caught up', () =>

@@ -336,6 +336,12 @@ drill(
   },
 )
 
+drill('a plan says that the target has no backup, since it may be the wrong one', {}, async (d) => {
+  await d.loseMajority(() => d.put('lost'))
+  await assert.rejects(d.recover(false), { code: 'cluster.majority_lost' })
+  assert.match(d.plans[0].noBackupReason!, /\/target/)
+})
+
 drill('a recovery that is recorded late keeps watches and old revisions', {}, async (d) => {
   await d.put('kept')
   const survivor = await d.loseMajority(() => d.put('lost'))

@@ -43,6 +43,8 @@ export interface ForcedPlan {
   readonly losses: readonly string[]
   /** The newest backup, if it reaches further than the source. */
   readonly backup?: ShardPoint | undefined
+  /** Why no backup was found. A target that is wrong, or is not mounted, looks like one without backups. */
+  readonly noBackupReason?: string
   /** Present if it reaches further than the source. */
   readonly standby?: StandbyCopy
 }
@@ -104,20 +106,29 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
   const { best, problems } = await bestCopy({ ...scope, nodes }, mayExist)
   const revisionLogged = best?.revisionLogged ?? best?.revision ?? 0
   const unread = backup === undefined && mayExist ? [`a backup may reach further, but cannot be read: ${problem}`] : []
+  const unfound = problem !== undefined && !mayExist && { noBackupReason: problem }
   if (source === 'nothing' || (source === 'backup' && backup !== undefined)) {
     const point = source === 'backup' ? backup! : { revision: 0 }
     const losses = [source === 'backup' ? 'all later writes' : 'all of its data', ...problems, ...unread]
     if (best !== undefined && revisionLogged > point.revision)
       losses.push(`the copy on ${best.holder.node}, which reaches revision ${revisionLogged}`)
     return {
-      plan: { id, source, node: host.node, ...point, losses, backup: source === 'nothing' ? backup : undefined },
+      plan: {
+        id,
+        source,
+        node: host.node,
+        ...point,
+        losses,
+        ...unfound,
+        backup: source === 'nothing' ? backup : undefined,
+      },
       prepare: () => client.peers.call(host.record.endpoints.peer, 'restart', [id, source]),
     }
   }
   if (best !== undefined && best.head.position > 0 && source !== undefined) {
     const advice = mayExist
       ? `its backup cannot be read (${problem}); run the command again once it can, or leave out --restore`
-      : `no backup (${problem}); leave out --restore`
+      : `no backup (${problem}); check backup.target, or leave out --restore`
     throw clusterErrors.cannot_recover({
       reason: `shard ${id} is not lost, so it keeps its data: it has a copy on ${best.holder.node}, and ${advice}`,
     })
@@ -137,6 +148,7 @@ async function chooseStart(scope: ForcedScope, source?: NewSource): Promise<Forc
       time: best.time,
       ...(revisionLogged > best.revision && { revisionLogged }),
       losses: [...(best.head.position === 0 ? ['all of its data'] : tail), ...best.losses, ...problems, ...unread],
+      ...unfound,
       backup: backup !== undefined && backup.revision > best.revision ? backup : undefined,
     },
     prepare: () => salvage(client, best.holder, id, false),

@@ -4,7 +4,8 @@
  * lost, the record stays until its own expiry.
  *
  * Invariant: an acknowledgement leaves only after the write that ends the repeats has committed. In a cluster it
- * also waits until every replica and the log archive have that write, because the shard may be recovered from any of them.
+ * also waits until every voting replica and the log archive have that write, because the shard may be recovered from
+ * any of them.
  */
 
 import { hour, second } from '@orbitkv/base'

@@ -21,13 +21,14 @@ export async function recover(context: Context, client: ClusterClient): Promise<
   const note = (lines: readonly string[]): void => {
     for (const line of lines) notes.line(escapeBytes(Buffer.from(line)))
   }
+  const acceptDataLoss = args.on('accept-data-loss')
   const recovered: ShardRecovery[] = []
   try {
     const shards = await recoverCluster(client, {
       peers: configuredPeers(config),
-      acceptDataLoss: args.on('accept-data-loss'),
+      acceptDataLoss,
       sources: sourcesOf(context),
-      onForced: (plans) => note(plans.flatMap(planLines)),
+      onForced: (plans) => note(plans.flatMap((plan) => planLines(plan, acceptDataLoss))),
       onLost: (shards) => note(shards.flatMap(lostLines)),
       onRecovered: (shard) => recovered.push(shard),
     })
@@ -55,8 +56,8 @@ function sourcesOf({ args }: Context): Map<number, NewSource> {
   return sources
 }
 
-function planLines(plan: ForcedPlan): string[] {
-  const { id, source, node, losses, revisionLogged } = plan
+function planLines(plan: ForcedPlan, isAccepted: boolean): string[] {
+  const { id, source, node, losses, revisionLogged, noBackupReason } = plan
   const start = {
     replica: `from the copy on ${node}, at ${pointText(plan)}`,
     backup: `from its backup, at ${pointText(plan)}, on ${node}`,
@@ -70,8 +71,12 @@ function planLines(plan: ForcedPlan): string[] {
     ...losses.map((loss) => `  lost: ${loss}`),
     ...(source === 'nothing' || id >= serviceShardMin
       ? []
-      : ['  Any actors of this shard may repeat the steps and messages of the lost writes.']),
-    ...backupLines(plan),
+      : [
+          '  Any actors of this shard may repeat the steps and messages of the lost writes.',
+          '  The messages that they took in those writes may not be sent again.',
+        ]),
+    ...(noBackupReason === undefined ? [] : [`  No backup was found: ${noBackupReason}.`]),
+    ...(isAccepted ? unusedBackupLines(plan) : backupLines(plan)),
     ...standbyLines(plan),
   ]
 }
@@ -87,6 +92,13 @@ function lostLines(shard: LostShard): string[] {
 function backupLines({ id, backup }: ForcedPlan | LostShard): string[] {
   if (backup === undefined) return []
   return [`  Its backup reaches ${pointText(backup)}; to start from that, add --restore ${shardName(id)}.`]
+}
+
+/** Once the shard serves again, `--restore` is refused. */
+function unusedBackupLines({ backup }: ForcedPlan): string[] {
+  if (backup === undefined) return []
+  const remedy = `to read those writes, run orbit restore --at ${new Date(backup.time).toISOString()} into a new directory`
+  return [`  Its backup reaches ${pointText(backup)}, and is not used; ${remedy}.`]
 }
 
 function standbyLines({ standby }: ForcedPlan | LostShard): string[] {
