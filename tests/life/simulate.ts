@@ -10,7 +10,7 @@ import type { Drill } from './drills.ts'
 import { Life } from './life.ts'
 import { watchArchives } from './oracle.ts'
 import { settle } from './settle.ts'
-import { closingStep, steps } from './steps.ts'
+import { closingSteps, steps } from './steps.ts'
 import { constantWorkloads, optionalWorkloads } from './workloads/index.ts'
 import type { Workload } from './workloads/workload.ts'
 
@@ -40,8 +40,10 @@ export async function simulateLife(seed: number, script?: readonly string[], dri
   }
   const life = new Life(world, workloads, drill)
   // Each life draws on a subset, so that some lives repeat a few steps often.
-  const names = Object.keys(steps).filter((name) => name === 'back up' || (name !== closingStep && !random.chance(3)))
-  const closing = seed % 3 === 0 ? [closingStep] : []
+  const names = Object.keys(steps).filter(
+    (name) => name === 'back up' || (!closingSteps.includes(name) && !random.chance(3)),
+  )
+  const closing = closingSteps.filter((_, index) => index === seed % 3)
   const chosen = script ?? [...Array.from({ length: stepCount }, () => random.pick(names)), ...closing]
   const live = async (): Promise<undefined> => {
     void life.clients.run()

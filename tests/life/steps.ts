@@ -30,8 +30,8 @@ import type { Site } from './site.ts'
 const shardsMax = 3
 const checksMax = 5
 
-/** It is never drawn, but ends every third life. Another step to draw from would change the lives of the kept seeds. */
-export const closingStep = 'lose all after a recovery'
+/** These are never drawn, but each ends a third of the lives. Another step to draw from would change the lives of the kept seeds. */
+export const closingSteps = ['lose all after a recovery', 'lose all after a split and a recovery']
 
 export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> = {
   'back up': backUpAndVerify,
@@ -45,7 +45,8 @@ export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> =
   'restore twice': restoreTwice,
   'lose all after a failover': (life) => loseAllAfter(life, failOver),
   'lose all after a split': (life) => loseAllAfter(life, split),
-  [closingStep]: (life) => loseAllAfter(life, life.random.pick([loseMajority, loseShard])),
+  'lose all after a recovery': (life) => loseAllAfter(life, life.random.pick([loseMajority, loseShard])),
+  'lose all after a split and a recovery': (life) => loseAllAfter(life, loseAfterSplit),
   'start a node without a target': forgetTarget,
   'recover with another secret': (life) => settle(life).then(() => recoverWithOtherSecret(life)),
   split,
@@ -218,6 +219,17 @@ async function loseMajority(life: Life): Promise<void> {
 async function loseShard(life: Life): Promise<void> {
   const site = anySite(life)
   await outlive(life, site, await holdersOfAShard(life, site))
+}
+
+/** Machines are lost while the archives may still lack the split. */
+async function loseAfterSplit(life: Life): Promise<void> {
+  const { clock, random } = life
+  await settle(life)
+  const { version } = life.primary.slots
+  await split(life)
+  for (let polls = 0; polls < 500 && life.primary.slots.version === version; polls++) await clock.sleep(5)
+  await clock.sleep(random.pick([0, 10, 30, 60, 120, 300]))
+  await random.pick([loseShard, loseShard, loseMajority])(life)
 }
 
 async function holdersOfAShard(life: Life, site: Site): Promise<Machine[]> {
