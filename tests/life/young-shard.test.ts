@@ -7,9 +7,10 @@ import { recoverCluster, requestSplit } from '@orbitkv/cluster'
 import { backUp, prune } from './backups.ts'
 import type { Life } from './life.ts'
 import { archiveDelayMs } from './oracle.ts'
+import { rehearse } from './rehearsal.ts'
 import { restore } from './restore.ts'
 import { settle } from './settle.ts'
-import { backupSettings } from './site.ts'
+import { backupSettings, type Site } from './site.ts'
 import { withLife } from './with-life.ts'
 
 type Sources = Record<number, 'backup' | 'nothing'>
@@ -31,6 +32,20 @@ async function loseDisk({ primary: site, bucket, clock }: Life): Promise<void> {
 function recover({ primary }: Life, chosen: Sources): Promise<unknown> {
   const sources = new Map(Object.entries(chosen).map(([shard, source]) => [Number(shard), source]))
   return recoverCluster(primary.connect(), { peers: [], acceptDataLoss: true, sources })
+}
+
+/** Restores the moments at which one shard's new history has begun, and the next one's has not. */
+async function assertRestorableAtRecoveries(life: Life, site: Site, ids: readonly string[]): Promise<void> {
+  const times = [...life.bucket.objects.keys()].flatMap((key) => /-branch-.*-(\d+)$/.exec(key)?.[1] ?? []).map(Number)
+  assert.ok(times.length > 0)
+  site.cluster.heal()
+  for (const time of times.flatMap((start) => [start - 1, start])) {
+    const { keys } = await rehearse(site, site.id, { time })
+    assert.deepEqual(
+      ids.filter((id) => !keys.some((key) => key.endsWith(id))),
+      [],
+    )
+  }
 }
 
 /** Every write is archived before the split, and the model is told of no loss. */
@@ -97,13 +112,16 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
         await backUp(life)
         await life.clients.write(16)
         await life.clock.sleep(archiveDelayMs)
-        life.primary.slowShards = [1, 2]
+        const site = life.primary
+        const ids = life.clients.model.writes.map(({ id }) => id)
+        site.slowShards = [1, 2]
         await loseAndRecover(life)
         await life.clients.audit(life.primary)
         await life.clients.write(8)
         await life.clock.sleep(2 * archiveDelayMs)
         await restore(life)
         await settle(life)
+        await assertRestorableAtRecoveries(life, site, ids)
       }, shape))
   }
 

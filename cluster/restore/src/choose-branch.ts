@@ -57,6 +57,12 @@ export function chooseBranch(
   if (later !== undefined && later.history !== current && !ends.some((end) => reaches(end, moment)))
     return { first: later, isRequired: !hasBase }
 
+  // A recovery from a backup starts two histories, and the branch of the second has the only batch of the first.
+  const next = starts.find(({ parentRevision }) => parentRevision === current)
+  const through = parts.find(({ history, branch }) => history === next?.revision && branch && branch.from < current)
+  const isAsked = moment !== undefined && ('time' in moment || moment.revision === current)
+  if (through !== undefined && isAsked && directEnd === undefined) return { first: through, isRequired: false }
+
   if (hasBase) return first && directEnd && held > directEnd.revision ? { first, isRequired: false } : undefined
   if (first !== undefined) return { first, isRequired: true }
   throw backupErrors.log_gap({ first: own[0].after, last: own[0].after, where: own[0].vault.where })

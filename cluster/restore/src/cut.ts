@@ -119,7 +119,9 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
     const proposal = proposals.get(one.shard)!
     const contents = await one.contentsAt(reachFor(options, one, revisions))
     if (proposal.contents !== undefined || (await avoidLack(options, one, contents.lacks))) return
-    await records.set(one.shard, { ...proposal, contents })
+    const after = await one.planForChildren(proposal.revision, contents.claims)
+    if (after === undefined) await records.set(one.shard, { ...proposal, contents })
+    else await fallTo(options, one, after, undefined, { abandoned: { after, before: proposal.revision } })
   })
   const unfinished = shardsWhere(({ contents }) => contents === undefined)
   if (unfinished.length > 0) return unfinished.filter((shard) => !own.some((one) => one.shard === shard))

@@ -19,6 +19,7 @@ import { foreignSlotDeletes, ownershipChange, readOwnership, slotKeyspacesOf } f
 import type { Store } from '@orbitkv/store'
 import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
 import type { ShardContents } from './cluster/records.ts'
+import { findInheritance } from './inheritance.ts'
 import {
   childrenOf,
   claimsOf,
@@ -70,6 +71,19 @@ export class PlannedShard {
     const { revisionMin } = await this.tail()
     const older = await planBefore(this.#source, this.shard, revisionMin)
     return this.#choose(older, older && { revision: older.revision })
+  }
+
+  /**
+   * A recovery after a split keeps only the shard's own slots, so its first state is no source for those of a child.
+   * For such a `cut`, this plans the last state that is one, and resolves to its revision.
+   */
+  async planForChildren(cut: number, claims: ShardContents['claims']): Promise<number | undefined> {
+    if (!this.planned!.starts?.some(({ revision }) => revision === cut)) return undefined
+    const child = childrenOf(this.shard, this.#source.set).findLast(({ first }) => first <= claims[0]?.last)
+    const inheritance = child && (await findInheritance(this.#source, child.shard))
+    if (inheritance?.shard !== this.shard || inheritance.revision >= cut) return undefined
+    await this.plan(inheritance.revision)
+    return inheritance.revision
   }
 
   /** When the shard was split off, if its archive shows that this was before the restore point. */
