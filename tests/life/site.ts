@@ -10,8 +10,7 @@ import {
   backupServiceName,
   type ClusterRestoreOptions,
   shardBackups,
-  UnarchivedLog,
-  unarchivedLogName,
+  unarchivedLogService,
 } from '@orbitkv/restore'
 import { routingErrors, SlotMap, shardName } from '@orbitkv/routing'
 import type { Address, Clock } from '@orbitkv/runtime'
@@ -268,11 +267,10 @@ export class Site {
         }),
       })
     }
-    const keepLog = (shard: Shard): UnarchivedLog => new UnarchivedLog(shard, backupSettings)
     for (const id of options.backups === undefined ? [] : [0, ...this.serviceShards]) {
       const place = id === 0 ? {} : { shard: id }
       host.register({ name: backupServiceName(id), ...place, start })
-      host.register({ name: unarchivedLogName(id), ...place, onFollowers: true, start: keepLog })
+      host.register(unarchivedLogService(id, () => backupSettings))
     }
     const region = new Region(node, { ...options, primary: this.#options.primary?.addresses ?? [] })
     return {

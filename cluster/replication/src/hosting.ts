@@ -32,6 +32,7 @@ export class Hosting {
   /** A learner serves nothing, and neither does a leader whose first entry has not committed. */
   update(): void {
     const { id, currentFence: fence, isHealthy, leader } = this.#replica
+    this.#retainLog()
     if (!isHealthy || fence.forming || !votersOf(fence).includes(id) || this.#isAbandoned()) this.stop()
     else if (leader === undefined) this.#serveAs('follower')
     else this.#serveAs(leader.isEstablished ? 'leader' : undefined)
@@ -39,11 +40,18 @@ export class Hosting {
 
   /** The record changes without a call to the replica. */
   tick(): void {
-    if (this.#role !== undefined && this.#isAbandoned()) this.stop()
+    if (this.#role === undefined) this.#retainLog()
+    else if (this.#isAbandoned()) this.stop()
   }
 
   stop(): void {
     this.#serveAs(undefined)
+  }
+
+  #retainLog(): void {
+    const { host, shard } = this.#context
+    const replica = this.#replica
+    if (replica.isHealthy) host.retainLog?.(shard, replica.store, replica.currentFence.epoch)
   }
 
   /** Whether the shard went on without the replica, which is therefore stale, and after a recovery may hold lost writes. */

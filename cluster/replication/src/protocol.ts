@@ -162,7 +162,8 @@ export interface ReplicaContext {
   readonly node: string
   readonly path: string
   readonly storage: ReplicaStorage
-  readonly host: Pick<ShardHost, 'attach' | 'detach' | 'drain' | 'router' | 'narrowOwnership'>
+  readonly host: Pick<ShardHost, 'attach' | 'detach' | 'drain' | 'router' | 'narrowOwnership'> &
+    Partial<Pick<ShardHost, 'retainLog'>>
   readonly clock: Clock
   readonly tickMs: number
   readonly throttle: Throttle

@@ -5,9 +5,9 @@
 
 import { type BackupConfig, historyOf } from '@orbitkv/backup'
 import { hasCode, minute, second } from '@orbitkv/base'
-import { clusterVersions } from '@orbitkv/routing'
+import { clusterVersions, serviceShardMin } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import { backupServiceName, historiesOf, type Service, type Shard } from '@orbitkv/shard'
+import { backupServiceName, historiesOf, type Service, type ServiceDefinition, type Shard } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 
 type ArchivedPoint = Pick<ArchiveProgress, 'revision' | 'time' | 'awaitedTime'>
@@ -25,6 +25,7 @@ export class ArchiveProgress {
    * state, until every other shard has been archived up to it. Otherwise it is 0.
    */
   awaitedTime = 0
+  pinnedAtMs: number = Number.NEGATIVE_INFINITY
   #time = 0
   readonly #store: Store
   readonly #clock: Clock
@@ -59,6 +60,7 @@ export class ArchiveProgress {
   pin(nowMs: number, lagMsMax: number): void {
     const store = this.#store
     const pins = this.#pins
+    this.pinnedAtMs = nowMs
     const oldest = pins.length === 0 ? [Math.min(store.stats().oldestRevision, store.publishedRevision)] : []
     for (const revision of [...oldest, store.publishedRevision]) {
       if (revision !== pins.at(-1)?.snapshot.revision)
@@ -83,7 +85,28 @@ export function unarchivedLogName(shard: number): string {
   return `${backupServiceName(shard)}/log`
 }
 
-/** Register it with `onFollowers`. */
+/** `shard` is a service shard, or 0 for all shards of keys. */
+export function unarchivedLogService(shard: number, config: () => BackupConfig): ServiceDefinition {
+  return {
+    name: unarchivedLogName(shard),
+    ...(shard >= serviceShardMin && { shard }),
+    onFollowers: true,
+    start: (hosted) => new UnarchivedLog(hosted, config()),
+    retainLog(replica) {
+      if (keepsNoLog(replica)) return
+      const { archiveEvery, archiveLag } = config()
+      const progress = ArchiveProgress.of(replica)
+      const nowMs = replica.clock.monotonic()
+      if (nowMs - progress.pinnedAtMs >= archiveEvery) progress.pin(nowMs, archiveLag)
+    },
+  }
+}
+
+/** A standby's replicas are in epoch 0, and have no leader. */
+function keepsNoLog({ epoch, router }: Pick<Shard, 'epoch' | 'router'>): boolean {
+  return epoch === 0 || router.clusterVersion < clusterVersions.fifth
+}
+
 export class UnarchivedLog implements Service {
   readonly shard: Shard
   readonly progress: ArchiveProgress
@@ -113,10 +136,9 @@ export class UnarchivedLog implements Service {
   }
 
   tick(): void {
-    const { id, role, epoch, clock, router } = this.shard
+    const { id, role, clock } = this.shard
     if (role === 'leader' && this.progress.awaitedTime > 0 && clock.monotonic() >= this.#askAtMs) void this.#askOthers()
-    // A standby's replicas are in epoch 0, and have no leader.
-    if (clock.monotonic() < this.#dueAtMs || epoch === 0 || router.clusterVersion < clusterVersions.fifth) return
+    if (clock.monotonic() < this.#dueAtMs || keepsNoLog(this.shard)) return
     this.#dueAtMs = clock.monotonic() + this.#config.archiveEvery
     if (this.#unansweredAtMs !== undefined && !this.isNeglected)
       this.progress.excuseOutage(clock.monotonic() - this.#unansweredAtMs)

@@ -8,7 +8,7 @@ import { assert, type Eventually } from '@orbitkv/base'
 import { type Call, type Endpoint, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
-import { HostedShard, type ShardHostOptions } from './hosted-shard.ts'
+import { HostedShard, runsOn, type ShardHostOptions } from './hosted-shard.ts'
 import { foreignSlotDeletes, type Ownership, ownershipChange, readOwnership } from './ownership.ts'
 import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
 
@@ -57,6 +57,17 @@ export class ShardHost implements Endpoint {
     } catch (error) {
       this.detach(id)
       throw error
+    }
+  }
+
+  /** See `ServiceDefinition.retainLog`. The store need not be attached, and a failure is only logged. */
+  retainLog(id: number, store: Store, epoch: number): void {
+    const { clock, router, onError } = this.#options
+    try {
+      for (const definition of this.#definitions.values())
+        if (runsOn(definition, id)) definition.retainLog?.({ store, epoch, clock, router })
+    } catch (error) {
+      onError(error, id)
     }
   }
 

@@ -31,6 +31,10 @@ export interface ShardHostOptions {
   readonly waitingCallsMax?: number
 }
 
+export function runsOn(definition: ServiceDefinition, shard: number): boolean {
+  return definition.shard === undefined ? shard < serviceShardMin : definition.shard === shard
+}
+
 export class HostedShard implements Shard {
   readonly id: number
   readonly store: Store
@@ -97,8 +101,7 @@ export class HostedShard implements Shard {
   }
 
   startService(definition: ServiceDefinition): void {
-    const belongsHere = definition.shard === undefined ? this.id < serviceShardMin : definition.shard === this.id
-    if (!belongsHere || (this.role === 'follower' && definition.onFollowers !== true)) return
+    if (!runsOn(definition, this.id) || (this.role === 'follower' && definition.onFollowers !== true)) return
     if (this.role === 'leader' && this.ownership?.freeze !== undefined) return
     this.store.owner.beginTurn()
     this.services.set(definition.name, definition.start(this))

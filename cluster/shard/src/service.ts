@@ -84,4 +84,9 @@ export interface ServiceDefinition<Instance extends Service = Service> {
   readonly slotKeyspaces?: readonly number[]
   /** Builds the service's memory from the store. */
   start(shard: Shard): Instance
+  /**
+   * Pins the log that the service will need. It is called before each change of a replica's role, and on each tick of a
+   * replica that runs no services, such as a learner.
+   */
+  retainLog?(replica: Pick<Shard, 'store' | 'epoch' | 'clock' | 'router'>): void
 }

@@ -8,7 +8,14 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { SetMember } from '@orbitkv/backup'
 import { counter, type Family, gauge } from '@orbitkv/metrics'
-import { BackupService, backUpAll, backupServiceName, UnarchivedLog, unarchivedLogName } from '@orbitkv/restore'
+import {
+  BackupService,
+  backUpAll,
+  backupServiceName,
+  type UnarchivedLog,
+  unarchivedLogName,
+  unarchivedLogService,
+} from '@orbitkv/restore'
 import { realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
@@ -51,10 +58,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.onStop(() => Promise.all(Array.from(services.values(), (one) => stopService(worker, one, lastArchiveMs))))
   host.register({ name: backupServiceName(0), start: startService })
   for (const id of serviceShards) host.register({ name: backupServiceName(id), shard: id, start: startService })
-  const startLog = (shard: Shard): UnarchivedLog => new UnarchivedLog(shard, scheduleConfig(config))
-  host.register({ name: unarchivedLogName(0), onFollowers: true, start: startLog })
-  for (const id of serviceShards)
-    host.register({ name: unarchivedLogName(id), shard: id, onFollowers: true, start: startLog })
+  for (const id of [0, ...serviceShards]) host.register(unarchivedLogService(id, () => scheduleConfig(config)))
   const logs = (): UnarchivedLog[] =>
     host.shards.flatMap((shard) => (shard.service(unarchivedLogName(shard.id)) as UnarchivedLog | undefined) ?? [])
   worker.shared(jobs).backUp = async (kind) => ({
