@@ -1,8 +1,10 @@
 /** `orbit restore` onto one machine. */
 
+import assert from 'node:assert/strict'
 import type { Moment } from '@orbitkv/backup'
 import { copyKey } from '@orbitkv/engine'
 import { pickSet, restoreDirectory } from '@orbitkv/restore'
+import { readOwnership } from '@orbitkv/shard'
 import type { Site } from './site.ts'
 
 type Rehearsal = Awaited<ReturnType<typeof restoreDirectory>> & { readonly keys: string[] }
@@ -21,6 +23,8 @@ export function rehearse(site: Site, setId: string, moment: Moment): Promise<Reh
     const keys: string[] = []
     for (const location of restored.stores) {
       const store = await open(location)
+      const { freeze } = readOwnership(store.owner) ?? {}
+      assert.ok(freeze === undefined || freeze.child === location.shard, 'a server would never thaw this shard')
       for (const record of store.owner.range(0, {})) keys.push(Buffer.from(copyKey(record)).toString())
       await store.close()
     }

@@ -170,7 +170,8 @@ async function lower(
   await inParallel(own, async (one) => {
     const tail = await one.tail()
     assertNoLostNeeds(tail, (shard) => records.get(shard)?.suspect, where)
-    const needs = tail.needs.map((need) => withoutAbandonedPart(options, need))
+    // A freeze needs its outcome even if that was given up, because a standalone server would never thaw it.
+    const needs = tail.needs.map((need) => (need.shard === one.shard ? need : withoutAbandonedPart(options, need)))
     tails.set(one.shard, { revisionMin: tail.revisionMin, revisionMax: cut.get(one.shard)!, needs })
   })
   const lowered = highestCut(tails)

@@ -85,9 +85,11 @@ export class BackupTail implements ShardTail {
   /** A shard that is recovered to before a split gives up the slots without a freeze, and then needs their owners too. */
   #addOwned(at: number, slots: SlotRange): void {
     const { shardState } = this.plan.base
-    const before = this.#owned.at(-1)?.slots ?? (shardState && (shardState.slots ?? allSlots)) ?? slots
+    const atBase = shardState === undefined ? slots : (shardState.slots ?? allSlots)
+    const before = this.#owned.at(-1)?.slots ?? atBase
     const heirs = this.#children.filter(({ first }) => slots.last < first && first <= before.last)
     this.#owned.push({ revision: at, slots, isNarrower: heirs.length > 0 })
+    // Any state of an heir will do.
     for (const { shard } of heirs) this.#scanner.needs.push({ at, shard, revision: 1 })
     // A need of the shard itself marks the end of a split, so that the others are not taken for a transaction's.
     if (heirs.length > 0) this.#scanner.needs.push({ at, shard: this.shard, revision: at })
