@@ -42,7 +42,8 @@ export interface ShardPoint {
  * is the cluster's slot map, which names the parent of a shard that the backups do not know yet.
  */
 export interface ShardBackups {
-  newest(cluster: string, shard: number, slots?: SlotMapData): Promise<ShardPoint>
+  /** `parent` is set if the state comes from the backups of that shard, because this one has none. */
+  newest(cluster: string, shard: number, slots?: SlotMapData): Promise<ShardPoint & { readonly parent?: number }>
   /** Writes the newest state as a closed store at `path`. It resumes an interrupted call. */
   restore(cluster: string, shard: number, path: string, slots?: SlotMapData): Promise<void>
 }

@@ -32,9 +32,9 @@ export function shardBackups(open: () => Promise<BackupTarget>, machine: Restore
   }
   return {
     newest: (cluster, shard, slots) =>
-      withPlan(cluster, shard, slots, ({ plan, cut }) => {
+      withPlan(cluster, shard, slots, ({ plan, cut, shard: owner }) => {
         const { revision, time } = cut ?? endOf(plan)
-        return { revision, time }
+        return { revision, time, ...(owner !== shard && { parent: owner }) }
       }),
     restore: (cluster, shard, path, slots) =>
       withPlan(cluster, shard, slots, async ({ plan, vault, cut }) => {

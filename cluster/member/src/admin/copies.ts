@@ -1,5 +1,6 @@
 /**
- * A node's side of a forced recovery: it offers its best copy of a shard, or makes one from a backup or from nothing.
+ * A node's side of a forced recovery: it offers its best copy of a shard, or makes one from a backup, from its
+ * replica of the shard's parent, or from nothing.
  * Spec: docs/formats/peer-v1.md
  *
  * A node that has lost its coordinator cannot join, and must still answer these calls.
@@ -9,13 +10,16 @@ import { Mutex, OrbitError } from '@orbitkv/base'
 import { lastLoggedRevision, replicationErrors, type SalvagedCopy } from '@orbitkv/replication'
 import type { ClusterClient } from '../client.ts'
 import type { NodeOptions } from '../options.ts'
+import { copyWhole } from '../split/whole-copy.ts'
 import type { Supervisor } from '../supervisor.ts'
 import type { Workers } from '../workers.ts'
 
 /** Where a shard without a usable replica can start from. */
 export type NewSource = 'backup' | 'nothing'
 
-export interface CopiesOptions extends Pick<NodeOptions, 'path' | 'storage' | 'backups'> {
+type RestartSource = NewSource | { readonly parent: number }
+
+export interface CopiesOptions extends Pick<NodeOptions, 'nodeId' | 'path' | 'storage' | 'backups'> {
   readonly client: ClusterClient
   readonly workers: Workers
   readonly supervisors: ReadonlyMap<number, Supervisor>
@@ -34,7 +38,7 @@ export function serveCopies(options: CopiesOptions): void {
     options.backups?.newest(client.peers.name.cluster!, shard, client.metadata.cluster?.slots),
   )
   // A command that is run again waits for the download of the first.
-  workers.handleShard<[number, NewSource]>('restart', shardOf, ([shard, source]) =>
+  workers.handleShard<[number, RestartSource]>('restart', shardOf, ([shard, source]) =>
     mutex.run(() => restart(options, shard, source)),
   )
 }
@@ -61,7 +65,7 @@ async function salvage({ supervisors }: CopiesOptions, shard: number, dryRun: bo
  * The shard's record must name this node, or the supervisor would delete the replica. To restore, the node must have
  * answered `backup-point` with a backup.
  */
-async function restart(options: CopiesOptions, shard: number, source: NewSource): Promise<SalvagedCopy> {
+async function restart(options: CopiesOptions, shard: number, source: RestartSource): Promise<SalvagedCopy> {
   const { client, storage } = options
   await client.metadata.refresh()
   const supervisor = options.supervise(shard)
@@ -70,7 +74,8 @@ async function restart(options: CopiesOptions, shard: number, source: NewSource)
   if (source === 'backup') await options.backups!.restore(client.config.id, shard, path, client.config.slots)
   else {
     await storage.remove(path)
-    await (await storage.open(shard, path, true)).close()
+    if (source === 'nothing') await (await storage.open(shard, path, true)).close()
+    else await copyWhole(options, { shard, parent: source.parent, path })
   }
   await supervisor.replica.restartFrom(path)
   const { head, revision } = supervisor.replica.status()

@@ -34,6 +34,8 @@ export interface ForcedPlan {
   readonly id: number
   readonly source: 'replica' | NewSource
   readonly node: string
+  /** Present if the source is that of another shard, from before this one was split off it. */
+  readonly parent?: number
   readonly revision: number
   /** When that revision was written, if it is known. */
   readonly time?: number | undefined

@@ -23,6 +23,7 @@ import { clusterErrors } from '../errors.ts'
 import type { NewSource } from './copies.ts'
 import { type Discovery, discover } from './discover.ts'
 import { type ForcedPlan, type ForcedStart, type LostShard, planForcedStart } from './forced.ts'
+import { planInheritance } from './inherit.ts'
 import { newestConfig, restoreConfig, restoreNodeRecords } from './restore-records.ts'
 
 /** A recovery skips this many epochs, because nodes that did not answer may have seen later, unfinished elections. */
@@ -85,6 +86,7 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
   const { config, nodes } = survey
   const { starts, lost } = await planForced(survey, decisions, options)
   const accepted = options.acceptDataLoss ? starts : new Map<Decision, ForcedStart>()
+  const late = lateStarts(accepted)
   const recovered: ShardRecovery[] = []
   const report = (shard: ShardRecovery): void => {
     recovered.push(shard)
@@ -99,14 +101,11 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
       const needsRecord = stored === undefined && !(id === config.split?.child && fence.epoch === 0)
       if (action === 'rebuilt') await writeRecord(client, decision, { ...fence, epoch: fence.epoch + epochGap })
       if (action !== 'forced') report({ id, action, nodes: voterNodes(fence) })
-      else if (start?.plan.source === 'replica') report(await force(survey, decision, start))
+      else if (start !== undefined && !late.has(decision)) report(await force(survey, decision, start))
       else if (needsRecord) await metadata.swap('shards', id, undefined, vacant)
     }
     await restoreConfig(client, config)
-    // A download may take long, so the other shards serve first.
-    for (const [decision, start] of accepted) {
-      if (start.plan.source !== 'replica') report(await forceFromNew(survey, decision, start))
-    }
+    for (const [decision, start] of late) report(await forceFromNew(survey, decision, start))
   }
   await untilServing(client, recovered)
   for (const decision of decisions) {
@@ -122,6 +121,14 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
   }
   if (lost.length > 0) throw clusterErrors.cannot_recover({ reason: adviceFor(lost) })
   return decisions.map(({ id }) => recovered.find((shard) => shard.id === id)!)
+}
+
+/** The starts that wait for a copy or a download, in order. Those may take long, so the other shards serve first. */
+function lateStarts(starts: ReadonlyMap<Decision, ForcedStart>): Map<Decision, ForcedStart> {
+  const all = [...starts]
+  const heirs = all.filter(([, { plan }]) => plan.source === 'replica' && plan.parent !== undefined)
+  const parents = all.filter(([{ id }]) => heirs.some(([, { plan }]) => plan.parent === id))
+  return new Map([...heirs, ...parents, ...all.filter(([, { plan }]) => plan.source !== 'replica')])
 }
 
 /** A node that has just failed still holds its lease, so the survey is repeated until that has expired. */
@@ -218,12 +225,17 @@ async function planForced(
       action === undefined ? `it has no shard ${shard}` : `shard ${shard} is not lost, so it keeps its data`
     throw clusterErrors.cannot_recover({ reason })
   }
-  const starts = new Map<Decision, ForcedStart>()
-  const lost: LostShard[] = []
+  const ownStarts = new Map<Decision, ForcedStart | LostShard>()
   for (const decision of decisions.filter(({ action }) => action === 'forced')) {
     if (unheardVoters(survey, decision).length > 0) continue
     const { id: shard, fence } = decision
-    const start = await planForcedStart({ client, shard, fence, nodes }, sources?.get(shard))
+    ownStarts.set(decision, await planForcedStart({ client, shard, fence, nodes }, sources?.get(shard)))
+  }
+  const plans = [...ownStarts.values()].flatMap((start) => ('plan' in start ? start.plan : []))
+  const starts = new Map<Decision, ForcedStart>()
+  const lost: LostShard[] = []
+  for (const [decision, own] of ownStarts) {
+    const start = sources?.has(decision.id) ? own : (planInheritance(survey, own, plans) ?? own)
     if ('plan' in start) starts.set(decision, start)
     else lost.push(start)
   }
@@ -242,7 +254,8 @@ async function force(
   const { head, revision } = await prepare()
   // If nothing is left of the shard, the other shards also show how far it had come.
   const isEmpty = revision === 0
-  const known = plan.source === 'replica' && !isEmpty ? replicas : nodes.flatMap((node) => [...node.replicas.values()])
+  const isOwnCopy = plan.source === 'replica' && plan.parent === undefined && !isEmpty
+  const known = isOwnCopy ? replicas : nodes.flatMap((node) => [...node.replicas.values()])
   const epoch = known.reduce((max, one) => Math.max(max, one.fence.epoch), Math.max(fence.epoch, head.epoch)) + epochGap
   const issued = known.reduce(
     (max, one) => Math.max(max, one.revision, one.fence.forcedRevision ?? 0),

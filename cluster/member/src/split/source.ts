@@ -1,8 +1,8 @@
 /**
  * The parent's side of a split's copy (copy.ts). The two replicas may be in different workers, so it answers calls.
  *
- * Invariant: each answer reflects one state of the parent and contains only committed batches. The copy may therefore
- * apply it at any later time, because any freeze that the answer does not mention comes after those batches.
+ * Invariant: each answer to a split reflects one state of the parent and contains only committed batches. The copy may
+ * therefore apply it at any later time, because any freeze that the answer does not mention comes after those batches.
  */
 
 import { hasCode, MiB, minute } from '@orbitkv/base'
@@ -40,6 +40,8 @@ export interface SourceProtocol {
   /** Returns the snapshot's next chunk, or undefined after the last. */
   chunk(): Promise<Uint8Array | undefined>
   release(): Promise<void>
+  /** For a recovery: the next batches after `head`, committed or not, or undefined after the last. */
+  rest(copy: Pick<CopyPosition, 'head'>): Uint8Array | undefined | Promise<Uint8Array | undefined>
 }
 
 export const sourceMethod = 'copy-source'
@@ -119,6 +121,10 @@ export class SplitSource implements SourceProtocol {
     this.#idleTimer?.cancel()
     await held?.chunks.return?.()
     await held?.snapshot.release()
+  }
+
+  rest({ head }: Pick<CopyPosition, 'head'>): Uint8Array | undefined | Promise<Uint8Array | undefined> {
+    return retryCold(() => this.#store().log.read(head, chunkBytesMax)?.bytes)
   }
 
   #keepSnapshot(): void {

@@ -28,7 +28,11 @@ export async function recover(context: Context, client: ClusterClient): Promise<
       peers: configuredPeers(config),
       acceptDataLoss,
       sources: sourcesOf(context),
-      onForced: (plans) => note(plans.flatMap((plan) => planLines(plan, acceptDataLoss))),
+      onForced: (plans) =>
+        note([
+          ...plans.flatMap((plan) => planLines(plan, acceptDataLoss)),
+          ...(acceptDataLoss ? unusedBackupLines(plans) : []),
+        ]),
       onLost: (shards) => note(shards.flatMap(lostLines)),
       onRecovered: (shard) => recovered.push(shard),
     })
@@ -57,7 +61,7 @@ function sourcesOf({ args }: Context): Map<number, NewSource> {
 }
 
 function planLines(plan: ForcedPlan, isAccepted: boolean): string[] {
-  const { id, source, node, losses, revisionLogged, noBackupReason } = plan
+  const { id, source, node, losses, parent, revisionLogged, noBackupReason } = plan
   const start = {
     replica: `from the copy on ${node}, at ${pointText(plan)}`,
     backup: `from its backup, at ${pointText(plan)}, on ${node}`,
@@ -65,6 +69,7 @@ function planLines(plan: ForcedPlan, isAccepted: boolean): string[] {
   }[source]
   return [
     `A forced recovery starts shard ${shardName(id)} ${start}.`,
+    ...(parent === undefined ? [] : [`  That is the state of shard ${parent} from before their split.`]),
     ...(revisionLogged === undefined
       ? []
       : [`  It also keeps the rest of that log, up to revision ${revisionLogged}.`]),
@@ -73,10 +78,10 @@ function planLines(plan: ForcedPlan, isAccepted: boolean): string[] {
       ? []
       : [
           '  Any actors of this shard may repeat the steps and messages of the lost writes.',
-          '  The messages that they took in those writes may not be sent again.',
+          '  The messages that they took in those writes may be lost.',
         ]),
-    ...(noBackupReason === undefined ? [] : [`  No backup was found: ${noBackupReason}.`]),
-    ...(isAccepted ? unusedBackupLines(plan) : backupLines(plan)),
+    ...(noBackupReason === undefined ? [] : [`  No backup is compared, because ${noBackupReason}.`]),
+    ...(isAccepted ? [] : backupLines(plan)),
     ...standbyLines(plan),
   ]
 }
@@ -95,10 +100,14 @@ function backupLines({ id, backup }: ForcedPlan | LostShard): string[] {
 }
 
 /** Once the shard serves again, `--restore` is refused. */
-function unusedBackupLines({ backup }: ForcedPlan): string[] {
-  if (backup === undefined) return []
-  const remedy = `to read those writes, run orbit restore --at ${new Date(backup.time).toISOString()} into a new directory`
-  return [`  Its backup reaches ${pointText(backup)}, and is not used; ${remedy}.`]
+function unusedBackupLines(plans: readonly ForcedPlan[]): string[] {
+  const unused = plans.flatMap(({ id, backup }) => (backup === undefined ? [] : { id, ...backup }))
+  if (unused.length === 0) return []
+  const at = new Date(Math.max(...unused.map(({ time }) => time))).toISOString()
+  return [
+    ...unused.map((one) => `The backup of shard ${shardName(one.id)} reaches ${pointText(one)}, and is not used.`),
+    `To read those writes, run orbit restore --at ${at} into a new directory, and start a new cluster on it.`,
+  ]
 }
 
 function standbyLines({ standby }: ForcedPlan | LostShard): string[] {
