@@ -14,19 +14,20 @@ export async function lastOwning(
 ): Promise<ShardPoint | undefined> {
   const { oldest, shardState, contents } = plan.base
   // A shard only ever gives up the end of its range.
-  if ((shardState?.slots?.last ?? slot) < slot) return undefined
-  // A backup of release 0.5.0 or earlier does not say whether compaction has removed a split from its log.
-  let isKnown = shardState !== undefined || contents.base.position === 0
+  const isRecorded = shardState !== undefined && (shardState.slots?.last ?? slot) >= slot
+  if (shardState !== undefined && !isRecorded && shardState.revision <= oldest.revision) return undefined
+  // If the manifest records no state or a later one, the first ownership record of the log tells what was owned before.
+  let isKnown = isRecorded || contents.base.position === 0
   let last: ShardPoint = oldest
   for await (const batches of readLog(vault, plan)) {
     for (const { revision, time, records } of batches) {
-      if (revision > revisionMax) return isKnown ? last : undefined
+      if (revision > revisionMax && isKnown) return last
       for (const record of records) {
         if (record.keyspace !== ownershipKeyspace) continue
         if (slotsIn(shard, record).last < slot) return isKnown && revision > oldest.revision ? last : undefined
         isKnown = true
       }
-      if (revision > last.revision) last = { revision, time }
+      if (last.revision < revision && revision <= revisionMax) last = { revision, time }
     }
   }
   return isKnown ? last : undefined
