@@ -180,3 +180,22 @@ for (const read of ['sets/', '/manifests/', '/data/']) {
       assert.equal((await pickSet(pruned, site.id)).members.length, members.length - 1)
     }))
 }
+
+test('a split that outlasts the recovery of its parent copies none of the lost writes', () =>
+  withLife(async (life) => {
+    const { primary: site, clock } = life
+    const survivor = site.cluster.leaderOf(0)!
+    const [absent, other] = site.machines.filter((machine) => machine !== survivor)
+    await backUp(life)
+    life.bucket.refused = /^shard/
+    const kept = life.clients.model.writes.length
+    await life.clients.write(80)
+    // The split waits for the absent node, while the others copy the writes that no backup has.
+    await requestSplit(site.connect(), { parent: 0, first: 1 })
+    site.switchOff(absent)
+    await clock.sleep(1000)
+    site.switchOff(other)
+    await recoverCluster(site.connect(), { peers: [], acceptDataLoss: true, sources: new Map([[0, 'backup']]) })
+    assert.ok(await life.until(() => site.cluster.leaderOf(1) !== undefined), 'the split ends')
+    assert.equal(survivor.running!.node.replica(1).store.owner.count(0), kept)
+  }))

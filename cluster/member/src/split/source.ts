@@ -80,6 +80,7 @@ export class SplitSource implements SourceProtocol {
     const { log, owner } = this.#store()
     const ownership = readOwnership(owner)
     if (ownership !== undefined && ownership.last < copy.first) return { kind: 'wait' }
+    if (hasDiverged(copy, log)) return { kind: 'snapshot' }
     const limit = ownership?.freeze?.position
     const extend = (batches?: Uint8Array): CopyStep => ({
       kind: 'extend',
@@ -89,7 +90,7 @@ export class SplitSource implements SourceProtocol {
     })
     if (limit !== undefined && copy.head > limit && copy.committed <= limit) return extend()
     if (copy.head >= Math.min(limit ?? log.committed, log.committed)) return { kind: 'wait' }
-    if (copy.head === 0 || copy.epoch !== epochAt(log.epochs(), copy.head)) return { kind: 'snapshot' }
+    if (copy.head === 0) return { kind: 'snapshot' }
     try {
       const chunk = this.#chunkAfter(copy.head, log)
       // A busy log always has an uncommitted tail, so a chunk is kept until it has committed or been replaced.
@@ -139,4 +140,10 @@ export class SplitSource implements SourceProtocol {
     const { bytes, last } = log.read(after, chunkBytesMax)!
     return { bytes, after, last, epoch: epochAt(log.epochs(), last) }
   }
+}
+
+/** Whether the copy has batches that a forced recovery of the parent gave up. It may then be longer than the parent. */
+function hasDiverged({ head, epoch }: CopyPosition, log: ReplicaLog): boolean {
+  const parentEpoch = epochAt(log.epochs(), Math.min(head, log.committed))
+  return head <= log.committed ? parentEpoch !== epoch : parentEpoch > epoch
 }

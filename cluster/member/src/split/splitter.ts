@@ -10,7 +10,7 @@
  */
 
 import { type ClusterRecord, coordinatorErrors, type ShardRecord, type SplitRecord } from '@orbitkv/coordination'
-import { electionTicks, isQuorum, type LogHead, nodeOf, type ReplicaContext } from '@orbitkv/replication'
+import { electionTicks, epochAt, isQuorum, type LogHead, nodeOf, type ReplicaContext } from '@orbitkv/replication'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { Freeze, Ownership, Shard, ShardHost } from '@orbitkv/shard'
 import { isCancelled, isSameSplit, isSplitKnown, isSplitPublished, published, withSplit } from '../admin/splits.ts'
@@ -127,7 +127,7 @@ export class Splitter {
     if (isSameSplit(split, freeze) && split?.attempt === freeze.attempt && split.origin === undefined) {
       // Followers learn from this round that the freeze has committed.
       await shard.commit()
-      const copies = await this.#copiesAt(freeze, record)
+      const copies = await this.#copiesAt(freeze, epochAt(shard.store.log.epochs(), freeze.position), record)
       await metadata.swap(
         'cluster',
         'config',
@@ -183,9 +183,13 @@ export class Splitter {
 
   /**
    * Waits until every member's copy has reached the freeze, so that the new shard can lose a replica from the start.
-   * Returns undefined on a timeout.
+   * A copy from before a forced recovery may have that position in another `epoch`. Returns undefined on a timeout.
    */
-  async #copiesAt({ child, attempt, position }: Freeze, record: ShardRecord): Promise<LogHead[] | undefined> {
+  async #copiesAt(
+    { child, attempt, position }: Freeze,
+    epoch: number,
+    record: ShardRecord,
+  ): Promise<LogHead[] | undefined> {
     const { clock, tickMs } = this.#context
     for (
       const endMs = clock.monotonic() + frozenTicksMax * tickMs;
@@ -193,7 +197,7 @@ export class Splitter {
       await clock.sleep(pollMs)
     ) {
       const copies = await this.#copies({ child, attempt }, record)
-      if (copies.every((copy) => copy?.position === position)) return copies as LogHead[]
+      if (copies.every((copy) => copy?.position === position && copy.epoch === epoch)) return copies as LogHead[]
     }
     return undefined
   }
