@@ -42,6 +42,8 @@ export class ReplicaDirectory {
   readonly #context: ReplicaContext
   readonly #statePath: string
   #state: State = { id: '', fence: unfenced, store: '' }
+  /** The last entry of a store that has failed, until a store opens again. */
+  #knownEnd: Entry | undefined
 
   constructor(context: ReplicaContext) {
     this.#context = context
@@ -96,11 +98,17 @@ export class ReplicaDirectory {
       const { status, reason } = store.health
       if (status === 'damaged') return await store.close().then(() => this.markDamaged(reason))
       if (!tail.isEndCertain) report('warn', 'cut a torn or damaged end off the log', { position: store.log.head })
+      this.#knownEnd = undefined
       return store
     } catch (error) {
       if (!damageCodes.some((code) => hasCode(error, code))) throw error
       return this.markDamaged((error as Error).message)
     }
+  }
+
+  /** A process that outlives the failure of its store knows where the log ended, so a torn end can hide no later entry. */
+  noteEnd(last: Entry): void {
+    this.#knownEnd = last
   }
 
   /** Surveys the current store, which must be closed, and records what it may have lost. */
@@ -209,6 +217,7 @@ export class ReplicaDirectory {
 
   async #create(): Promise<Store> {
     const { storage, shard, node, path, newId } = this.#context
+    this.#knownEnd = undefined
     await makeDurableDirectory(storage.disk, path)
     await this.#putAside(this.#list('store-'))
     const name = `store-${newId()}`
@@ -227,7 +236,7 @@ export class ReplicaDirectory {
 
   /** The fence bounds the epoch of every entry, except in a copy that is not part of a shard yet. */
   #unknownEnd(lastEpoch = 0): Entry {
-    return { epoch: Math.max(this.fence.epoch, lastEpoch), position: unbounded }
+    return this.#knownEnd ?? { epoch: Math.max(this.fence.epoch, lastEpoch), position: unbounded }
   }
 
   async #noteLoss(lost: Entry): Promise<void> {

@@ -145,8 +145,10 @@ export class Replica implements ReplicaProtocol {
     return this.#mutex.run(async () => {
       const health = this.#store?.health
       if (health?.status === 'ok' || this.isDamaged) return
-      if (health?.status === 'failed')
+      if (health?.status === 'failed') {
         this.#context.report('warn', 'reopening a failed store', { reason: health.reason })
+        this.#directory.noteEnd(this.#lastEntry())
+      }
       if (health?.status !== 'damaged') return this.#reopen()
       await this.#closeStore()
       this.#adopt(await this.#directory.markDamaged(health.reason))
