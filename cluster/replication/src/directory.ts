@@ -42,8 +42,8 @@ export class ReplicaDirectory {
   readonly #context: ReplicaContext
   readonly #statePath: string
   #state: State = { id: '', fence: unfenced, store: '' }
-  /** The last entry of a store that has failed, until a store opens again. */
-  #knownEnd: Entry | undefined
+  /** The last position of a store that has failed, until a store opens again. */
+  #knownEnd: number | undefined
 
   constructor(context: ReplicaContext) {
     this.#context = context
@@ -107,8 +107,8 @@ export class ReplicaDirectory {
   }
 
   /** A process that outlives the failure of its store knows where the log ended, so a torn end can hide no later entry. */
-  noteEnd(last: Entry): void {
-    this.#knownEnd = last
+  noteEnd(position: number): void {
+    this.#knownEnd = position
   }
 
   /** Surveys the current store, which must be closed, and records what it may have lost. */
@@ -236,7 +236,7 @@ export class ReplicaDirectory {
 
   /** The fence bounds the epoch of every entry, except in a copy that is not part of a shard yet. */
   #unknownEnd(lastEpoch = 0): Entry {
-    return this.#knownEnd ?? { epoch: Math.max(this.fence.epoch, lastEpoch), position: unbounded }
+    return { epoch: Math.max(this.fence.epoch, lastEpoch), position: this.#knownEnd ?? unbounded }
   }
 
   async #noteLoss(lost: Entry): Promise<void> {

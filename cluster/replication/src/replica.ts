@@ -147,7 +147,7 @@ export class Replica implements ReplicaProtocol {
       if (health?.status === 'ok' || this.isDamaged) return
       if (health?.status === 'failed') {
         this.#context.report('warn', 'reopening a failed store', { reason: health.reason })
-        this.#directory.noteEnd(this.#lastEntry())
+        this.#directory.noteEnd(this.store.log.head)
       }
       if (health?.status !== 'damaged') return this.#reopen()
       await this.#closeStore()
