@@ -6,6 +6,7 @@ import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
 import { defineActor } from '@orbitkv/actors/api'
 import { minute, second } from '@orbitkv/base'
 import { recoverCluster, requestSplit, requestTransfer } from '@orbitkv/cluster'
+import type { Router } from '@orbitkv/routing'
 import type { Machine } from '@orbitkv/simulation'
 import type { Life } from './life.ts'
 import { withLife } from './with-life.ts'
@@ -53,8 +54,8 @@ function withStaleReplica(scenario: Scenario, prepare?: (life: Life) => Promise<
 }
 
 function call({ primary, clock }: Life, id: string, method: 'pay' | 'payments'): Promise<unknown> {
-  const gateway = (router) => new ActorGateway(router, registry, undefined, clock)
-  return primary.cluster.leaderOf(0)!.request((router) => gateway(router).get(Account, id)[method]())
+  const gateway = (router: Router) => new ActorGateway(router, registry, undefined, clock)
+  return primary.cluster.leaderOf(0)!.request<unknown>((router) => gateway(router).get(Account, id)[method]())
 }
 
 const assertNoRepeat: Scenario = async (life, stale) => {

@@ -162,8 +162,7 @@ export interface ReplicaContext {
   readonly node: string
   readonly path: string
   readonly storage: ReplicaStorage
-  readonly host: Pick<ShardHost, 'attach' | 'detach' | 'drain' | 'router' | 'narrowOwnership'> &
-    Partial<Pick<ShardHost, 'retainLog'>>
+  readonly host: Pick<ShardHost, 'attach' | 'detach' | 'drain' | 'router' | 'narrowOwnership' | 'retainLog'>
   readonly clock: Clock
   readonly tickMs: number
   readonly throttle: Throttle

@@ -61,7 +61,7 @@ export class ShardHost implements Endpoint {
   }
 
   /** See `ServiceDefinition.retainLog`. The store need not be attached, and a failure is only logged. */
-  retainLog(id: number, store: Store, epoch: number): void {
+  retainLog?(id: number, store: Store, epoch: number): void {
     const { clock, router, onError } = this.#options
     try {
       for (const definition of this.#definitions.values())

@@ -16,7 +16,7 @@ async function withFinishedOrder(t: TestContext, methods: Partial<Archive> = {})
   const codes = new Set<string>()
   const options = {
     clock,
-    onError: (error) => codes.add(error.code),
+    onError: (error: unknown) => codes.add((error as { code: string }).code),
     archive: { ...memoryArchive(), mergeBatches: async () => {}, ...methods },
     archiveIntervalMs: 1000,
     archiveMergeIntervalMs: 1000,
