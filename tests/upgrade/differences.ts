@@ -80,6 +80,7 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       wrongResult: /two values have one revision/,
     },
   ],
+  '52040444': [],
 }
 
 export interface Growth {
@@ -127,7 +128,4 @@ function withoutPriority(value: unknown): unknown {
 }
 
 /** Declarations that changed since the last release, by the start of their line in the report, each with the reason why no program breaks. */
-export const changedDeclarations: Readonly<Record<string, string>> = {
-  'removed orbitkv/actors defineActor':
-    'The context that methods receive also has `random` and `uuid`. Definitions with the released types still compile, as in programs/actor-types.test.ts.',
-}
+export const changedDeclarations: Readonly<Record<string, string>> = {}
