@@ -1,15 +1,10 @@
 /** The order store: its shard service, its client API and its archives. */
 
 export * from './archive/index.ts'
-export { Book } from './book.ts'
+export { Book } from './book/book.ts'
+export { describeKeyspace } from './book/instruments.ts'
 export { CallBatcher, isRepeatable } from './call-batcher.ts'
-export { type EmbeddedOptions, type EmbeddedOrders, openOrders } from './embedded.ts'
-export * from './encoded/index.ts'
-export { ordersErrors } from './errors.ts'
-export { type ArgumentKind, assertFields, assertTypeOf, fieldsOf, isReturned } from './fields.ts'
-export { describeKeyspace } from './instruments.ts'
-export { Orders, type ReadOptions, type StreamOptions } from './orders.ts'
-export type { ConnectedOrders, ConnectOrdersOptions, RemoteOrders } from './remote-types.ts'
+export { type ArgumentKind, assertFields, assertTypeOf, fieldsOf, isReturned } from './commands/fields.ts'
 export {
   assertInstrumentName,
   type InstrumentRules,
@@ -17,6 +12,11 @@ export {
   problemOf,
   type RuleSet,
   ruleNames,
-} from './rules.ts'
+} from './commands/rules.ts'
+export { type EmbeddedOptions, type EmbeddedOrders, openOrders } from './embedded.ts'
+export * from './encoded/index.ts'
+export { ordersErrors } from './errors.ts'
+export { Orders, type ReadOptions, type StreamOptions } from './orders.ts'
+export type { ConnectedOrders, ConnectOrdersOptions, RemoteOrders } from './remote-types.ts'
 export { type OrdersOptions, type OrdersService, type OrdersStats, ordersService } from './service.ts'
 export * from './types.ts'

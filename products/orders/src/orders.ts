@@ -3,13 +3,14 @@
 import { hasCode, OrbitError, raceAbort } from '@orbitkv/base'
 import { type CallOptions, clusterVersions, type Router, toPlainError } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
+import { type Listing, listPage } from './book/listings.ts'
 import { CallBatcher, isRepeatable } from './call-batcher.ts'
-import { badRequest } from './checks.ts'
+import { badRequest } from './commands/checks.ts'
+import { assertFields, assertTypeOf } from './commands/fields.ts'
+import { assertInstrumentName, type InstrumentRules } from './commands/rules.ts'
 import { ordersErrors, withIndex } from './errors.ts'
-import { assertFields, assertTypeOf } from './fields.ts'
-import { type Listing, listPage } from './listings.ts'
-import { assertInstrumentName, type InstrumentRules } from './rules.ts'
-import { slotOfInstrument } from './schema.ts'
+import { slotOfInstrument } from './format/schema.ts'
+import { needsUpgrade } from './format/v1.ts'
 import { type OrdersRequest, type Settlement, serviceName } from './service.ts'
 import {
   type Ack,
@@ -46,7 +47,6 @@ import {
   type Top,
   type Trade,
 } from './types.ts'
-import { needsUpgrade } from './v1.ts'
 
 export interface ReadOptions {
   /** `eventual` may be answered by a follower. Default: `strong`. */

@@ -18,21 +18,28 @@ import type { Archive } from './archive/archive.ts'
 import { ArchivedOrders } from './archive/archived-orders.ts'
 import { Archiver } from './archive/archiver.ts'
 import { Merger } from './archive/merger.ts'
-import type { Book } from './book.ts'
-import { ObjectBatch } from './commands.ts'
+import type { Book } from './book/book.ts'
+import type { Instrument } from './book/instruments.ts'
+import { type ListRequest, type ListSource, LostRows, listKept, listOpen, type Row } from './book/listings.ts'
+import { Loader } from './book/loader.ts'
+import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './book/queries.ts'
+import { slotOfRetiredKey } from './book/retired.ts'
+import { ObjectBatch } from './commands/commands.ts'
+import { Executor, type Settle } from './commands/executor.ts'
+import {
+  checkRules,
+  entriesOf,
+  type InstrumentRules,
+  isInstrumentName,
+  problemOf,
+  type RuleSet,
+} from './commands/rules.ts'
 import { type EncodedRequest, runEncoded } from './encoded/run.ts'
 import { asUnreadable, ordersErrors } from './errors.ts'
-import { EventWaiters } from './event-waiters.ts'
-import { readEvents } from './events.ts'
-import { Executor, type Settle } from './executor.ts'
+import { EventWaiters } from './events/event-waiters.ts'
+import { readEvents } from './events/events.ts'
+import { keyspaces, slotKeyspaces, slotOfInstrument } from './format/schema.ts'
 import { IndexWriter } from './index/index-writer.ts'
-import type { Instrument } from './instruments.ts'
-import { type ListRequest, type ListSource, LostRows, listKept, listOpen, type Row } from './listings.ts'
-import { Loader } from './loader.ts'
-import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './queries.ts'
-import { slotOfRetiredKey } from './retired.ts'
-import { checkRules, entriesOf, type InstrumentRules, isInstrumentName, problemOf, type RuleSet } from './rules.ts'
-import { keyspaces, slotKeyspaces, slotOfInstrument } from './schema.ts'
 import type {
   Ack,
   ActiveQuery,
@@ -51,7 +58,7 @@ import type {
   Result,
   SnapshotQuery,
 } from './types.ts'
-import { type Retention, Upkeep } from './upkeep.ts'
+import { type Retention, Upkeep } from './upkeep/upkeep.ts'
 
 export const serviceName = 'orders'
 

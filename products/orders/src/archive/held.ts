@@ -6,7 +6,7 @@
  * starts again.
  */
 
-import type { Instrument } from '../instruments.ts'
+import type { Instrument } from '../book/instruments.ts'
 
 export class Held {
   /**

@@ -6,8 +6,8 @@
 
 import { clusterVersions } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
-import type { Book } from '../book.ts'
-import { type Instrument, putFormatMarker } from '../instruments.ts'
+import type { Book } from '../book/book.ts'
+import { type Instrument, putFormatMarker } from '../book/instruments.ts'
 import type { Archive } from './archive.ts'
 import { callArchive } from './archiver.ts'
 

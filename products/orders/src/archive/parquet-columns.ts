@@ -4,8 +4,8 @@
 
 import { assert, KiB } from '@orbitkv/base'
 import { formatUnits } from '@orbitkv/records'
-import type { Amount } from '../amounts.ts'
-import { copyWords, padded, viewOfBytes } from '../schema.ts'
+import type { Amount } from '../commands/amounts.ts'
+import { copyWords, padded, viewOfBytes } from '../format/schema.ts'
 
 export type ParquetColumn = IntegerColumn | TextColumn | DictionaryColumn
 

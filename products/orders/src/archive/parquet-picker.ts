@@ -7,7 +7,7 @@
  */
 
 import type { ColumnMetaData, FileMetaData } from 'hyparquet'
-import { viewOfBytes } from '../schema.ts'
+import { viewOfBytes } from '../format/schema.ts'
 import type { Order } from '../types.ts'
 import { loadPackage } from './archive.ts'
 import { orderRelation, rowOf } from './columns.ts'

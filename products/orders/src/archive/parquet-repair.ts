@@ -7,8 +7,8 @@
 
 import { messageOf } from '@orbitkv/base'
 import type { S3Config } from '@orbitkv/objects'
-import type { Book } from '../book.ts'
-import { clientOrderIdOf, sideOf, stateOf, userOf } from '../record.ts'
+import type { Book } from '../book/book.ts'
+import { clientOrderIdOf, sideOf, stateOf, userOf } from '../format/record.ts'
 import type { Execution, Order } from '../types.ts'
 import { agreesWith, executionRelation, isIncomplete, orderRelation, type Relation } from './columns.ts'
 import { getIfPresent, openFiles, putChecked } from './directory.ts'

@@ -1,6 +1,6 @@
 /** Turns a batch into the columns of its two Parquet files. Spec: docs/formats/orders-archive-v3.md */
 
-import { add } from '../amounts.ts'
+import { add } from '../commands/amounts.ts'
 import {
   endOf,
   executedAtOf,
@@ -12,7 +12,7 @@ import {
   takenOf,
   tradeIdBytesOf,
   tradeIdStartOf,
-} from '../chunks.ts'
+} from '../format/chunks.ts'
 import {
   amountAt,
   clientOrderIdBytesOf,
@@ -28,8 +28,8 @@ import {
   stateOf,
   userBytesOf,
   versionOf,
-} from '../record.ts'
-import { getU48, viewOfBytes } from '../schema.ts'
+} from '../format/record.ts'
+import { getU48, viewOfBytes } from '../format/schema.ts'
 import type { ArchiveBatch } from './archive.ts'
 import { executionRelation, orderRelation, type Relation } from './columns.ts'
 import { DictionaryColumn, IntegerColumn, type ParquetColumn, TextColumn } from './parquet-columns.ts'

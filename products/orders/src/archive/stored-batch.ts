@@ -3,9 +3,9 @@
  * them on the archive's worker thread.
  */
 
-import { endOf, finishesOrder, firstEvent, isExecution, orderOf, readExecution } from '../chunks.ts'
-import { readOrder } from '../record.ts'
-import { viewOfBytes } from '../schema.ts'
+import { endOf, finishesOrder, firstEvent, isExecution, orderOf, readExecution } from '../format/chunks.ts'
+import { readOrder } from '../format/record.ts'
+import { viewOfBytes } from '../format/schema.ts'
 import type { Execution, Order } from '../types.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
 

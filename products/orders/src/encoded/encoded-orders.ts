@@ -6,7 +6,7 @@
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { clusterVersions, type Router, toPlainError } from '@orbitkv/routing'
 import { ordersErrors } from '../errors.ts'
-import { slotOfInstrument } from '../schema.ts'
+import { slotOfInstrument } from '../format/schema.ts'
 import { serviceName } from '../service.ts'
 import { type CommandType, commandTypes, limits } from '../types.ts'
 import { CommandReader, fields } from './command-reader.ts'

@@ -1,8 +1,8 @@
 /** Writes an `ExecuteResponse` of orders.proto, one result at a time. */
 
 import type { PlainError } from '@orbitkv/routing'
-import type { Outcome } from '../draft.ts'
-import { codeOf } from '../schema.ts'
+import type { Outcome } from '../commands/draft.ts'
+import { codeOf } from '../format/schema.ts'
 import { type OrderState, states } from '../types.ts'
 
 const [varint, delimited] = [0, 2]

@@ -1,6 +1,6 @@
 /** Runs a protobuf batch on its shard: decodes each command for the executor, and encodes each result. */
 
-import type { CommandBatch, CommandDraft } from '../draft.ts'
+import type { CommandBatch, CommandDraft } from '../commands/draft.ts'
 import { ordersErrors } from '../errors.ts'
 import { commandTypes, type ExecuteOptions, sides } from '../types.ts'
 import { CommandReader, fields, unknownField } from './command-reader.ts'

@@ -11,9 +11,9 @@
 
 import type { TableMemory } from '@orbitkv/records'
 import type { ShardOwner } from '@orbitkv/store'
-import { isExecution, orderOf, sequenceOf, tradeIdBytesOf, tradeIdStartOf } from '../chunks.ts'
-import { idOf, isFinished, sideOf } from '../record.ts'
-import { u48Max } from '../schema.ts'
+import { isExecution, orderOf, sequenceOf, tradeIdBytesOf, tradeIdStartOf } from '../format/chunks.ts'
+import { idOf, isFinished, sideOf } from '../format/record.ts'
+import { u48Max } from '../format/schema.ts'
 import { clientKeyOf, executionsKey, nameKeysEnd, orderKey, tradeKey, userKeyOf } from './keys.ts'
 import { RecentEntries } from './recent.ts'
 import { Run, type RunInfo } from './run.ts'

@@ -6,8 +6,8 @@
  * hash only identifies a candidate, so the caller must check the event itself.
  */
 
-import { clientOrderIdBytesOf, clientOrderIdStartOf, offsets, userBytesOf } from '../record.ts'
-import { mix } from '../schema.ts'
+import { clientOrderIdBytesOf, clientOrderIdStartOf, offsets, userBytesOf } from '../format/record.ts'
+import { mix } from '../format/schema.ts'
 
 /**
  * Keys below this are name keys: hashes of client order ids and trade ids. Only name keys get Bloom filters, because

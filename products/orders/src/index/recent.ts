@@ -9,8 +9,8 @@
 
 import { countWhile } from '@orbitkv/base'
 import type { TableMemory } from '@orbitkv/records'
+import { mix } from '../format/schema.ts'
 import { prefetch } from '../open/prefetch.ts'
-import { mix } from '../schema.ts'
 
 const capacityMin = 8
 const bitOf = (hash: number): number => 1 << (hash >>> 27)

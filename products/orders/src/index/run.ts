@@ -10,8 +10,8 @@ import { countWhile } from '@orbitkv/base'
 import { unlessCorrupt } from '@orbitkv/engine'
 import type { TableMemory, WriteBatch } from '@orbitkv/records'
 import type { ShardOwner } from '@orbitkv/store'
+import { keyOf, keyspaces, putValue, u48Max, viewOf, viewOfBytes } from '../format/schema.ts'
 import { prefetch } from '../open/prefetch.ts'
-import { keyOf, keyspaces, putValue, u48Max, viewOf, viewOfBytes } from '../schema.ts'
 import { nameKeysEnd } from './keys.ts'
 
 export interface RunInfo {

@@ -4,8 +4,8 @@
  */
 
 import type { HashTable } from '@orbitkv/records'
-import { offsets, userBytesOf } from '../record.ts'
-import { equalWords } from '../schema.ts'
+import { offsets, userBytesOf } from '../format/record.ts'
+import { equalWords } from '../format/schema.ts'
 import { prefetch } from './prefetch.ts'
 import { link, type Rows, recordOf } from './rows.ts'
 

@@ -3,7 +3,7 @@
  * without a search.
  */
 
-import { expiryOf } from '../record.ts'
+import { expiryOf } from '../format/record.ts'
 import { link, type Rows, recordOf } from './rows.ts'
 
 export class Expiries {

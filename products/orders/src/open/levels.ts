@@ -7,9 +7,9 @@
  */
 
 import { type HashTable, SortedList } from '@orbitkv/records'
-import { type Amount, add, rescale, subtract } from '../amounts.ts'
-import { priorityOf, type Scales } from '../record.ts'
-import { mix } from '../schema.ts'
+import { type Amount, add, rescale, subtract } from '../commands/amounts.ts'
+import { priorityOf, type Scales } from '../format/record.ts'
+import { mix } from '../format/schema.ts'
 import { type Side, sides } from '../types.ts'
 import { prefetch } from './prefetch.ts'
 import { link, type Rows, recordOf } from './rows.ts'

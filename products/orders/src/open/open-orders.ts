@@ -8,9 +8,8 @@
  */
 
 import type { HashTable } from '@orbitkv/records'
-import { type Amount, rescale } from '../amounts.ts'
-import type { TextInput } from '../draft.ts'
-import { clientKeyOf, userKeyOf } from '../index/keys.ts'
+import { type Amount, rescale } from '../commands/amounts.ts'
+import type { TextInput } from '../commands/draft.ts'
 import {
   hasClientOrderId,
   hasUser,
@@ -24,8 +23,9 @@ import {
   type Scales,
   sideOf,
   unfilledOf,
-} from '../record.ts'
-import { mix } from '../schema.ts'
+} from '../format/record.ts'
+import { mix } from '../format/schema.ts'
+import { clientKeyOf, userKeyOf } from '../index/keys.ts'
 import { type Side, sides } from '../types.ts'
 import { Accounts } from './accounts.ts'
 import { Expiries } from './expiries.ts'

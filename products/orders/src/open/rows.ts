@@ -9,8 +9,8 @@
 import { GiB, KiB, MiB } from '@orbitkv/base'
 import { mappedBuffer, takePages } from '@orbitkv/bytes'
 import { HashTable, recordsErrors } from '@orbitkv/records'
-import { lengthOf, recordBytesMax } from '../record.ts'
-import { copyWords } from '../schema.ts'
+import { lengthOf, recordBytesMax } from '../format/record.ts'
+import { copyWords } from '../format/schema.ts'
 import { prefetch } from './prefetch.ts'
 import { Slabs } from './slabs.ts'
 

@@ -1,0 +1,227 @@
+/**
+ * The orders of one shard, and the transactions that change them.
+ *
+ * Open orders are held in memory (open/), and stored as events (chunks.ts) plus a checkpoint (checkpoint.ts). Finished
+ * orders and executions are read from the store (kept.ts).
+ *
+ * Invariant: the in-memory state matches the store at `revision`. That is the newest revision on a leader, and a
+ * committed one on a follower.
+ */
+
+import { assert } from '@orbitkv/base'
+import { type HistoryStart, readHistories } from '@orbitkv/engine'
+import { WriteBatch } from '@orbitkv/records'
+import type { ShardOwner, Transaction } from '@orbitkv/store'
+import { add, subtract } from '../commands/amounts.ts'
+import type { InstrumentRules } from '../commands/rules.ts'
+import { ordersErrors } from '../errors.ts'
+import { EventBuffer } from '../events/event-buffer.ts'
+import { KeptEvents } from '../events/kept.ts'
+import { Outbox } from '../events/outbox.ts'
+import { endEvent, endOf, finishesOrder, isExecution, orderOf, readEvent, typeOf } from '../format/chunks.ts'
+import { idOf, priceOf, readOrder, sideOf, unfilledOf } from '../format/record.ts'
+import { formatVersion, keyspaces, putValue } from '../format/schema.ts'
+import { assertFitsV1, needsUpgrade } from '../format/v1.ts'
+import { recordOf } from '../open/rows.ts'
+import type { Depth, OrderChange } from '../types.ts'
+import { DeprecatedBook } from './book-deprecated.ts'
+import { type Counters, type Instrument, Instruments, putFormatMarker, type Settings } from './instruments.ts'
+import { depthOf } from './queries.ts'
+import { loadInstruments, loadOrders } from './replay.ts'
+
+export class Book extends DeprecatedBook {
+  readonly owner: ShardOwner
+  readonly histories: readonly HistoryStart[]
+  readonly instruments: Instruments
+  readonly kept: KeptEvents = new KeptEvents(this)
+  readonly outbox: Outbox = new Outbox(this)
+  readonly batch = new WriteBatch()
+  readonly events = new EventBuffer()
+  revision: number
+  /** Whether every node that may receive this shard's data can read the current storage format. */
+  isUpgraded: () => boolean = () => true
+  /** Whether the additions of storage format 3 may be written. */
+  writesV3: () => boolean = () => true
+  /** Whether every follower can tell a joined chunk from new events. */
+  joinsEvents: () => boolean = () => true
+  /** Called after a transaction is written, for each instrument that has new events in its `pending` list. */
+  onEvents: (instrument: Instrument) => void = () => {}
+  /** Called after a transaction is written, for each instrument that it has changed without an event. */
+  onChange: (instrument: Instrument) => void = () => {}
+  readonly #touched: Instrument[] = []
+  readonly #created: Instrument[] = []
+  #isWriting = false
+
+  /** Loads the instruments and their open orders. With `loadsOrders: false`, the caller runs `loadOrders` itself. */
+  constructor(owner: ShardOwner, rules: ReadonlyMap<string, InstrumentRules>, { loadsOrders = true } = {}) {
+    super()
+    this.owner = owner
+    this.revision = owner.revision
+    this.histories = readHistories(owner)
+    this.instruments = new Instruments(owner, rules, this.histories.at(-1))
+    loadInstruments(this)
+    if (loadsOrders) for (const _ of loadOrders(this));
+  }
+
+  depth(name: string, levelCount: number): Depth {
+    return depthOf(this.instruments.loaded(name), levelCount)
+  }
+
+  /** Whether the instrument's records must still be written in storage format 1, because older nodes may read them. */
+  writesV1({ counters }: Instrument): boolean {
+    return counters.format === 1 && !this.isUpgraded()
+  }
+
+  /**
+   * Runs `change` as a transaction. Its changes, and any writes that `alongside` makes, are stored as one atomic batch.
+   */
+  write<Result>(change: () => Result, alongside?: (tx: Transaction) => unknown): Result {
+    assert(!this.#isWriting, 'transactions do not nest')
+    this.#isWriting = true
+    try {
+      const result = this.#append(change, alongside)
+      for (const instrument of this.#touched) {
+        this.instruments.noteChange(instrument)
+        if (instrument.pending.length > 0) this.onEvents(instrument)
+        else this.onChange(instrument)
+      }
+      return result
+    } finally {
+      for (const instrument of this.#touched) {
+        instrument.before = undefined
+        instrument.pending.length = 0
+      }
+      this.#touched.length = this.#created.length = 0
+      this.batch.clear()
+      this.events.clear()
+      this.revision = this.owner.revision
+      this.#isWriting = false
+    }
+  }
+
+  /**
+   * Adds the instrument to the current transaction and returns its mutable counters. Once all nodes are upgraded, this
+   * also switches the instrument to the current storage format.
+   */
+  touch(instrument: Instrument): Counters {
+    if (instrument.before !== undefined) return instrument.counters
+    assert(this.#isWriting, 'changes belong to a transaction')
+    if (this.instruments.store(instrument)) this.#created.push(instrument)
+    instrument.before = { ...instrument.counters }
+    this.#touched.push(instrument)
+    if (this.isUpgraded()) instrument.counters.format = formatVersion
+    return instrument.counters
+  }
+
+  /**
+   * Adds a new order to the book, from the `placed` event at offset `event` in `events`. The hashes are the low 32 bits
+   * of the index keys of the user and the client order id.
+   */
+  place(instrument: Instrument, event: number, userHash: number, clientHash: number): void {
+    const { view } = this.events
+    const counters = this.#admit(instrument, event, 0)
+    instrument.open.insert(view, orderOf(view, event), userHash, clientHash)
+    instrument.pending.push(event)
+    counters.sequence = instrument.nextSequence
+    counters.open++
+  }
+
+  /** Updates or removes the open order in `row`, from the event at offset `event` in `events`. */
+  change(instrument: Instrument, event: number, row: number): void {
+    const { view } = this.events
+    const { open } = instrument
+    const counters = this.#admit(instrument, event, row)
+    const isFill = isExecution(view, event)
+    const isFinal = finishesOrder(view, event)
+    this.events.keepReplaced(open.rows.view, recordOf(row))
+    open.update(row, view, orderOf(view, event))
+    instrument.pending.push(event)
+    counters.sequence = instrument.nextSequence
+    if (isFill || isFinal) instrument.index.note(view, event)
+    if (isFill) counters.executions++
+    if (!isFinal) return
+    counters.open--
+    counters.finished++
+  }
+
+  /** The changes of orders in the current transaction, in the order in which they were made. */
+  changes(): OrderChange[] {
+    const { view } = this.events
+    const events = this.#touched.flatMap(({ name, pending }) => pending.map((event) => ({ name, event })))
+    return events
+      .sort((a, b) => a.event - b.event)
+      .map(({ name, event }) => {
+        const { order: after, ...rest } = readEvent(view, event, name)
+        return {
+          ...rest,
+          before: rest.type === 'placed' ? undefined : readOrder(view, endOf(view, event), name),
+          after,
+        }
+      })
+  }
+
+  /** Stores an instrument's settings, in a transaction of its own. */
+  configure(instrument: Instrument, settings: Settings): void {
+    if (this.writesV1(instrument)) throw needsUpgrade('changing an instrument')
+    if (instrument.isRetired) throw ordersErrors.retired({ instrument: instrument.name })
+    const json = JSON.stringify(settings)
+    this.write(() => {
+      this.touch(instrument)
+      putValue(this.batch, keyspaces.settings, [instrument.number], Buffer.from(json))
+      if (settings.retiredAt !== undefined) putFormatMarker(this.batch)
+    })
+    instrument.adopt(JSON.parse(json))
+  }
+
+  /** Runs the final checks on an event and adds it to the transaction. If a check throws, nothing has changed. */
+  #admit(instrument: Instrument, event: number, row: number): Counters {
+    endEvent(this.events.view, event)
+    if (this.writesV1(instrument)) this.#assertFitsV1(instrument, event, row)
+    const counters = this.touch(instrument)
+    this.events.keep(event)
+    return counters
+  }
+
+  #assertFitsV1(instrument: Instrument, event: number, row: number): void {
+    const { view } = this.events
+    const { open } = instrument
+    const order = orderOf(view, event)
+    const level = open.levels.at(sideOf(view, order), priceOf(view, order, open))
+    const own = row !== 0 && open.levels.of(row) === level ? unfilledOf(open.rows.view, recordOf(row), open) : 0
+    assertFitsV1(view, event, add(subtract(open.levels.total(level), own), unfilledOf(view, order, open)), instrument)
+  }
+
+  #append<Result>(change: () => Result, alongside: ((tx: Transaction) => unknown) | undefined): Result {
+    const { owner, batch } = this
+    try {
+      const result = change()
+      for (const instrument of this.#touched) {
+        this.events.writeTo(batch, instrument)
+        instrument.writeTo(batch)
+      }
+      const changes = batch.changes()
+      if (changes.length === 0) return result
+      // The batch gets a revision of its own, because followers resume by revision.
+      owner.endBatch()
+      if (alongside === undefined) owner.write(changes)
+      else owner.writeWith(changes, alongside)
+      owner.endBatch()
+      return result
+    } catch (error) {
+      for (const instrument of this.#touched) this.#rollBack(instrument)
+      for (const instrument of this.#created) this.instruments.forget(instrument)
+      throw error
+    }
+  }
+
+  #rollBack(instrument: Instrument): void {
+    const { view } = this.events
+    const { open, pending, index, counters } = instrument
+    for (const event of pending.toReversed()) {
+      if (typeOf(view, event) === 'placed') open.remove(open.byId(idOf(view, orderOf(view, event))))
+      else open.put(view, endOf(view, event))
+    }
+    Object.assign(counters, instrument.before)
+    index.dropAfter(counters.sequence)
+  }
+}

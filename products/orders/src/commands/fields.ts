@@ -1,0 +1,93 @@
+/**
+ * Checks the names of the fields in callers' arguments. Callers pass their own objects, so a field that the store does
+ * not know is ignored. It is refused, with `orders.bad_request`, only if the caller seems to expect it to take effect:
+ * it misspells a field that is missing, or it is a term of an order that this call would ignore.
+ */
+
+import { nearest } from '@orbitkv/base'
+import { type CommandType, commandTypes } from '../types.ts'
+import { badRequest } from './checks.ts'
+
+const terms = ['instrument', 'id', 'user', 'clientOrderId', 'side', 'price', 'quantity', 'version', 'expiresAt', 'data']
+const tradeTerms = ['tradeId', 'buyId', 'sellId', 'buyVersion', 'sellVersion']
+
+/** The fields of each kind of argument. */
+export const fieldsOf = {
+  order: ['type', ...terms],
+  trade: ['type', 'instrument', 'price', 'quantity', ...tradeTerms],
+  execute: ['atomic'],
+  cancelAll: ['user', 'instrument', 'side'],
+  // A whole command is accepted as a reference to its order.
+  get: ['type', ...terms],
+  active: ['user', 'instrument', 'after', 'limit'],
+  list: ['user', 'instrument', 'from', 'to', 'cursor', 'limit'],
+  snapshot: ['instrument', 'cursor', 'limit'],
+  orderHistory: ['instrument', 'user', 'before', 'limit'],
+  executions: ['instrument', 'id', 'user', 'clientOrderId', 'after', 'limit'],
+  depth: ['instrument', 'levels'],
+  connect: ['username', 'password', 'tls', 'timeout'],
+  events: ['instrument', 'after', 'user'],
+} as const
+export type ArgumentKind = keyof typeof fieldsOf
+
+const folded = (field: string): string => field.toLowerCase().replace(/[_-]/g, '')
+const returnedFields = new Set([...terms, 'filled', 'remaining'])
+/** The store's own terms, and the common ones that only a matcher can honour. */
+const orderTerms = new Set(
+  [...returnedFields, ...tradeTerms, 'timeInForce', 'postOnly', 'reduceOnly', 'stopPrice', 'triggerPrice'].map(folded),
+)
+const synonyms = new Map([
+  ['qty', 'quantity'],
+  ['orderid', 'id'],
+])
+/** A filter that is ignored selects too much, such as the orders of all users. */
+const filterSynonyms = new Map([...synonyms, ['owner', 'user'], ['account', 'user'], ['symbol', 'instrument']])
+
+/** What other queries page and filter by. A list that ignored these would return its first page for ever. */
+const foreignToLists = ['after', 'before', 'next', 'state']
+
+/** Whether a value is, or was copied from, an order or an acknowledgement that the store returned. */
+export const isReturned = (value: object): boolean => (value as { state?: unknown }).state !== undefined
+
+export function assertFields(value: unknown, kind: ArgumentKind): void {
+  if (typeof value === 'object' && value !== null) for (const field in value) assertField(value, field, kind)
+}
+
+export function assertField(value: object, field: string, kind: ArgumentKind): void {
+  const known: readonly string[] = fieldsOf[kind]
+  const given = value as Record<string, unknown>
+  if (known.includes(field) || given[field] === undefined || (returnedFields.has(field) && isReturned(value))) return
+  const name = folded(field)
+  const synonym = (kind === 'order' || kind === 'trade' ? synonyms : filterSynonyms).get(name)
+  const meant = known.find((one) => given[one] === undefined && (one === synonym || misspells(name, one.toLowerCase())))
+  if (meant !== undefined) throw badRequest(field.slice(0, 64), `spelled ${meant}`)
+  if (orderTerms.has(name) || (kind === 'list' && foreignToLists.includes(field)))
+    throw badRequest(field.slice(0, 64), `left out; the fields here are ${known.join(', ')}`)
+}
+
+/** Longer words may differ more. Most short words are within two edits of some other word. */
+function misspells(name: string, word: string): boolean {
+  if (name.startsWith(word)) return /^(s|ids?|name|ms|ally)?$/.test(name.slice(word.length)) || isOneEdit(name, word)
+  return isOneEdit(name, word) || (word.length >= 6 && name[0] === word[0] && nearest(name, [word]) !== undefined)
+}
+
+/** Whether one letter was added, dropped or changed, or two neighbours were swapped. */
+function isOneEdit(name: string, word: string): boolean {
+  if (word.length < 4 || Math.abs(name.length - word.length) > 1) return false
+  let same = 0
+  while (same < word.length && name[same] === word[same]) same++
+  const [a, b] = [name.slice(same), word.slice(same)]
+  return a.slice(1) === b || a === b.slice(1) || a.slice(1) === b.slice(1) || a === `${b[1]}${b[0]}${b.slice(2)}`
+}
+
+export const badType = (): Error => badRequest('type', `one of ${commandTypes.join(', ')}`)
+
+/**
+ * Checks the `type` in the argument of a method such as `place`, which overrides it. Every order is a limit order, so
+ * another kind, such as `stop`, is refused.
+ */
+export function assertTypeOf(terms: unknown): void {
+  const type = (terms as { type?: CommandType } | undefined)?.type
+  if (type === undefined || commandTypes.includes(type) || String(type).toLowerCase() === 'limit') return
+  throw badRequest('type', `limit, or one of ${commandTypes.join(', ')}`)
+}
