@@ -5,6 +5,8 @@
 
 import type { Connection } from '@orbitkv/runtime'
 import { CommandError } from '../protocol/command-error.ts'
+import { elementsOf, integerOf, isError, isNull, wordOf } from '../protocol/reply-reader.ts'
+import { ReplyScanner } from '../protocol/reply-scanner.ts'
 
 export type LocalArgument = string | Uint8Array
 export type LocalReply = Uint8Array | string | number | null | readonly LocalReply[]
@@ -29,7 +31,7 @@ export function callLocally(
       queueMicrotask(() => {
         connection.onClose()
         try {
-          resolve(parseReply(Buffer.concat(chunks)))
+          resolve(decode(firstReply(Buffer.concat(chunks))))
         } catch (error) {
           reject(error)
         }
@@ -59,22 +61,18 @@ function encode(args: readonly LocalArgument[]): Buffer {
   return Buffer.concat([`*${args.length}\r\n`, ...parts].map((part) => Buffer.from(part)))
 }
 
-/** Parses the first RESP2 reply. */
-function parseReply(bytes: Buffer): LocalReply {
-  let offset = 0
-  const next = (): LocalReply => {
-    const end = bytes.indexOf('\r\n', offset)
-    if (end < 0) throw new CommandError('ERR the connection was closed before the reply')
-    const [type, line] = [String.fromCharCode(bytes[offset]), bytes.toString('latin1', offset + 1, end)]
-    offset = end + 2
-    if (type === '-') throw new CommandError(line)
-    if (type === '+') return line
-    const length = Number(line)
-    if (type === ':') return length
-    if (length < 0) return null
-    if (type === '*') return Array.from({ length }, next)
-    offset += length + 2
-    return bytes.subarray(end + 2, end + 2 + length)
-  }
-  return next()
+function firstReply(bytes: Uint8Array): Uint8Array {
+  const scanner = new ReplyScanner()
+  const end = scanner.scan(bytes, 0, bytes.length)
+  if (!scanner.isDone) throw new CommandError('ERR the connection was closed before the reply')
+  return bytes.subarray(0, end)
+}
+
+function decode(reply: Uint8Array): LocalReply {
+  if (isError(reply)) throw new CommandError(wordOf(reply))
+  if (isNull(reply)) return null
+  const type = String.fromCharCode(reply[0])
+  if (type === '*') return elementsOf(reply).map(decode)
+  if (type === '$') return reply.subarray(reply.indexOf(0x0a) + 1, -2)
+  return type === ':' ? integerOf(reply) : wordOf(reply)
 }

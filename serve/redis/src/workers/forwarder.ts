@@ -17,11 +17,11 @@ import { ReplyOrder, type ReplySlot, type Sink } from '../connection/reply-slot.
 import { keepArguments } from '../core/transaction.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
+import { integerOf, isError } from '../protocol/reply-reader.ts'
 import { Gather } from './gather.ts'
 import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
-import { integerOf, isError } from './merge.ts'
 import type { Placement } from './placement.ts'
 import { commonShard } from './routed-keys.ts'
 

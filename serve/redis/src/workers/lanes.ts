@@ -14,10 +14,10 @@ import type { Clock, Timer } from '@orbitkv/runtime'
 import type { RedisLimits } from '../config.ts'
 import type { Client } from '../connection/client.ts'
 import { type LaneMode, laneModeCount, laneModeOf } from '../connection/reply-slot.ts'
+import { integerOf } from '../protocol/reply-reader.ts'
 import { Gather } from './gather.ts'
 import { discardReply, Lane, type LaneHost } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
-import { integerOf } from './merge.ts'
 import type { Placement } from './placement.ts'
 
 export interface LanesOptions {

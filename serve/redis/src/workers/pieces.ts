@@ -4,7 +4,8 @@
  */
 
 import type { Command } from '../core/command.ts'
-import { elementsOf, integer, isError, isNull, list, mergeReplies, wordOf } from './merge.ts'
+import { elementsOf, isError, isNull, wordOf } from '../protocol/reply-reader.ts'
+import { integer, list, mergeReplies } from './merge.ts'
 import type { Words } from './shard-messages.ts'
 import { popsFromAnyKey } from './spread.ts'
 
