@@ -16,6 +16,17 @@ import type { Address, Connection } from './network.ts'
  * we may keep sending after the peer has half-closed.
  */
 export const lingerMs = 1000
+/** How long a peer that has half-closed may take to read what is queued for it. */
+const drainMsMax = 30_000
+
+/** Destroys a connection after `lingerMs`, or later if it still has bytes to send. The caller clears the timer on close. */
+export function linger(connection: Connection): NodeJS.Timeout {
+  let waitedMs = 0
+  return setInterval(() => {
+    waitedMs += lingerMs
+    if (connection.pendingBytes === 0 || waitedMs >= drainMsMax) connection.destroy()
+  }, lingerMs).unref()
+}
 
 /** These must match sockets.c. */
 const intoBytes = 1024 * 1024
@@ -226,9 +237,9 @@ export class NativeConnection implements Connection {
   }
 
   #closeLater(): void {
+    if (this.#isClosed) return
     clearTimeout(this.#linger)
-    this.#linger = setTimeout(() => this.#close(), lingerMs)
-    this.#linger.unref()
+    this.#linger = linger(this)
   }
 
   #watch(): void {

@@ -6,7 +6,9 @@
 import assert from 'node:assert/strict'
 import type { Duplex } from 'node:stream'
 import { describe, test } from 'node:test'
+import { setTimeout } from 'node:timers/promises'
 import { hasCode, Random } from '@orbitkv/base'
+import { lingerMs } from './native-connections.ts'
 import type { Address, Connection, Listener, Network } from './network.ts'
 
 export interface NetworkHarness {
@@ -251,6 +253,8 @@ export function networkSuite(name: string, makeHarness: () => NetworkHarness): v
       for (const text of ['answered', 'forgotten', 'closed']) {
         const client = (halfOpen as (address: Address) => Duplex)(listener.address)
         client.end(text)
+        // A client that reads slowly gets all that was sent in time.
+        if (text === 'answered') await setTimeout(1.5 * lingerMs)
         let count = 0
         for await (const bytes of client) count += (bytes as Buffer).length
         assert.equal(count, text === 'answered' ? replyBytes : 0)

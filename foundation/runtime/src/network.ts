@@ -46,7 +46,7 @@ export interface Connection {
   onClose: (error?: Error) => void
   /**
    * Called when the peer has half-closed and may be waiting for replies. The handler has one second to send them and
-   * call `end`. Without a handler, the stream closes immediately.
+   * call `end`, and the peer has 30 seconds to read them. Without a handler, the stream closes immediately.
    */
   onEnd?: () => void
   /** Called when `pendingBytes` returns to 0 after a send that could not complete. */

@@ -21,7 +21,7 @@ import type net from 'node:net'
 import { native } from '@orbitkv/native'
 import { AcceptGate } from './accept-gate.ts'
 import { networkErrors } from './errors.ts'
-import { afterDelivery, lingerMs, NativeConnection, openNativeSockets } from './native-connections.ts'
+import { afterDelivery, linger, NativeConnection, openNativeSockets } from './native-connections.ts'
 import type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
 
 export type NetworkPath = 'automatic' | 'native' | 'tuned' | 'public'
@@ -204,8 +204,7 @@ abstract class SocketConnection implements Connection {
   #closeLater(): void {
     if (this.socket.destroyed) return
     clearTimeout(this.#linger)
-    this.#linger = setTimeout(() => this.socket.destroy(), lingerMs)
-    this.#linger.unref()
+    this.#linger = linger(this)
   }
 
   #closed(): void {
