@@ -12,7 +12,6 @@ import { aged } from './aged/main.ts'
 import { backends } from './backends/main.ts'
 import { cluster } from './cluster/main.ts'
 import { cold } from './cold/main.ts'
-import { webConsole } from './console/main.ts'
 import { engines } from './engines/main.ts'
 import { etcd } from './etcd/main.ts'
 import type { Bench, BenchOptions } from './harness/bench.ts'
@@ -21,8 +20,6 @@ import { formatJson, formatReport, meetsEveryTarget, type Report } from './harne
 import { http } from './http/main.ts'
 import { orders } from './orders/main.ts'
 import { redis } from './redis/main.ts'
-import { memory } from './redis/memory.ts'
-import { soak } from './redis/soak.ts'
 import { release } from './release/main.ts'
 import { start } from './start/main.ts'
 import { steady } from './steady/main.ts'
@@ -38,13 +35,10 @@ const benches: readonly Bench[] = [
   aged,
   steady,
   http,
-  webConsole,
   etcd,
   cluster,
   actors,
   orders,
-  memory,
-  soak,
   release,
 ]
 

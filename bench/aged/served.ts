@@ -65,7 +65,7 @@ function start(name: 'orbit' | 'valkey', folder: string, variables = {}): Promis
   const options = { folder, durable: false, core: 0 }
   if (name === 'orbit') return startServer(name, { ...options, variables })
   const peer = condaProgram('valkey-server')
-  if (peer === undefined) throw new Error('valkey-server is not installed; `npm test` installs it')
+  if (peer === undefined) throw new Error('valkey-server is not installed; `npm run test:system` installs it')
   return startServer('redis', { ...options, peer, redisLogs: true })
 }
 

@@ -15,13 +15,6 @@ export function cpuSeconds(pid: number): number {
   return fields.slice(11, 15).reduce((sum, field) => sum + Number(field), 0) / ticksPerSecond
 }
 
-/** Seconds that a core has spent running processes, plus its steal time. */
-export function coreSeconds(core: number): number {
-  const line = new RegExp(`^cpu${core} (.*)`, 'm').exec(readFileSync('/proc/stat', 'utf8'))?.[1] ?? ''
-  const [user = 0, nice = 0, system = 0, , , , , steal = 0] = line.split(' ').map(Number)
-  return (user + nice + system + steal) / ticksPerSecond
-}
-
 export interface ResidentMemory {
   readonly allBytes: number
   /** Anonymous memory, as opposed to file-backed pages. */

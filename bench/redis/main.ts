@@ -1,19 +1,11 @@
-/**
- * Compares the Redis protocol server with redis-server: throughput per core, latency, memory per connection, and scaling to
- * a second worker. With `--peers valkey`, throughput is compared with Valkey instead.
- */
+/** Compares the throughput per core of the Redis protocol server with that of redis-server, or of Valkey with `--peers valkey`. */
 
 import { condaProgram } from '../../tools/conda.mjs'
 import { type Bench, isSelected } from '../harness/bench.ts'
 import { withPageCache } from '../harness/page-cache.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
-import { idleConnections } from './connections.ts'
-import { latency } from './latency.ts'
-import { mixed } from './mixed.ts'
 import { nodeTargets } from './node-targets.ts'
-import { tail } from './tail.ts'
 import { type PartOptions, runSuite, type Test } from './throughput.ts'
-import { workers } from './workers.ts'
 
 type Command = Test['command']
 
@@ -76,17 +68,12 @@ const parts: Readonly<Record<string, (options: PartOptions) => Promise<Findings>
     runSuite({ part: 'collections', valueBytes, tests: testsOf(collections, { 1: 0.7, 16: undefined }, 0.7) }, options),
   tls: (options) =>
     runSuite({ part: 'tls', valueBytes, tls: true, tests: testsOf(strings, { 1: 0.8, 16: 0.95 }, 0.6) }, options),
-  latency,
-  mixed,
-  tail,
   node: nodeTargets,
-  connections: idleConnections,
-  workers,
 }
 
 export const redis: Bench = {
   name: 'redis',
-  question: 'How does the Redis protocol server compare with redis-server in throughput, latency and memory?',
+  question: 'How does the Redis protocol server compare with redis-server in throughput?',
   parts: Object.keys(parts),
   keysMin: 10_000,
   peers: ['valkey'],

@@ -53,21 +53,6 @@ export function inRoundOrder(servers: readonly RunningServer[], round: number): 
   return round % 2 === 0 ? servers : servers.toReversed()
 }
 
-/** Suspends the other servers during `run`, so that their background work does not compete with this one. */
-export async function runAlone<Result>(
-  servers: readonly RunningServer[],
-  server: RunningServer,
-  run: () => Promise<Result>,
-): Promise<Result> {
-  const others = servers.filter((other) => other !== server)
-  for (const { pid } of others) process.kill(pid, 'SIGSTOP')
-  try {
-    return await run()
-  } finally {
-    for (const { pid } of others) process.kill(pid, 'SIGCONT')
-  }
-}
-
 /** A message that names a missing tool, or undefined if all are installed. */
 export function missingTools(): string | undefined {
   const tool = ['taskset', 'redis-server', 'redis-benchmark'].find((each) => outputOf(each, ['--version']) === '')

@@ -9,12 +9,11 @@ import { cpSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Random } from '@orbitkv/base'
 import { installPeers, peerProblem, peerVersion } from '../engines/peers.ts'
-import type { Comparison, Grid, Limit } from '../harness/report.ts'
+import type { Comparison, Findings, Grid, Limit } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
 import { BetterSqlite, type Contestant, groupSize, Lmdb, type Mode, Orbit } from './contestants.ts'
 import { Data } from './data.ts'
-import type { Part, PartFindings, PartOptions } from './part.ts'
 
 const part = 'transactions'
 const transactionsPerRound: Readonly<Record<Mode, number>> = { none: 20_000, flight: 20_000, grouped: 10_000 }
@@ -25,9 +24,13 @@ const modeLabels: Readonly<Record<Mode, string>> = {
   grouped: `${groupSize} per sync`,
 }
 
-export const transactions: Part = { rounds: 5, quickRounds: 2, run }
+interface Options {
+  readonly keys: number
+  readonly rounds: number
+  readonly folder: string
+}
 
-async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings> {
+export async function transactions({ keys, rounds, folder }: Options): Promise<Partial<Findings>> {
   const problem = installPeers((text) => process.stderr.write(`${text}\n`)) ?? peerProblem('better-sqlite3')
   const sqlites = (): Contestant[] => (problem === undefined ? [new BetterSqlite()] : [])
   const data = new Data(keys)
