@@ -1,4 +1,4 @@
-/** `npm run test:git-install`: installs the last commit by its git URL. It builds a fresh clone, so `npm test` omits it. */
+/** `npm run test:git-install`: installs the last commit by its git URL. It builds a fresh clone, so `test:system` omits it. */
 
 import { execFileSync } from 'node:child_process'
 import { pathToFileURL } from 'node:url'

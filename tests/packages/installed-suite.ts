@@ -51,7 +51,7 @@ const typedProgram = `
     return new Response(bytes ?? exact)
   }`
 
-/** `specifier` returns what to pass to `npm install`. `isThorough` is for runs outside `npm test`. */
+/** `specifier` returns what to pass to `npm install`. `isThorough` is for runs outside `test:system`. */
 export function installedSuite(specifier: (folder: string) => Promise<string>, { isThorough = false } = {}): void {
   const folder = mkdtempSync(join(tmpdir(), 'orbit-install-'))
   const command = (name: string): string => join(folder, 'node_modules/.bin', name)
@@ -75,6 +75,11 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
     const unwanted = /\/bin\/node$|@orbitkv\/.*(\.test\.|suite|\/docs\.js|\/documentation\.js)/
     assert.deepEqual(
       files.filter((file) => unwanted.test(file)),
+      [],
+    )
+    const testSupport = /\b(SimulatedDisk|SimulatedNetwork|sourceDocuments)\b/
+    assert.deepEqual(
+      files.filter((file) => /@orbitkv\/.*\.js$/.test(file) && testSupport.test(readFileSync(file, 'utf8'))),
       [],
     )
   })

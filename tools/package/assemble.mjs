@@ -21,11 +21,13 @@ const level = 'apps/level'
 const commandLine = 'apps/node'
 const bundle = 'dist/node_modules'
 
-/** Test scaffolding and documentation generators in workspace packages. */
+/** Test support, test data and documentation generators in workspace packages. Their re-exports are left out too. */
 const developmentOnly = [
   /[/-]suite[./-]/,
-  /\/dist\/(cli\/docs|documentation|in-process)\./,
+  /\/dist\/(cli\/docs|cli\/metrics-page|documentation|in-process)\./,
   /^foundation\/runtime\/dist\/certificates\./,
+  /^foundation\/runtime\/dist\/simulated\/(?!clock\.|index\.)/,
+  /^apps\/planner\/dist\/documents\//,
   /^apps\/node\/dist\/cli\/commands\/plan\/page\./,
 ]
 const declaration = /\.d\.[cm]?ts$/
@@ -58,9 +60,12 @@ export async function writeBundle() {
     const destination = `${bundle}/${manifestOf(folder).name}`
     const files = workspaceFiles(folder)
     const modules = files.filter((file) => /\/dist\/.*\.js$/.test(file))
-    if (modules.length > 0) await mergeModules({ folder, modules, exported: exportedFiles(folder), destination })
+    if (modules.length > 0)
+      await mergeModules({ folder, modules, exported: exportedFiles(folder), destination, read: shippedText })
     for (const file of files.filter((one) => !modules.includes(one))) {
-      if (typed.has(folder) || !declaration.test(file)) copy(file, destination + file.slice(folder.length))
+      const target = destination + file.slice(folder.length)
+      if (!declaration.test(file)) copy(file, target)
+      else if (typed.has(folder)) writeIfChanged(target, shippedText(file))
     }
   }
   for (const folder of thirdPartyOf(bundledFolders()).copied) copyThirdParty(folder)
@@ -113,7 +118,20 @@ function workspaceFiles(folder) {
     .map((entry) => posix.join(folder, entry))
     .filter((path) => existsSync(join(root, path)))
     .flatMap((path) => (statSync(join(root, path)).isDirectory() ? filesBelow(path) : [path]))
-    .filter((path) => !developmentOnly.some((excluded) => excluded.test(path)))
+    .filter(isShipped)
+}
+
+/** @param {string} path */
+function isShipped(path) {
+  return !developmentOnly.some((excluded) => excluded.test(path))
+}
+
+/** The text of a built module, without its re-exports of files that do not ship. @param {string} file */
+function shippedText(file) {
+  if (!isShipped(file)) throw new ToolError(`a module of the package imports ${file}, which is only for development`)
+  const reexport = /^export [^;]* from ["'](\.[^"']+)["'];$/gm
+  const text = readFileSync(join(root, file), 'utf8')
+  return text.replace(reexport, (line, from) => (isShipped(posix.join(file, '..', from)) ? line : ''))
 }
 
 /** What the manifest exports under any condition. @param {string} folder */

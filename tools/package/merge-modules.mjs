@@ -17,10 +17,10 @@ const importPattern = /\b(?:from|import)\s*\(?['"](\.[^'"]+)['"]/g
 const pathPattern = /['"](\.{1,2}\/[\w./-]+\.js)['"]/g
 
 /**
- * @param {{ folder: string, modules: string[], exported: string[], destination: string }} options
- *   Paths are relative to the root. `exported`: the modules that the manifest names.
+ * @param {{ folder: string, modules: string[], exported: string[], destination: string, read: (path: string) => string }} options
+ *   Paths are relative to the root. `exported`: the modules that the manifest names. `read` gives the text to merge.
  */
-export async function mergeModules({ folder, modules, exported, destination }) {
+export async function mergeModules({ folder, modules, exported, destination, read }) {
   const dist = `${folder}/dist`
   const entries = new Set([...exported, ...loadedByPath(modules)].filter((path) => modules.includes(path)))
   const { outputFiles } = await build({
@@ -37,7 +37,7 @@ export async function mergeModules({ folder, modules, exported, destination }) {
     format: 'esm',
     platform: 'node',
     packages: 'external',
-    plugins: [originalLocations(join(root, dist))],
+    plugins: [originalLocations(join(root, dist), read)],
   })
   for (const { path, text } of outputFiles) {
     mkdirSync(dirname(path), { recursive: true })
@@ -68,8 +68,8 @@ function loadedByPath(modules) {
   return [...modules.filter((path) => !imported.has(path) && hasCode(path)), ...located]
 }
 
-/** @param {string} dist @returns {import('esbuild').Plugin} */
-function originalLocations(dist) {
+/** @param {string} dist @param {(path: string) => string} read @returns {import('esbuild').Plugin} */
+function originalLocations(dist, read) {
   const helpers = `
     import { fileURLToPath } from 'node:url'
     export const urlInDist = (path) => new URL(path, import.meta.url).href
@@ -87,10 +87,10 @@ function originalLocations(dist) {
           filename: `pathInDist('./${file}')`,
           dirname: `pathInDist('./${posix.dirname(file)}')`,
         }
-        const text = readFileSync(path, 'utf8')
+        const text = read(relative(root, path).replaceAll('\\', '/'))
         const contents = text.replace(/\bimport\.meta\.(url|filename|dirname)\b/g, (_, name) => meta[name] ?? '')
         return contents === text
-          ? undefined
+          ? { contents }
           : { contents: `${contents}\nimport { urlInDist, pathInDist } from '${anchor}'` }
       })
     },
