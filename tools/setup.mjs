@@ -68,7 +68,11 @@ async function installPackages() {
   const flags = ['--no-save', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error', '--no-progress']
   // Override what an enclosing `npm pack --dry-run` or `npm install --global --omit=dev` leaves in the environment.
   flags.push('--no-dry-run', '--no-global', '--include=dev', '--include=optional')
-  const code = await run(command, [...args, 'install', ...flags], { env, stdio, shell: command.endsWith('.cmd') })
+  const [code] = await Promise.all([
+    run(command, [...args, 'install', ...flags], { env, stdio, shell: command.endsWith('.cmd') }),
+    // The addon compiles meanwhile if the machine has Node's headers. Otherwise `buildNative` uses the installed ones.
+    run(process.execPath, ['foundation/native/build.mjs'], { stdio: 'ignore' }),
+  ])
   if (code !== 0) throw new ToolError(`npm install failed (exit code ${code}); see its messages above`)
   writeFileSync(stampPath, wanted)
 }

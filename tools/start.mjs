@@ -18,7 +18,7 @@ const parentCheckMs = 250
 
 await runTool(async () => {
   const parent = process.ppid
-  await setup()
+  await setup({ dist: false })
   const node = pinnedNode()
   return run(node, [...sourceFlags, 'apps/node/bin/orbit.js', 'serve', ...process.argv.slice(2)], {
     // A variable, so that `--http-port` overrides it.
