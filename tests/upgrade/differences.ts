@@ -92,8 +92,9 @@ export interface Growth {
 /** Failures that change no result, and so correct none. Each is recognized by its error, and printed on every run. */
 export const growth: readonly Growth[] = [
   {
-    what: "the client has outgrown the release's size budget",
-    explains: (test, { message = '' }) => /the bundle has under \d+ bytes/.test(test) && /^\d+ bytes$/.test(message),
+    what: 'the client has outgrown the size budget of a release before 0.6.0, whose budget is final',
+    explains: (test, { message = '' }) =>
+      Number(/the bundle has under (\d+) bytes/.exec(test)?.[1]) < 29_300 && /^\d+ bytes$/.test(message),
   },
   {
     what: 'a test that calls every route has no body for the added routes /v1/keyspace and /v1/streams',
