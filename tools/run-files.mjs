@@ -17,16 +17,17 @@ import { spec } from 'node:test/reporters'
 import { testFlags } from './toolchain.mjs'
 
 /** @typedef {Record<string, string[]>} Programs The test files that each process runs: its own file, or a group. */
-/** @typedef {{ programs: Programs, filesAtOnce: number, timeoutMs: number, totalsPath: string, outputPath?: string }} RunSettings */
+/** @typedef {{ programs: Programs, filesAtOnce: number, timeoutMs: number, totalsPath: string, outputPath?: string, showsProgress?: boolean }} RunSettings */
 
 /** @typedef {{ name: string, file?: string, nesting: number, skip?: string | boolean, details: { duration_ms: number } }} Result */
 
 /** @type {RunSettings} */
-const { programs, filesAtOnce, timeoutMs, totalsPath, outputPath } = JSON.parse(
+const { programs, filesAtOnce, timeoutMs, totalsPath, outputPath, showsProgress } = JSON.parse(
   readFileSync(process.argv[2] ?? '', 'utf8'),
 )
 
 const slowFileMs = 10_000
+const progressMs = 15_000
 /** @type {Record<string, number>} */
 const msByFile = {}
 /** @type {import('./skips.mjs').Skip[]} */
@@ -63,6 +64,21 @@ for (const type of /** @type {const} */ (['test:pass', 'test:fail'])) {
     }
     hasTests = nesting > 0
   })
+}
+let doneCount = 0
+let failedCount = 0
+// Unlike the events above, this one does not wait for the files that started earlier.
+events.on('test:complete', ({ name, nesting, details }) => {
+  if (nesting > 0 || !Object.hasOwn(programs, name)) return
+  doneCount += programs[name].length
+  if (!details.passed) failedCount += 1
+})
+if (showsProgress) {
+  const fileCount = Object.values(programs).flat().length
+  setInterval(() => {
+    const failed = failedCount > 0 ? ', with failures' : ''
+    console.log(`test: ${doneCount} of ${fileCount} files done after ${Math.round(process.uptime())} s${failed}`)
+  }, progressMs).unref()
 }
 await pipeline(events.compose(spec), outputPath === undefined ? process.stdout : createWriteStream(outputPath), {
   end: outputPath !== undefined,

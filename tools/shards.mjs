@@ -1,5 +1,5 @@
 // @ts-check
-/** Divides the test files among machines, by the seconds that test-times.json records for each. */
+/** Orders the test files, and divides them among machines, by the seconds that test-times.json records for each. */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,15 +18,23 @@ const secondsMin = 2
 export function shardOf(files, shard, times = readJson(timesPath)) {
   const [index = 0, count = 0] = /^\d{1,3}\/\d{1,3}$/.test(shard) ? shard.split('/').map(Number) : []
   if (index < 1 || index > count) throw new ToolError(`--shard must be I/N with I from 1 to N, not ${shard}`)
-  const secondsOf = (/** @type {string} */ file) => times[file] ?? secondsMin / 2
   const totals = Array.from({ length: count }, () => 0)
   const own = new Set()
-  for (const file of [...files].sort((a, b) => secondsOf(b) - secondsOf(a) || (a < b ? -1 : 1))) {
+  for (const file of longestFirst(files, times)) {
     const lightest = totals.indexOf(Math.min(...totals))
-    totals[lightest] += secondsOf(file)
+    totals[lightest] += times[file] ?? secondsMin / 2
     if (lightest === index - 1) own.add(file)
   }
   return files.filter((file) => own.has(file))
+}
+
+/**
+ * Orders files so that a run does not end waiting for one long file.
+ * @param {readonly string[]} files
+ * @param {Readonly<Record<string, number>>} [times]
+ */
+export function longestFirst(files, times = readJson(timesPath)) {
+  return [...files].sort((a, b) => (times[b] ?? 0) - (times[a] ?? 0) || (a < b ? -1 : 1))
 }
 
 /** @param {ReadonlyMap<string, number>} msByFile the times of a whole run */

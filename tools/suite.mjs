@@ -87,13 +87,13 @@ export async function fillCompileCache(files) {
 /**
  * Runs test files; an empty list is a run without tests.
  * @param {readonly string[]} files
- * @param {{ node?: string, variables?: Record<string, string>, isQuiet?: boolean, isGrouped?: boolean }} [options]
+ * @param {{ node?: string, variables?: Record<string, string>, isQuiet?: boolean, isGrouped?: boolean, showsProgress?: boolean }} [options]
  *   `isQuiet`: the runner's output is not shown but returned; `isGrouped`: files may share a process (test-groups.mjs)
  * @returns {Promise<{ exitCode: number, totals: Totals, output: string, skips: Skip[], msByFile: Record<string, number> }>}
  */
 export async function runTests(
   files,
-  { node = pinnedNode(), variables = {}, isQuiet = false, isGrouped = false } = {},
+  { node = pinnedNode(), variables = {}, isQuiet = false, isGrouped = false, showsProgress = false } = {},
 ) {
   if (files.length === 0) return { exitCode: 0, totals: noTotals(), output: '', skips: [], msByFile: {} }
   const folder = mkdtempSync(join(tmpdir(), 'orbit-totals-'))
@@ -107,7 +107,14 @@ export async function runTests(
       if (group.length > 1) writeGroup(group, program)
       programs[program] = group
     }
-    const settings = { programs, filesAtOnce, timeoutMs: testTimeoutMs, totalsPath, ...(isQuiet ? { outputPath } : {}) }
+    const settings = {
+      programs,
+      filesAtOnce,
+      timeoutMs: testTimeoutMs,
+      totalsPath,
+      showsProgress,
+      ...(isQuiet ? { outputPath } : {}),
+    }
     const env = testEnvironment(node, variables)
     const settingsPath = join(folder, 'settings.json')
     writeFileSync(settingsPath, JSON.stringify(settings))

@@ -1,12 +1,13 @@
 // @ts-check
 /**
- * `npm test`: runs the setup, the type check, the linter, the tidy rules and all tests. Runs on Node 18.
+ * `npm test` and its variants: runs the setup, the type check, the linter and the tests. Runs on Node 18.
  *
- *   npm test                        everything, with fixed seeds
- *   npm run test:all  (--all)       the same with new seeds
- *   npm test -- storage/engine-log  only the tests whose path contains this text
- *   npm test -- --shard=2/3         the second third of the tests, without types and lint
- *   npm test -- --record-times      everything, and records each file's time for --shard
+ *   npm test                        types, lint and the quick tier of tiers.mjs, with fixed seeds
+ *   npm run test:system  (--system) the other tier, and the disk tests again without the addon
+ *   npm run test:all  (--all)       both tiers, with new seeds
+ *   npm test -- storage/engine-log  the tests of both tiers whose path contains this text
+ *   npm test -- --shard=2/3         the second third of both tiers, without types and lint
+ *   npm test -- --record-times      both tiers, and records each file's time for --shard
  *   npm run test:unit  (--unit)     every test but the slow ones in tests/, without types and lint
  *   npm run check  (--check)        types, the tests of core-tests.mjs, and the lint and tests of what has changed
  *   npm run check -- --since=HEAD~3 the same for the changes since a commit other than main
@@ -21,10 +22,11 @@ import { join } from 'node:path'
 import { build } from './build.mjs'
 import { affectedFolders, affectedTests, changedFiles } from './changes.mjs'
 import { installTestServers, setup } from './setup.mjs'
-import { recordTimes, shardOf } from './shards.mjs'
+import { longestFirst, recordTimes, shardOf } from './shards.mjs'
 import { describeSkips, unexpectedSkips } from './skips.mjs'
-import { addTotals, fillCompileCache, findTests, formatTotals, isSlow, noTotals, onDisk, runTests } from './suite.mjs'
+import { addTotals, fillCompileCache, findTests, formatTotals, noTotals, onDisk, runTests } from './suite.mjs'
 import { writeTestBundles } from './test-bundles.mjs'
+import { tierOf } from './tiers.mjs'
 import { pinnedNode, root, run, runTool, ToolError, toolEnvironment } from './toolchain.mjs'
 
 await runTool(async () => {
@@ -36,7 +38,7 @@ await runTool(async () => {
   const isOfChanges = flags.has('--check') && filter === undefined
   const since = isOfChanges ? args.find((arg) => arg.startsWith('--since=')) : undefined
   const shard = args.find((arg) => arg.startsWith('--shard='))
-  const known = ['--all', '--check', '--unit', '--record-times', since, shard]
+  const known = ['--all', '--check', '--unit', '--system', '--record-times', since, shard]
   for (const flag of flags) if (!known.includes(flag)) throw new ToolError(`unknown flag ${flag}`)
   if (flags.has('--record-times') && args.length > 1) throw new ToolError('--record-times needs a run of all tests')
 
@@ -44,11 +46,18 @@ await runTool(async () => {
   const found = findTests({ slow: !isFast || isOfChanges, ...(filter === undefined ? {} : { filter }) })
   const selected = changed ? affectedTests(found, changed) : found
   if (selected.length === 0) throw new ToolError(`no test file has "${filter}" in its path`)
-  const files = shard === undefined ? selected : shardOf(selected, shard.slice('--shard='.length))
+  const share = longestFirst(shard === undefined ? selected : shardOf(selected, shard.slice('--shard='.length)))
+  const tier = args.length === 0 ? 'quick' : flags.has('--system') && filter === undefined ? 'system' : undefined
+  const files = share.filter((path) => tier === undefined || tierOf(path) === tier)
+  const needsSystem = !isFast && files.some((path) => tierOf(path) === 'system')
+  const hasStaticChecks = filter === undefined && shard === undefined && !flags.has('--unit') && tier !== 'system'
   const folders = changed ? affectedFolders(changed) : ['.']
   if (changed) console.log(`test: ${changed.length} changed files affect ${folders.join(', ') || 'no package'}`)
   const linted = [...folders, ...(changed ?? []).filter((path) => existsSync(join(root, path)))]
-  const seeds = flags.has('--all') ? { TEST_SEEDS: 'new' } : changed && { TEST_SEEDS: 'few' }
+  const seeds = flags.has('--all') && { TEST_SEEDS: 'new' }
+
+  // Thousands of lines for the tests that pass would hide the progress.
+  const isQuiet = tier !== undefined && process.env.CI !== 'true'
 
   /** @type {string[]} */
   const failures = []
@@ -67,7 +76,10 @@ await runTool(async () => {
     const result = await runTests(paths, {
       variables: { ...variables, ...seeds, TEST_BUNDLES: bundles },
       isGrouped: true,
+      isQuiet,
+      showsProgress: filter === undefined,
     })
+    if (isQuiet && result.exitCode !== 0) console.log(result.output.replace(/^ *[✔▶﹣ℹ] .*\n/gm, ''))
     totals = addTotals(totals, result.totals)
     skips.push(...result.skips)
     unexpected.push(...unexpectedSkips(result.skips, { hasAddon: variables.ORBIT_NATIVE !== '0' }))
@@ -76,23 +88,24 @@ await runTool(async () => {
   }
 
   // On a new machine this takes minutes and is mostly I/O, so the steps that need no server run meanwhile.
-  const servers = isFast ? Promise.resolve(true) : installTestServers()
+  const servers = needsSystem ? installTestServers() : Promise.resolve(true)
   try {
     await setup({ forTests: !isFast, dist: false })
     const steps = await Promise.all([
-      // Only the slow tests use the built packages; all others, and the core tests, run from source.
-      !isFast && files.some(isSlow) ? buildStep() : [],
-      filter === undefined && shard === undefined && !flags.has('--unit') ? staticChecks(linted) : [],
+      // Only the system tier uses the built packages.
+      needsSystem ? buildStep() : [],
+      hasStaticChecks ? staticChecks(linted) : [],
     ])
     failures.push(...steps.flat())
     // If the source does not bundle, the steps above have already failed, and the tests will give details.
     bundles = await writeTestBundles().catch(() => '')
     await fillCompileCache(files)
-    if (!isFast) await runPass('tests on the plain JavaScript disk', onDisk(files), { ORBIT_NATIVE: '0' })
   } finally {
     if (!(await servers)) failures.push('installing servers')
   }
   await runPass('tests', files, {})
+  if (!isFast && tier !== 'quick')
+    await runPass('tests on the plain JavaScript disk', onDisk(share), { ORBIT_NATIVE: '0' })
 
   if (flags.has('--record-times')) recordTimes(msByFile)
   for (const line of describeSkips(skips, 'skipped')) console.log(line)
@@ -105,6 +118,7 @@ await runTool(async () => {
     skips.length === 0 ? 'all passed' : `${totals.passed} passed, and ${skips.length} tests or suites were skipped`
   console.log(`test: ${failures.length === 0 ? success : `failed: ${failures.join(', ')}`}`)
   console.log(formatTotals(totals))
+  if (tier === 'quick') console.log('test: `npm run test:system` runs the other tests, with real servers and a browser')
   return failures.length === 0 ? 0 : 1
 })
 

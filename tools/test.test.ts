@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import { test } from 'node:test'
@@ -11,6 +11,7 @@ import { shardOf } from './shards.mjs'
 import { describeSkips, unexpectedSkips } from './skips.mjs'
 import { findTests, isSlow, onDisk, testVariables } from './suite.mjs'
 import { groupTests, writeGroup } from './test-groups.mjs'
+import { quickTests, systemTests, tierOf } from './tiers.mjs'
 import { root } from './toolchain.mjs'
 
 test('a second path filter is rejected', () => {
@@ -38,6 +39,19 @@ test('real-disk tests run with and without the addon, and simulated-disk tests r
   for (const path of ['foundation/runtime/src/real-disk.test.ts', 'storage/engine-log/src/engine-log.test.ts'])
     assert.ok(both.includes(path), path)
   assert.ok(!both.includes('storage/engine-log/src/sorted/compaction.model.test.ts'))
+})
+
+test('every test file of the repository is in a tier, and continuous integration runs both', () => {
+  const isGenerated = (path: string) => /(^|[\\/])(node_modules|dist)$/.test(path)
+  const written = globSync('**/*.test.*', { cwd: root, exclude: isGenerated }).map((path) => path.replaceAll('\\', '/'))
+  const [quick, system] = ['quick', 'system'].map((tier) =>
+    findTests({ slow: true }).filter((path) => tierOf(path) === tier),
+  )
+  assert.deepEqual([...quick, ...system].sort(), written.sort())
+  const unused = (starts: readonly string[], files: string[]) =>
+    starts.filter((start) => !files.some((path) => path.startsWith(start)))
+  assert.deepEqual([...unused(Object.values(quickTests).flat(), quick), ...unused(systemTests, system)], [])
+  assert.match(readFileSync(join(root, '.ci/run'), 'utf8'), /^npm test .*\nnpm run test:system /m)
 })
 
 test('slow files run first', () => {

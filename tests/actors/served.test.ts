@@ -10,10 +10,12 @@ import type { Actors } from 'orbitkv/actors'
 import { actorsOf, type Client, connect } from 'orbitkv/client'
 import { Account, Cart, Room, Transfer } from '../../examples/actors/index.ts'
 import { root } from '../support/files.ts'
-import { orbit, parseDocument } from '../support/orbit.ts'
+import { orbit, parseDocument, preferThisProcess } from '../support/orbit.ts'
 import { freePort } from '../support/ports.ts'
 import { cleanEnvironment, Daemon, nodeFlags } from '../support/process.ts'
 import { outcomeOf, take } from './harness.ts'
+
+preferThisProcess()
 
 const folder = mkdtempSync(join(tmpdir(), 'orbit-actors-'))
 let server: Daemon

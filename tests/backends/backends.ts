@@ -1,4 +1,4 @@
-/** What the tests of the backends share. `npm run test:backends` runs the whole matrix; `npm test` a selection. */
+/** What the tests of the backends share. `npm run test:backends` runs the whole matrix; `test:system` a selection. */
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -9,7 +9,7 @@ import { lsmTable } from '@orbitkv/engine-lsm'
 import { rocksdbTable } from '@orbitkv/engine-rocksdb'
 
 export const isWholeMatrix = process.env.TEST_MATRIX === '1'
-/** The `skip` option of tests that are too long for `npm test`. */
+/** The `skip` option of tests that are too long for `test:system`. */
 export const matrixOnly = !isWholeMatrix && 'npm run test:backends runs it'
 
 export const tables = {

@@ -7,7 +7,7 @@
  * 3. A backup is refused, or restores everything.
  * 4. The repaired store verifies and takes writes. It lacks data only if the repair reports a loss.
  *
- * `npm test` takes one file of each kind and one offset in it. `npm run test:backends` takes every file and many offsets.
+ * `test:system` takes one file of each kind and one offset in it. `npm run test:backends` takes every file and many offsets.
  */
 
 import assert from 'node:assert/strict'

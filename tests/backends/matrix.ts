@@ -1,6 +1,6 @@
 /**
  * `npm run test:backends [-- contract|store|crash [BACKEND [FILES]]]`: the contract, store and crash suites on every table
- * backend. FILES is a regular expression for the test files to run. `npm test` runs the suites on `mmap`, and a selection
+ * backend. FILES is a regular expression for the test files to run. `test:system` runs the suites on `mmap`, and a selection
  * on the others.
  */
 

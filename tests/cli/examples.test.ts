@@ -5,7 +5,9 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { root, temporaryFolder } from '../support/files.ts'
-import { orbitOk } from '../support/orbit.ts'
+import { orbitOk, preferThisProcess } from '../support/orbit.ts'
+
+preferThisProcess()
 
 for (const page of ['backup.md', 'moving.md']) {
   test(`the example of docs/operating/${page}`, async (context) => {

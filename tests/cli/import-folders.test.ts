@@ -12,8 +12,10 @@ import { schemas } from '@orbitkv/node'
 import { ClassicLevel } from 'classic-level'
 import { open } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
-import { orbit, orbitJson, orbitOk, startServer } from '../support/orbit.ts'
+import { orbit, orbitJson, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
 import { signalImport } from './signals.ts'
+
+preferThisProcess()
 
 interface Summary {
   readonly resumed_at: number

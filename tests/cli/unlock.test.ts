@@ -7,7 +7,9 @@ import { test } from 'node:test'
 import { realDisk } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
-import { orbit, orbitOk } from '../support/orbit.ts'
+import { orbit, orbitOk, preferThisProcess } from '../support/orbit.ts'
+
+preferThisProcess()
 
 const skip = process.platform !== 'linux' && 'needs /proc'
 

@@ -7,8 +7,11 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { Redis } from 'ioredis'
+import { preferThisProcess } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd, TestCluster, type TestNode } from './harness.ts'
+
+preferThisProcess()
 
 type Json = ReturnType<typeof JSON.parse>
 

@@ -7,10 +7,12 @@ import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { type Fields, schemas } from '@orbitkv/node'
 import { open } from 'orbitkv'
-import { orbit, orbitOk, parseDocument } from '../support/orbit.ts'
+import { orbit, orbitOk, parseDocument, preferThisProcess } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd, TestCluster, type TestNode } from './harness.ts'
 import { underLoad } from './load.ts'
+
+preferThisProcess()
 
 const seeded = 'written before there was a cluster'
 

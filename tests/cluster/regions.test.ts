@@ -6,10 +6,12 @@ import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { schemas } from '@orbitkv/node'
 import { RawClient } from '../redis/resp.ts'
-import { parseDocument } from '../support/orbit.ts'
+import { parseDocument, preferThisProcess } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd } from './harness.ts'
 import { failOver, startRegions } from './region-drill.ts'
+
+preferThisProcess()
 
 test('a standby region', { skip: missingEtcd }, async (t) => {
   const regions = await startRegions(t, 1, 50)

@@ -5,9 +5,7 @@ import { test } from 'node:test'
 import { openLogStore, type RunResult, randomRun } from '@orbitkv/simulation'
 import { simulate } from './simulate-process.ts'
 
-const seeds = process.env.TEST_SEEDS === 'few' ? 30 : 100
-
-test(`the drills and ${seeds} seeds pass`, () => assert.match(simulate(`--seeds=${seeds}`), /^seeds 1 to \d+ passed/m))
+test('the drills and 30 seeds pass', () => assert.match(simulate('--seeds=30'), /^seeds 1 to 30 passed/m))
 
 test('each sickness is endured', () => assert.match(simulate('--sickness', '--seeds=8'), /^seeds 1 to 8 passed/m))
 

@@ -7,9 +7,11 @@ import { connect } from '@orbitkv/client'
 import { shardLoads } from '@orbitkv/cluster'
 import { schemas } from '@orbitkv/node'
 import { Redis } from 'ioredis'
-import { orbitOk, parseDocument } from '../support/orbit.ts'
+import { orbitOk, parseDocument, preferThisProcess } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd, TestCluster } from './harness.ts'
+
+preferThisProcess()
 
 const names = Array.from({ length: 30 }, (_, i) => `name:${i}`)
 

@@ -127,7 +127,7 @@ const pipelines: Record<string, Words[]> = {
   RANDOMKEY: Array(24).fill(['RANDOMKEY']),
 }
 
-/** Each kind reopens the stores, so `npm test` runs only these on the table backends, and `test:backends` runs the rest. */
+/** Each kind reopens the stores, so `test:system` runs only these on the table backends, and `test:backends` runs the rest. */
 const tableKinds = ['pipelined reads', 'pipelined writes', 'a set', 'a large reply']
 
 for (const backend of backends) {

@@ -150,7 +150,7 @@ async function assertReadsLittle({ http, etcd, stats }: Node): Promise<void> {
   assertCount(loopBytes + otherBytes <= 32 * KiB, `the loop read ${loopBytes} bytes, and other threads ${otherBytes}`)
 }
 
-/** Each round reopens the stores, so `npm test` runs only these on the table backends, and `test:backends` runs the rest. */
+/** Each round reopens the stores, so `test:system` runs only these on the table backends, and `test:backends` runs the rest. */
 const tableRounds = [rounds[0], rounds[2], rounds[6]]
 
 for (const backend of backends) {

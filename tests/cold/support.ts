@@ -11,7 +11,7 @@ import { type Backend, open } from 'orbitkv'
 
 /** Set by `test:backends`. */
 export const isMatrix: boolean = process.env['TEST_MATRIX'] === '1'
-/** RocksDB's reader threads each load the source anew, which takes too long for `npm test`. */
+/** RocksDB's reader threads each load the source anew, which takes too long for `test:system`. */
 export const backends: readonly Backend[] = ['mmap', 'lsm_tree', 'btree', ...(isMatrix ? (['rocksdb'] as const) : [])]
 
 /** The `skip` option of a test that counts reads. */

@@ -1,6 +1,6 @@
 /**
  * Moves a kube-apiserver from etcd to OrbitKV and back with the commands of docs/etcd.md. Three starts of the API server
- * take too long for `npm test`. Run it with `node tools/run.mjs tests/etcd/kubernetes-move.ts`.
+ * take too long for `test:system`. Run it with `node tools/run.mjs tests/etcd/kubernetes-move.ts`.
  */
 
 import assert from 'node:assert/strict'

@@ -9,8 +9,10 @@ import { allKeys, prefixRange, rpc } from '@orbitkv/etcd'
 import { bytes, openStore, startHarness, watch } from '@orbitkv/etcd/suite'
 import { GrpcClient } from '@orbitkv/grpc'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
-import { orbit, orbitOk } from '../support/orbit.ts'
+import { orbit, orbitOk, preferThisProcess } from '../support/orbit.ts'
 import { etcdctl, noEtcd, startReference } from './reference.ts'
+
+preferThisProcess()
 
 const folder = mkdtempSync(join(tmpdir(), 'orbit-etcd-'))
 after(() => rmSync(folder, { recursive: true }))

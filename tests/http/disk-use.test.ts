@@ -6,7 +6,9 @@ import { total } from '@orbitkv/base'
 import { Redis } from 'ioredis'
 import { connect, utf8 } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
-import { orbitOk, startServer } from '../support/orbit.ts'
+import { orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
+
+preferThisProcess()
 
 interface DiskUse {
   readonly prefixes: readonly { kind: string; prefix: string; bytes: number }[]

@@ -6,7 +6,9 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { Redis } from 'ioredis'
 import { temporaryFolder } from '../support/files.ts'
-import { orbit, orbitOk, startServer } from '../support/orbit.ts'
+import { orbit, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
+
+preferThisProcess()
 
 test('a server with two workers gives a bundle without secrets or keys, and reloads its users on SIGHUP', async (t) => {
   const { path } = temporaryFolder(t)

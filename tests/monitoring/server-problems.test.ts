@@ -21,7 +21,7 @@ import { noSickDisk, sickDisk } from './sick-disk.ts'
 
 preferThisProcess()
 
-/** The `skip` option of tests that are too long for `npm test`. */
+/** The `skip` option of tests that are too long for `test:system`. */
 const longRunOnly = noPromtool || (process.env.TEST_ALERTS !== '1' && 'npm run test:alerts runs it')
 
 async function serve(t: TestContext, args: readonly string[], options: RunOptions) {

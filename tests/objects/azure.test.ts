@@ -10,8 +10,10 @@ import { openAzureObjects } from '@orbitkv/objects'
 import { type Clock, realClock } from '@orbitkv/runtime'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { temporaryFolder } from '../support/files.ts'
-import { orbitOk } from '../support/orbit.ts'
+import { orbitOk, preferThisProcess } from '../support/orbit.ts'
 import { startFaulty } from './servers.ts'
+
+preferThisProcess()
 
 type Answer = Parameters<typeof startFaulty>[0]
 

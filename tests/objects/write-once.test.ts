@@ -11,9 +11,11 @@ import { BackupRepository, backUp, pruneBackups, removeSuperseded, verifyBackups
 import { day, hour, minute } from '@orbitkv/base'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { restore, type Store, tiersOf } from 'orbitkv'
-import { orbitOk } from '../support/orbit.ts'
+import { orbitOk, preferThisProcess } from '../support/orbit.ts'
 import { adjustableClock, assertWhole, directories, fill, openTiered } from '../tiering/stores.ts'
 import { errorAnswer, noMinio, openBucket, s3Env, startS3 } from './servers.ts'
+
+preferThisProcess()
 
 /** A bucket that refuses to replace or delete an object for `retentionMs`, as Google does. */
 async function startRetaining(t: TestContext, clock: Clock, retentionMs: number) {

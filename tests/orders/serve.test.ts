@@ -13,9 +13,11 @@ import { loadSync } from '@grpc/proto-loader'
 import { Redis } from 'ioredis'
 import { connect } from 'orbitkv/client'
 import { root, temporaryFolder } from '../support/files.ts'
-import { orbit, startServer } from '../support/orbit.ts'
+import { orbit, preferThisProcess, startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { basic, call } from './harness.ts'
+
+preferThisProcess()
 
 const protoFile = join(root, 'serve/orders/orders.proto')
 const order = { instrument: 'BTC/USD', clientOrderId: 'a', side: 'buy', price: '100.50', quantity: '2' }

@@ -14,7 +14,7 @@ import { roundTrip } from './round-trip.ts'
 import { assertWhole, backends, directories, fill, openTiered } from './stores.ts'
 
 const script = azuriteScript()
-const skip = script === undefined && 'Azurite is not installed (npm test installs it)'
+const skip = script === undefined && 'Azurite is not installed (npm run test:system installs it)'
 const key = Buffer.from('orbit-test').toString('base64')
 let connectionString = ''
 let azurite: TestProcess | undefined

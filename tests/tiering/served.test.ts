@@ -10,9 +10,11 @@ import { realClock } from '@orbitkv/runtime'
 import { Redis } from 'ioredis'
 import { type TierStatus, tiersOf } from 'orbitkv'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
-import { orbit, orbitOk, startServer } from '../support/orbit.ts'
+import { orbit, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { assertWhole, backends, directories, fill, megabyteOf, openTiered } from './stores.ts'
+
+preferThisProcess()
 
 test('commands, blocked clients, transactions and scripts fetch cold values', { skip: noMinio }, async (t) => {
   const s3 = await startS3()

@@ -7,7 +7,9 @@ import { test } from 'node:test'
 import { Redis } from 'ioredis'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { temporaryFolder } from '../support/files.ts'
-import { orbitOk, startServer } from '../support/orbit.ts'
+import { orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
+
+preferThisProcess()
 
 test('a MULTI over two shards fetches cold values and commits whole', { skip: noMinio }, async (t) => {
   const s3 = await startS3()

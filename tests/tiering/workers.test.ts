@@ -7,8 +7,10 @@ import { collect } from '@orbitkv/http/suite'
 import { Redis } from 'ioredis'
 import type { TierStatus } from 'orbitkv'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
-import { orbitOk, startServer } from '../support/orbit.ts'
+import { orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
 import { coldEnv, directories, megabyteOf, text } from './stores.ts'
+
+preferThisProcess()
 
 test('with two workers, HTTP and Redis fetch cold values from both shards', { skip: noMinio }, async (t) => {
   const s3 = await startS3()
