@@ -12,6 +12,8 @@ export interface Method<Request, Response> {
   readonly response: Message<Response>
   /** Paths that accept the request as JSON in a POST. */
   readonly jsonPaths?: readonly string[]
+  /** A call may wait for other clients without limit, so a closing server does not wait for its answer. */
+  readonly isBlocking?: boolean
 }
 
 /** One object for all calls of an HTTP/2 connection. */
@@ -51,6 +53,8 @@ export interface StreamCall<Response> extends Call {
   readonly isFull: boolean
   /** Resolves once the call is not full. Rejects if it has ended. */
   drained(): Promise<void>
+  /** If this is set, a closing server calls it and waits. The handler answers what it has begun, and then fails the call with `refusal`. */
+  onServerClose?: ((refusal: GrpcError) => void) | undefined
 }
 
 type UnaryHandler<Request, Response> = (

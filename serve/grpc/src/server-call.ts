@@ -7,7 +7,7 @@ import type { ClientEntry } from '@orbitkv/access'
 import { type Clock, type Timer, TimeSlice } from '@orbitkv/runtime'
 import type { Message } from './message.ts'
 import { PagedResponse } from './paged.ts'
-import type { CallObserver, Peer, StreamCall } from './route.ts'
+import type { CallObserver, Peer, Route, StreamCall } from './route.ts'
 import { GrpcError, status } from './status.ts'
 
 /** A connection: who is at its other end, and its entry in the table of clients. */
@@ -24,6 +24,8 @@ export abstract class ServerCall implements StreamCall<unknown> {
   readonly peer: Peer
   readonly client: ClientEntry
   observer: CallObserver | undefined
+  route: Route | undefined
+  onServerClose: ((refusal: GrpcError) => void) | undefined
   protected readonly clock: Clock
   protected phase: 'receiving' | 'running' | 'ended' = 'receiving'
   readonly #headers: IncomingHttpHeaders
@@ -62,6 +64,12 @@ export abstract class ServerCall implements StreamCall<unknown> {
 
   get remainingMs(): number | undefined {
     return this.#deadlineMs === undefined ? undefined : this.#deadlineMs - this.clock.monotonic()
+  }
+
+  /** Whether the call may have changed data, so that its client needs the answer. */
+  get isOwed(): boolean {
+    if (this.route?.kind !== 'unary') return this.onServerClose !== undefined
+    return this.phase !== 'receiving' && !this.route.method.isBlocking
   }
 
   get isFull(): boolean {

@@ -44,6 +44,11 @@ async function start(t: TestContext, messageBytesMax = 10_000) {
       events.emit('ended')
       return {}
     }),
+    unary(method('slow'), async (request) => {
+      events.emit('waiting')
+      await clock.sleep(5000)
+      return request
+    }),
     serverStream(method('once'), async (request, call) => call.send(Tree.encode(request))),
     serverStream(method('broken'), async ({ text }, call) => {
       if (text !== '') call.send({ text })
@@ -95,6 +100,19 @@ test('a bad request gets a status, and its connection keeps working', async (t) 
   }
   const [reply] = await once(open('echo', gzip).end(framed(gzipSync(Tree.encode({ text: 'a' })), 1)), 'data')
   assert.deepEqual(reply, frame(Tree, { text: 'a' }))
+})
+
+test('a closing server answers a slow call, and ends one that outlasts its deadline', async (t) => {
+  const { clock, events, server, client } = await start(t)
+  const slow = client.call(method('slow'), { text: 'a' })
+  await once(events, 'waiting')
+  const endless = assert.rejects(client.call(method('wait'), {}), { status: status.unavailable })
+  await once(events, 'waiting')
+  const closed = server.close(10_000)
+  clock.advance(5000)
+  assert.equal((await slow).text, 'a')
+  clock.advance(5000)
+  await Promise.all([endless, closed])
 })
 
 test('error text stays text, and a taken port is named', async (t) => {

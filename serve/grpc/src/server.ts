@@ -50,6 +50,7 @@ const MiB = 1024 * 1024
 const connectionsMax = 20_000
 const handshakeMs = 10_000
 const closeGraceMs = 1000
+const closePollMs = 100
 const http2Options = {
   settings: { maxConcurrentStreams: 20_000, initialWindowSize: MiB },
   /** Megabytes queued on a connection before new streams are refused. */
@@ -61,6 +62,8 @@ const http2Options = {
 
 /** A broken connection or stream also closes, and that ends its calls. */
 const ignore = (): void => {}
+
+const stopping = (): GrpcError => new GrpcError(status.unavailable, 'the server is stopping')
 
 export class GrpcServer {
   readonly #options: GrpcServerOptions
@@ -149,17 +152,26 @@ export class GrpcServer {
     }
   }
 
-  /** Stops accepting calls. Those still running after a second lose their connection, which clients retry. */
-  async close(): Promise<void> {
+  /**
+   * Stops accepting calls. Watches and other calls that wait lose their connection after a second, which clients retry.
+   * Calls whose answer is owed have until `deadlineMs`.
+   */
+  async close(deadlineMs: number = closeGraceMs): Promise<void> {
+    const { clock } = this.#options
+    const endMs = clock.monotonic() + deadlineMs
     this.#closing.abort()
     this.#stallTimer?.cancel()
     this.#gate?.close()
     const closed = new Promise((resolve) => this.#listener.close(resolve))
     this.#http1.close()
     for (const close of this.#sessions) close()
-    const timer = this.#options.clock.after(this.#calls.size === 0 ? 10 : closeGraceMs, () => {
-      for (const socket of this.#sockets) socket.destroy()
-    })
+    for (const call of this.#calls) call.onServerClose?.(stopping())
+    const disconnect = (): void => {
+      const isOwed = clock.monotonic() < endMs && [...this.#calls].some((call) => call.isOwed)
+      if (isOwed) timer = clock.after(closePollMs, disconnect)
+      else for (const socket of this.#sockets) socket.destroy()
+    }
+    let timer = clock.after(this.#calls.size === 0 ? 10 : closeGraceMs, disconnect)
     await closed
     timer.cancel()
     for (const call of this.#calls) call.markEnded()
@@ -217,6 +229,8 @@ export class GrpcServer {
     const route = this.#routes.get(headers[':path'] ?? '')
     try {
       if (route === undefined) throw new GrpcError(status.unimplemented, `unknown method ${headers[':path']}`)
+      if (this.closed.aborted) throw stopping()
+      call.route = route
       call.observer = this.#options.observe?.(route, call)
       call.run(route, this.#messageBytesMax)
     } catch (error) {
@@ -231,12 +245,14 @@ export class GrpcServer {
     const probe = this.#options.probes?.get(path)
     const route = this.#jsonRoutes.get(path)
     const fail = (error: unknown): void => call.fail(error)
-    if (probe && request.method === 'GET') {
+    if (this.closed.aborted) fail(stopping())
+    else if (probe && request.method === 'GET') {
       probe(new URLSearchParams(request.url?.slice(path.length))).then((reply) => {
         if ('text' in reply) call.endWithText(reply.status, reply.text)
         else call.end(reply.status, reply.body)
       }, fail)
     } else if (route && request.method === 'POST') {
+      call.route = route
       call.observer = this.#options.observe?.(route, call)
       call.run(route, 2 * this.#messageBytesMax).catch(fail)
     } else if (probe || route) call.end(405, { error: `use ${probe ? 'GET' : 'POST'}` })

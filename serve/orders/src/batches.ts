@@ -42,11 +42,17 @@ export async function executeStream(
   const replies: Promise<void>[] = []
   const slice = new TimeSlice(options.clock, stream.peer)
   call.endWhenRevoked(stream)
+  let refusal: Error | undefined
+  stream.onServerClose = (error) => {
+    refusal = error
+    void Promise.allSettled(replies).then(() => stream.fail(error))
+  }
   try {
     for await (const request of requests) {
       // Queued batches yield, so that earlier ones commit and are answered, and other requests are served.
       if (slice.isOver(0, request.length / commandBytes)) await slice.next()
       if (stream.signal.aborted) break
+      if (refusal !== undefined) throw refusal
       const { reply, keepsOrder } = start(options, call, request, pipeline)
       const sent = Promise.all([reply, replies.at(-1)]).then(([bytes]) =>
         stream.send(call.counted(responseType, bytes)),

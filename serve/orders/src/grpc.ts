@@ -3,6 +3,7 @@
 import {
   bidiStream,
   GrpcServer,
+  healthRoutes,
   type Init,
   type Message,
   type Method,
@@ -22,6 +23,8 @@ export interface OrdersListenerOptions extends CallOptions {
   readonly host: string
   readonly port: number
   readonly tls: TlsOptions | undefined
+  /** The answer to the standard health check. Default: true. */
+  readonly isServing?: () => boolean
 }
 
 /** The methods whose replies may be large. */
@@ -36,7 +39,7 @@ export function listenOrders(options: OrdersListenerOptions): Promise<GrpcServer
     clock,
     clients: access.clients,
     protocol: 'orders',
-    routes: routesOf(options),
+    routes: [...routesOf(options), ...healthRoutes(clock, async () => options.isServing?.() ?? true)],
   })
 }
 

@@ -37,7 +37,7 @@ const implicitLeaseSeconds = 60
 export function concurrencyRoutes(context: WatchContext): Route[] {
   const session = (call: Call): Session => new Session(context, call)
   return [
-    unary(rpc.lock, async ({ name, lease }, call) => {
+    unary({ ...rpc.lock, isBlocking: true }, async ({ name, lease }, call) => {
       const { header, leader } = await session(call).acquire({ name, lease, value: noBytes })
       return { header, key: leader.key }
     }),
@@ -45,7 +45,7 @@ export function concurrencyRoutes(context: WatchContext): Route[] {
       checkKeyRange(singleKey(key))
       return context.backend.call('deleteRange', { ...singleKey(key), prev_kv: false }, context.backend.callerOf(call))
     }),
-    unary(rpc.campaign, (request, call) => session(call).acquire(request)),
+    unary({ ...rpc.campaign, isBlocking: true }, (request, call) => session(call).acquire(request)),
     unary(rpc.proclaim, async ({ leader, value }, call) => {
       const response = await session(call).ifHeld(leader, { request_put: { ...leader, value } })
       if (!response.succeeded) throw new GrpcError(status.unknown, 'election: not leader')

@@ -97,7 +97,7 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
         },
       }
     },
-    drain: async () => server?.close(),
+    drain: async (deadlineMs) => server?.close(deadlineMs),
     metrics: () => [...shardMetrics(), ...metrics.nodeFamilies()],
   }
 }

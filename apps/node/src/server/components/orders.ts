@@ -17,6 +17,7 @@ import type { Component, WorkerContext } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { listenerAt } from '../listener.ts'
 import { ordersMetrics } from '../orders/metrics.ts'
+import { readiness } from '../readiness.ts'
 
 type Server = Awaited<ReturnType<typeof listenOrders>>
 
@@ -61,11 +62,12 @@ export async function start(worker: WorkerContext): Promise<Component> {
       }
       const tls = config.get('orders.tls') || config.get('redis.tls_only') ? readTls(config) : undefined
       const onError = (error: unknown): void => logger.log('error', 'an order request failed', error)
-      server = await listenOrders({ ...api, host, port, tls, access, clock, isProtected, onError })
+      const isServing = (): boolean => worker.shared(readiness).notReady() === undefined
+      server = await listenOrders({ ...api, host, port, tls, access, clock, isProtected, isServing, onError })
       if (tls) reloadCertificates(worker, server, tls)
       return { orders: listenerAt(tls ? 'https' : 'http', { host, port: server.port }) }
     },
-    drain: async () => server?.close(),
+    drain: async (deadlineMs) => server?.close(deadlineMs),
     metrics: () => ordersMetrics(services().map(([id, service]) => [id, service?.stats()])),
   }
 }
