@@ -38,6 +38,12 @@ const packageFolder = dirname(dirname(fileURLToPath(import.meta.url)))
 const source = join(packageFolder, 'src', 'main.ts')
 const built = join(packageFolder, 'dist', 'main.js')
 
+// Until a server has read its settings, it cannot know whether SIGHUP means a reload. src/cli/interrupts.ts ends this.
+if (process.argv[2] === 'serve') {
+  const ignore = () => {}
+  process.on('SIGHUP', ignore).once('configured', () => process.off('SIGHUP', ignore))
+}
+
 if (existsSync(source)) await runSource()
 else if (!suitable(process.versions.node)) refuse()
 else await import(pathToFileURL(built).href)
@@ -78,6 +84,7 @@ function workspaceNode() {
 }
 
 function runChild(node, args) {
+  process.removeAllListeners('SIGHUP')
   const child = spawn(node, args, { stdio: ['inherit', 'inherit', 'inherit', 'ipc'] })
   for (const signal of passedSignals) {
     process.on(signal, () => {

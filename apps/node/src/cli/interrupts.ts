@@ -18,6 +18,7 @@ const kinds: readonly InterruptKind[] = ['SIGINT', 'SIGTERM']
 /** The subset of `process` that this class uses. */
 export interface SignalSource {
   on(event: string, listener: (...args: unknown[]) => void): unknown
+  emit?(event: string): unknown
 }
 
 export class Interrupts {
@@ -63,6 +64,11 @@ export class Interrupts {
   onHangup(reload: () => void): void {
     const terminals = [0, 1, 2].filter((fd) => isatty(fd))
     this.#source?.on('SIGHUP', () => (terminals.every((fd) => isatty(fd)) ? reload() : this.abandon()))
+  }
+
+  /** Tells the launcher to stop ignoring SIGHUP. */
+  markConfigured(): void {
+    this.#source?.emit?.('configured')
   }
 
   /** Treats the parent's exit as SIGTERM, unless there was an earlier interrupt. */

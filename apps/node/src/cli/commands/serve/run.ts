@@ -29,6 +29,7 @@ export async function serve(given: Context): Promise<number> {
   })
   for (const warning of unusedKeyWarnings(config.values, env)) logger.log('warn', warning)
   if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
+  interrupts.markConfigured()
   await prioritizeEventLoops()
   fitHeapsToBudget(config, clock, interrupts.signal)
   const options = {
@@ -72,6 +73,7 @@ async function run(
     keys: (await server.report()).keysLive,
     ...(server.layout.kind === 'sharded' || server.workers.length > 1 ? { workers: server.workers.length } : {}),
   })
+  if (options.env.NOTIFY_SOCKET) await notifySystemd(options)
   const failure = await Promise.race([untilStopped(context), server.failure])
   if (failure !== undefined) {
     logger.log('error', 'stopping after a fatal error', failure)
@@ -85,6 +87,14 @@ async function run(
   await server.close(deadlineMs)
   logger.tell('info', 'stopped')
   return exitCodes.ok.code
+}
+
+/** Tells systemd that the server has started. Its socket takes datagrams, which Node cannot send. */
+async function notifySystemd({ env, logger }: NodeOptions): Promise<void> {
+  const { execFile } = await import('node:child_process')
+  execFile('systemd-notify', ['--ready'], { env }, (error) => {
+    if (error) logger.log('warn', 'cannot tell systemd that the server has started', error)
+  })
 }
 
 /** Resolves on the first interrupt. A second one exits the process immediately (main.ts). */
