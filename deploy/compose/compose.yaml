@@ -9,7 +9,8 @@ x-node: &node
   depends_on: [etcd, node-1]
   ulimits: { nofile: 65536 }
   healthcheck:
-    test: [CMD, node, -e, "fetch('http://127.0.0.1:8080/readyz').then((reply) => process.exit(reply.ok ? 0 : 1))"]
+    # Podman splits the command at spaces.
+    test: [CMD, node, -e, "fetch('http://127.0.0.1:8080/readyz').then(reply=>process.exit(reply.ok?0:1))"]
     interval: 10s
     start_period: 1m
 
@@ -20,7 +21,14 @@ x-environment: &environment
   ORBIT_CLUSTER_SIZE: "3"
   ORBIT_CLUSTER_HOST: 0.0.0.0
   ORBIT_CLUSTER_PEERS: node-1:7390,node-2:7390,node-3:7390
+  # /backups, which the nodes share, or the URL of a bucket.
   ORBIT_BACKUP_TARGET: ${BACKUP_TARGET:-}
+  ORBIT_BACKUP_KEY: ${BACKUP_KEY:-}
+  # These come from the shell, if it has them.
+  AWS_ACCESS_KEY_ID:
+  AWS_SECRET_ACCESS_KEY:
+  AWS_SESSION_TOKEN:
+  AWS_REGION:
 
 services:
   node-1:
@@ -30,20 +38,21 @@ services:
     depends_on: [etcd]
     environment: { <<: *environment, ORBIT_NODE_ID: node-1, ORBIT_CLUSTER_ADVERTISE: node-1 }
     ports: ["127.0.0.1:7379:7379", "127.0.0.1:8080:8080"]
-    volumes: ["node-1:/data"]
+    volumes: ["node-1:/data", "${BACKUP_VOLUME:-backups}:/backups"]
   node-2:
     <<: *node
     environment: { <<: *environment, ORBIT_NODE_ID: node-2, ORBIT_CLUSTER_ADVERTISE: node-2 }
     ports: ["127.0.0.1:7380:7379", "127.0.0.1:8081:8080"]
-    volumes: ["node-2:/data"]
+    volumes: ["node-2:/data", "${BACKUP_VOLUME:-backups}:/backups"]
   node-3:
     <<: *node
     environment: { <<: *environment, ORBIT_NODE_ID: node-3, ORBIT_CLUSTER_ADVERTISE: node-3 }
     ports: ["127.0.0.1:7381:7379", "127.0.0.1:8082:8080"]
-    volumes: ["node-3:/data"]
+    volumes: ["node-3:/data", "${BACKUP_VOLUME:-backups}:/backups"]
 
   etcd:
     image: quay.io/coreos/etcd:v3.5.21
+    init: true
     restart: unless-stopped
     entrypoint:
       - etcd
@@ -58,6 +67,7 @@ services:
 
   prometheus:
     image: prom/prometheus:v3.5.0
+    init: true
     restart: unless-stopped
     entrypoint:
       - prometheus
@@ -70,4 +80,4 @@ services:
       - ../helm/orbitkv/files/alerts.yml:/etc/prometheus/alerts.yml:ro
       - prometheus:/prometheus
 
-volumes: { node-1: {}, node-2: {}, node-3: {}, etcd: {}, prometheus: {} }
+volumes: { node-1: {}, node-2: {}, node-3: {}, backups: {}, etcd: {}, prometheus: {} }

@@ -16,6 +16,7 @@ test('a cluster of three nodes survives the loss of one', async (t) => {
     const keys = Array.from({ length: 20 }, (_, index) => `key:${index}`)
     for (const key of keys) await eventually(() => client.put(key, key))
 
+    assert.doesNotMatch(run.stderr, /has no effect/)
     process.kill(nodes[0].pid, 'SIGKILL')
     for (const key of keys) {
       await eventually(() => client.put(`{${key}}:later`, key))

@@ -1,5 +1,5 @@
 /**
- * Runs the containers of a manifest as local processes, since tests have no container engine.
+ * Runs the containers of a manifest as local processes, which needs no container engine. run.ts uses a real one.
  *
  * Each host gets its own loopback address and directory. In commands, variables and files, host names and 0.0.0.0
  * become those addresses, and container paths move into that directory. Ports and everything else stay as written.
@@ -19,11 +19,15 @@ export type Env = Record<string, string>
 export const notLinux = process.platform !== 'linux' && 'only Linux has all of 127.0.0.0/8 on loopback'
 
 const dockerfile = readFileSync(join(root, 'deploy/Dockerfile'), 'utf8')
+const command: string[] = ['ENTRYPOINT', 'CMD'].flatMap((word) =>
+  JSON.parse(new RegExp(`^${word} (.+)`, 'm').exec(dockerfile)![1]),
+)
 export const image = {
   env: Object.fromEntries(
     Array.from(dockerfile.matchAll(/^ +(ORBIT_\w+)=(\S+)/gm), ([, name, value]) => [name, value]),
   ),
-  command: ['ENTRYPOINT', 'CMD'].flatMap((word) => JSON.parse(new RegExp(`^${word} (.+)`, 'm').exec(dockerfile)![1])),
+  /** Without the init process. */
+  command: command.slice(command.indexOf('orbit')),
 }
 
 export class Containers {
@@ -60,10 +64,9 @@ export class Containers {
   /** The caller starts it. */
   container(host: string, command: string[], env: Env, ready = /$^/): Daemon {
     for (const path of ['/data', '/tmp']) mkdirSync(this.path(host, path), { recursive: true })
-    const localEnv = Object.entries(env).map(([name, value]) => [
-      name,
-      name === 'ORBIT_NODE_ID' ? value : this.#localize(host, value),
-    ])
+    const localEnv = Object.entries(env)
+      .filter(([, value]) => value !== null)
+      .map(([name, value]) => [name, name === 'ORBIT_NODE_ID' ? value : this.#localize(host, value)])
     const daemon = new Daemon(
       command.map((word) => this.#localize(host, word)),
       {

@@ -5,15 +5,17 @@ import { type Client, type ConnectOptions, connect } from 'orbitkv/client'
 import { readPem } from '../config/pem.ts'
 import type { Context } from './context.ts'
 import { defaultUrl, urlOf } from './flags.ts'
+import { ownLogin, ownUrl } from './own-server.ts'
 
 type Call = Parameters<Client['api']['call']>[0]
 
-export const apiUrlOf = ({ args }: Context): string => urlOf(args, 'http') ?? defaultUrl
+export const apiUrlOf = (context: Context): string =>
+  urlOf(context.args, 'http') ?? ownUrl(context, 'http') ?? defaultUrl
 
 export function connectApi(context: Context, options?: ConnectOptions, url = apiUrlOf(context)): Promise<Client> {
   const { ORBIT_CLIENT_CERT_FILE: certFile, ORBIT_CLIENT_KEY_FILE: keyFile, [passwordVariable]: password } = context.env
   const tls = certFile && { cert: readPem(certFile), key: readPem(keyFile || certFile) }
-  return connect(url, { ...(password && { password }), ...(tls && { tls }), ...options })
+  return connect(url, { ...ownLogin(context, url), ...(password && { password }), ...(tls && { tls }), ...options })
 }
 
 /** Makes one call on the node that the command names, and on no other. */

@@ -4,11 +4,15 @@ import { createSecureContext } from 'node:tls'
 import { type Credentials, passwordVariable } from '@orbitkv/transfer/targets'
 import type { Env } from '../config/load.ts'
 import { readPem, unreadablePem } from '../config/pem.ts'
+import type { Context } from './context.ts'
+import { ownLogin } from './own-server.ts'
 
 /** Reads the credentials for the --url server from the environment. Throws `cli.tls_file` for an unusable PEM file. */
-export function credentialsOf(env: Env): Credentials {
-  const password = env[passwordVariable] ?? ''
-  return { ...(password === '' ? {} : { password }), ...identityOf(env) }
+export function credentialsOf(context: Context, url: string): Credentials {
+  const own = ownLogin(context, url)
+  const password = context.env[passwordVariable] || own.password
+  const identity = own.tls && createSecureContext(own.tls)
+  return { ...(password && { password }), ...(identity && { identity }), ...identityOf(context.env) }
 }
 
 /** Loads the TLS client certificate that the environment names, if any. Throws `cli.tls_file` if it is unusable. */

@@ -15,6 +15,7 @@ import type { Arguments } from './args/parse.ts'
 import type { Context } from './context.ts'
 import { credentialsOf } from './credentials.ts'
 import { urlOf } from './flags.ts'
+import { ownUrlAfter } from './own-server.ts'
 import { connectToOwner } from './owner.ts'
 
 export { urlOf }
@@ -58,24 +59,22 @@ export function serverUnlessLocal({ args, config }: Context, scheme: 'redis' | '
 }
 
 async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
-  const { args, config, clock, env } = context
+  const { args, config } = context
   const url = serverOf(context)
-  const name = keyspaceNameOf(args)
-  if (url === undefined) {
-    const path = config.get('persistence.mmap.data_dir')
-    return openDirectory(context, purpose).catch(async (error) =>
-      openClient(context, purpose, await connectToOwner(context, error), path),
-    )
-  }
-  if (name === undefined) return ServerTarget.connect(url, clock, credentialsOf(env))
-  const apiUrl = urlOf(args, 'http')
-  if (!apiUrl?.startsWith('http')) throw cliErrors.keyspace_over_redis()
-  return openClient(
-    context,
-    purpose,
-    await (await import('./connect-api.ts')).connectApi(context),
-    urlWithoutSecrets(apiUrl),
-  )
+  const protocol = keyspaceNameOf(args) === undefined ? 'redis' : 'http'
+  if (url !== undefined) return openServer(context, purpose, urlOf(args, protocol) ?? url)
+  const path = config.get('persistence.mmap.data_dir')
+  return openDirectory(context, purpose)
+    .catch(async (error) => openClient(context, purpose, await connectToOwner(context, error), path))
+    .catch((error) => openServer(context, purpose, ownUrlAfter(context, error, protocol)))
+}
+
+async function openServer(context: Context, purpose: Purpose, url: string): Promise<Target> {
+  const { args, clock } = context
+  if (keyspaceNameOf(args) === undefined) return ServerTarget.connect(url, clock, credentialsOf(context, url))
+  if (!url.startsWith('http')) throw cliErrors.keyspace_over_redis()
+  const { connectApi } = await import('./connect-api.ts')
+  return openClient(context, purpose, await connectApi(context, {}, url), urlWithoutSecrets(url))
 }
 
 export function keyspaceNameOf(args: Arguments): string | undefined {

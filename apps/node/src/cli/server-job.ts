@@ -9,12 +9,13 @@ import { stoppedError } from './interrupts.ts'
 const pollMs = 100
 
 export async function runServerJob<Result>(
-  { clock, env, interrupts }: Context,
+  context: Context,
   url: string,
   [command, ...options]: readonly ['ORBIT.BACKUP' | 'ORBIT.VERIFY', ...string[]],
   failure: (details: { url: string; reason: string }) => Error,
 ): Promise<Result> {
-  const link = await ServerLink.connect(url, clock, credentialsOf(env))
+  const { clock, interrupts } = context
+  const link = await ServerLink.connect(url, clock, credentialsOf(context, url))
   const ask = async (...words: string[]): Promise<JobStatus<Result>> =>
     JSON.parse(link.text(await link.call(command, ...words)))
   const next = `the server continues the ${command === 'ORBIT.BACKUP' ? 'backup' : 'check'}`

@@ -256,6 +256,7 @@ export const otherVariables: Readonly<Record<string, string>> = {
   ORBIT_CLIENT_CERT_FILE: 'client certificate (PEM) for rediss:// URLs',
   ORBIT_CLIENT_KEY_FILE: 'its private key (PEM), if in a separate file',
   ORBIT_SOURCE_PASSWORD: 'the password of the Redis that `orbit import` copies, as --source-password',
+  ORBIT_IMAGE_DATA_DIR: 'set by the container image to its own ORBIT_DATA_DIR, which therefore yields to the file',
   ORBIT_DEBUG: 'if set, errors include stack traces',
   ORBIT_NATIVE: '0 disables the native addon',
   ORBIT_SEED: "the seed of the project's random tests",

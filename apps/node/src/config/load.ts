@@ -12,6 +12,7 @@ import { cliErrors } from '../errors.ts'
 import { escapeText } from '../text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
 import { readDocument } from './document.ts'
+import { isInImage, settleImageDefaults } from './image.ts'
 import type { ConfigKey } from './key.ts'
 import { type ComputedPath, type ConfigPath, configKeys, otherVariables, relationFaults, type ValueOf } from './keys.ts'
 import { unusedKeys } from './unused-keys.ts'
@@ -22,6 +23,8 @@ export interface Origin {
   readonly kind: 'default' | 'file' | 'environment' | 'flag'
   /** For messages: `orbit.toml:12`, `ORBIT_DATA_DIR`, `--data` or `default`. */
   readonly label: string
+  /** `orbit config show` wrote this line as a default, so it asks for nothing while it has that value. */
+  readonly isShownDefault?: boolean
 }
 
 export interface ConfigFault {
@@ -43,6 +46,8 @@ export interface EffectiveValue {
   readonly key: ConfigKey
   readonly value: unknown
   readonly origin: Origin
+  /** Set if the file has another value, which loses to that of the container image. */
+  readonly overruled?: { readonly origin: Origin; readonly reason: string; readonly remedy: string }
 }
 
 const fromDefault: Origin = { kind: 'default', label: 'default' }
@@ -113,11 +118,17 @@ export function loadConfig({ env, folder, args }: ConfigInput): Configuration {
   if (file !== undefined) {
     const lines = linesOfKeys(file.text)
     const labelOf = (path: string) => (lines.has(path) ? `${file.path}:${lines.get(path)}` : file.path)
-    readTable(reading, file.table, '', (path) => ({ kind: 'file', label: labelOf(path) }))
+    const texts = file.text.split('\n')
+    readTable(reading, file.table, '', (path) => {
+      const isShownDefault = /^#.* \(default\)\s*$/.test(texts[(lines.get(path) ?? 0) - 2] ?? '')
+      return { kind: 'file', label: labelOf(path), ...(isShownDefault && { isShownDefault }) }
+    })
   }
+  const ofFile = new Map(reading.values)
   readEnvironment(reading, env)
   for (const { flag, raw } of args.overrides())
     reading.set(flag.configKey, raw, { kind: 'flag', label: `--${flag.name}` })
+  if (isInImage(env)) settleImageDefaults(reading.values, ofFile, { env, folder })
   return reading.finish(file?.path, env)
 }
 
@@ -133,7 +144,7 @@ export function faultLine({ key, value, origin, fault }: ConfigFault): string {
 
 class Reading {
   readonly #keys = new Map(configKeys.map((key) => [key.path, key]))
-  readonly #values = new Map<string, EffectiveValue>(
+  readonly values = new Map<string, EffectiveValue>(
     configKeys.map((key) => [key.path, { key, value: key.setting.default, origin: fromDefault }]),
   )
   readonly #faults: ConfigFault[] = []
@@ -156,28 +167,28 @@ class Reading {
     assert(key !== undefined, `${path} is a known configuration key`)
     const parsed = key.setting.parse(raw)
     if ('fault' in parsed) this.fault({ key: path, value: raw, origin, fault: parsed.fault })
-    else this.#values.set(path, { key, value: parsed.value, origin })
+    else this.values.set(path, { key, value: parsed.value, origin })
   }
 
   finish(file: string | undefined, env: Env): Configuration {
-    applyBackendDirectory(this.#values)
+    applyBackendDirectory(this.values)
     // An invalid value is replaced by its default, so that the remaining checks can still run.
     const wrong = new Set(this.#faults.map(({ key }) => key))
     for (const { path, fault } of relationFaults(this.#valueOf)) {
       if (wrong.has(path)) continue
-      const { value, origin } = this.#values.get(path) as EffectiveValue
+      const { value, origin } = this.values.get(path) as EffectiveValue
       this.fault({ key: path, value, origin, fault })
     }
-    const notes = unusedKeys(this.#values, env).map(({ key, origin, reason, remedy }) => ({
+    const notes = unusedKeys(this.values, env).map(({ key, origin, reason, remedy }) => ({
       key: key.path,
       origin,
       note: `has no effect: ${reason}`,
       remedy,
     }))
-    return new Configuration(file, this.#faults, notes, this.#values)
+    return new Configuration(file, this.#faults, notes, this.values)
   }
 
-  readonly #valueOf = ((path: string) => this.#values.get(path)?.value) as ValueOf
+  readonly #valueOf = ((path: string) => this.values.get(path)?.value) as ValueOf
 }
 
 interface ConfigFile {

@@ -5,6 +5,7 @@
  * Invariant: no key turns on its own section's feature, so an upgrade never changes a server's backend or directory.
  */
 
+import { isFromImage } from './image.ts'
 import type { ConfigPath, ValueOf } from './keys.ts'
 import type { EffectiveValue, Env } from './load.ts'
 import { hasCollector } from './monitoring-keys.ts'
@@ -158,9 +159,11 @@ type Values = ReadonlyMap<string, EffectiveValue>
 
 export function unusedKeys(values: Values, env: Env): (EffectiveValue & Explanation)[] {
   const valueOf = ((path: string) => values.get(path)?.value) as ValueOf
-  return [...values.values()].flatMap((given) => {
+  return [...values.values()].flatMap<EffectiveValue & Explanation>((given) => {
     const { path, later } = given.key
-    if (given.origin.kind === 'default') return []
+    if (given.overruled !== undefined) return { ...given, ...given.overruled }
+    if (given.origin.kind === 'default' || isFromImage(given.origin.label, env)) return []
+    if (given.origin.isShownDefault && given.value === given.key.setting.default) return []
     if (later !== undefined) return { ...given, reason: later }
     const rule = rules.find(({ keys, isUnused }) => keys.test(path) && isUnused(valueOf, env))
     return rule === undefined ? [] : { ...given, reason: rule.reason, remedy: rule.remedy }

@@ -12,6 +12,7 @@ import { counted, thousands } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { folderError, folderOptions, serverUnlessLocal } from '../open-target.ts'
+import { ownUrlAfter } from '../own-server.ts'
 import { askOwner } from '../owner.ts'
 import { runServerJob } from '../server-job.ts'
 import { byteProgress } from '../terminal/progress.ts'
@@ -19,9 +20,11 @@ import { byteProgress } from '../terminal/progress.ts'
 export async function verify(context: Context): Promise<number> {
   const { output, json } = context
   const url = serverUnlessLocal(context, 'redis')
+  const ask = (server: string): Promise<VerifyResult> =>
+    runServerJob(context, server, ['ORBIT.VERIFY'], cliErrors.verify_failed)
   const { path, reports } = await (url === undefined
-    ? verifyDirectory(context)
-    : runServerJob<VerifyResult>(context, url, ['ORBIT.VERIFY'], cliErrors.verify_failed))
+    ? verifyDirectory(context).catch((error) => ask(ownUrlAfter(context, error, 'redis')))
+    : ask(url))
   const faults = reports.flatMap((report) => report.faults)
   const unchecked = [...new Set(reports.flatMap((report) => report.unchecked ?? []))]
   const batchesChecked = total(reports, 'batchesChecked')

@@ -10,6 +10,7 @@ import { counted, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { serverUnlessLocal } from '../../open-target.ts'
+import { ownUrlAfter } from '../../own-server.ts'
 import { backUpByOwner } from './by-owner.ts'
 import { backUpDirectory, backUpServer, printResult } from './now.ts'
 import { backupDocument, timeText } from './output.ts'
@@ -38,7 +39,13 @@ export async function backup(context: Context): Promise<number> {
 }
 
 async function now(context: Context, repository: Repository): Promise<number> {
-  const result = await backUpDirectory(context, repository).catch((error) => backUpByOwner(context, repository, error))
+  const result = await backUpDirectory(context, repository)
+    .catch((error) => backUpByOwner(context, repository, error))
+    .catch((error) => {
+      // A server backs up only to its own target.
+      if (context.args.typed('to')) throw error
+      return backUpServer(context, ownUrlAfter(context, error, 'redis'))
+    })
   await printResult(context, result)
   return exitCodes.ok.code
 }

@@ -58,7 +58,9 @@ export async function dev(context: Context, onServing = announce): Promise<numbe
         MONITORING_METRICS_ENDPOINT: `127.0.0.1:${port(portOffsets.metrics + index)}`,
         ETCD_PORT: config.get('etcd.port') < 0 ? -1 : port(portOffsets.etcd + index),
         // Several nodes cannot share the configured port.
-        ...(size > 1 && config.get('orders.port') > 0 && { ORDERS_PORT: port(portOffsets.orders + index) }),
+        ...(size > 1 &&
+          config.get('orders.file') !== '' &&
+          config.get('orders.port') > 0 && { ORDERS_PORT: port(portOffsets.orders + index) }),
       }),
     )
     const started = await Promise.all(starting)

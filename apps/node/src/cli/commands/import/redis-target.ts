@@ -26,10 +26,10 @@ export async function withRedisTarget<Result>(
   context: Context,
   use: (target: RedisTarget) => Promise<Result>,
 ): Promise<Result> {
-  const { clock, config, env } = context
+  const { clock, config } = context
   const url = serverOf(context)
   if (url !== undefined) {
-    const connection = new RedisConnection(await RespClient.connect(url, clock, credentialsOf(env)))
+    const connection = new RedisConnection(await RespClient.connect(url, clock, credentialsOf(context, url)))
     try {
       return await use({ connection, label: connection.name, valueBytesMax: undefined })
     } finally {

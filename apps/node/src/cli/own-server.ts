@@ -1,0 +1,52 @@
+/** Lets a command inside a container reach that container's server, whose settings it shares. */
+
+import { existsSync } from 'node:fs'
+import { rootCertificates } from 'node:tls'
+import { hasCode } from '@orbitkv/base'
+import { isInImage } from '../config/image.ts'
+import { readPem } from '../config/pem.ts'
+import { listenerAt } from '../server/listener.ts'
+import type { Context } from './context.ts'
+
+type Settings = Pick<Context, 'config' | 'env'>
+
+export interface OwnLogin {
+  readonly password?: string
+  readonly tls?: { readonly ca: string; readonly cert: string; readonly key: string }
+}
+
+/** Undefined outside the image, and if the server has no fixed port for this protocol. */
+export function ownUrl({ config, env }: Settings, protocol: 'redis' | 'http'): string | undefined {
+  // The nodes of `orbit cluster dev` choose their own ports.
+  if (!isInImage(env) || existsSync(`${config.get('persistence.mmap.data_dir')}/coordinator`)) return undefined
+  const isHttp = protocol === 'http'
+  const isTls = config.get('redis.tls_only') || (isHttp && config.get('http.tls'))
+  const port = config.get(isHttp ? 'http.port' : isTls ? 'redis.tls_port' : 'redis.port')
+  const bound = (isHttp && config.get('http.host')) || config.get('redis.host')
+  const local = isTls ? config.get('cluster.advertise') || 'localhost' : '127.0.0.1'
+  const host = bound === '0.0.0.0' || bound === '::' ? local : bound
+  return port > 0 ? listenerAt(isTls ? `${protocol}s` : protocol, { host, port }).url : undefined
+}
+
+/** The URL of the container's server, if `refusal` says that only that server can use the data. Otherwise throws `refusal`. */
+export function ownUrlAfter(context: Context, refusal: unknown, protocol: 'redis' | 'http'): string {
+  const isNode = context.config.get('cluster.coordinator') !== ''
+  const codes = ['cli.folder_in_use', 'engine.not_supported', ...(isNode ? ['cli.no_store'] : [])]
+  const url = context.args.typed('data') ? undefined : ownUrl(context, protocol)
+  if (url === undefined || !codes.some((code) => hasCode(refusal, code))) throw refusal
+  return url
+}
+
+/** The server's own password and certificate. No other address ever receives them. */
+export function ownLogin(settings: Settings, url: string): OwnLogin {
+  if (![ownUrl(settings, 'redis'), ownUrl(settings, 'http')].includes(url.replace(/\/$/, ''))) return {}
+  const { config, env } = settings
+  const password = config.get('redis.requirepass')
+  const login = password === '' ? {} : { password }
+  if (!/^(rediss|https):/.test(url)) return login
+  const [cert, key] = [readPem(config.get('redis.tls_cert_file')), readPem(config.get('redis.tls_key_file'))]
+  const authorities = [config.get('redis.tls_ca_cert_file'), env.NODE_EXTRA_CA_CERTS].flatMap((path) =>
+    path ? readPem(path) : [],
+  )
+  return { ...login, tls: { cert, key, ca: [cert, ...authorities, ...rootCertificates].join('\n') } }
+}
