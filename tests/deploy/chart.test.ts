@@ -177,7 +177,7 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || noMinio || n
       name: `${set}-${i}`,
       host: `${set}-${i}.${serviceName}.kv.svc`,
       machine: `machine-${i}`,
-      spec: template.spec,
+      spec: { ...template.spec, annotations: template.metadata.annotations },
     }))
   })
   const containers = new Containers(
@@ -214,7 +214,11 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || noMinio || n
       const { configMap, projected, secret } = spec.volumes.find((volume: Resource) => volume.name === name) ?? {}
       const files: Env = {
         ...(configMap && stored('ConfigMap', configMap.name).data),
-        ...(projected && { token, 'ca.crt': readFileSync(caFile, 'utf8') }),
+        ...(name === 'account' && { token, 'ca.crt': readFileSync(caFile, 'utf8') }),
+        ...(projected?.sources[1].downwardAPI && {
+          'lifecycle.mjs': stored('ConfigMap', projected.sources[0].configMap.name).data['lifecycle.mjs'],
+          'orbit.toml': spec.annotations['orbitkv/config'],
+        }),
         ...(secret && secretFiles),
       }
       for (const [file, text] of Object.entries(files)) containers.write(host, `${mountPath}/${file}`, text)
@@ -311,7 +315,9 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || noMinio || n
     await helm('upgrade orbit', JSON.stringify({ ...values, restore: { from: values.backup.target } }))
     items.splice(0, items.length, ...(await get('statefulsets,configmaps,secrets')).items)
     const specOf = (name: string) => stored('StatefulSet', name.replace(/-\d$/, '')).spec.template.spec
-    running = await Promise.all(pods.slice(0, 6).map((pod) => startPod({ ...pod, spec: specOf(pod.name) })))
+    running = await Promise.all(
+      pods.slice(0, 6).map((pod) => startPod({ ...pod, spec: { ...pod.spec, ...specOf(pod.name) } })),
+    )
     const restored = await connect(url, { password, tls, timeout: 60_000 })
     t.after(() => restored.close())
     assert.equal(Buffer.from((await restored.get('greeting'))!).toString(), 'hello')

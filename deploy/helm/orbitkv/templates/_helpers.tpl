@@ -73,6 +73,8 @@ orders: {{ $orders }}
 {{- define "orbitkv.podDefaults" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
+# Process 1 is then the pod's own, which reaps orphans, and SIGTERM ends a program that has no handler yet.
+shareProcessNamespace: true
 securityContext:
   runAsNonRoot: true
   {{- range $field, $id := hasKey .Values "user" | ternary .Values.user (dict "runAsUser" 1000 "runAsGroup" 1000 "fsGroup" 1000) }}

@@ -31,7 +31,7 @@ spec:
               {{- include "orbitkv.image" . | nindent 14 }}
               resources: { requests: { cpu: 50m, memory: 128Mi }, limits: { memory: 256Mi } }
               env:
-                # Every command refuses the image's 0.0.0.0 without a server password, even one that does not listen.
+                # Images before 0.7.0 refuse their 0.0.0.0 without a server password, even in a command that does not listen.
                 - { name: ORBIT_REDIS_HOST, value: 127.0.0.1 }
                 - { name: ORBIT_REDIS_PASSWORD, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: password } } }
                 {{- if not $ports.redis }}

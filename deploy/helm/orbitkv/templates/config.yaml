@@ -1,3 +1,5 @@
+{{/* The text of orbit.toml. It is part of the pod template, so a change reaches only the pods that are updated. */}}
+{{- define "orbitkv.config" -}}
 {{- $name := include "orbitkv.name" . }}
 {{- $coordinator := .Values.etcd.endpoints }}
 {{- if not $coordinator }}
@@ -16,6 +18,22 @@
 {{- end }}
 {{- if hasKey .Values.config "etcd" }}
 {{- $_ := set $config "etcd" (dict "host" "0.0.0.0") }}
+{{- end }}
+{{- $config = mergeOverwrite $config (deepCopy .Values.config) }}
+{{- /* The data is always on the pod's claim. */}}
+{{- range $config.persistence }}
+{{- if kindIs "map" . }}{{ $_ := unset . "data_dir" }}{{ end }}
+{{- end }}
+{{- toToml $config }}
+{{- end }}
+
+{{- /* Pods of charts before 0.7.0 read orbit.toml from this ConfigMap, so it stays as it is while one of them may run. */}}
+{{- $name := include "orbitkv.name" . }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $isRolling := ne (dig "status" "currentRevision" "" $set) (dig "status" "updateRevision" "" $set) }}
+{{- $text := include "orbitkv.config" . }}
+{{- if or $isRolling (dig "spec" "template" "metadata" "annotations" "checksum/config" "" $set) }}
+{{- $text = dig "data" "orbit.toml" $text (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
 {{- end -}}
 apiVersion: v1
 kind: ConfigMap
@@ -23,6 +41,6 @@ metadata:
   {{- include "orbitkv.metadata" (list . "node" "") | nindent 2 }}
 data:
   orbit.toml: |
-    {{- mergeOverwrite $config .Values.config | toToml | nindent 4 }}
+    {{- $text | nindent 4 }}
   lifecycle.mjs: |
     {{- .Files.Get "files/lifecycle.mjs" | nindent 4 }}

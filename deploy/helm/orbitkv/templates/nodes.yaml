@@ -77,8 +77,7 @@ spec:
         {{- include "orbitkv.labels" $component | nindent 8 }}
         {{- include "orbitkv.extraLabels" .Values.podLabels | indent 8 }}
       annotations:
-        {{- $checksum := include (print .Template.BasePath "/config.yaml") . | sha256sum }}
-        {{- merge (dict "checksum/config" $checksum) .Values.podAnnotations | toYaml | nindent 8 }}
+        {{- merge (dict "orbitkv/config" (include "orbitkv.config" .)) .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: {{ add .Values.drainSeconds 60 }}
@@ -115,7 +114,12 @@ spec:
             timeoutSeconds: 2
       volumes:
         - { name: tmp, emptyDir: {} }
-        - { name: config, configMap: { name: {{ $name }} } }
+        - name: config
+          projected:
+            sources:
+              - configMap: { name: {{ $name }}, items: [{ key: lifecycle.mjs, path: lifecycle.mjs }] }
+              - downwardAPI:
+                  items: [{ path: orbit.toml, fieldRef: { fieldPath: "metadata.annotations['orbitkv/config']" } }]
         - name: account
           projected:
             sources:
