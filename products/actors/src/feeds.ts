@@ -46,6 +46,8 @@ export interface PageReader {
   readonly identity: Reader
   /** The asynchronous context in which it subscribed. */
   readonly inContext: InContext
+  /** Returns a promise if the reader must be authenticated again before it gets this page. A refusal ends the reader. */
+  readmit(page: Page): Promise<void> | undefined
   onPage(page: Page): void
   end(reason: unknown): void
 }
@@ -110,6 +112,17 @@ export class Feed {
     return this.#poll({ kind: 'events', ...this.#actor, ...sender, ...cursor, waits: false })
   }
 
+  /** Authenticates a subscriber again, and returns its caller. */
+  async readmit(sender: Sender, admittedAs: string): Promise<string | undefined> {
+    const page = await this.#poll({ kind: 'events', ...this.#actor, ...sender, after: 'now', waits: false, admittedAs })
+    return page.caller
+  }
+
+  /** Resolves at the actor's next event, or after a few seconds. */
+  async idle(): Promise<void> {
+    await this.#poll({ kind: 'events', ...this.#actor, after: 'now', waits: true, isAdmitted: true })
+  }
+
   /**
    * Polls for the page after this one and passes it to `reader`. Readers that wait at the same cursor share the poll.
    */
@@ -126,7 +139,12 @@ export class Feed {
       this.#poll({ kind: 'events', ...this.#actor, ...next, waits: true, isAdmitted: true })
     void (this.#pause?.then(poll) ?? poll())
       .finally(() => this.#polls.delete(nextKey))
-      .then((page) => this.#deliver(page, readers))
+      .then((page) =>
+        this.#deliver(
+          page,
+          readers.filter((one) => !this.#defers(page, one)),
+        ),
+      )
       .catch((error: unknown) => {
         for (const one of readers) one.end(error)
       })
@@ -140,6 +158,13 @@ export class Feed {
     this.#held.add(held)
     if (!this.#isRenewing) void this.#renew()
     return () => this.#held.delete(held)
+  }
+
+  /** A reader that is authenticated again gets its page separately, so that a slow `authenticate` delays no other. */
+  #defers(page: Page, reader: PageReader): boolean {
+    const readmitted = reader.readmit(page)
+    readmitted?.then(() => this.#deliver(page, [reader])).catch((error: unknown) => reader.end(error))
+    return readmitted !== undefined
   }
 
   /** Passes a page to its readers, except those that `authorize` no longer allows. One request checks all of a context. */

@@ -1,6 +1,6 @@
 /** Implements the public `Actors` API on a router. It checks arguments, calls the shards and merges their replies. */
 
-import { day, raceAbort, second } from '@orbitkv/base'
+import { andThen, day, raceAbort, second } from '@orbitkv/base'
 import {
   type Acknowledgement,
   type Call,
@@ -319,10 +319,9 @@ export class ActorGateway implements ActorsWithRuns {
     }
     const outputFrom = options.wantsOutput ? (options.outputFrom ?? 'now') : undefined
     const timeoutMs = this.#timeoutMsOf(actor.type)
-    const found = obtainCredentials(options.credentials)
     const senderWith = (credentials: string | undefined): Sender => this.#senderOf(type, { ...options, credentials })
-    const sender = found instanceof Promise ? found.then(senderWith) : senderWith(found)
-    return followEvents(this.#feeds, actor, { from, sender, outputFrom, timeoutMs }, signal)
+    const renewSender = (): Sender | Promise<Sender> => andThen(obtainCredentials(options.credentials), senderWith)
+    return followEvents(this.#feeds, actor, { from, sender: renewSender(), renewSender, outputFrom, timeoutMs }, signal)
   }
 
   async types(): Promise<TypeInfo[]> {

@@ -11,6 +11,8 @@ export interface EventsRequest extends ActorName, Sender {
   readonly waits: boolean
   /** Set if an earlier request has already authenticated the subscribers that this poll serves. */
   readonly isAdmitted?: boolean
+  /** Set if an open subscription is authenticated again: the last result of `authenticate`. An older node admits it anew. */
+  readonly admittedAs?: string | undefined
   /** Also requests the streamed output after this cursor, which is `now`, `start` or an earlier `mark`. */
   readonly mark?: string | undefined
 }

@@ -10,6 +10,7 @@ import type { ActorEvent, ActorSubscription, ConnectionStatus, OnOutput, Subscri
 import { disconnectEvent } from './code.ts'
 import { randomKey } from './digest.ts'
 import { captureContext } from './empty-context.ts'
+import { isOutage } from './failure.ts'
 import { type Cursor, type EventStep, type Feed, type Feeds, type Page, type PageReader, pageOf } from './feeds.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import type { ConnectReply, Reader } from './protocol-clients.ts'
@@ -20,6 +21,8 @@ import { callActor } from './runtime/environment.ts'
  * connections.
  */
 const progressMs = second
+/** How often a subscriber is authenticated again. The shard may remember each result for 5 s more. */
+const readmitMs = 10 * second
 
 export type Steps = AsyncIterableIterator<EventStep>
 
@@ -27,6 +30,8 @@ export interface FollowOptions {
   readonly from: string | undefined
   /** If the sender has a connection, it is kept open until the subscription ends. */
   readonly sender: Sender | Promise<Sender>
+  /** Returns the sender with its present credentials and headers. */
+  readonly renewSender: () => Sender | Promise<Sender>
   /** Where the output starts: `now`, `start` or the mark of an item. Without it, there is none. */
   readonly outputFrom: string | undefined
   /** The timeout of `onConnect`. */
@@ -62,6 +67,7 @@ class Follower implements Steps, PageReader {
   #index = 0
   /** The timestamp of the last page that produced an item, for pacing progress reports. */
   #toldAt = 0
+  #admittedAt = 0
   #failure: { readonly reason: unknown } | undefined
   #resolve!: (step: IteratorResult<EventStep>) => void
   #reject: ((reason: unknown) => void) | undefined
@@ -88,6 +94,13 @@ class Follower implements Steps, PageReader {
     return this
   }
 
+  readmit({ time }: Page): Promise<void> | undefined {
+    const { caller } = this.identity
+    if (caller === undefined || Math.abs(time - this.#admittedAt) < readmitMs) return undefined
+    this.#admittedAt = time
+    return this.inContext(() => this.#authenticate(caller))
+  }
+
   onPage(page: Page): void {
     if (this.#failure !== undefined) return
     this.#page = page
@@ -99,6 +112,20 @@ class Follower implements Steps, PageReader {
     this.#failure ??= { reason }
     this.#reject?.(reason)
     for (const cleanup of this.#cleanups.splice(0)) cleanup()
+  }
+
+  /** While the service behind `authenticate` is unavailable, the subscription stays open and delivers nothing. */
+  async #authenticate(admittedAs: string): Promise<void> {
+    while (this.#failure === undefined) {
+      try {
+        const caller = await this.#feed.readmit(await this.#options.renewSender(), admittedAs)
+        this.identity = { ...this.identity, caller }
+        return
+      } catch (error) {
+        if (!isOutage(error)) throw error
+        await this.#feed.idle()
+      }
+    }
   }
 
   #advance(page: Page): void {
@@ -144,7 +171,7 @@ class Follower implements Steps, PageReader {
       if (typeof start === 'number') page = pageOf({ after: start, events: [], time: page.time, mark })
     }
     this.#page = page
-    this.#toldAt = page.time
+    this.#toldAt = this.#admittedAt = page.time
     this.#resolve({ done: false, value: { position: page.start, mark } })
   }
 

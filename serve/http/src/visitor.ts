@@ -13,7 +13,7 @@ const callHeader =
   /^(orbit-|content-|sec-websocket-)|^(idempotency-key|last-event-id|traceparent|tracestate|connection|upgrade)$/
 
 export class Visitor {
-  readonly #headers: IncomingHttpHeaders
+  #headers: IncomingHttpHeaders
   readonly #hidden: string | undefined
   #text: string | undefined
 
@@ -21,6 +21,12 @@ export class Visitor {
   constructor(headers: IncomingHttpHeaders, place: 'server' | 'application') {
     this.#headers = headers
     this.#hidden = place === 'server' ? 'authorization' : undefined
+  }
+
+  /** Takes the headers that the application's middleware gives an open WebSocket now. */
+  renew(headers: IncomingHttpHeaders): void {
+    this.#headers = headers
+    this.#text = undefined
   }
 
   /** The headers as a JSON object. */

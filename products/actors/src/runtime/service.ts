@@ -223,7 +223,9 @@ export class ActorService implements Service<ActorRequest> {
         return inspect(this.#activations, request)
       case 'events':
         if (request.isAdmitted) return this.#polls.poll(request)
-        return this.#admission.admit(request, (caller) => this.#firstPage(request, caller))
+        return this.#admission.admit(request, (caller) =>
+          request.admittedAs === undefined ? this.#firstPage(request, caller) : this.#readmit(request, caller),
+        )
       case 'authorize':
         return this.#admission.authorize(request, request.readers)
       case 'output':
@@ -347,6 +349,14 @@ export class ActorService implements Service<ActorRequest> {
       await this.#connections.admitSubscriber(request, caller)
     }
     return { ...page, caller }
+  }
+
+  /** If a subscriber has become another caller, such as a guest after a logout, `onConnect` has to accept that one. */
+  async #readmit(request: EventsRequest, caller: string | undefined): Promise<EventsReply> {
+    const type = this.#environment.registry.get(request.type)
+    const isSame = caller === undefined || type.identify(caller) === type.identify(request.admittedAs!)
+    if (!isSame && type.hasHook('onConnect')) await this.#connections.admitSubscriber(request, caller)
+    return { after: 0, events: [], caller }
   }
 
   #admitCall(request: CallRequest): unknown {

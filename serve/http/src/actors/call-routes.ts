@@ -5,6 +5,7 @@
 
 import { currentRequest, recordedKeyBytesMax } from '@orbitkv/access'
 import { type ActorGateway, actorErrors, type EventStep, packBytes, unpackBytes } from '@orbitkv/actors'
+import { hasCode } from '@orbitkv/base'
 import * as v from 'valibot'
 import * as fields from '../fields.ts'
 import { percentDecode } from '../input.ts'
@@ -156,7 +157,17 @@ let newest: { readonly step: EventStep; readonly result: IteratorResult<ServerEv
 
 /** Converts an actor's event stream to server-sent events. The stream never completes; it ends only with an error. */
 function mapSteps(steps: AsyncIterator<EventStep>): AsyncIterable<ServerEvent> {
-  return { [Symbol.asyncIterator]: () => ({ next: () => steps.next().then(convert) }) }
+  let count = 0
+  return {
+    [Symbol.asyncIterator]: () => ({ next: () => steps.next().then(convert, count++ > 0 ? askToReconnect : null) }),
+  }
+}
+
+/** The client of an open stream may have newer credentials than those that have expired. If not, its next request is refused. */
+function askToReconnect(error: unknown): never {
+  throw hasCode(error, 'actors.unauthenticated')
+    ? actorErrors.not_connected({ actor: Object(error).details.actor })
+    : error
 }
 
 function convert({ value: step }: IteratorResult<EventStep>): IteratorResult<ServerEvent> {

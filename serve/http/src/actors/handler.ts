@@ -9,7 +9,7 @@ import type { Duplex } from 'node:stream'
 import { getRequestListener } from '@hono/node-server'
 import { AccessRegistry, Catalogue } from '@orbitkv/access'
 import { type ActorGateway, type ActorType, actorErrors, typeNameOf } from '@orbitkv/actors'
-import { MiB } from '@orbitkv/base'
+import { MiB, minute } from '@orbitkv/base'
 import { clusterVersionMax } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import * as v from 'valibot'
@@ -25,7 +25,14 @@ import { Sockets, senderOf } from '../sockets.ts'
 import { Visitor } from '../visitor.ts'
 import { callRoutes, followRoutes } from './call-routes.ts'
 import { textOf } from './requests.ts'
-import { claimUpgrade, type Handshake, refuseUpgrade, routeUpgrade } from './upgrades.ts'
+import {
+  claimUpgrade,
+  type Handshake,
+  refuseUpgrade,
+  repeatHandshake,
+  routeUpgrade,
+  upgradeListeners,
+} from './upgrades.ts'
 import { webhookRoutes } from './webhook-routes.ts'
 
 export interface HandlerOptions {
@@ -59,6 +66,9 @@ interface HandlerHost {
 
 /** Room for the largest arguments, even if each byte is escaped. */
 const bodyBytesMax = 8 * MiB
+/** How often a WebSocket or subscription with a login goes through the application's middleware again. */
+const loginMs = minute
+const subscriptionPath = /^(GET .*\/events|PUT .*\/connection|POST \/v1\/streams)(\?|$)/
 const routePath = /\/v1\/(?:(?:actors|webhooks)\/.*|(?:cluster|streams)(?:\?.*)?)$/
 
 export function mountActors(
@@ -78,7 +88,10 @@ export function mountActors(
   const sockets = new Sockets({ ...limits, clock, dispatcher, isReady: () => true })
   const rights = ['orbit.actor', 'orbit.watch'].map((name) => ({ name, classes: [], isOpen: false }))
   const access = new AccessRegistry(new Catalogue(rights))
-  const node = getRequestListener(answer, { overrideGlobalObjects: false })
+  // The standard request is built from `rawHeaders`, which lacks the changes of middleware.
+  const node = getRequestListener((request, { incoming }) => answer(request, textsOf(incoming.headers)), {
+    overrideGlobalObjects: false,
+  })
   // Like the holder of a token, a caller has no user name to pass to `authenticate`.
   const grant = { user: access.users.default, scope: access.users.default }
   stopping?.addEventListener('abort', () => {
@@ -87,15 +100,15 @@ export function mountActors(
   })
   if (stopping?.aborted) dispatcher.closeStreams()
 
-  function admit(headers: IncomingHttpHeaders): Caller {
+  function admit(headers: IncomingHttpHeaders, visitor = new Visitor(headers, 'application')): Caller {
     if (isCrossOrigin(headers) && !allowedOrigins.includes(headers.origin ?? '')) throw httpErrors.cross_origin()
-    return new Caller(access, clock, { headers, socket: {}, visitor: new Visitor(headers, 'application') }, grant)
+    return new Caller(access, clock, { headers, socket: {}, visitor }, grant)
   }
 
-  async function answer(request: Request): Promise<Response> {
+  async function answer(request: Request, given: IncomingHttpHeaders): Promise<Response> {
     const { method, signal, url: href } = request
     const { host, pathname, search } = new URL(href)
-    const headers: IncomingHttpHeaders = { host, ...Object.fromEntries(request.headers) }
+    const headers: IncomingHttpHeaders = { host, ...given }
     const handshake = claimUpgrade(request, node)
     if (handshake !== undefined) return accept(handshake, headers)
     const cors = allowedOrigins.includes(headers.origin ?? '') ? corsHeaders(headers.origin!) : undefined
@@ -124,22 +137,35 @@ export function mountActors(
     // A compressing middleware would hold the events back.
     if (outgoing.events !== undefined) outgoing.headers['cache-control'] = 'no-store, no-transform'
     if (outgoing.events === undefined || method === 'HEAD') ended.abort()
+    else if (hasLogin(headers) && subscriptionPath.test(`${method} ${url}`)) {
+      // Only a new request passes the middleware again. The client resumes from its position.
+      const timer = clock.after(loginMs, () => ended.abort())
+      ended.signal.addEventListener('abort', () => timer.cancel())
+    }
     return toResponse(outgoing, method === 'HEAD', () => ended.abort())
   }
 
   /** Only the application's middleware sees the response. */
-  function accept({ request, url, socket, head }: Handshake, headers: IncomingHttpHeaders): Response {
+  function accept(handshake: Handshake, headers: IncomingHttpHeaders): Response {
+    const { request, url, socket, head, onRenewed } = handshake
     try {
       // A login may exempt webhooks or a public type, and their URLs can end like that of the socket.
       if (routePath.test(url) || url.includes('?')) throw httpErrors.no_such_route()
+      const shown = senderOf({ headers, socket: {} }).headers
+      if (onRenewed !== undefined) {
+        onRenewed(shown)
+        return new Response(null, { status: 204 })
+      }
       dispatcher.assertOpen()
       if (stopping?.aborted) throw httpErrors.unavailable({ reason: 'it is shutting down' })
-      const caller = admit(senderOf({ headers, socket: {} }).headers)
+      const visitor = new Visitor(shown, 'application')
+      const caller = admit(shown, visitor)
       if (sockets.count >= limits.connectionsMax) throw httpErrors.unavailable({ reason: 'too many connections' })
       const { remoteAddress: host = '', remotePort: port = 0 } = request.socket
       const client = access.clients.open('http', { host, port }, () => socket.destroy())
       socket.once('close', () => client.close())
       sockets.accept(request, Object.assign(socket, { client }), { caller: () => caller }, head)
+      if (hasLogin(handshake.sent)) watchLogin(handshake, visitor)
       return new Response(null, { status: 204 })
     } catch (error) {
       const { status, body } = refusal(dispatcher.describe(error))
@@ -148,20 +174,50 @@ export function mountActors(
     }
   }
 
-  return {
-    fetch: answer,
+  function watchLogin(handshake: Handshake, visitor: Visitor): void {
+    const repeat = (): void => {
+      timer = clock.after(loginMs, repeat)
+      routeHandshake(repeatHandshake(handshake, (headers) => visitor.renew(headers)))
+    }
+    let timer = clock.after(loginMs, repeat)
+    if (handshake.socket.destroyed) timer.cancel()
+    handshake.socket.once('close', () => timer.cancel())
+  }
+
+  function routeHandshake(handshake: Handshake): void {
+    const acceptUnrouted = (): Response => accept(handshake, textsOf(handshake.request.headers))
+    routeUpgrade(handshake, node, clock, handshake.isChosen ? acceptUnrouted : undefined)
+  }
+
+  const handler: ActorHandler = {
+    fetch: (request) => answer(request, Object.fromEntries(request.headers)),
     node,
     upgrade(request, socket, head) {
-      const handshake = { request, url: request.url ?? '', socket, head }
       // Node calls a listener on its server. Any other caller is the application, which has chosen this handler.
       const isChosen = stopping === undefined && this !== Object(socket).server
-      routeUpgrade(handshake, node, clock, isChosen ? () => accept(handshake, request.headers) : undefined)
+      routeHandshake({ request, url: request.url ?? '', socket, head, sent: { ...request.headers }, isChosen })
     },
     close() {
       dispatcher.close()
       sockets.drain()
     },
   }
+  upgradeListeners.add(handler.upgrade)
+  return handler
+}
+
+function hasLogin({ cookie, authorization }: IncomingHttpHeaders): boolean {
+  return cookie !== undefined || authorization !== undefined
+}
+
+/** Middleware may set a name in any case, and a value of any type. The pseudo-headers of HTTP/2 are left out. */
+function textsOf(headers: IncomingHttpHeaders): IncomingHttpHeaders {
+  const texts: IncomingHttpHeaders = {}
+  for (const [name, value] of Object.entries(headers)) {
+    if (value === undefined || value === null) delete texts[name.toLowerCase()]
+    else if (name[0] !== ':') texts[name.toLowerCase()] = String(value)
+  }
+  return texts
 }
 
 function routesOf(gateway: ActorGateway, types: readonly string[], statuses?: Statuses): Route[] {

@@ -6,7 +6,7 @@
  * application has chosen the handler itself and no route objects.
  */
 
-import type { IncomingMessage, RequestListener, Server } from 'node:http'
+import type { IncomingHttpHeaders, IncomingMessage, RequestListener, Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { type Duplex, PassThrough } from 'node:stream'
 import { second } from '@orbitkv/base'
@@ -14,7 +14,7 @@ import { type Clock, realRandomUint32 } from '@orbitkv/runtime'
 import { socketPath } from '@orbitkv/wire'
 import { isCrossOrigin } from '../origins.ts'
 
-const { ServerResponse } = process.getBuiltinModule('node:http')
+const { IncomingMessage: RepeatedRequest, ServerResponse } = process.getBuiltinModule('node:http')
 
 export interface Handshake {
   readonly request: IncomingMessage
@@ -22,12 +22,20 @@ export interface Handshake {
   readonly url: string
   readonly socket: Duplex
   readonly head: Buffer
+  /** The headers as they arrived. */
+  readonly sent: IncomingHttpHeaders
+  /** Whether the application has called the handler's `upgrade` itself. */
+  readonly isChosen: boolean
+  /** Present if the handshake of an open socket is repeated. It gets the headers that the middleware has left. */
+  readonly onRenewed?: (headers: IncomingHttpHeaders) => void
 }
 
 const ticketHeader = 'orbit-upgrade'
 /** How long the application may take to route a handshake. */
 const routingMsMax = 30 * second
 
+/** The `upgrade` functions of all handlers. */
+export const upgradeListeners: WeakSet<object> = new WeakSet()
 /** Every handler's listener gets every handshake, and the first one emits it. */
 const tickets = new WeakMap<IncomingMessage, string>()
 const waiting = new Map<string, Handshake & { readonly listeners: Set<RequestListener> }>()
@@ -43,14 +51,17 @@ export function routeUpgrade(
   acceptUnrouted?: () => void,
 ): void {
   const { request, url, socket } = handshake
-  const server: Server | undefined = Object(socket).server
-  if (!url.endsWith(socketPath)) {
-    // Other WebSockets are the application's. If it has no listener for them, Node would leave them open.
-    if (server?.listenerCount('upgrade') === 1) refuseUpgrade(socket, 404)
-    return
-  }
+  const server: Server | undefined = Object(request.socket).server
   if (tickets.has(request)) {
     waiting.get(tickets.get(request)!)?.listeners.add(listener)
+    return
+  }
+  if (!url.endsWith(socketPath)) {
+    // Other upgrades are the application's. If it has no listener for them, Node would have made them ordinary requests.
+    const listeners = server?.listeners('upgrade') ?? []
+    const isUnheard = listeners.length === 1 || listeners.every((one) => upgradeListeners.has(one))
+    tickets.set(request, '')
+    if (server !== undefined && isUnheard) declineUpgrade(server, handshake)
     return
   }
   const ticket = Array.from({ length: 4 }, realRandomUint32).join('-')
@@ -75,6 +86,43 @@ export function routeUpgrade(
   })
   // Deferred until the other handlers' listeners have run.
   queueMicrotask(() => server?.emit('request', request, response) || listener(request, response))
+}
+
+/**
+ * Returns the handshake of an open socket as a new request, so that the application's login can judge it again. A refusal
+ * closes the socket.
+ */
+export function repeatHandshake(first: Handshake, onRenewed: (headers: IncomingHttpHeaders) => void): Handshake {
+  const { url, sent } = first
+  const request = new RepeatedRequest(first.request.socket)
+  Object.assign(request, { method: 'GET', url, httpVersion: '1.1', complete: true, upgrade: true })
+  for (const [name, value] of Object.entries(sent)) setHeader(request, name, String(value))
+  request.push(null)
+  const socket = new PassThrough().once('close', () => first.socket.destroy())
+  return { ...first, request, socket, onRenewed }
+}
+
+/** Gives the connection back to the server, which reads the request again without its offer, and then its body. */
+function declineUpgrade(server: Server, { request, url, socket, head }: Handshake): void {
+  const { method, httpVersion, rawHeaders } = request
+  // From Node 26 on, the server has already begun to read the body.
+  if (!request.complete || request.readableLength > 0) {
+    const response = Object.assign(new ServerResponse(request), { shouldKeepAlive: false })
+    response.assignSocket(socket.on('error', () => {}) as Socket)
+    server.emit(
+      'request',
+      request,
+      response.once('finish', () => socket.end(() => socket.destroy())),
+    )
+    return
+  }
+  const lines = rawHeaders.flatMap((name, index) =>
+    index % 2 === 1 || name.toLowerCase() === 'upgrade' ? [] : `${name}: ${rawHeaders[index + 1]}\r\n`,
+  )
+  socket.unshift(
+    Buffer.concat([Buffer.from(`${method} ${url} HTTP/${httpVersion}\r\n${lines.join('')}\r\n`, 'latin1'), head]),
+  )
+  server.emit('encrypted' in socket ? 'secureConnection' : 'connection', socket)
 }
 
 /** Takes the handshake that a request stands for, or refuses it if this handler does not listen for upgrades. */
