@@ -30,16 +30,16 @@ import { shownCharsMax } from '../failure.ts'
 import { describeReminder, isSameReminder, reminderOf } from '../schedule.ts'
 import { stepRequest, waitRequest } from './entry-requests.ts'
 import { Keys, keyRangeOf } from './keys.ts'
-import type { Turn } from './turn.ts'
+import type { RunnerTurn } from './turn.ts'
 
 export class Context implements ActorContext<unknown>, RunContext, RandomContext {
   readonly id: string
   readonly caller: unknown
   readonly connection: string | undefined
   state: unknown
-  readonly #turn: Turn
+  readonly #turn: RunnerTurn
 
-  constructor(turn: Turn) {
+  constructor(turn: RunnerTurn) {
     this.id = turn.instance.actor.id
     this.caller = decodeValue(turn.start.caller ?? '')
     this.connection = turn.start.connection

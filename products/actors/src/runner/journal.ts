@@ -23,7 +23,7 @@ import { calleeOf, NestedCalls, type PendingCall, placed, settle } from './neste
 import { Replay } from './replay.ts'
 import { RunState } from './run-state.ts'
 import { RunningSteps, type Work } from './running-steps.ts'
-import type { Turn } from './turn.ts'
+import type { RunnerTurn } from './turn.ts'
 import { WatchedPromise } from './watched-promise.ts'
 
 /** An entry whose outcome the method has not seen. */
@@ -41,7 +41,7 @@ export class Journal {
   readonly calls: NestedCalls
   /** That of the last checkpoint. */
   mayStall = false
-  readonly #turn: Turn
+  readonly #turn: RunnerTurn
   #state: RunState | undefined
   #replay: Replay | undefined
   readonly #open = new Map<number, OpenEntry>()
@@ -67,7 +67,7 @@ export class Journal {
   #ending: { readonly isFailure: boolean; readonly end: () => void } | undefined
   #wake = (): void => {}
 
-  constructor(turn: Turn) {
+  constructor(turn: RunnerTurn) {
     const { run } = turn.start
     this.#turn = turn
     this.steps = new RunningSteps(turn, () => this.#wake())

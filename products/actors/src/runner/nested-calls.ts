@@ -8,7 +8,7 @@ import type { NestedCall } from '../journal-types.ts'
 import { labelOf, type Outcome, resultOf } from '../protocol.ts'
 import type { RecordedCall } from './replay.ts'
 import { SentCalls } from './sent-calls.ts'
-import type { Turn } from './turn.ts'
+import type { RunnerTurn } from './turn.ts'
 
 export interface PendingCall extends PromiseWithResolvers<string> {
   readonly message: NestedCall
@@ -23,7 +23,7 @@ export class NestedCalls {
   inFlight = 0
   /** The number of calls in the journal. */
   count = 0
-  readonly #turn: Turn
+  readonly #turn: RunnerTurn
   readonly #onReply: () => void
   #place = ''
   #counts = new Map<string, number>()
@@ -35,7 +35,7 @@ export class NestedCalls {
   #timesRead = 0
   #sent: SentCalls
 
-  constructor(turn: Turn, onReply: () => void) {
+  constructor(turn: RunnerTurn, onReply: () => void) {
     this.#turn = turn
     this.#onReply = onReply
     this.#times = [...(turn.start.run?.times ?? [])]

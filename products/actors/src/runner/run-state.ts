@@ -8,12 +8,12 @@ import { GivenObjects } from './given-objects.ts'
 import { HeldState, lineageOf, type Snapshot, snapshotOf, unmoved } from './held-state.ts'
 import { contentsOf, isPart, partsOf, setContents } from './parts.ts'
 import type { RunningSteps } from './running-steps.ts'
-import type { Turn } from './turn.ts'
+import type { RunnerTurn } from './turn.ts'
 
 export class RunState {
   readonly held: HeldState
   readonly given = new GivenObjects()
-  readonly #turn: Turn
+  readonly #turn: RunnerTurn
   /** The state before its uncommitted changes, and whose those are. */
   #snapshot: Snapshot | undefined
   #by: EditsObservation['by'] = 'method'
@@ -25,7 +25,7 @@ export class RunState {
   /** Whether the parts of the replayed state have their recorded numbers, which a migration may change. */
   #hasRecordedParts = true
 
-  constructor(turn: Turn) {
+  constructor(turn: RunnerTurn) {
     this.#turn = turn
     this.held = new HeldState(turn, turn.start.run !== undefined)
   }

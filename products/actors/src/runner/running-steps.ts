@@ -17,7 +17,7 @@ import { asTerminal, failureOf } from '../failure.ts'
 import type { StepEnd, StepStart } from '../journal-types.ts'
 import { warnOfLostVariables } from './lost-variables.ts'
 import { partsOf } from './parts.ts'
-import type { Turn } from './turn.ts'
+import type { RunnerTurn } from './turn.ts'
 
 export type Work = (step: StepContext) => unknown
 
@@ -41,13 +41,13 @@ export class RunningSteps {
   /** `parts` are those of the step's result. */
   readonly ended: (StepEnd & { readonly parts: readonly object[] })[] = []
   alone: RunningStep | undefined
-  readonly #turn: Turn
+  readonly #turn: RunnerTurn
   readonly #onEnd: () => void
   readonly #started = new WeakSet<RunningStep>()
   /** The step that has used the state last, and a summary of the changes before that. */
   #suspect: { readonly step: RunningStep; readonly changes: string } | undefined
 
-  constructor(turn: Turn, onEnd: () => void) {
+  constructor(turn: RunnerTurn, onEnd: () => void) {
     this.#turn = turn
     this.#onEnd = onEnd
   }

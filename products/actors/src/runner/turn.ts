@@ -66,7 +66,7 @@ export class LocalInstance implements Instance {
   }
 
   run(start: TurnStart, host: TurnHost): TurnResult | RunningTurn {
-    return new Turn(this, start, host).run()
+    return new RunnerTurn(this, start, host).run()
   }
 
   close(): void {}
@@ -81,7 +81,7 @@ interface Pause {
   readonly end: () => void
 }
 
-export class Turn implements KeySource {
+export class RunnerTurn implements KeySource {
   readonly instance: LocalInstance
   readonly start: TurnStart
   readonly host: TurnHost

@@ -17,7 +17,7 @@ import type { Environment } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { Mailbox, type MailboxTotals } from './mailbox.ts'
 import type { Permits } from './permits.ts'
-import type { Turn } from './turn.ts'
+import type { ShardTurn } from './turn.ts'
 
 export interface ActivationOwner {
   readonly environment: Environment
@@ -77,7 +77,7 @@ export class Activation {
   }
 
   /** The methods and hooks in progress. */
-  get turns(): Turn[] {
+  get turns(): ShardTurn[] {
     return [...this.attempts].flatMap(({ turn }) => turn ?? [])
   }
 

@@ -26,7 +26,7 @@ import { deleteActor } from './effects.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import type { Permits } from './permits.ts'
-import { Turn } from './turn.ts'
+import { ShardTurn } from './turn.ts'
 import { Parked, writeOutcome } from './writes.ts'
 
 export type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
@@ -51,7 +51,7 @@ export class Attempt {
   hasStarted = false
   /** Whether it is recording its failure, which only the end of the shard's role interrupts. */
   isFailing = false
-  turn: Turn | undefined
+  turn: ShardTurn | undefined
   readonly #environment: Environment
   #identity: string | undefined
   #permits: Permits | undefined
@@ -395,7 +395,7 @@ export class Attempt {
   *#runTurn(instance: Instance, job: Job): Steps<string> {
     const { activation } = this
     if (activation.mayHaveOldKeys) yield* activation.eraseOldKeys()
-    const turn = new Turn(this, instance.type, job)
+    const turn = new ShardTurn(this, instance.type, job)
     let stored = yield* attempts(() => turn.readState())
     const loading = turn.preloadKeys(stored)
     if (loading !== undefined) {

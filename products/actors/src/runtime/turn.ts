@@ -53,7 +53,7 @@ import { Parked, writeCheckpoint } from './writes.ts'
  */
 const deadlineSlackMs = 1000
 
-export class Turn implements TurnHost {
+export class ShardTurn implements TurnHost {
   readonly type: HostedType
   readonly method: string
   /** The targets of its nested calls in flight. */

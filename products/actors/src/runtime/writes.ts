@@ -14,7 +14,7 @@ import { addChanges } from './effects.ts'
 import { assertSendable, type Environment, hasFormat4 } from './environment.ts'
 import type { Job } from './job.ts'
 import { StoredRun } from './stored-run.ts'
-import type { Turn } from './turn.ts'
+import type { ShardTurn } from './turn.ts'
 
 /** Without a limit, a reminder that sets itself again would be traced forever. */
 const traceHopsMax = 16
@@ -32,7 +32,7 @@ export class Parked extends Error {
 }
 
 /** Writes the outcome of the attempt's job, or of a hook that runs before it. */
-export function writeOutcome(attempt: Attempt, job: Job, turn: Turn | undefined, outcome: TurnResult): string {
+export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undefined, outcome: TurnResult): string {
   const { environment } = attempt.activation
   const { guard } = job
   const { result, state, effects, deletesActor } = outcome
@@ -55,7 +55,7 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: Turn | undefined,
  */
 export function writeCheckpoint(
   attempt: Attempt,
-  turn: Turn,
+  turn: ShardTurn,
   checkpoint: Checkpoint,
 ): Omit<Continuation, 'stored'> | Parked {
   const { activation, job, runId } = attempt
@@ -93,7 +93,7 @@ function batchOf(environment: Environment, { traceparent, tracestate, traceHops 
   return batch
 }
 
-function write(attempt: Attempt, batch: Batch, turn: Turn | undefined, changes: TurnResult): void {
+function write(attempt: Attempt, batch: Batch, turn: ShardTurn | undefined, changes: TurnResult): void {
   const { activation } = attempt
   const { environment, address } = activation
   const { state, effects, deletesActor } = changes
