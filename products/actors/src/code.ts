@@ -119,20 +119,28 @@ export interface TurnResult {
   readonly state?: string | undefined
   readonly effects?: Effects | undefined
   readonly deletesActor: boolean
+  /** Describes the work that the method has left unfinished, or whose failure it has not seen. */
+  readonly dropped?: string | undefined
 }
 
 export interface Effects {
   /** Changed keys. An empty value is a deletion. */
   readonly keys: readonly KeyEntry[]
-  /** Changed reminders. Null is a cancellation. */
-  readonly reminders: readonly (readonly [name: string, change: ReminderChange | null])[]
+  /** Changed reminders. Null is a cancellation, which interrupts the reminder's method unless that `mayFinish`. */
+  readonly reminders: readonly (readonly [name: string, change: ReminderChange | null, mayFinish?: boolean])[]
   readonly messages: readonly OutgoingMessage[]
   readonly events: readonly EmittedEvent[]
   readonly runs: readonly RunChange[]
 }
 
 export type RunChange =
-  | { readonly kind: 'start'; readonly run: string; readonly method: string; readonly args: string }
+  | {
+      readonly kind: 'start'
+      readonly run: string
+      readonly method: string
+      readonly args: string
+      readonly keepsFailed?: boolean
+    }
   | { readonly kind: 'signal'; readonly run: string; readonly name: string; readonly value: string }
   | { readonly kind: 'cancel'; readonly run: string }
 
@@ -185,7 +193,10 @@ export interface TurnHost extends KeySource {
   loadKeys(reads: readonly (string | KeyRange)[]): Promise<void>
   /** Resolves to undefined if the turn ends here: its run continues later, or the checkpoint has failed. */
   checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined>
-  /** Resolves to true at this time, or when the run gets a signal or is cancelled. A later call resolves it to false. */
+  /**
+   * Resolves to true at this time, or when the run gets a signal or is cancelled. A later call resolves it to false. Time 0 means the
+   * next turn of the event loop.
+   */
   untilDue(time: number | null): Promise<boolean>
   /** Fails the run that this turn has left waiting, because its method has gone on after the end of the turn. */
   failStalled(): Promise<void>

@@ -29,6 +29,8 @@ export type Embedded<OwnStore extends Store> = ActorGateway & {
   close(): Promise<void>
 }
 
+const losses = ['actors.signals_dropped', 'actors.work_dropped', 'actors.run_replaced']
+
 /** Starts embedded actors. It validates the definitions and settings before it opens the store. */
 export async function embedActors<OwnStore extends Store>(
   openStore: () => Promise<OwnStore>,
@@ -43,7 +45,7 @@ export async function embedActors<OwnStore extends Store>(
     onFailure(_, method, error) {
       const { code, details } = error
       const isInDoubt = code === 'actors.run_cancelled' && details.isInDoubt
-      const isLoss = code === 'actors.signals_dropped' || details.reminder !== undefined || isInDoubt
+      const isLoss = losses.includes(code) || details.reminder !== undefined || isInDoubt
       if (method === 'onDisconnect' || method === 'onError' || isLoss) onError(error)
     },
   })

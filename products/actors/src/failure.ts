@@ -50,6 +50,7 @@ export function failureOf(error: unknown, actor: ActorName, method: string): Orb
     method,
     reason: reasonOf(error),
     ...(typeof code === 'string' && { code: code.slice(0, shownCharsMax) }),
+    ...(Number.isFinite(code) && { code }),
     ...(isTerminal === true && { terminal: true }),
     ...(typeof publicData === 'string' && { publicData }),
   }

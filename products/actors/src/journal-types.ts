@@ -8,6 +8,8 @@ import type { Outcome } from './protocol.ts'
 export const runMarker = '\0'
 /** Starts the result of a run that has let its cancellation pass, and is followed by that error as JSON. */
 export const cancelledMarker = '\x01'
+/** Starts the name of the signal that tells a run of its child's end. */
+export const childSignal = 'end of '
 
 export interface RunStart extends Progress {
   readonly id: string
@@ -17,6 +19,8 @@ export interface RunStart extends Progress {
   readonly observations: readonly Observation[]
   /** The entries that have an outcome which the method has not seen, in the order in which they ended. */
   readonly unseen: readonly number[]
+  /** How many of the entries were recorded in format 4. */
+  readonly format4Count?: number
 }
 
 /** What a run has done since its last checkpoint. It is stored before each nested call outside a step. */
@@ -103,6 +107,8 @@ export interface NestedCall extends OutgoingMessage {
   readonly count?: number
   /** If the callee becomes a run, the reply is `runMarker`, and the caller gets this signal when that run ends. */
   readonly signal?: string | undefined
+  /** The callee has become a run, and the caller stays for it. See runtime/child-stays.ts. */
+  readonly stays?: boolean
 }
 
 export interface EntryRequest extends Pick<StepInfo, 'kind' | 'name'> {
@@ -123,6 +129,14 @@ export interface StepEnd {
   readonly isSpent?: boolean
 }
 
+/** A step that has succeeded while the state cannot commit. Its `StepEnd` follows later, which keeps the order of the outcomes. */
+export interface EarlyResult {
+  readonly index: number
+  readonly result: string
+  /** Whether the step may have a part in the uncommitted changes. */
+  readonly isTied: boolean
+}
+
 /** The changes that a run commits without ending. */
 export interface Checkpoint {
   readonly changes: TurnResult
@@ -131,6 +145,8 @@ export interface Checkpoint {
   /** The entries that the method has reached since the last checkpoint. */
   readonly requests: readonly EntryRequest[]
   readonly ends: readonly StepEnd[]
+  /** A checkpoint that has these stores only them and their effects. */
+  readonly earlyResults?: readonly EarlyResult[]
   /** The entries that the method awaits, in the order in which they may take a signal. */
   readonly awaited: readonly number[]
   /**
@@ -145,6 +161,19 @@ export interface Checkpoint {
   readonly mayStall: boolean
   /** For format 4: the state before `changes`. */
   readonly base?: StoredState | undefined
+}
+
+/** The members of a checkpoint that adds nothing to the journal. */
+export const noProgress = {
+  changes: { result: '', deletesActor: false },
+  observations: [],
+  requests: [],
+  ends: [],
+} as const
+
+/** Reads have a limit of their own, and do not count against that of the journal. */
+export function isBulkRead(one: Observation): one is Extract<Observation, { kind: 'read' }> {
+  return one.kind === 'read' && one.name !== 'now'
 }
 
 export interface StepStart {

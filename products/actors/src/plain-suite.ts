@@ -65,15 +65,18 @@ async function runPlainly(seed: number): Promise<object> {
   const signals: unknown[] = []
   const never = new Promise(() => {})
   const fail = (code: string): Promise<never> => Promise.reject(Object.assign(new Error(code), { code }))
+  /** The effects that the running step has made before its first wait. They apply when it succeeds. */
+  let held: (() => unknown)[] | undefined
+  const effect = (apply: () => unknown): unknown => held?.push(apply) ?? apply()
   let time = 0
   let steps = 0
-  const reference = ({ name }: { name: string }): object => {
+  const reference = ({ name }: { name: string }, make = (call: () => unknown) => call()): object => {
     const methods = (name === 'peer' ? Peer : Program).methods as unknown as Methods
     const call = async (method: string, args: unknown[]) => methods[method](name === 'peer' ? peer : ctx, ...args)
     const bind =
       (method: string) =>
       (...args: unknown[]) =>
-        call(method, args).catch(() => fail('actors.method_failed'))
+        make(() => call(method, args).catch(() => fail('actors.method_failed')))
     return Object.fromEntries(Object.keys(methods).map((method) => [method, bind(method)]))
   }
   const ctx = {
@@ -82,7 +85,7 @@ async function runPlainly(seed: number): Promise<object> {
     state: initialState(),
     keys: {
       get: (key: string) => keys.get(key),
-      set: (key: string, value: unknown) => keys.set(key, value),
+      set: (key: string, value: unknown) => effect(() => keys.set(key, value)),
       list: () => [...keys.keys()].sort().map((key) => ({ key, value: keys.get(key) })),
       load: async () => {},
     },
@@ -95,8 +98,8 @@ async function runPlainly(seed: number): Promise<object> {
     reminders: () => [...reminders],
     cancelReminder: () => {},
     emit: () => {},
-    call: reference,
-    send: reference,
+    call: (type: { name: string }) => reference(type),
+    send: (type: { name: string }) => reference(type, effect),
     wait: (promise: unknown) => promise,
     notify: (_run: string, _name: string, value: unknown) => signals.push(value),
     cancelRun: () => {},
@@ -111,8 +114,17 @@ async function runPlainly(seed: number): Promise<object> {
     },
     step(_name: string, work: (step: { key: string }) => Promise<unknown>) {
       const key = String(steps++)
-      return work({ key })
-        .catch(() => work({ key }))
+      async function attempt(): Promise<unknown> {
+        const effects: typeof held = []
+        held = effects
+        const result = work({ key })
+        held = undefined
+        await result
+        for (const apply of effects) apply()
+        return result
+      }
+      return attempt()
+        .catch(attempt)
         .catch(() => fail('actors.step_failed'))
     },
   }

@@ -110,9 +110,31 @@ const independent: Record<string, Operation> = {
   refusedStep: ({ ctx }) => codeOf(ctx.step('refuse', () => Promise.reject(new TerminalError('no')))),
   timeout: ({ ctx }) => ctx.waitFor('nothing', { timeout: 2 }),
   stepInTime: (scope) => Promise.race([step(scope, () => 'in time'), scope.ctx.sleep(day)]),
+  effectsInStep({ ctx, outside, random, name }) {
+    const ms = random.below(8)
+    const isFlaky = random.chance(2)
+    return ctx.step('effects', async () => {
+      const fails = isFlaky && outside.reach(ctx.id, `${name} fails`)
+      ctx.emit(name)
+      ctx.send(peer, ctx.id).note(name)
+      ctx.keys.set(`${name} ${fails}`, 1)
+      await outside.delay(ms)
+      if (fails) throw new Error('try again')
+    })
+  },
+  async awaitedLate(scope) {
+    const refuse = async () => await scope.ctx.step('refuse', () => Promise.reject(new TerminalError('no')))
+    const branch = refuse()
+    await scope.ctx.sleep(5)
+    return codeOf(branch)
+  },
   async child(scope) {
     await pause(scope)
     return scope.ctx.call(peer, scope.ctx.id).work(scope.name)
+  },
+  async steppingChild(scope) {
+    await pause(scope)
+    return scope.ctx.call(peer, scope.ctx.id).take(scope.name)
   },
   async stampedCall(scope) {
     const { ctx, name } = scope
@@ -202,6 +224,8 @@ const compound: Record<string, Operation> = {
   },
   more: (scope) => perform(scope, sequential, 4),
   fork: sequential.parallel,
+  effectsBesideOthers: (scope) =>
+    Promise.all([0, 1].map((index) => independent.effectsInStep({ ...scope, name: `${scope.name}/${index}` }))),
 }
 
 function codeOf(promise: Promise<unknown>): Promise<unknown> {
@@ -227,6 +251,8 @@ async function main(ctx: Context, outside: Outside, seed: number): Promise<strin
     await perform(scope, { ...simple, ...compound }, 10)
     await pause(scope)
     if (scope.random.chance(4)) {
+      const neverAwaited = async () => await ctx.sleep(day)
+      void neverAwaited()
       ctx.send(program, ctx.id).stop(ctx.run.id)
       await ctx.waitFor('the end').finally(() => ctx.send(program, ctx.id).stop(ctx.run.id))
     }
@@ -254,6 +280,11 @@ function peerOf(outside: Outside) {
       refuse: (): Promise<void> => Promise.reject(new Error('no')),
       async echo(ctx, text: string, ms: number, _stamp?: string) {
         await ctx.wait(outside.delay(ms))
+        ctx.state.notes.push(text)
+        return text
+      },
+      async take(ctx, text: string) {
+        await ctx.step('take', () => outside.reach(ctx.id, `${text} in its child`))
         ctx.state.notes.push(text)
         return text
       },

@@ -67,6 +67,8 @@ export interface Origin {
   readonly depth: number
   /** Only at cluster version 5. */
   readonly parent?: Parent | undefined
+  /** How long the reply `runMarker` is held back while the run only takes steps. An older node replies at once. */
+  readonly stayMs?: number | undefined
 }
 
 /** A run that waits without memory if its call becomes a run. The reply is then `runMarker`, and `signal` follows at the end. */
@@ -162,6 +164,8 @@ export interface WaitsReply {
   readonly callees: readonly ActorName[]
   /** The actors whose nested calls wait in its mailbox. */
   readonly callers: readonly ActorName[]
+  /** The callees and children of all its calls, including the reentrant ones. An older node omits them. */
+  readonly awaited?: readonly ActorName[]
 }
 
 /** Asks for a page of the shard's dead letters, in key order. */

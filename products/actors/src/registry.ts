@@ -10,7 +10,7 @@ import { type ActorName, labelOf } from './protocol.ts'
 import { authenticationRequestOf } from './runner/authentication.ts'
 import { authorizeReaders } from './runner/authorize.ts'
 import { LoadedType } from './runner/loaded-type.ts'
-import { LocalInstance } from './runner/turn.ts'
+import { LocalInstance } from './runner/local-instance.ts'
 import { runView } from './runner/view.ts'
 
 export class Registry implements ActorCode {

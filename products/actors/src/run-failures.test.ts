@@ -51,3 +51,40 @@ test('a timer that was read before its run failed does not delete the run', asyn
   await Promise.all([fire.apply(late.this, late.arguments), world.pass(100)])
   assert.equal((await runs().find(job))?.status, 'failed')
 })
+
+test('a start over a failed run is reported, or refused until that run is cancelled', async (t) => {
+  const { world, script, call, start, outcome, runs } = await runWorld(t)
+  const careful: Script = (ctx) => ctx.start('job', { method: 'run', args: [script(() => 'new')], replace: false })
+  for (let starts = 0; starts < 2; starts++) await start(failing).then(() => outcome())
+  assert.match(String(world.errors[1]), /replaced the failed run job of s\/a.* replace: false/)
+  await assert.rejects(call(careful), { code: 'actors.run_failed' })
+  assert.equal((await runs().get(job))?.stepCount, 3)
+  await runs().cancel(job)
+  await call(careful)
+  assert.deepEqual([await outcome(), world.errors.length], ['new', 3])
+})
+
+test('the failure of a step keeps a numeric code', async (t) => {
+  const { start, outcome } = await runWorld(t, { attempts: 1 })
+  await start((ctx) =>
+    Promise.all(
+      [11_000, 0].map((code) =>
+        ctx.step('insert', () => Promise.reject({ code })).catch(({ details }) => details.code),
+      ),
+    ),
+  )
+  assert.deepEqual(await outcome(), [11_000, 0])
+})
+
+test('a cancelled reminder commits only with interrupt: false, which its error names', async (t) => {
+  const { world, script, call, state } = await runWorld(t, { reentrant: true })
+  const args = [script((ctx) => ctx.wait(world.clock.sleep(200)).then(() => ctx.state.n++))]
+  for (const interrupt of [true, false]) {
+    await call((ctx) => ctx.remind('run', { after: 0, every: 300, args }))
+    await world.pass(100)
+    await call((ctx) => ctx.cancelReminder('run', { interrupt }))
+    await world.pass(1000)
+    assert.deepEqual([await state(), world.errors.length], [{ n: interrupt ? 0 : 1 }, 1])
+  }
+  assert.match(String(world.errors), /interrupt: false/)
+})

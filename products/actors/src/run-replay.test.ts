@@ -289,3 +289,44 @@ test('before cluster version 5 a run keeps format 4, and it goes on in format 5'
   await world.pass(2000)
   assert.deepEqual(await result, [0, 1, 2, 2, 2, 4])
 })
+
+test('a replay gives each nested call the reply to its own arguments, in whatever order it makes them', async (t) => {
+  const { start, outcome } = await runWorld(t)
+  const amounts = [10, 1]
+  await start(async (ctx) => {
+    const calls = amounts.reverse().map(async (by) => [by, await ctx.call(Counter, 'c').add(by)])
+    const replies = Object.fromEntries(await Promise.all(calls))
+    await ctx.sleep(100)
+    return replies
+  })
+  assert.deepEqual([await outcome(), amounts], [{ 1: 1, 10: 11 }, [10, 1]])
+})
+
+test('a replay reads characters of two code units whole, wherever a page of its journal ends', async (t) => {
+  const { start, call, outcome } = await runWorld(t)
+  for (const offset of ['', 'x']) {
+    const text = offset + '😀'.repeat(200_000)
+    await call((ctx) => ctx.keys.set('k', text))
+    await start((ctx) => Promise.all([ctx.keys.get('k'), ctx.sleep(100)]).then(([read]) => read === text))
+    assert.equal(await outcome(), true)
+  }
+})
+
+test('a journal of format 4 keeps the element that a step has changed, and not the one that has taken its place', async (t) => {
+  const { type, script } = scripted({ state: () => ({ value: [[{ sku: 'tea' }], [{ sku: 'a' }, { sku: 'b' }]] }) })
+  const world = new World(t)
+  const { actors, router } = await world.host([type])
+  Object.defineProperty(router, 'clusterVersion', { value: clusterVersions.fourth })
+  const result = actors.get(type, 'a').run(
+    script(async (ctx) => {
+      const [[line], queue] = ctx.state.value as object[][]
+      const [first] = queue
+      await ctx.step('reserve', () => void Object.assign(line, { reservation: 'r1' }))
+      await ctx.step('rotate', () => queue.shift() && queue.push({ sku: 'c' }))
+      await ctx.sleep(100)
+      return [line, first]
+    }),
+  )
+  await world.pass(1000)
+  assert.deepEqual(await result, [{ sku: 'tea', reservation: 'r1' }, { sku: 'a' }])
+})

@@ -56,6 +56,12 @@ export const actorErrors = defineErrors('actors', {
   },
   run_cancelled: { retry: 'no', text: 'run {run} of {actor} was cancelled; its finished steps remain' },
   run_exists: { retry: 'no', text: '{actor} has an unfinished run {run}; nothing was changed' },
+  run_failed: { retry: 'no', text: '{actor} has a failed run {run}; retry or cancel it; nothing was changed' },
+  run_replaced: {
+    retry: 'no',
+    text: 'a new run has replaced the failed run {run} of {actor}, and may repeat its steps; to refuse that, start it with replace: false',
+  },
+  work_dropped: { retry: 'no', text: '{method} of {actor} ended without awaiting {what}' },
   no_such_run: { retry: 'no', text: '{actor} has no run {run}; nothing was changed' },
   still_running: {
     retry: 'no',

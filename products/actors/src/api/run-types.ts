@@ -31,6 +31,11 @@ export interface StartOptions {
   /** The method to run. Default: the id of the run. */
   readonly method?: string
   readonly args?: readonly unknown[]
+  /**
+   * Whether to replace a failed run with this id, whose steps are then forgotten and run again with new keys. With false, the call
+   * fails with `actors.run_failed`. Default: true.
+   */
+  readonly replace?: boolean
 }
 
 /**

@@ -159,8 +159,11 @@ export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
    * const expireLater = (ctx: ActorContext<unknown>) => ctx.remind('expire', { after: 30_000 })
    */
   remind(...reminder: RemindArguments<Types>): void
-  /** Removes the reminder of this name, if there is one. */
-  cancelReminder(name: string): void
+  /**
+   * Removes the reminder of this name, if there is one. If its reentrant method is in progress, that commits nothing, unless
+   * `interrupt` is false.
+   */
+  cancelReminder(name: string, options?: { readonly interrupt?: boolean }): void
   /** The actor's reminders, sorted by name, including this call's changes. */
   reminders(): ReminderInfo[]
   /**

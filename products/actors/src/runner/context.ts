@@ -52,17 +52,17 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
 
   get keys(): ActorKeys & RunContext['keys'] {
     const turn = this.#turn
-    const reader = (): Keys => new Keys(turn, this.id, turn.changedKeys)
+    const reader = (isRead: (key: string) => boolean): Keys => new Keys(turn, this.id, turn.changedKeys(isRead))
     const set = (key: string, value: unknown): void => {
       const { effects, instance } = turn
       const what = 'the value of a key'
       const text =
         instance.type.definition.codec === 'superjson' ? instance.type.encode(value, what) : encodeValue(value, what)
-      effects.keys.set(checkId(key, 'a key'), effects.admit(text))
+      effects.add('keys', [checkId(key, 'a key'), text], text)
     }
     return {
-      get: (key) => reader().get(key),
-      list: (options) => reader().list(options),
+      get: (key) => reader((one) => one === key).get(key),
+      list: (options) => reader((one) => one.startsWith(options?.prefix ?? '')).list(options),
       set,
       delete: (key) => set(key, undefined),
       load: async (keys) => {
@@ -113,23 +113,25 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     return this.#turn.journal.enter(() => waitRequest('signal', name, options.timeout)) as Promise<Value>
   }
 
-  start(id: string, { method = id, args = [] }: StartOptions = {}): void {
+  start(id: string, { method = id, args = [], replace = true }: StartOptions = {}): void {
     const { effects, instance } = this.#turn
     const run = checkId(id, 'the id of a run')
     if (!this.#turn.isReplaying) instance.type.assertMethod(method)
-    effects.runs.push({ kind: 'start', run, method, args: effects.admit(encodeArguments(args)) })
+    const text = encodeArguments(args)
+    effects.add('runs', { kind: 'start', run, method, args: text, keepsFailed: !replace }, text)
   }
 
   notify(id: string, signal: string, value: unknown = true): void {
     const { effects } = this.#turn
     const run = checkId(id, 'the id of a run')
     const name = checkId(signal, 'the name of a signal')
-    effects.runs.push({ kind: 'signal', run, name, value: effects.admit(encodeValue(value, 'a signal')) })
+    const text = encodeValue(value, 'a signal')
+    effects.add('runs', { kind: 'signal', run, name, value: text }, text)
   }
 
   cancelRun(id: string): void {
     const { effects } = this.#turn
-    effects.runs.push({ kind: 'cancel', run: effects.admit(checkId(id, 'the id of a run')) })
+    effects.add('runs', { kind: 'cancel', run: checkId(id, 'the id of a run') }, id)
   }
 
   runs(): RunSummary[] {
@@ -166,7 +168,8 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     return referenceTo(type, (method, args) => {
       const { effects } = this.#turn
       if (!this.#turn.isReplaying) code.get(target.type).assertMethod(method)
-      effects.messages.push({ target, method, args: effects.admit(encodeArguments(args)) })
+      const text = encodeArguments(args)
+      effects.add('messages', { target, method, args: text }, text)
     })
   }
 
@@ -182,20 +185,20 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
       options
     const stored = keep && !effects.reminders.has(name) ? this.#storedReminders(name).at(0)?.[1] : undefined
     if (stored !== undefined && isSameReminder(stored, change)) return
-    effects.admit(change.args)
-    effects.reminders.set(name, change)
+    effects.add('reminders', [name, change], change.args)
   }
 
   reminders(): ReminderInfo[] {
     const { effects } = this.#turn
-    return [...new Map([...this.#storedReminders(), ...effects.reminders])]
+    const stored = this.#storedReminders().map((one) => [one[0], one] as const)
+    return [...new Map([...stored, ...effects.reminders]).values()]
       .flatMap(([name, change]) => (change === null ? [] : describeReminder([name, change])))
       .sort((a, b) => Buffer.from(a.name).compare(Buffer.from(b.name)))
   }
 
-  cancelReminder(name: string): void {
+  cancelReminder(name: string, options?: { readonly interrupt?: boolean }): void {
     const { effects } = this.#turn
-    effects.reminders.set(effects.admit(checkId(name, 'the name of a reminder')), null)
+    effects.add('reminders', [checkId(name, 'the name of a reminder'), null, options?.interrupt === false], name)
   }
 
   emit(name: string, data?: unknown, options?: EmitOptions): void {
@@ -203,7 +206,8 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     checkId(name, 'the name of an event')
     // Reject `to: undefined`, so that a missing connection id cannot turn a private event into a public one.
     const to = options !== undefined && 'to' in options ? checkId(options.to, 'to') : undefined
-    effects.events.push({ name, data: effects.admit(encodeValue(data, 'an event')), to })
+    const text = encodeValue(data, 'an event')
+    effects.add('events', { name, data: text, to }, text)
   }
 
   stream(data: unknown): void {
@@ -220,8 +224,8 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     const { effects } = this.#turn
     const to = checkId(connection, 'the id of a connection')
     if (to === this.connection && this.#isHook('onDisconnect')) return
-    const data = effects.admit(JSON.stringify(String(reason).slice(0, shownCharsMax)))
-    effects.events.push({ name: disconnectEvent, data, to })
+    const data = JSON.stringify(String(reason).slice(0, shownCharsMax))
+    effects.add('events', { name: disconnectEvent, data, to }, data)
   }
 
   wait<Value>(promise: PromiseLike<Value>): Promise<Value> {

@@ -6,19 +6,36 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { GivenObservation } from '../journal-types.ts'
 import type { HeldState } from './held-state.ts'
-import { contentsOf, isPart, isPlain, partsOf, setContents } from './parts.ts'
+import { type Contents, contentsOf, hasContents, isPart, isPlain, partsOf, setContents } from './parts.ts'
 
 type Key = GivenObservation['path'][number]
+
+/** Bounds what each step pays for the warning about lost changes. */
+const watchedMembersMax = 2000
 
 export class GivenObjects {
   readonly #bySource = new Map<string, readonly object[]>()
   readonly #origins = new Map<object, { readonly source: string; readonly number: number }>()
+  #watched: [part: object, contents: Contents][] = []
 
   add<Value>(source: string, value: Value): Value {
     const parts = partsOf(value)
     if (parts.length > 0) this.#bySource.set(source, parts)
     for (const [number, part] of parts.entries()) this.#origins.set(part, { source, number })
     return value
+  }
+
+  /** Remembers the contents of the arguments and of the latest results, apart from those in the state, before steps go on. */
+  watch(state: readonly object[]): void {
+    const inState = new Set(state)
+    const [args = [], ...results] = this.#bySource.values()
+    this.#watched = [...contentsOfFirst([args], inState), ...contentsOfFirst(results.reverse(), inState)]
+  }
+
+  /** Ends the watch, and returns the source of an object that has changed, unless it is among the recorded parts. */
+  findChanged(recorded: readonly object[]): string | undefined {
+    const changed = this.#watched.splice(0).find(([part, old]) => !hasContents(part, old) && !recorded.includes(part))
+    return changed && this.#origins.get(changed[0])?.source
   }
 
   /** Describes the given objects that are among the parts of a state, and were not before. */
@@ -58,6 +75,20 @@ export class GivenObjects {
     else {
       const contents = contentsOf(parent)
       setContents(parent, { ...contents, values: contents.values.with(Number(key), original) })
+    }
+  }
+}
+
+function* contentsOfFirst(sources: readonly (readonly object[])[], skipped: Set<object>): Iterable<[object, Contents]> {
+  let members = 0
+  for (const parts of sources) {
+    for (const part of parts) {
+      if (skipped.has(part) || ArrayBuffer.isView(part) || (Array.isArray(part) && part.length > watchedMembersMax))
+        continue
+      const contents = contentsOf(part)
+      yield [part, contents]
+      members += 1 + contents.values.length
+      if (members > watchedMembersMax) return
     }
   }
 }

@@ -10,7 +10,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { decodeStored, encodeResult } from '../api/codec.ts'
 import type { Lineage } from '../journal-types.ts'
-import { matchParts } from './matching.ts'
+import { type Hint, matchParts } from './matching.ts'
 import { type Contents, contentsOf, hasContents, isPart, isPlain, isSameKind, partsOf, setContents } from './parts.ts'
 
 /** The parts of a state at one moment. */
@@ -66,11 +66,11 @@ export class HeldState {
   }
 
   /** Changes the state to one that other calls have left. */
-  follow(text: string, isUnmoved = false): void {
+  follow(text: string, hint?: Hint): void {
     const before = partsOf(this.#owner.state)
     this.claim(before)
     const fresh = decodeStored(text)
-    const { origins, doubts } = matchParts(this.#owner.state, fresh, isUnmoved)
+    const { origins, doubts } = matchParts(this.#owner.state, fresh, hint)
     this.#owner.state = this.#write(partsOf(fresh), origins) ?? fresh
     const kept = new Set(origins.values())
     for (const part of before) if (!kept.has(part) && this.#writable.delete(part)) this.#detach(part, doubts.get(part))

@@ -9,14 +9,25 @@
  * 1. The method sees only those outcomes of entries that are stored. Any other failure ends the turn, and the promise that the
  *    method awaits never settles, so that no `catch` or `finally` of its own runs.
  * 2. A checkpoint has the changes of the method or those of steps, never both, since a replay repeats only the first.
+ * 3. A replay shows each outcome once, after the method has reached its entry. It reaches every recorded entry, and starts and writes nothing.
+ *
+ * docs/decisions/actors.md walks through a replay.
  */
 
 import { nextTick } from 'node:process'
+import { assert, warnOnce } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { OutgoingMessage, TurnResult } from '../code.ts'
 import { asTerminal, failureOf } from '../failure.ts'
-import { type Checkpoint, type EntryRequest, type NestedCall, type Observation, runMarker } from '../journal-types.ts'
+import {
+  type Checkpoint,
+  type EntryRequest,
+  type NestedCall,
+  noProgress,
+  type Observation,
+  runMarker,
+} from '../journal-types.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
 import { describe, misuse } from './entry-requests.ts'
 import { calleeOf, NestedCalls, type PendingCall, placed, settle } from './nested-calls.ts'
@@ -34,6 +45,12 @@ interface OpenEntry extends PromiseWithResolvers<unknown> {
   readonly promise: WatchedPromise<unknown>
   /** The number of the stretch that began it. */
   readonly stretch: number
+}
+
+interface Ending {
+  readonly isFailure: boolean
+  readonly end: () => void
+  hasWaited?: boolean
 }
 
 export class Journal {
@@ -63,8 +80,12 @@ export class Journal {
   #dueAt = Infinity
   #alarmAt: number | undefined
   #isCancelled = false
+  #isAtCheckpoint = false
+  /** The promises of the entries and calls that have failed, and those of the calls that wait for a child, by its signal. */
+  readonly #failed: (readonly [WatchedPromise<unknown>, unknown])[] = []
+  readonly #children = new Map<string, WatchedPromise<unknown>>()
   /** Set once the method of a stored run has returned or thrown. */
-  #ending: { readonly isFailure: boolean; readonly end: () => void } | undefined
+  #ending: Ending | undefined
   #wake = (): void => {}
 
   constructor(turn: RunnerTurn) {
@@ -90,13 +111,32 @@ export class Journal {
     return this.#replay
   }
 
+  /** A run stays for a child if it awaits nothing else. A reentrant one does so only to keep its changes uncommitted. */
+  get mayStay(): boolean {
+    if (this.#isAwaitingEntry || this.steps.running.size > 0) return false
+    return !this.#turn.isReentrant || this.#turn.isStateChanged || this.#turn.effects.has(() => true)
+  }
+
+  /** The errors of the entries and calls whose promises the method has never used. */
+  get unseenErrors(): unknown[] {
+    return this.#failed.flatMap(([promise, error]) => (promise.isUsed ? [] : [error]))
+  }
+
+  /** Describes what the method's end cuts off: the entries that a branch awaits, and the steps that cannot be dropped without a trace. */
+  get unfinished(): string[] {
+    const hasEffects = (step: unknown): boolean => this.#turn.effects.has((owner) => owner === step)
+    const steps = [...this.steps.running].filter((step) => step.isOnce || hasEffects(step))
+    const awaited = this.#awaited.filter(({ request }) => this.#children.get(request.name)?.isAwaited ?? true)
+    return [...steps.map(({ name }) => `step ${name}`), ...awaited.map(({ request }) => describe(request))]
+  }
+
   /** An error of `requestOf` rejects the promise. */
   enter(requestOf: () => EntryRequest, work?: Work): Promise<unknown> {
     let request: EntryRequest
     try {
       request = requestOf()
     } catch (error) {
-      return Promise.reject(error)
+      return Promise.reject(this.#turn.rejections.own(error))
     }
     const refusal = this.#refusalOf(request)
     if (refusal !== undefined) return this.#abandon(refusal)
@@ -112,8 +152,15 @@ export class Journal {
 
   call(message: OutgoingMessage): Promise<unknown> {
     const step = this.steps.current
-    if (step === undefined) return new WatchedPromise(this.#call(message), ignore).handled()
-    return this.wait(this.#turn.host.call(placed(message, `${step.index + 1} true`, step.callCounts)).then(decodeValue))
+    if (step !== undefined) {
+      const reply = this.#turn.host.call(placed(message, `${step.index + 1} true`, step.callCounts))
+      return this.wait(reply.then(decodeValue, (error) => Promise.reject(this.#turn.rejections.own(error))))
+    }
+    const promise: WatchedPromise<unknown> = new WatchedPromise(
+      this.#call(message, () => promise),
+      ignore,
+    ).handled()
+    return promise
   }
 
   /** Implements `ctx.wait` in a stored run. */
@@ -146,6 +193,7 @@ export class Journal {
 
   /** Call it when the method of a stored run has returned or thrown. It resolves once the turn may end. */
   untilOver(isFailure: boolean): Promise<void> | undefined {
+    this.#checkStall()
     if (isFailure && this.steps.running.size + this.steps.ended.length === 0) return undefined
     if (isFailure) this.#turn.discardChanges()
     this.#wake()
@@ -192,18 +240,25 @@ export class Journal {
   }
 
   /** If the callee becomes a run, this run waits for the signal of its end, and then asks again for the stored reply. */
-  async #call(given: OutgoingMessage): Promise<unknown> {
+  async #call(given: OutgoingMessage, promiseOf: () => WatchedPromise<unknown>): Promise<unknown> {
     let message: NestedCall = this.#turn.start.run === undefined ? given : this.calls.identify(given, this.#reached)
     for (;;) {
       const call = this.#addCall(message)
       if (call instanceof Error) return this.#abandon(call)
-      const reply = await call.promise
+      let reply: string
+      try {
+        reply = await call.promise
+      } catch (error) {
+        this.#failed.push([promiseOf(), error])
+        throw this.#turn.rejections.own(error)
+      }
       if (reply !== runMarker) {
         const value = decodeValue(reply)
         if (message.signal !== undefined) this.#state!.given.add(message.signal, value)
         return value
       }
       message = call.message
+      this.#children.set(message.signal!, promiseOf())
       await this.enter(() => ({ kind: 'signal', name: message.signal! }))
     }
   }
@@ -240,10 +295,12 @@ export class Journal {
       throw this.#diverged(this.#nextRecorded, this.#ending ? 'its end' : 'a wait for an earlier one')
     }
     const { run, stored } = this.#turn.start
+    assert(this.#stored === run?.entries.length, 'a replay reaches every recorded entry')
+    assert(this.steps.running.size + this.calls.inFlight === 0, 'a replay starts no step and sends no call')
     this.#replay = undefined
     this.calls.count = this.#turn.recording.callCount = replay.callCount
     this.#state!.follow(stored)
-    for (const index of run!.unseen) this.#outcomes.push([index, run!.entries[index].outcome!])
+    for (const index of run.unseen) this.#outcomes.push([index, run.entries[index].outcome!])
     return undefined
   }
 
@@ -254,11 +311,11 @@ export class Journal {
     else if (kind === 'edits') this.#state!.replayEdits(observation)
     else if (kind === 'given') this.#state!.replayGiven(observation)
     else if (kind === 'links') this.#state!.link(observation.index, observation.links)
-    else if (kind === 'commit') this.#turn.discardEffects()
+    else if (kind === 'commit') this.#turn.discardEffects(() => true)
     else if (kind === 'await') return this.#isAwaitingEntry
     else if (kind === 'resume') return this.#resume() || this.#waits === 0
     else if (kind === 'outcome') {
-      this.#show(observation.index, this.#turn.start.run!.entries[observation.index].outcome!)
+      this.#show(observation.index, this.#turn.start.run!.entries[observation.index].outcome)
     } else if (kind === 'reply') {
       if (!this.calls.replay(observation.call, observation.outcome)) return this.#isAwaitingEntry
       this.#beginStretch()
@@ -273,17 +330,21 @@ export class Journal {
   #act(): Promise<void> | undefined {
     const { steps, calls } = this
     const { run, isFormat4 } = this.#turn.start
-    if (this.#ending !== undefined && this.#isOver(this.#ending.isFailure)) {
-      this.#ending.end()
-      return never()
+    const { failure } = steps
+    // Right after a stretch, the changes are the method's.
+    const areTied = steps.alone === undefined && steps.areTied(this.#news !== 'stretch')
+    if ((areTied || failure !== undefined) && steps.unstored.length > 0) return this.#storeResults()
+    if (failure !== undefined) throw failure
+    if (this.#ending !== undefined && this.#isOver(this.#ending.isFailure, areTied)) {
+      return this.#end(this.#ending)
     }
     if (steps.running.size > 0) {
-      if (this.#news === 'stretch') return this.#checkpoint()
+      if (this.#news === 'stretch' && !areTied) return this.#checkpoint()
       const resumptions = this.#stepResumptions.splice(0)
       for (const resume of resumptions) resume()
       if (resumptions.length > 0) return undefined
       if (steps.alone !== undefined) return this.#untilWoken()
-      if (this.#turn.isChanged) return this.#idle(false)
+      if (areTied) return this.#idle(false)
     }
     if (steps.ended.length > 0) return this.#checkpoint()
     if (this.#ending?.isFailure) return this.#idle(true)
@@ -295,12 +356,22 @@ export class Journal {
     return this.#idle(true)
   }
 
+  /** Node tells which rejections are unhandled only before the next turn of the event loop, so the method's end waits for that. */
+  async #end(ending: Ending): Promise<void> {
+    if (ending.isFailure || ending.hasWaited || !this.#turn.rejections.hasOwn) {
+      ending.end()
+      return never()
+    }
+    ending.hasWaited = true
+    await this.#turn.host.untilDue(0)
+  }
+
   /** A run ends when no branch of its method awaits a step. After a cancellation, every branch runs to its end. */
-  #isOver(isFailure: boolean): boolean {
+  #isOver(isFailure: boolean, areTied: boolean): boolean {
     const { steps } = this
     if (isFailure) return steps.running.size + steps.ended.length === 0
     if (this.#turn.deletesActor) return true
-    if (steps.running.size > 0 && this.#news !== 'stretch' && this.#turn.isChanged) return false
+    if (areTied) return false
     if (this.#isCancelled) return !this.#isAwaitingEntry && !this.calls.isBusy
     return !this.#awaited.some(({ request }) => request.kind === 'step')
   }
@@ -320,13 +391,20 @@ export class Journal {
     return true
   }
 
-  #show(index: number, outcome: Outcome): void {
-    const entry = this.#open.get(index)!
+  #show(index: number, outcome: Outcome | undefined): void {
+    const entry = this.#open.get(index)
+    assert(entry !== undefined, 'the method sees an outcome once, after it has reached the entry')
+    assert(outcome !== undefined, 'the method sees only stored outcomes')
+    this.#state!.shownCount++
     this.#open.delete(index)
     this.#beginStretch()
     if (this.#replay === undefined) this.#turn.recording.add({ kind: 'outcome', index })
     if ('error' in outcome && outcome.error.code === 'actors.run_cancelled') this.#isCancelled = true
-    settle(entry, () => this.#state!.resultOf(index, resultOf(outcome)))
+    const reject = (error: unknown): void => {
+      this.#failed.push([entry.promise, error])
+      entry.reject(this.#turn.rejections.own(error))
+    }
+    settle({ resolve: entry.resolve, reject }, () => this.#state!.resultOf(index, resultOf(outcome)))
   }
 
   #resume(): boolean {
@@ -356,7 +434,9 @@ export class Journal {
     if (this.#open.size > 0) this.#setAlarm(Math.min(this.#dueAt, steps.deadline))
     const isWaiting =
       steps.running.size > 0 ? [...steps.running].every(({ waits }) => waits > 0) : calls.inFlight + this.#waits > 0
-    return mayUnlock && isWaiting ? turn.unlockFor(this.#untilWoken()) : this.#untilWoken()
+    // Another call's change would conflict with uncommitted keys.
+    const needsLock = calls.stays > 0 || (steps.running.size > 0 && turn.effects.keys.size > 0)
+    return mayUnlock && isWaiting && !needsLock ? turn.unlockFor(this.#untilWoken()) : this.#untilWoken()
   }
 
   #setAlarm(time: number): void {
@@ -386,7 +466,9 @@ export class Journal {
     const { steps } = this
     const turn = this.#turn
     if (turn.isUnlocked) return turn.untilLocked()
+    this.#isAtCheckpoint = true
     const continuation = await turn.host.checkpoint(this.#takeCheckpoint())
+    this.#isAtCheckpoint = false
     if (continuation === undefined || turn.isEnded) return never()
     const { stored, outcomes, starts, isAlone, dueAt = Infinity } = continuation
     turn.onCommitted(stored)
@@ -395,14 +477,35 @@ export class Journal {
     if (starts.length > 0 && steps.running.size + steps.ended.length === 0) this.#state!.beforeSteps()
     for (const start of starts) {
       const { request, work } = this.#open.get(start.index)!
-      steps.start(start, request.name, work!, isAlone)
+      steps.start(start, request, work!, isAlone)
     }
   }
 
+  async #storeResults(): Promise<void> {
+    const turn = this.#turn
+    if (turn.isUnlocked) return turn.untilLocked()
+    const { unstored } = this.steps
+    const earlyResults = unstored.map(({ step: { index, isTied }, end }) => ({
+      index,
+      isTied,
+      result: resultOf(end.outcome),
+    }))
+    const changes = {
+      ...noProgress.changes,
+      effects: turn.takeEffects((owner) => unstored.some(({ step }) => step === owner)),
+    }
+    const rest = { seed: turn.seed, awaited: [], activity: 'busy', mayStall: false } as const
+    const continuation = await turn.host.checkpoint({ ...noProgress, ...rest, changes, earlyResults })
+    if (continuation === undefined || turn.isEnded) return never()
+    turn.onCommitted(continuation.stored)
+    for (const one of unstored) one.isStored = true
+  }
+
   #takeCheckpoint(): Checkpoint {
+    assert(this.#replay === undefined, 'a replay writes nothing')
     const turn = this.#turn
     const { recording, loaded } = turn
-    const ended = this.steps.ended.splice(0)
+    const ended = this.steps.takeEnded()
     const changes = this.#takeChanges(ended.length > 0)
     // A method may await an outside promise between beginning an entry and awaiting it. A replay must not run ahead of that.
     if (this.#isAwaitingEntry) recording.add({ kind: 'await' })
@@ -410,7 +513,12 @@ export class Journal {
     this.#state.record(changes.state !== undefined, ended)
     if (this.steps.running.size > 0) this.#state.beforeSteps()
     recording.add({ kind: 'commit' })
-    const requests = [...this.#open.values()].flatMap(({ index, request }) => (index < this.#stored ? [] : request))
+    if (recording.hasSkippedReads) {
+      const problem =
+        'reads more between its steps than a journal keeps, so a replay gets the present values of the rest'
+      warnOnce('actors.unrecorded_reads', `${turn.label} ${problem}; read large keys inside a step`)
+    }
+    const requests = [...this.#open.values()].filter(({ index }) => index >= this.#stored).map(({ request }) => request)
     // An older wait for the same signal may have lost a race within an async function, where that cannot be seen.
     const awaited = this.#awaited.sort((a, b) => b.stretch - a.stretch).map(({ index }) => index)
     const activity = this.#activity
@@ -424,7 +532,7 @@ export class Journal {
       observations: activity === 'failing' ? [] : recording.take(),
       requests: activity === 'failing' ? [] : requests,
       seed: turn.seed,
-      ends: ended.map(({ parts: _, ...end }) => end),
+      ends: ended.map(({ end }) => end),
       awaited,
       activity,
       mayStall: this.mayStall,
@@ -454,7 +562,13 @@ export class Journal {
     return entry === undefined ? 'other calls' : describe(entry)
   }
 
+  /** A method that goes on while it rests at a checkpoint was awaiting an outside promise. */
+  #checkStall(): void {
+    if (this.mayStall && this.#isAtCheckpoint && !this.#turn.isEnded) this.#turn.host.failStalled().catch(ignore)
+  }
+
   #abandon(error: unknown): Promise<never> {
+    this.#checkStall()
     this.#turn.fail(error)
     return never()
   }

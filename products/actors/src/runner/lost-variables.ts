@@ -28,6 +28,14 @@ export async function warnOfLostVariables(method: object, label: string): Promis
   }
 }
 
+/** Warns of a change that given-objects.ts has found. */
+export function warnOfLostChange(label: string, what: string): void {
+  warnOnce(
+    'actors.lost_variable',
+    `a step in ${label} changes ${what}, which a replay does not repeat; return the value from the step instead`,
+  )
+}
+
 export async function findLostVariables(source: string): Promise<string[]> {
   if (!/\b(let|var)\b|=\s*([[{]|new\b)/.test(source)) return []
   const { parseExpressionAt } = await import('acorn')

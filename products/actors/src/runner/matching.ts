@@ -13,8 +13,13 @@ export interface Matches {
   readonly doubts: Map<object, object>
 }
 
-/** With `isUnmoved`, elements are known to be in their old places. */
-export function matchParts(old: unknown, fresh: unknown, isUnmoved = false): Matches {
+/**
+ * What is known of a change. After an `unmoved` one, elements are in their old places. Format 4 records only whether a `step` or a
+ * `wait` came before a state, and not who made it. Its runs could always read an old element, so there are no doubts.
+ */
+export type Hint = 'unmoved' | 'step' | 'wait'
+
+export function matchParts(old: unknown, fresh: unknown, hint?: Hint): Matches {
   const matches: Matches = { origins: new Map(), doubts: new Map() }
   const successors = new Map<object, object>()
   function match(before: unknown, after: unknown): void {
@@ -28,7 +33,8 @@ export function matchParts(old: unknown, fresh: unknown, isUnmoved = false): Mat
     if (!values.some(isPart)) return
     const byKey = new Map(was.keys?.map((key, index) => [key, was.values[index]]))
     const members =
-      keys?.map((key) => byKey.get(key)) ?? (isUnmoved ? was.values : matchElements(was.values, values, matches.doubts))
+      keys?.map((key) => byKey.get(key)) ??
+      (hint === 'unmoved' ? was.values : matchElements(was.values, values, matches.doubts, hint))
     for (const [index, value] of values.entries()) {
       const isReplaced = idOf(value) && idOf(members[index]) && !isDeepStrictEqual(idOf(value), idOf(members[index]))
       if (!isReplaced) match(members[index], value)
@@ -39,7 +45,12 @@ export function matchParts(old: unknown, fresh: unknown, isUnmoved = false): Mat
 }
 
 /** Returns the old element for each new one. Elements that look alike match by their places, unless some were removed. */
-function matchElements(old: readonly unknown[], fresh: readonly unknown[], doubts: Matches['doubts']): unknown[] {
+function matchElements(
+  old: readonly unknown[],
+  fresh: readonly unknown[],
+  doubts: Matches['doubts'],
+  hint?: Hint,
+): unknown[] {
   const places = Map.groupBy(fresh.keys(), (index) => identityOf(fresh[index]))
   const origins: unknown[] = []
   const unmatched: number[] = []
@@ -52,13 +63,22 @@ function matchElements(old: readonly unknown[], fresh: readonly unknown[], doubt
       else unmatched.push(index)
     }
   }
+  const isInPlace =
+    fresh.length >= old.length && origins.every((origin, index) => !isPart(origin) || origin === old[index])
   for (const index of unmatched) {
     const before = old[index]
     const after = fresh[index]
     const isInDoubt = isPart(before) && isPart(after) && idOf(before) === undefined && origins[index] === undefined
-    if (isInDoubt) doubts.set(before, after)
+    if (isInDoubt && hint === undefined) doubts.set(before, after)
+    else if (isInDoubt && hint === 'step' && isInPlace && resembles(before, after)) origins[index] = before
   }
   return origins
+}
+
+/** Whether an element has kept one of its members, if it has several. */
+function resembles(before: object, after: object): boolean {
+  const members = Object.entries(before)
+  return members.length < 2 || members.some(([key, value]) => isDeepStrictEqual(value, Reflect.get(after, key)))
 }
 
 function idOf(value: unknown): unknown {

@@ -4,7 +4,7 @@ import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import type { OutgoingMessage } from '../code.ts'
 import { digest } from '../digest.ts'
-import type { NestedCall } from '../journal-types.ts'
+import { childSignal, type NestedCall, runMarker } from '../journal-types.ts'
 import { labelOf, type Outcome, resultOf } from '../protocol.ts'
 import type { RecordedCall } from './replay.ts'
 import { SentCalls } from './sent-calls.ts'
@@ -21,6 +21,8 @@ export class NestedCalls {
   readonly replies: (() => void)[] = []
   readonly unsent = new Map<number, PendingCall>()
   inFlight = 0
+  /** How many of the calls in flight have become children, for which the run stays. */
+  stays = 0
   /** The number of calls in the journal. */
   count = 0
   readonly #turn: RunnerTurn
@@ -66,7 +68,7 @@ export class NestedCalls {
     const call = placed(message, place, this.#counts)
     if (this.#turn.start.isFormat4) return call
     const id = digest(`${place} ${call.count} ${call.args}`).slice(0, 8)
-    return { ...call, signal: `end of ${call.method} of ${labelOf(call.target)} (${id})` }
+    return { ...call, signal: `${childSignal}${call.method} of ${labelOf(call.target)} (${id})` }
   }
 
   add(message: NestedCall, recorded?: RecordedCall): PendingCall {
@@ -88,6 +90,7 @@ export class NestedCalls {
   send(): void {
     const turn = this.#turn
     if (turn.start.run !== undefined && !this.#admitUnsent(turn.start.run.id)) return
+    let progress = turn.start.run && { times: this.#times, sent: this.#sent.all }
     for (const [id, { message, resolve, reject }] of this.unsent) {
       const arrive = (outcome: Outcome, bytes: number, show: () => void): void => {
         this.inFlight--
@@ -99,14 +102,25 @@ export class NestedCalls {
         this.#onReply()
       }
       this.inFlight++
-      const sent = turn.host.call(message, turn.start.run && { times: this.#times, sent: this.#sent.all })
-      const reply = turn.start.run === undefined ? turn.unlockFor(sent) : sent
+      const sent = turn.host.call(message, progress)
+      progress = undefined
+      const reply =
+        turn.start.run === undefined
+          ? turn.unlockFor(sent)
+          : sent.then((text) => (text === runMarker ? this.#stay(message) : text))
       reply.then(
         (result) => arrive({ result }, result.length, () => resolve(result)),
         (error: unknown) => arrive({ error: toPlainError(error) }, 0, () => reject(error)),
       )
     }
     this.unsent.clear()
+  }
+
+  async #stay(message: NestedCall): Promise<string> {
+    if (!this.#turn.journal.mayStay) return runMarker
+    this.stays++
+    this.#onReply()
+    return this.#turn.host.call({ ...message, stays: true }).finally(() => this.stays--)
   }
 
   /** Fails the turn and returns false if a call could take effect a second time. A call in the journal keeps its arguments. */

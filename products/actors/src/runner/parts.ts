@@ -44,7 +44,8 @@ export function contentsOf(part: object): Contents {
 export function hasContents(part: object, { keys = [], values }: Contents): boolean {
   const present = contentsOf(part)
   const isSame = (value: unknown, index: number): boolean =>
-    value === present.values[index] && keys[index] === present.keys?.[index]
+    (value === present.values[index] || Object.is(value, present.values[index])) &&
+    keys[index] === present.keys?.[index]
   return values.length === present.values.length && values.every(isSame)
 }
 

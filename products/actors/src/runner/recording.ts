@@ -1,10 +1,11 @@
 /** Collects what a method observes until its next checkpoint. Any method may become a run, so adding to it must be cheap. */
 
+import { assert } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { StoredState } from '../code.ts'
 import { digest } from '../digest.ts'
-import { type Lineage, type Observation, runMarker, type StateObservation } from '../journal-types.ts'
+import { isBulkRead, type Lineage, type Observation, runMarker, type StateObservation } from '../journal-types.ts'
 
 const { journalBytesMax } = actorLimits
 /** About the size of an observation without its texts. */
@@ -18,6 +19,13 @@ export class Recording {
   callCount = 0
   #observations: Observation[] = []
   #bytes = 0
+  /** Whether the run has read more than its journal keeps. */
+  hasSkippedReads = false
+  #readBytes = 0
+
+  constructor(stored: readonly Observation[] = []) {
+    for (const one of stored) if (isBulkRead(one)) this.#readBytes += readBytesOf(one.name, one.value)
+  }
 
   /** Past the limit of a journal it keeps nothing, and the method can no longer reach a checkpoint. */
   add(observation: Observation, bytes = 0): void {
@@ -28,8 +36,15 @@ export class Recording {
 
   addRead(name: string, value: unknown): void {
     const last = this.#observations.at(-1)
+    const read = { kind: 'read', name, value, count: 1 } as const
+    const bytes = readBytesOf(name, value)
     if (last?.kind === 'read' && last.value === value && last.name === name) last.count++
-    else this.add({ kind: 'read', name, value, count: 1 }, name.length + bytesOf(value))
+    else if (!isBulkRead(read)) this.add(read, bytes - observationBytes)
+    else if (this.#readBytes + bytes > journalBytesMax) this.hasSkippedReads = true
+    else {
+      this.#readBytes += bytes
+      this.#observations.push(read)
+    }
   }
 
   addState({ version, text }: StoredState, lineage?: Lineage): void {
@@ -86,9 +101,14 @@ export class Recording {
   /** Reverses the shortening of the next stored state. */
   restore({ version, text, kept: [head, tail] = [0, 0] }: StateObservation): StoredState {
     const old = this.base?.text ?? ''
+    assert(head + tail <= old.length, 'a recorded state keeps only what the one before it has')
     this.base = { version, text: old.slice(0, head) + text + old.slice(old.length - tail) }
     return this.base
   }
+}
+
+function readBytesOf(name: string, value: unknown): number {
+  return observationBytes + name.length + bytesOf(value)
 }
 
 function bytesOf(value: unknown): number {

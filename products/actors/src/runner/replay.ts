@@ -1,5 +1,6 @@
 /** A position in the observations of a stored run. It answers the method's reads and nested calls from those that follow. */
 
+import { assert } from '@orbitkv/base'
 import { digest } from '../digest.ts'
 import type { CallObservation, Observation } from '../journal-types.ts'
 
@@ -17,6 +18,7 @@ export class Replay {
   #calls: RecordedCall[] = []
 
   constructor(observations: readonly Observation[]) {
+    assert(observations.at(-1)?.kind === 'commit', 'a journal ends with a commit')
     this.#observations = observations
     this.#lookAhead()
   }

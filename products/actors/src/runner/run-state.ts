@@ -1,11 +1,14 @@
 /** Records the changes to a stored run's state, and repeats them in a replay. */
 
+import { assert } from '@orbitkv/base'
 import { decodeStored, encodeResult, encodeStored } from '../api/codec.ts'
 import type { StoredState } from '../code.ts'
 import type { Edit, EditsObservation, GivenObservation, Link, StateObservation } from '../journal-types.ts'
 import { applyEdit, editsOf, valueAt } from './edits.ts'
 import { GivenObjects } from './given-objects.ts'
 import { HeldState, lineageOf, type Snapshot, snapshotOf, unmoved } from './held-state.ts'
+import { warnOfLostChange } from './lost-variables.ts'
+import type { Hint } from './matching.ts'
 import { contentsOf, isPart, partsOf, setContents } from './parts.ts'
 import type { RunningSteps } from './running-steps.ts'
 import type { RunnerTurn } from './turn.ts'
@@ -13,8 +16,10 @@ import type { RunnerTurn } from './turn.ts'
 export class RunState {
   readonly held: HeldState
   readonly given = new GivenObjects()
+  /** The number of outcomes that the method has seen. */
+  shownCount = 0
   readonly #turn: RunnerTurn
-  /** The state before its uncommitted changes, and whose those are. */
+  /** The last committed state. `#by` says whether the method or its steps have changed it since. */
   #snapshot: Snapshot | undefined
   #by: EditsObservation['by'] = 'method'
   /** In a replay: a copy of the last recorded state, once one is needed, and the edits that it lacks. */
@@ -34,11 +39,13 @@ export class RunState {
   beforeSteps(): void {
     this.#snapshot ??= snapshotOf(this.#turn.state)
     this.#by = 'steps'
+    this.given.watch(this.#snapshot.parts)
   }
 
   /** Call it when the method goes on. */
   beforeMethod(): void {
     this.#by = 'method'
+    this.#checkGiven([])
   }
 
   /** Records the state that the run is committing. */
@@ -47,6 +54,8 @@ export class RunState {
     const snapshot = this.#snapshot
     const by = this.#by
     const parts = partsOf(state)
+    assert(by === 'method' || snapshot !== undefined, 'steps go on from a committed state')
+    this.#checkGiven([...parts, ...ended.flatMap((end) => end.parts)])
     if (!isChanged && (snapshot === undefined || parts.every((part, index) => part === snapshot.parts[index]))) return
     const edits = snapshot && recording.base?.version === loaded.version ? editsOf(snapshot, state) : undefined
     if (edits !== undefined) recording.add({ kind: 'edits', edits, by })
@@ -57,7 +66,8 @@ export class RunState {
     if (ended.every(({ parts }) => parts.length === 0)) return
     const added = new Map(parts.map((part, index) => [part, index]))
     for (const part of snapshot?.parts ?? []) added.delete(part)
-    for (const { index, parts } of ended) {
+    for (const { step, parts } of ended) {
+      const { index } = step
       const links = parts.flatMap((part, number): Link[] => (added.has(part) ? [[number, added.get(part)!]] : []))
       if (links.length === 0) continue
       recording.add({ kind: 'links', index, links })
@@ -71,7 +81,7 @@ export class RunState {
     const { version, text } = this.#edits.length === 0 ? turn.loaded : turn.load(this.#edited())
     const { base } = turn.recording
     const loaded = turn.load(stored)
-    if (!turn.hasState(loaded.text)) this.held.follow(loaded.text)
+    if (!turn.hasState(loaded.text)) this.held.follow(loaded.text, this.#hint)
     if (loaded.text !== text || base?.version !== version) turn.recording.addState(loaded)
     this.#snapshot = snapshotOf(turn.state)
     this.#hasRecordedParts = true
@@ -86,7 +96,7 @@ export class RunState {
     const isInPlace = lineage === undefined || lineage.spans.at(0)?.[2] === lineage.count
     if (isInPlace && turn.hasState(text)) this.held.adopt(text)
     else if (lineage !== undefined && this.#hasRecordedParts) this.held.replay(text, lineage)
-    else this.held.follow(text)
+    else this.held.follow(text, this.#hint)
   }
 
   /** The method has made its own edits again, unless it depends on something that is not recorded. */
@@ -101,7 +111,7 @@ export class RunState {
     if (recording.base!.version === loaded.version && edits.every(isRepeated)) return
     const text = this.#load(this.#edited())
     if (by === 'method' && this.#hasRecordedParts) this.held.replay(text, unmoved(partsOf(this.#copy).length))
-    else this.held.follow(text, true)
+    else this.held.follow(text, 'unmoved')
   }
 
   replayGiven(observation: GivenObservation): void {
@@ -127,6 +137,18 @@ export class RunState {
       if (links.has(number) && !ArrayBuffer.isView(part)) Object.freeze(part)
     }
     return linked.get(parts[0])
+  }
+
+  get #hint(): Hint | undefined {
+    const { entries = [], format4Count = 0 } = this.#turn.start.run ?? {}
+    if (this.shownCount >= format4Count) return undefined
+    return entries[this.shownCount].kind === 'step' ? 'step' : 'wait'
+  }
+
+  #checkGiven(recorded: readonly object[]): void {
+    const source = this.given.findChanged(recorded)
+    if (source !== undefined)
+      warnOfLostChange(this.#turn.label, source === 'args' ? 'an argument' : 'an earlier result')
   }
 
   /** The recorded state at this point of the replay. */

@@ -1,20 +1,23 @@
 /**
  * The steps whose functions run in a turn, and those that have ended since the last checkpoint.
  *
- * A step that runs alone has the turn to itself: its failure or deadline ends the turn, which discards its changes. Steps that run
- * beside other work share the state. So their changes commit only when none of them is running, and the changes of one that fails
+ * A step that runs alone has the turn to itself: its failure or deadline ends the turn, which discards its changes. Any other step owns
+ * its effects, which commit with its outcome or vanish with its failure. But steps share the state, and see each other's keys. A change
+ * to the state, or a read of a running step's key, *ties* steps: they commit when none is running, and the changes of one that fails
  * cannot be taken back without those of the others.
+ *
+ * Invariant: the result of a step that is not tied, or that runs at most once, is stored as soon as the step ends.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { OrbitError } from '@orbitkv/base'
+import { assert, type OrbitError } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
 import { encodeResult } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { encodeValue } from '../api/json.ts'
 import type { StepContext } from '../api/types.ts'
 import { asTerminal, failureOf } from '../failure.ts'
-import type { StepEnd, StepStart } from '../journal-types.ts'
+import type { EntryRequest, StepEnd, StepStart } from '../journal-types.ts'
 import { warnOfLostVariables } from './lost-variables.ts'
 import { partsOf } from './parts.ts'
 import type { RunnerTurn } from './turn.ts'
@@ -23,6 +26,7 @@ export type Work = (step: StepContext) => unknown
 
 export interface RunningStep extends StepStart {
   readonly name: string
+  readonly isOnce: boolean
   readonly deadline: number
   readonly lifetime: AbortController
   /** How often it has made each nested call, and drawn a random number. */
@@ -30,7 +34,21 @@ export interface RunningStep extends StepStart {
   draws: number
   /** Its unfinished nested calls and uses of `ctx.wait`. */
   waits: number
+  /** Whether it is known to have changed the state. */
   hasChanged: boolean
+  /** Whether it may have made or seen a change that cannot commit on its own. */
+  isTied: boolean
+  /** Who has read a key that it has not committed. */
+  readBy?: 'method' | 'step'
+}
+
+export interface EndedStep {
+  readonly step: RunningStep
+  readonly end: StepEnd
+  /** The parts of its result. */
+  readonly parts: readonly object[]
+  readonly failure?: OrbitError | undefined
+  isStored?: boolean
 }
 
 /** Tracking a context slows all promises on older versions of Node, so a step that runs alone does without. */
@@ -38,14 +56,15 @@ const currentStep = new AsyncLocalStorage<RunningStep>()
 
 export class RunningSteps {
   readonly running = new Set<RunningStep>()
-  /** `parts` are those of the step's result. */
-  readonly ended: (StepEnd & { readonly parts: readonly object[] })[] = []
+  readonly ended: EndedStep[] = []
   alone: RunningStep | undefined
   readonly #turn: RunnerTurn
   readonly #onEnd: () => void
   readonly #started = new WeakSet<RunningStep>()
-  /** The step that has used the state last, and a summary of the changes before that. */
-  #suspect: { readonly step: RunningStep; readonly changes: string } | undefined
+  /** The step that has used the state last, and the state before that. */
+  #suspect: { readonly step: RunningStep; readonly state: string } | undefined
+  /** The state when a step last started or ended, if one has since the last commit. */
+  #seenState: string | undefined
 
   constructor(turn: RunnerTurn, onEnd: () => void) {
     this.#turn = turn
@@ -62,46 +81,92 @@ export class RunningSteps {
     return Math.min(...Array.from(this.running, ({ deadline }) => deadline))
   }
 
-  start(start: StepStart, name: string, work: Work, isAlone: boolean): void {
+  /** Whether the ended steps must wait for the running ones. `ownState` says that any change to the state is theirs. */
+  areTied(ownState: boolean): boolean {
+    if (this.running.size === 0) return false
+    if (this.ended.some(spoils)) return true
+    return ownState && ([...this.running].some(({ readBy }) => readBy === 'step') || this.#turn.isStateChanged)
+  }
+
+  /** The ended steps whose results must be stored even though the state cannot commit. */
+  get unstored(): EndedStep[] {
+    return this.ended.filter(
+      ({ step, end, isStored }) => !isStored && 'result' in end.outcome && (step.isOnce || !step.isTied),
+    )
+  }
+
+  /** The error that must end the turn, once `unstored` is empty. It waits for the steps that run at most once. */
+  get failure(): OrbitError | undefined {
+    const open = this.ended.filter(({ step, isStored }) => !isStored || step.isTied)
+    if (this.running.size === 0 && open.length === 1 && open[0].step.readBy === undefined) return open[0].failure
+    const { step, failure } = this.ended.find(spoils) ?? {}
+    if (!step || !failure || [...this.running].some(({ isOnce }) => isOnce)) return undefined
+    const { actor } = this.#turn.details
+    return actorErrors.entangled_steps({ actor, step: step.name, reason: failure.message }, failure.cause ?? failure)
+  }
+
+  /** Returns the ended steps for a checkpoint that commits the state. */
+  takeEnded(): EndedStep[] {
+    assert(!this.ended.some(spoils), 'the changes of a failed step do not commit')
+    this.#seenState = undefined
+    return this.ended.splice(0)
+  }
+
+  start(start: StepStart, { name, isOnce = false }: EntryRequest, work: Work, isAlone: boolean): void {
     const step: RunningStep = {
       ...start,
       name,
+      isOnce,
       deadline: isAlone ? Infinity : this.#turn.host.now() + start.timeoutMs,
       lifetime: new AbortController(),
       callCounts: new Map(),
       draws: 0,
       waits: 0,
       hasChanged: false,
+      isTied: false,
     }
     const { type } = this.#turn.instance
     const { method } = this.#turn.start
     // A run does not depend on this advice, so it goes on if the parser cannot be loaded.
-    warnOfLostVariables(type.method(method), `${method} of ${type.name}`).catch(() => {})
+    warnOfLostVariables(type.method(method), this.#turn.label).catch(() => {})
+    const before = isAlone ? undefined : this.#tieIfChanged()
     this.running.add(step)
     this.#started.add(step)
     if (isAlone) this.alone = step
-    else this.#turn.watchState(() => this.onUse())
-    const run = async (): Promise<unknown> => {
-      this.onUse()
-      return work({ key: step.key, signal: isAlone ? this.#turn.signal : step.lifetime.signal })
-    }
+    else this.#turn.watchState(() => this.#onStateUse())
+    const run = async (): Promise<unknown> =>
+      work({ key: step.key, signal: isAlone ? this.#turn.signal : step.lifetime.signal })
     const result = isAlone ? run() : currentStep.run(step, run)
-    this.#judge()
+    if (!isAlone) {
+      // No other code has run meanwhile, so a change is this step's alone.
+      this.#suspect = undefined
+      this.#seenState = this.#turn.stateText
+      if (this.#seenState !== before) step.hasChanged = step.isTied = true
+    }
     result.then(
       (value) => this.#succeed(step, value),
       (error: unknown) => this.#fail(step, error),
     )
   }
 
-  /** Call it before code gets the state or adds an effect. Throws `actors.call_ended` in a step that has timed out. */
-  onUse(): void {
+  /** Throws `actors.call_ended` in a step that has failed or timed out. */
+  assertAlive(): void {
     const step = this.current
-    if (step === this.alone || step === undefined || step === this.#suspect?.step) return
-    if (step.lifetime.signal.aborted) throw actorErrors.call_ended(this.#detailsOf(step))
-    this.#judge()
-    if (step.hasChanged) return
-    this.#suspect = { step, changes: this.#turn.summarizeChanges() }
-    void Promise.resolve().then(() => this.#judge())
+    if (step === this.alone || !step?.lifetime.signal.aborted) return
+    throw this.#turn.rejections.own(actorErrors.call_ended(this.#detailsOf(step)))
+  }
+
+  /** Call it when the running code reads uncommitted keys of these steps. */
+  onKeysRead(writers: readonly RunningStep[]): void {
+    const reader = this.current
+    for (const writer of writers) {
+      if (writer === reader || !(this.running.has(writer) || writer.isTied)) continue
+      if (reader === undefined) writer.readBy ??= 'method'
+      else {
+        writer.readBy = 'step'
+        writer.isTied = reader.isTied = true
+      }
+    }
   }
 
   enforceDeadlines(): void {
@@ -117,10 +182,30 @@ export class RunningSteps {
     this.running.clear()
   }
 
+  #onStateUse(): void {
+    const step = this.current
+    if (step === this.alone || step === undefined || step === this.#suspect?.step) return
+    this.assertAlive()
+    this.#judge()
+    if (step.hasChanged) return
+    this.#suspect = { step, state: this.#turn.stateText }
+    step.isTied ||= this.#suspect.state !== this.#turn.loaded.text
+    void Promise.resolve().then(() => this.#judge())
+  }
+
+  /** Any running step may have made a new change, through a variable. Returns the state. */
+  #tieIfChanged(): string {
+    const { stateText, loaded } = this.#turn
+    this.#judge()
+    if (stateText !== (this.#seenState ?? loaded.text)) for (const step of this.running) step.isTied = true
+    this.#seenState = stateText
+    return stateText
+  }
+
   #judge(): void {
     const suspect = this.#suspect
     this.#suspect = undefined
-    if (suspect !== undefined) suspect.step.hasChanged ||= suspect.changes !== this.#turn.summarizeChanges()
+    if (suspect !== undefined) suspect.step.hasChanged ||= suspect.state !== this.#turn.stateText
   }
 
   #succeed(step: RunningStep, value: unknown): void {
@@ -136,21 +221,24 @@ export class RunningSteps {
   #fail(step: RunningStep, error: unknown): void {
     if (!this.running.has(step)) return
     const failure = this.#failureOf(error)
-    this.#judge()
-    if (this.running.size + this.ended.length === 1) this.#turn.fail(failure)
-    else if (step.hasChanged) {
-      const { actor } = this.#turn.details
-      this.#turn.fail(actorErrors.entangled_steps({ actor, step: step.name, reason: failure.message }, error))
-    } else {
+    if (step === this.alone) this.#turn.fail(failure)
+    else {
       step.lifetime.abort(failure)
-      this.#end(step, { outcome: { error: toPlainError(failure) } })
+      this.#turn.discardEffects((owner) => owner === step)
+      this.#end(step, { outcome: { error: toPlainError(failure) } }, [], failure)
     }
   }
 
-  #end(step: RunningStep, end: Pick<StepEnd, 'outcome' | 'isSpent'>, parts: readonly object[] = []): void {
+  #end(
+    step: RunningStep,
+    end: Pick<StepEnd, 'outcome' | 'isSpent'>,
+    parts: readonly object[] = [],
+    failure?: OrbitError,
+  ): void {
+    if (step !== this.alone) this.#tieIfChanged()
     this.running.delete(step)
     this.alone = undefined
-    this.ended.push({ ...end, index: step.index, time: this.#turn.host.now(), parts })
+    this.ended.push({ step, end: { ...end, index: step.index, time: this.#turn.host.now() }, parts, failure })
     this.#onEnd()
   }
 
@@ -161,4 +249,9 @@ export class RunningSteps {
   #detailsOf({ name }: RunningStep): { actor: string; method: string } {
     return { ...this.#turn.details, method: `step ${name}` }
   }
+}
+
+/** Whether the step has failed after a change that cannot be taken back alone. */
+function spoils({ step, failure }: EndedStep): boolean {
+  return failure !== undefined && (step.hasChanged || step.readBy !== undefined)
 }

@@ -16,9 +16,7 @@ import { actorErrors } from '../api/errors.ts'
 import { encodeValue } from '../api/json.ts'
 import type {
   Access,
-  ActorCode,
-  Instance,
-  InstanceStart,
+  Effects,
   KeyEntry,
   KeyRange,
   KeySource,
@@ -30,47 +28,18 @@ import type {
   TurnStart,
 } from '../code.ts'
 import { randomKey } from '../digest.ts'
-import { failureOf, migrationFailureOf } from '../failure.ts'
+import { failureOf, migrationFailureOf, reasonOf, shownCharsMax } from '../failure.ts'
 import { cancelledMarker } from '../journal-types.ts'
 import { labelOf } from '../protocol.ts'
 import { assertAuthorized } from './authorize.ts'
 import { Context } from './context.ts'
 import { Journal } from './journal.ts'
 import { Keys } from './keys.ts'
-import type { LoadedType } from './loaded-type.ts'
-import { PendingEffects } from './pending-effects.ts'
+import type { LocalInstance } from './local-instance.ts'
+import { createsActor, PendingEffects, type Selection } from './pending-effects.ts'
 import { Recording } from './recording.ts'
+import { Rejections } from './rejections.ts'
 import type { RunningStep } from './running-steps.ts'
-
-export class LocalInstance implements Instance {
-  readonly code: ActorCode
-  readonly type: LoadedType
-  readonly actor: InstanceStart
-  readonly #generation: number
-  #memory: Record<string, unknown> | undefined
-
-  constructor(code: ActorCode, type: LoadedType, actor: InstanceStart) {
-    this.code = code
-    this.type = type
-    this.actor = actor
-    this.#generation = code.generation
-  }
-
-  get status(): Instance['status'] {
-    return this.#generation === this.code.generation ? 'current' : 'outdated'
-  }
-
-  get memory(): Record<string, unknown> {
-    this.#memory ??= {}
-    return this.#memory
-  }
-
-  run(start: TurnStart, host: TurnHost): TurnResult | RunningTurn {
-    return new RunnerTurn(this, start, host).run()
-  }
-
-  close(): void {}
-}
 
 /** The period from a reentrant turn's first wait until it holds the actor's lock again. */
 interface Pause {
@@ -95,8 +64,9 @@ export class RunnerTurn implements KeySource {
   #effects: PendingEffects | undefined
   #journal: Journal | undefined
   #recording: Recording | undefined
+  #rejections: Rejections | undefined
   /** The keys that a checkpoint is writing, which steps may read meanwhile. */
-  #committingKeys: ReadonlyMap<string, string> | undefined
+  #committingKeys: readonly KeyEntry[] | undefined
   /** Holds the state: the context, unless `watchState` has replaced its property. */
   #holder: { state: unknown }
   #seed: string | undefined
@@ -116,8 +86,8 @@ export class RunnerTurn implements KeySource {
   /** The turn's buffered side effects. Throws `actors.call_ended` once the turn has ended. */
   get effects(): PendingEffects {
     this.assertRunning()
-    this.#journal?.steps.onUse()
-    this.#effects ??= new PendingEffects()
+    this.#journal?.steps.assertAlive()
+    this.#effects ??= new PendingEffects(this)
     return this.#effects
   }
 
@@ -125,6 +95,11 @@ export class RunnerTurn implements KeySource {
     this.assertRunning()
     this.#journal ??= new Journal(this)
     return this.#journal
+  }
+
+  get rejections(): Rejections {
+    this.#rejections ??= new Rejections()
+    return this.#rejections
   }
 
   get isReplaying(): boolean {
@@ -143,9 +118,8 @@ export class RunnerTurn implements KeySource {
     return this.#pause !== undefined
   }
 
-  /** Whether it has changes that are not committed. */
-  get isChanged(): boolean {
-    return this.summarizeChanges() !== `0 ${this.#loadedText}`
+  get isStateChanged(): boolean {
+    return this.stateText !== this.#loadedText
   }
 
   get state(): unknown {
@@ -156,15 +130,18 @@ export class RunnerTurn implements KeySource {
     this.#holder.state = state
   }
 
-  get changedKeys(): ReadonlyMap<string, string> | undefined {
+  /** The uncommitted keys, of which the caller reads those that match. */
+  changedKeys(isRead: (key: string) => boolean): ReadonlyMap<string, string> | undefined {
     this.assertRunning()
     const keys = this.#effects?.keys
-    return this.#committingKeys?.size ? new Map([...this.#committingKeys, ...(keys ?? [])]) : keys
+    const steps = this.#journal?.steps
+    if (keys?.size && steps?.running.size && !steps.alone) steps.onKeysRead(this.#effects!.writersOf(isRead))
+    return this.#committingKeys?.length ? new Map([...this.#committingKeys, ...(keys ?? [])]) : keys
   }
 
   get recording(): Recording {
     if (this.#recording === undefined) {
-      this.#recording = new Recording()
+      this.#recording = new Recording(this.start.run?.observations)
       if (!this.start.run?.observations.length) this.#recording.addState(this.loaded)
     }
     return this.#recording
@@ -204,7 +181,10 @@ export class RunnerTurn implements KeySource {
       // An async method may change its arguments before it returns. Any other is rarely a run, and should not pay for one.
       if (hasSchemas && isAsyncFunction(code)) this.#recordArguments(values)
       this.#journal?.state?.given.add('args', values)
-      const value = code(this.#context, ...values)
+      const value =
+        run === undefined
+          ? code(this.#context, ...values)
+          : this.rejections.follow(() => code(this.#context, ...values))
       if (hasSchemas && isThenable(value) && !isAsyncFunction(code)) this.#recordArguments(values)
       if (isThenable(value) || run !== undefined) return this.#finishLater(value)
       this.#journal?.calls.send()
@@ -246,9 +226,7 @@ export class RunnerTurn implements KeySource {
   }
 
   call(message: OutgoingMessage): Promise<unknown> {
-    return this.#isEnded
-      ? this.unlockFor(Promise.reject(actorErrors.call_ended(this.details)))
-      : this.journal.call(message)
+    return this.#isEnded ? this.unlockFor(Promise.reject(this.#endedError)) : this.journal.call(message)
   }
 
   /** Calls `onUse` before each later use of `ctx.state`. */
@@ -267,10 +245,9 @@ export class RunnerTurn implements KeySource {
     })
   }
 
-  /** Returns a text that differs after any further change. */
-  summarizeChanges(): string {
+  get stateText(): string {
     try {
-      return `${this.#effects?.count ?? 0} ${this.#encodeState()}`
+      return this.#encodeState()
     } catch {
       return 'a state that cannot be stored'
     }
@@ -285,11 +262,15 @@ export class RunnerTurn implements KeySource {
   /** Returns the changes made so far for a checkpoint, and counts them as stored. */
   takeChanges(): TurnResult {
     const changes = this.#changes('', true)
-    this.#committingKeys = this.#effects?.keys
-    this.#effects = undefined
     this.#loadedText = changes.state ?? this.#loadedText
     this.#storedVersion = this.instance.type.version
     return changes
+  }
+
+  takeEffects(isSelected: Selection): Effects | undefined {
+    const effects = this.#effects?.take(isSelected)
+    this.#committingKeys = effects?.keys
+    return effects
   }
 
   onCommitted(stored: StoredState | undefined): void {
@@ -297,12 +278,12 @@ export class RunnerTurn implements KeySource {
     if (stored?.text !== this.#loadedText || stored.version !== this.#storedVersion) this.#refresh(stored)
   }
 
-  discardEffects(): void {
-    this.#effects = undefined
+  discardEffects(isSelected: Selection): void {
+    this.#effects?.discard(isSelected)
   }
 
   discardChanges(): void {
-    this.discardEffects()
+    this.discardEffects((step) => step === undefined)
     this.deletesActor = false
     this.#journal?.state?.follow(this.loaded)
   }
@@ -313,7 +294,7 @@ export class RunnerTurn implements KeySource {
   }
 
   assertRunning(): void {
-    if (this.#isEnded) throw actorErrors.call_ended(this.details)
+    if (this.#isEnded) throw this.#endedError
   }
 
   /** Implements `ctx.wait`. */
@@ -335,6 +316,11 @@ export class RunnerTurn implements KeySource {
     return result
   }
 
+  get #endedError(): Error {
+    this.rejections.isClosed ||= this.start.run === undefined
+    return this.rejections.own(actorErrors.call_ended(this.details))
+  }
+
   #authorize(kind: Access, args: readonly unknown[]): void {
     const { id, state, caller } = this.#context
     const ctx = { id, state: state as object, keys: new Keys(this.host, id), caller }
@@ -347,6 +333,8 @@ export class RunnerTurn implements KeySource {
       if (this.#isEnded) reject(this.#endReason)
       const finish = async (value: unknown, cancellation?: unknown): Promise<void> => {
         if (this.start.run !== undefined) await this.#journal!.untilOver(false)
+        // Node tells that a rejection was handled late only before the next turn of the event loop.
+        else if (this.#rejections?.unhandled.size) await this.host.untilDue(0)
         if (!this.#isEnded) this.#journal?.calls.send()
         if (this.#pause !== undefined) await this.untilLocked()
         if (!this.#isEnded) resolve(this.#finish(value, cancellation))
@@ -379,12 +367,25 @@ export class RunnerTurn implements KeySource {
   #finish(value: unknown, cancellation?: unknown): TurnResult {
     this.#journal?.assertComplete()
     const result = this.start.isHook ? '' : encodeValue(value, 'the result')
+    const dropped = this.#journal && this.#describeDropped(this.#journal)
     const changes = this.#changes(
       cancellation ? cancelledMarker + JSON.stringify(toPlainError(cancellation)) : result,
       false,
     )
     this.#end(undefined)
-    return changes
+    return dropped ? { ...changes, dropped } : changes
+  }
+
+  #describeDropped(journal: Journal): string {
+    const errors = [...this.rejections.unhandled.values()]
+    this.rejections.isClosed = true
+    // A plain call has committed nothing yet, so it can still fail.
+    if (this.start.run === undefined && errors.length > 0) throw errors[0]
+    if (this.start.run !== undefined) errors.push(...journal.unseenErrors)
+    const failures = errors
+      .filter((error) => !this.#isOwnCancellation(error))
+      .map((error) => `a failure (${reasonOf(error)})`)
+    return [...new Set([...journal.unfinished, ...failures])].join(', ').slice(0, shownCharsMax)
   }
 
   /** The changes made so far. With `isStored`, the actor gets a state record even if nothing has changed. */
@@ -392,8 +393,10 @@ export class RunnerTurn implements KeySource {
     this.assertRunning()
     this.#journal?.state?.held.assertNothingLost()
     const { deletesActor } = this
-    const state = deletesActor ? undefined : this.#stateToStore(isStored)
-    return { result, state, effects: this.#effects?.finish(), deletesActor }
+    const running = this.start.run && this.#journal?.steps.running
+    const effects = running ? this.takeEffects((step) => !step || !running.has(step)) : this.#effects?.finish()
+    const state = deletesActor ? undefined : this.#stateToStore(isStored, effects)
+    return { result, state, effects, deletesActor }
   }
 
   #isOwnCancellation(error: unknown): boolean {
@@ -419,6 +422,7 @@ export class RunnerTurn implements KeySource {
 
   fail(error: unknown): Error {
     const failure = failureOf(error, this.instance.actor, this.start.method)
+    if (this.start.run === undefined) this.#rejections?.disown(failure)
     this.#reject?.(failure)
     this.#end(failure)
     return failure
@@ -507,12 +511,12 @@ export class RunnerTurn implements KeySource {
     }
   }
 
-  #stateToStore(isStored: boolean): string | undefined {
+  #stateToStore(isStored: boolean, effects: Effects | undefined): string | undefined {
     const { type } = this.instance
     const text = this.#encodeState()
     const needsRecord =
       this.#storedVersion === undefined
-        ? isStored || this.#effects?.createsActor === true
+        ? isStored || (effects !== undefined && createsActor(effects))
         : this.#storedVersion !== type.version
     if (text === this.#loadedText && !needsRecord) return undefined
     if (type.definition.schema !== undefined) this.#validate(text)
@@ -542,6 +546,11 @@ export class RunnerTurn implements KeySource {
 
   get loaded(): StoredState {
     return { version: this.instance.type.version, text: this.#loadedText }
+  }
+
+  /** Names the method in warnings. */
+  get label(): string {
+    return `${this.start.method} of ${this.instance.type.name}`
   }
 
   get details(): { actor: string; method: string } {

@@ -45,6 +45,7 @@ export class WatchedPromise<Value> extends Promise<Value> {
   }
 
   get isAwaited(): boolean {
+    if (this.#listeners.length === 0) return this.#reads > 0
     const open = this.#listeners.filter((listener) => !hasLost(listener))
     const lostCount = this.#listeners.length - open.length
     return this.#reads > lostCount || open.some(({ next }) => !next.isUsed || next.isAwaited)

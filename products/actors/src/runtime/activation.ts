@@ -90,7 +90,12 @@ export class Activation {
   get waits(): WaitsReply {
     const { holder, waiters } = this.mailbox
     const callers = waiters.flatMap(({ who, isResuming }) => (isResuming ? [] : (who.job.origin?.chain.at(-1) ?? [])))
-    return { callees: holder?.turn === undefined || holder.turn.isReentrant ? [] : [...holder.turn.callees], callers }
+    const awaited = this.turns.flatMap(({ callees, stays }) => [...callees, ...(stays?.children ?? [])])
+    return {
+      awaited,
+      callees: holder?.turn === undefined || holder.turn.isReentrant ? [] : [...holder.turn.callees],
+      callers,
+    }
   }
 
   /**
@@ -133,7 +138,9 @@ export class Activation {
     for (const attempt of this.attempts) {
       const { guard, method } = attempt.job
       if (attempt === by || guard?.reminderName !== reminder || attempt.turn === undefined) continue
-      attempt.abort(actorErrors.cancelled({ actor: this.label, method, reminder }))
+      const error = actorErrors.cancelled({ actor: this.label, method, reminder })
+      error.message += '; to let a reminder finish, cancel it with interrupt: false'
+      attempt.abort(error)
     }
   }
 

@@ -52,8 +52,14 @@ export class Activations implements ActivationOwner {
     this.#overdueBefore = isClockBehind ? Number.POSITIVE_INFINITY : environment.owner.now()
   }
 
+  /** A run that stays for a child is as idle as that child, and so are the jobs behind it. */
   get isIdle(): boolean {
-    return this.#pending.size === 0
+    return [...this.#pending].every(({ mailbox }) => mailbox.holder?.turn?.isStaying)
+  }
+
+  /** The number of messages, reminders and runs in progress. */
+  get backgroundJobs(): number {
+    return this.#attempts().filter(({ job }) => job.mark !== undefined).length
   }
 
   find({ type, id }: ActorName): Activation | undefined {
@@ -115,6 +121,7 @@ export class Activations implements ActivationOwner {
     this.isDraining = true
     this.environment.owner.beginTurn()
     for (const attempt of this.#attempts()) {
+      attempt.turn?.stays?.release()
       if (attempt.job.mark !== undefined && !attempt.hasStarted)
         attempt.abort(routingErrors.unavailable({ shard: this.environment.shard.id }))
     }

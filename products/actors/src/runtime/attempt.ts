@@ -136,6 +136,7 @@ export class Attempt {
     const actor = activation.label
     if (turn !== undefined) {
       const { timeoutMs } = turn
+      turn.stays?.check()
       const runningMs = turn.runningMs(nowMs)
       if (runningMs >= timeoutMs)
         this.#interrupt?.(actorErrors.deadline_exceeded({ actor, method: turn.method, timeoutMs }))
@@ -154,7 +155,8 @@ export class Attempt {
    * permit while it waits for another actor or for its own actor's lock.
    */
   retakePermit(): Promise<void> | undefined {
-    if (this.#permits === undefined || this.turn?.callees.length || this.#permits.tryTake(this)) return undefined
+    if (this.#permits === undefined || this.turn?.callees.length || this.turn?.isStaying || this.#permits.tryTake(this))
+      return undefined
     return this.#permits.wait(this, 0)
   }
 
@@ -195,6 +197,7 @@ export class Attempt {
   *#steps(): Steps<string> {
     const { activation, job } = this
     try {
+      if (job.kind === 'hook' && job.method === '') return yield* attempts(() => this.#recordOnly(job.guard))
       if (job.access === 'subscribe' && (yield* this.#runBesideOthers())) return ''
       if (!activation.mailbox.tryLock(this)) {
         // Waiting for the disk here would let later jobs overtake this one. The check is repeated under the lock.
@@ -219,6 +222,14 @@ export class Attempt {
       this.releasePermit()
       activation.mailbox.leave(this)
     }
+  }
+
+  /** A job without code, such as the news of a child's end, neither waits for the lock nor activates the actor. */
+  #recordOnly(guard: Guard | undefined): string {
+    const batch = new Batch(this.#environment)
+    if (guard?.find() === undefined) guard?.recordResult(batch, '')
+    batch.write()
+    return ''
   }
 
   #findOutcome(): Steps<Outcome | undefined> {
@@ -257,7 +268,9 @@ export class Attempt {
       throw actorErrors.overloaded({ max: mailboxBytesMax, what: 'bytes of waiting calls' })
     }
     this.#waitingSinceMs = shard.clock.monotonic()
-    return activation.mailbox.wait(this, false)
+    const locked = activation.mailbox.wait(this, false)
+    activation.mailbox.holder?.turn?.stays?.check()
+    return locked
   }
 
   *#admit(): Steps {
@@ -395,20 +408,22 @@ export class Attempt {
   *#runTurn(instance: Instance, job: Job): Steps<string> {
     const { activation } = this
     if (activation.mayHaveOldKeys) yield* activation.eraseOldKeys()
-    const turn = new ShardTurn(this, instance.type, job)
+    let turn = new ShardTurn(this, instance.type, job)
     let stored = yield* attempts(() => turn.readState())
     const loading = turn.preloadKeys(stored)
     if (loading !== undefined) {
       yield loading
       stored = yield* attempts(() => turn.readState())
     }
-    if (job.run !== undefined) yield* attempts(() => turn.readJournal())
+    const rested = job.run && this.#environment.runs.wide.takeTurn(activation.address, job.run.id)
+    if (rested !== undefined) turn = rested
+    else if (job.run !== undefined) yield* attempts(() => turn.readJournal())
     // A job that runs beside others does not hold the lock, so the actor may have been deleted while it waited.
     if (activation.instance !== instance && activation.mailbox.holder !== this) throw new TurnLost()
     if (job.kind === 'hook' && job.method === 'onActivate') this.#mayHaveCreated = stored === undefined
     this.turn = turn
     try {
-      const started = turn.run(instance, stored)
+      const started = rested?.wake(this) ?? turn.run(instance, stored)
       const outcome = 'finished' in started ? yield* this.#awaitTurn(started.finished) : started
       turn.end()
       this.turn = undefined

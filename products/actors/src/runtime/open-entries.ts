@@ -4,19 +4,21 @@
  * Invariants:
  * 1. Entries end in the order of the times at which they were due, however late the run notices.
  * 2. A step's `running` status is committed before its function starts. A turn that finds it so knows of an interruption.
- * 3. A wait takes a signal only if the method sees that next, so that the loser of a race takes none.
+ * 3. A wait takes a signal only if the method sees that next, so that the loser of a race takes none. The end of a child is
+ *    meant for one wait, so it is taken at once.
  */
 
 import { assert, backoffMs, minute, type OrbitError, second } from '@orbitkv/base'
 import { fromPlainError, toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
-import type { EntryRequest, StepEnd } from '../journal-types.ts'
+import { childSignal, type EarlyResult, type EntryRequest, type StepEnd } from '../journal-types.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
 import { openOf, outcomeOf, stepKey } from '../storage/journal.ts'
-import { sequenceOf } from '../storage/keys.ts'
+import { keyspaces, sequenceOf } from '../storage/keys.ts'
 import type { Step, Stored } from '../storage/records.ts'
 import { isFailure } from './environment.ts'
 import type { StoredRun } from './stored-run.ts'
+import { wideEntriesMin } from './wide-runs.ts'
 
 export const interruptions = ['actors.interrupted', 'actors.crashed', 'actors.deadline_exceeded']
 /** The delay of a step that an outage has stopped, which uses none of its attempts. */
@@ -26,6 +28,7 @@ const postponedMs = second
 interface Ending {
   readonly time: number
   readonly signal?: Buffer
+  readonly isChildEnd?: boolean
   apply(): void
 }
 
@@ -38,9 +41,27 @@ export class OpenEntries {
   constructor(run: StoredRun) {
     const { environment, address, id, header } = run
     this.#run = run
+    const wide = environment.runs.wide.find(address, id)
+    const cached = wide?.sequence === header.sequence ? wide.entries : undefined
     for (const index of openOf(header)) {
-      this.#entries.set(index, environment.records.get('steps', stepKey(address, id, index))!)
+      this.#entries.set(index, cached?.get(index) ?? environment.records.get('steps', stepKey(address, id, index))!)
     }
+  }
+
+  get all(): ReadonlyMap<number, Stored<'steps'>> {
+    return this.#entries
+  }
+
+  get isWide(): boolean {
+    if (this.#entries.size >= wideEntriesMin) return true
+    return (
+      this.#run.header.stepCount >= wideEntriesMin &&
+      this.with('waiting').some(([, { name }]) => name.startsWith(childSignal))
+    )
+  }
+
+  get hasWaits(): boolean {
+    return this.with('waiting').some(([, { kind }]) => kind !== 'step')
   }
 
   get indexes(): number[] {
@@ -56,14 +77,16 @@ export class OpenEntries {
   }
 
   with(status: Step['status']): [index: number, step: Step][] {
-    return [...this.#entries].flatMap(([index, { header }]) => (header.status === status ? [[index, header]] : []))
+    const found: [number, Step][] = []
+    for (const [index, { header }] of this.#entries) if (header.status === status) found.push([index, header])
+    return found
   }
 
   /** When the first entry is due, or Infinity. A wait that is not awaited is never due. */
   dueAt(awaited: readonly number[], withSteps: boolean): number {
     const times = this.with('waiting').map(([index, { kind, until }]) => {
       if (kind === 'step') return withSteps ? (until ?? this.#run.batch.now) : Infinity
-      return kind === 'sleep' || awaited.includes(index) ? (until ?? Infinity) : Infinity
+      return until !== undefined && (kind === 'sleep' || awaited.includes(index)) ? until : Infinity
     })
     return Math.min(...times)
   }
@@ -84,17 +107,26 @@ export class OpenEntries {
   /** Records the ends of steps and, if `awaited` is given, ends the sleeps and waits that are due. */
   settle(ends: readonly StepEnd[], awaited: readonly number[] | undefined, mayTakeSignal: boolean): void {
     const endings: Ending[] = ends.map((end) => ({ time: end.time, apply: () => this.#endStep(end) }))
-    for (const index of awaited === undefined ? [] : new Set([...awaited, ...this.indexes])) {
-      const ending = this.#endingOf(index, awaited!.includes(index))
+    for (const index of awaited === undefined ? [] : this.#candidates(awaited)) {
+      const ending = this.#endingOf(index)
       if (ending !== undefined) endings.push(ending)
     }
     const rankOf = ({ signal }: Ending): number => (signal ? sequenceOf(signal) : Number.MAX_SAFE_INTEGER)
     const stepEnds = new Set(endings.slice(0, ends.length))
     let isHeldBack = false
     for (const ending of endings.sort((a, b) => a.time - b.time || rankOf(a) - rankOf(b))) {
-      isHeldBack ||= ending.signal !== undefined && (!mayTakeSignal || this.outcomes.length > 0)
+      isHeldBack ||= ending.signal !== undefined && !ending.isChildEnd && (!mayTakeSignal || this.outcomes.length > 0)
       if (!isHeldBack || stepEnds.has(ending)) ending.apply()
     }
+  }
+
+  /** A tied step stays running, since its changes may still be lost. Its result is kept for a retry of the run. */
+  keepResult({ index, result, isTied }: EarlyResult): void {
+    this.#set(
+      index,
+      isTied ? { isSpent: true } : { status: 'done', error: undefined, endedAt: this.#run.batch.now },
+      result,
+    )
   }
 
   /** Marks the steps that are due as running, and returns them. */
@@ -126,24 +158,27 @@ export class OpenEntries {
 
   retry(): void {
     for (const [index, { error, isSpent }] of this.with('failed')) {
-      if (isSpent) this.#end(index, { result: '' })
+      if (isSpent) this.#end(index, { result: this.#entries.get(index)!.text })
       else if (error?.code === 'actors.step_failed')
         this.#set(index, { status: 'waiting', attempts: 0, endedAt: undefined })
     }
   }
 
   /** Counts a failed attempt of a running step. */
-  failStep(index: number, cause: OrbitError, isFinal = cause.details.terminal === true): void {
+  failStep(index: number, cause: OrbitError, isFinal = cause.details.terminal === true, isUnstorable = false): void {
     const { environment, address, header, batch } = this.#run
     const { name, attemptsMax, attempts: earlier, isOnce, retryDelayMs, isSpent } = this.#entries.get(index)!.header
     const { reason = cause.message, publicData } = cause.details
     const code = cause.code === 'actors.method_failed' ? cause.details.code : cause.code
     const isInDoubt = interruptions.includes(cause.code)
-    const advice = isSpent ? '; its work is done, so a retry of the run goes on with undefined as its result' : ''
+    const sequel = isUnstorable
+      ? 'with undefined as its result'
+      : 'with its result, but without any change that it made to the state'
+    const advice = isSpent ? `; its work is done, so a retry of the run goes on ${sequel}` : ''
     const failure = actorErrors.step_failed({
       actor: labelOf(address),
       step: name,
-      reason: isInDoubt ? `it was interrupted, and may have taken effect (${reason})` : reason + advice,
+      reason: (isInDoubt ? `it was interrupted, and may have taken effect (${reason})` : reason) + advice,
       ...(code !== undefined && { code }),
       ...(isInDoubt && { isInDoubt }),
       ...(publicData !== undefined && { publicData }),
@@ -163,25 +198,40 @@ export class OpenEntries {
   #endStep({ index, outcome, isSpent }: StepEnd): void {
     const { environment, address, header, batch } = this.#run
     const { status, isOnce } = this.#entries.get(index)!.header
-    assert(status === 'running', 'a step ends while it runs')
+    assert(status === 'running' || status === 'done', 'a step ends while it runs, or after its early result')
     if ('result' in outcome) {
-      this.#end(index, outcome)
+      this.#end(index, outcome, { isSpent: undefined })
       return
     }
     const error = fromPlainError(outcome.error)
     const details = { actor: labelOf(address), method: header.method, reason: error.message }
     if (isSpent) this.#set(index, { isSpent })
     if (isFailure(error)) {
-      this.failStep(index, error)
+      this.failStep(index, error, undefined, isSpent)
       batch.afterWrite(() => environment.onFailure(address, header.method, error))
     } else if (isOnce) this.failStep(index, actorErrors.interrupted(details))
     else this.#set(index, { status: 'waiting', until: batch.now + postponedMs })
   }
 
-  #endingOf(index: number, isAwaited: boolean): Ending | undefined {
+  /** The sleeps and awaited waits that may end now. A wide run lists its signals once, instead of looking for each. */
+  #candidates(awaited: readonly number[]): Set<number> {
+    const { environment, address, id, batch } = this.#run
+    const sleeps = this.with('waiting').filter(([, { kind }]) => kind === 'sleep')
+    if (awaited.length >= wideEntriesMin) {
+      const keys = environment.records.keys(keyspaces.signals, address.range(`${id}\0`))
+      const names = new Set(keys.map((key) => key.toString('utf8', address.prefix.length).split('\0')[1]))
+      awaited = awaited.filter((index) => {
+        const { name, until = Infinity } = this.#entries.get(index)!.header
+        return until <= batch.now || names.has(name)
+      })
+    }
+    return new Set([...awaited, ...sleeps.map(([index]) => index)])
+  }
+
+  #endingOf(index: number): Ending | undefined {
     const { environment, address, id, batch } = this.#run
     const { kind, name, status, until = Infinity } = this.#entries.get(index)!.header
-    if (status !== 'waiting' || kind === 'step' || (kind === 'signal' && !isAwaited)) return undefined
+    if (status !== 'waiting' || kind === 'step') return undefined
     const first = { ...address.range(`${id}\0${name}\0`), limit: 1 }
     const [signal] = kind === 'signal' ? environment.records.range('signals', first) : []
     // A signal that came after the timeout is left for a later wait, even if the run was late to notice.
@@ -192,7 +242,7 @@ export class OpenEntries {
       batch.delete('signals', signal.key)
       this.#end(index, { result: signal.text })
     }
-    return { time: signal.header.time, signal: signal.key, apply }
+    return { time: signal.header.time, signal: signal.key, isChildEnd: signal.text === '', apply }
   }
 
   #end(index: number, outcome: Outcome, change: Partial<Step> = {}): void {
@@ -206,7 +256,7 @@ export class OpenEntries {
     this.#run.update({ journalBytes: this.#run.header.journalBytes + entry.text.length })
   }
 
-  #set(index: number, change: Partial<Step>, text = ''): void {
+  #set(index: number, change: Partial<Step>, text = this.#entries.get(index)?.text ?? ''): void {
     const { address, id, batch } = this.#run
     const header = { ...this.#entries.get(index)?.header, ...change } as Step
     this.#entries.set(index, { header, text })

@@ -25,6 +25,7 @@ import { Receipt } from './receipt.ts'
 import { describeRun, findRun } from './run-reads.ts'
 import { postponementMs } from './scheduler.ts'
 import { runSource, StoredRun } from './stored-run.ts'
+import { WideRuns } from './wide-runs.ts'
 
 /** Longer than a client waits for one call. */
 const callerWaitMs = 10 * minute
@@ -32,12 +33,17 @@ const callersMax = 100_000
 /** How long a cancelled method that is outside any step has to reach the next one, where it can catch the error. */
 const cancelGraceMs = second
 
+/** Tells a parent to wait for the signal of its child's end. */
+const waitForSignal: Outcome = { result: runMarker }
+
 interface Caller {
   readonly timer: Timer
+  readonly isParent: boolean
   readonly answer: (outcome: Outcome | Error) => void
 }
 
 export class Runs {
+  readonly wide = new WideRuns()
   readonly #activations: Activations
   readonly #environment: Environment
   /** By actor and run. */
@@ -78,13 +84,17 @@ export class Runs {
   }
 
   /** Resolves to the result of a call that has become this run. `guard` has the outcome if the run has just ended. */
-  async resultOf(address: ActorAddress, id: string, guard: Guard | undefined): Promise<string> {
+  async resultOf(address: ActorAddress, id: string, guard: Guard | undefined, stayMs?: number): Promise<string> {
     const { shard, records } = this.#environment
     const actor = labelOf(address)
     const outcome = await loadAndRun(shard, () => {
       const run = records.get('runs', address.key(id))?.header
       if (run === undefined || run.failure !== undefined) return guard?.find()
-      return run.receipt?.parent === undefined ? this.#endOf(address, id) : { result: runMarker }
+      if (run.receipt?.parent === undefined) return this.#endOf(address, id)
+      const mayStay =
+        stayMs !== undefined &&
+        !StoredRun.find(this.#environment, new Batch(this.#environment), address, id)?.entries.hasWaits
+      return mayStay ? this.#endOf(address, id, stayMs) : waitForSignal
     })
     if (outcome === undefined) throw actorErrors.run_cancelled({ actor, run: id })
     if (outcome instanceof Error) throw outcome
@@ -93,6 +103,16 @@ export class Runs {
 
   onEnded(actor: ActorName, id: string, outcome: Outcome): void {
     for (const caller of this.#callers.get(`${labelOf(actor)}\0${id}`) ?? []) caller.answer(outcome)
+  }
+
+  /** Releases the parent of a run that has reached a sleep or wait. */
+  onWaiting(actor: ActorName, id: string): void {
+    for (const caller of this.#callers.get(`${labelOf(actor)}\0${id}`) ?? [])
+      if (caller.isParent) caller.answer(waitForSignal)
+  }
+
+  isStaying(actor: ActorName, id: string): boolean {
+    return this.#attemptOf(actor, id)?.turn?.isStaying === true
   }
 
   /** Retries the failed run that a nested call has become, once for each retry of its parent. */
@@ -117,9 +137,10 @@ export class Runs {
     if (isUrgent) attempt?.abort(reason)
     else if (turn !== undefined) {
       const { checkpoints } = turn
+      turn.stays?.release()
       this.#environment.shard.clock.after(cancelGraceMs, () => {
         if (attempt?.turn !== turn || turn.checkpoints !== checkpoints) return
-        if (turn.callees.length > 0) this.interrupt(actor, id, reason, false)
+        if (turn.callees.length > 0 || turn.isStaying) this.interrupt(actor, id, reason, false)
         else attempt.abort(reason)
       })
     }
@@ -179,7 +200,9 @@ export class Runs {
   /** Releases the callers. One that has an idempotency key asks the next leader. */
   stop(): void {
     this.#isStopped = true
-    for (const callers of this.#callers.values()) for (const caller of callers) caller.answer(leftRunning())
+    for (const callers of this.#callers.values())
+      for (const caller of callers) caller.answer(caller.isParent ? waitForSignal : leftRunning())
+    this.wide.clear()
   }
 
   /** A message or reminder that is cancelled becomes a dead letter, since nobody waits for its outcome. */
@@ -202,15 +225,18 @@ export class Runs {
     return run !== undefined
   }
 
-  #endOf(address: ActorAddress, id: string): Error | Promise<Outcome | Error> {
+  #endOf(address: ActorAddress, id: string, stayMs?: number): Outcome | Error | Promise<Outcome | Error> {
+    const isParent = stayMs !== undefined
     const name = `${labelOf(address)}\0${id}`
-    const stillRunning = (): Error => actorErrors.still_running({ actor: labelOf(address), run: id })
-    if (this.#isStopped) return leftRunning()
+    const stillRunning = (): Outcome | Error =>
+      isParent ? waitForSignal : actorErrors.still_running({ actor: labelOf(address), run: id })
+    if (this.#isStopped) return isParent ? waitForSignal : leftRunning()
     if (this.#callerCount === callersMax) return stillRunning()
     return new Promise((resolve) => {
       const callers = this.#callers.get(name) ?? new Set()
       const caller: Caller = {
-        timer: this.#environment.shard.clock.after(callerWaitMs, () => caller.answer(stillRunning())),
+        isParent,
+        timer: this.#environment.shard.clock.after(stayMs ?? callerWaitMs, () => caller.answer(stillRunning())),
         answer: (outcome) => {
           caller.timer.cancel()
           callers.delete(caller)

@@ -76,8 +76,9 @@ export class Scheduler {
     this.#wake(0)
   }
 
-  get isIdle(): boolean {
-    return this.#running.size === 0 && !this.#isLoading && this.#wakeAt > this.#environment.shard.clock.now()
+  /** `waitingCount` timers have jobs that only wait. */
+  isIdle(waitingCount: number): boolean {
+    return this.#running.size <= waitingCount && !this.#isLoading && this.#wakeAt > this.#environment.shard.clock.now()
   }
 
   onScheduled(dueKey: Buffer): void {

@@ -266,7 +266,7 @@ export class ActorService implements Service<ActorRequest> {
 
   /** Whether nothing is running, being delivered or due. */
   get isIdle(): boolean {
-    return this.#activations.isIdle && this.#scheduler.isIdle
+    return this.#activations.isIdle && this.#scheduler.isIdle(this.#activations.backgroundJobs)
   }
 
   /**
@@ -298,6 +298,7 @@ export class ActorService implements Service<ActorRequest> {
 
   tick(): void {
     this.#activations.tick()
+    this.#runs.wide.tick()
     this.#scheduler.tick()
     this.#connections.tick()
     this.#polls.tick()
@@ -424,7 +425,7 @@ export class ActorService implements Service<ActorRequest> {
       if (text[0] !== runMarker) return text
       const run = text.slice(runMarker.length)
       if (job.streamId !== undefined) this.#polls.onJoined(request, job.streamId, run)
-      return this.#runs.resultOf(new ActorAddress(request), run, guard)
+      return this.#runs.resultOf(new ActorAddress(request), run, guard, job.origin?.stayMs)
     }
     return typeof result === 'string' ? follow(result) : result.then(follow)
   }

@@ -14,7 +14,7 @@ import { actorLimits } from '../api/limits.ts'
 import type { RunChange } from '../code.ts'
 import { digest, randomKey } from '../digest.ts'
 import { shownCharsMax } from '../failure.ts'
-import type { Checkpoint, Continuation } from '../journal-types.ts'
+import { type Checkpoint, type Continuation, isBulkRead } from '../journal-types.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import { addFormat4, pagesOf, stepKey } from '../storage/journal.ts'
@@ -77,8 +77,10 @@ export class StoredRun {
     const old = StoredRun.find(environment, batch, address, id)
     const previous = runsOfBatch.get(batch)!.get(`${actor}\0${id}`)
     if (old !== undefined && old.header.failure === undefined) throw actorErrors.run_exists({ actor, run: id })
-    if (old !== undefined) old.#remove()
-    else if (environment.records.count('runs', address.range()) + runsOfBatch.get(batch)!.size >= runsMax) {
+    if (old !== undefined) {
+      old.#remove()
+      old.report(actorErrors.run_replaced({ actor, run: id }))
+    } else if (environment.records.count('runs', address.range()) + runsOfBatch.get(batch)!.size >= runsMax) {
       throw actorErrors.too_large({ what: actor, max: runsMax, unit: 'runs' })
     }
     const header = {
@@ -156,6 +158,7 @@ export class StoredRun {
         batch.put('pages', stepKey(address, id, pages + index), null, text)
         journalBytes += text.length
       }
+      for (const one of observations) if (isBulkRead(one)) journalBytes -= JSON.stringify(one).length
       this.update({ pages: pages + texts.length })
     } else if (requests.length > 0)
       journalBytes += addFormat4(batch, stepKey(address, id, stepCount), base, observations)
@@ -167,6 +170,8 @@ export class StoredRun {
     for (const one of observations) if (one.kind === 'outcome') entries.close(one.index)
     for (const [index, request] of requests.entries()) entries.add(stepCount + index, request)
     this.update({ stepCount: stepCount + requests.length, journalBytes })
+    if (requests.some(({ kind }) => kind !== 'step'))
+      batch.afterWrite(() => this.environment.runs.onWaiting(address, id))
     if (activity !== 'failing') this.update({ times: undefined, sent: undefined })
     if (requests.length + ends.length > 0) this.update({ interruptions: 0 })
     // A loop that has come back to what was cancelled is no longer compensating.
@@ -275,7 +280,8 @@ export class StoredRun {
     const { registry, runs } = this.environment
     const { failure, method, stepCount, cancelled } = this.header
     const { cancellation } = this
-    const isOver = failure !== undefined || stepCount === 0 || !registry.find(this.address.type)?.hasMethod(method)
+    const hasBegun = stepCount > 0 || runs.isStaying(this.address, this.id)
+    const isOver = failure !== undefined || !hasBegun || !registry.find(this.address.type)?.hasMethod(method)
     if (isOver) {
       this.#dropLetter()
       this.end({ error: toPlainError(cancellation) })
@@ -383,6 +389,9 @@ export class StoredRun {
   #write(): void {
     const { batch, address, id } = this
     const isListed = batch.clusterVersion >= clusterVersions.fifth
+    const isWide = this.#change !== 'removed' && this.header.failure === undefined && this.entries.isWide
+    const cached = isWide ? { sequence: this.header.sequence, entries: this.entries.all } : undefined
+    batch.afterWrite(() => this.environment.runs.wide.onWritten(address, id, cached))
     if (this.#change === 'removed') {
       if (isListed && this.#outcome !== undefined) addFinishedRun(this, this.#outcome)
       if (this.#signals.length > 0) this.#reportSignals()
@@ -414,12 +423,12 @@ export function changeRuns(
   changes: readonly RunChange[],
 ): void {
   for (const change of changes) {
-    if (change.kind === 'start') {
-      StoredRun.create(environment, batch, address, change.run, { method: change.method, version }, change.args)
-      continue
-    }
     const run = StoredRun.find(environment, batch, address, change.run)
-    if (change.kind === 'cancel') run?.cancel()
+    if (change.kind === 'start') {
+      if (change.keepsFailed && run?.header.failure)
+        throw actorErrors.run_failed({ actor: labelOf(address), run: change.run })
+      StoredRun.create(environment, batch, address, change.run, { method: change.method, version }, change.args)
+    } else if (change.kind === 'cancel') run?.cancel()
     else if (run !== undefined) run.signal(change.name, change.value)
     else throw actorErrors.no_such_run({ actor: labelOf(address), run: change.run })
   }

@@ -6,7 +6,7 @@
  * committed. A turn that has ended changes nothing, even if its code keeps running.
  */
 
-import { day, hasCode } from '@orbitkv/base'
+import { assert, day, hasCode } from '@orbitkv/base'
 import { load } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun } from '@orbitkv/shard'
@@ -29,6 +29,7 @@ import {
   type Checkpoint,
   type Continuation,
   type NestedCall,
+  noProgress,
   type Progress,
   type RunStart,
   runMarker,
@@ -41,6 +42,7 @@ import type { Run } from '../storage/records.ts'
 import type { Activation } from './activation.ts'
 import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
+import { ChildStays } from './child-stays.ts'
 import { assertSendable, type Environment, hasFormat4, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
 import { CallInputs } from './key-patterns.ts'
@@ -70,10 +72,12 @@ export class ShardTurn implements TurnHost {
   timeoutMs: number
   isFormat4: boolean
   repeats: Run['repeats']
-  readonly #attempt: Attempt
+  /** Its stays for children since the last checkpoint. */
+  stays: ChildStays | undefined
+  #attempt: Attempt
   readonly #activation: Activation
   readonly #environment: Environment
-  readonly #job: Job
+  #job: Job
   #instance: Instance | undefined
   #running: RunningTurn | undefined
   /** Present if the store may have to read from disk. */
@@ -94,6 +98,9 @@ export class ShardTurn implements TurnHost {
   #baseText: string | undefined
   /** How many of the times and calls since its last checkpoint are stored. */
   #storedProgress = 0
+  #storingProgress: Promise<unknown> | undefined
+  /** Set while the method of a wide run rests at a checkpoint. It resolves to whether a later attempt continues it. */
+  #rest: PromiseWithResolvers<boolean> | undefined
   /** Answers `untilDue`, or is true if the next call has its answer already. */
   #alarm: ((isDue: boolean) => void) | boolean = false
   #isAtCheckpoint = false
@@ -117,6 +124,14 @@ export class ShardTurn implements TurnHost {
 
   get isOutdated(): boolean {
     return this.#instance?.status !== 'current'
+  }
+
+  get isStale(): boolean {
+    return this.isOutdated || this.#activation.instance !== this.#instance
+  }
+
+  get isStaying(): boolean {
+    return this.stays !== undefined && this.stays.count > 0
   }
 
   get isReentrant(): boolean {
@@ -159,12 +174,31 @@ export class ShardTurn implements TurnHost {
     return started
   }
 
+  /** Continues a resting turn in a later attempt of its run. */
+  wake(attempt: Attempt): RunningTurn {
+    assert(this.#rest !== undefined && this.#running !== undefined, 'only a resting turn is woken')
+    this.#attempt = attempt
+    this.#job = attempt.job
+    this.#isEnded = false
+    this.#startedMs = this.#checkedAtMs = this.#environment.shard.clock.monotonic()
+    this.#rest.resolve(true)
+    this.#rest = this.#parked = undefined
+    return this.#running
+  }
+
+  /** Ends the method of a resting turn. Its run goes on by replay. */
+  dismiss(): void {
+    this.#rest?.resolve(false)
+    this.#running?.abort(new Parked(''))
+  }
+
   /**
    * Returns the run time that counts against the deadline. It excludes delays that were not caused by the turn's own
    * code.
    */
   runningMs(nowMs: number): number {
-    if (this.#running?.isHeldUp === false && !this.#isAtCheckpoint) this.#runningMs += nowMs - this.#checkedAtMs
+    if (this.#running?.isHeldUp === false && !this.#isAtCheckpoint && !this.isStaying)
+      this.#runningMs += nowMs - this.#checkedAtMs
     this.#checkedAtMs = nowMs
     return this.#runningMs
   }
@@ -175,7 +209,8 @@ export class ShardTurn implements TurnHost {
 
   /** Ends the turn. `reason` is given if the code has not returned. */
   end(reason?: unknown): void {
-    if (!this.#isEnded && reason !== undefined) this.#running?.abort(reason)
+    if (!this.#isEnded && reason !== undefined && this.#rest === undefined) this.#running?.abort(reason)
+    this.stays?.release()
     this.#isEnded = true
     this.#steps?.clear()
     this.#endOutput()
@@ -244,8 +279,13 @@ export class ShardTurn implements TurnHost {
 
   async checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
     this.#isAtCheckpoint = true
+    this.stays?.release()
+    this.stays = undefined
     try {
-      return await this.#passCheckpoint(checkpoint)
+      for (let next = checkpoint; ; next = { ...checkpoint, ...noProgress }) {
+        const continuation = await this.#passCheckpoint(next)
+        if (continuation !== undefined || !(await this.#rest?.promise)) return continuation
+      }
     } catch (error) {
       if (!this.#isEnded) this.#attempt.abort(error)
       return undefined
@@ -257,6 +297,7 @@ export class ShardTurn implements TurnHost {
   async untilDue(time: number | null): Promise<boolean> {
     const { shard, owner } = this.#environment
     this.#enter()
+    if (time === 0) return shard.clock.turn().then(() => true)
     const isDue = this.#alarm === true
     this.ring(false)
     if (isDue) return true
@@ -288,7 +329,7 @@ export class ShardTurn implements TurnHost {
 
   async call(call: NestedCall, progress?: Progress): Promise<string> {
     const { target, method, args, place = '', signal } = call
-    const { shard, owner, registry } = this.#environment
+    const { registry } = this.#environment
     const { type, id } = this.#activation.address
     const { chain = [], depth = 0 } = this.#job.origin ?? {}
     this.#enter()
@@ -306,12 +347,10 @@ export class ShardTurn implements TurnHost {
     const trace = { traceparent, tracestate, traceHops }
     const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, ...trace }
     this.hasCalled = true
-    this.callees.push(target)
+    if (!call.stays) this.callees.push(target)
     this.#attempt.releasePermit()
     try {
-      if (progress !== undefined && !this.isFormat4) await loadAndRun(shard, () => this.#storeProgress(progress))
-      await (owner.settled ? undefined : shard.commit())
-      const result = await sendCall(shard.router, request, { timeoutMs: this.timeoutMs + deadlineSlackMs })
+      const result = await (call.stays ? this.#stay(request, place) : this.#send(request, progress))
       if (idempotency !== undefined && idempotency.retainMs > actorLimits.nestedReceiptMs && result !== runMarker) {
         this.#unacknowledged ??= []
         this.#unacknowledged.push({ target, key: idempotency.key })
@@ -323,7 +362,7 @@ export class ShardTurn implements TurnHost {
       throw isAboutCall ? actorErrors.not_deployed({ actor: labelOf(target), method }) : error
     } finally {
       this.#job.run?.lastCalls.onReply(place)
-      this.callees.splice(this.callees.indexOf(target), 1)
+      if (!call.stays) this.callees.splice(this.callees.indexOf(target), 1)
       if (!this.#isEnded) await this.#attempt.retakePermit()
     }
   }
@@ -377,6 +416,38 @@ export class ShardTurn implements TurnHost {
     for (const one of this.#journal.observations) if (one.kind === 'state' && !one.kept) this.#baseText = one.text
   }
 
+  /** Of the calls that a run sends together, only the first has `progress`. */
+  async #send(request: CallRequest, progress: Progress | undefined): Promise<string> {
+    const { shard, owner } = this.#environment
+    if (progress !== undefined && !this.isFormat4) {
+      this.#storingProgress = new Promise((resolve) => resolve(loadAndRun(shard, () => this.#storeProgress(progress))))
+    }
+    if (this.#storingProgress !== undefined) await this.#storingProgress
+    await (owner.settled ? undefined : shard.commit())
+    return await sendCall(shard.router, request, { timeoutMs: this.timeoutMs + deadlineSlackMs })
+  }
+
+  /** A retry of this run tries each failed child again, so each has a place of its own among the last calls. */
+  #stay(request: CallRequest, place: string): Promise<string> {
+    this.stays ??= new ChildStays(this.#activation, this.type.timeoutMs)
+    return this.stays.stay(request).catch((error: unknown) => {
+      this.#job.run?.lastCalls.onCall(`${place} ${request.idempotency!.key}`, digest(request.idempotency!.key))
+      throw error
+    })
+  }
+
+  /** Ends the attempt. The method of a wide run rests instead of ending with it. */
+  #park(parked: Parked, { mayStall }: Checkpoint): void {
+    const { address, owner } = this.#activation
+    const wide = this.#environment.runs.wide.find(address, this.runId())
+    if (mayStall) this.#parked = parked.run
+    if (wide && parked.run && this.#job.run && !owner.isDraining) {
+      this.#rest = Promise.withResolvers()
+      wide.turn = this
+    }
+    this.#attempt.abort(parked)
+  }
+
   #storeProgress({ times, sent }: Progress): void {
     this.#enter()
     if (times.length + sent.length === this.#storedProgress) return
@@ -386,7 +457,7 @@ export class ShardTurn implements TurnHost {
     this.#storedProgress = times.length + sent.length
   }
 
-  async #passCheckpoint(checkpoint: Checkpoint): Promise<Continuation> {
+  async #passCheckpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
     const { shard } = this.#environment
     const { requests, ends } = checkpoint
     const base = checkpoint.base?.text === this.#baseText ? undefined : checkpoint.base
@@ -395,19 +466,19 @@ export class ShardTurn implements TurnHost {
       if (this.#attempt.isAborted) throw this.#ended
       const continuation = writeCheckpoint(this.#attempt, this, { ...checkpoint, base })
       this.checkpoints++
-      if (continuation instanceof Parked && checkpoint.mayStall) this.#parked = continuation.run
       // Abort in the step of the write, so that nothing is taken for a failure of the turn after it.
-      if (continuation instanceof Parked) this.#attempt.abort(continuation)
+      if (continuation instanceof Parked) this.#park(continuation, checkpoint)
       return continuation
     })
-    if (written instanceof Parked) throw written
+    this.#names?.push(...requests.map(({ name }) => name))
+    if (written instanceof Parked) return undefined
     const steps = this.#steps!
     if (requests.length > 0) this.#baseText = checkpoint.base?.text
-    this.#names!.push(...requests.map(({ name }) => name))
     for (const { index } of ends) steps.delete(index)
     this.#endOutput()
     this.#runningMs = 0
     this.#storedProgress = 0
+    this.#storingProgress = undefined
     const mayUnlock = steps.size === 0
     for (const { index, timeoutMs } of written.starts) steps.set(index, timeoutMs)
     // The code enforces the deadlines of steps that run beside others, so that one's timeout does not interrupt the rest.

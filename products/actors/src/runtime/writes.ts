@@ -4,6 +4,7 @@
  */
 
 import { assert } from '@orbitkv/base'
+import { actorErrors } from '../api/errors.ts'
 import { disconnectEvent, type TurnResult } from '../code.ts'
 import { type Checkpoint, type Continuation, runMarker } from '../journal-types.ts'
 import { resultOf } from '../protocol.ts'
@@ -46,6 +47,14 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   else if (guard !== undefined) environment.order.onUnrecorded(guard.identity)
   write(attempt, batch, turn, outcome)
   turn?.acknowledgeCalls()
+  if (outcome.dropped !== undefined) {
+    const { address, label: actor } = attempt.activation
+    environment.onFailure(
+      address,
+      job.method,
+      actorErrors.work_dropped({ actor, method: job.method, what: outcome.dropped }),
+    )
+  }
   return result
 }
 
@@ -71,6 +80,11 @@ export function writeCheckpoint(
     if (receipt === undefined) guard?.recordResult(batch, '')
     const header = { method, version: turn.type.version, caller, connection, receipt, seed: checkpoint.seed }
     run = StoredRun.create(environment, batch, address, runId, header, args)
+  }
+  if (checkpoint.earlyResults !== undefined) {
+    for (const early of checkpoint.earlyResults) run.entries.keepResult(early)
+    write(attempt, batch, turn, checkpoint.changes)
+    return { outcomes: [], starts: [], isAlone: false, dueAt: undefined }
   }
   // Between its steps, a run moves to a new module, and lets its shard stop.
   const mustLeave = activation.owner.isDraining || (turn.checkpoints > 0 && turn.isOutdated)
@@ -105,8 +119,8 @@ function write(attempt: Attempt, batch: Batch, turn: ShardTurn | undefined, chan
   for (const { name, to } of effects?.events ?? []) {
     if (name === disconnectEvent) environment.onDismissed(address, to!)
   }
-  for (const [name, change] of effects?.reminders ?? []) {
-    if (change === null) activation.onReminderCancelled(name, attempt)
+  for (const [name, change, mayFinish] of effects?.reminders ?? []) {
+    if (change === null && !mayFinish) activation.onReminderCancelled(name, attempt)
   }
   if (!deletesActor) return
   activation.isActive = false

@@ -71,6 +71,7 @@ export function readJournal(records: Records, address: ActorAddress, id: string,
     entries,
     observations: earlier === 0 ? later : [...fromFormat4(records.range('observations', range), earlier), ...later],
     unseen: openOf(run).filter((index) => entries[index].outcome !== undefined),
+    format4Count: earlier,
     times: run.times ?? [],
     sent: run.sent ?? [],
   }

@@ -1,0 +1,136 @@
+/** When a parent stays for its child and when it is released, and what many children cost. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { runsOf, TerminalError } from './api/index.ts'
+import { hang, job, runWorld } from './run-suite.ts'
+import { type Script, scripted, World } from './world-suite.ts'
+
+for (const reentrant of [false, true]) {
+  test(`a failed child that only takes steps leaves its parent unchanged until a retry, reentrant: ${reentrant}`, async (t) => {
+    const { world, type, script, start, runs, outcome, state } = await runWorld(t, { reentrant })
+    let isOpen = false
+    const pay = script((ctx) =>
+      ctx.step('pay', () => world.clock.sleep(100).then(() => isOpen || Promise.reject(new TerminalError('closed')))),
+    )
+    await start((ctx) => ++ctx.state.n && ctx.call(type, 'bank').run(pay))
+    assert.match(String(await outcome()), /closed/)
+    assert.deepEqual(await state(), { n: 0 })
+    isOpen = true
+    await runs().retry(job)
+    assert.deepEqual([await outcome(), await state()], [true, { n: 1 }])
+  })
+}
+
+test('nested calls of other actors wait for a parent that stays, but a child may call it back', async (t) => {
+  const { world, type, script, start, call, outcome } = await runWorld(t)
+  const read = script((ctx) => ctx.state.n)
+  const ask: Script = (ctx) => ctx.call(type, 'a').run(read)
+  const childOf = (id: string, code: Script): Script => {
+    const index = script(code)
+    return (ctx) => ctx.call(type, id).run(index)
+  }
+  const slow = childOf('b', (ctx) => ctx.step('pay', () => world.clock.sleep(1000)))
+  await start(async (ctx) => (await slow(ctx)) ?? ++ctx.state.n)
+  const rival = call(ask, 'rival')
+  assert.deepEqual([await outcome(1100), await rival], [1, 1])
+  const grandchild = childOf('c', (ctx) => ctx.step('ask', () => ask(ctx)))
+  await start(childOf('b', (ctx) => ctx.step('first', () => {}).then(() => grandchild(ctx))))
+  assert.deepEqual([await outcome(200), world.errors], [1, []])
+})
+
+test('a parent is released before its timeout, by a restart, and by its cancellation', async (t) => {
+  const { world, type, script, start, call, runs, outcome, state, restart } = await runWorld(t, { timeout: 1000 })
+  let attempts = 0
+  const long = script((ctx) => ctx.step('long', () => ++attempts % 2 === 0 || assert.fail(), { retryDelay: 3000 }))
+  const parent: Script = (ctx) =>
+    ctx
+      .call(type, 'b')
+      .run(long)
+      .finally(() => ctx.state.n++)
+  await start(parent)
+  const rival = call(() => 'served')
+  assert.deepEqual([await outcome(3500), await rival], [true, 'served'])
+  await start(parent)
+  await restart(3000)
+  assert.equal(await outcome(), true)
+  await start(parent)
+  await runs().cancel(job)
+  assert.match(String(await outcome(1)), /cancelled/)
+  assert.deepEqual([await state(), world.errors], [{ n: 3 }, []])
+})
+
+test('the end of a child wins a race against a step that keeps the actor busy', async (t) => {
+  const { type, script, start, outcome } = await runWorld(t)
+  const child = script((ctx) => ctx.sleep(100).then(() => 'child'))
+  await start((ctx) => Promise.race([ctx.call(type, 'b').run(child), ctx.step('slow', hang)]))
+  assert.equal(await outcome(), 'child')
+})
+
+test('the reads and replayed calls for each child do not grow with the number of children', async (t) => {
+  const costs: number[] = []
+  for (const length of [50, 1000]) {
+    const { world, type, script, start, outcome } = await runWorld(t)
+    const { owner } = world.actors.store
+    let cost = 0
+    for (const name of ['get', 'range'] as const) {
+      const read = owner[name]
+      Object.assign(owner, { [name]: (...args: unknown[]) => ++cost && Reflect.apply(read, owner, args) })
+    }
+    const child = script((ctx) => ctx.sleep(100 * Math.floor(Number(ctx.id) / 10) + 100).then(() => 1))
+    await start((ctx) => Promise.all(Array.from({ length }, (_, id) => ++cost && ctx.call(type, `${id}`).run(child))))
+    assert.deepEqual(await outcome(10 * length + 200), Array(length).fill(1))
+    costs.push(cost / length)
+  }
+  assert.ok(costs[1] <= costs[0], String(costs))
+})
+
+test('a run that awaits its children one after another is not replayed for each', async (t) => {
+  const { type, script, start, outcome } = await runWorld(t)
+  const child = script((ctx) => ctx.sleep(100))
+  let passes = 0
+  await start(async (ctx) => {
+    passes++
+    for (let id = 0; id < 40; id++) await ctx.call(type, `${id}`).run(child)
+    return passes
+  })
+  assert.equal(await outcome(5000), 16)
+})
+
+test('a wide run sees other calls, new code and its cancellation, whether or not it is in memory', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  const { actors, changeLeader, deploy } = await world.host([type])
+  const call = (code: Script) => actors.get(type, 'a').run(script(code))
+  let passes = 0
+  const wide = script(async (ctx) => {
+    const seen: number[] = []
+    passes++
+    await Promise.allSettled(
+      Array.from({ length: 40 }, (_, id) => ctx.waitFor(`${id}`).then(() => seen.push(++ctx.state.n))),
+    )
+    return seen
+  })
+  await call((ctx) => ctx.start('job', { method: 'run', args: [wide] }))
+  for (const [id, disturb] of [Boolean, changeLeader, Boolean, () => deploy([type]), Boolean].entries()) {
+    await world.pass(100)
+    disturb()
+    await call((ctx) => {
+      ctx.state.n += 9
+      ctx.notify('job', `${id}`)
+    })
+  }
+  await world.pass(100)
+  await actors.runs.cancel(job)
+  await world.pass(100)
+  assert.deepEqual([(await runsOf(actors).find(job))?.result, passes], [[10, 20, 30, 40, 50], 3])
+})
+
+test('a wide run that awaits an outside promise beside its losers fails instead of stalling', async (t) => {
+  const { world, start, outcome } = await runWorld(t)
+  await start(async (ctx) => {
+    await Promise.race([ctx.sleep(10), ...Array.from({ length: 20 }, async () => await ctx.waitFor('never'))])
+    await world.clock.sleep(200)
+  })
+  assert.match(String(await outcome()), /await that promise in a step/)
+})

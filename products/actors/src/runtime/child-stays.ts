@@ -1,0 +1,82 @@
+/**
+ * A run *stays* for a child that only takes steps: it keeps its actor busy and its changes uncommitted, as for any other nested call.
+ * The stay ends with the child's reply, or with `runMarker`, after which the run commits and waits without memory.
+ *
+ * Invariant: a stay fails nothing that waiting would have let succeed. It ends before the calls behind it are refused as busy, when
+ * the child needs this actor, and when the run is cancelled or its shard stops.
+ */
+
+import { runMarker } from '../journal-types.ts'
+import { type ActorName, type CallRequest, labelOf, type WaitsReply } from '../protocol.ts'
+import type { Activation } from './activation.ts'
+import { callActor, isFailure, sendCall } from './environment.ts'
+
+/** The part of its type's timeout for which a run may stay between two checkpoints. */
+const timeoutShare = 0.9
+const probedActorsMax = 1024
+
+export class ChildStays {
+  readonly #activation: Activation
+  readonly #timeoutMs: number
+  readonly #untilMs: number
+  /** The child of each stay, by the function that ends the stay. */
+  readonly #stays = new Map<(reply: string) => void, ActorName>()
+  #isProbing = false
+
+  constructor(activation: Activation, timeoutMs: number) {
+    this.#activation = activation
+    this.#timeoutMs = timeoutMs
+    this.#untilMs = activation.environment.shard.clock.monotonic() + timeoutShare * timeoutMs
+  }
+
+  get count(): number {
+    return this.#stays.size
+  }
+
+  get children(): ActorName[] {
+    return [...this.#stays.values()]
+  }
+
+  /** Repeats a call that has become a run, and waits for that run's outcome. */
+  stay(call: CallRequest): Promise<string> {
+    const { router, clock } = this.#activation.environment.shard
+    const { promise, resolve, reject } = Promise.withResolvers<string>()
+    const origin = { ...call.origin!, stayMs: Math.max(1, Math.floor(this.#untilMs - clock.monotonic())) }
+    this.#stays.set(resolve, { type: call.type, id: call.id })
+    sendCall(router, { ...call, origin }, { timeoutMs: this.#timeoutMs }).then(resolve, (error: unknown) =>
+      isFailure(error) ? reject(error) : resolve(runMarker),
+    )
+    this.check()
+    return promise.finally(() => this.#stays.delete(resolve))
+  }
+
+  release(): void {
+    for (const end of this.#stays.keys()) end(runMarker)
+  }
+
+  /** Call it when a job has begun to wait for the actor, and at each tick. */
+  check(): void {
+    const { owner, mailbox } = this.#activation
+    if (owner.isDraining) this.release()
+    if (this.#isProbing || !mailbox.waiters.some(({ who }) => who.job.origin ?? who.job.run)) return
+    this.#isProbing = true
+    // The next tick repeats a probe that cannot reach a shard.
+    this.#probe()
+      .catch(() => {})
+      .finally(() => (this.#isProbing = false))
+  }
+
+  /** Releases the actor if a child waits for it, directly or through others. */
+  async #probe(): Promise<void> {
+    const { label, environment } = this.#activation
+    const reached = new Map(this.children.map((child) => [labelOf(child), child]))
+    for (const actor of reached.values()) {
+      if (reached.has(label) || reached.size > probedActorsMax) return this.release()
+      const request = { kind: 'waits', ...actor } as const
+      const { callees, awaited = callees } = await callActor<WaitsReply>(environment.shard.router, request, {
+        idempotent: true,
+      })
+      for (const next of awaited) reached.set(labelOf(next), next)
+    }
+  }
+}

@@ -1,0 +1,183 @@
+/**
+ * Seeded programs in which each thing has one right moment. Every duration is a multiple of `beatMs`, and cancellations and rival
+ * calls come between the beats. timeline-suite.ts runs them, also on older releases.
+ */
+
+import { day, Random } from '@orbitkv/base'
+import type { ActorContext, RunContext } from './api/index.ts'
+
+export const beatMs = 100
+
+const state = () => ({ total: 0, lines: [{ sku: 'tea', n: 0 }] })
+
+export type Context = ActorContext<ReturnType<typeof state>> & RunContext
+
+export interface Surroundings {
+  /** Records that something happens now, and returns whether it is the first time. */
+  note(actor: string, what: string): boolean
+  delay(ms: number): Promise<void>
+  /** Gets each branch that is not awaited at once. Only plain JavaScript has to handle its rejection. */
+  detach(branch: Promise<unknown>): void
+}
+
+interface Scope {
+  readonly ctx: Context
+  readonly outside: Surroundings
+  readonly random: Random
+  readonly name: string
+  readonly dialect: Dialect
+  /** What the method calls and awaits at its end. */
+  readonly late: (() => unknown)[]
+}
+
+type Operation = (scope: Scope) => unknown
+
+const peer = timedTypes(undefined as never).peer
+
+function step({ ctx, outside, random, name }: Scope, hasEffects: boolean, beats = random.below(3)): Promise<string> {
+  const kind = random.pick(['plain', 'once', 'flaky'])
+  async function work(): Promise<string> {
+    const isFirst = outside.note(ctx.id, `start of ${name}`)
+    if (hasEffects) {
+      ctx.emit(`in ${name}`)
+      ctx.send(peer, `${ctx.id}:mail`).note(name)
+      ctx.keys.set(`${name} ${isFirst}`, 1)
+      ctx.remind(`${name} ${isFirst}`, { method: 'rival', after: day })
+    }
+    if (beats > 0) await outside.delay(beats * beatMs)
+    if (kind === 'flaky' && isFirst) throw new Error('try again')
+    return name
+  }
+  return ctx.step(name, work, { once: kind === 'once', retryDelay: beatMs })
+}
+
+function branch(scope: Scope, index: number): Promise<unknown> {
+  const own = { ...scope, name: `${scope.name}/${index}`, random: new Random(scope.random.below(2 ** 30)) }
+  return perform(own, dialects[scope.dialect].branches, 1 + own.random.below(2))
+}
+
+/** Reads the state before a nested call and writes it afterwards, which loses the changes of any call in between. */
+async function around({ ctx, name }: Scope, method: 'work' | 'rest'): Promise<number> {
+  const { total } = ctx.state
+  await ctx.call(peer, `${ctx.id}:${name}`)[method]()
+  ctx.state.total = total + 1
+  return total
+}
+
+const operations = {
+  sleep: ({ ctx, random }) => ctx.sleep(random.below(3) * beatMs),
+  timeout: ({ ctx }) => ctx.waitFor('nothing', { timeout: beatMs }),
+  step: (scope) => step(scope, false),
+  effects: (scope) => step(scope, true),
+  count: ({ ctx }) => ++ctx.state.total,
+  child: ({ ctx, name, random }) => ctx.call(peer, `${ctx.id}:${name}`)[random.pick(['work', 'rest'] as const)](),
+  aroundSteps: (scope) => around(scope, 'work'),
+  aroundSleep: (scope) => around(scope, 'rest'),
+  async hold({ ctx, name, late }) {
+    const [line] = ctx.state.lines
+    await ctx.step(name, () => void ctx.state.lines[0].n++)
+    late.push(() => typeof line.n)
+  },
+  all: (scope) => Promise.all([0, 1, 2].map((index) => branch(scope, index))),
+  inTime: (scope) => Promise.race([step(scope, scope.dialect === 'present'), scope.ctx.sleep(day)]),
+  tooLate: (scope) => Promise.race([step(scope, true, 200), scope.ctx.sleep(beatMs)]),
+  outlasting(scope) {
+    const slow = step(scope, true, 2)
+    scope.late.push(() => slow)
+    return Promise.race([slow, scope.ctx.sleep(beatMs)])
+  },
+  awaitedLate(scope) {
+    const late = branch(scope, 0).finally(() => scope.ctx.step('tidy', () => scope.ctx.emit(`tidy ${scope.name}`)))
+    scope.outside.detach(late)
+    scope.late.push(() => late)
+  },
+  neverAwaited({ ctx, outside, name }) {
+    const remind = async () => ctx.emit(name, await ctx.sleep(day))
+    outside.detach(remind())
+  },
+} satisfies Record<string, Operation>
+
+type Kinds = readonly (keyof typeof operations)[]
+
+export type Dialect = '0.5.0' | '0.6.0' | 'present'
+
+const basic: Kinds = ['sleep', 'timeout', 'step']
+
+/** A release's dialect has what that release did right. */
+const dialects: Record<Dialect, { readonly method: Kinds; readonly branches: Kinds }> = {
+  '0.5.0': { method: [...basic, 'effects', 'count', 'hold', 'aroundSteps'], branches: [] },
+  '0.6.0': { method: [...basic, 'effects', 'count', 'hold', 'aroundSleep', 'all', 'inTime'], branches: basic },
+  present: {
+    method: [
+      'effects',
+      'count',
+      'aroundSteps',
+      'all',
+      'inTime',
+      'tooLate',
+      'outlasting',
+      'awaitedLate',
+      'neverAwaited',
+    ],
+    branches: [...basic, 'effects', 'effects', 'child', 'inTime', 'tooLate'],
+  },
+}
+
+async function perform(scope: Scope, kinds: Kinds, count: number): Promise<unknown[]> {
+  const values: unknown[] = []
+  for (let index = 0; index < count; index++) {
+    const kind = scope.random.pick(kinds)
+    const name = `${scope.name}.${index}${kind}`
+    values.push(await operations[kind]({ ...scope, name }))
+    scope.ctx.emit(`after ${name}`, scope.ctx.now())
+  }
+  return values
+}
+
+export function timedTypes(outside: Surroundings) {
+  async function run(ctx: Context, seed: number, dialect: Dialect): Promise<void> {
+    const scope: Scope = { ctx, outside, random: new Random(seed), name: '', dialect, late: [] }
+    try {
+      const values = await perform(scope, dialects[dialect].method, 3)
+      if (dialect !== 'present') {
+        ctx.emit('paused')
+        await Promise.race([ctx.waitFor('go'), ...(dialect === '0.6.0' ? [ctx.sleep(day)] : [])])
+        values.push(await perform({ ...scope, name: 'then' }, dialects[dialect].method, 2))
+      }
+      for (const late of scope.late) values.push(await late())
+      ctx.emit('result', JSON.stringify(values))
+    } finally {
+      await ctx.step('end', () => outside.note(ctx.id, 'end'))
+    }
+  }
+  const methods = {
+    run,
+    begin: (ctx: Context, ...args: unknown[]): void => ctx.start('run', { args }),
+    mark: (ctx: Context): void => ctx.emit('mark'),
+    rival(ctx: Context): void {
+      ctx.state.total += 100
+      ctx.emit(`rival ${ctx.state.total}`)
+    },
+    stored: (ctx: Context): string =>
+      JSON.stringify([
+        ctx.state,
+        ctx.keys
+          .list()
+          .map(({ key }) => key)
+          .sort(),
+        ctx
+          .reminders()
+          .map(({ name }) => name)
+          .sort(),
+      ]),
+  }
+  const peerMethods = {
+    note: (ctx: Context, name: string): boolean => outside.note(ctx.id.split(':')[0], `message of ${name}`),
+    work: (ctx: Context): Promise<void> => ctx.step('work', () => outside.delay(beatMs)),
+    rest: (ctx: Context): Promise<void> => ctx.sleep(beatMs),
+  }
+  return {
+    program: { name: 'timed', state, retryDelay: beatMs, methods },
+    peer: { name: 'peer', state, methods: peerMethods },
+  }
+}

@@ -1,0 +1,132 @@
+/** A handler follows the application's login: the headers that its middleware sets, and the end of a session. Time is simulated. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { request } from 'node:http'
+import { text } from 'node:stream/consumers'
+import { type TestContext, test } from 'node:test'
+import { mountActors } from '@orbitkv/http/actors'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { ByteWriter, frameTypes, subprotocol, writeFrame } from '@orbitkv/wire'
+import { defineActor } from 'orbitkv/actors'
+import { testActors } from 'orbitkv/actors/testing'
+import { actorsOf } from 'orbitkv/client'
+import { WebSocket } from 'ws'
+import { eventually } from '../support/wait.ts'
+import { clientOf, listen } from './application.ts'
+
+async function application(t: TestContext) {
+  const sessions = new Map(Object.entries({ s1: 'ann', server: 'server' }))
+  const Inbox = defineActor({
+    name: 'inbox',
+    state: () => ({}),
+    authenticate({ credentials, request }) {
+      const user = credentials ? sessions.get(credentials) : (request?.headers.get('x-user') ?? 'guest')
+      if (user === 'outage') throw new Error('fetch failed')
+      return user ?? assert.fail('signed out')
+    },
+    onConnect: (ctx) => assert.notEqual(ctx.caller, 'guest', 'no guests'),
+    methods: { who: (ctx) => ctx.caller, deliver: (ctx, mail: string) => ctx.emit(mail) },
+  })
+  const actors = await testActors({ actors: [Inbox] })
+  const clock = new SimulatedClock()
+  const handlers = [0, 1].map(() =>
+    mountActors(actors as never, { types: [Inbox] }, { clock, onError: assert.ifError }),
+  )
+  const { server, url } = await listen(t, async (incoming, response) => {
+    if (incoming.url === '/echo') return response.end(`${incoming.method} ${await text(incoming)}`)
+    const user = sessions.get(incoming.headers.cookie ?? '')
+    if (user === 'banned') return response.writeHead(401).end()
+    incoming.headers['x-user'] = user
+    return handlers[0].node(incoming, response)
+  })
+  for (const { upgrade } of handlers) server.on('upgrade', upgrade)
+  t.after(() => {
+    handlers[0].close()
+    return actors.close()
+  })
+  const deliver = (mail: string) => actors.get(Inbox, 'a', { credentials: 'server' }).deliver(mail)
+  /** It passes a second at a time, so that a socket can answer its pings. */
+  async function passMinute(socket?: WebSocket): Promise<void> {
+    for (let seconds = 0; seconds < 60; seconds++) {
+      socket?.pong()
+      await clock.advanceAwaiting(1000)
+    }
+  }
+  return { sessions, actors, url, deliver, passMinute }
+}
+
+test('authenticate sees a header as the middleware has left it', async (t) => {
+  const { url } = await application(t)
+  for (const [cookie, result] of Object.entries({ s1: 'ann', none: 'guest' })) {
+    const headers = { cookie, 'x-user': 'bob' }
+    const reply = await fetch(`${url}/v1/actors/inbox/a/who`, { method: 'POST', headers, body: '{}' })
+    assert.deepEqual(await reply.json(), { result })
+  }
+})
+
+for (const place of ['embedded', 'client']) {
+  for (const kind of ['subscribe', 'connect'] as const) {
+    test(`${kind} outlasts new credentials and an outage, and ends within 15 s of a logout: ${place}`, async (t) => {
+      const { sessions, actors, url, deliver } = await application(t)
+      let session = 's1'
+      const stream = (place === 'client' ? actorsOf(clientOf(t, url)) : actors)[kind]('inbox', 'a', {
+        credentials: () => session,
+      })
+      await stream.ready
+      const first = stream.next()
+      sessions.set('s1', 'outage')
+      await actors.advance(15_000)
+      await deliver('first')
+      session = 's2'
+      sessions.set('s2', 'ann').delete('s1')
+      await actors.advance(3000)
+      assert.equal((await first).value?.name, 'first')
+      const refused = assert.rejects(stream.next(), { code: 'actors.unauthenticated' })
+      sessions.delete('s2')
+      await actors.advance(15_000)
+      await deliver('private')
+      await refused
+    })
+  }
+}
+
+test('a WebSocket passes the middleware again each minute, and takes its new headers or its refusal', async (t) => {
+  const { sessions, actors, url, deliver, passMinute } = await application(t)
+  const socket = new WebSocket(`${url}/v1/connect`, subprotocol, { headers: { cookie: 's1', 'x-user': 'bob' } })
+  let received = ''
+  await once(
+    socket.on('message', (message) => (received += message)),
+    'open',
+  )
+  const frame = new ByteWriter()
+  writeFrame(frame, frameTypes.request, 1, ['GET', '/v1/actors/inbox/a/events', {}], '')
+  socket.send(frame.written())
+  await once(socket, 'message')
+  for (const [mail, expected] of Object.entries({ first: 'first', private: 'no guests' })) {
+    await passMinute(socket)
+    await actors.advance(15_000)
+    await deliver(mail)
+    await eventually(() => received.includes(expected))
+    sessions.delete('s1')
+  }
+  sessions.set('s1', 'banned')
+  await Promise.all([once(socket, 'close'), passMinute(socket)])
+  assert.doesNotMatch(received, /private/)
+})
+
+test('an HTTP subscription with a cookie ends after a minute, with an error that its client retries', async (t) => {
+  const { url, passMinute } = await application(t)
+  const reply = await fetch(`${url}/v1/actors/inbox/a/events`, { headers: { cookie: 's1' } })
+  await passMinute()
+  assert.match(await reply.text(), /http.unavailable/)
+})
+
+test('a request that offers another protocol reaches the application with its body', async (t) => {
+  const { url } = await application(t)
+  const headers = { connection: 'Upgrade', upgrade: 'h2c' }
+  for (const [method, body] of Object.entries({ GET: '', PUT: 'small', POST: 'x'.repeat(300_000) })) {
+    const [response] = await once(request(`${url}/echo`, { method, headers }).end(body), 'response')
+    assert.equal(await text(response), `${method} ${body}`)
+  }
+})
