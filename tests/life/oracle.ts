@@ -33,6 +33,7 @@ export async function watchArchives(life: Life): Promise<never> {
     const delayMs = site.slowShards.length > 0 ? slowArchiveDelayMs : archiveDelayMs
     const isCalm = clock.now() - calmSince > delayMs
     if (isCalm) site.dueAt = clock.now() - delayMs
+    if (isCalm && site.beforeBackups.size === 0) site.calmPeriods.set(calmSince, site.dueAt)
     before = state
     for (const [shard, recovery] of site.beforeBackups) {
       // Only a rate limit may delay the backup that such a shard needs.
@@ -68,6 +69,28 @@ function spanInBucket(life: Life, site: Site, shard: number): { from: number; to
   }
 }
 
+/**
+ * Whether a restore to a time may be refused. The time must lie in an outage, and the objects of some shard must have a
+ * hole there: a later backup starts anew, and no log leads across the time.
+ */
+export function mayBeUncovered(life: Life, site: Site, time: number): boolean {
+  if ([...site.calmPeriods].some(([from, to]) => from + sampleMs < time && time <= to)) return false
+  return site.shards.some((shard) => {
+    const { manifests, parts } = objectsOf(life, site, shard)
+    const spans: { storeId: string; from: number; to: number }[] = []
+    for (const { storeId, follows, oldest, end } of manifests.sort((a, b) => a.sequence - b.sequence)) {
+      const span = follows ? spans.findLast((one) => one.storeId === storeId) : undefined
+      if (span === undefined) spans.push({ storeId, from: oldest.time, to: end.time })
+      else span.to = Math.max(span.to, end.time)
+    }
+    const isInParts = parts.some(
+      (one) => one.time <= time && parts.some((next) => next.after === one.position && next.time > time),
+    )
+    const isInBackups = spans.some(({ from, to }) => from <= time && time < to)
+    return !isInParts && !isInBackups && spans.some(({ from }) => from > time)
+  })
+}
+
 /** The oldest revision that the objects hold of a shard. No log can lead from them to an earlier state. */
 export function oldestInBucket(life: Life, site: Site, shard: number): number {
   const { manifests, parts } = objectsOf(life, site, shard)
@@ -78,14 +101,15 @@ export function oldestInBucket(life: Life, site: Site, shard: number): number {
 function objectsOf({ bucket }: Life, site: Site, shard: number) {
   const directory = site.serviceShards.includes(shard) ? 'etcd' : shardName(shard)
   const manifests: Manifest[] = []
-  const parts: { history: number; revision: number; time: number; kind?: string }[] = []
+  const parts: { history: number; after: number; position: number; revision: number; time: number; kind?: string }[] =
+    []
   for (const [key, body] of bucket.objects) {
     const [folder, store, group, name] = key.split('/')
     if (folder !== directory || !bucket.objects.has(`sets/${site.id}-${shard}-${store}`)) continue
     if (group === 'manifests') manifests.push(JSON.parse(Buffer.from(body).toString()))
     if (group !== 'log-1') continue
-    const [history, , , revision, time, , kind] = name.split('-')
-    parts.push({ history: Number(history), revision: Number(revision), time: Number(time), kind })
+    const [history, after, position, revision, time] = name.split('-').map(Number)
+    parts.push({ history, after, position, revision, time, kind: name.split('-')[6] })
   }
   return { manifests, parts }
 }

@@ -8,7 +8,7 @@ import { type Machine, peerPort } from '@orbitkv/simulation'
 import { verify } from './backups.ts'
 import type { Life } from './life.ts'
 import { Violation } from './model.ts'
-import { restorableUpTo } from './oracle.ts'
+import { mayBeUncovered, restorableUpTo } from './oracle.ts'
 import { rehearse } from './rehearsal.ts'
 import { backupSettings, dataPath, type Site } from './site.ts'
 
@@ -98,7 +98,7 @@ async function restoreOntoOneMachine(life: Life, source: Site): Promise<Outcome>
   return outcomeOf(stores, losses)
 }
 
-/** Resolves to undefined if the backups do not cover the moment, as when it falls into the outage of a shard. */
+/** Resolves to undefined if the backups do not cover the moment, and the oracle expects that. */
 async function restoreOntoNewSite(life: Life, source: Site, moment: Moment): Promise<Outcome | undefined> {
   const outcome = outcomeOf([], [])
   const site = life.addSite({ isHeld: true })
@@ -109,7 +109,8 @@ async function restoreOntoNewSite(life: Life, source: Site, moment: Moment): Pro
     await Promise.all(site.cluster.machines.map(restoreNode))
   } catch (error) {
     if (!(error instanceof OrbitError)) throw error
-    if (moment === undefined || error.code !== 'backup.not_covered') throw new Violation('wrong backup', error.message)
+    const isExpected = moment !== undefined && 'time' in moment && mayBeUncovered(life, source, moment.time)
+    if (!isExpected || error.code !== 'backup.not_covered') throw new Violation('wrong backup', error.message)
     life.tell(`    ${error.message}`)
     life.count('times not covered')
     for (const machine of site.cluster.machines) site.switchOff(machine)

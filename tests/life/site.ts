@@ -98,6 +98,8 @@ export class Site {
   droppedFrom: number = Number.POSITIVE_INFINITY
   /** The time before which the schedule must have archived every write (oracle.ts). */
   dueAt = 0
+  /** The start and end of each period in which the backups had no excuse. */
+  readonly calmPeriods = new Map<number, number>()
   /** The shards that were recovered to a state before all their backups, with `dueAt` as it was then. */
   readonly beforeBackups = new Map<
     number,
