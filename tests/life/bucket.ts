@@ -14,6 +14,7 @@ export class Bucket {
   isFailing = false
   /** Uploads of the keys that match fail. */
   refused: RegExp | undefined
+  requestCount = 0
   readonly objects = new Map<string, Uint8Array>()
   readonly #random: Random
 
@@ -25,6 +26,7 @@ export class Bucket {
   connect(clock: Clock): ObjectStore {
     const objects = this.objects
     const request = async <Result>(key: string, run: () => Result): Promise<Result> => {
+      this.requestCount++
       await clock.sleep(this.#random.between(1, delayMsMax))
       if (!this.isFailing) return run()
       if (this.#random.chance(2)) run()

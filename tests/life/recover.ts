@@ -19,6 +19,8 @@ interface Evidence {
   readonly survivors: Survivors
   /** The time up to which each shard's backup must reach. */
   readonly due: ReadonlyMap<number, number>
+  /** The same for the shards of keys that are restored together, since the backup that ends first holds the others back. */
+  readonly dueTogether: number
   /** For each shard whose copies are all older than its oldest backup, their nodes. */
   readonly tooOld: ReadonlyMap<number, readonly string[]>
 }
@@ -36,7 +38,8 @@ export async function recover(life: Life, site: Site): Promise<void> {
     const survivors = new Survivors(life, site)
     const due = new Map(site.shards.map((shard) => [shard, restorableUpTo(life, site, [shard])]))
     const tooOld = new Map(site.shards.map((id) => [id, survivors.endingBefore(id, oldestInBucket(life, site, id))]))
-    const evidence = { survivors, due, tooOld }
+    const together = site.slots.shards.filter((shard) => sources.get(shard) === 'backup')
+    const evidence = { survivors, due, dueTogether: restorableUpTo(life, site, together), tooOld }
     const onForced = (offered: Plans): void => {
       if (site !== life.primary) throw new Violation('second primary', `a recovery would elect leaders in ${site.name}`)
       assertNeeded(offered, survivors)
@@ -133,7 +136,7 @@ function assertNeeded(plans: Plans, survivors: Survivors): void {
   }
 }
 
-function announce(life: Life, site: Site, plans: Plans, { survivors, due, tooOld }: Evidence): void {
+function announce(life: Life, site: Site, plans: Plans, { survivors, due, dueTogether, tooOld }: Evidence): void {
   const { slots } = site
   if (plans.length > 0) site.recoveredAt = life.clock.now()
   if (plans.some(({ source }) => source === 'nothing')) site.emptiedAt = life.clock.now()
@@ -145,7 +148,8 @@ function announce(life: Life, site: Site, plans: Plans, { survivors, due, tooOld
     } else if (source === 'backup') site.beforeBackups.delete(shard)
     // Archived writes may be lost only if the operator has declined a backup that the plan named.
     const keepsArchived = source === 'backup' || (source === 'replica' && backup === undefined && canReadBackups)
-    const coveredAt = keepsArchived ? due.get(shard) : undefined
+    const dueAt = source === 'backup' && slots.shards.includes(shard) ? dueTogether : due.get(shard)
+    const coveredAt = keepsArchived ? dueAt : undefined
     life.clients.model.loseAfter({ shard, revision, slots, isAlone: true, coveredAt })
   }
 }

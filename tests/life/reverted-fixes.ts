@@ -29,8 +29,8 @@ export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>>
   'restore-takes-the-longest-log': [
     { violation: /^wrong backup/ },
     'backup/src/sets.ts',
-    'candidateOf(history, moment)',
-    '({ ...history, started: [], revision: 0 })',
+    'candidateOf(store, moment)',
+    '({ ...store, started: [], revision: 0 })',
   ],
   'lost-shard-blocks-the-others': [
     { violation: /^no way back: the loss of shard \d+ keeps other shards down/ },
@@ -52,7 +52,7 @@ export const revertedFixes: Readonly<Record<string, readonly [Canary, ...Edit]>>
   ],
   'orders-repeat-their-numbers': [
     { violation: /^reused position: .*order/ },
-    'orders/src/numbering.ts',
+    'orders/src/book/numbering.ts',
     'history === undefined',
     'true',
   ],
@@ -103,7 +103,7 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
       violation: /no backup of shard with slot/,
     },
     'restore/src/prune.ts',
-    'membersByShard.size < 2',
+    'all.length < 2',
     'true',
   ],
   'pruning-ignores-the-cut': [
@@ -186,7 +186,7 @@ export const drilledFixes: Readonly<Record<string, readonly [DrilledCanary, ...E
   ],
   'skipped-numbers-count-as-events': [
     { drill: 'a restored order store keeps its events, and archives each execution once', violation: /needless loss/ },
-    'orders/src/events.ts',
+    'orders/src/events/events.ts',
     'book.histories.length',
     '0',
   ],

@@ -272,7 +272,7 @@ export class Site {
     for (const id of options.backups === undefined ? [] : [0, ...this.serviceShards]) {
       const place = id === 0 ? {} : { shard: id }
       host.register({ name: backupServiceName(id), ...place, start })
-      host.register(unarchivedLogService(id, () => backupSettings))
+      host.register(unarchivedLogService(id, () => backupSettings, target))
     }
     const region = new Region(node, { ...options, primary: this.#options.primary?.addresses ?? [] })
     return {

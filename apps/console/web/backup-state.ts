@@ -17,6 +17,7 @@ export function useBackupMetrics(): Query<MetricSample[]> {
 
 /** The time before which a restore has every write of every shard. Undefined if some shard has no known backup. */
 export function restorableUpTo(samples: readonly MetricSample[]): Date | undefined {
+  if (total(samples, 'orbit_backup_incomplete')) return undefined
   const times = new Map<string, number>()
   for (const { name, labels, value } of samples) {
     const time = name === 'orbit_backup_restorable_timestamp_seconds' ? value : 0
@@ -34,7 +35,9 @@ export function shardBackups(samples: readonly MetricSample[]): ShardBackup[] {
     .filter(({ labels }, index, all) => labels.shard !== all[index - 1]?.labels.shard)
     .map(({ labels: { shard, node }, value: ageSeconds }) => {
       const staleAfterSeconds = total(samples, 'orbit_alert_threshold', { node, signal: 'backup_age' }) ?? 0
-      const isWorking = total(samples, 'orbit_backup_working', { shard, node })
+      const isWorking = total(samples, 'orbit_backup_incomplete', { shard })
+        ? 0
+        : total(samples, 'orbit_backup_working', { shard, node })
       return { shard, node, state: stateOf(isWorking, ageSeconds > staleAfterSeconds), ageSeconds, staleAfterSeconds }
     })
 }

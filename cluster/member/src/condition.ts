@@ -1,7 +1,14 @@
 /** What a node tells `orbit cluster status`, the console and its own metrics about itself. Spec: docs/formats/peer-v1.md */
 
 import type { Replica } from '@orbitkv/replication'
-import { type Ownership, restorableUpTo, type Shard, type ShardHost, type ShardRole } from '@orbitkv/shard'
+import {
+  backupProblem,
+  type Ownership,
+  restorableUpTo,
+  type Shard,
+  type ShardHost,
+  type ShardRole,
+} from '@orbitkv/shard'
 import type { GuardedClock } from './guarded-clock.ts'
 import type { NodeProblem } from './health/problems.ts'
 
@@ -16,6 +23,8 @@ export interface ReplicaCondition {
   readonly timeAheadMs: number
   /** Set if it leads the shard and backs it up. Cluster version 5. */
   readonly restorableUpTo?: number | undefined
+  /** Set if the node's backup target lacks something that was written. */
+  readonly backupProblem?: string | undefined
 }
 
 export interface NodeCondition {
@@ -41,6 +50,7 @@ export function replicaConditions(
       ownership: shard?.ownership,
       timeAheadMs: aheadMs,
       restorableUpTo: shard && restorableUpTo(shard),
+      backupProblem: shard && backupProblem(shard),
     })
   }
   return conditions

@@ -37,15 +37,28 @@ export interface ShardPoint {
   readonly time: number
 }
 
+export interface CutRequest {
+  readonly shards: readonly number[]
+  /** The shards that an interrupted run of the command has restored, each with the first revision of its new history. */
+  readonly recovered: ReadonlyMap<number, number>
+}
+
+export interface CutPoint extends ShardPoint {
+  /** False if the shard's backups cannot be cut before every transaction that another of the shards lacks. */
+  readonly isWhole: boolean
+}
+
 /**
- * The cluster's backups, from which a recovery can restore one shard. Both methods throw the errors of a restore. `slots`
+ * The cluster's backups, from which a recovery can restore shards. The methods throw the errors of a restore. `slots`
  * is the cluster's slot map, which names the parent of a shard that the backups do not know yet.
  */
 export interface ShardBackups {
   /** `parent` is set if the state comes from the backups of that shard, because this one has none. */
   newest(cluster: string, shard: number, slots?: SlotMapData): Promise<ShardPoint & { readonly parent?: number }>
-  /** Writes the newest state as a closed store at `path`. It resumes an interrupted call. */
-  restore(cluster: string, shard: number, path: string, slots?: SlotMapData): Promise<void>
+  /** The newest states of several shards in which each transaction among them is whole or absent. */
+  cut?(cluster: string, request: CutRequest, slots?: SlotMapData): Promise<Map<number, CutPoint>>
+  /** Writes a revision, by default the newest, as a closed store at `path`. It resumes an interrupted call. */
+  restore(cluster: string, shard: number, path: string, slots?: SlotMapData, revision?: number): Promise<void>
 }
 
 export interface NodeOptions extends ClientOptions {

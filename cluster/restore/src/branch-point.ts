@@ -1,59 +1,40 @@
 /** Finds the batch at which the log of a recovered shard leaves its archive. Spec: docs/formats/backup-log-v1.md */
 
-import { endsOf, readLog } from '@orbitkv/backup'
+import { readLog } from '@orbitkv/backup'
 import { type CommittedBatch, type HistoryStart, retryCold } from '@orbitkv/engine'
 import { decodeShipped, type LogBase } from '@orbitkv/log'
 import { UpkeepJob } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { findInheritance } from './inheritance.ts'
-import { historiesOf, isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
+import type { Lineage } from './lineage.ts'
+import type { PlannedStore } from './path.ts'
+import { findPath, findPathBefore } from './plan.ts'
 
 /**
  * The last batch of a shard's log to which the backups can restore it. `starts` are the histories of that log. Resolves to
  * undefined if there is none, and may throw `engine.compacted`.
  */
 export async function findBranchPoint(
-  source: Omit<RestoreSource, 'moment'>,
+  lineage: Lineage,
   shard: Shard,
   starts: readonly HistoryStart[],
 ): Promise<LogBase | undefined> {
-  const own = await search(source, shard, starts, { shard: shard.id, revision: Number.POSITIVE_INFINITY })
-  if (own !== undefined) return own
-  const inheritance = await findInheritance(source, shard.id)
-  return inheritance && search(source, shard, starts, inheritance)
-}
-
-/** Searches the backups of the shard `within`, up to its revision. */
-async function search(
-  source: Omit<RestoreSource, 'moment'>,
-  shard: Shard,
-  starts: readonly HistoryStart[],
-  within: { readonly shard: number; readonly revision: number },
-): Promise<LogBase | undefined> {
-  // A parent may itself have been recovered from its own parent's backups.
-  const required = within.shard === shard.id ? [] : [within.shard]
-  const planAt = async (revision: number): Promise<PlannedStore | undefined> => {
-    try {
-      const moment = { revision: Math.min(revision, within.revision) }
-      // Once the branch is written, a restore no longer takes this shard from a backup of its child.
-      const planned = await planStore({ ...source, moment, ignoresChildren: true }, within.shard, required)
-      return planned?.plan.last.histories !== undefined ? planned : undefined
-    } catch (error) {
-      if (!isAbsent(error)) throw error
-      return undefined
+  const search = async (within: number, revisionMax: number): Promise<LogBase | undefined> => {
+    // Once the branch is written, a restore no longer takes this shard from a backup of its child. A parent may itself
+    // have been recovered from its own parent's backups.
+    const options = { ignoresChildren: true, inherits: within !== shard.id }
+    for (const { parent } of starts.toReversed()) {
+      const path = await findPathBefore(lineage, within, Math.min(parent.revision, revisionMax) + 1, options)
+      const shared = path?.plan.last.histories && (await lastShared(path, shard, starts, revisionMax))
+      const origin = shared && (await findPath(lineage, within, { revision: shared.revision }, options))
+      if (origin?.plan.last.histories !== undefined) return shared
     }
+    return undefined
   }
-  const ends = (await historiesOf(source, within.shard)).flatMap(endsOf)
-  for (const { parent } of starts.toReversed()) {
-    const archived = ends.reduce(
-      (most, end) => (end.revision < parent.revision ? Math.max(most, end.revision) : most),
-      0,
-    )
-    const planned = (await planAt(parent.revision)) ?? (await planAt(archived))
-    const shared = planned && (await lastShared(planned, shard, starts, within.revision))
-    if (shared !== undefined && (await planAt(shared.revision)) !== undefined) return shared
-  }
-  return undefined
+  const own = await search(shard.id, Number.POSITIVE_INFINITY)
+  if (own !== undefined) return own
+  const inheritance = await findInheritance(lineage, shard.id)
+  return inheritance && search(inheritance.shard, inheritance.revision)
 }
 
 /** Positions do not suffice, because a recovery commits batches that a later leader may have replaced in the archive. */

@@ -4,8 +4,8 @@
  * of its own.
  */
 
-import { chooseId, type SetMember, type Unreadable } from '@orbitkv/backup'
-import { SlotMap, shardName } from '@orbitkv/routing'
+import { type BackupRepository, chooseId, type SetMember, type Unreadable } from '@orbitkv/backup'
+import { SlotMap, serviceShardMin, shardName } from '@orbitkv/routing'
 import type { BackupTarget } from './target.ts'
 
 export interface BackupSet {
@@ -40,6 +40,14 @@ export async function pickSet(repository: BackupTarget, wanted: string | undefin
   const sets = await listSets(repository)
   const ids = sets.map(({ id }) => id)
   return sets[ids.indexOf(chooseId(ids, wanted, repository.where))]
+}
+
+/** The stores of a running shard and of all shards of keys, from one listing. Each gets the slot map of `own`. */
+export async function listSetOf(top: BackupRepository, own: SetMember): Promise<BackupSet> {
+  const members = (await top.listMembers(own.set))
+    .filter(({ shard }) => shard === own.shard || shard < serviceShardMin)
+    .map((one) => ({ ...own, ...one, directory: one.shard === own.shard ? own.directory : shardName(one.shard) }))
+  return { id: own.set, members: members.sort((a, b) => a.shard - b.shard), unreadable: [] }
 }
 
 /** Infers the members of a backup made by version 0.1, which wrote one directory per shard and no member records. */

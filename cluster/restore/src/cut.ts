@@ -14,13 +14,14 @@
 
 import { createHash } from 'node:crypto'
 import { backupErrors, readLog } from '@orbitkv/backup'
+import { forEachConcurrently } from '@orbitkv/base'
 import { highestCut, type Need, type ShardTail } from '@orbitkv/regions'
 import { type SlotAssignment, type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { ShardProposal } from './cluster/records.ts'
 import { describeOrphan, jumpsBefore, orphansOf } from './orphans.ts'
-import type { PlannedStore } from './plan.ts'
-import { slotsOf } from './plan.ts'
+import type { PlannedStore } from './path.ts'
 import type { PlannedShard } from './planned-shard.ts'
+import { slotsOf } from './slots.ts'
 import { assertNoLostNeeds, suspectEndOf } from './unrecorded.ts'
 
 /** Each shard downloads three files at a time. */
@@ -210,7 +211,10 @@ function withoutAbandonedPart({ records }: CutOptions, need: Need): Need {
   return after < need.revision && need.revision < before ? { ...need, revision: after } : need
 }
 
-/** The cut as it meets the needs of one shard: another that ends where it was recovered also stands for what it gave up. */
+/**
+ * Returns the revisions against which this shard's needs are checked. If shard 2 is cut at 100 and its recovery abandoned
+ * 101 to 120, a need of 110 counts as met.
+ */
 function reachFor({ records }: CutOptions, one: PlannedShard, cut: ReadonlyMap<number, number>): Map<number, number> {
   const reach = new Map(cut)
   for (const [shard, revision] of cut) {
@@ -238,13 +242,8 @@ async function avoidLack(options: CutOptions, one: PlannedShard, lacks: number |
     // The last write that is kept may be much older than the first that is dropped.
     const droppedAt = (await timeOfRevision(newer, revision + 1)) ?? tail.pointAt(revision).time
     const since = Math.min(droppedAt, left?.parent.time ?? Number.POSITIVE_INFINITY)
-    await fallTo(
-      options,
-      one,
-      revision,
-      since,
-      left && { abandoned: { after: left.parent.revision, before: left.revision } },
-    )
+    const fields = left && { abandoned: { after: left.parent.revision, before: left.revision } }
+    await fallTo(options, one, revision, since, fields)
   } else if (options.base.shards.includes(one.shard)) return false
   else await drop(options, one)
   return true
@@ -283,19 +282,6 @@ function fingerprintOf(cut: ReadonlyMap<number, number>): string {
     .slice(0, 16)
 }
 
-/** After a failure, starts nothing more, and rejects once the running tasks have ended. */
-async function inParallel(
-  shards: readonly PlannedShard[],
-  run: (shard: PlannedShard) => Promise<unknown>,
-): Promise<void> {
-  const queue = [...shards]
-  const work = async (): Promise<void> => {
-    try {
-      while (queue.length > 0) await run(queue.shift()!)
-    } finally {
-      queue.length = 0
-    }
-  }
-  const ended = await Promise.allSettled(Array.from({ length: concurrentShardsMax }, work))
-  for (const result of ended) if (result.status === 'rejected') throw result.reason
+function inParallel(shards: readonly PlannedShard[], run: (shard: PlannedShard) => Promise<unknown>): Promise<void> {
+  return forEachConcurrently(shards, concurrentShardsMax, async (shard) => void (await run(shard)))
 }

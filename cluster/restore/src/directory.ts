@@ -6,8 +6,9 @@ import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { Store } from '@orbitkv/store'
 import { abortUndecided } from '@orbitkv/transactions'
 import { cutAlone, type Loss } from './cut.ts'
-import { checkSet, type RestoreSource, slotMapOf } from './plan.ts'
+import { checkSet, type RestoreSource } from './plan.ts'
 import { type RestoreMachine, StagedShard } from './planned-shard.ts'
+import { slotMapOf } from './slots.ts'
 
 interface Location {
   readonly shard: number

@@ -1,6 +1,6 @@
 /** Backs up, verifies, prunes and restores the shards of a directory or cluster as one set. */
 
-export { backupServiceName } from '@orbitkv/shard'
+export { backupServiceName, unarchivedLogName } from '@orbitkv/shard'
 export { type BackupSet, listSets, pickSet } from './catalog.ts'
 export {
   type ClusterProgress,
@@ -11,16 +11,8 @@ export {
 export type { RestoredShardOptions } from './cluster/shard.ts'
 export { describeLoss, type Loss } from './cut.ts'
 export { restoreDirectory } from './directory.ts'
-export {
-  checkSet,
-  claimsOf,
-  cutOfTails,
-  type PlannedStore,
-  planStore,
-  type RestoreSource,
-  slotMapOf,
-  slotsOf,
-} from './plan.ts'
+export type { PlannedStore } from './path.ts'
+export { checkSet, cutOfTails, planStore, type RestoreSource } from './plan.ts'
 export { pruneSet } from './prune.ts'
 export {
   BackupService,
@@ -31,7 +23,8 @@ export {
 } from './service.ts'
 export { shardBackups } from './shard-backups.ts'
 export { holdShard } from './shard-state.ts'
+export { claimsOf, slotMapOf, slotsOf } from './slots.ts'
 export { BackupTail } from './tail.ts'
 export { BackupTarget } from './target.ts'
-export { UnarchivedLog, unarchivedLogName, unarchivedLogService } from './unarchived-log.ts'
+export { UnarchivedLog, unarchivedLogService } from './unarchived-log.ts'
 export { type RestorePoint, verifySet } from './verify.ts'

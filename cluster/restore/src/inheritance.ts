@@ -4,7 +4,10 @@ import { endOf } from '@orbitkv/backup'
 import type { ShardPoint } from '@orbitkv/cluster'
 import type { SlotMapData } from '@orbitkv/routing'
 import { lastOwning } from './last-owning.ts'
-import { ancestorsOf, newestSlotsOf, type PlannedStore, planBefore, planStore, type RestoreSource } from './plan.ts'
+import type { Lineage } from './lineage.ts'
+import type { PlannedStore } from './path.ts'
+import { findPath, findPathBefore } from './plan.ts'
+import { ancestorsOf } from './slots.ts'
 
 /** The last state in the backups of `shard` that has the slots of a shard which was later split off it. */
 export interface Inheritance extends ShardPoint {
@@ -13,17 +16,17 @@ export interface Inheritance extends ShardPoint {
 
 /** Searches the backups of a shard's parent, or of that one's parent if it has none from before the split. */
 export async function findInheritance(
-  source: Omit<RestoreSource, 'moment'>,
+  lineage: Lineage,
   heir: number,
-  slots: SlotMapData | undefined = newestSlotsOf(source.set),
+  slots: SlotMapData | undefined = lineage.slots,
 ): Promise<Inheritance | undefined> {
   for (const { ancestor: shard, slot } of ancestorsOf(heir, slots)) {
-    const newest = await planStore({ ...source, moment: undefined }, shard, [])
-    let last = await searchBack(source, newest, slot)
+    const newest = await findPath(lineage, shard, undefined)
+    let last = await searchBack(lineage, newest, slot)
     const start = newest?.starts?.find(({ revision }) => revision === last?.revision)
     // A parent that was recovered after the split gave the slots up at once, and may have had less than its backups.
     if (start !== undefined && start.revision < endOf(newest!.plan).revision)
-      last = await searchBack(source, await planBefore(source, shard, start.revision), slot)
+      last = await searchBack(lineage, await findPathBefore(lineage, shard, start.revision), slot)
     if (last !== undefined) return { shard, ...last }
   }
   return undefined
@@ -31,14 +34,14 @@ export async function findInheritance(
 
 /** The last state that owns a slot, in a plan or in the backups before it. */
 async function searchBack(
-  source: Omit<RestoreSource, 'moment'>,
+  lineage: Lineage,
   first: (PlannedStore & { readonly revision?: number }) | undefined,
   slot: number,
 ): Promise<ShardPoint | undefined> {
   for (let planned = first; planned !== undefined; ) {
     const last = await lastOwning(planned, slot, planned.revision ?? planned.fork?.revision)
     if (last !== undefined) return last
-    planned = await planBefore(source, planned.shard, planned.plan.base.oldest.revision)
+    planned = await findPathBefore(lineage, planned.shard, planned.plan.base.oldest.revision)
   }
   return undefined
 }

@@ -3,7 +3,7 @@
 import { readLog } from '@orbitkv/backup'
 import type { ShardPoint } from '@orbitkv/cluster'
 import { ownershipKeyspace } from '@orbitkv/shard'
-import type { PlannedStore } from './plan.ts'
+import type { PlannedStore } from './path.ts'
 import { slotsIn } from './shard-state.ts'
 
 /** Searches a plan up to `revisionMax`. Resolves to undefined if none of its states is known to own the slot. */

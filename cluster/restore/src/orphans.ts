@@ -6,8 +6,8 @@
  */
 
 import type { Need } from '@orbitkv/regions'
-import type { Start } from './choose-branch.ts'
 import type { Jump, ShardProposal } from './cluster/records.ts'
+import type { Start } from './lineage.ts'
 import type { BackupTail } from './tail.ts'
 
 /** A need that the other shard's revisions have jumped over. `time` is that of the jump. */
@@ -23,12 +23,15 @@ export function jumpsBefore(starts: readonly Start[], revision: number): Jump[] 
 }
 
 /** The needs up to the revision `cut` that another shard gave up after this one's last batch, in log order. */
-export function orphansOf(tail: BackupTail, cut: number, records: Pick<Map<number, ShardProposal>, 'get'>): Orphan[] {
-  const { heldAt = 0 } = records.get(tail.shard)!
-  const splitEnds = new Set(tail.needs.filter(({ shard }) => shard === tail.shard).map(({ revision }) => revision))
+export function orphansOf(
+  tail: BackupTail,
+  cut: number,
+  records: Pick<Map<number, ShardProposal>, 'get'>,
+  shard: number = tail.shard,
+): Orphan[] {
+  const { heldAt = 0 } = records.get(shard)!
   const orphans: Orphan[] = []
-  for (const need of [...tail.needsOfBase, ...tail.needs]) {
-    if (need.at > cut || need.shard === tail.shard || splitEnds.has(need.at)) continue
+  for (const need of tail.needsOfTransactions.filter(({ at }) => at <= cut)) {
     const { jumps = [] } = records.get(need.shard) ?? {}
     const jump = jumps.find(({ after, before }) => after < need.revision && need.revision < before)
     if (jump !== undefined && heldAt < jump.time) orphans.push({ ...need, time: jump.time })

@@ -10,6 +10,7 @@ import {
   type RestorePlan,
   type RestoreReport,
   readLog,
+  retryMisses,
   type StagedRestore,
   stageRestore,
 } from '@orbitkv/backup'
@@ -20,17 +21,10 @@ import type { Store } from '@orbitkv/store'
 import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
 import type { ShardContents } from './cluster/records.ts'
 import { findInheritance } from './inheritance.ts'
-import {
-  childrenOf,
-  claimsOf,
-  forkOf,
-  historiesOf,
-  type PlannedStore,
-  planBefore,
-  planStore,
-  type RestoreSource,
-  slotMapOf,
-} from './plan.ts'
+import { Lineage } from './lineage.ts'
+import { type PlannedStore, revisionOf } from './path.ts'
+import { findPathBefore, planStore, type RestoreSource } from './plan.ts'
+import { childrenOf, claimsOf, slotMapOf } from './slots.ts'
 import { BackupTail } from './tail.ts'
 
 /** The machine that restores. */
@@ -48,9 +42,11 @@ export class PlannedShard {
   /** The slot map from before any split. */
   protected readonly base: SlotMap
   readonly #source: RestoreSource
+  readonly #lineage: Lineage
   #tail: BackupTail | undefined
 
-  constructor(source: RestoreSource, shard: number) {
+  constructor(source: RestoreSource, shard: number, lineage: Lineage = new Lineage(source.repository, source.set)) {
+    this.#lineage = lineage
     this.shard = shard
     this.base = slotMapOf(source.set) ?? SlotMap.even(1)
     this.#source = source
@@ -62,15 +58,20 @@ export class PlannedShard {
 
   /** Chooses the backup for the restore point, or for exactly this revision. Resolves to false if the shard did not exist. */
   async plan(revision?: number): Promise<boolean> {
-    if (revision !== undefined) return this.#plan({ revision }, [this.shard])
+    if (revision !== undefined) return this.planRequired({ revision })
     return this.planned !== undefined || this.#plan(this.#source.moment, this.base.shards)
   }
 
-  /** Chooses the newest state that is older than the planned base backup. Resolves to false if there is none. */
-  async planOlder(): Promise<boolean> {
+  /** Like `plan`, but throws if the set has the shard, and no backup of it for this point. */
+  planRequired(moment: Moment): Promise<boolean> {
+    return this.#plan(moment, [this.shard])
+  }
+
+  /** Chooses the newest state before the planned base backup. Resolves to false if there is none from `lowest` on. */
+  async planOlder(lowest = 0): Promise<boolean> {
     const { revisionMin } = await this.tail()
-    const older = await planBefore(this.#source, this.shard, revisionMin)
-    return this.#choose(older, older && { revision: older.revision })
+    const older = await findPathBefore(this.#lineage, this.shard, revisionMin)
+    return older !== undefined && older.revision >= lowest && this.#choose(older, { revision: older.revision })
   }
 
   /**
@@ -79,8 +80,8 @@ export class PlannedShard {
    */
   async planForChildren(cut: number, claims: ShardContents['claims']): Promise<number | undefined> {
     if (!this.planned!.starts?.some(({ revision }) => revision === cut)) return undefined
-    const child = childrenOf(this.shard, this.#source.set).findLast(({ first }) => first <= claims[0]?.last)
-    const inheritance = child && (await findInheritance(this.#source, child.shard))
+    const child = childrenOf(this.shard, this.#lineage.slots).findLast(({ first }) => first <= claims[0]?.last)
+    const inheritance = child && (await findInheritance(this.#lineage, child.shard))
     if (inheritance?.shard !== this.shard || inheritance.revision >= cut) return undefined
     await this.plan(inheritance.revision)
     return inheritance.revision
@@ -88,7 +89,8 @@ export class PlannedShard {
 
   /** When the shard was split off, if its archive shows that this was before the restore point. */
   async forkTime(): Promise<number | undefined> {
-    return forkOf(await historiesOf(this.#source, this.shard), this.#source.moment)?.end.time
+    const end = await retryMisses(() => this.#lineage.forkOf(this.shard)?.first.end)
+    return end && holds(end, this.#source.moment) ? end.time : undefined
   }
 
   /** What the planned log needs of other shards. */
@@ -116,21 +118,20 @@ export class PlannedShard {
   }
 
   protected emptyTail(plan: RestorePlan): BackupTail {
-    return new BackupTail(this.shard, plan, this.planned!.fork, childrenOf(this.shard, this.#source.set))
+    return new BackupTail(this.shard, plan, this.planned!.fork, childrenOf(this.shard, this.#lineage.slots))
   }
 
   protected async readTail(): Promise<BackupTail> {
     const { vault, plan, moment } = this.planned!
     const tail = this.emptyTail(plan)
-    const last = moment !== undefined && 'revision' in moment ? moment.revision : Number.POSITIVE_INFINITY
     for await (const batches of readLog(vault, plan)) {
-      for (const batch of batches) if (batch.revision <= last) tail.add([batch])
+      for (const batch of batches) if (batch.revision <= revisionOf(moment)) tail.add([batch])
     }
     return tail
   }
 
   async #plan(moment: Moment, required: readonly number[]): Promise<boolean> {
-    return this.#choose(await planStore({ ...this.#source, moment }, this.shard, required), moment)
+    return this.#choose(await planStore({ ...this.#source, moment }, this.shard, required, this.#lineage), moment)
   }
 
   #choose(store: PlannedStore | undefined, moment: Moment): boolean {

@@ -11,6 +11,9 @@ import {
   type BackupReport,
   type BackupRepository,
   BackupSchedule,
+  backupErrors,
+  type Chain,
+  cyclesPerCheck,
   type Manifest,
   removeSuperseded,
   type ScheduleEvent,
@@ -21,8 +24,9 @@ import type { FilesHold } from '@orbitkv/engine'
 import { clusterVersions, type Router, serviceShardMin } from '@orbitkv/routing'
 import type { Disk, Log, LogLevel, Timer } from '@orbitkv/runtime'
 import { type BackedUp, backupServiceName, type Service, type Shard } from '@orbitkv/shard'
-import { pickSet } from './catalog.ts'
-import { neededFrom } from './prune.ts'
+import { listSetOf } from './catalog.ts'
+import { findBrokenPath } from './evidence.ts'
+import { keepFromOf } from './retention.ts'
 import { ShardArchive } from './shard-archive.ts'
 import { holdShard } from './shard-state.ts'
 import type { BackupTarget } from './target.ts'
@@ -92,6 +96,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
       tell: (event) => this.#onEvent(event),
       onWaiting: (isWaiting) => this.#onWaiting(isWaiting),
       onArchived: ArchiveProgress.of(shard).advance,
+      onChecked: (chain, lost) => this.#onChecked(chain, lost),
       keepFrom: () => this.#keepFrom(),
     })
     this.schedule.start()
@@ -122,6 +127,8 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
 
   stop(): void {
     this.#archiveTimer?.cancel()
+    if (!this.#recording.signal.aborted)
+      Object.assign(ArchiveProgress.of(this.shard), { written: undefined, loss: undefined })
     this.#recording.abort()
     this.schedule.stop().catch((error: unknown) => this.shard.reportError(error))
   }
@@ -137,25 +144,62 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     }
   }
 
-  async #continueArchive(archive: ShardArchive): Promise<void> {
+  async #continueArchive(archive: ShardArchive, cycle = 1): Promise<void> {
     const { clock, router } = this.shard
     const { signal } = this.#recording
     try {
-      if (router.clusterVersion >= clusterVersions.fifth) await archive.catchUp(signal)
+      if (router.clusterVersion >= clusterVersions.fifth) {
+        await archive.catchUp(signal)
+        if (cycle % cyclesPerCheck === 0) await this.#checkPath(archive)
+      }
     } catch (error) {
       if (signal.aborted) return
       if (error instanceof OrbitError) this.#onEvent({ kind: 'failed', error })
       else this.shard.reportError(error)
     }
     if (signal.aborted || archive !== this.#archive) return
-    this.#archiveTimer = clock.after(this.#options.config.archiveEvery, () => void this.#continueArchive(archive))
+    this.#archiveTimer = clock.after(
+      this.#options.config.archiveEvery,
+      () => void this.#continueArchive(archive, cycle + 1),
+    )
+  }
+
+  async #checkPath(archive: ShardArchive): Promise<void> {
+    const { target } = this.#options
+    const { revision, time } = ArchiveProgress.of(this.shard)
+    if (target === undefined || this.#member === undefined || time === 0) return
+    const lost = await findBrokenPath(target, this.#member, revision)
+    if (archive === this.#archive) this.#setLoss(lost)
+  }
+
+  async #onChecked({ sequence }: Chain, lost: string | undefined): Promise<void> {
+    const member = this.#member
+    this.#setLoss(lost)
+    this.#setWritten(sequence)
+    if (member !== undefined && !(await this.#options.top.storesOf(member)).includes(member.storeId))
+      this.#recordDueAt = 0
+  }
+
+  #setLoss(object: string | undefined): void {
+    if (this.#recording.signal.aborted) return
+    const { vault, logger } = this.#options
+    const progress = ArchiveProgress.of(this.shard)
+    const error = object === undefined ? undefined : backupErrors.lost({ object, where: vault.where })
+    if (error && progress.loss === undefined)
+      logger.log('warn', `the backups of shard ${this.shard.id} are incomplete`, error)
+    progress.loss = error?.message
+  }
+
+  #setWritten(sequence: number): void {
+    if (this.#member === undefined || this.#recording.signal.aborted) return
+    const { slots: _slots, ...member } = this.#member
+    ArchiveProgress.of(this.shard).written = { ...member, sequence }
   }
 
   async #keepFrom(): Promise<number> {
-    const { target, vault, config } = this.#options
-    const keepFrom = this.shard.clock.now() - config.keep
-    if (target === undefined || this.#member === undefined) return keepFrom
-    return (await neededFrom(target, await pickSet(target, this.#member.set), keepFrom))(vault)
+    const { target, config } = this.#options
+    if (target === undefined || this.#member === undefined) return this.shard.clock.now() - config.keep
+    return keepFromOf(this.shard, target, this.#member, config.keep)
   }
 
   async #holdFiles(): Promise<FilesHold> {
@@ -175,6 +219,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
       const { signal } = this.#recording
       if (member !== undefined) await this.#options.top.writeMember(member, signal.aborted ? undefined : signal)
       if (member !== undefined) [this.#member, this.#recordDueAt] = [member, now + recordMs]
+      if (progress.written === undefined) this.#setWritten(0)
       return hold
     } catch (error) {
       await hold.release()
@@ -198,6 +243,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     } else {
       const { manifest, because } = describeBackup(directory, event.report)
       const { kind, sequence, end, bytesCopied } = manifest
+      this.#setWritten(sequence)
       const fields = { kind, backup: sequence, revision: end.revision, bytes: bytesCopied, ...where }
       // Archives are written every minute, so log them only at debug level.
       logger.tell(kind === 'archive' ? 'debug' : 'info', 'backed up', because === '' ? fields : { ...fields, because })
@@ -210,7 +256,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     const own = this.#member
     if (own === undefined || this.shard.epoch === 0) return
     try {
-      const members = (await top.members()).filter(({ set, shard }) => set === own.set && shard === own.shard)
+      const members = (await listSetOf(top, own)).members.filter(({ shard }) => shard === own.shard)
       if (members.length > 1) await removeSuperseded(this.#options, members, await this.#keepFrom())
     } catch (error) {
       logger.tell('warn', 'cannot remove the backups of former leaders', { reason: messageOf(error) })

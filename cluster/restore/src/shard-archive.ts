@@ -14,7 +14,8 @@ import { decodeShipped, type LogBase } from '@orbitkv/log'
 import { NeedScanner } from '@orbitkv/regions'
 import type { Shard } from '@orbitkv/shard'
 import { findBranchPoint } from './branch-point.ts'
-import { pickSet } from './catalog.ts'
+import { listSetOf } from './catalog.ts'
+import { Lineage } from './lineage.ts'
 import type { BackupTarget } from './target.ts'
 
 const partBytesMax = 4 * MiB
@@ -92,8 +93,8 @@ export class ShardArchive {
     const { target, vault, member } = this.#options
     const start = starts.find(({ revision }) => revision === historyOf(starts))
     if (start === undefined || target === undefined || this.#lacksBranchPoint) return undefined
-    const source = { repository: target, set: await pickSet(target, member.set) }
-    const shared = await findBranchPoint(source, this.#shard, starts.slice(0, starts.indexOf(start) + 1))
+    const lineage = new Lineage(target, await listSetOf(target.top, member))
+    const shared = await findBranchPoint(lineage, this.#shard, starts.slice(0, starts.indexOf(start) + 1))
     this.#lacksBranchPoint = shared === undefined
     const last = store.log.committed
     if (shared === undefined || shared.position >= last) return undefined

@@ -1,62 +1,65 @@
-/** Restores one shard of a running cluster from its newest backup, for `orbit cluster recover --restore`. */
+/** Restores shards of a running cluster from their newest backups, for `orbit cluster recover --restore`. */
 
 import { backupErrors, endOf, isBeingRestored, stageRestore } from '@orbitkv/backup'
+import { assert } from '@orbitkv/base'
 import type { ShardBackups, ShardPoint } from '@orbitkv/cluster'
 import type { SlotMapData } from '@orbitkv/routing'
 import { pickSet } from './catalog.ts'
 import { findInheritance } from './inheritance.ts'
-import { isAbsent, type PlannedStore, planStore, type RestoreSource } from './plan.ts'
-import type { RestoreMachine } from './planned-shard.ts'
+import { Lineage } from './lineage.ts'
+import { findPath } from './plan.ts'
+import { PlannedShard, type RestoreMachine } from './planned-shard.ts'
+import { cutTogether } from './recovery-cut.ts'
 import type { BackupTarget } from './target.ts'
-
-interface Newest extends PlannedStore {
-  /** Set if the plan uses another shard's backups, whose log may go on beyond this point. */
-  readonly cut: ShardPoint | undefined
-}
 
 /** Each call opens the target with `open`, and closes it. */
 export function shardBackups(open: () => Promise<BackupTarget>, machine: RestoreMachine): ShardBackups {
-  async function withPlan<Result>(
-    cluster: string,
-    shard: number,
-    slots: SlotMapData | undefined,
-    use: (planned: Newest) => Result | Promise<Result>,
-  ): Promise<Result> {
-    const repository = await open()
+  async function withLineage<Result>(cluster: string, use: (lineage: Lineage) => Promise<Result>): Promise<Result> {
+    const target = await open()
     try {
-      const set = await pickSet(repository, cluster)
-      return await use(await planNewest({ repository, set, moment: undefined }, shard, slots))
+      return await use(new Lineage(target, await pickSet(target, cluster)))
     } finally {
-      repository.close()
+      target.close()
     }
   }
   return {
     newest: (cluster, shard, slots) =>
-      withPlan(cluster, shard, slots, ({ plan, cut, shard: owner }) => {
-        const { revision, time } = cut ?? endOf(plan)
-        return { revision, time, ...(owner !== shard && { parent: owner }) }
+      withLineage(cluster, async (lineage) => {
+        const { source, end } = await planNewest(lineage, shard, slots)
+        return { revision: end.revision, time: end.time, ...(source.shard !== shard && { parent: source.shard }) }
       }),
-    restore: (cluster, shard, path, slots) =>
-      withPlan(cluster, shard, slots, async ({ plan, vault, cut }) => {
+    cut: (cluster, { shards, recovered }, slots) =>
+      withLineage(cluster, async (lineage) => {
+        const sources = new Map<number, PlannedShard>()
+        for (const shard of [...shards, ...recovered.keys()])
+          sources.set(shard, (await planNewest(lineage, shard, slots)).source)
+        return cutTogether(sources, recovered)
+      }),
+    restore: (cluster, shard, path, slots, revision) =>
+      withLineage(cluster, async (lineage) => {
+        const { source, end } = await planNewest(lineage, shard, slots)
+        if (revision !== undefined && revision !== end.revision) await source.plan(revision)
+        assert(source.planned !== undefined, 'a shard that has backups is planned')
+        const { plan, vault, moment } = source.planned
         // The files of a completed store are no longer those of the backup.
         if (!isBeingRestored(machine.disk, path)) await machine.remove(path)
-        await (await stageRestore(plan, { ...machine, vault, path })).finish(cut?.revision)
+        await (await stageRestore(plan, { ...machine, vault, path, moment })).finish()
       }),
   }
 }
 
 /** A shard whose own archive cannot be restored yet starts as its parent was, and its leader gives up the other slots. */
-async function planNewest(source: RestoreSource, shard: number, slots: SlotMapData | undefined): Promise<Newest> {
-  let failure: unknown
-  try {
-    const own = await planStore(source, shard, [shard])
-    if (own !== undefined) return { ...own, cut: own.fork }
-  } catch (error) {
-    if (!isAbsent(error)) throw error
-    failure = error
-  }
-  const cut = await findInheritance(source, shard, slots)
-  if (cut === undefined) throw failure ?? backupErrors.shard_missing({ where: source.repository.where, shard })
-  const inherited = await planStore({ ...source, moment: { revision: cut.revision } }, cut.shard, [cut.shard])
-  return { ...inherited!, cut }
+async function planNewest(
+  lineage: Lineage,
+  shard: number,
+  slots: SlotMapData | undefined,
+): Promise<{ source: PlannedShard; end: ShardPoint }> {
+  const { target: repository, set } = lineage
+  const inheritance = (await findPath(lineage, shard, undefined))
+    ? undefined
+    : await findInheritance(lineage, shard, slots)
+  const source = new PlannedShard({ repository, set, moment: undefined }, inheritance?.shard ?? shard, lineage)
+  await source.planRequired(inheritance && { revision: inheritance.revision })
+  if (source.planned === undefined) throw backupErrors.shard_missing({ where: repository.where, shard })
+  return { source, end: inheritance ?? source.planned.fork ?? endOf(source.planned.plan) }
 }

@@ -6,7 +6,7 @@ import type { CommittedBatch } from '@orbitkv/engine'
 import { holdsUserData, type Need, NeedScanner, type ShardTail } from '@orbitkv/regions'
 import { type SlotAssignment, type SlotRange, serviceShardMin, slotCount } from '@orbitkv/routing'
 import { ownershipKeyspace } from '@orbitkv/shard'
-import type { Fork } from './plan.ts'
+import type { Fork } from './path.ts'
 import { slotsIn } from './shard-state.ts'
 
 /** A batch before which a cut may fall. */
@@ -119,6 +119,12 @@ export class BackupTail implements ShardTail {
       ...this.needs.filter(({ at }) => at <= this.revisionMin),
       ...recorded.flatMap(([shard, revision]) => (raised.has(shard) ? [] : { at: this.revisionMin, shard, revision })),
     ].filter(({ shard }) => shard !== this.shard)
+  }
+
+  /** What the base backup and the log need of other shards, except for splits. */
+  get needsOfTransactions(): Need[] {
+    const splitEnds = new Set(this.needs.filter(({ shard }) => shard === this.shard).map(({ revision }) => revision))
+    return [...this.needsOfBase, ...this.needs].filter(({ at, shard }) => shard !== this.shard && !splitEnds.has(at))
   }
 
   /** A shard of which the base backup needs more than the cut has. */

@@ -1,16 +1,23 @@
 /**
  * Keeps the log that is not archived yet on every replica, so that whichever leads next can continue the archive.
  * Followers ask the leader how far the archive has come. No log is kept for longer than `archiveLag`, outages aside.
+ *
+ * Each follower also looks in its own target for what its leader has written, and each leader for what the next shard's has.
  */
 
 import { type BackupConfig, historyOf } from '@orbitkv/backup'
-import { hasCode, minute, second } from '@orbitkv/base'
+import { hasCode, minute, OrbitError, second } from '@orbitkv/base'
 import { clusterVersions, serviceShardMin } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
-import { backupServiceName, historiesOf, type Service, type ServiceDefinition, type Shard } from '@orbitkv/shard'
+import { historiesOf, type Service, type ServiceDefinition, type Shard, unarchivedLogName } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
+import { findUnshared, type Written } from './evidence.ts'
+import { type Retention, type RetentionRequest, retentionIn } from './retention.ts'
+import type { BackupTarget } from './target.ts'
 
-type ArchivedPoint = Pick<ArchiveProgress, 'revision' | 'time' | 'awaitedTime'>
+type ArchivedPoint = Pick<ArchiveProgress, 'revision' | 'time' | 'awaitedTime'> & {
+  readonly written?: Written | undefined
+}
 
 /** A time that is further in the future comes from a wrong clock, and says nothing about the archive. */
 const aheadMsMax = minute
@@ -25,6 +32,12 @@ export class ArchiveProgress {
    * state, until every other shard has been archived up to it. Otherwise it is 0.
    */
   awaitedTime = 0
+  /** Set while this replica leads. */
+  written: Written | undefined
+  /** What the target has lost of the backups on which this leader relies, in words. */
+  loss: string | undefined
+  /** What this node's target lacks of another node's backups, in words. */
+  unshared: string | undefined
   pinnedAtMs: number = Number.NEGATIVE_INFINITY
   #time = 0
   readonly #store: Store
@@ -47,7 +60,11 @@ export class ArchiveProgress {
   }
 
   get restorableUpTo(): number {
-    return this.#unlessAhead(this.awaitedTime) > 0 ? 0 : this.time
+    return this.problem !== undefined || this.#unlessAhead(this.awaitedTime) > 0 ? 0 : this.time
+  }
+
+  get problem(): string | undefined {
+    return this.unshared ?? this.loss
   }
 
   readonly advance = (revision: number, time: number): void => {
@@ -81,17 +98,17 @@ export class ArchiveProgress {
   }
 }
 
-export function unarchivedLogName(shard: number): string {
-  return `${backupServiceName(shard)}/log`
-}
-
 /** `shard` is a service shard, or 0 for all shards of keys. */
-export function unarchivedLogService(shard: number, config: () => BackupConfig): ServiceDefinition {
+export function unarchivedLogService(
+  shard: number,
+  config: () => BackupConfig,
+  target?: BackupTarget,
+): ServiceDefinition {
   return {
     name: unarchivedLogName(shard),
     ...(shard >= serviceShardMin && { shard }),
     onFollowers: true,
-    start: (hosted) => new UnarchivedLog(hosted, config()),
+    start: (hosted) => new UnarchivedLog(hosted, config(), target),
     retainLog(replica) {
       if (keepsNoLog(replica)) return
       const { archiveEvery, archiveLag } = config()
@@ -107,28 +124,38 @@ function keepsNoLog({ epoch, router }: Pick<Shard, 'epoch' | 'router'>): boolean
   return epoch === 0 || router.clusterVersion < clusterVersions.fifth
 }
 
-export class UnarchivedLog implements Service {
+export class UnarchivedLog implements Service<RetentionRequest | undefined> {
   readonly shard: Shard
   readonly progress: ArchiveProgress
   readonly startedAt: number
   /** Whether the leader has answered that it makes no backups. */
   isNeglected = false
   readonly #config: BackupConfig
+  readonly #target: BackupTarget | undefined
+  #isLooking = false
   #dueAtMs = 0
   #askAtMs = 0
   /** When the leader was last asked, unless it has answered. */
   #unansweredAtMs: number | undefined
 
-  constructor(shard: Shard, config: BackupConfig) {
+  constructor(shard: Shard, config: BackupConfig, target?: BackupTarget) {
     this.shard = shard
     this.progress = ArchiveProgress.of(shard)
     this.startedAt = shard.clock.now()
     this.#config = config
+    this.#target = target
   }
 
-  call(): ArchivedPoint {
-    const { revision, time, awaitedTime } = this.progress
-    return { revision, time, awaitedTime }
+  get backupProblem(): string | undefined {
+    return this.progress.problem
+  }
+
+  call(): ArchivedPoint
+  call(request: RetentionRequest | undefined): ArchivedPoint | Promise<Retention>
+  call(request?: RetentionRequest): ArchivedPoint | Promise<Retention> {
+    if (request && this.#target) return retentionIn(this.#target, request)
+    const { revision, time, awaitedTime, written, loss } = this.progress
+    return { revision, time, awaitedTime, ...(written && loss === undefined && { written }) }
   }
 
   isRead(): boolean {
@@ -143,7 +170,11 @@ export class UnarchivedLog implements Service {
     if (this.#unansweredAtMs !== undefined && !this.isNeglected)
       this.progress.excuseOutage(clock.monotonic() - this.#unansweredAtMs)
     this.progress.pin(clock.monotonic(), this.#config.archiveLag)
-    if (role === 'leader') return
+    if (role === 'leader') {
+      const { shards } = this.shard.router.slots
+      void this.#lookFor(async () => (await this.#ask(shards[(shards.indexOf(id) + 1) % shards.length])).value)
+      return
+    }
     this.#unansweredAtMs = clock.monotonic()
     this.#ask(id).then(
       ({ value }) => {
@@ -151,11 +182,26 @@ export class UnarchivedLog implements Service {
         this.isNeglected = false
         this.progress.advance(value.revision, value.time)
         this.progress.awaitedTime = value.awaitedTime
+        void this.#lookFor(async () => value)
       },
       (error: unknown) => {
         this.isNeglected ||= hasCode(error, 'routing.no_such_service')
       },
     )
+  }
+
+  async #lookFor(ask: () => Promise<ArchivedPoint>): Promise<void> {
+    if (this.#target === undefined || this.#isLooking) return
+    this.#isLooking = true
+    try {
+      const { written } = await ask()
+      this.progress.unshared = written && (await findUnshared(this.#target, written))
+    } catch (error) {
+      // The last finding stands. A leader that is down, or cannot reach the target, stops its own shard's time.
+      if (!(error instanceof OrbitError)) this.shard.reportError(error)
+    } finally {
+      this.#isLooking = false
+    }
   }
 
   async #askOthers(): Promise<void> {

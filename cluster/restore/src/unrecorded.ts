@@ -3,7 +3,14 @@
  * revisions twice, so the logs are the only evidence. Spec: docs/formats/histories-v1.md
  */
 
-import { type BackupRepository, backupErrors, type History, type Moment, planShard, readLog } from '@orbitkv/backup'
+import {
+  type BackupRepository,
+  backupErrors,
+  planReplicas,
+  readLog,
+  retryMisses,
+  type StoreBackups,
+} from '@orbitkv/backup'
 import { OrbitError, second } from '@orbitkv/base'
 import type { BackupTail } from './tail.ts'
 
@@ -19,37 +26,35 @@ export interface SuspectEnd {
 }
 
 /**
- * Leaves out the replicas whose history had been abandoned at the restore point. Their logs reach further than that of
- * the replica that was backed up last, although they end in an earlier epoch.
+ * Resolves to the time at which each store's history was abandoned, if it was. The log of such a store reaches further
+ * than that of the store that was backed up last, although it ends in an earlier epoch.
  */
-export async function withoutAbandoned(
-  vault: BackupRepository,
-  replicas: readonly History[],
-  moment: Moment,
-): Promise<History[]> {
-  const backedUp = replicas.filter(({ manifests }) => manifests.length > 0)
-  const [latest] = backedUp.sort((a, b) => b.manifests.at(-1)!.startedAt - a.manifests.at(-1)!.startedAt)
-  const last = latest?.manifests.at(-1)
-  if (last === undefined || last.histories !== undefined) return [...replicas]
-  const abandoned: History[] = []
-  for (const replica of backedUp.slice(1)) {
-    const { end, startedAt } = replica.manifests.at(-1)!
-    if (end.position <= last.end.position && end.revision <= last.end.revision) continue
-    const succeededAt = latest.manifests.find((one) => one.startedAt >= startedAt)!.startedAt
-    if (moment !== undefined && 'time' in moment && moment.time < succeededAt) continue
-    const own = await lastEpochOf(vault, replica)
-    const other = await lastEpochOf(vault, latest)
-    if (own === undefined || other === undefined ? end.time < last.end.time : own < other) abandoned.push(replica)
+export async function findAbandoned(
+  repository: BackupRepository,
+  stores: readonly StoreBackups[],
+): Promise<(number | undefined)[]> {
+  const startOf = ({ manifests }: StoreBackups): number => manifests.at(-1)?.startedAt ?? -1
+  const [latest] = stores.toSorted((a, b) => startOf(b) - startOf(a))
+  const last = latest.manifests.at(-1)
+  if (last === undefined || last.histories !== undefined) return []
+  const abandonedAt = async (store: StoreBackups): Promise<number | undefined> => {
+    const { end, startedAt } = store.manifests.at(-1) ?? last
+    if (end.position <= last.end.position && end.revision <= last.end.revision) return undefined
+    const own = await lastEpochOf(repository, store)
+    const other = await lastEpochOf(repository, latest)
+    if (own === undefined || other === undefined ? end.time >= last.end.time : own >= other) return undefined
+    const { manifests } = await retryMisses(() => latest.all?.() ?? latest)
+    return manifests.find((one) => one.startedAt >= startedAt)?.startedAt
   }
-  return replicas.filter((replica) => !abandoned.includes(replica))
+  return Promise.all(stores.map(abandonedAt))
 }
 
 /** Undefined if the end of the log is compacted or damaged. */
-async function lastEpochOf(vault: BackupRepository, { manifests }: History): Promise<number | undefined> {
+async function lastEpochOf(repository: BackupRepository, store: StoreBackups): Promise<number | undefined> {
   let epoch: number | undefined
   try {
-    const { storeId, files } = planShard([manifests], undefined, vault.where)
-    for await (const batches of readLog(vault, { storeId, files: files.slice(-1) })) {
+    const { storeId, files } = await retryMisses(() => planReplicas([store], undefined, repository.where))
+    for await (const batches of readLog(repository, { storeId, files: files.slice(-1) })) {
       for (const batch of batches) epoch = batch.epoch
     }
   } catch (error) {

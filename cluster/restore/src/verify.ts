@@ -5,8 +5,9 @@ import { hasCode, OrbitError } from '@orbitkv/base'
 import { serviceShardMin, shardName } from '@orbitkv/routing'
 import { type BackupSet, expectedDirectories } from './catalog.ts'
 import { cutAlone, describeLoss, type Loss } from './cut.ts'
-import { planStore, slotMapOf } from './plan.ts'
+import { planStore } from './plan.ts'
 import { PlannedShard } from './planned-shard.ts'
+import { slotMapOf } from './slots.ts'
 import type { BackupTarget } from './target.ts'
 
 export type StoreReport = BackupVerifyReport & { readonly directory: string }

@@ -16,3 +16,13 @@ export function backupServiceName(shard: number): string {
 export function restorableUpTo(shard: Shard): number | undefined {
   return (shard.service(backupServiceName(shard.id)) as (Service & BackedUp) | undefined)?.restorableUpTo
 }
+
+export function unarchivedLogName(shard: number): string {
+  return `${backupServiceName(shard)}/log`
+}
+
+/** Why this replica's node could not restore from its backup target, with the remedy. Followers report it too. */
+export function backupProblem(shard: Shard): string | undefined {
+  return (shard.service(unarchivedLogName(shard.id)) as (Service & { backupProblem?: string }) | undefined)
+    ?.backupProblem
+}

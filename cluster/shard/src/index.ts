@@ -2,7 +2,7 @@
 
 export { attempts } from '@orbitkv/engine'
 export { StepTimes } from '@orbitkv/routing'
-export { type BackedUp, backupServiceName, restorableUpTo } from './backed-up.ts'
+export { type BackedUp, backupProblem, backupServiceName, restorableUpTo, unarchivedLogName } from './backed-up.ts'
 export { hostStore, ShardHost } from './host.ts'
 export type { ShardHostOptions } from './hosted-shard.ts'
 export { type LoadMeter, type LoadReport, loadWindowMs } from './load.ts'

@@ -3,7 +3,16 @@
 import { crc32c } from '@orbitkv/bytes'
 import type { FilesHold } from '@orbitkv/engine'
 import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
-import { isComplete, type LogEnd, type Manifest, manifestKey, rangePrefix, sequenceOf } from './manifest.ts'
+import {
+  fileName,
+  isComplete,
+  type LogEnd,
+  type Manifest,
+  manifestKey,
+  type Piece,
+  rangePrefixes,
+  sequenceOf,
+} from './manifest.ts'
 import { PieceIndex } from './pieces.ts'
 import type { BackupRepository } from './repository.ts'
 
@@ -42,18 +51,40 @@ export class Chain {
 
   /** The key of a lost object, if any: an unreadable manifest, or a piece that is missing from the listing. */
   async findLoss(repository: BackupRepository): Promise<string | undefined> {
-    const { storeId, sequence } = this
+    const { storeId } = this
     const manifests = [...this.manifests]
     const { unreadable } = await repository.history(
       storeId,
       manifests.map((one) => manifestKey(storeId, one.sequence)),
     )
-    const unseen = new Set(
-      manifests.flatMap(({ pieces }) => pieces.map((piece) => repository.pieceKey(storeId, piece))),
+    return (
+      unreadable[0]?.key ??
+      findLostPiece(
+        repository,
+        storeId,
+        manifests.flatMap(({ pieces }) => pieces),
+      )
     )
-    const prefix = rangePrefix(storeId, manifests[0]?.sequence ?? sequence, sequence)
-    for await (const key of repository.objects.list(prefix)) unseen.delete(key)
-    return unreadable[0]?.key ?? unseen.values().next().value
+  }
+
+  /** Like `findLoss`, but from listings alone. The chain must not change meanwhile. */
+  async findUnlisted(repository: BackupRepository): Promise<string | undefined> {
+    const { storeId, manifests, pieces } = this
+    const keys = new Set(await repository.manifestKeys(storeId))
+    // A backup by another process may have replaced some manifests.
+    const isOvertaken = [...keys].some((key) => sequenceOf(key) > this.sequence)
+    const expected = isOvertaken ? manifests.filter(isComplete) : manifests
+    // Only a file without its pieces shows that a manifest was lost before the chain was read.
+    const uncovered = this.newestComplete?.files.find((file) => pieces.cover(file).end < file.bytes)
+    return (
+      expected.map(({ sequence }) => manifestKey(storeId, sequence)).find((key) => !keys.has(key)) ??
+      (uncovered && fileName(uncovered)) ??
+      findLostPiece(
+        repository,
+        storeId,
+        manifests.flatMap((manifest) => manifest.pieces),
+      )
+    )
   }
 
   get newest(): Manifest | undefined {
@@ -91,6 +122,21 @@ export class Chain {
     this.manifests.push(manifest)
     this.sequence = manifest.sequence
   }
+}
+
+/** Resolves to the key of one of these pieces that the target does not list, if there is one. */
+export async function findLostPiece(
+  repository: BackupRepository,
+  storeId: string,
+  pieces: readonly Piece[],
+): Promise<string | undefined> {
+  if (pieces.length === 0) return undefined
+  const unseen = new Set(pieces.map((piece) => repository.pieceKey(storeId, piece)))
+  const sequences = pieces.map(({ sequence }) => sequence).sort((a, b) => a - b)
+  for (const prefix of rangePrefixes(storeId, sequences[0], sequences[sequences.length - 1])) {
+    for await (const key of repository.objects.list(prefix)) unseen.delete(key)
+  }
+  return unseen.values().next().value
 }
 
 export function continuation(disk: Disk, before: LogEnd, hold: FilesHold): Continuation {

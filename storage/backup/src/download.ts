@@ -16,6 +16,7 @@ import {
 import { backupErrors } from './errors.ts'
 import { seek, segmentsOf } from './log-parts.ts'
 import type { Piece } from './manifest.ts'
+import { retryMisses } from './miss.ts'
 import type { PlannedFile, RestorePlan } from './plan.ts'
 import { ReadResults } from './read-results.ts'
 import type { BackupRepository } from './repository.ts'
@@ -42,7 +43,7 @@ export async function download(first: RestorePlan, options: DownloadOptions): Pr
   for (let plan = first; ; ) {
     await prepareDirectory(plan, options)
     const isWhole = await new Download(plan, results, options).run()
-    const revised = plan.revise(results)
+    const revised = await retryMisses(() => plan.revise(results))
     if (isWhole && revised.base === plan.base) return plan
     plan = revised
   }

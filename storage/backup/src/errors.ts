@@ -20,6 +20,10 @@ export const backupErrors = defineErrors('backup', {
     retry: 'no',
     text: 'the log in {where} lacks the positions {first} to {last}; restore another point in time',
   },
+  lost: {
+    retry: 'later',
+    text: '{object} is no longer in {where}; the next full backup replaces it; check that the target is mounted, and that nothing else deletes from it',
+  },
   none: { retry: 'no', text: 'there is no backup in {where}' },
   no_such_store: { retry: 'no', text: 'there is no backup of {store} in {where}; it has {stores}' },
   which_store: {

@@ -10,6 +10,7 @@
 
 import type { HeldColdObject, HeldContents, HistoryStart } from '@orbitkv/engine'
 import type { LogPart } from './log-parts.ts'
+import type { Moment } from './plan.ts'
 
 export const formatVersion = 1
 
@@ -99,11 +100,15 @@ export interface Unreadable {
 }
 
 /** A store's readable and unreadable manifests, each in sequence order. */
-export interface History {
+export interface StoreBackups {
   readonly manifests: readonly Manifest[]
   readonly unreadable: readonly Unreadable[]
   /** The log with which later leaders have continued the store's archive. */
   readonly parts?: readonly LogPart[]
+  /** Present if `manifests` are only the newest. It returns those that a restore point needs, or throws a `Miss`. */
+  readonly around?: (moment: Moment) => StoreBackups
+  /** Present if the store may have further manifests. It returns all of them, or throws a `Miss`. */
+  readonly all?: () => StoreBackups
 }
 
 const malformed = 'it is not a manifest'
@@ -191,11 +196,14 @@ export function keyIdOf(pieceKey: string): string | undefined {
   return pieceKey.split('-')[5]
 }
 
-/** The longest common key prefix of the pieces that backups `first` to `last` copied. */
-export function rangePrefix(storeId: string, first: number, last: number): string {
-  const [one, other] = [sequencePrefix(storeId, first), sequencePrefix(storeId, last)]
-  const differs = [...one].findIndex((letter, index) => letter !== other[index])
-  return differs === -1 ? one : one.slice(0, differs)
+/** At most four key prefixes, which cover the pieces that backups `first` to `last` copied and few others. */
+export function rangePrefixes(storeId: string, first: number, last: number): string[] {
+  const openDigits = Math.max(1, Math.ceil(Math.log10((last - first + 1) / 3)))
+  const step = 10 ** openDigits
+  const prefixes: string[] = []
+  for (let sequence = first - (first % step); sequence <= last; sequence += step)
+    prefixes.push(dataPrefix(storeId) + digits(sequence).slice(0, -openDigits))
+  return prefixes
 }
 
 /** The sequence number in the key of a manifest or piece. */

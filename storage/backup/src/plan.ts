@@ -16,10 +16,10 @@ import {
   type CompleteManifest,
   fileId,
   fileName,
-  type History,
   isComplete,
   type Manifest,
   type Piece,
+  type StoreBackups,
   sequenceOf,
 } from './manifest.ts'
 import { PieceIndex } from './pieces.ts'
@@ -55,19 +55,26 @@ export interface RestorePlan {
 
 /**
  * Plans a restore to `moment`. Throws `backup.none`, `backup.not_covered`, `backup.missing`, or the read error of a
- * lost object that the restore needs.
+ * lost object that the restore needs. It asks for the store's other manifests only if the newest base fails.
  */
-export function planRestore(history: History, moment: Moment, where: string, results = new ReadResults()): RestorePlan {
-  const { manifests, unreadable } = history
+export function planRestore(
+  store: StoreBackups,
+  moment: Moment,
+  where: string,
+  results = new ReadResults(),
+): RestorePlan {
+  const backups = store.around?.(moment) ?? store
+  const { manifests, unreadable } = backups
   const bases = manifests.filter(isComplete).toReversed()
   let failure: Error | undefined
-  for (const base of bases) {
-    const log = holds(base.oldest, moment) ? logFor(history, base, moment) : undefined
+  const usable = bases.filter(({ oldest }) => holds(oldest, moment))
+  for (const base of backups.all ? usable.slice(0, 1) : usable) {
+    const log = logFor(backups, base, moment)
     if (log === undefined) continue
     const { taken, parts, gap } = log
     const last = furthest(taken)
-    assertNoneNewer(history, last, moment, where)
-    const files = gap ? backupErrors.log_gap({ ...gap, where }) : filesOf(history, base, taken, results, where)
+    assertNoneNewer(backups, last, moment, where)
+    const files = gap ? backupErrors.log_gap({ ...gap, where }) : filesOf(backups, base, taken, results, where)
     if (files instanceof Error) {
       failure ??= files
       continue
@@ -82,15 +89,16 @@ export function planRestore(history: History, moment: Moment, where: string, res
       coldObjects: manifests
         .filter(({ chain, sequence }) => chain === base.chain && sequence <= base.sequence)
         .flatMap(({ coldObjects = [] }) => coldObjects),
-      ...seenIn([history]),
-      revise: (known) => planRestore(history, moment, where, known),
+      ...seenIn([backups]),
+      revise: (known) => planRestore(backups, moment, where, known),
     }
   }
+  if (backups.all && usable.length > 0) return planRestore(backups.all(), moment, where, results)
   if (failure === undefined && unreadable.length === 0 && bases.length === 0) throw backupErrors.none({ where })
   throw (
     failure ??
     unreadable.at(-1)?.error ??
-    backupErrors.not_covered({ asked: describe(moment), where, ranges: ranges(manifests) })
+    backupErrors.not_covered({ asked: describeMoment(moment), where, ranges: ranges(manifests) })
   )
 }
 
@@ -105,7 +113,7 @@ export function planFork(parent: RestorePlan, fork: LogPart, own: readonly LogPa
   const { parts: later, gap, isCovered } = partsFor(own, fork.history, fork.end, moment)
   if (gap !== undefined) throw backupErrors.log_gap({ ...gap, where })
   if (after > last || (!isCovered && moment !== undefined && 'revision' in moment))
-    throw backupErrors.not_covered({ asked: describe(moment), where, ranges: 'no backup of its own' })
+    throw backupErrors.not_covered({ asked: describeMoment(moment), where, ranges: 'no backup of its own' })
   const shared = (parent.parts ?? []).filter((one) => one.after < after)
   const parts = [
     ...shared.map((one) => ({ ...one, last: Math.min(one.last, after) })),
@@ -122,13 +130,13 @@ export function endOf({ last, parts }: RestorePlan): LogBase {
 }
 
 /** Where each manifest and log part of a store ends. */
-export function endsOf({ manifests, parts = [] }: History): LogBase[] {
+export function endsOf({ manifests, parts = [] }: StoreBackups): LogBase[] {
   return [...manifests, ...parts].map(({ end }) => end)
 }
 
-export function seenIn(histories: readonly History[]): { revisionSeen: number; timeSeen: number } {
+export function seenIn(stores: readonly StoreBackups[]): { revisionSeen: number; timeSeen: number } {
   const none = { position: 0, revision: 0, time: 0 }
-  const newest = histories.flatMap(endsOf).reduce((best, end) => (end.revision > best.revision ? end : best), none)
+  const newest = stores.flatMap(endsOf).reduce((best, end) => (end.revision > best.revision ? end : best), none)
   return { revisionSeen: newest.revision, timeSeen: newest.time }
 }
 
@@ -139,13 +147,13 @@ export function reaches(end: Manifest['oldest'], moment: Moment): boolean {
 }
 
 /** Throws if an unreadable newer manifest may hold writes that belong to the restore point. */
-export function assertNoneNewer(history: History, last: Manifest, moment: Moment, where: string): void {
-  const newer = history.unreadable.find(({ key }) => sequenceOf(key) > (history.manifests.at(-1)?.sequence ?? 0))
+export function assertNoneNewer(backups: StoreBackups, last: Manifest, moment: Moment, where: string): void {
+  const newer = backups.unreadable.find(({ key }) => sequenceOf(key) > (backups.manifests.at(-1)?.sequence ?? 0))
   if (newer === undefined) return
   const knownUntil = Math.max(last.end.time, last.startedAt)
   if (moment !== undefined && ('revision' in moment || moment.time <= knownUntil)) return
   const remedy = `restore an earlier state with --at, up to ${new Date(knownUntil).toISOString()}`
-  const problem = `it cannot be read and may hold ${describe(moment)}; ${remedy}`
+  const problem = `it cannot be read and may hold ${describeMoment(moment)}; ${remedy}`
   throw backupErrors.damaged({ object: newer.key, where, problem }, newer.error)
 }
 
@@ -162,8 +170,12 @@ interface PlannedLog {
 }
 
 /** The manifests and log parts that lead from `base` to the restore point, or undefined if they do not reach it. */
-function logFor(history: History, base: Manifest, moment: Moment): (PlannedLog & { taken: Manifest[] }) | undefined {
-  const { manifests } = history
+function logFor(
+  backups: StoreBackups,
+  base: Manifest,
+  moment: Moment,
+): (PlannedLog & { taken: Manifest[] }) | undefined {
+  const { manifests } = backups
   const { taken, outcome } = manifestsFor(manifests, base, moment)
   if (outcome === 'covered' && taken.length === 1) return { taken, parts: [] }
   // The archives that were made while the base was being copied have lower numbers, but reach further. A new chain
@@ -177,7 +189,7 @@ function logFor(history: History, base: Manifest, moment: Moment): (PlannedLog &
   if (isNeeded) taken.splice(1, 0, ...beside)
   if (outcome === 'covered') return { taken, parts: [] }
   const { histories, end } = furthest(taken)
-  const rest = partsFor(history.parts ?? [], histories && historyOf(histories), end, moment)
+  const rest = partsFor(backups.parts ?? [], histories && historyOf(histories), end, moment)
   // If nothing extends past the restore point, the whole log gives the newest state, which also serves for a time after
   // the last known write. A later revision cannot be restored.
   const isNewest = outcome === 'ended' && (moment === undefined || 'time' in moment)
@@ -243,7 +255,7 @@ function manifestsFor(
  * or part of the log is missing.
  */
 function filesOf(
-  { manifests, unreadable }: History,
+  { manifests, unreadable }: StoreBackups,
   base: CompleteManifest,
   taken: readonly Manifest[],
   results: ReadResults,
@@ -308,7 +320,7 @@ function logFiles(manifests: readonly Manifest[], logStart: number): BackedUpFil
   return [...logs.values()].sort((a, b) => a.number - b.number)
 }
 
-function describe(moment: Moment): string {
+export function describeMoment(moment: Moment): string {
   if (moment === undefined) return 'the newest state'
   return 'revision' in moment ? `revision ${moment.revision}` : `the state of ${new Date(moment.time).toISOString()}`
 }

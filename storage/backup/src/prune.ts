@@ -9,9 +9,15 @@
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock } from '@orbitkv/runtime'
-import { dataPrefix, type Manifest, manifestKey, manifestPrefix, sequenceOf } from './manifest.ts'
+import { findLostPiece } from './chain.ts'
+import { StoreListing } from './listing.ts'
+import { dataPrefix, type Manifest, manifestKey, manifestPrefix, type StoreBackups, sequenceOf } from './manifest.ts'
+import { retryMisses } from './miss.ts'
 import { endOf, planRestore } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
+
+/** A server prunes after each full backup, so it searches every chain for unused pieces once that chain has ended. */
+const chainsSearched = 2
 
 export interface PruneOptions {
   readonly vault: BackupRepository
@@ -34,14 +40,14 @@ export interface PruneReport {
   readonly piecesRetained?: number
 }
 
-/** Deletes expired backups and unused pieces. If an unreadable manifest remains afterwards, throws its read error. */
+/** Deletes expired backups and unused pieces. If it has met an unreadable manifest that remains, throws its read error. */
 export async function pruneBackups(options: PruneOptions): Promise<PruneReport> {
   const { vault, clock, storeId, keepMs, keepFrom = clock.now() - keepMs, signal } = options
-  const { manifests, unreadable, parts = [] } = await vault.history(storeId)
+  const { manifests, unreadable, parts = [], unread } = await readEnds(vault, storeId, keepFrom, chainsSearched)
   const newer = unreadable.find(({ error }) => hasCode(error, 'backup.newer_format'))
   if (newer !== undefined) throw newer.error
   const oldestWanted = firstKept(manifests, await anchorsOf(vault, manifests, keepFrom))
-  const all = [...manifests.map(({ sequence }) => sequence), ...unreadable.map(({ key }) => sequenceOf(key))]
+  const all = [...manifests.map(({ sequence }) => sequence), ...unreadable.map(({ key }) => sequenceOf(key)), ...unread]
   all.sort((a, b) => a - b)
   const isStopped = (): boolean => signal?.aborted === true
   const removed = new Set<number>()
@@ -61,7 +67,9 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
   const needed = new Set(kept.flatMap(({ pieces }) => pieces.map((piece) => vault.pieceKey(storeId, piece))))
   // Pieces with a higher sequence number may belong to a backup in progress.
   const newest = kept.at(-1)?.sequence ?? 0
+  const unreadFrom = kept.findLast(({ sequence }) => sequence < unread[0])?.chain ?? 0
   const mayBeNeeded = (sequence: number): boolean => {
+    if (unreadFrom <= sequence && sequence <= (unread.at(-1) ?? -1)) return true
     const chainEnd =
       kept.find((one) => one.kind === 'full' && one.sequence > sequence)?.sequence ?? Number.POSITIVE_INFINITY
     return (
@@ -93,6 +101,34 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
   return { backupsRemoved: removed.size, piecesRemoved, backupsKept: all.length - removed.size, ...retained }
 }
 
+/**
+ * Reads a store's manifests up to the first that has not expired, its newest manifests, and its last `chainCount` chains.
+ * `unread` has the sequence numbers of the manifests in between.
+ */
+export async function readEnds(
+  repository: BackupRepository,
+  storeId: string,
+  keepFrom: number,
+  chainCount: number,
+): Promise<StoreBackups & { readonly unread: readonly number[] }> {
+  const listing = await StoreListing.read(repository, storeId)
+  let expiredCount = 0
+  return retryMisses(() => {
+    const { keys } = listing
+    const newestAt = listing.newest().manifests.at(-1)?.finishedAt ?? 0
+    for (; expiredCount < keys.length; expiredCount++) {
+      // A time after that of the newest manifest comes from a wrong clock, and expired backups may follow it.
+      const finishedAt = listing.at(expiredCount)?.finishedAt ?? keepFrom
+      if (keepFrom < finishedAt && finishedAt <= newestAt) break
+    }
+    let recent = keys.length
+    for (let count = 0; count < chainCount; count++) recent = listing.chainStart(recent - 1)
+    recent = Math.max(0, Math.min(recent, keys.length - 2))
+    const ends = listing.select([...keys.slice(0, expiredCount + 1), ...keys.slice(recent)])
+    return { ...ends, unread: keys.slice(expiredCount + 1, recent).map(sequenceOf) }
+  })
+}
+
 /** The full backups of one store that can replace older ones: they had ended by `keepFrom`, and none of their pieces is missing. */
 export async function anchorsOf(
   vault: BackupRepository,
@@ -100,11 +136,10 @@ export async function anchorsOf(
   keepFrom: number,
 ): Promise<Manifest[]> {
   const expired = manifests.filter(({ kind, finishedAt }) => kind === 'full' && finishedAt <= keepFrom)
-  if (expired.length === 0) return []
-  const { storeId } = expired[0]
-  const listed = new Set<string>()
-  for await (const key of vault.objects.list(dataPrefix(storeId))) listed.add(key)
-  return expired.filter(({ pieces }) => pieces.every((piece) => listed.has(vault.pieceKey(storeId, piece))))
+  const anchors: Manifest[] = []
+  for (const full of expired)
+    if ((await findLostPiece(vault, full.storeId, full.pieces)) === undefined) anchors.push(full)
+  return anchors
 }
 
 /** The sequence number of the oldest full backup to keep, or 0 to keep everything. */

@@ -14,7 +14,6 @@ import { type LogPart, parsePart, partsPrefix } from './log-parts.ts'
 import {
   dataPrefix,
   formatVersion,
-  type History,
   keyIdOf,
   type Manifest,
   manifestKey,
@@ -22,6 +21,7 @@ import {
   type Piece,
   pieceKey,
   problemOf,
+  type StoreBackups,
   sequenceOf,
   storeKey,
   type Unreadable,
@@ -89,13 +89,19 @@ export class BackupRepository {
    * Reads the manifests with the given keys, by default all of the store's. Damaged manifests are listed in the result.
    * Throws if the encryption key is wrong or the service is unreachable.
    */
-  async history(storeId: string, keys?: readonly string[]): Promise<History> {
+  async history(storeId: string, keys?: readonly string[]): Promise<StoreBackups> {
     const read = (key: string): Promise<Manifest> => this.readManifest(key)
     const { values, unreadable } = await readEach(keys ?? (await this.manifestKeys(storeId)), read)
     const locked = unreadable.find(({ error }) => isKeyError(error))
     if (locked !== undefined && values.length === 0 && !(await this.#hasKeyOf(storeId))) throw locked.error
     if (keys !== undefined) return { manifests: values, unreadable }
     return { manifests: values, unreadable: await this.#stillListed(unreadable), parts: await this.parts(storeId) }
+  }
+
+  /** Whether a store has the manifest with this number, or a later one that may have replaced it. Throws if the key is wrong. */
+  async hasReached(storeId: string, sequence: number): Promise<boolean> {
+    if ((await this.history(storeId, [manifestKey(storeId, sequence)])).manifests.length > 0) return true
+    return (await this.manifestKeys(storeId)).some((key) => sequenceOf(key) >= sequence)
   }
 
   async parts(storeId: string): Promise<LogPart[]> {
@@ -106,6 +112,15 @@ export class BackupRepository {
   async storesOf(member: SetMember): Promise<string[]> {
     const prefix = memberKey({ ...member, storeId: '' })
     return (await this.#keys(prefix)).map((key) => key.slice(prefix.length)).filter((id) => storeIdPattern.test(id))
+  }
+
+  /** The shard and store of each member record of a set, from one listing. */
+  async listMembers(set: string): Promise<Pick<SetMember, 'shard' | 'storeId'>[]> {
+    const prefix = `${setsPrefix}${set}-`
+    return (await this.#keys(prefix)).flatMap((key) => {
+      const match = /^(\d+)-([0-9a-f]{32})$/.exec(key.slice(prefix.length))
+      return match === null ? [] : { shard: Number(match[1]), storeId: match[2] }
+    })
   }
 
   /**

@@ -14,6 +14,8 @@ import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFi
 import { createRestoredCatalog } from '@orbitkv/tiering'
 import { appendParts, download } from './download.ts'
 import { backupErrors } from './errors.ts'
+import { StoreListing } from './listing.ts'
+import { retryMisses } from './miss.ts'
 import { type Moment, planRestore, type RestorePlan } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
 
@@ -67,7 +69,8 @@ export interface StagedRestore {
 export async function restore(options: RestoreOptions): Promise<RestoreReport> {
   const { vault, moment } = options
   const storeId = await pickStore(vault, options.storeId)
-  const plan = planRestore(await vault.history(storeId), moment, vault.where)
+  const listing = await StoreListing.read(vault, storeId)
+  const plan = await retryMisses(() => planRestore(listing.newest(), moment, vault.where))
   return (await stageRestore(plan, options)).finish()
 }
 

@@ -1,7 +1,7 @@
 /**
  * Scheduled backups for a server. By default it archives the log every minute, makes an incremental backup every hour and a
  * full one every day, and then prunes expired backups. Log archiving continues during a long copy. Failures are reported,
- * and retried in the next cycle.
+ * and retried in the next cycle. If the target has lost an object of the newest chain, a full backup follows at once.
  *
  * Between backups, a snapshot pins the last copied revision, so that compaction keeps the log after it. The pin lasts at
  * most `archiveLag`; otherwise an unreachable target or a slow copy would fill the disk. Writes made during a slow copy are
@@ -20,6 +20,10 @@ import type { BackupRepository } from './repository.ts'
 
 /** The fraction of the archive interval that one archive may take. */
 const archiveShare = 0.5
+/** The newest chain is compared with the target's listing once in this many archive intervals. */
+export const cyclesPerCheck = 3
+/** If the target loses this many replacements in a row, the next one waits for the schedule. */
+const replacementsMax = 2
 
 export interface ScheduleSource extends BackupSource {
   snapshot(options: { readonly name: string }): { close(): void }
@@ -45,6 +49,8 @@ export interface ScheduleOptions {
   readonly onWaiting?: (isWaiting: boolean) => void
   /** Told when the target has all writes up to a revision and a time. */
   readonly onArchived?: (revision: number, time: number) => void
+  /** Told of each comparison of the newest chain with the target, and of a lost object if there is one. */
+  readonly onChecked?: (chain: Chain, lost: string | undefined) => Promise<void>
   /** Resolves to the start of the retention period, which other shards may extend. Default: that of `config`. */
   readonly keepFrom?: () => Promise<number>
 }
@@ -68,6 +74,9 @@ export class BackupSchedule {
   /** When the last full or incremental backup started. `#copiedAt` is when the log was last copied. */
   #copyBegunAt = 0
   #copiedAt: number
+  #cyclesUntilCheck = 0
+  /** The full backups whose chains have lost an object, since the last check that passed. */
+  readonly #brokenChains = new Set<number | undefined>()
   /** The error message of the last attempt, or empty if it succeeded. */
   failure = ''
   /**
@@ -176,7 +185,19 @@ export class BackupSchedule {
         if (clock.now() - this.#copiedAt > config.archiveLag) this.#release()
         throw error
       }
+      if (--this.#cyclesUntilCheck <= 0) await this.#mutex.run(() => this.#check())
     })
+  }
+
+  async #check(): Promise<void> {
+    const chain = this.#chain
+    if (chain === undefined) return
+    const lost = await chain.findUnlisted(this.#options.vault)
+    if (lost === undefined) {
+      this.#brokenChains.clear()
+      this.#cyclesUntilCheck = cyclesPerCheck
+    } else if (this.#brokenChains.size < replacementsMax) this.#brokenChains.add(chain.newestFull?.sequence)
+    await this.#options.onChecked?.(chain, lost)
   }
 
   async #copy(kind: BackupKind): Promise<BackupReport> {
@@ -224,6 +245,7 @@ export class BackupSchedule {
     const { newestFull, newestComplete } = this.#chain
     const now = clock.now()
     if (newestFull === undefined || now - newestFull.startedAt >= config.fullEvery) return 'full'
+    if (this.#brokenChains.has(newestFull.sequence)) return 'full'
     if (newestComplete === undefined || now - newestComplete.startedAt >= config.incrementalEvery) return 'incremental'
     return undefined
   }

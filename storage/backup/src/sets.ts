@@ -6,12 +6,13 @@
  * member for each replica that has led it.
  */
 
+import { OrbitError } from '@orbitkv/base'
 import type { HistoryStart } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
 import { historyOf, type LogPart } from './log-parts.ts'
-import type { History, Manifest, Unreadable } from './manifest.ts'
+import type { Manifest, StoreBackups, Unreadable } from './manifest.ts'
 import { assertNoneNewer, endsOf, type Moment, planRestore, type RestorePlan, reaches, seenIn } from './plan.ts'
-import { anchorsOf } from './prune.ts'
+import { anchorsOf, readEnds } from './prune.ts'
 import type { BackupRepository } from './repository.ts'
 
 export interface SetMember {
@@ -55,7 +56,7 @@ export function isMember(value: unknown, key: string): value is SetMember {
 }
 
 /** The backups of one replica, as seen from a restore point. */
-interface Candidate extends History {
+interface Candidate extends StoreBackups {
   /** The histories that had started at the restore point. */
   readonly started: readonly HistoryStart[]
   /** The replica abandoned the history of the restore point here. */
@@ -64,11 +65,7 @@ interface Candidate extends History {
   readonly revision: number
 }
 
-/**
- * Plans the restore of one shard from the backups of its replicas. It follows the history that the shard was in at the
- * restore point, however far an abandoned one reaches. `unreadable` and `parts` have the unreadable manifests and the
- * log parts of each replica.
- */
+/** Like `planReplicas`, with a list of each replica's manifests, unreadable manifests and log parts. */
 export function planShard(
   replicas: readonly (readonly Manifest[])[],
   moment: Moment,
@@ -76,13 +73,18 @@ export function planShard(
   unreadable: readonly (readonly Unreadable[])[] = [],
   parts: readonly (readonly LogPart[])[] = [],
 ): RestorePlan {
-  const histories = replicas.map((manifests, index) => ({
-    manifests,
-    unreadable: unreadable[index] ?? [],
-    parts: manifests.length > 0 ? (parts[index] ?? []) : [],
-  }))
-  const all = histories.map((history) => candidateOf(history, moment)).flatMap(withAbandonedParts)
-  const positionOf = ({ manifests }: History): number => Math.max(0, ...manifests.map(({ end }) => end.position))
+  const stores = replicas.map((manifests, i) => ({ manifests, unreadable: unreadable[i] ?? [], parts: parts[i] ?? [] }))
+  return planReplicas(stores, moment, where)
+}
+
+/**
+ * Plans the restore of one shard from the backups of its replicas. It follows the history that the shard was in at the
+ * restore point, however far an abandoned one reaches.
+ */
+export function planReplicas(stores: readonly StoreBackups[], moment: Moment, where: string): RestorePlan {
+  const backedUp = stores.map((store) => (store.manifests.length > 0 ? store : { ...store, parts: [] }))
+  const all = backedUp.map((store) => candidateOf(store, moment)).flatMap(withAbandonedParts)
+  const positionOf = ({ manifests }: StoreBackups): number => Math.max(0, ...manifests.map(({ end }) => end.position))
   const newestFirst = all
     .filter((one) => !all.some((other) => supersedes(other.started, one.started)))
     .sort((a, b) => b.revision - a.revision || Number(!b.parting) - Number(!a.parting) || positionOf(b) - positionOf(a))
@@ -91,37 +93,41 @@ export function planShard(
     (one) => endsOf(one).some((end) => reaches(end, moment)) && (!one.parting || reaches(one.parting, moment)),
   )
   let failure: unknown
-  for (const history of reaching.length > 0 ? reaching : [newestFirst[0] ?? { manifests: [], unreadable: [] }]) {
+  for (const store of reaching.length > 0 ? reaching : [newestFirst[0] ?? { manifests: [], unreadable: [] }]) {
     try {
-      const plan = planRestore(history, moment, where)
+      const plan = planRestore(store, moment, where)
       for (const other of all) assertNoneNewer(other, plan.last, moment, where)
       return { ...plan, ...seenIn(all) }
     } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
       failure ??= error
     }
   }
   throw failure
 }
 
-function candidateOf(history: History, moment: Moment): Candidate {
-  const recorded = history.manifests.findLast(({ histories }) => histories !== undefined)?.histories ?? []
+function candidateOf(store: StoreBackups, moment: Moment): Candidate {
+  const recorded = store.manifests.findLast(({ histories }) => histories !== undefined)?.histories ?? []
   const starts = recorded.filter(({ keepsPositions }) => !keepsPositions)
   const isLater = ({ revision, time }: HistoryStart): boolean =>
     moment !== undefined && ('revision' in moment ? revision > moment.revision : time > moment.time)
   const count = starts.findLastIndex((start) => !isLater(start)) + 1
   const parting = starts[count]?.parent
-  const revision = parting?.revision ?? endsOf(history).reduce((most, end) => Math.max(most, end.revision), -1)
-  return { ...history, started: starts.slice(0, count), parting, revision }
+  const revision = parting?.revision ?? endsOf(store).reduce((most, end) => Math.max(most, end.revision), -1)
+  return { ...store, started: starts.slice(0, count), parting, revision }
 }
 
 /** Other leaders may have continued a replica's archive beyond the point from which that replica was later recovered. */
 function withAbandonedParts(candidate: Candidate): Candidate[] {
   const { started, parting } = candidate
   const current = historyOf(started)
-  const manifests = candidate.manifests.filter(({ histories = [] }) => historyOf(histories) <= current)
   const parts = candidate.parts?.filter(({ history }) => history === current) ?? []
   const revision = parts.reduce((most, { end }) => Math.max(most, end.revision), 0)
-  if (parting === undefined || revision <= parting.revision || manifests.length === 0) return [candidate]
+  if (parting === undefined || revision <= parting.revision) return [candidate]
+  const manifests = (candidate.all?.() ?? candidate).manifests.filter(
+    (one) => historyOf(one.histories ?? []) <= current,
+  )
+  if (manifests.length === 0) return [candidate]
   return [candidate, { manifests, unreadable: [], parts, started, parting: undefined, revision }]
 }
 
@@ -144,21 +150,22 @@ export async function removeSuperseded(
   members: readonly SetMember[],
   keepFrom: number,
 ): Promise<SetMember[]> {
-  const histories = await Promise.all(members.map(({ storeId }) => vault.history(storeId)))
-  const manifests = histories.map((history) => history.manifests)
+  if (members.length < 2) return [...members]
+  const stores = await Promise.all(members.map(({ storeId }) => readEnds(vault, storeId, keepFrom, 0)))
+  const manifests = stores.map((store) => store.manifests)
   const anchors = (await Promise.all(manifests.map((own) => anchorsOf(vault, own, keepFrom)))).flat()
   const anchorAt = Math.max(0, ...anchors.map(({ startedAt }) => startedAt))
   const anchor = anchors.find(({ startedAt }) => startedAt === anchorAt)
-  const { revisionSeen } = seenIn(histories.filter((_, index) => members[index].storeId === anchor?.storeId))
+  const { revisionSeen } = seenIn(stores.filter((_, index) => members[index].storeId === anchor?.storeId))
   const remaining: SetMember[] = []
   for (const [index, member] of members.entries()) {
     const own = manifests[index]
     // A member without a manifest may be making its first backup, and an unreadable manifest may be a recent one.
-    const isUncertain = own.length === 0 || histories[index].unreadable.length > 0
+    const isUncertain = own.length === 0 || stores[index].unreadable.length > 0
     // The log that was archived beside the anchor is needed until the anchor's own chain has it.
-    const { parts = [] } = histories[index]
+    const { parts = [] } = stores[index]
     const isAhead = parts.some(({ end }) => end.revision > revisionSeen || end.time >= keepFrom)
-    if (own.length === 0 && histories[index].unreadable.length === 0 && !isAhead)
+    if (own.length === 0 && stores[index].unreadable.length === 0 && !isAhead)
       for (const { key } of parts.toSorted((a, b) => b.after - a.after)) await tryDelete(vault.objects, key)
     const isNeeded = isUncertain || isAhead || own.some(({ finishedAt }) => finishedAt >= anchorAt)
     if (isNeeded || !(await vault.removeStore(member.storeId))) remaining.push(member)

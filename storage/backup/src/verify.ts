@@ -6,7 +6,7 @@ import { forEachConcurrently, messageOf } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
 import { backupErrors } from './errors.ts'
 import { readPart } from './log-parts.ts'
-import { fileId, fileName, type History, isComplete, type Manifest, manifestKey, type Piece } from './manifest.ts'
+import { fileId, fileName, isComplete, type Manifest, manifestKey, type Piece, type StoreBackups } from './manifest.ts'
 import { planRestore } from './plan.ts'
 import { isKeyError, isLoss, ReadResults } from './read-results.ts'
 import type { BackupRepository } from './repository.ts'
@@ -47,15 +47,15 @@ export async function verifyBackups(
   storeId: string,
   progress: Progress = () => {},
 ): Promise<BackupVerifyReport> {
-  const piecesOf = ({ manifests }: History): Map<string, Piece> =>
+  const piecesOf = ({ manifests }: StoreBackups): Map<string, Piece> =>
     new Map(manifests.flatMap((one) => one.pieces.map((piece) => [repository.pieceKey(storeId, piece), piece])))
   const listed = await repository.history(storeId)
   const { parts = [] } = listed
   if (isEmpty(listed) && parts.length === 0) throw backupErrors.none({ where: repository.where })
   const results = await readPieces(repository, storeId, [...piecesOf(listed).values()], progress)
-  const history = await withoutPruned(repository, storeId, listed)
-  const { manifests, unreadable } = history
-  const pieces = piecesOf(history)
+  const backups = await withoutPruned(repository, storeId, listed)
+  const { manifests, unreadable } = backups
+  const pieces = piecesOf(backups)
   const faults = unreadable.map(({ key, error }) => ({ object: key, file: '', problem: error.message }))
   for (const [object, piece] of pieces) {
     const loss = results.lossOf(piece)
@@ -72,7 +72,7 @@ export async function verifyBackups(
   })
   const lost: number[] = []
   for (const [index, manifest] of manifests.entries()) {
-    const problem = whyLost(history, manifest, manifests[index - 1], results, repository.where)
+    const problem = whyLost(backups, manifest, manifests[index - 1], results, repository.where)
     if (problem === undefined) continue
     lost.push(manifest.sequence)
     if (faults.every((fault) => fault.problem !== problem))
@@ -90,21 +90,25 @@ export async function verifyBackups(
   }
 }
 
-function isEmpty({ manifests, unreadable }: History): boolean {
+function isEmpty({ manifests, unreadable }: StoreBackups): boolean {
   return manifests.length + unreadable.length === 0
 }
 
 /**
- * Drops the backups that a running server has pruned since `history` was read, whose missing objects are not damage.
+ * Drops the backups that a running server has pruned since `backups` was read, whose missing objects are not damage.
  * If none is left, all are kept, so that a verification never passes without having checked a backup.
  */
-async function withoutPruned(repository: BackupRepository, storeId: string, history: History): Promise<History> {
+async function withoutPruned(
+  repository: BackupRepository,
+  storeId: string,
+  backups: StoreBackups,
+): Promise<StoreBackups> {
   const keys = new Set(await repository.manifestKeys(storeId))
   const left = {
-    manifests: history.manifests.filter(({ sequence }) => keys.has(manifestKey(storeId, sequence))),
-    unreadable: history.unreadable.filter(({ key }) => keys.has(key)),
+    manifests: backups.manifests.filter(({ sequence }) => keys.has(manifestKey(storeId, sequence))),
+    unreadable: backups.unreadable.filter(({ key }) => keys.has(key)),
   }
-  return isEmpty(left) ? history : left
+  return isEmpty(left) ? backups : left
 }
 
 async function readPieces(
@@ -138,16 +142,16 @@ async function readPieces(
  * revision, and of the first revision after the preceding backup.
  */
 function whyLost(
-  history: History,
+  backups: StoreBackups,
   manifest: Manifest,
   previous: Manifest | undefined,
   results: ReadResults,
   where: string,
 ): string | undefined {
   // An archive that was made beside an incremental backup relies on the pieces which that one has inherited.
-  const next = history.manifests.find((one) => isComplete(one) && one.sequence >= manifest.sequence)
+  const next = backups.manifests.find((one) => isComplete(one) && one.sequence >= manifest.sequence)
   const last = next?.kind === 'incremental' && next.end.position < manifest.end.position ? next : manifest
-  const upToIt = { ...history, manifests: history.manifests.filter(({ sequence }) => sequence <= last.sequence) }
+  const upToIt = { ...backups, manifests: backups.manifests.filter(({ sequence }) => sequence <= last.sequence) }
   const first = manifest.follows ? (previous?.end.revision ?? Number.POSITIVE_INFINITY) + 1 : manifest.oldest.revision
   try {
     for (const revision of first < manifest.oldest.revision

@@ -9,7 +9,7 @@
 import { Mutex, OrbitError } from '@orbitkv/base'
 import { lastLoggedRevision, replicationErrors, type SalvagedCopy } from '@orbitkv/replication'
 import type { ClusterClient } from '../client.ts'
-import type { NodeOptions } from '../options.ts'
+import type { CutRequest, NodeOptions } from '../options.ts'
 import { copyWhole } from '../split/whole-copy.ts'
 import type { Supervisor } from '../supervisor.ts'
 import type { Workers } from '../workers.ts'
@@ -29,7 +29,7 @@ export interface CopiesOptions extends Pick<NodeOptions, 'nodeId' | 'path' | 'st
 
 export function serveCopies(options: CopiesOptions): void {
   const { client, workers } = options
-  const shardOf = ([shard]: readonly [number, unknown]): number => shard
+  const shardOf = ([shard]: readonly [number, ...unknown[]]): number => shard
   const mutex = new Mutex()
   workers.handleShard<[number, { dryRun: boolean }]>('salvage', shardOf, ([shard, { dryRun }]) =>
     salvage(options, shard, dryRun),
@@ -37,9 +37,14 @@ export function serveCopies(options: CopiesOptions): void {
   workers.handleShard('backup-point', Number, (shard: number) =>
     options.backups?.newest(client.peers.name.cluster!, shard, client.metadata.cluster?.slots),
   )
+  workers.handleShard<CutRequest>(
+    'backup-cut',
+    ({ shards }) => shards[0],
+    (request) => options.backups?.cut?.(client.peers.name.cluster!, request, client.metadata.cluster?.slots),
+  )
   // A command that is run again waits for the download of the first.
-  workers.handleShard<[number, RestartSource]>('restart', shardOf, ([shard, source]) =>
-    mutex.run(() => restart(options, shard, source)),
+  workers.handleShard<[number, RestartSource, number?]>('restart', shardOf, ([shard, source, revision]) =>
+    mutex.run(() => restart(options, shard, source, revision)),
   )
 }
 
@@ -65,13 +70,18 @@ async function salvage({ supervisors }: CopiesOptions, shard: number, dryRun: bo
  * The shard's record must name this node, or the supervisor would delete the replica. To restore, the node must have
  * answered `backup-point` with a backup.
  */
-async function restart(options: CopiesOptions, shard: number, source: RestartSource): Promise<SalvagedCopy> {
+async function restart(
+  options: CopiesOptions,
+  shard: number,
+  source: RestartSource,
+  cutAt?: number,
+): Promise<SalvagedCopy> {
   const { client, storage } = options
   await client.metadata.refresh()
   const supervisor = options.supervise(shard)
   await supervisor.open()
   const path = `${options.path}/replicas/${shard}/restoring`
-  if (source === 'backup') await options.backups!.restore(client.config.id, shard, path, client.config.slots)
+  if (source === 'backup') await options.backups!.restore(client.config.id, shard, path, client.config.slots, cutAt)
   else {
     await storage.remove(path)
     if (source === 'nothing') await (await storage.open(shard, path, true)).close()

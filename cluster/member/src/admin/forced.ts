@@ -43,6 +43,8 @@ export interface ForcedPlan {
   readonly revisionLogged?: number
   /** What is lost, in words. */
   readonly losses: readonly string[]
+  /** The shards that are not cut together with this one, so that a transaction with them may stay half applied. */
+  readonly tornWith?: readonly number[]
   /** The newest backup, if it reaches further than the source. */
   readonly backup?: ShardPoint | undefined
   /** Why no backup was found. A target that is wrong, or is not mounted, looks like one without backups. */

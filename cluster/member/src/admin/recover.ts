@@ -5,7 +5,7 @@
  * effect, since that would have fenced one of them.
  *
  * Invariants:
- * 1. Each shard is decided alone. One that cannot be recovered keeps no other down.
+ * 1. Each shard's source is chosen alone. A shard that cannot be recovered keeps no other down.
  * 2. Such a shard has a record before the cluster has one. Otherwise a node would create it empty.
  * 3. A shard that has yet to begin, because it is on standby or being restored, is left as it is.
  * 4. No shard is forced while one of its voters is alive and has not been heard.
@@ -21,6 +21,7 @@ import { type ClusterClient, isStandby, voterNodes } from '../client.ts'
 import type { NodeDescription } from '../description.ts'
 import { clusterErrors } from '../errors.ts'
 import type { NewSource } from './copies.ts'
+import { cutTogether } from './cut-together.ts'
 import { type Discovery, discover } from './discover.ts'
 import { type ForcedPlan, type ForcedStart, type LostShard, planForcedStart } from './forced.ts'
 import { planInheritance } from './inherit.ts'
@@ -239,6 +240,14 @@ async function planForced(
     if ('plan' in start) starts.set(decision, start)
     else lost.push(start)
   }
+  const { shards } = new SlotMap(survey.config.slots)
+  const recovered = new Map<number, number>()
+  for (const { id, action, stored } of decisions) {
+    if (action !== 'forced' && sources?.get(id) === 'backup' && shards.includes(id))
+      recovered.set(id, stored?.forcedRevision ?? 0)
+  }
+  const together = await cutTogether({ client, nodes, shards, recovered }, [...starts.values()])
+  for (const [index, decision] of [...starts.keys()].entries()) starts.set(decision, together[index])
   if (starts.size > 0) await onForced?.(Array.from(starts.values(), ({ plan }) => plan))
   if (lost.length > 0) await onLost?.(lost)
   return { starts, lost }

@@ -155,12 +155,17 @@ function withBackups(
 ): Pick<ClusterStatus, 'shards' | 'restorableUpTo'> {
   const isReported = versionOfCluster(config) >= clusterVersions.fifth && !isStandby(config)
   if (!isReported || ![...conditions.values()].some(({ hasBackups }) => hasBackups)) return { shards }
+  const problems = new Map<number, string>()
+  for (const [node, { replicas }] of conditions) {
+    for (const [id, { backupProblem, role }] of replicas)
+      if (backupProblem && (role === 'leader' || !problems.has(id))) problems.set(id, `on ${node}, ${backupProblem}`)
+  }
   const timeOf = ({ id, leader = '' }: ShardStatus): number | undefined =>
-    conditions.get(leader)?.replicas.get(id)?.restorableUpTo
+    problems.has(id) ? 0 : conditions.get(leader)?.replicas.get(id)?.restorableUpTo
   const withProblem = (shard: ShardStatus): ShardStatus => {
     if (conditions.get(shard.leader ?? '')?.hasBackups === false)
       return { problem: `it is not backed up, because backup.target is not set on ${shard.leader}`, ...shard }
-    return timeOf(shard) === 0 ? { problem: 'it has no known backup yet', ...shard } : shard
+    return timeOf(shard) === 0 ? { problem: problems.get(shard.id) ?? 'it has no known backup yet', ...shard } : shard
   }
   return { shards: shards.map(withProblem), restorableUpTo: Math.min(...shards.map((shard) => timeOf(shard) ?? 0)) }
 }

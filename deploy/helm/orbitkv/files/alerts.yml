@@ -170,6 +170,7 @@ groups:
         expr: |
           max by (namespace, job) (
             orbit_backup_age_seconds > on (namespace, job, instance) group_left orbit_alert_threshold{signal="backup_age"}
+            or (orbit_backup_incomplete == 1) * Inf
             or ((orbit_shard_leader == 1) * Inf unless on (namespace, job, shard) orbit_backup_age_seconds)
               and on (namespace, job) orbit_backup_age_seconds)
         for: 5m

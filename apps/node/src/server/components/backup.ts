@@ -58,7 +58,8 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.onStop(() => Promise.all(Array.from(services.values(), (one) => stopService(worker, one, lastArchiveMs))))
   host.register({ name: backupServiceName(0), start: startService })
   for (const id of serviceShards) host.register({ name: backupServiceName(id), shard: id, start: startService })
-  for (const id of [0, ...serviceShards]) host.register(unarchivedLogService(id, () => scheduleConfig(config)))
+  for (const id of [0, ...serviceShards])
+    host.register(unarchivedLogService(id, () => scheduleConfig(config), repository))
   const logs = (): UnarchivedLog[] =>
     host.shards.flatMap((shard) => (shard.service(unarchivedLogName(shard.id)) as UnarchivedLog | undefined) ?? [])
   worker.shared(jobs).backUp = async (kind) => ({
@@ -117,8 +118,10 @@ async function stopService(worker: WorkerContext, service: BackupService, timeou
 }
 
 function metricsOf(services: readonly BackupService[], logs: readonly UnarchivedLog[]): Family[] {
-  // Followers report for a leader that has no backup target.
-  const reported = logs.filter(({ shard, isNeglected }) => shard.role === 'leader' || isNeglected)
+  // Followers report for a leader that has no backup target, or another than theirs.
+  const reported = logs.filter(
+    ({ shard, isNeglected, backupProblem }) => shard.role === 'leader' || isNeglected || backupProblem,
+  )
   const ofLogs = (valueOf: (log: UnarchivedLog) => number): Family['samples'] =>
     reported.map((log) => ({ labels: { shard: String(log.shard.id) }, value: valueOf(log) }))
   const samples = (valueOf: (service: BackupService) => number): Family['samples'] =>
@@ -133,6 +136,11 @@ function metricsOf(services: readonly BackupService[], logs: readonly Unarchived
       'orbit_backup_restorable_timestamp_seconds',
       'The backup target has every write of the shard before this Unix time. It is 0 while no backup is known.',
       ofLogs(({ progress }) => progress.restorableUpTo / 1000),
+    ),
+    gauge(
+      'orbit_backup_incomplete',
+      "1 if this node's backup target has lost an object of the newest backup, or lacks what another node has written.",
+      ofLogs(({ backupProblem }) => Number(backupProblem !== undefined)),
     ),
     gauge(
       'orbit_backup_working',

@@ -61,7 +61,7 @@ function sourcesOf({ args }: Context): Map<number, NewSource> {
 }
 
 function planLines(plan: ForcedPlan, isAccepted: boolean): string[] {
-  const { id, source, node, losses, parent, revisionLogged, noBackupReason } = plan
+  const { id, source, node, losses, parent, revisionLogged, noBackupReason, tornWith } = plan
   const start = {
     replica: `from the copy on ${node}, at ${pointText(plan)}`,
     backup: `from its backup, at ${pointText(plan)}, on ${node}`,
@@ -74,6 +74,11 @@ function planLines(plan: ForcedPlan, isAccepted: boolean): string[] {
       ? []
       : [`  It also keeps the rest of that log, up to revision ${revisionLogged}.`]),
     ...losses.map((loss) => `  lost: ${loss}`),
+    ...(tornWith === undefined
+      ? []
+      : [
+          `  Its transactions with shard ${tornWith.join(', ')} may stay half applied, because they are not cut together.`,
+        ]),
     ...(source === 'nothing' || id >= serviceShardMin
       ? []
       : [

@@ -1,0 +1,56 @@
+/**
+ * Finds the time from which a running shard must keep its backups.
+ *
+ * The answer depends on the backups of all shards, so the leader of shard 0 works it out once for all of them. An answer
+ * for an earlier time keeps more, and may therefore be reused.
+ */
+
+import type { SetMember } from '@orbitkv/backup'
+import { hour } from '@orbitkv/base'
+import { type Shard, unarchivedLogName } from '@orbitkv/shard'
+import { listSetOf, pickSet } from './catalog.ts'
+import { Lineage } from './lineage.ts'
+import { neededFrom, pathsOfBranches, usedFrom } from './prune.ts'
+import type { BackupTarget } from './target.ts'
+
+export interface RetentionRequest {
+  readonly set: string
+  readonly keepFrom: number
+}
+
+export interface Retention {
+  /** By directory. */
+  readonly neededFrom: Readonly<Record<string, number>>
+}
+
+/** An answer is reused for a tenth of the retention period, and at most for this long. */
+const reuseMsMax = hour
+const lastAnswers = new WeakMap<BackupTarget, RetentionRequest & { readonly answer: Promise<Retention> }>()
+
+export function retentionIn(target: BackupTarget, { set, keepFrom }: RetentionRequest): Promise<Retention> {
+  const last = lastAnswers.get(target)
+  if (last?.set === set && last.keepFrom === keepFrom) return last.answer
+  const answer = pickSet(target, set).then(async (found) => ({ neededFrom: await neededFrom(target, found, keepFrom) }))
+  lastAnswers.set(target, { set, keepFrom, answer })
+  answer.catch(() => lastAnswers.delete(target))
+  return answer
+}
+
+export async function keepFromOf(
+  { clock, router }: Shard,
+  target: BackupTarget,
+  member: SetMember,
+  keepMs: number,
+): Promise<number> {
+  const stepMs = Math.min(reuseMsMax, Math.ceil(keepMs / 10) || 1)
+  const request = { set: member.set, keepFrom: Math.floor((clock.now() - keepMs) / stepMs) * stepMs }
+  // Shard 0 may be down, lack a target or run an earlier release. This worker then finds the answer, or the error, itself.
+  const reply = await router
+    .call<Partial<Retention>>(0, unarchivedLogName(0), request, { idempotent: true })
+    .catch(() => undefined)
+  const shared = reply?.value.neededFrom ?? (await retentionIn(target, request)).neededFrom
+  // This shard may have been recovered since that answer was found.
+  const lineage = new Lineage(target, await listSetOf(target.top, member))
+  const paths = await pathsOfBranches(lineage, member.shard, request.keepFrom)
+  return usedFrom(paths, target.at(member.directory).where, shared[member.directory] ?? request.keepFrom)
+}
