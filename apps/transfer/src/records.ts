@@ -10,7 +10,7 @@ import { KiB } from '@orbitkv/base'
 import { counted } from '@orbitkv/base/text'
 import { cliErrors } from './errors.ts'
 import { CsvParser } from './formats/csv.ts'
-import { csvDialect, type DialectFlags, isBlankRow, jsonLayout, newlineOf } from './formats/dialect.ts'
+import { csvDialect, type DialectFlags, findColumn, isBlankRow, jsonLayout, newlineOf } from './formats/dialect.ts'
 import { JsonStreamParser } from './formats/json-stream.ts'
 import {
   csvMapping,
@@ -65,6 +65,8 @@ export interface RecordReaderOptions extends DialectFlags {
   readonly format: Format
   readonly mapping: MappingFlags
   readonly valueBytesMax: number | undefined
+  /** For a typed keyspace: returns the key to store, or why the record is rejected. */
+  readonly fitKey?: ((key: Uint8Array, isEncoded: boolean) => Uint8Array | string) | undefined
 }
 
 export class RecordReader {
@@ -140,9 +142,12 @@ export class RecordReader {
     if (step === undefined) return undefined
     this.#records++
     if ('problem' in step) return step
-    const { entry, line, raw } = step
+    const { line, raw } = step
+    const key = this.#options.fitKey?.(step.entry.key, this.#lines.hasEncodedKeys)
+    if (typeof key === 'string') return { problem: key, line, column: 1, raw }
+    const entry = key === undefined ? step.entry : { ...step.entry, key }
     const problem = entryProblem(entry, this.#options.valueBytesMax)
-    return problem === undefined ? step : { problem, line, column: 1, raw }
+    return problem === undefined ? { ...step, entry } : { problem, line, column: 1, raw }
   }
 
   /** Reads a block; false at the end of the file. */
@@ -191,6 +196,8 @@ async function fill(window: Window, blocks: AsyncIterator<Uint8Array>): Promise<
 type Mapped = { readonly entry: Entry; readonly line: number; readonly raw: Uint8Array } | Problem
 
 interface Findings {
+  /** Whether the file has the form of an export. */
+  readonly hasEncodedKeys: boolean
   readonly notes: readonly string[]
   readonly unused: ReadonlySet<string>
 }
@@ -250,7 +257,12 @@ function openJson({ mapping, valueBytesMax = 0 }: RecordReaderOptions, window: W
       ? new NdjsonParser(line, newline, valuesMax)
       : new JsonStreamParser({ line, newline, valuesMax, isArray: layout === 'array', isResumed })
   const unused = new Set<string>()
-  return bind(parser(1, false), (line) => parser(line, true), ndjsonMapping(mapping, unused), { notes: [], unused })
+  const hasEncodedKeys = (mapping.key ?? mapping.keyTemplate) === undefined
+  return bind(parser(1, false), (line) => parser(line, true), ndjsonMapping(mapping, unused), {
+    notes: [],
+    unused,
+    hasEncodedKeys,
+  })
 }
 
 async function openCsv(
@@ -295,5 +307,7 @@ async function openCsv(
     notes.push(`skipped ${counted(headerLine - 1, 'line')} above the header; --header-line overrides this`)
   if (options.delimiter === undefined && delimiter !== ',')
     notes.push(`the delimiter is ${JSON.stringify(delimiter)}; --delimiter overrides this`)
-  return bind(parser, (line) => new CsvParser(delimiter, line, newline), mapRow, { notes, unused })
+  const hasEncodedKeys =
+    (mapping.key ?? mapping.keyTemplate) === undefined && findColumn(header.record, 'encoding') >= 0
+  return bind(parser, (line) => new CsvParser(delimiter, line, newline), mapRow, { notes, unused, hasEncodedKeys })
 }

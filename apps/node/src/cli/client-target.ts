@@ -32,14 +32,14 @@ export class ClientTarget implements Target {
   keysLeftOut = 0
   readonly #client: Client
   readonly #clock: Clock
-  readonly #keyspace: TargetKeyspace | undefined
+  readonly keyspace: TargetKeyspace | undefined
   #lastWrite: Promise<unknown> = Promise.resolve()
 
   constructor(client: Client, label: string, clock: Clock, keyspace?: TargetKeyspace) {
     this.#client = client
     this.label = label
     this.#clock = clock
-    this.#keyspace = keyspace
+    this.keyspace = keyspace
   }
 
   get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -55,7 +55,7 @@ export class ClientTarget implements Target {
   }
 
   async *pages({ limit: left = Infinity, withExpiry: _, ...range }: ScanRange): AsyncGenerator<Entries> {
-    const { name: keyspace, keyCodec } = this.#keyspace ?? {}
+    const { name: keyspace, keyCodec } = this.keyspace ?? {}
     for (let cursor: string | null | undefined; left > 0 && cursor !== null; ) {
       const query = { ...range, keyspace, keyCodec, cursor, limit: Math.min(left, pageEntriesMax) }
       const page: JsonPage = await this.#client.api.read({ method: 'GET', path: '/v1/kv', query })
@@ -103,7 +103,7 @@ export class ClientTarget implements Target {
   /** Resolves to the number of entries that replaced a value. */
   async #write(entries: Entries): Promise<number> {
     const operations = entries.flatMap(({ key, value, expiresAt }) => {
-      const keyed = { keyspace: this.#keyspace, key: toJson(key) }
+      const keyed = { keyspace: this.keyspace, key: toJson(key) }
       const ttl = expiresAt === 0 ? undefined : Math.max(1, Math.ceil(expiresAt - this.#clock.now()))
       return [
         { op: 'get', ...keyed, keysOnly: true },

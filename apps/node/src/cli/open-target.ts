@@ -113,8 +113,9 @@ async function openDirectory(context: Context, purpose: Purpose): Promise<Target
   try {
     const folders = target instanceof FolderTarget ? [target] : await target.all()
     const [stored] = folders.flatMap(({ store }) => store.owner.keyspaces.find(name)?.keyCodec ?? [])
-    for (const folder of folders) folder.select(keyspaceOf(context, purpose, name, stored))
-    return target
+    const keyspace = keyspaceOf(context, purpose, name, stored)
+    for (const folder of folders) folder.select(keyspace)
+    return Object.assign(target, { keyspace })
   } catch (error) {
     await target.close()
     throw error

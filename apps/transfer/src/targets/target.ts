@@ -33,6 +33,8 @@ export interface WriteReport {
 export interface Target {
   /** The directory or address, for messages. */
   readonly label: string
+  /** Undefined for the raw keys. */
+  readonly keyspace?: TargetKeyspace | undefined
   /** The maximum value size; undefined if only the server knows it. */
   readonly valueBytesMax: number | undefined
   get(key: Uint8Array): Promise<Uint8Array | undefined>

@@ -33,6 +33,7 @@ import { exitCodes } from '../../exit-codes.ts'
 import { stoppedError } from '../../interrupts.ts'
 import { withTarget } from '../../open-target.ts'
 import { Progress } from '../../terminal/progress.ts'
+import { fitKey } from './keys.ts'
 import { type ImportSummary, noCounts, rejectsPathOf, summaryLines } from './summary.ts'
 
 const rowHint = '; add {row} to the key to keep every record'
@@ -90,6 +91,7 @@ async function importInto(context: Context, plan: Plan, source: Source, target: 
   const startedAt = clock.monotonic()
   const key = plan.file === '-' ? undefined : progressKey(plan.path)
   const earlier = await earlierProgress(context, plan, source, target)
+  const { keyspace } = target
   const opening = RecordReader.open(
     {
       file: plan.file,
@@ -98,6 +100,7 @@ async function importInto(context: Context, plan: Plan, source: Source, target: 
       headerLine: context.args.number('header-line'),
       mapping: plan.mapping,
       valueBytesMax: target.valueBytesMax,
+      fitKey: keyspace && ((key, isEncoded) => fitKey(keyspace.keyCodec, key, isEncoded)),
     },
     (offset) => source.blocks(offset),
     earlier?.resumption,
