@@ -165,6 +165,70 @@ for (const [place, prepare] of Object.entries(places)) {
       await assert.rejects(names.dropIndex('all'), { code: 'store.no_such_index' })
     })
 
+    check('a program that only reads does not bring a dropped index back', async (db, restart) => {
+      const current = { ...texts, indexes: { kept: { by } } }
+      const outdated = { ...texts, indexes: { kept: { by }, gone: { by } } }
+      await db.keyspace('names', outdated).put('a', '1')
+      await (await restart()).keyspace('names', current).dropIndex('gone')
+      const report = (await restart()).keyspace('names', outdated)
+      await report.index('kept').ready()
+      assert.equal(await report.index('kept').count(), 1)
+      await assert.rejects(report.index('gone').count(), /the index gone of names was dropped/)
+      await (await restart()).keyspace('names', current).put('b', '2')
+      await (await restart()).keyspace('names', outdated).put('c', '3')
+      await assert.rejects((await restart()).keyspace('names', current).put('d', '4'), /dropIndex/)
+    })
+
+    check('a range warns if it meets a record again because it moved, and not for its other entries', async (db) => {
+      const indexes = { due: { by: (day: number) => day }, both: { by: () => ['a', 'b'], multiEntry: true } }
+      const loans = db.keyspace(place, { key: u64, value: u64, indexes })
+      const batch = loans.batch()
+      for (let id = 0; id <= 1000; id++) batch.put(id, 0)
+      await batch.commit()
+      const visitsOf = async (range: AsyncIterable<{ key: number }>, day: number): Promise<number> => {
+        let visits = 0
+        for await (const { key } of range) if (key === 0 && visits++ === 0) await loans.put(key, day)
+        return visits
+      }
+      const before = warnings.length
+      const snapshot = await db.snapshot()
+      assert.equal(await visitsOf(loans.at(snapshot).index('due').rangeAsync(), 7), 1)
+      snapshot.close()
+      assert.equal(await visitsOf(loans.index('both').rangeAsync(), 0), 2)
+      assert.deepEqual(warnings.slice(before), [])
+      assert.equal(await visitsOf(loans.index('due').rangeAsync(), 7), 2)
+      await warned(`due of ${place} met a record again`)
+    })
+
+    check('an index range in a transaction sees the writes that its loop makes, and each record once', async (db) => {
+      const names = db.keyspace('names', { ...texts, indexes: { first: { by: (text) => text[0] } } })
+      await names.batch().put('1', 'a').put('2', 'b').put('3', 'c').commit()
+      const seen = await db.transact(async (tx) => {
+        const inside = names.in(tx)
+        const values: string[] = []
+        inside.put('4', 'd')
+        for await (const { key, value } of inside.index('first').range()) {
+          values.push(value)
+          inside.delete('2')
+          inside.put('3', 'changed')
+          inside.put(key, 'z')
+          assert.equal((await inside.index('first').get('z'))?.key, '1')
+        }
+        return values
+      })
+      assert.deepEqual(seen, ['a', 'changed', 'd'])
+    })
+
+    check('bounds search by first letters, and null is an index key', async (db) => {
+      const indexes = { all: { by: (name: string) => name || null, unique: true } }
+      const names = db.keyspace('names', { ...texts, indexes })
+      for (const name of ['', 'ad', 'ada', 'ad😀', 'ae']) await names.put(`k${name}`, name)
+      assert.equal(await names.index('all').count({ prefix: 'ad' }), 1)
+      assert.equal(await names.index('all').count({ gte: 'ad', lt: 'ad\u{10ffff}' }), 3)
+      assert.equal(await names.index('all').count({ lt: 'ad' }), 1)
+      await assert.rejects(names.put('other', ''), { code: 'store.not_unique' })
+    })
+
     check('a changed function is noticed even if it affects only the last record', async (db, restart) => {
       const batch = db.keyspace(place, { ...texts, indexes: { all: { by } } }).batch()
       for (let i = 0; i < 300; i++) batch.put(`k${i}`, 'lower')

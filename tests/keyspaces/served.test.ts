@@ -136,3 +136,13 @@ test('indexes are refused until every node is upgraded', async (t) => {
   await db.keyspace('plain', { key: utf8, value: utf8 }).put('a', '1')
   await assert.rejects(db.keyspace('names', definitionOf()).put('a', '1'), { code: 'kv.indexes_unavailable' })
 })
+
+test('a reader with a newer definition does not create the indexes that it does not use', async (t) => {
+  const { db, client } = await start(t)
+  const names = db.keyspace('names', definitionOf())
+  await names.put('a', '1')
+  const report = (await client()).keyspace('names', { ...definitionOf(), indexes: { all: { by }, added: { by } } })
+  await report.index('all').ready()
+  await names.put('b', '2')
+  assert.equal(await report.index('all').count(), 2)
+})

@@ -4,7 +4,15 @@ import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import { MiB } from '@orbitkv/base'
 import { copyKey, copyValue, deleteRangeChange } from '@orbitkv/engine'
-import { type IndexReader, jsonOf, type Store, type TupleElement, type TypedKeyspace, utf8 } from './index.ts'
+import {
+  asDatabase,
+  type IndexReader,
+  jsonOf,
+  type Store,
+  type TupleElement,
+  type TypedKeyspace,
+  utf8,
+} from './index.ts'
 import { stateOf, storeTest, turn } from './store-suite.ts'
 
 interface User {
@@ -98,6 +106,32 @@ describe('an index', () => {
     assert.equal(found(users.at(before).index('byAge')), 'a,b')
     before.close()
   })
+
+  for (const isReopened of [false, true]) {
+    const who = isReopened ? 'the next writer' : 'that program'
+    storeTest(
+      `loses the entries that a program without it leaves, through ${who}`,
+      async ({ store, reopen, clock }) => {
+        const batch = open(store).batch()
+        for (let age = 0; age < 600; age++) batch.put(`${age}`, { age }, age < 590 ? { ttl: 100 } : {})
+        await batch.commit()
+        store = await reopen()
+        await clock.advanceAwaiting(500)
+        assert.deepEqual([entriesIn(store, 1024), entriesIn(store, 1027)], [10, 600])
+        if (isReopened) store = await reopen()
+        for (let step = 0; step < 10_000 && entriesIn(store, 1027) > 10; step++)
+          await clock.advanceAwaiting(10).then(turn)
+        assert.equal(entriesIn(store, 1027), 10)
+        assert.equal(
+          await asDatabase(store)
+            .keyspace('users', { ...codecs, indexes })
+            .index('byAge')
+            .count(),
+          10,
+        )
+      },
+    )
+  }
 
   storeTest('can be read at a snapshot', async ({ store }) => {
     const users = await filled(store)

@@ -251,6 +251,8 @@ export interface KeyspaceState {
     readonly source?: number
     readonly filledTo?: string
   })[]
+  /** The index that was last dropped under each name. */
+  readonly dropped?: readonly IndexIdentity[]
   /** After `check`: whether the index lacks entries of the records. */
   readonly lacksEntries?: boolean
 }

@@ -12,13 +12,12 @@ import {
   slotKeyspacesOf,
   sweepKeys,
 } from '@orbitkv/shard'
-import { suppliedUpdates } from '@orbitkv/store'
+import { keyspacesOf, suppliedUpdates } from '@orbitkv/store'
 import type { Participant, Vote } from '@orbitkv/transactions'
 import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
-import { StaleEntries } from './indexes/stale-entries.ts'
 import { accessKeyOf } from './keyspaces.ts'
 import {
   dataKeyspace,
@@ -66,13 +65,11 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   readonly #shard: Shard
   readonly #options: KvServiceOptions
   readonly #watches: WatchTable
-  readonly #staleEntries: StaleEntries
 
   constructor(shard: Shard, options: KvServiceOptions) {
     this.#shard = shard
     this.#options = options
     this.#watches = new WatchTable(shard)
-    this.#staleEntries = new StaleEntries(shard)
   }
 
   call(request: KvRequest, call: Call): unknown {
@@ -134,7 +131,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         suppliedUpdates.set(deletion, [])
         return []
       })
-      for (const index of [...indexesOf(owner, keyspace)]) yield* this.#staleEntries.sweep(index)
+      for (const index of [...indexesOf(owner, keyspace)]) yield* keyspacesOf(owner).staleEntries.sweep(index)
     }
   }
 
@@ -219,7 +216,6 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   tick(): void {
     this.#watches.closeIdle()
     this.#watches.followNewKeyspaces()
-    this.#staleEntries.tick()
   }
 
   drain(): void {

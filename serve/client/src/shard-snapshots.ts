@@ -12,6 +12,7 @@ export class ShardSnapshots {
   readonly #parts: string[] = []
   readonly #slotsRead = new Set<number>()
   #hasReadRange = false
+  #slotsCovered = 0
   readonly #extensions = new Mutex()
 
   constructor(remote: Remote, options: CallOptions) {
@@ -25,7 +26,10 @@ export class ShardSnapshots {
    * transactions on different slots in a different order than the other shards did.
    */
   get isSerializable(): boolean {
-    return (!this.#hasReadRange && this.#slotsRead.size <= 1) || this.#hasOneShard
+    return (
+      (!this.#hasReadRange && this.#slotsRead.size <= 1) ||
+      (this.#parts.length === 1 && this.#slotsCovered === slotCount)
+    )
   }
 
   ofKey(key: Uint8Array): Promise<RemoteSnapshot> {
@@ -36,11 +40,7 @@ export class ShardSnapshots {
 
   ofRange(bounds: Query): Promise<RemoteSnapshot> {
     this.#hasReadRange = true
-    return this.#extend(bounds, () => this.#hasOneShard)
-  }
-
-  get #hasOneShard(): boolean {
-    return this.#parts.some((part) => part.startsWith(`0-${slotCount - 1}.`))
+    return this.#extend(bounds, () => this.#slotsCovered === slotCount)
   }
 
   #covers(slot: number): boolean {
@@ -55,7 +55,12 @@ export class ShardSnapshots {
     return this.#extensions.run(async () => {
       if (!isCovered()) {
         const { token } = await RemoteSnapshot.take(this.#remote, bounds, this.#options)
-        for (const part of token.split(',')) if (!this.#covers(slotsOf(part)[0])) this.#parts.push(part)
+        for (const part of token.split(',')) {
+          const [first, last] = slotsOf(part)
+          if (this.#covers(first)) continue
+          this.#parts.push(part)
+          this.#slotsCovered += last - first + 1
+        }
       }
       return new RemoteSnapshot(this.#remote, this.#parts.join(','))
     })

@@ -80,7 +80,7 @@ export async function transact<Result>(
 }
 
 export function conflictAfter(attempts: number): ServerError {
-  const message = `the transaction conflicted with other writes ${attempts} times and wrote nothing`
+  const message = `the transaction conflicted ${attempts} times and wrote nothing`
   return new ServerError({
     status: 412,
     code: 'store.transaction_conflict',
@@ -95,14 +95,14 @@ class Execution {
   readonly options: TransactOptions
   readonly snapshots: ShardSnapshots
   isEnded = false
-  readonly #remote: Remote
+  readonly remote: Remote
   /** The reads and writes in the raw keys, and in each keyspace and index. */
   readonly #parts = new Map<string, RemoteTransaction>()
 
   constructor(remote: Remote, options: TransactOptions) {
     this.options = options
     this.snapshots = new ShardSnapshots(remote, options)
-    this.#remote = remote
+    this.remote = remote
   }
 
   in(keyspace: NamedKeyspace | undefined): RemoteTransaction {
@@ -114,8 +114,8 @@ class Execution {
 
   /** Resolves to the read that conflicted, if any. With `mayGiveWay`, so does one for which other transactions queue. */
   async commit(mayGiveWay: boolean): Promise<Condition | undefined> {
-    const { retries } = this.#remote
-    const operations = [...this.#parts.values()].flatMap((part) => part.operations)
+    const { retries } = this.remote
+    const operations = [...this.#parts.values()].flatMap((part) => [...part.writes.values()])
     if (operations.length === 0) return this.snapshots.isSerializable ? undefined : this.#send([])
     const queued = mayGiveWay && !retries.isEmpty && this.#conditions.find((read) => retries.mustJoin(queueOf(read)))
     return queued || this.#send(operations)
@@ -131,7 +131,7 @@ class Execution {
   }
 
   async #send(operations: readonly Operation[]): Promise<Condition | undefined> {
-    return (await writeAtomically(this.#remote, { conditions: this.#conditions, operations }, this.options)).failed
+    return (await writeAtomically(this.remote, { conditions: this.#conditions, operations }, this.options)).failed
   }
 }
 
@@ -139,7 +139,9 @@ class Execution {
 export class RemoteTransaction extends BaseReader implements Transaction {
   readonly #execution: Execution
   readonly #keyspace: NamedKeyspace | undefined
-  readonly #writes = new Map<string, Operation>()
+  readonly writes: Map<string, Operation> = new Map()
+  /** The key of each write, in the order of the calls. */
+  readonly written: string[] = []
   readonly #keyReads = new Map<string, { revision: number } | { exists: true }>()
   readonly #rangeReads: RangeRead[] = []
 
@@ -155,18 +157,23 @@ export class RemoteTransaction extends BaseReader implements Transaction {
 
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void {
     this.#assertOpen()
-    this.#writes.set(nameOf(key), putOperation(this.#keyspace, key, value, options))
+    this.#write(nameOf(key), putOperation(this.#keyspace, key, value, options))
   }
 
   delete(key: Bytes, ignored?: never): void {
     this.#assertOpen()
-    this.#writes.set(nameOf(key), deleteOperation(this.#keyspace, key, ignored))
+    this.#write(nameOf(key), deleteOperation(this.#keyspace, key, ignored))
+  }
+
+  #write(name: string, operation: Operation): void {
+    this.writes.set(name, operation)
+    this.written.push(name)
   }
 
   async getEntry(key: Bytes): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen()
     const name = nameOf(key)
-    if (this.#writes.has(name)) return this.#ownEntry(name)
+    if (this.writes.has(name)) return this.ownEntry(name)
     const snapshot = await this.#execution.snapshots.ofKey(fromLatin1(name))
     const { timeout, signal } = this.#execution.options
     try {
@@ -194,10 +201,6 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     }
   }
 
-  get operations(): Operation[] {
-    return [...this.#writes.values()]
-  }
-
   /** The conditions for the commit, which require every key and range that was read to be unchanged. */
   get conditions(): Condition[] {
     const keyspace = this.#keyspace && { name: this.#keyspace.name, keyCodec: this.#keyspace.keyCodec }
@@ -215,19 +218,15 @@ export class RemoteTransaction extends BaseReader implements Transaction {
 
   /** Merges the stored entries with the transaction's own writes. Yields undefined for a key that it has deleted. */
   async *scan(options: RangeOptions, expected: number): AsyncIterable<Entry<ReadBytes> | undefined> {
-    const { gte, lt } = intervalOf(options)
-    const precedes = (a: string, b: string): boolean => (options.reverse === true ? a > b : a < b)
-    // Sorted so that the next key is at the end of the array.
-    const own = [...this.#writes.keys()]
-      .filter((name) => name >= gte && (lt === undefined || name < lt))
-      .sort((a, b) => (precedes(a, b) ? 1 : -1))
-    for await (const entry of this.#stored(options, expected)) {
-      const name = nameOf(entry.key)
-      while (precedes(own.at(-1) ?? name, name)) yield this.#ownEntry(own.pop() as string)
-      if (own.at(-1) === name) own.pop()
-      yield this.#writes.has(name) ? this.#ownEntry(name) : entry
+    let entries = this.#stored(options, expected)
+    if (this.writes.size > 0) {
+      const { withOwnWrites } = await this.#execution.remote.loadQueries()
+      entries = withOwnWrites(this, { ...options, ...intervalOf(options) }, entries)
     }
-    for (const name of own.reverse()) yield this.#ownEntry(name)
+    for await (const entry of entries) {
+      const name = nameOf(entry.key)
+      yield this.writes.has(name) ? this.ownEntry(name) : entry
+    }
   }
 
   /** Scans the snapshot, and records for validation only the part of the range that was actually iterated. */
@@ -248,8 +247,8 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     read.walked = whole
   }
 
-  #ownEntry(name: string): Entry<ReadBytes> | undefined {
-    const { op, key, value } = this.#writes.get(name) as Operation
+  ownEntry(name: string): Entry<ReadBytes> | undefined {
+    const { op, key, value } = this.writes.get(name) as Operation
     return op === 'put' ? { key: decodeBytes(key), value: decodeBytes(value), revision: 0 } : undefined
   }
 

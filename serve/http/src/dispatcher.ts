@@ -171,7 +171,7 @@ export class Dispatcher {
     const served = andThen(route.body === undefined ? undefined : incoming.readBody(), (body) => {
       if (route.body !== undefined && body !== undefined) {
         caller?.countBytes(body.length)
-        request.body = route.body === rawBody ? body : validate(route.body, parseJson(body), 'body')
+        request.body = route.body === rawBody ? body : validate(route.body, parseJson(body, route.jsonValues), 'body')
       }
       const { traceparent, tracestate } = incoming.headers
       return withRoom(route, request, () => caller?.serve(route.name, traceparent, serve, tracestate) ?? serve())

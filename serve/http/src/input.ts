@@ -6,6 +6,7 @@ import type { ClientEntry } from '@orbitkv/access'
 import { exceededJsonLimit } from '@orbitkv/base'
 import * as v from 'valibot'
 import { httpErrors } from './errors.ts'
+import type { Route } from './route.ts'
 
 const jsonLimits = { depthMax: 64, valuesMax: 200_000 }
 const jsonUnits = { depthMax: 'levels of nesting', valuesMax: 'JSON values' }
@@ -46,9 +47,10 @@ export function validate<Output>(schema: v.GenericSchema<unknown, Output>, input
 }
 
 /** Every JSON body is an object. */
-export function parseJson(body: Buffer): unknown {
+export function parseJson(body: Buffer, own?: Route['jsonValues']): unknown {
   if (!isUtf8(body)) throw httpErrors.bad_request({ problem: 'the body is not UTF-8' })
-  const limit = exceededJsonLimit(body, jsonLimits)
+  const limit = exceededJsonLimit(body, own ? { ...jsonLimits, valuesMax: own.max } : jsonLimits)
+  if (limit === 'valuesMax' && own !== undefined) throw httpErrors.body_too_large(own)
   if (limit !== undefined) throw httpErrors.body_too_large({ max: jsonLimits[limit], unit: jsonUnits[limit] })
   let value: unknown
   try {

@@ -60,6 +60,8 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly query?: v.GenericSchema<unknown, Query>
   /** A JSON schema, or `rawBody`. */
   readonly body?: v.GenericSchema<unknown, Body>
+  /** Replaces the usual limit on the values in a JSON body, and the words with which its error ends. */
+  readonly jsonValues?: { readonly max: number; readonly unit: string }
   readonly reply: v.GenericSchema<Json, unknown> | 'bytes' | 'events'
   /** Descriptions of the request headers that it reads, by name. */
   readonly headers?: Readonly<Record<string, string>>

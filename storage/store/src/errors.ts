@@ -2,9 +2,11 @@
 
 import { defineErrors } from '@orbitkv/base'
 import { argumentErrors } from './argument-errors.ts'
+import { indexErrors } from './index-errors.ts'
 
 export const storeErrors = defineErrors('store', {
   ...argumentErrors.specs,
+  ...indexErrors.specs,
   closed: { retry: 'no', text: 'the store in {path} is closed' },
   not_leader: {
     retry: 'now',
@@ -20,7 +22,6 @@ export const storeErrors = defineErrors('store', {
   },
   snapshot_closed: { retry: 'no', text: 'the snapshot of revision {revision} is closed' },
   committed: { retry: 'no', text: 'this batch is already committed; create another with store.batch()' },
-  conflict: { retry: 'no', text: 'the key is at revision {found}, expected {expected} (0 means absent)' },
   transaction_conflict: {
     retry: 'later',
     text: 'the transaction conflicted {attempts} times and wrote nothing; retry, or raise attempts',
@@ -60,7 +61,7 @@ export const storeErrors = defineErrors('store', {
     retry: 'no',
     text: 'index {index} of {keyspace} is not declared; declare it, or remove it with dropIndex',
   },
-  index_building: { retry: 'later', text: 'the index {index} of {keyspace} is being built: await its ready()' },
+  index_building: { retry: 'later', text: 'the index {index} of {keyspace} {state}: await its ready()' },
   index_not_built: {
     retry: 'later',
     text: 'no process is building the index {index} of {keyspace}; declare it in the process that writes the store',
@@ -69,8 +70,6 @@ export const storeErrors = defineErrors('store', {
     retry: 'no',
     text: 'index {index} of {keyspace} was built at revision {built} and cannot be read at revision {asked}',
   },
-  index_failed: { retry: 'no', text: 'cannot add {key} to index {index} of {keyspace}: {problem}' },
-  not_unique: { retry: 'no', text: '{key} in {keyspace} conflicts with {other} in the unique index {index}' },
   key_of_server: {
     retry: 'no',
     text: 'the key {key} holds a Redis collection (type {tag}); change or delete it through the server',

@@ -17,7 +17,7 @@ export {
 export { directoryEntries, type IndexRecord, indexChange, readDirectory } from './keyspaces/directory.ts'
 export { type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
 export { keyspacesOf } from './keyspaces/keyspaces.ts'
-export { keyOfEntry, type StoreIndex } from './keyspaces/store-index.ts'
+export { keyOfEntry, type StoredEntry, type StoreIndex, storedEntryOf } from './keyspaces/store-index.ts'
 export type {
   IndexOptions,
   IndexRange,

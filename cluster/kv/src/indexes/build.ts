@@ -80,6 +80,12 @@ function describe(owner: ShardOwner, { name }: NamedKeyspace): KeyspaceState {
   const indexes = keyspace?.indexes.filter(isStored) ?? []
   return {
     valueCodec: keyspace?.record.valueCodec,
+    dropped: Array.from(keyspace?.dropped.values() ?? [], ({ name, version, unique, multiEntry }) => ({
+      name,
+      version,
+      unique,
+      multiEntry,
+    })),
     indexes: indexes.map(({ record: { id: _id, of: _of, cursor: _cursor, builtAt, ...rest } }) => ({
       ...rest,
       isBuilt: builtAt !== undefined,
@@ -127,7 +133,7 @@ function hasReached({ record: { builtAt, filledTo } }: StoreIndex, key: string):
 
 function assertReached(index: StoreIndex, after: string | undefined): void {
   if (after === undefined || hasReached(index, after)) return
-  throw storeErrors.index_building({ keyspace: index.keyspace, index: index.record.name })
+  throw storeErrors.index_building({ keyspace: index.keyspace, index: index.record.name, state: 'is being built' })
 }
 
 function update(owner: ShardOwner, index: StoreIndex, record: IndexRecord, entries: readonly Change[]): void {

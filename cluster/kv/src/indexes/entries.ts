@@ -6,22 +6,23 @@
  */
 
 import { compareKeys } from '@orbitkv/bytes'
-import { type At, copyKey, gather, latest, type Range, type RecordView } from '@orbitkv/engine'
+import { type At, gather, latest, type Range, type RecordView } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
-import { keyOfEntry, keyspacesOf, type ShardOwner, type StoreIndex, storeErrors } from '@orbitkv/store'
+import {
+  keyspacesOf,
+  type ShardOwner,
+  type StoredEntry,
+  type StoreIndex,
+  storedEntryOf,
+  storeErrors,
+} from '@orbitkv/store'
 import { kvErrors } from '../errors.ts'
 import { emptyKeyspace, keyspaceToRead } from '../keyspaces.ts'
 import type { IndexReference, InIndex, KeyRange, NamedKeyspace } from '../messages.ts'
 import { ownsKey, rangeAfter } from '../ranges.ts'
 
 /** The most entries whose records are loaded together. */
-export const entriesPerStep = 256
-
-export interface StoredEntry {
-  readonly entry: Uint8Array
-  readonly key: Uint8Array
-  readonly revision: number
-}
+const entriesPerStep = 256
 
 export function indexesOf(owner: ShardOwner, { name }: Pick<NamedKeyspace, 'name'>): readonly StoreIndex[] {
   return keyspacesOf(owner).named(name)?.indexes ?? []
@@ -60,7 +61,7 @@ export function* validEntries(
     for (const stored of entries) {
       const record = recordOf(shard, index, stored, at)
       if (record !== undefined) yield { ...stored, record }
-      else index.staleEntries++
+      else index.noteStaleEntry()
     }
     if (entries.length < limit) return
     range = rangeAfter(range, entries[limit - 1].entry, reverse)
@@ -68,18 +69,14 @@ export function* validEntries(
 }
 
 /** Reads entries, and loads their records together. */
-export function loadEntries(owner: ShardOwner, { record: { id, of } }: StoreIndex, range: Range): StoredEntry[] {
-  const entries = Array.from(owner.range(id, range), (found) => ({
-    entry: copyKey(found),
-    key: keyOfEntry(found),
-    revision: found.revision,
-  }))
+function loadEntries(owner: ShardOwner, { record: { id, of } }: StoreIndex, range: Range): StoredEntry[] {
+  const entries = Array.from(owner.range(id, range), storedEntryOf)
   if (owner.mayMiss) gather(entries.length, (i) => owner.get(of, entries[i].key, 0, entries[i].key.length, range.at))
   return entries
 }
 
 /** The record of an entry, or undefined if the entry is stale or belongs to another shard. */
-export function recordOf(
+function recordOf(
   shard: Shard,
   index: StoreIndex,
   { key, revision }: StoredEntry,
@@ -90,6 +87,6 @@ export function recordOf(
 }
 
 function assertBuilt({ keyspace, record: { name, builtAt } }: StoreIndex, at: At): void {
-  if (builtAt === undefined) throw storeErrors.index_building({ keyspace, index: name })
+  if (builtAt === undefined) throw storeErrors.index_building({ keyspace, index: name, state: 'is being built' })
   if (at >= 0 && at < builtAt) throw storeErrors.index_not_then({ keyspace, index: name, built: builtAt, asked: at })
 }

@@ -6,7 +6,7 @@
  */
 
 import { shortText } from '@orbitkv/base/text'
-import { toLatin1 } from '@orbitkv/bytes/portable'
+import { toBase64, toLatin1 } from '@orbitkv/bytes/portable'
 import { engineErrors } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import { entriesWith, entryBytesMax, isSameIndex, keysWithout, type ShardOwner, storeErrors } from '@orbitkv/store'
@@ -74,13 +74,15 @@ export function isUnclaimed(shard: Shard, claim: Claim, mutations: readonly Muta
   return true
 }
 
-/** It does not name the other record, which the user may have no right to see. */
-export function notUnique({ keyspace, index, claimant }: Claim): Error {
+/** It does not name the other record, which the user may have no right to see. The client finds it by the claim. */
+export function notUnique({ keyspace, index, claimed, claimant }: Claim): Error {
   return storeErrors.not_unique({
     keyspace: keyspace.name,
     index: index.name,
     key: shortText(claimant),
     other: 'another key',
+    claimed: toBase64(claimed),
+    claimant: toBase64(claimant),
   })
 }
 

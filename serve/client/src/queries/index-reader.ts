@@ -11,20 +11,19 @@ import {
   checkListing,
   countOf,
   type DeclaredIndex,
+  EntryCheck,
   entryRange,
   exactly,
-  indexEntry,
   type Positioned,
   pageOf,
 } from '@orbitkv/store/typed-queries'
-import { decodeBytes, toLatin1, warnOfIgnored } from '../encoding.ts'
+import { toLatin1, warnOfIgnored } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
 import { RemoteTransaction } from '../transaction.ts'
-import type { Entry, ReadOptions } from '../types.ts'
+import type { Entry, ReadBytes, ReadOptions } from '../types.ts'
 import { readOptionNames, readOptionsOf } from './listing.ts'
+import { withOwnWrites } from './own-writes.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes } from './remote-indexes.ts'
-
-type Found = readonly [entry: Uint8Array, record: Entry]
 
 export class IndexReader<Key, Value> {
   readonly #reader: TypedReader<Key, Value>
@@ -51,9 +50,13 @@ export class IndexReader<Key, Value> {
     for await (const [, entry] of this.#scan(entryRange(options), options.limit ?? Infinity, options)) yield entry
   }
 
-  count(options: IndexKeyRange & ReadOptions = {}): Promise<number> {
+  async count(options: IndexKeyRange & ReadOptions = {}): Promise<number> {
     checkListing(options, readOptionNames)
-    return countOf(this.range(options))
+    if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
+    const { limit = Number.MAX_SAFE_INTEGER } = options
+    const range = { ...readOptionsOf(options), ...entryRange(options), limit, keysOnly: true }
+    await this.#indexes.prepareRead(this.#index, options)
+    return countOf(this.#entries.range(range))
   }
 
   page(options: IndexKeyRange & ReadOptions & PageCursor = {}): Promise<TypedPage<Key, Value>> {
@@ -62,49 +65,30 @@ export class IndexReader<Key, Value> {
   }
 
   async *#scan(range: ByteRange, limit: number, options: ReadOptions): AsyncIterable<Positioned<Key, Value>> {
-    await this.#indexes.declare(options)
+    const index = this.#index
+    await this.#indexes.prepareRead(index, options)
     if (limit === 0) return
+    const { raw } = this.#reader
+    const tx = raw instanceof RemoteTransaction ? raw : undefined
+    const { gte, lt, reverse } = range
+    const interval = { gte: gte && toLatin1(gte), lt: lt && toLatin1(lt), reverse }
+    const stored = this.#entries.scan({ ...readOptionsOf(options), ...range }, limit) as AsyncIterable<Entry<ReadBytes>>
+    const check = new EntryCheck(index, !tx)
     let count = 0
-    for await (const [entry, record] of this.#withOwnWrites(range, this.#stored(range, limit, options))) {
-      yield [entry, this.#reader.decodeEntry(record)]
-      if (++count === limit) return
+    for await (const found of tx ? withOwnWrites(tx, interval, stored, index) : stored) {
+      const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
+      const isOwn = tx?.writes.has(toLatin1(key))
+      const record = isOwn ? tx?.ownEntry(toLatin1(key)) : { ...found, key }
+      if (record && check.admits(found.key, key, record.value)) {
+        yield [found.key, this.#reader.decodeEntry(record)]
+        if (++count === limit) return
+      } else if (!isOwn) index.warnOfChange()
     }
   }
 
-  async *#stored(range: ByteRange, expected: number, options: ReadOptions): AsyncIterable<Found> {
+  get #entries(): TypedReader<Key, Value>['raw'] {
     const { raw, declaration } = this.#reader
     const { name, version } = this.#index.identity
-    const entries = raw.in({ ...declaration.keyspace, index: { name, version } })
-    for await (const found of entries.scan({ ...readOptionsOf(options), ...range }, expected)) {
-      const { key: entry, keyOffset, value, revision } = found as IndexEntry
-      const key = entry.subarray(keyOffset)
-      const indexKey = toLatin1(entry.subarray(0, keyOffset - 1))
-      if (this.#index.keysOf(key, value).some((one) => toLatin1(one) === indexKey))
-        yield [entry, { key, value, revision }]
-      else this.#index.warnOfChange()
-    }
-  }
-
-  /** Replaces the stored entries of the records that a transaction has written. */
-  async *#withOwnWrites({ gte, lt, reverse }: ByteRange, stored: AsyncIterable<Found>): AsyncIterable<Found> {
-    const { raw } = this.#reader
-    const operations = raw instanceof RemoteTransaction ? raw.operations : []
-    const isBelow = (a: Uint8Array, b: Uint8Array): boolean => toLatin1(a) < toLatin1(b)
-    const precedes = ([a]: Found, [b]: Found): boolean => (reverse ? isBelow(b, a) : isBelow(a, b))
-    const written = new Set(operations.map(({ key }) => toLatin1(decodeBytes(key))))
-    // Sorted so that the next entry is at the end of the array.
-    const own = operations
-      .filter(({ op }) => op === 'put')
-      .map(({ key, value }) => ({ key: decodeBytes(key), value: decodeBytes(value), revision: 0 }))
-      .flatMap((record) =>
-        this.#index.keysOf(record.key, record.value).map((by): Found => [indexEntry(by, record.key), record]),
-      )
-      .filter(([entry]) => !(gte && isBelow(entry, gte)) && (!lt || isBelow(entry, lt)))
-      .sort((a, b) => (precedes(a, b) ? 1 : -1))
-    for await (const found of stored) {
-      while (own.length > 0 && precedes(own.at(-1)!, found)) yield own.pop()!
-      if (!written.has(toLatin1(found[1].key))) yield found
-    }
-    yield* own.reverse()
+    return raw.in({ ...declaration.keyspace, index: { name, version } })
   }
 }

@@ -7,9 +7,9 @@
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
-import { storeErrors } from '@orbitkv/store/typed-queries'
+import { indexErrors } from '@orbitkv/store/typed-queries'
 import { type AtomicWrite, sendWrite, type Written } from '../atomic-write.ts'
-import { decodeBytes, encodeBytes, type JsonBytes, type Operation } from '../encoding.ts'
+import { decodeBytes, encodeBytes, type JsonBytes, type Operation, toBase64 } from '../encoding.ts'
 import { ServerError } from '../errors.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
@@ -27,8 +27,11 @@ export async function writeOne(
   const conditions = revision === undefined ? [] : [{ keyspace, key, revision }]
   const written = await writeIndexed(remote, { conditions, operations: [operation] }, options)
   if (written.failed === undefined) return written
-  const { code, message, retry, details } = storeErrors.conflict({ found: written.revision, expected: revision })
-  throw new ServerError({ status: 412, code, message, retry, details })
+  throw asServerError(412, indexErrors.conflict({ found: written.revision, expected: revision }))
+}
+
+function asServerError(status: number, { code, message, retry, details }: OrbitError): ServerError {
+  return new ServerError({ status, code, message, retry, details })
 }
 
 export async function writeIndexed(remote: Remote, write: AtomicWrite, options: WriteOptions = {}): Promise<Written> {
@@ -61,10 +64,26 @@ async function findConflict(
   options: WriteOptions,
   error: unknown,
 ): Promise<Written> {
-  if (!hasCode(error, 'store.not_unique') || !write.conditions?.length) throw error
-  const checked = await sendWrite(remote, { ...write, operations: [] }, options)
-  if (checked.failed === undefined) throw error
-  return checked
+  if (!hasCode(error, 'store.not_unique')) throw error
+  const checked = write.conditions?.length ? await sendWrite(remote, { ...write, operations: [] }, options) : undefined
+  if (checked?.failed !== undefined) return checked
+  throw await withKeys(remote, write, error as OrbitError).catch(() => error)
+}
+
+/** Names the records of a duplicate as the embedded store does. The server cannot, because it has no key codec. */
+async function withKeys(remote: Remote, { operations }: AtomicWrite, error: OrbitError): Promise<Error> {
+  const { keyspace, index: name, claimed, claimant, other } = error.details as Record<string, string>
+  if (claimed === undefined) return error
+  const indexes = indexesOf(remote.declarations.get(keyspace)!)
+  const index = indexes.named(name)
+  const key = index.formatKey(decodeBytes({ base64: claimant }))
+  const written = operations
+    .filter((one) => one.op === 'put' && one.keyspace?.name === keyspace)
+    .filter((one) => index.keysOf(decodeBytes(one.key), decodeBytes(one.value)).map(toBase64).includes(claimed))
+    .map((one) => index.formatKey(decodeBytes(one.key)))
+  const holders = [...written, ...(await indexes.holdersOf(index, decodeBytes({ base64: claimed }))), other]
+  const details = { keyspace, index: name, key, other: holders.find((one) => one !== key) }
+  return asServerError(409, indexErrors.not_unique(details))
 }
 
 async function withEntries(
@@ -78,7 +97,7 @@ async function withEntries(
   const key = decodeBytes(operation.key)
   const value = operation.op === 'put' ? decodeBytes(operation.value) : undefined
   const read = { timeout, signal, consistency: 'strong' } as const
-  const [replaced] = await Promise.all([indexes.records.getEntry(key, read), indexes.declare(read)])
+  const [replaced] = await Promise.all([indexes.records.getEntry(key, read), indexes.prepareWrite(read)])
   const updates = indexes.all.map((index) => ({
     ...index.identity,
     before: toJson(replaced && index.storedKeysOf(key, replaced.value)),

@@ -4,13 +4,14 @@
  */
 
 import { hasCode, MiB, raceAbort } from '@orbitkv/base'
+import { argumentErrors } from '@orbitkv/store/typed-codec'
 import {
   DeclaredIndex,
   entriesWith,
   type IndexIdentity,
+  indexErrors,
   isSameIndex,
   sampledRecords,
-  storeErrors,
 } from '@orbitkv/store/typed-queries'
 import { scopeOf } from '../batcher.ts'
 import type { Declaration } from '../declaration.ts'
@@ -37,6 +38,7 @@ export interface Description {
   readonly shards: readonly {
     readonly valueCodec?: string
     readonly indexes?: readonly StoredIndex[]
+    readonly dropped?: readonly IndexIdentity[]
     readonly lacksEntries?: boolean
   }[]
 }
@@ -58,7 +60,11 @@ export class RemoteIndexes {
   readonly #byName = new Map<string, { readonly definition: object; readonly index: DeclaredIndex }>()
   /** The running builds, by index name and version. */
   readonly #builds = new Map<string, Promise<void>>()
-  #declared: { readonly indexes: readonly DeclaredIndex[]; readonly done: Promise<void> } | undefined
+  /** The ids of the indexes that this client has found on the server. It does not bring one back that is then dropped. */
+  readonly #found = new Set<string>()
+  /** The preparations for writes, and for the reads of each index. */
+  readonly #prepared = new Map<string, Promise<void>>()
+  #mayReadAll = false
 
   constructor(declaration: Declaration) {
     this.#declaration = declaration
@@ -72,7 +78,7 @@ export class RemoteIndexes {
   named(name: string): DeclaredIndex {
     const keyspace = this.#declaration.keyspace.name
     const definition = this.#declaration.indexes.get(name)
-    if (definition === undefined) throw storeErrors.no_such_index({ keyspace, index: name })
+    if (definition === undefined) throw argumentErrors.no_such_index({ keyspace, index: name })
     const known = this.#byName.get(name)
     if (known?.definition === definition) return known.index
     const index = new DeclaredIndex(keyspace, definition, name, definition.indexes![name])
@@ -80,50 +86,82 @@ export class RemoteIndexes {
     return index
   }
 
-  /**
-   * Creates the indexes at their first use, and starts their builds. It does so once, so that a running program does not
-   * bring back an index that a rollback has dropped.
-   */
-  declare({ timeout, consistency, signal }: ReadOptions): Promise<void> {
-    const indexes = this.all
-    const isDeclared = ({ identity, source }: DeclaredIndex): boolean | undefined =>
-      this.#declared?.indexes.some((one) => one.source === source && matches(one.identity, identity))
-    if (this.#declared === undefined || !indexes.every(isDeclared)) {
-      const done = this.#create(indexes, { timeout, consistency }).then((description) => {
-        // `ready` reports a failure, and look-ups say that the index is not built.
-        for (const index of indexes) this.#resume(index, description, false).catch(() => {})
-      })
-      this.#declared = { indexes, done }
-      done.catch(() => {
-        this.#declared = undefined
-      })
-    }
-    return raceAbort(this.#declared.done, signal, () => signal?.throwIfAborted())
+  prepareWrite(options: ReadOptions): Promise<void> {
+    return this.#prepare(this.all, true, options)
+  }
+
+  /** A new index stops the writers that lack it. A read therefore creates none if its own exists or was dropped. */
+  prepareRead(index: DeclaredIndex, options: ReadOptions): Promise<void> {
+    return this.#prepare([index], false, options)
+  }
+
+  async #prepare(used: readonly DeclaredIndex[], isWrite: boolean, options: ReadOptions): Promise<void> {
+    const { timeout, consistency, signal } = options
+    const needed = used.filter(({ id }) => !this.#found.has(id))
+    if (needed.length === 0) return
+    const name = `${isWrite}${needed.map(({ id }) => id)}`
+    const done =
+      this.#prepared.get(name) ??
+      this.#create(needed, isWrite, { timeout, consistency }).then(
+        () => {},
+        (error) => {
+          this.#prepared.delete(name)
+          throw error
+        },
+      )
+    this.#prepared.set(name, done)
+    return raceAbort(done, signal, () => signal?.throwIfAborted())
   }
 
   async ready(index: DeclaredIndex): Promise<void> {
-    await this.declare(strong)
-    await this.#resume(index, await this.#create([index], strong), true)
+    await this.#resume(index, await this.#create([index], true, strong), true)
+  }
+
+  /** The keys of the first two records with an index key, if the user may see them. */
+  async holdersOf(index: DeclaredIndex, indexKey: Uint8Array): Promise<string[]> {
+    if (!this.#mayReadAll) return []
+    const range = { ...strong, keysOnly: true, ...entriesWith(indexKey), limit: 2 }
+    const { entries } = await this.#entriesOf(index).page(range)
+    return entries.map(({ key }) => index.formatKey(key.subarray(indexKey.length + 1)))
+  }
+
+  #entriesOf(index: DeclaredIndex): RemoteReader {
+    return this.records.in({ ...this.#declaration.keyspace, index: { ...referenceOf(index), isPartial: true } })
   }
 
   async drop(name: string): Promise<void> {
     const { mayChange, shards } = await this.#send({ action: 'describe' })
     const { keyspace, indexes } = this.#declaration
     const isKnown = indexes.has(name) || shards.some((shard) => shard.indexes?.some((one) => one.name === name))
-    if (mayChange && !isKnown) throw storeErrors.no_such_index({ keyspace: keyspace.name, index: name })
+    if (mayChange && !isKnown) throw argumentErrors.no_such_index({ keyspace: keyspace.name, index: name })
     await this.#send({ action: 'drop', name })
     indexes.delete(name)
-    this.#declared = undefined
+    this.#found.clear()
+    this.#prepared.clear()
   }
 
-  async #create(indexes: readonly DeclaredIndex[], options: ReadOptions): Promise<Description> {
-    const description = await this.#send({ action: 'describe' }, options)
-    const missing = indexes.filter((index) => copiesOf(index, description).includes(undefined))
-    if (missing.length === 0 || !description.mayChange) return description
-    return this.#send(
-      { action: 'declare', indexes: missing.map(({ identity, source }) => ({ ...identity, source })) },
-      options,
-    )
+  /** Creates the needed indexes, and with them any other new ones. It starts the builds of all that exist. */
+  async #create(needed: readonly DeclaredIndex[], mayRevive: boolean, options: ReadOptions): Promise<Description> {
+    let description = await this.#send({ action: 'describe' }, options)
+    const { mayChange, shards } = description
+    const isMissing = (index: DeclaredIndex): boolean => copiesOf(index, description).includes(undefined)
+    const isNew = ({ id, identity }: DeclaredIndex): boolean =>
+      !this.#found.has(id) && !shards.some(({ dropped }) => dropped?.some((one) => matches(one, identity)))
+    const missing = needed.filter((index) => isMissing(index) && (mayRevive || isNew(index)))
+    this.#mayReadAll = shards.length > 0
+    if (mayChange && missing.length > 0) {
+      const indexes = this.all
+        .filter((index) => missing.some(({ id }) => id === index.id) || (isMissing(index) && isNew(index)))
+        .map(({ identity, source }) => ({ ...identity, source }))
+      description = await this.#send({ action: 'declare', indexes }, options)
+    }
+    for (const index of this.all) {
+      if (isMissing(index) || this.#found.has(index.id)) continue
+      this.#found.add(index.id)
+      // `ready` reports a failure, and look-ups say that the index is not built.
+      this.#resume(index, description, false).catch(() => {})
+    }
+    return description
   }
 
   /** Builds an index, or else checks it: against every record if `ready` finds a new source text, or against a sample. */
@@ -183,18 +221,15 @@ export class RemoteIndexes {
   /** Every entry exists by now, so later writes cannot add a duplicate. Those that are there already are neighbours. */
   async #assertUnique(index: DeclaredIndex): Promise<void> {
     const { keyspace } = this.#declaration
-    const entries = this.records.in({ ...keyspace, index: { ...referenceOf(index), isPartial: true } })
-    const options = { ...strong, keysOnly: true }
     let previous: string | undefined
-    for await (const entry of entries.range(options)) {
+    for await (const entry of this.#entriesOf(index).range({ ...strong, keysOnly: true })) {
       const indexKey = entry.key.subarray(0, (entry as Entry as IndexEntry).keyOffset - 1)
       const name = toLatin1(indexKey)
       if (name === previous) {
         // The index key may have moved from one record to another during the scan.
-        const holders = await entries.page({ ...options, ...entriesWith(indexKey), limit: 2 })
-        const [other, key] = holders.entries.map((one) => index.formatKey(one.key.subarray(indexKey.length + 1)))
+        const [other, key] = await this.holdersOf(index, indexKey)
         if (key !== undefined)
-          throw storeErrors.not_unique({ keyspace: keyspace.name, index: index.identity.name, key, other })
+          throw indexErrors.not_unique({ keyspace: keyspace.name, index: index.identity.name, key, other })
       }
       previous = name
     }

@@ -179,9 +179,16 @@ function transactionRoute(router: Router): Route {
     query: v.strictObject(writeQuery),
     headers: idempotencyHeader,
     body: v.strictObject({
-      conditions: v.optional(v.pipe(v.array(conditionSchema), v.maxLength(operationsMax)), []),
-      operations: v.pipe(v.array(mutationSchema), v.maxLength(operationsMax)),
+      conditions: v.optional(
+        v.pipe(v.array(conditionSchema), v.maxLength(operationsMax, tooMany('reads of keys or ranges'))),
+        [],
+      ),
+      operations: v.pipe(v.array(mutationSchema), v.maxLength(operationsMax, tooMany('writes'))),
     }),
+    jsonValues: {
+      max: 100 * operationsMax,
+      unit: 'JSON values: the batch or transaction has too many writes and index entries; split it',
+    },
     reply: v.object({ revision: integer(), deleted: integer() }),
     async handle(request) {
       const { caller, body } = request
@@ -204,6 +211,10 @@ function transactionRoute(router: Router): Route {
       return { json: { revision, deleted } }
     },
   })
+}
+
+function tooMany(what: string): (issue: { readonly received: string }) => string {
+  return ({ received }) => `the batch or transaction has ${received} ${what}; the limit is ${operationsMax}; split it`
 }
 
 function checkClusterVersion(

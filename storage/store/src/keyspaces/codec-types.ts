@@ -66,4 +66,7 @@ export interface Bounds<Bound, Part> {
 export interface TypedRange<Key> extends Bounds<Key, LeadingPart<Key>> {}
 
 /** Bounds on index keys. A bound may be a tuple's prefix: `lte: ['de']` includes every tuple that starts with 'de'. */
-export interface IndexRange extends Bounds<TupleElement, TupleElement> {}
+export interface IndexRange extends Bounds<TupleElement, TupleElement> {
+  /** Selects the index keys that equal it, or the tuples that start with its elements. It does not match part of a text. */
+  readonly prefix?: TupleElement
+}

@@ -16,10 +16,13 @@ export type AwaitIterable<Item> = Iterable<Item> | AsyncIterable<Item>
 export type IndexKey = TupleElement | Date | readonly IndexKey[]
 
 /** Bounds on index keys. A bound may be the first elements of a tuple. */
-export interface IndexKeyRange extends Bounds<IndexKey, IndexKey> {}
+export interface IndexKeyRange extends Bounds<IndexKey, IndexKey> {
+  /** Selects the index keys that equal it, or the tuples that start with its elements. It does not match part of a text. */
+  readonly prefix?: IndexKey
+}
 
 export interface KeyspaceIndex<Key, Value> extends Omit<IndexOptions<Key, Value>, 'by'> {
-  /** Computes the index key. Undefined leaves the value out of the index. It must be a pure function. */
+  /** Computes the index key. Undefined leaves the value out of the index, whereas null is a key. It must be a pure function. */
   readonly by: (value: Value, key: Key) => IndexKey | ReadonlySet<IndexKey> | undefined
   /** If true, `by` returns an array or a Set of up to 1,000 index keys, and the record is listed under each. */
   readonly multiEntry?: boolean
@@ -182,7 +185,7 @@ export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   at(snapshot: DatabaseSnapshot): DatabaseKeyspaceReads<Key, Value, IndexName>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
   in(tx: DatabaseTransaction): DatabaseKeyspaceReads<Key, Value, IndexName> & BufferedWrites<Key, Value>
-  /** Deletes an index. If it is declared again later, it is rebuilt. */
+  /** Deletes an index. A program that declares it again rebuilds it at its first put, or in `ready`. */
   dropIndex(name: string): Promise<void>
 }
 

@@ -9,7 +9,7 @@
 import { hasCode, isDate, messageOf, warnOnce } from '@orbitkv/base'
 import { toLatin1 } from '@orbitkv/bytes/portable'
 import { encodeTuple, type TupleElement, tuplesEnd } from '@orbitkv/codecs'
-import { storeErrors } from '../errors.ts'
+import { indexErrors } from '../index-errors.ts'
 import { checkOptions } from '../options.ts'
 import type { IndexKey, IndexKeyRange, KeyspaceDefinition, KeyspaceIndex } from './database-types.ts'
 import { shown } from './schema.ts'
@@ -39,6 +39,8 @@ export class DeclaredIndex {
   readonly identity: IndexIdentity
   /** A hash of the function's source text. A new hash is only a reason to check, since a minifier also changes it. */
   readonly source: number
+  /** Equal declarations of an index have the same id. */
+  readonly id: string
   readonly #keyspace: string
   readonly #codecs: Codecs
   readonly #by: KeyspaceIndex<never, never>['by']
@@ -47,6 +49,7 @@ export class DeclaredIndex {
     const { by, unique, version = 1, multiEntry } = definition
     this.identity = { name, unique: Boolean(unique), version, ...(multiEntry && { multiEntry: true }) }
     this.source = hashOf(String(by))
+    this.id = JSON.stringify([this.identity, this.source])
     this.#keyspace = keyspace
     this.#codecs = codecs
     this.#by = by
@@ -67,7 +70,7 @@ export class DeclaredIndex {
       return keys
     } catch (cause) {
       const details = { keyspace: this.#keyspace, index: this.identity.name, key: this.formatKey(key) }
-      throw storeErrors.index_failed({ ...details, problem: messageOf(cause) }, cause)
+      throw indexErrors.index_failed({ ...details, problem: messageOf(cause) }, cause)
     }
   }
 
@@ -84,6 +87,11 @@ export class DeclaredIndex {
   /** Formats a primary key for an error message. */
   formatKey(key: Uint8Array): string {
     return shown(this.#codecs.key.decode(key, 0, key.length))
+  }
+
+  warnOfMove(): void {
+    const problem = `a range of the index ${this.identity.name} of ${this.#keyspace} met a record again because it moved`
+    warnOnce('ORBIT_INDEX_MOVED', `${problem}; collect the range first, or read it at a snapshot`)
   }
 
   warnOfChange(): void {

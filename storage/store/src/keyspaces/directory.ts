@@ -43,6 +43,8 @@ export interface Directory {
   readonly keyspaces: readonly KeyspaceRecord[]
   /** The indexes that have not been dropped. */
   readonly indexes: readonly IndexRecord[]
+  /** The dropped indexes, oldest first. */
+  readonly dropped: readonly IndexRecord[]
   /** The lowest id that was never assigned. */
   readonly nextId: Keyspace
   /** The error, if a directory record could not be read. A keyspace that is not listed may then exist after all. */
@@ -55,6 +57,7 @@ const codec = jsonOf<Stored<KeyspaceRecord> | Stored<IndexRecord>>()
 export function readDirectory(engine: Engine, at: At): Directory {
   const keyspaces: KeyspaceRecord[] = []
   const indexes: IndexRecord[] = []
+  const dropped: IndexRecord[] = []
   // A damaged store may have lost a directory record while the keyspace's data remains, so skip every id in use.
   let nextId = Math.max(namedKeyspaceMin, (engine.keyspaces().at(-1) ?? 0) + 1)
   let damage: unknown
@@ -63,7 +66,7 @@ export function readDirectory(engine: Engine, at: At): Directory {
     records = engine.range(directoryKeyspace, { at })
   } catch (error) {
     if (!hasCode(error, 'engine.corrupt')) throw error
-    return { keyspaces, indexes, nextId, damage: error }
+    return { keyspaces, indexes, dropped, nextId, damage: error }
   }
   for (const { bytes, keyStart, keyBytes, valueStart, valueBytes } of records) {
     let kind: string
@@ -79,8 +82,9 @@ export function readDirectory(engine: Engine, at: At): Directory {
     nextId = Math.max(nextId, id + 1)
     if (kind === 'keyspace') keyspaces.push({ ...(stored as KeyspaceRecord), id })
     else if ((stored as IndexRecord).isDropped !== true) indexes.push({ ...(stored as IndexRecord), id })
+    else dropped.push({ ...(stored as IndexRecord), id })
   }
-  return { keyspaces, indexes, nextId, damage }
+  return { keyspaces, indexes, dropped, nextId, damage }
 }
 
 /** Lists the stored keyspaces and indexes. It includes dropped indexes, whose entries may still await deletion. */

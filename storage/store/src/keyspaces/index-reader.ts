@@ -6,15 +6,16 @@
  */
 
 import { compareKeys } from '@orbitkv/bytes'
-import { copyKey, type Range, type RecordView } from '@orbitkv/engine'
+import { copyKey, published, type Range, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkKnownOptions, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
 import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-types.ts'
 import { entryRange, exactly } from './declared-index.ts'
-import { checkListing, countOf, pageOf } from './listing.ts'
+import { EntryCheck } from './entry-check.ts'
+import { checkListing, pageOf } from './listing.ts'
 import { decodedKey, decodedValue, isExpired, type Reading } from './reading.ts'
-import { keyOfEntry, type StoreIndex } from './store-index.ts'
+import { keyOfEntry, type StoreIndex, storedEntryOf } from './store-index.ts'
 import type { IndexReader, IndexReads, TypedEntry } from './types.ts'
 
 /** An index entry and the primary key that it points to. */
@@ -23,38 +24,27 @@ export interface Found {
   readonly key: Uint8Array
 }
 
-/** A transaction's uncommitted writes, which have no stored index entries yet. */
-export interface OwnWrites {
-  /** The index entries for the transaction's puts, in the order of the requested range. */
-  readonly entries: readonly Found[]
-  /** Whether the transaction put or deleted this key. If so, stored index entries for the key are ignored. */
-  wrote(key: Uint8Array): boolean
-}
-
 /** Merges a transaction's own index entries into the stored ones, in range order. */
 class Merge {
-  readonly #own: OwnWrites | undefined
+  readonly #own: Iterator<Found, undefined> | undefined
   readonly #direction: 1 | -1
-  #next = 0
+  #next: Found | undefined
 
-  constructor(own: OwnWrites | undefined, range: Range) {
+  constructor(own: Iterator<Found, undefined> | undefined, range: Range) {
     this.#own = own
     this.#direction = range.reverse === true ? -1 : 1
+    this.#next = own?.next().value
   }
 
-  /**
-   * Yields the transaction's uncommitted entries that sort before `record`, then `record` unless the transaction has
-   * written its key. Without a record, yields the remaining ones.
-   */
+  /** Yields the transaction's entries that sort before `record`, and then `record`. Without one, yields the rest. */
   *upTo(record: RecordView | undefined): Generator<Found> {
     const stored = record && { entry: copyKey(record), key: keyOfEntry(record) }
-    const own = this.#own
-    for (const entries = own?.entries ?? []; this.#next < entries.length; this.#next++) {
-      const one = entries[this.#next]
-      if (stored !== undefined && this.#direction * compareKeys(one.entry, stored.entry) > 0) break
-      yield one
+    for (; this.#next !== undefined; this.#next = this.#own?.next().value) {
+      const order = stored === undefined ? -1 : this.#direction * compareKeys(this.#next.entry, stored.entry)
+      if (order > 0) break
+      if (order < 0) yield this.#next
     }
-    if (stored !== undefined && own?.wrote(stored.key) !== true) yield stored
+    if (stored !== undefined) yield stored
   }
 }
 
@@ -78,8 +68,8 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return this.#entries(entryRange(options), limit)
   }
 
-  /** A transaction's uncommitted writes, or undefined outside a transaction or if it wrote nothing. */
-  protected ownWrites(_range: Range): OwnWrites | undefined {
+  /** The entries of a transaction's puts, which are not stored yet, in the order of the range. */
+  protected ownEntries(_range: Range): Iterator<Found, undefined> | undefined {
     return undefined
   }
 
@@ -96,17 +86,18 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   *#entries(range: Range, limit: number): Iterable<TypedEntry<Key, Value>> {
     const { engine, state, keyspace, meter } = this.reading
     let left = limit
-    this.#assertReadable()
+    this.assertReadable()
     if (left === 0) return
+    const check = new EntryCheck(this.storeIndex.functions, limit > 1 && state.at === published)
     let startedMs = meter.begin()
     for (const { entry, key } of this.#found(range)) {
       const record = engine.get(keyspace.record.id, key, 0, key.length, state.at)
-      const found = this.#typed(entry, key, record)
+      const found = this.#typed(check, entry, key, record)
       if (found === undefined) continue
       if (startedMs !== notMeasured) meter.end(startedMs)
       yield found
       if (--left === 0) return
-      this.#assertReadable()
+      this.assertReadable()
       startedMs = meter.begin()
     }
     if (startedMs !== notMeasured) meter.end(startedMs)
@@ -114,7 +105,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   *#found(range: Range): Iterable<Found> {
     const { engine, state } = this.reading
-    const merge = new Merge(this.ownWrites(range), range)
+    const merge = new Merge(this.ownEntries(range), range)
     for (const record of engine.range(this.storeIndex.record.id, { ...range, at: state.at })) yield* merge.upTo(record)
     yield* merge.upTo(undefined)
   }
@@ -126,12 +117,13 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   ): AsyncIterable<Item> {
     const { engine, state, keyspace } = this.reading
     let left = limit
-    this.#assertReadable()
+    this.assertReadable()
     if (left === 0) return
+    const check = new EntryCheck(this.storeIndex.functions, limit > 1 && state.at === published)
     for await (const { entry, key } of this.#foundAsync(range)) {
       const record = await engine.getAsync(keyspace.record.id, key, state.at)
-      this.#assertReadable()
-      const found = this.#typed(entry, key, record)
+      this.assertReadable()
+      const found = this.#typed(check, entry, key, record)
       if (found === undefined) continue
       yield toItem(found, entry)
       if (--left === 0) return
@@ -140,29 +132,42 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   async *#foundAsync(range: Range): AsyncIterable<Found> {
     const { engine, state } = this.reading
-    const merge = new Merge(this.ownWrites(range), range)
+    const merge = new Merge(this.ownEntries(range), range)
     const stored = engine.rangeAsync(this.storeIndex.record.id, { ...range, at: state.at })
     for await (const record of stored) yield* merge.upTo(record)
     yield* merge.upTo(undefined)
   }
 
   /** Decodes the key and value that an index entry points to, or returns undefined if the entry is stale. */
-  #typed(entry: Uint8Array, key: Uint8Array, record: RecordView | undefined): TypedEntry<Key, Value> | undefined {
-    if (record === undefined || isExpired(this.reading.state, record)) return undefined
+  #typed(
+    check: EntryCheck,
+    entry: Uint8Array,
+    key: Uint8Array,
+    record: RecordView | undefined,
+  ): TypedEntry<Key, Value> | undefined {
+    if (!this.isLive(record)) return undefined
     const { bytes, valueStart, valueBytes, revision } = record
-    if (!this.storeIndex.yields(key, record, entry)) return undefined
+    if (!check.admits(entry, key, bytes, valueStart, valueBytes)) return undefined
     const decoded = decodedKey(this.reading, key, 0, key.length)
     return { key: decoded, value: decodedValue(this.reading, decoded, { bytes, valueStart, valueBytes }), revision }
   }
 
-  #assertReadable(): void {
+  /** Whether an entry's record exists. If it does not, the entry is noted for deletion. */
+  protected isLive(record: RecordView | undefined): record is RecordView {
+    if (record === undefined && this.reading.state.at === published) this.storeIndex.noteStaleEntry()
+    return record !== undefined && !isExpired(this.reading.state, record)
+  }
+
+  protected assertReadable(): void {
     const { state, keyspace } = this.reading
     state.assertReadable()
     const { record, failure } = this.storeIndex
     const details = { keyspace: keyspace.record.name, index: record.name }
+    if (keyspace.dormant.has(record.name))
+      throw storeErrors.index_building({ ...details, state: 'was dropped; to rebuild it' })
     if (!keyspace.indexes.includes(this.storeIndex)) throw storeErrors.no_such_index(details)
     if (failure !== undefined) throw failure
-    if (record.builtAt === undefined) throw storeErrors.index_building(details)
+    if (record.builtAt === undefined) throw storeErrors.index_building({ ...details, state: 'is being built' })
     if (state.at >= 0 && state.at < record.builtAt) {
       throw storeErrors.index_not_then({ ...details, built: record.builtAt, asked: state.at })
     }
@@ -176,7 +181,19 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
 
   async count(options: IndexKeyRange = {}): Promise<number> {
     checkListing(options)
-    return countOf(this.rangeAsync(options))
+    const { engine, state, keyspace } = this.reading
+    const index = this.storeIndex
+    const range = { ...entryRange(options), at: state.at }
+    let count = 0
+    this.assertReadable()
+    for await (const entry of engine.rangeAsync(index.record.id, range)) {
+      if (count === options.limit) break
+      const stored = storedEntryOf(entry)
+      const record = await engine.getAsync(keyspace.record.id, stored.key, state.at)
+      this.assertReadable()
+      if (this.isLive(record) && index.belongsTo(stored, record)) count++
+    }
+    return count
   }
 
   async page(options: IndexKeyRange & PageCursor = {}): Promise<TypedPage<Key, Value>> {

@@ -91,7 +91,7 @@ export class IndexWriter {
     if (update !== undefined || change.kind !== 'delete') return update
     if (!change.expired && change.lease === 0 && updates === undefined) return undefined
     // Expiry, the end of a lease and a split must delete the key. Its entries stay behind, and readers ignore them.
-    index.staleEntries++
+    index.noteStaleEntry()
     return { name, before: [], after: [] }
   }
 

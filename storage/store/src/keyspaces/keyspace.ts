@@ -278,6 +278,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   #encoded(key: Key, value: Value): Uint8Array {
+    if (this.#keyspace.dormant.size > 0) this.#keyspaces.revive(this.#keyspace)
     this.#keyspaces.noteValueCodec(this.#keyspace, this.#options.value.name)
     return toBytes(encodedValue(this.name, this.#options.value, key, value), 'a value')
   }

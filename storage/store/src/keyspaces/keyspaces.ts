@@ -21,6 +21,7 @@ import {
 } from './directory.ts'
 import { IndexBuilder } from './index-builder.ts'
 import { IndexWriter } from './index-writer.ts'
+import { StaleEntries } from './stale-entries.ts'
 import { StoreIndex } from './store-index.ts'
 
 const noBytes = new Uint8Array(0)
@@ -54,6 +55,10 @@ export type KeyspaceHost = Pick<
 export interface NamedKeyspace {
   record: KeyspaceRecord
   readonly indexes: StoreIndex[]
+  /** The index that was last dropped under each name. */
+  readonly dropped: Map<string, IndexIdentity>
+  /** Dropped indexes that this program still declares. Only a put or `ready` brings one back, so a reader does not. */
+  readonly dormant: Map<string, StoreIndex>
   /** True until the keyspace's directory record has been written. Until then, the keyspace holds no data. */
   isNew: boolean
   /** Pending directory changes, which are prepended to the next write. */
@@ -78,10 +83,13 @@ export interface KeyspaceDirectory {
 
 export class Keyspaces implements KeyspaceDirectory {
   readonly host: KeyspaceHost
+  readonly staleEntries: StaleEntries
   readonly #byName = new Map<string, NamedKeyspace>()
   /** Keyspaces whose writes need extra changes: those with indexes or pending directory records. */
   readonly #needsCompletion = new Map<Keyspace, NamedKeyspace>()
   readonly #builder: IndexBuilder
+  /** A program that drops an index and then declares it wants it rebuilt. */
+  readonly #ownDrops = new WeakSet<IndexIdentity>()
   #nextId: Keyspace = 0
   /**
    * What a follower saw when it last checked the directory: the count of role changes, the log position and the
@@ -91,11 +99,15 @@ export class Keyspaces implements KeyspaceDirectory {
   /** Keyspaces whose directory records are in the batch being appended. */
   #beingWritten: NamedKeyspace[] = []
   #isMerging = false
+  #isStopped = false
   #damage: unknown
 
   constructor(host: KeyspaceHost) {
     this.host = host
     this.#builder = new IndexBuilder(host, (keyspace) => this.writePending(keyspace))
+    this.staleEntries = new StaleEntries(host, () =>
+      this.#isStopped || this.#follows ? [] : [...this.#needsCompletion.values()].flatMap(({ indexes }) => indexes),
+    )
   }
 
   /**
@@ -103,30 +115,37 @@ export class Keyspaces implements KeyspaceDirectory {
    * Open handles stay valid. Ids that never reached the log, or were truncated from it, are reassigned.
    */
   reload(): void {
-    const { keyspaces, indexes, nextId, damage } = readDirectory(this.host.engine, this.#follows ? published : latest)
+    const { keyspaces, indexes, dropped, nextId, damage } = readDirectory(
+      this.host.engine,
+      this.#follows ? published : latest,
+    )
     this.#damage = damage
     this.#nextId = nextId
     this.#needsCompletion.clear()
     const stored = new Map(keyspaces.map((record) => [record.name, record]))
     for (const [name, record] of stored) {
-      if (!this.#byName.has(name)) this.#byName.set(name, { record, indexes: [], isNew: false, unwritten: [] })
+      if (!this.#byName.has(name)) this.#byName.set(name, newKeyspace(record))
     }
     for (const [name, keyspace] of this.#byName) {
       keyspace.isNew = !stored.has(name)
       keyspace.record = stored.get(name) ?? { ...keyspace.record, id: this.#allocateId() }
       keyspace.unwritten = keyspace.isNew ? [keyspaceChange(keyspace.record)] : []
+      keyspace.dropped.clear()
+      for (const record of dropped) if (record.of === keyspace.record.id) keyspace.dropped.set(record.name, record)
       this.#reloadIndexes(
         keyspace,
         indexes.filter(({ of }) => of === keyspace.record.id),
       )
       if (keyspace.isNew || keyspace.indexes.length > 0) this.#needsCompletion.set(keyspace.record.id, keyspace)
     }
+    this.staleEntries.reset()
   }
 
   #reloadIndexes(keyspace: NamedKeyspace, records: readonly IndexRecord[]): void {
-    const known = keyspace.indexes.splice(0)
+    const known = [...keyspace.indexes.splice(0), ...keyspace.dormant.values()]
+    keyspace.dormant.clear()
     for (const record of records) {
-      const index = known.find((one) => one.record.name === record.name) ?? new StoreIndex(keyspace.record.name, record)
+      const index = known.find((one) => one.record.name === record.name) ?? this.#newIndex(keyspace, record)
       index.record = record
       keyspace.indexes.push(index)
     }
@@ -194,7 +213,7 @@ export class Keyspaces implements KeyspaceDirectory {
     if (keyspace === undefined) {
       if (this.#damage !== undefined) throw storeErrors.directory_damaged({ keyspace: name }, this.#damage)
       const record = { id: this.#allocateId(), name, keyCodec }
-      keyspace = { record, indexes: [], isNew: true, unwritten: [keyspaceChange(record)] }
+      keyspace = newKeyspace(record)
       this.#byName.set(name, keyspace)
       this.#needsCompletion.set(record.id, keyspace)
     }
@@ -216,7 +235,29 @@ export class Keyspaces implements KeyspaceDirectory {
     this.#needsCompletion.set(keyspace.record.id, keyspace)
   }
 
+  #newIndex(keyspace: NamedKeyspace, record: IndexRecord): StoreIndex {
+    return new StoreIndex(keyspace.record.name, record, this.staleEntries.schedule)
+  }
+
   #declare(keyspace: NamedKeyspace, declared: DeclaredIndex, reused?: StoreIndex): void {
+    const { identity } = declared
+    const { name } = identity
+    const dropped = keyspace.indexes.some(({ record }) => record.name === name) ? undefined : keyspace.dropped.get(name)
+    if (dropped === undefined || !isSameIndex(dropped, identity) || this.#ownDrops.has(dropped)) {
+      this.#activate(keyspace, declared, reused)
+      return
+    }
+    const record = { id: noKeyspace, of: keyspace.record.id, ...identity }
+    const index = reused ?? keyspace.dormant.get(name) ?? this.#newIndex(keyspace, record)
+    keyspace.dormant.set(name, Object.assign(index, { record, declared }))
+  }
+
+  /** Brings back the dropped indexes that this program declares, because it is about to write. */
+  revive(keyspace: NamedKeyspace): void {
+    for (const { functions } of keyspace.dormant.values()) this.#activate(keyspace, functions)
+  }
+
+  #activate(keyspace: NamedKeyspace, declared: DeclaredIndex, reused?: StoreIndex): void {
     const { identity, source } = declared
     const stored = keyspace.indexes.find(({ record }) => record.name === identity.name)
     const index = this.define(keyspace, { ...identity, source }, reused)
@@ -232,7 +273,7 @@ export class Keyspaces implements KeyspaceDirectory {
     wanted: IndexIdentity & { readonly source: number },
     reused?: StoreIndex,
   ): StoreIndex {
-    const { id: of, name: keyspaceName } = keyspace.record
+    const { id: of } = keyspace.record
     let index = keyspace.indexes.find(({ record }) => record.name === wanted.name)
     if (index !== undefined && !isSameIndex(index.record, wanted)) {
       keyspace.unwritten = [...keyspace.unwritten, ...dropChanges(index.record)]
@@ -243,7 +284,9 @@ export class Keyspaces implements KeyspaceDirectory {
       // A new keyspace is empty, so its index needs no build.
       const built = keyspace.isNew ? { builtAt: 0 } : {}
       const record = { id: this.#allocateId(), of, ...wanted, ...built }
-      index = reused ?? new StoreIndex(keyspaceName, record)
+      const dormant = keyspace.dormant.get(wanted.name)
+      keyspace.dormant.delete(wanted.name)
+      index = reused ?? (dormant && isSameIndex(dormant.record, wanted) ? dormant : this.#newIndex(keyspace, record))
       index.record = record
       keyspace.indexes.push(index)
       keyspace.unwritten = [...keyspace.unwritten, indexChange(index.record)]
@@ -255,6 +298,7 @@ export class Keyspaces implements KeyspaceDirectory {
   /** Resolves once an index is built. The writer resumes a failed build, and a follower waits for the writer's. */
   async build(keyspace: NamedKeyspace, index: StoreIndex): Promise<void> {
     this.assertReadable()
+    if (!this.#follows && keyspace.dormant.get(index.record.name) === index) this.#activate(keyspace, index.functions)
     for (let idleMs = 0; this.#follows && index.record.builtAt === undefined; idleMs += followPollMs) {
       if (idleMs >= buildIdleMsMax)
         throw storeErrors.index_not_built({ keyspace: index.keyspace, index: index.record.name })
@@ -268,9 +312,11 @@ export class Keyspaces implements KeyspaceDirectory {
 
   async drop(keyspace: NamedKeyspace, name: string): Promise<void> {
     this.assertReadable()
+    if (keyspace.dormant.delete(name)) return
     const index = keyspace.indexes.find(({ record }) => record.name === name)
     if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
     this.remove(keyspace, index)
+    this.#ownDrops.add(index.record)
     await this.host.settle({})
   }
 
@@ -279,6 +325,7 @@ export class Keyspaces implements KeyspaceDirectory {
     this.host.queue.drain()
     this.writePending(keyspace)
     this.host.append(dropChanges(index.record))
+    keyspace.dropped.set(index.record.name, index.record)
     keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
     this.#forget(keyspace)
   }
@@ -346,13 +393,20 @@ export class Keyspaces implements KeyspaceDirectory {
   }
 
   stop(): void {
+    this.#isStopped = true
     this.#builder.stop()
+    this.staleEntries.reset()
   }
 }
 
 /** The registry behind a store's `owner`, for the service through which clients maintain indexes. */
 export function keyspacesOf({ keyspaces }: { readonly keyspaces: KeyspaceDirectory }): Keyspaces {
   return keyspaces as Keyspaces
+}
+
+function newKeyspace(record: KeyspaceRecord): NamedKeyspace {
+  const unwritten = [keyspaceChange(record)]
+  return { record, indexes: [], dropped: new Map(), dormant: new Map(), isNew: true, unwritten }
 }
 
 function infoOf({ record, indexes }: NamedKeyspace): KeyspaceInfo {

@@ -34,7 +34,9 @@ export function declaredIndex(
   { keyspace }: Pick<Reading<unknown, unknown>, 'keyspace'>,
   name: string,
 ): NamedKeyspace['indexes'][number] {
-  const index = keyspace.indexes.find(({ record, declared }) => record.name === name && declared !== undefined)
+  const index =
+    keyspace.indexes.find(({ record, declared }) => record.name === name && declared !== undefined) ??
+    keyspace.dormant.get(name)
   if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
   return index
 }

@@ -9,12 +9,18 @@
  */
 
 import { equalBytes } from '@orbitkv/bytes'
-import { type Change, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
+import { type Change, copyKey, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { type DeclaredIndex, indexEntry } from './declared-index.ts'
 import type { IndexRecord } from './directory.ts'
 
 type StoredValue = Pick<RecordView, 'bytes' | 'valueStart' | 'valueBytes'>
+
+export interface StoredEntry {
+  readonly entry: Uint8Array
+  readonly key: Uint8Array
+  readonly revision: number
+}
 
 export class StoreIndex {
   readonly keyspace: string
@@ -27,12 +33,24 @@ export class StoreIndex {
   building: Promise<void> | undefined
   /** The comparison of the declared function with the stored entries. */
   checking: Promise<void> | undefined
-  /** How many stale entries were left behind or skipped since a server last removed them. */
+  /** How many stale entries were left behind or skipped since they were last removed. */
   staleEntries = 0
+  readonly #onStaleEntry: (() => void) | undefined
 
-  constructor(keyspace: string, record: IndexRecord) {
+  constructor(keyspace: string, record: IndexRecord, onStaleEntry?: () => void) {
     this.keyspace = keyspace
     this.record = record
+    this.#onStaleEntry = onStaleEntry
+  }
+
+  noteStaleEntry(): void {
+    this.staleEntries++
+    this.#onStaleEntry?.()
+  }
+
+  /** Whether an entry is that of this record, and not left over from an earlier record with the same key. */
+  belongsTo({ entry, key, revision }: StoredEntry, record: RecordView): boolean {
+    return record.createRevision <= revision || (this.declared !== undefined && this.yields(key, record, entry))
   }
 
   /** Throws `store.index_undeclared`. */
@@ -59,6 +77,10 @@ export class StoreIndex {
   deleteEntry(entry: Uint8Array): Change {
     return deleteChange(this.record.id, entry)
   }
+}
+
+export function storedEntryOf(found: RecordView): StoredEntry {
+  return { entry: copyKey(found), key: keyOfEntry(found), revision: found.revision }
 }
 
 /** Returns a copy of the primary key in an index entry. */

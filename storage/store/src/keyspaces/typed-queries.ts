@@ -1,5 +1,8 @@
 /** The part of the typed layer that the client loads on first use: indexes, counts and pages. */
 
 export { storeErrors } from '../errors.ts'
+export { indexErrors } from '../index-errors.ts'
+export * from '../transactions/write-order.ts'
 export * from './declared-index.ts'
+export * from './entry-check.ts'
 export * from './listing.ts'

@@ -5,22 +5,22 @@
 
 import type { Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { OwnRecord, ReadWriteSet } from './read-write-set.ts'
-
-const noEntries: readonly number[] = []
+import type { Placed } from './write-order.ts'
 
 export class OwnWriteMerge {
   readonly #accessed: ReadWriteSet
   readonly #keyspace: Keyspace
   readonly #direction: 1 | -1
   /** The transaction's writes within the range, as entry numbers in its `ReadWriteSet`, in scan order. */
-  readonly #entries: readonly number[]
-  #next = 0
+  readonly #entries: Iterator<Placed<number>, undefined> | undefined
+  #next: Placed<number> | undefined
 
   constructor(accessed: ReadWriteSet, keyspace: Keyspace, range: Range) {
     this.#accessed = accessed
     this.#keyspace = keyspace
     this.#direction = range.reverse === true ? -1 : 1
-    this.#entries = accessed.writes === 0 ? noEntries : entriesIn(accessed, keyspace, range)
+    this.#entries = accessed.writes === 0 ? undefined : accessed.writesIn(keyspace, range)
+    this.#next = this.#entries?.next().value
   }
 
   /**
@@ -28,15 +28,14 @@ export class OwnWriteMerge {
    * the next remaining write. The result is valid until the next call.
    */
   before(record: RecordView | undefined): OwnRecord | undefined {
-    for (; this.#next < this.#entries.length; this.#next++) {
-      const entry = this.#entries[this.#next]
+    while (this.#next !== undefined) {
+      const [, entry] = this.#next
       const order = record === undefined ? -1 : this.#direction * this.#accessed.compareKey(entry, ...spanOf(record))
       if (order > 0) return undefined
       // A write to the record's own key is handled by `resolve`.
       const written = order === 0 ? undefined : this.#accessed.written(entry)
-      if (typeof written !== 'object') continue
-      this.#next++
-      return written
+      this.#next = this.#entries?.next().value
+      if (typeof written === 'object') return written
     }
     return undefined
   }
@@ -51,24 +50,6 @@ export class OwnWriteMerge {
     const written = entry < 0 ? undefined : this.#accessed.written(entry)
     return written === 'deleted' ? undefined : (written ?? record)
   }
-}
-
-function entriesIn(
-  accessed: ReadWriteSet,
-  keyspace: Keyspace,
-  { gt, gte, lt, lte, reverse }: Range,
-): readonly number[] {
-  const entries = accessed.sortedWrites().filter((entry) => {
-    const order = (bound: Uint8Array) => accessed.compareKey(entry, bound, 0, bound.length)
-    return (
-      accessed.keyspaceOf(entry) === keyspace &&
-      (gt === undefined || order(gt) > 0) &&
-      (gte === undefined || order(gte) >= 0) &&
-      (lt === undefined || order(lt) < 0) &&
-      (lte === undefined || order(lte) <= 0)
-    )
-  })
-  return reverse === true ? entries.reverse() : entries
 }
 
 function spanOf({ bytes, keyStart, keyBytes }: RecordView): [Uint8Array, number, number] {

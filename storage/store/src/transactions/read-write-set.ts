@@ -10,10 +10,13 @@
 
 import { assert } from '@orbitkv/base'
 import { compareBytes, copyBytes, readUint64, writeUint64 } from '@orbitkv/bytes'
-import { Change, type Keyspace, type RecordView } from '@orbitkv/engine'
+import { toLatin1 } from '@orbitkv/bytes/portable'
+import { Change, type Keyspace, type Range, type RecordView } from '@orbitkv/engine'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
+import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { transactionLimits } from './types.ts'
+import { type Placed, WriteOrder } from './write-order.ts'
 
 const entryWords = 11
 const hashAt = 0
@@ -85,7 +88,8 @@ export class ReadWriteSet {
   #count = 0
   /** The hash table, which holds entry numbers plus one. Empty while lookups are linear. */
   #table: Uint32Array = noTable
-  #sorted: number[] | undefined
+  /** From the first scan on: the entry of each write, and the orders in which they have been scanned. */
+  #sorted: { readonly written: number[]; readonly orders: Map<unknown, WriteOrder<number>> } | undefined
   /** The reused record that `written` returns. */
   readonly #own = new OwnRecord()
   /** A pool of `Change` objects, and the array that `changes` returns. Both are reused between calls. */
@@ -294,10 +298,8 @@ export class ReadWriteSet {
   #write(entry: number, kind: number): void {
     const word = entry * entryWords + stateAt
     const state = this.#words[word]
-    if ((state & isWritten) === 0) {
-      this.writes++
-      this.#sorted = undefined
-    }
+    if ((state & isWritten) === 0) this.writes++
+    this.#sorted?.written.push(entry)
     this.#words[word] = (state & ~isWritten) | kind
   }
 
@@ -330,21 +332,27 @@ export class ReadWriteSet {
 
   // ---- ordering
 
-  /** The written entries, sorted by keyspace and key. */
-  sortedWrites(): readonly number[] {
-    if (this.#sorted !== undefined) return this.#sorted
-    const entries: number[] = []
-    for (let entry = 0; entry < this.#count; entry++) {
-      if ((this.#words[entry * entryWords + stateAt] & isWritten) !== 0) entries.push(entry)
-    }
-    this.#sorted = entries.sort((one, other) => this.#compare(one, other))
-    return this.#sorted
+  /** Iterates over the entries written so far in a keyspace, in the order of their keys or of an index. */
+  writesIn(keyspace: Keyspace, range: Range, index?: StoreIndex): Generator<Placed<number>, undefined> {
+    this.#sorted ??= { written: Array.from({ length: this.#count }, (_, entry) => entry), orders: new Map() }
+    const { written, orders } = this.#sorted
+    const id = index ?? keyspace
+    const order = orders.get(id) ?? new WriteOrder(written, (entry) => this.#positionsOf(entry, keyspace, index))
+    orders.set(id, order)
+    const { gt, gte, lt, lte, reverse } = range
+    return order.scan({
+      gte: gt ? `${toLatin1(gt)}\0` : gte && toLatin1(gte),
+      lt: lte ? `${toLatin1(lte)}\0` : lt && toLatin1(lt),
+      reverse,
+    })
   }
 
-  #compare(one: number, other: number): number {
-    const words = this.#words
-    const difference = words[one * entryWords + keyspaceAt] - words[other * entryWords + keyspaceAt]
-    return difference !== 0 ? difference : -this.compareKey(other, this.bytes, ...this.#spanOf(one))
+  #positionsOf(entry: number, keyspace: Keyspace, index: StoreIndex | undefined): string[] {
+    const record = this.keyspaceOf(entry) === keyspace ? this.written(entry) : undefined
+    if (record === undefined) return []
+    const key = this.copyKey(entry)
+    if (index === undefined) return [toLatin1(key)]
+    return record === 'deleted' ? [] : index.entriesOf(key, record).map(toLatin1)
   }
 
   /** Negative if the entry's key sorts before `key[start, end)`. */

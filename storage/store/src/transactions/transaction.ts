@@ -294,16 +294,6 @@ export class StoreTransaction implements Transaction {
     else accessed.put(entry, value, expiresAt, lease)
   }
 
-  /** The keys of a keyspace that were written so far. */
-  writtenIn(keyspace: Keyspace): Uint8Array[] {
-    const { accessed } = this
-    if (accessed.writes === 0) return []
-    return accessed
-      .sortedWrites()
-      .filter((entry) => accessed.keyspaceOf(entry) === keyspace)
-      .map((entry) => accessed.copyKey(entry))
-  }
-
   #recordRange(read: RangeRead): void {
     this.#ranges ??= []
     const { rangesMax } = transactionLimits

@@ -1,8 +1,8 @@
 /** A typed keyspace inside a transaction, as returned by `TypedKeyspace.in`. */
 
-import { compareKeys } from '@orbitkv/bytes'
+import { fromLatin1 } from '@orbitkv/bytes/portable'
 import type { Change, Keyspace, Range } from '@orbitkv/engine'
-import { EntryReader, type OwnWrites } from '../keyspaces/index-reader.ts'
+import { EntryReader, type Found } from '../keyspaces/index-reader.ts'
 import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
@@ -28,20 +28,11 @@ class TransactionIndex<Key, Value> extends EntryReader<Key, Value> {
     this.#keyspace = reading.keyspace.record.id
   }
 
-  protected override ownWrites({ gte, lt, reverse }: Range): OwnWrites | undefined {
-    const keys = this.#tx.writtenIn(this.#keyspace)
-    if (keys.length === 0) return undefined
-    const isWithin = (entry: Uint8Array): boolean =>
-      (gte === undefined || compareKeys(entry, gte) >= 0) && (lt === undefined || compareKeys(entry, lt) < 0)
-    const entries = keys.flatMap((key) => {
-      const record = this.#tx.find(this.#keyspace, key, 0, key.length)
-      const all = record === undefined ? [] : this.storeIndex.entriesOf(key, record)
-      return all.filter(isWithin).map((entry) => ({ entry, key }))
-    })
-    entries.sort((one, other) => compareKeys(one.entry, other.entry))
-    if (reverse === true) entries.reverse()
-    const written = new Set(keys.map((key) => Buffer.from(key).toString('latin1')))
-    return { entries, wrote: (key) => written.has(Buffer.from(key).toString('latin1')) }
+  protected override *ownEntries(range: Range): Generator<Found, undefined> {
+    const { accessed } = this.#tx
+    if (accessed.writes === 0) return
+    for (const [position, entry] of accessed.writesIn(this.#keyspace, range, this.storeIndex))
+      yield { entry: fromLatin1(position), key: accessed.copyKey(entry) }
   }
 }
 
