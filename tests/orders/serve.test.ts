@@ -129,6 +129,16 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     await assert.rejects(grpc('bob', 'getOrder', { instrument: 'BTC/USD', id: 1 }), { code: status.NOT_FOUND })
   })
 
+  await t.test('an order can be named by both of its ids, which must agree', async () => {
+    const both = { instrument: 'BTC/USD', id: 1, clientOrderId: 'a' }
+    const notFound = { code: status.NOT_FOUND }
+    for (const user of ['ann', 'matcher']) {
+      assert.equal((await grpc(user, 'getOrder', both)).user, 'ann')
+      await assert.rejects(grpc(user, 'submit', { ...both, type: 'COMMAND_TYPE_CANCEL', clientOrderId: 'b' }), notFound)
+    }
+    await assert.rejects(grpc('bob', 'getOrder', both), notFound)
+  })
+
   await t.test('gRPC', async () => {
     const { instrument } = order
     const place = { ...order, type: 'COMMAND_TYPE_PLACE', side: 'SIDE_SELL', expiresAt: 2 ** 44 }
