@@ -49,6 +49,7 @@ test('scans wait for room', async (t) => {
     t.after(() => Promise.all(clients.map((client) => client.close())))
     await Promise.all(keys.map((key) => clients[0].put(key, value)))
     await assertFit(times(scanCount, async (index) => (await clients[index % 10].page({ limit: 1000 })).entries.length))
+    await assertFit(times(scanCount, async (index) => (await clients[index % 10].getMany(keys)).length))
   })
 
   await t.test('of batches of gets', async () => {

@@ -87,3 +87,13 @@ test('a wait ends with its deadline or its connection, and the queue is limited'
   assert.ok((await Promise.allSettled(waiting)).every(({ status }) => status === 'rejected'))
   assert.deepEqual([room.waiterCount, room.reservedBytes], [0, 64 * MiB])
 })
+
+test('unsent replies fill the room of a small memory budget, however large the budget of buffers is', async () => {
+  const table = new ClientTable({ clock: new SimulatedClock(), buffersBytesMax: 2048 * MiB, congestedBytes: 32 * MiB })
+  const [slow, other] = [1, 2].map((port) => table.open('websocket', { host: '127.0.0.1', port }, () => {}))
+  slow.hold(64 * MiB)
+  const waiting = table.room.reserve(other, 1000)
+  assert.equal(table.room.waiterCount, 1)
+  slow.hold(-MiB)
+  await waiting
+})

@@ -69,6 +69,11 @@ export class ReplyRoom {
     return Math.min(this.#table.congestedBytes, reservedBytesMax)
   }
 
+  /** Whether replies that were expected to be small have taken so much that the next must wait too. */
+  get isOverfull(): boolean {
+    return this.#usedShare >= 3 / 2
+  }
+
   /** Shows that a reply which takes long to build has not stalled. */
   noteProgress(): void {
     this.#hasProgressed = true
@@ -99,7 +104,8 @@ export class ReplyRoom {
   get #usedShare(): number {
     const reservedBytes = this.reservedBytes - this.#stalled.reservedBytes
     const unsentBytes = this.#unsentBytes - this.#stalled.unsentBytes
-    return Math.max(reservedBytes / this.bytesMax, (reservedBytes + unsentBytes) / (this.#table.buffersBytesMax / 2))
+    const heldBytesMax = Math.min(this.#table.buffersBytesMax / 2, 2 * this.#table.congestedBytes)
+    return Math.max(reservedBytes / this.bytesMax, (reservedBytes + unsentBytes) / heldBytesMax)
   }
 
   #admits(client: ClientEntry, extraShare = 0): boolean {

@@ -26,6 +26,8 @@ export interface Peer {
 }
 
 export interface Call {
+  /** How much of a `PagedResponse` has been written. That follows the pace at which the client reads. */
+  readonly pagedBytesSent?: number
   readonly peer: Peer
   /** The entry of the call's connection in the table of clients. The server always sets it. */
   readonly client?: ClientEntry

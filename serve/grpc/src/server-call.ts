@@ -29,6 +29,7 @@ export abstract class ServerCall implements StreamCall<unknown> {
   protected readonly clock: Clock
   protected phase: 'receiving' | 'running' | 'ended' = 'receiving'
   readonly #headers: IncomingHttpHeaders
+  pagedBytesSent = 0
   readonly #output: Writable
   /** Created on demand: most calls never need it. */
   #controller: AbortController | undefined
@@ -113,6 +114,7 @@ export abstract class ServerCall implements StreamCall<unknown> {
       this.signal.throwIfAborted()
       if (part.length > 0) this.write(part)
       this.observer?.sent(part.length)
+      this.pagedBytesSent += part.length
       if (!slice.isOver(part.length) && !this.isFull) continue
       await this.drained()
       await slice.next()

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { MiB, Random, seedsFor } from '@orbitkv/base'
 import { GrpcClient, type Init } from '@orbitkv/grpc'
 import { etcdShard } from '@orbitkv/routing'
@@ -108,6 +109,8 @@ test('ranges that outgrow their reservations are built one at a time', async (t)
   t.mock.method(host, 'call', async (sent: Parameters<typeof call>[0]) => {
     const reply = await call(sent)
     pages++
+    // The first turn outlasts a check of its progress.
+    if (pages > pageCount && pagesAtFirstEnd === undefined) await sleep(600)
     if (Object(reply.value).page && Object(reply.value).rest === undefined) pagesAtFirstEnd ??= pages
     return reply
   })

@@ -26,8 +26,11 @@ import { isWrite } from './recorded-keys.ts'
 const heldBytesMax = 2 * GiB
 /** What a reply reserved before it ran. Beyond that, replies grow one at a time once they fill the room. */
 const reservedBytes = 4 * MiB
-/** A stalled reader delays the next reply this long. The turns of a full room must end before a revision's hold does. */
-const turnMsMax = 3 * second
+/** A reply loses its turn once it builds and sends less than `turnBytesMin` in this time, as for a stalled reader. */
+const turnCheckMs = 3 * second
+const turnBytesMin = MiB
+/** A reply must continue before the hold on its revision ends. */
+const turnWaitMsMax = 120 * second
 
 type FirstPart = RangePart & Pick<RangeResponse, 'header'>
 
@@ -79,19 +82,28 @@ export class Ranges {
       bytes += pageBytes
       client?.room.noteProgress()
       const isFull = client !== undefined && this.#heldBytes > client.room.bytesMax
-      if (isFull && bytes > reservedBytes) turn ??= this.#takeTurn(signal)
+      if (isFull && bytes > reservedBytes) turn ??= this.#takeTurn(call, () => bytes + (call.pagedBytesSent ?? 0))
       return turn
     })
   }
 
-  /** Waits for the earlier turns. This one lasts until its call ends, or for `turnMsMax`. */
-  async #takeTurn(signal: AbortSignal): Promise<void> {
+  /** Waits for the earlier turns. This one lasts until its call ends, or until it stalls. */
+  async #takeTurn({ signal, client }: Call, progressBytes: () => number): Promise<void> {
+    const { clock } = this.#backend
     const earlier = this.#lastTurn
     const ended = Promise.withResolvers<void>()
     this.#lastTurn = earlier.then(() => ended.promise)
     signal.addEventListener('abort', () => ended.resolve())
+    let timer = clock.after(turnWaitMsMax, ended.resolve)
     await Promise.race([earlier, ended.promise])
-    const timer = this.#backend.clock.after(turnMsMax, ended.resolve)
+    timer.cancel()
+    const watch = (bytesBefore: number): void => {
+      client?.room.noteProgress()
+      timer = clock.after(turnCheckMs, () =>
+        progressBytes() - bytesBefore < turnBytesMin ? ended.resolve() : watch(progressBytes()),
+      )
+    }
+    watch(progressBytes())
     void ended.promise.then(() => timer.cancel())
   }
 }

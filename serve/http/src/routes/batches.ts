@@ -104,8 +104,8 @@ function batchRoute(router: Router): Route {
     body: v.strictObject({ operations: v.pipe(v.array(operationSchema), v.maxLength(operationsMax)) }),
     reply: v.object({ results: v.array(resultSchema) }),
     // A batch with a write never waits, because later writes would overtake it.
-    hasLargeReply: ({ body: { operations } }) =>
-      operations.length > fewGetsMax && operations.every(({ op }) => op === 'get'),
+    hasLargeReply: ({ caller: { client }, body: { operations } }) =>
+      operations.length > (client?.room.isOverfull ? 1 : fewGetsMax) && operations.every(({ op }) => op === 'get'),
     async handle(request) {
       const { operations } = request.body
       checkClusterVersion(router, operations)

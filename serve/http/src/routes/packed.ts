@@ -1,7 +1,7 @@
 /** The client's fast path: independent reads, or independent writes, in a binary body. Spec: docs/formats/client-wire-v1.md */
 
 import type { ClientEntry } from '@orbitkv/access'
-import { andThen, KiB, OrbitError } from '@orbitkv/base'
+import { andThen, KiB, MiB, OrbitError } from '@orbitkv/base'
 import {
   accessKeyOf,
   type Entry,
@@ -55,6 +55,9 @@ export function packedRoutes(router: Router): Route[] {
 function readRoute(router: Router): Route {
   // The client batches its plain gets too. They do not wait once their connection's last batch had a small reply.
   const smallReaders = new WeakSet<ClientEntry>()
+  // That is only a guess, so the batches that wait for a shard are limited too, as if each took a mebibyte.
+  let pendingCount = 0
+  const endPending = (): number => pendingCount--
   return route({
     method: 'POST',
     path: packedReadPath,
@@ -64,14 +67,22 @@ function readRoute(router: Router): Route {
     headers: sessionHeader,
     body: rawBody,
     reply: 'bytes',
-    hasLargeReply: ({ caller: { client }, body }) =>
-      client !== undefined && !smallReaders.has(client) && readOperations(body).length > fewGetsMax,
+    hasLargeReply({ caller: { client }, body }) {
+      if (client === undefined) return false
+      if (client.room.isOverfull) return readOperations(body).length > 1
+      const isTrusted = smallReaders.has(client) && pendingCount * MiB < client.room.bytesMax
+      return !isTrusted && readOperations(body).length > fewGetsMax
+    },
     handle(request) {
       const keyspace = keyspaceOf(router, request.query)
       const { admitted, ...batch } = admit(request.caller, readOperations(request.body), keyspace, 'read')
       const { ifCached } = request.query
       const gets = admitted.map(({ key, keysOnly }): Get => ({ kind: 'get', key, keysOnly, keyspace, ifCached }))
       const read = withSession(router, request, (session) => session.getAtOnce(gets))
+      if (read instanceof Promise && gets.length > fewGetsMax) {
+        pendingCount++
+        read.then(endPending, endPending)
+      }
       return andThen(read, (outcomes) => {
         const results = outcomes.map((outcome) => ('error' in outcome ? failureOf(outcome) : (outcome.value as Entry)))
         const bytes = encode(results, batch)
