@@ -1,14 +1,21 @@
 /** With `redis.compatible`, a plain client counts everything, and a cluster client's sum over the masters is the same. */
 
 import assert from 'node:assert/strict'
+import { execFile, spawnSync } from 'node:child_process'
 import { type TestContext, test } from 'node:test'
+import { promisify } from 'node:util'
 import { Cluster, Redis } from 'ioredis'
+import { createClient, createCluster } from 'redis'
+import { onPath } from '../../tools/debian.mjs'
 import { temporaryFolder } from '../support/files.ts'
 import { Run, startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 
 const password = 'a password for tests only'
 const env = { ORBIT_REDIS_COMPATIBLE: 'true', ORBIT_REDIS_REQUIREPASS: password }
+const python = onPath('debian-python3') ? 'debian-python3' : 'python3'
+const noRedisPy =
+  spawnSync(python, ['-c', 'import redis']).status !== 0 && 'redis-py is not installed (Debian: python3-redis)'
 const keys = Array.from({ length: 100 }, (_, i) => `user:${i}`).sort()
 
 async function assertCounts(context: TestContext, urls: readonly string[]): Promise<void> {
@@ -26,6 +33,7 @@ async function assertCounts(context: TestContext, urls: readonly string[]): Prom
     assert.equal(await sum(async (node) => (await node.pubsub('NUMSUB', 'requests'))[1]), urls.length)
   }
   await assertSums([plain])
+  await assertMode(plain, 'standalone')
   // The leaders of a new cluster may still be moving to their preferred nodes.
   await eventually(async () => {
     const cluster = new Cluster([urls[0]], { redisOptions: { password } }).on('error', () => {})
@@ -33,11 +41,30 @@ async function assertCounts(context: TestContext, urls: readonly string[]): Prom
       await cluster.ping()
       assert.equal(cluster.nodes('master').length, 2)
       await assertSums(cluster.nodes('master'))
+      await assertMode(cluster.nodes('master')[0], 'cluster')
       return true
     } finally {
       cluster.disconnect()
     }
   })
+  await context.test('node-redis starts there in either mode', async () => {
+    const url = urls[0]
+    const clients = [createClient({ url, password }), createCluster({ rootNodes: [{ url }], defaults: { password } })]
+    for (const client of clients) {
+      await client.connect()
+      assert.equal(await client.get(keys[0]).finally(() => client.destroy()), 'x')
+    }
+  })
+  await context.test('so does redis-py', { skip: noRedisPy }, async () => {
+    const program = `import redis, sys
+for kind in redis.Redis, redis.RedisCluster: print(kind.from_url(sys.argv[1], password=sys.argv[2]).get('user:0'))`
+    assert.equal((await promisify(execFile)(python, ['-Bc', program, urls[0], password])).stdout, "b'x'\nb'x'\n")
+  })
+}
+
+async function assertMode(client: Redis, mode: string): Promise<void> {
+  assert.match(await client.info(), new RegExp(`redis_mode:${mode}`))
+  assert.match(JSON.stringify(await client.call('HELLO')), new RegExp(`"mode"."${mode}"`))
 }
 
 test('two workers count each key and subscriber once', async (context) => {

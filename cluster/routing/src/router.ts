@@ -20,6 +20,8 @@ export interface CallOptions {
   readonly acknowledgement?: Acknowledgement | undefined
   /** Covers all attempts. Default: 10 s, which outlasts a failover. */
   readonly timeoutMs?: number | undefined
+  /** How much longer to wait if a shard has the call when the timeout ends. No further attempt starts. Default: 0. */
+  readonly runMs?: number | undefined
   /** Whether running the call twice is harmless. Default: only for calls that are not strong. */
   readonly idempotent?: boolean | undefined
   /** For an idempotent call, the request to send instead once an earlier attempt may have run. */
@@ -92,20 +94,20 @@ export class Router {
     const { origin = CallOrigin.current } = options
     const progress: Progress = { attemptsInDoubt: 0, isExpired: false, started }
     return new Promise((resolve, reject) => {
-      const timer = this.#clock.after(
-        timeoutMs,
-        () => {
-          progress.isExpired = true
-          const mayHaveRun = progress.attemptsInDoubt > 0
-          reject(mayHaveRun ? routingErrors.timeout({ shard, timeoutMs }) : routingErrors.unavailable({ shard }))
-        },
-        awaited,
-      )
+      const expire = (): void => {
+        const mayHaveRun = progress.attemptsInDoubt > 0
+        if (mayHaveRun && !progress.isExpired && options.runMs)
+          timer = this.#clock.after(options.runMs, expire, awaited)
+        else reject(mayHaveRun ? routingErrors.timeout({ shard, timeoutMs }) : routingErrors.unavailable({ shard }))
+        progress.isExpired = true
+      }
+      let timer = this.#clock.after(timeoutMs, expire, awaited)
       // A shard of this thread runs the call at once, and its own calls are already part of this one's time.
       CallOrigin.within(undefined, () => this.#send(call, idempotent, options.repeatedRequest, progress)).then(
         (reply) => {
           timer.cancel()
-          if (reply?.times !== undefined) origin?.add(reply.times)
+          if (reply === undefined) return expire()
+          if (reply.times !== undefined) origin?.add(reply.times)
           resolve(reply as Reply<Value>)
         },
         (error: unknown) => {

@@ -4,6 +4,8 @@ import { bytes, config, count, duration, flag, GiB, KiB, MiB, minute, second, te
 import { readClasses } from './protocol/event-classes.ts'
 import type { ParserLimits } from './protocol/parser.ts'
 
+export const scriptMsDefault: number = 5 * second
+
 export const redisConfig = config(
   {
     clientsMax: count({
@@ -113,7 +115,7 @@ export const redisConfig = config(
       why: 'time to authenticate before a connection is closed; 0: no limit',
     }),
     scriptMs: duration({
-      default: 5 * second,
+      default: scriptMsDefault,
       min: 1,
       max: 60 * minute,
       why: 'run time before a script is stopped and rolled back; a script blocks its worker',
@@ -197,6 +199,11 @@ type Compatibility = 'crossSlot' | 'orderedEffects' | 'scopeByPort' | 'keepBlock
 
 export function isOn(limits: RedisLimits, setting: Compatibility): boolean {
   return limits.compatible || limits[setting]
+}
+
+/** How long all the rounds of a transaction across shards may hold its locks. */
+export function rehearsalMsMax({ scriptMs }: Pick<RedisLimits, 'scriptMs'>): number {
+  return 12 * Math.max(scriptMs, scriptMsDefault)
 }
 
 /** The request limits before authentication. As in Redis, they are just large enough to authenticate. */

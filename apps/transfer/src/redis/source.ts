@@ -26,9 +26,10 @@ export interface RedisSource {
 export async function connectSource(address: SourceAddress, clock: Clock): Promise<RedisSource> {
   const connection = await openConnection(address, clock)
   try {
-    const info = await connection.text('INFO', 'server')
+    const info = await connection.text('INFO', 'default')
     const infoField = (name: string) => new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? ''
-    if (infoField('redis_mode') === 'cluster') throw cliErrors.source_cluster({ source: address.url })
+    if (infoField('redis_mode') === 'cluster' || infoField('cluster_enabled') === '1')
+      throw cliErrors.source_cluster({ source: address.url })
     const hasExpireTime = Number.parseInt(infoField('redis_version'), 10) >= 7
     const database = new RegExp(`^db${address.database}:.*\\bexpires=0\\b`, 'm')
     const counts = !/^(orbitkv|dragonfly|garnet|kvrocks)_version:/m.test(info)

@@ -139,11 +139,11 @@ export class ServerTarget implements Target {
    * generic Redis server.
    */
   #kindOfServer(): Promise<ServerKind> {
-    this.#kind ??= this.#link.ask('INFO', 'server').then((reply) => {
+    this.#kind ??= this.#link.ask('INFO', 'default').then((reply) => {
       const info = reply === undefined ? '' : this.#link.text(reply)
       return {
         shardCount: Number(/^orbitkv_shards:(\d+)/m.exec(info)?.[1] ?? 0),
-        isCluster: /^redis_mode:cluster/m.test(info),
+        isCluster: /^(redis_mode:cluster|cluster_enabled:1)/m.test(info),
       }
     })
     return this.#kind

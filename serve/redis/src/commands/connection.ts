@@ -3,6 +3,7 @@
 import { textOf } from '@orbitkv/access'
 import { unauthenticatedUser } from '../access/built-in-users.ts'
 import type { Call, CommandSpec } from '../core/command.ts'
+import { modeOf } from '../core/ports.ts'
 import { integerAt } from '../core/read-arguments.ts'
 import { redisVersion } from '../core/version.ts'
 import { CommandError } from '../protocol/command-error.ts'
@@ -141,7 +142,7 @@ function hello(call: Call): void {
   reply.bulkText('id')
   reply.integer(session.id)
   reply.bulkText('mode')
-  reply.bulkText(server.isCluster ? 'cluster' : 'standalone')
+  reply.bulkText(modeOf(call))
   reply.bulkText('role')
   reply.bulkText('master')
   reply.bulkText('modules')

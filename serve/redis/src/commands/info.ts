@@ -4,6 +4,7 @@ import { formatBytes, snakeCase } from '@orbitkv/base'
 import type { Durations } from '@orbitkv/metrics'
 import { databaseCount, redisKeyspace } from '../collections/keyspaces.ts'
 import type { Call, CommandSpec } from '../core/command.ts'
+import { modeOf } from '../core/ports.ts'
 import { processMemory } from '../core/process-memory.ts'
 import { redisVersion } from '../core/version.ts'
 import { expiriesOf } from './info-expiries.ts'
@@ -68,7 +69,8 @@ function titleOf(name: string): string {
   return name === 'cpu' ? 'CPU' : `${name[0]?.toUpperCase()}${name.slice(1)}`
 }
 
-function server({ server }: Call): Lines {
+function server(call: Call): Lines {
+  const { server } = call
   const facts = server.info()
   const nowMs = server.clock.now()
   const upSeconds = Math.max(0, Math.floor((nowMs - server.startedMs) / 1000))
@@ -80,7 +82,7 @@ function server({ server }: Call): Lines {
     redis_git_sha1: '00000000',
     redis_git_dirty: 0,
     redis_build_id: 0,
-    redis_mode: server.isCluster ? 'cluster' : 'standalone',
+    redis_mode: modeOf(call),
     os: `${process.platform} ${process.arch}`,
     arch_bits: 64,
     node_version: process.versions.node,

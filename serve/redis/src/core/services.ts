@@ -55,6 +55,7 @@ export interface ScriptRunner {
   flush(): void
   run(call: Call, script: Script, first: number, keyCount: number, mayWrite: boolean): void
   limitAfterGuess(): void
+  extend(ms: number): void
 }
 
 /** Keyspace notifications; implemented in notifications/notifications.ts. */

@@ -31,7 +31,7 @@ interface Run {
   readonly mayWrite: boolean
   /** False if `maxmemory` was exceeded when the script started. It may then not run commands that need more memory. */
   readonly mayGrow: boolean
-  readonly endsAtMs: number
+  endsAtMs: number
   ticksLeft: number
   /** The script is stopped when only this many ticks are left. */
   ticksWithheld: number
@@ -197,6 +197,12 @@ export class Scripts implements LuaHost {
     const run = this.#run as Run
     const usedTicks = this.#limits.scriptInstructionsMax / instructionsPerTick - run.ticksLeft
     run.ticksWithheld = Math.max(0, run.ticksLeft - usedTicks - guessedInstructionsMin / instructionsPerTick)
+  }
+
+  /** Gives the running script more time. */
+  extend(ms: number): void {
+    const run = this.#run as Run
+    run.endsAtMs += ms
   }
 
   // ---- callbacks from the VM

@@ -29,6 +29,7 @@ import type { Turns } from './turns.ts'
 
 const tooLarge = encodeText('-ERR the reply exceeds the limit (outputBytesMax)\r\n')
 const recordOverheadBytes = 64
+const partSession = { ...placeholderSession, isLane: true, held: [], deliver: () => {}, fail: () => {} }
 
 export class PartRunner {
   readonly #turns: Turns
@@ -154,9 +155,9 @@ export class PartRunner {
     try {
       run(command)
       writer.end()
-      const parts = Array.from({ length: slices.count }, (_, i) =>
-        slices.chunks[i].bytes.subarray(slices.starts[i], slices.ends[i]),
-      )
+      const parts: Uint8Array[] = []
+      for (let i = 0; i < slices.count; i++)
+        parts.push(slices.chunks[i].bytes.subarray(slices.starts[i], slices.ends[i]))
       // Copy the bytes: a view of Node's shared pool would clone the whole pool when sent to another thread.
       return new Uint8Array(parts.length === 1 ? parts[0] : Buffer.concat(parts))
     } catch (error) {
@@ -178,7 +179,7 @@ export class PartRunner {
  * so `deliver` and `fail` have nothing to do.
  */
 function sessionOf({ database, protocol }: Omit<Piece, 'words'>): Session & GateClient {
-  return { ...placeholderSession, database, protocol, isLane: true, held: [], deliver: () => {}, fail: () => {} }
+  return { ...partSession, database, protocol, held: [] }
 }
 
 /**

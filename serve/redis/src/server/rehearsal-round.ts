@@ -13,7 +13,7 @@ import { runAtomically } from '../core/transaction.ts'
 import type { Notification } from '../notifications/notifications.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { isError, wordOf } from '../protocol/reply-reader.ts'
-import { mergeReplies } from '../workers/merge.ts'
+import { integer, mergeReplies } from '../workers/merge.ts'
 import { runInPieces } from '../workers/pieces.ts'
 import { commonShard, crossSlot, indexesOfKeys, slotOfText, slotsOfKeys } from '../workers/routed-keys.ts'
 import { argumentsOf, type Piece, type Words, type Work } from '../workers/shard-messages.ts'
@@ -29,6 +29,11 @@ export interface Share {
 const firstGuess: TriedPiece = { reply: encodeText('$-1\r\n'), events: [] }
 /** A round may guess this often, and as often again as it knows replies. A wrong guess could make a script loop for ever. */
 const guessesMin = 64
+/** A loop that guesses for ever mostly repeats its pieces, so the first guess for a piece counts for less. */
+const newPieceWeight = 1 / 16
+/** Most of a command's time here goes to the rehearsal, so it is not charged to the script. The limit protects the worker. */
+const unchargedShare = 3 / 4
+const unchargedMsMax = 4000
 
 export class RehearsalRound {
   readonly shares = new Map<number, Share>()
@@ -42,11 +47,15 @@ export class RehearsalRound {
   effects: (() => void)[] = []
   needsAllSlots = false
   refusal: string | undefined
+  /** How many remote replies the round got before its first guess. */
+  confirmedCount = 0
+  /** Whether a script was stopped although all its replies were true. */
+  isStopped = false
   readonly #trials: Trials
   readonly #call: Call
   readonly #map: SlotMap
-  /** The known results of each piece, the last one first. */
-  readonly #known = new Map<string, TriedPiece[]>()
+  /** For each shard whose pieces have departed from its last trial: the unused results of each piece, the last one first. */
+  readonly #unused = new Map<number, Map<string, TriedPiece[]>>()
   readonly #lastByName = new Map<string, TriedPiece>()
   readonly #lastShares: ReadonlyMap<number, Share>
   #guessesLeft = guessesMin
@@ -59,11 +68,7 @@ export class RehearsalRound {
     this.#call = call
     this.#map = map
     this.#lastShares = known
-    for (const [shard, { pieces, tried }] of known) {
-      this.#guessesLeft += pieces.length
-      for (const [id, results] of Map.groupBy(tried, (_, i) => idOf(shard, pieces[i])))
-        this.#known.set(id, results.reverse())
-    }
+    for (const { pieces } of known.values()) this.#guessesLeft += pieces.length
   }
 
   run({ database, protocol, commands, user }: Work): this {
@@ -86,20 +91,29 @@ export class RehearsalRound {
         words: ['eval', 'math.randomseed(ARGV[1])', '0', `${this.#call.random.below(2 ** 31)}`],
       })
     const { failures } = command
+    const { clock, scripts } = this.#call.server
+    let unchargedMs = 0
     let hasCalled = false
     let limitedAtGuesses: number | undefined
     const reply = runner.runScript(script, user, (piece) => {
+      const startedMs = clock.monotonic()
       hasCalled = true
       const its = this.#guessesLeft < 0 ? encodeText('-ERR the round has ended\r\n') : this.#run(piece)
       // Only a new guess renews the limit, or a loop of local commands would never reach it.
       if (this.#hasGuessed && limitedAtGuesses !== this.#guessesLeft) {
         limitedAtGuesses = this.#guessesLeft
-        this.#call.server.scripts.limitAfterGuess()
+        scripts.limitAfterGuess()
       }
+      const ms = Math.min((clock.monotonic() - startedMs) * unchargedShare, unchargedMsMax - unchargedMs)
+      unchargedMs += ms
+      scripts.extend(ms)
       return its
     })
     // A script that was stopped writes nothing, unlike one that raised an error.
-    if (hasCalled && command.failures > failures) this.refusal ??= wordOf(reply)
+    if (hasCalled && command.failures > failures) {
+      this.refusal ??= wordOf(reply)
+      this.isStopped ||= !this.#hasGuessed
+    }
     return reply
   }
 
@@ -129,6 +143,15 @@ export class RehearsalRound {
     if (shard !== undefined) return this.#runOn(shard, piece)
     if (command.group === 'orbit') throw new CommandError(crossSlot)
     const keys = indexesOfKeys(command, args)
+    // Only notifications show in which order a command such as DEL takes its keys.
+    if (spread?.kind === 'split' && spread.merge === 'agg_sum' && !this.#trials.shard.notifications.isOn) {
+      let sum = 0
+      for (const [shard, own] of Map.groupBy(keys, (_, i) => this.#map.shardOfSlot(slots[i]))) {
+        const reply = this.#runOn(shard, { ...piece, words: [command.name, ...own.map((key) => piece.words[key])] })
+        sum += Number(wordOf(orThrow(reply))) || 0
+      }
+      return integer(sum)
+    }
     return (
       runInPieces(command, piece.words, keys, (words) => this.#run({ ...piece, words })) ??
       this.#runOnCopies(piece, keys)
@@ -138,7 +161,8 @@ export class RehearsalRound {
   #runKeyless({ spread }: Command, piece: Piece): Uint8Array {
     const { server } = this.#call
     const { laterCount } = server
-    const tried = this.#known.get(idOf(noShard, piece))?.pop() ?? this.#trials.tryPiece(this.#call, piece)
+    const tried =
+      this.#resultsOf(noShard, piece, this.keyless.tried.length)?.pop() ?? this.#trials.tryPiece(this.#call, piece)
     // A message goes to those who subscribe when the transaction commits.
     server.laterCount = laterCount
     if (spread?.kind === 'publish') this.publishes.push(piece)
@@ -169,12 +193,35 @@ export class RehearsalRound {
   }
 
   #recall(shard: number, piece: Piece): TriedPiece {
-    const known = this.#known.get(idOf(shard, piece))?.pop()
     const position = this.shares.get(shard)?.tried.length ?? 0
-    this.#hasGuessed ||= known === undefined || known !== this.#lastShares.get(shard)!.tried[position]
-    if (known === undefined) this.#guessesLeft--
+    const results = this.#resultsOf(shard, piece, position)
+    const known = results?.pop()
+    this.#hasGuessed ||= this.#unused.has(shard)
+    if (!this.#hasGuessed) this.confirmedCount++
+    if (known === undefined) this.#guessesLeft -= results === undefined ? newPieceWeight : 1
     else this.#lastByName.set(piece.words[0], known)
     return known ?? this.#lastByName.get(piece.words[0]) ?? firstGuess
+  }
+
+  /** The unused results of a piece in its shard's last trial. Undefined if the piece is new. */
+  #resultsOf(shard: number, piece: Piece, position: number): TriedPiece[] | undefined {
+    let unused = this.#unused.get(shard)
+    if (unused === undefined) {
+      const { pieces = [], tried = [] } = this.#lastShares.get(shard) ?? {}
+      if (position < pieces.length && isSame(piece, pieces[position])) return [tried[position]]
+      unused = Map.groupBy(tried.slice(position).reverse(), (_, i) => idOf(pieces[pieces.length - 1 - i]))
+      this.#unused.set(shard, unused)
+    }
+    const id = idOf(piece)
+    const results = unused.get(id)
+    if (results === undefined) unused.set(id, [])
+    return results
+  }
+
+  /** Whether the round has given a shard exactly the pieces of its last trial. */
+  repeatsTrial(shard: number): boolean {
+    const count = this.shares.get(shard)?.pieces.length ?? 0
+    return !this.#unused.has(shard) && this.#lastShares.get(shard)?.pieces.length === count
   }
 
   /** Runs a command here on copies of the other shards' keys, and then sends each key that it changed to its shard. */
@@ -216,8 +263,13 @@ export class RehearsalRound {
 /** Stands for the shard of the commands without keys. */
 export const noShard = -1
 
-function idOf(shard: number, { database, protocol, words }: Piece): string {
-  return `${shard} ${database} ${protocol} ${words.map(({ length }) => length)} ${words.join('')}`
+function isSame({ database, protocol, words }: Piece, other: Piece): boolean {
+  const hasSameWords = words.length === other.words.length && words.every((word, i) => word === other.words[i])
+  return hasSameWords && database === other.database && protocol === other.protocol
+}
+
+function idOf({ database, protocol, words }: Piece): string {
+  return `${database} ${protocol} ${words.map(({ length }) => length)} ${words.join('')}`
 }
 
 function copyOf(key: string, run: (words: Words) => Uint8Array): Words {

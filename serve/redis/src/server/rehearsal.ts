@@ -9,18 +9,19 @@
  * Invariant: the last round has used only true replies, from slots that were locked before they were read.
  */
 
-import { isDeepStrictEqual } from 'node:util'
 import type { Change } from '@orbitkv/engine'
 import type { Acknowledgement, SlotMap } from '@orbitkv/routing'
 import { loadAndRun, unknownRevision } from '@orbitkv/shard'
 import { type Ask, coordinate, type Decision, type Part } from '@orbitkv/transactions'
+import { rehearsalMsMax } from '../config.ts'
 import { slotOfText, slotsOfKeys } from '../workers/routed-keys.ts'
 import { argumentsOf, type ExecResult, type PieceWork, serviceName, type Work } from '../workers/shard-messages.ts'
 import { oneShardRemedy } from '../workers/spread.ts'
 import { noShard, RehearsalRound, type Share } from './rehearsal-round.ts'
 import { type Trial, type Trials, writesOf } from './trials.ts'
 
-const roundsMax = 128
+/** Each round confirms at least one more reply, unless the script does something else each time that it runs. */
+const futileRoundsMax = 128
 /** After this many starts that found a slot taken, a transaction locks whole shards, so that the next start is its last. */
 const startsMax = 8
 
@@ -32,6 +33,7 @@ export class Rehearsal {
   readonly #map: SlotMap
   readonly #seed: number
   readonly #slots: Set<number>
+  readonly #deadlineMs: number
   #locksAll = false
   #nowMs = 0
   /** Ends the transaction as its last round has found. Undefined if it must start again with more locks. */
@@ -43,6 +45,7 @@ export class Rehearsal {
     this.#work = work
     this.#map = trials.hosted.router.slots
     this.#seed = seed
+    this.#deadlineMs = trials.hosted.clock.monotonic() + rehearsalMsMax(trials.runner)
     this.#slots = new Set([...declared, ...work.watched.map(([name]) => slotOfText(name.slice(1)))])
   }
 
@@ -80,11 +83,13 @@ export class Rehearsal {
     const known = new Map<number, Share & Partial<Trial>>()
     const watching = this.#work.watched.map(([name]) => this.#shardOf(name))
     this.#nowMs = hosted.clock.now()
-    for (let rounds = 0, busyMs = 0; rounds < roundsMax && busyMs <= runner.scriptMs; rounds++) {
-      const { round, own, ms } = await loadAndRun(hosted, () => this.#rehearse(known))
-      busyMs += ms
+    for (let rounds = 0; hosted.clock.monotonic() < this.#deadlineMs; rounds++) {
+      const { round, own } = await loadAndRun(hosted, () => this.#rehearse(known))
+      if (round.isStopped && watching.length === 0) return this.#endWith({ refusal: round.refusal })
+      if (rounds > round.confirmedCount + futileRoundsMax)
+        return this.#giveUp('must send the same commands whenever it gets the same replies')
       known.set(noShard, round.keyless)
-      known.set(hosted.id, own)
+      if (own !== undefined) known.set(hosted.id, own)
       if (round.needsAllSlots && !this.#locksAll) {
         this.#locksAll = true
         return new Map()
@@ -95,8 +100,7 @@ export class Rehearsal {
       for (const slot of round.slots) this.#slots.add(slot)
       const shards = [...new Set([hosted.id, ...round.shares.keys(), ...watching, ...(added?.keys() ?? [])])]
       const piecesOf = (shard: number) => round.shares.get(shard)?.pieces ?? []
-      const isTried = (shard: number) =>
-        shard === hosted.id || isDeepStrictEqual(known.get(shard)?.pieces, piecesOf(shard))
+      const isTried = (shard: number) => shard === hosted.id || round.repeatsTrial(shard)
       const untried = shards.filter((shard) => added?.has(shard) || !isTried(shard))
       if (untried.length === 0) return this.#conclude(round, new Map(shards.map((shard) => [shard, known.get(shard)!])))
       const asked = untried.map(async (shard) => {
@@ -109,24 +113,30 @@ export class Rehearsal {
       // No answer may be outstanding when the locks are released.
       await Promise.allSettled(asked)
       if ((await Promise.all(asked)).includes(undefined)) return new Map()
+      // A shard of this thread answers without a turn of the event loop, in which other requests could run.
+      if (rounds > 0) await hosted.clock.turn()
     }
-    return this.#endWith({
-      refusal: `ERR a script across shards is limited to ${roundsMax} rounds and to redis.script_ms; nothing was written. ${oneShardRemedy}`,
-    })
+    return this.#giveUp(
+      `may take ${rehearsalMsMax(runner)} ms for all its rounds, or more with a higher redis.script_ms`,
+    )
   }
 
-  /** Runs a round. The trial of this shard's writes follows at once, so that no key expires in between. */
-  #rehearse(known: ReadonlyMap<number, Share>): { round: RehearsalRound; own: Share & Trial; ms: number } {
+  #giveUp(rule: string): Map<number, PieceWork> {
+    return this.#endWith({ refusal: `ERR a script across shards ${rule}; nothing was written. ${oneShardRemedy}` })
+  }
+
+  /** Runs a round. If it may be the last, this shard's writes are tried at once, so that no key expires in between. */
+  #rehearse(known: ReadonlyMap<number, Share>): { round: RehearsalRound; own?: Share & Trial } {
     const trials = this.#trials
-    const { id, clock } = trials.hosted
-    const startedMs = clock.monotonic()
+    const { id } = trials.hosted
     const round = trials.within(this.#nowMs, this.#seed, (call) =>
       new RehearsalRound(trials, call, this.#map, known).run(this.#work),
     )
+    if ([...round.shares.keys()].some((shard) => shard !== id && !round.repeatsTrial(shard))) return { round }
     const share = round.shares.get(id)
     const pieces = share === undefined ? [] : writesOf(share.pieces, share.tried)
     const trial = trials.try(this.#trialOf(id, pieces))
-    return { round, own: { ...trial, pieces }, ms: clock.monotonic() - startedMs }
+    return { round, own: { ...trial, pieces } }
   }
 
   #trialOf(shard: number, pieces: PieceWork['pieces']): PieceWork {

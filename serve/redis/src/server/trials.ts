@@ -46,11 +46,14 @@ export class Trials {
   readonly runner: PartRunner
   readonly hosted: Shard
   readonly shard: RedisShard
+  /** Empty between pieces. A buffer for each would cost more than most commands. */
+  readonly #pieceChanges: WrittenKeys
 
   constructor(hosted: Shard, shard: RedisShard, runner: PartRunner) {
     this.hosted = hosted
     this.shard = shard
     this.runner = runner
+    this.#pieceChanges = new WrittenKeys(shard.owner)
   }
 
   /** Calls `run` on changes that are then dropped. Equal arguments give equal results. */
@@ -78,7 +81,9 @@ export class Trials {
 
   tryPiece(call: Call, piece: Piece): TriedPiece {
     const { conditions, notifications } = this.shard
-    const changes = new WrittenKeys(call.databases.base)
+    const changes = this.#pieceChanges
+    changes.base = call.databases.base
+    changes.keys = undefined
     let refusal = conditions.isOn ? conditions.refusal(this.runner.find(argumentsOf(piece.words))) : undefined
     let reply!: Uint8Array
     try {
@@ -90,6 +95,9 @@ export class Trials {
       // After a miss the other pieces still run, which starts their loads too.
       refusal = Loads.hasMissed ? 'ERR the data is being loaded' : storeErrorText(error)
       if (refusal === undefined) throw error
+    } finally {
+      changes.drop()
+      changes.base = this.shard.owner
     }
     const events = notifications.take()
     return refusal === undefined

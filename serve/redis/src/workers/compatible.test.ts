@@ -56,13 +56,13 @@ test('a script that leaves its shard names the setting that allows it', async (c
   assert.equal(await client.call(...script), ':1\r\n')
 })
 
-test('a script with too many dependent steps writes nothing, and runs on one shard as its error advises', async (context) => {
+test('a script with many dependent steps finishes, and SCAN runs on one shard as its error advises', async (context) => {
   const chain = "redis.call('SET', KEYS[1], 1) for i = 1, 200 do assert(redis.call('INCR', ARGV[1]) == i) end"
   const scan = "return #redis.call('SCAN', 0)[2]"
   const { a, b, client } = await start(context)
-  assert.match(await client.say(encode(['EVAL', chain, 1, a, b]), 1000), /nothing was written.*cluster\.shards = 1/)
+  assert.equal(await client.say(encode(['EVAL', chain, 1, a, b]), 1000), '$-1\r\n')
   assert.match(await client.call('EVAL', scan, 0), /cluster\.shards = 1/)
-  assert.equal(await ask(client, 'DBSIZE'), ':0')
+  assert.equal(await ask(client, `GET ${b}`), '200')
   const alone = await startTestWorkers({ workers: 1, limits: { compatible: true } })
   context.after(() => alone.close())
   assert.equal(
@@ -70,6 +70,53 @@ test('a script with too many dependent steps writes nothing, and runs on one sha
     '$-1 :2',
   )
 })
+
+test('EXEC across shards writes nothing once a watched key has changed, on any shard', async (context) => {
+  const { workers, a, b, client } = await start(context, { shards: 3 })
+  const other = await workers.connect(1)
+  const transaction = `MULTI; INCR ${a}; INCR ${b}; EXEC; MGET ${a} ${b}`
+  for (const watched of [0, 1, 2].map((shard) => workers.keyOf(shard, 'watched'))) {
+    await ask(client, `MSET ${a} 0 ${b} 0; WATCH ${watched}`)
+    await ask(other, `INCR ${watched}`)
+    assert.match(await ask(client, transaction), /QUEUED \*-1 \*2 0 0$/)
+    assert.match(await ask(client, `WATCH ${watched}; ${transaction}`), /QUEUED \*2 :1 :1 \*2 1 1$/)
+  }
+})
+
+test('the first CROSSSLOT logs the setting that avoids it', async (context) => {
+  const { workers, a, b, client } = await start(context, { limits: {} })
+  for (const _ of [1, 2])
+    assert.equal(await ask(client, `SUNION ${a} ${b}`), "-CROSSSLOT Keys in request don't hash to the same slot")
+  assert.equal(workers.log.filter((line) => /^warn .*redis\.compatible = true/.test(line)).length, 1)
+})
+
+test('the time limit of a script applies to each of its rounds', async (context) => {
+  const { workers, a, b, client } = await start(context, { limits: { compatible: true, scriptMs: 100 } })
+  const monotonic = workers.clock.monotonic.bind(workers.clock)
+  const { mock } = context.mock.method(Scripts.prototype, 'command')
+  // Each command takes a millisecond.
+  workers.clock.monotonic = () => monotonic() + mock.callCount()
+  const chain = "for i = 1, ARGV[1] do assert(redis.call('INCR', KEYS[2]) == i) end return redis.call('DEL', KEYS[2])"
+  assert.equal(await client.call('EVAL', chain, 2, a, b, 50), ':1\r\n')
+  assert.match(await client.call('EVAL', chain, 2, a, b, 150), /Script stopped/)
+})
+
+for (const keys of ['1 s', '2 s t']) {
+  test(`a script that outlasts the cluster timeout is answered, and other slots are served, with keys ${keys}`, async (context) => {
+    const cluster = await startCluster(context)
+    const [client, waiter, other] = [await cluster.connect('c'), await cluster.connect('c'), await cluster.connect('c')]
+    const script = `EVAL "return redis.call('INCR', 's') + redis.call('INCR', 't')" ${keys}`
+    before(cluster.nodes.a.host.router, 'prepare', () => cluster.clock.sleep(4900))
+    assert.equal(await ask(client, script, 3000), '')
+    assert.equal(await ask(waiter, 'GET t'), '')
+    assert.equal(await ask(other, 'INCR a; INCR b'), ':1 :1')
+    await cluster.pass(2000)
+    assert.deepEqual([flat(client.received), flat(waiter.received), client.isClosed], [':2', '1', false])
+
+    before(cluster.nodes.a.host.router, 'reserve', () => cluster.clock.sleep(61_000))
+    assert.match(await ask(client, `${script}; GET t`, 62_000), /may take 60000 ms.*nothing was written.* 1$/)
+  })
+}
 
 test('a script empties a queue of 1,000 jobs on another shard in few rounds', async (context) => {
   const { a, b, client } = await start(context)

@@ -7,7 +7,7 @@ import { hasCode, OrbitError } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import { clusterVersions, type Reply, routingErrors } from '@orbitkv/routing'
 import { systemUser } from '../access/built-in-users.ts'
-import { isOn } from '../config.ts'
+import { isOn, rehearsalMsMax } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Command } from '../core/command.ts'
@@ -15,10 +15,11 @@ import type { ScriptRunner } from '../core/services.ts'
 import type { LocalShard } from '../core/shard.ts'
 import { nameOf, type Transaction, type Watched } from '../core/transaction.ts'
 import { lockedText, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
 import { latin1 } from '../protocol/text.ts'
 import type { Forwarder, ForwarderOptions, Request, Sender } from './forwarder.ts'
-import { NotRun } from './lane.ts'
+import { loadingByte, NotRun } from './lane.ts'
 import { list } from './merge.ts'
 import { commonShard } from './routed-keys.ts'
 import { type ExecResult, type RedisRequest, serviceName, type Words, type Work, wordsOf } from './shard-messages.ts'
@@ -33,11 +34,14 @@ export interface CrossShardOptions extends ForwarderOptions {
 /** Fills the reply slot of a command that runs again, or whose connection closes. */
 export const noReply: Uint8Array = new Uint8Array(0)
 const retryMs = 25
+const firstReportMs = 10
+const reportEveryMs = 500
 const notRunCodes = ['routing.unavailable', 'routing.overloaded', 'routing.no_such_service']
 
 export class CrossShardRequests {
   readonly #options: CrossShardOptions
   #versionDeadlineMs: number | undefined
+  #hasAdvised = false
 
   constructor(options: CrossShardOptions) {
     this.#options = options
@@ -47,6 +51,18 @@ export class CrossShardRequests {
   get spansShards(): boolean {
     const { limits, placement } = this.#options
     return isOn(limits, 'crossSlot') && (placement.router?.clusterVersion ?? 0) >= clusterVersions.fifth
+  }
+
+  refusal(call: ClientCall, crossSlotText: string): CommandError {
+    this.advise(call)
+    return new CommandError(crossSlotText)
+  }
+
+  /** Clients match the text of a CROSSSLOT reply, so its remedy goes to the log, once. */
+  advise({ server, limits }: ClientCall): void {
+    if (this.#hasAdvised || isOn(limits, 'crossSlot')) return
+    this.#hasAdvised = true
+    server.log('warn', 'a client got CROSSSLOT; give its keys one hash tag, or set redis.compatible = true')
   }
 
   /** A new cluster raises its version a moment after it starts to serve. Suspends a command that may need it until then. */
@@ -140,7 +156,10 @@ export class CrossShardRequests {
   async #exec(client: Sender, slot: number, work: Work): Promise<ExecResult> {
     const { placement, limits, clock } = this.#options
     const router = placement.router!
-    const options = { acknowledgement: client.acknowledgement, timeoutMs: limits.clusterTimeoutMs }
+    // The caller must outwait a rehearsal, and its last round and commit, or it would deny a write that follows.
+    const mayRunLong = !placement.isCluster || work.commands.some(([name]) => /^eval/i.test(name))
+    const runMs = this.spansShards && mayRunLong ? 2 * rehearsalMsMax(limits) : 0
+    const options = { acknowledgement: client.acknowledgement, timeoutMs: limits.clusterTimeoutMs, runMs }
     const request: RedisRequest = { kind: this.spansShards ? 'rehearse' : 'exec', work }
     for (const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs; ; await clock.sleep(retryMs)) {
       try {
@@ -186,12 +205,20 @@ export class CrossShardRequests {
     run: () => Promise<Uint8Array>,
     sink: Sink = this.#options.forwarder.reserveAndBlock(client),
   ): void {
-    const { received } = this.#options
+    const { received, clock } = this.#options
+    // A lane's opener then gives its other clients new lanes, and does not take this one for dead.
+    const reportWait = (): void => {
+      timer = clock.after(reportEveryMs, reportWait)
+      sink.feed(Uint8Array.of(loadingByte), 0, 1, false)
+      received()
+    }
+    let timer = client.reportsLoads ? clock.after(firstReportMs, reportWait) : undefined
     // Start in a microtask. Otherwise a call to a local shard would run in the middle of the client's current command.
     void Promise.resolve()
       .then(run)
       .catch(failureReply)
       .then((reply) => {
+        timer?.cancel()
         sink.feed(reply, 0, reply.length, true)
         received()
       })

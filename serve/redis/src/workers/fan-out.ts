@@ -11,6 +11,7 @@ import { isOn } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Command } from '../core/command.ts'
+import { isOnPlainPort, isOnWorkerPort } from '../core/ports.ts'
 import type { MergeKind } from '../core/spread.ts'
 import { isRefusal, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
@@ -20,7 +21,7 @@ import { Gather } from './gather.ts'
 import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
-import { inKeyOrder, integer, list, mergeReplies } from './merge.ts'
+import { asStandalone, inKeyOrder, integer, list, mergeReplies } from './merge.ts'
 import type { Placement } from './placement.ts'
 import { type Words, wordsOf } from './shard-messages.ts'
 import { isOfAllKeys } from './spread.ts'
@@ -226,16 +227,12 @@ export class FanOut {
   }
 }
 
-/** Whether the client has come to the port that cluster clients are given, and must see only this worker there. */
-export function isOnWorkerPort({ limits, server, session }: ClientCall): boolean {
-  return isOn(limits, 'scopeByPort') && server.sharedAddress !== undefined && session.local.port === server.address.port
-}
-
 function mergerOf(kind: MergeKind, call: ClientCall): Merge {
   const { random } = call
   const entriesMax =
     kind === 'newest' ? requestedSlowLogCount(call) : kind === 'youngest' ? requestedDenialCount(call) : undefined
   const merge: Merge = (replies) => mergeReplies(kind, replies, (below) => random.below(below), entriesMax)
+  if (kind === 'info' && isOnPlainPort(call)) return (replies) => asStandalone(merge(replies))
   // The other workers answer without knowing who asks.
   const hidesArguments = kind === 'newest' && !call.server.access.mayReadAll(call.session.user)
   return hidesArguments ? (replies) => withoutArguments(merge(replies)) : merge

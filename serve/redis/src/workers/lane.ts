@@ -29,7 +29,7 @@ export class NotRun extends Error {
 
 /** A leader that has stepped down sends this byte instead of a reply. It runs no further commands from the lane. */
 export const steppedDownByte = 0
-/** Sent before a reply that waits for the disk, if the opener has asked for it. */
+/** Sent before a reply that waits for the disk, for locks or for other shards, if the opener has asked for it. */
 export const loadingByte = 1
 
 export interface LaneHost {

@@ -11,7 +11,7 @@
 
 import { clusterVersions } from '@orbitkv/routing'
 import type { Clock, Timer } from '@orbitkv/runtime'
-import type { RedisLimits } from '../config.ts'
+import { type RedisLimits, scriptMsDefault } from '../config.ts'
 import type { Client } from '../connection/client.ts'
 import { type LaneMode, laneModeCount, laneModeOf } from '../connection/reply-slot.ts'
 import { integerOf } from '../protocol/reply-reader.ts'
@@ -258,9 +258,11 @@ export class Lanes implements LaneHost {
   #closeStalled(): void {
     const { clock, limits } = this.#options
     this.#stallCheck = clock.after(stallCheckMs, () => this.#closeStalled())
+    // A script blocks its worker. The cluster timeout allows for one of the default length.
+    const longerScriptMs = Math.max(0, limits.scriptMs - scriptMsDefault)
     for (const lane of this.#allShared()) {
       lane.silentMs = lane.isBusy ? lane.silentMs + stallCheckMs : 0
-      if (lane.silentMs > limits.clusterTimeoutMs + stallCheckMs)
+      if (lane.silentMs > limits.clusterTimeoutMs + longerScriptMs + stallCheckMs)
         lane.close(new Error('the leader did not reply in time'))
       if (!lane.isClosed) this.#askForLoads(lane)
     }

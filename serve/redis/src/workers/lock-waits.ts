@@ -2,10 +2,12 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { Shard, Unlock } from '@orbitkv/shard'
+import { isOn } from '../config.ts'
 import type { ClientCall, LockWait } from '../connection/client.ts'
 import type { Command } from '../core/command.ts'
 import { lockedText } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
+import { loadingByte } from './lane.ts'
 import { slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
 
 /** A client that cannot resume immediately, because it is not reading its replies, loses the granted lock after this long. */
@@ -51,6 +53,8 @@ export function waitsForLocks(
   }
   const request: Promise<Unlock | undefined> = isOfAllKeys ? locks.barrier() : locks.acquire(slots)
   client.lockWait = wait
+  // A script may hold these slots for long, and the commands behind this one on its lane may be for others.
+  if (client.reportsLoads && isOn(call.limits, 'crossSlot')) call.reply.raw(Uint8Array.of(loadingByte))
   call.server.defer(command, call, request.then(granted, refused))
   return true
 }

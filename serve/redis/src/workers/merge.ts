@@ -55,6 +55,10 @@ export function mergeReplies(
   }
 }
 
+export function asStandalone(info: Uint8Array): Uint8Array {
+  return isError(info) ? info : joined(info, textOf(info).replace('redis_mode:cluster', 'redis_mode:standalone'))
+}
+
 const numbers = [0x3a]
 const lists = [0x2a, 0x7e]
 const texts = [0x24, 0x3d]

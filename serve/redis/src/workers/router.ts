@@ -17,6 +17,7 @@ import type { Sink } from '../connection/reply-slot.ts'
 import { type Channels, subscriptionKinds } from '../core/channels.ts'
 import { leaderOf } from '../core/cluster-map.ts'
 import type { Command, CommandRouter } from '../core/command.ts'
+import { isOnWorkerPort } from '../core/ports.ts'
 import type { ScriptRunner } from '../core/services.ts'
 import { hasLostSession, isAdmitted, type LocalShard } from '../core/shard.ts'
 import type { Spread } from '../core/spread.ts'
@@ -25,7 +26,7 @@ import { CommandError } from '../protocol/command-error.ts'
 import { BlockedCommands } from './blocked-commands.ts'
 import { CrossShardRequests } from './cross-shard.ts'
 import { targetOf, waitsForEffects } from './effect-order.ts'
-import { FanOut, isOnWorkerPort } from './fan-out.ts'
+import { FanOut } from './fan-out.ts'
 import { Forwarder, type ForwarderOptions } from './forwarder.ts'
 import type { Lane } from './lane.ts'
 import { Lanes, type LanesOptions } from './lanes.ts'
@@ -199,6 +200,7 @@ export class Router implements CommandRouter {
     const { shard } = server
     const problem = this.#whyNotLocal(command, call)
     if (problem !== undefined) {
+      if (problem.startsWith('CROSSSLOT')) this.#crossShard.advise(call)
       if (!this.#crossShard.spansShards || !(session instanceof Client)) return problem
       // The attempt is undone as if it had missed, and the next one is routed by `#leaveShard`.
       session.leavesShard = Loads.running!.restartFor(coldMiss(Promise.resolve()))
@@ -339,7 +341,7 @@ export class Router implements CommandRouter {
     if (isOneSlot(slots) && !isSessionScript) return this.#toSlot(command, call, slots[0])
     const isMset = command.name === 'mset' || command.name === 'msetnx'
     const isAllowed = isMset || popsFromAnyKey.has(command.name) || (spansShards && command.group !== 'orbit')
-    if (this.#placement.router === undefined || !isAllowed) throw new CommandError(crossSlot)
+    if (this.#placement.router === undefined || !isAllowed) throw this.#crossShard.refusal(call, crossSlot)
     // An MSET with a missing value runs locally, so that its handler reports the wrong number of arguments.
     return !(isMset && args.count % 2 === 0) && this.#toSlots(command, call, slots)
   }

@@ -2,7 +2,6 @@
 
 import { Arguments } from '../protocol/arguments.ts'
 import type { ProtocolVersion } from '../protocol/reply.ts'
-import { latin1 } from '../protocol/text.ts'
 
 export const serviceName = 'redis'
 
@@ -72,7 +71,11 @@ export interface KeyState {
 export type RedisRequest = { readonly kind: 'exec' | 'rehearse'; readonly work: Work } | Await
 
 export function wordsOf(args: Arguments): string[] {
-  return Array.from({ length: args.count }, (_, index) => latin1(args.bytes, args.start(index), args.end(index)))
+  const bytes = Buffer.from(args.bytes.buffer, args.bytes.byteOffset, args.bytes.length)
+  const words: string[] = []
+  for (let index = 0; index < args.count; index++)
+    words.push(bytes.toString('latin1', args.start(index), args.end(index)))
+  return words
 }
 
 export function argumentsOf(words: Words): Arguments {

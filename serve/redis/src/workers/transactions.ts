@@ -84,10 +84,11 @@ export class RoutedTransactions {
     const { spansShards } = crossShard
     const mayUseAll = spansShards && isOfAllKeys(command) && (spread.kind === 'all' || crossShard.hasOneShard)
     if ((spread.kind === 'all' || spread.kind === 'cursor') && !mayUseAll)
-      throw new CommandError(allShardsError(command))
+      throw crossShard.refusal(call, allShardsError(command))
     const slots = slotsOfKeys(command, call.arguments)
     if (spansShards && command.group !== 'orbit') scripts.remember(command, call.arguments)
-    else if (!isOneSlot(slots) && argumentsPerKey(command, call.arguments) === 0) throw new CommandError(crossSlot)
+    else if (!isOneSlot(slots) && argumentsPerKey(command, call.arguments) === 0)
+      throw crossShard.refusal(call, crossSlot)
     this.#admit(call.session, slots)
   }
 

@@ -1,0 +1,23 @@
+/** What a client is told about the server, which depends on the port that it came to. */
+
+import { isOn } from '../config.ts'
+import type { Call } from './command.ts'
+
+/** Whether the client has come to the port that cluster clients are given, and must see only this worker there. */
+export function isOnWorkerPort({ limits, server, session }: Call): boolean {
+  return isOn(limits, 'scopeByPort') && server.sharedAddress !== undefined && session.local.port === server.address.port
+}
+
+/** Whether any command works on this port as it does on one Redis. */
+export function isOnPlainPort(call: Call): boolean {
+  const { limits } = call
+  return isOn(limits, 'crossSlot') && isOn(limits, 'scopeByPort') && !limits.clusterRedirects && !isOnWorkerPort(call)
+}
+
+/**
+ * The mode in INFO and HELLO, by which some clients refuse keys of several slots. `cluster_enabled` does not follow it,
+ * because the cluster client of redis-py starts only on a port where that is 1.
+ */
+export function modeOf(call: Call): 'cluster' | 'standalone' {
+  return isOnWorkerPort(call) || (call.server.isCluster && !isOnPlainPort(call)) ? 'cluster' : 'standalone'
+}
