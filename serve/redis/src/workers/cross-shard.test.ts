@@ -32,7 +32,7 @@ function flat(reply: string): string {
 }
 
 test('a transaction divides its commands among shards and keeps the order of replies', async (context) => {
-  const { keys, client } = await start(context)
+  const { workers, keys, client } = await start(context)
   const [a, b, c, d] = keys
   const reply = await exec(
     client,
@@ -48,6 +48,7 @@ test('a transaction divides its commands among shards and keeps the order of rep
   assert.equal(flat(await client.call('MSETNX', a, '1', d, '1')), ':1')
   assert.match(await client.call('MSET', a, '1', d), /^-ERR wrong number of arguments/)
   assert.match(await client.call('EVAL', 'return 1', '2', a, d), /^-CROSSSLOT/)
+  assert.match(workers.log.pop()!, /redis\.compatible/)
 })
 
 test('a value that one shard would reject leaves all shards unchanged', async (context) => {
