@@ -48,6 +48,19 @@ test('a step that has no part in the changes of its sibling survives its failure
   assert.deepEqual([(await runsOf(actors).find(job))?.result, starts], [[1, 1], ['receipt']])
 })
 
+test('a once step stays finished if the effects of a step that ends with it are refused', async (t) => {
+  const { start, runs, outcome } = await runWorld(t)
+  let receipts = 0
+  const targets = ['absent', 'job']
+  await start((ctx) =>
+    Promise.all([
+      ctx.step('receipt', () => ++receipts, { once: true }),
+      ctx.step('tell', () => ctx.notify(targets.shift()!, 'sent')),
+    ]).then(() => ctx.waitFor('sent')),
+  )
+  assert.deepEqual([await outcome(), receipts, (await runs().find(job))?.steps[1].attempts], [true, 1, 1])
+})
+
 test('concurrent steps see the keys of each other, and the later write stays', async (t) => {
   const { world, start, outcome } = await runWorld(t)
   const writing =

@@ -10,7 +10,7 @@ import { defineActor, runsOf } from './api/index.ts'
 import { beatMs, runPlainly, Timeline, timedTypes } from './timeline-suite.ts'
 import { World } from './world-suite.ts'
 
-for (const seed of seedsFor('timed runs', { kept: [], fresh: 24 })) {
+for (const seed of seedsFor('timed runs', { kept: [3172680567], fresh: 24 })) {
   test(`a run keeps the times of plain JavaScript, wherever it is cancelled, seed ${seed}`, async (t) => {
     const world = new World(t)
     const timeline = new Timeline(world.clock)

@@ -33,7 +33,7 @@ import { describe, misuse } from './entry-requests.ts'
 import { calleeOf, NestedCalls, type PendingCall, placed, settle } from './nested-calls.ts'
 import { Replay } from './replay.ts'
 import { RunState } from './run-state.ts'
-import { RunningSteps, type Work } from './running-steps.ts'
+import { type EndedStep, RunningSteps, type Work } from './running-steps.ts'
 import type { RunnerTurn } from './turn.ts'
 import { WatchedPromise } from './watched-promise.ts'
 
@@ -105,6 +105,10 @@ export class Journal {
   /** Present in a stored run. */
   get state(): RunState | undefined {
     return this.#state
+  }
+
+  get hasEntries(): boolean {
+    return this.#reached > 0
   }
 
   get replay(): Replay | undefined {
@@ -333,7 +337,8 @@ export class Journal {
     const { failure } = steps
     // Right after a stretch, the changes are the method's.
     const areTied = steps.alone === undefined && steps.areTied(this.#news !== 'stretch')
-    if ((areTied || failure !== undefined) && steps.unstored.length > 0) return this.#storeResults()
+    const unstored = steps.unstored(areTied || failure !== undefined)
+    if (unstored.length > 0) return this.#storeResults(unstored)
     if (failure !== undefined) throw failure
     if (this.#ending !== undefined && this.#isOver(this.#ending.isFailure, areTied)) {
       return this.#end(this.#ending)
@@ -481,10 +486,9 @@ export class Journal {
     }
   }
 
-  async #storeResults(): Promise<void> {
+  async #storeResults(unstored: readonly EndedStep[]): Promise<void> {
     const turn = this.#turn
     if (turn.isUnlocked) return turn.untilLocked()
-    const { unstored } = this.steps
     const earlyResults = unstored.map(({ step: { index, isTied }, end }) => ({
       index,
       isTied,

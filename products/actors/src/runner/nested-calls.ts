@@ -117,7 +117,7 @@ export class NestedCalls {
   }
 
   async #stay(message: NestedCall): Promise<string> {
-    if (!this.#turn.journal.mayStay) return runMarker
+    if (this.#turn.isEnded || !this.#turn.journal.mayStay) return runMarker
     this.stays++
     this.#onReply()
     return this.#turn.host.call({ ...message, stays: true }).finally(() => this.stays--)

@@ -88,17 +88,24 @@ export class RunningSteps {
     return ownState && ([...this.running].some(({ readBy }) => readBy === 'step') || this.#turn.isStateChanged)
   }
 
-  /** The ended steps whose results must be stored even though the state cannot commit. */
-  get unstored(): EndedStep[] {
-    return this.ended.filter(
-      ({ step, end, isStored }) => !isStored && 'result' in end.outcome && (step.isOnce || !step.isTied),
-    )
+  /**
+   * The ended steps whose results are to be stored next, without the state. Those that run at most once go first and apart from their
+   * siblings, whose changes may be refused. The others need it only if the next commit `isHeldUp`.
+   */
+  unstored(isHeldUp: boolean): EndedStep[] {
+    const finished = this.ended.filter(({ end, isStored }) => !isStored && 'result' in end.outcome)
+    const once = finished.filter(({ step }) => step.isOnce)
+    if (once.length > 0 && (isHeldUp || this.ended.length > once.length)) return once
+    return isHeldUp ? finished.filter(({ step }) => !step.isTied) : []
   }
 
   /** The error that must end the turn, once `unstored` is empty. It waits for the steps that run at most once. */
   get failure(): OrbitError | undefined {
     const open = this.ended.filter(({ step, isStored }) => !isStored || step.isTied)
-    if (this.running.size === 0 && open.length === 1 && open[0].step.readBy === undefined) return open[0].failure
+    const last = this.running.size === 0 && open.length === 1 ? open[0].step : undefined
+    // The end of the turn takes back the changes of the only step, but would hold up nested calls until its next attempt.
+    if (last && !last.readBy && (last.isTied || last.hasChanged || !this.#turn.journal.calls.isBusy))
+      return open[0].failure
     const { step, failure } = this.ended.find(spoils) ?? {}
     if (!step || !failure || [...this.running].some(({ isOnce }) => isOnce)) return undefined
     const { actor } = this.#turn.details

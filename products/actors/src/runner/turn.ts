@@ -377,6 +377,7 @@ export class RunnerTurn implements KeySource {
   }
 
   #describeDropped(journal: Journal): string {
+    if (this.#rejections === undefined && !journal.hasEntries) return ''
     const errors = [...this.rejections.unhandled.values()]
     this.rejections.isClosed = true
     // A plain call has committed nothing yet, so it can still fail.

@@ -14,7 +14,7 @@ import { actorLimits } from '../api/limits.ts'
 import type { RunChange } from '../code.ts'
 import { digest, randomKey } from '../digest.ts'
 import { shownCharsMax } from '../failure.ts'
-import { type Checkpoint, type Continuation, isBulkRead } from '../journal-types.ts'
+import { type Checkpoint, type Continuation, childSignal, isBulkRead } from '../journal-types.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import { addFormat4, pagesOf, stepKey } from '../storage/journal.ts'
@@ -261,7 +261,9 @@ export class StoredRun {
   /** The signal of a child's end has no value. */
   signal(name: string, text: string): void {
     const { environment, batch, address, id } = this
-    if (text !== '' && environment.records.count('signals', address.range(`${id}\0`)) >= stepsMax) {
+    const countOf = (prefix: string): number => environment.records.count('signals', address.range(`${id}\0${prefix}`))
+    // A run never takes the signal of a child for which it has stayed, so those do not count against the others.
+    if (text !== '' && countOf('') - (name.startsWith(childSignal) ? 0 : countOf(childSignal)) >= stepsMax) {
       throw actorErrors.too_large({ what: `run ${id}`, max: stepsMax, unit: 'signals that it has not taken' })
     }
     this.#signals.push({
