@@ -35,3 +35,6 @@ export interface Coordinator {
   revoke(lease: string): Promise<void>
   close(): void
 }
+
+/** A swap that never matches. etcd checks its rights, size and quota like any other's, but stores no revision for it. */
+export const testSwap: Swap = { key: 'test/write', expected: 'never stored', value: '{}' }

@@ -10,6 +10,10 @@ export const coordinatorErrors = defineErrors('coordinator', {
   },
   bad_record: { retry: 'no', text: 'invalid coordinator record {key}: {problem}' },
   contended: { retry: 'later', text: 'coordinator record {key} kept changing during {attempts} attempts to update it' },
+  too_large: {
+    retry: 'no',
+    text: "coordinator record {key} would take {bytes} bytes, which is too near etcd's limit on a request; make it smaller, or raise etcd's --max-request-bytes",
+  },
   state_lost: {
     retry: 'later',
     text: 'the coordinator has no record of cluster {cluster}; check its address and cluster.name, or run orbit cluster recover',

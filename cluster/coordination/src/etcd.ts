@@ -1,14 +1,16 @@
 /**
- * The coordinator on etcd, through the `etcd3` client, which is loaded on first use.
+ * The coordinator on etcd, through etcd-connection.ts, which is loaded on first use.
  *
- * The client uses one endpoint until a call fails, then opens a new connection to the next. Reconnecting also renews
- * the auth token. Rotating on every call would let one hung member of three delay every third call.
+ * The client uses one endpoint until a call fails, then opens a new connection to the next. Rotating on every call would
+ * let one hung member of three delay every third call.
  */
 
+import { KiB } from '@orbitkv/base'
 import { awaited, type Clock } from '@orbitkv/runtime'
-import type { Etcd3, IKeyValue, IOptions } from 'etcd3'
+import type { ICompare, IKeyValue, IOptions } from 'etcd3'
 import type { Coordinator, Entry, Listing, Swap } from './coordinator.ts'
 import { coordinatorErrors } from './errors.ts'
+import type { EtcdConnection } from './etcd-connection.ts'
 
 export interface EtcdOptions {
   readonly endpoints: readonly string[]
@@ -23,42 +25,35 @@ export interface EtcdOptions {
 const callTimeoutMs = 2000
 /** A read is safe to repeat, so it gets a second attempt even if etcd has only one member. */
 const readAttemptsMin = 2
-const quotaError = 'database space exceeded'
-const accessErrors = /authentication failed|permission denied|user name is empty|authentication is not enabled/
+/** Every member gives these answers, and the connection still serves reads and watches. */
+const sizeErrors = /database space exceeded|request is too large|message larger than max/
+const accessErrors = /authentication failed|permission denied|user name is empty/
+/** A longer value is not sent for comparison, so that a record may take nearly all of etcd's limit on a request. */
+const comparedLengthMax = 16 * KiB
 
-type HostPolicy = ReturnType<NonNullable<NonNullable<IOptions['faultHandling']>['host']>>
-/** The library's circuit breaker would hide why a write was refused, and then fail reads that still work. */
-const noCircuitBreaker = { execute: async (run: () => unknown) => run() } as unknown as HostPolicy
-
-export async function connectEtcd(options: EtcdOptions): Promise<Coordinator> {
-  const { Etcd3 } = await import('etcd3')
-  const { clock, auth, tls } = options
-  return new EtcdCoordinator(options, (hosts) => {
-    return new Etcd3({
-      hosts,
-      ...(auth && { auth }),
-      ...(tls && { credentials: tls }),
-      faultHandling: { host: () => noCircuitBreaker },
-      grpcOptions: { 'grpc.use_local_subchannel_pool': 1, 'grpc.enable_http_proxy': 0 },
-      defaultCallOptions: ({ isStream }) => (isStream ? {} : { deadline: clock.now() + callTimeoutMs }),
-    })
-  })
+export interface EtcdClient extends Coordinator {
+  /** Connects again with these certificates, so that etcd judges them now and not after its next restart. */
+  useTls(tls: EtcdOptions['tls']): void
 }
 
-class EtcdCoordinator implements Coordinator {
-  readonly #options: EtcdOptions
-  readonly #connect: (endpoint: string) => Etcd3
+export async function connectEtcd(options: EtcdOptions): Promise<EtcdClient> {
+  return new EtcdCoordinator(options, (await import('./etcd-connection.ts')).EtcdConnection)
+}
+
+class EtcdCoordinator implements EtcdClient {
+  #options: EtcdOptions
+  readonly #Connection: typeof EtcdConnection
   readonly #prefix: string
   readonly #range: { key: Buffer; range_end: Buffer }
   /** One function for each open stream of the current client, which ends that stream. */
   readonly #streams = new Set<() => void>()
-  #client: Etcd3 | undefined
+  #client: EtcdConnection | undefined
   #connects = 0
   #isClosed = false
 
-  constructor(options: EtcdOptions, connect: (endpoint: string) => Etcd3) {
+  constructor(options: EtcdOptions, Connection: typeof EtcdConnection) {
     this.#options = options
-    this.#connect = connect
+    this.#Connection = Connection
     this.#prefix = `/orbit/${options.name}/`
     // '0' is the byte after '/'.
     this.#range = { key: Buffer.from(this.#prefix), range_end: Buffer.from(`/orbit/${options.name}0`) }
@@ -74,17 +69,21 @@ class EtcdCoordinator implements Coordinator {
 
   async swap({ key: name, expected, value, lease }: Swap): Promise<number | undefined> {
     const key = Buffer.from(this.#prefix + name)
-    const { succeeded, header } = await this.#call((client) =>
-      client.kv.txn({
-        compare: [
-          expected === undefined
-            ? { key, result: 'Equal', target: 'Create', create_revision: 0 }
-            : { key, result: 'Equal', target: 'Value', value: Buffer.from(expected) },
-        ],
-        success: [{ request_put: { key, value: Buffer.from(value), lease: lease ?? 0 } }],
-      }),
-    )
+    const comparison = await this.#comparison(key, expected)
+    if (comparison === undefined) return undefined
+    const success = [{ request_put: { key, value: Buffer.from(value), lease: lease ?? 0 } }]
+    const { succeeded, header } = await this.#call((client) => client.kv.txn({ compare: [comparison], success }))
     return succeeded ? Number(header.revision) : undefined
+  }
+
+  /** Returns undefined if the key is already known to have another value. */
+  async #comparison(key: Buffer, expected: string | undefined): Promise<ICompare | undefined> {
+    if (expected === undefined) return { key, result: 'Equal', target: 'Create', create_revision: 0 }
+    const value = Buffer.from(expected)
+    if (value.length <= comparedLengthMax) return { key, result: 'Equal', target: 'Value', value }
+    const [stored] = (await this.#call((client) => client.kv.range({ key }), readAttemptsMin)).kvs
+    if (stored === undefined || !stored.value.equals(value)) return undefined
+    return { key, result: 'Equal', target: 'Mod', mod_revision: stored.mod_revision }
   }
 
   watch(revision: number, onEntries: (entries: readonly Entry[]) => void, onBreak: () => void): () => void {
@@ -131,37 +130,46 @@ class EtcdCoordinator implements Coordinator {
     await this.#call((client) => client.leaseClient.leaseRevoke({ ID: lease }))
   }
 
+  useTls(tls: EtcdOptions['tls']): void {
+    this.#options = { ...this.#options, tls }
+    this.#disconnect()
+  }
+
   close(): void {
     this.#isClosed = true
     this.#disconnect()
   }
 
   /** Tries each endpoint once, and starts over if that makes fewer than `attemptsMin` attempts. */
-  async #call<Result>(run: (client: Etcd3) => Promise<Result>, attemptsMin = 1): Promise<Result> {
+  async #call<Result>(run: (client: EtcdConnection) => Promise<Result>, attemptsMin = 1): Promise<Result> {
     const { endpoints, clock } = this.#options
     const attempts = Math.max(endpoints.length, attemptsMin)
     let reason = 'the client is closed'
     for (let attempt = 0; attempt < attempts && !this.#isClosed; attempt++) {
-      this.#client ??= this.#connect(endpoints[this.#connects++ % endpoints.length])
+      this.#client ??= new this.#Connection(
+        endpoints[this.#connects++ % endpoints.length],
+        this.#options,
+        callTimeoutMs,
+      )
       const client = this.#client
       try {
         return await new Promise<Result>((resolve, reject) => {
-          // The library retries with a new deadline each time, so this timer bounds the call as a whole.
+          // A login has a deadline of its own, so this timer bounds the call as a whole.
           const timer = clock.after(
             callTimeoutMs,
             () => reject(new Error(`no reply within ${callTimeoutMs} ms`)),
             awaited,
           )
-          void run(client)
+          void client
+            .withLogin(() => run(client))
             .then(resolve, reject)
             .finally(() => timer.cancel())
         })
       } catch (error) {
         reason = (error as Error).message
-        // Every member gives this answer, and the connection still serves reads and watches.
-        if (reason.includes(quotaError)) break
-        if (client === this.#client) this.#disconnect()
+        if (sizeErrors.test(reason)) break
         if (accessErrors.test(reason)) throw coordinatorErrors.denied({ reason }, error)
+        if (client === this.#client) this.#disconnect()
       }
     }
     throw coordinatorErrors.unavailable({ endpoints: endpoints.join(','), reason })

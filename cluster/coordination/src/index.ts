@@ -1,8 +1,9 @@
 /** Cluster metadata in etcd. */
 
 export type * from './coordinator.ts'
+export { testSwap } from './coordinator.ts'
 export { coordinatorErrors } from './errors.ts'
-export { connectEtcd, type EtcdOptions } from './etcd.ts'
+export { connectEtcd, type EtcdClient, type EtcdOptions } from './etcd.ts'
 export { Metadata } from './metadata.ts'
 export type {
   ClusterRecord,

@@ -9,8 +9,8 @@
  * then reads all records.
  */
 
-import { Mutex } from '@orbitkv/base'
-import type { Coordinator, Entry, Listing } from './coordinator.ts'
+import { Mutex, messageOf } from '@orbitkv/base'
+import { type Coordinator, type Entry, type Listing, testSwap } from './coordinator.ts'
 import { coordinatorErrors } from './errors.ts'
 import { type ClusterRecord, decodeRecord, encodeRecord, isOlder, type Kind, type Records } from './records.ts'
 
@@ -159,6 +159,16 @@ export class Metadata {
     this.#apply([{ key, value, revision }])
     this.#texts.set(record, value)
     return record
+  }
+
+  /** Throws `coordinator.too_large` unless the coordinator would take this record, also with `spareBytes` more. */
+  async assertRoom(key: string, record: Records[Kind], spareBytes: number): Promise<void> {
+    const bytes = Buffer.byteLength(encodeRecord(record))
+    await this.#coordinator.swap({ ...testSwap, value: ' '.repeat(bytes + spareBytes) }).catch((error: unknown) => {
+      throw /too large|larger than max/.test(messageOf(error))
+        ? coordinatorErrors.too_large({ key, bytes }, error)
+        : error
+    })
   }
 
   /** Retries `swap` until it succeeds. `change` may run several times, and may see its own earlier result. */

@@ -1,10 +1,15 @@
 /** Connects the user registry to a cluster node. */
 
 import type { AccessRegistry, SharedUsers } from '@orbitkv/access'
+import { hasCode, KiB } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
 import type { WorkerContext } from '../component.ts'
 
 const usersDocument = 'users'
+/** Grants must leave this much of etcd's limit on a request, since a revocation such as `-get` lengthens the text too. */
+const revocationBytes = 128 * KiB
+/** Shorter texts are far below that limit. */
+const testedLengthMin = 64 * KiB
 
 /**
  * Shares the ACL users across the cluster through the coordinator. Each node uses its configured users until a user is
@@ -32,10 +37,22 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
     }
   })
   worker.onStop(unsubscribe)
+  const assertRoom = async (text: string, spareBytes: number): Promise<void> => {
+    if (text.length < testedLengthMin) return
+    await node.client.metadata.assertRoom(`shared/${usersDocument}`, { text, sequence: 0 }, spareBytes)
+  }
+  if (worker.index === 0 && node.shared.read(usersDocument) === undefined) {
+    assertRoom(registry.current.text, 0).catch((error: unknown) => {
+      if (!hasCode(error, 'coordinator.too_large')) return
+      const warning = 'the ACL file is too large to share; to change a user, edit it and restart each node'
+      worker.logger.log('warn', warning, error)
+    })
+  }
   const refreshWorkers = node.workers.gather<void, void>('users', () => node.client.metadata.refresh())
   return {
     read: async () => node.shared.read(usersDocument),
     async swap(text, version) {
+      await assertRoom(text, grantsLength(text) > grantsLength(registry.current.text) ? revocationBytes : 0)
       const isSwapped = await node.shared.swap(usersDocument, text, version)
       // Refresh all workers now, since the client's next connection may reach any of them. One that does not respond
       // catches up later, as other nodes do.
@@ -43,4 +60,9 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
       return isSwapped
     },
   }
+}
+
+/** The length of the users' text without the rules that only take rights away. */
+function grantsLength(text: string): number {
+  return text.replace(/ (off|-\S+|reset\w+|(skip-)?sanitize-payload)(?!\S)/g, '').length
 }
