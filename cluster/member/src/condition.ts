@@ -32,6 +32,8 @@ export interface NodeCondition {
   readonly replicas: ReadonlyMap<number, ReplicaCondition>
   /** Whether the node has a backup target. Cluster version 5. */
   readonly hasBackups?: boolean
+  /** Its `cluster.replicas`. Older nodes leave it out. */
+  readonly replicasWanted?: number | undefined
 }
 
 export function replicaConditions(
@@ -63,6 +65,7 @@ export function mergeConditions(workers: readonly NodeCondition[]): NodeConditio
   return {
     problems: workers.flatMap(({ problems }) => problems).filter(isFirst),
     replicas: new Map(workers.flatMap(({ replicas }) => [...replicas])),
+    replicasWanted: workers[0]?.replicasWanted,
     hasBackups: workers.some(({ hasBackups }) => hasBackups),
   }
 }

@@ -4,7 +4,10 @@ import { defineErrors } from '@orbitkv/base'
 
 export const clusterErrors = defineErrors('cluster', {
   duplicate_node: { retry: 'later', text: 'node id {node} is in use by the running node at {address}' },
-  wrong_node: { retry: 'no', text: '{path} belongs to node {found}, not {node}' },
+  wrong_node: {
+    retry: 'no',
+    text: '{path} belongs to node {found}, not {node}; set node.id to {found}, since its default is the host name',
+  },
   node_removed: {
     retry: 'no',
     text: 'node {node} was removed from the cluster; it can rejoin with an empty data directory',
@@ -47,6 +50,7 @@ export const clusterErrors = defineErrors('cluster', {
   cannot_split: { retry: 'no', text: 'cannot split shard {shard}: {reason}' },
   cannot_transfer: { retry: 'no', text: 'cannot transfer shard {shard} to {node}: {reason}' },
   cannot_reset_time: { retry: 'no', text: 'cannot reset the time of shard {shard}: {reason}' },
+  cannot_replicate: { retry: 'no', text: 'cannot keep {replicas} replicas: {reason}' },
   cannot_cancel: { retry: 'no', text: 'cannot cancel the split: {reason}' },
   split_running: { retry: 'later', text: 'shard {shard} is being split, and only one split runs at a time' },
   cannot_recover: { retry: 'no', text: 'cannot recover the cluster: {reason}' },

@@ -8,6 +8,7 @@ export type { ForcedPlan, LostShard } from './admin/forced.ts'
 export { type StandbyCopy, standbyCopyMethod } from './admin/forced.ts'
 export { drainNode, removeNode, shardsLeftOn, shardsOn, undrainNode } from './admin/nodes.ts'
 export { recoverCluster, type ShardRecovery } from './admin/recover.ts'
+export { fewerReplicasText, raiseReplicas } from './admin/replicas.ts'
 export { resetShardTime } from './admin/reset-time.ts'
 export {
   cancelSplit,

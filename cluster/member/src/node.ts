@@ -438,7 +438,12 @@ export class ClusterNode implements Locator {
   #conditionWith(found: readonly NodeProblem[]): NodeCondition {
     const problems = found.filter(({ kind }) => kind !== 'quota')
     const replicas = replicaConditions(this.#supervisors.values(), this.#options.host, this.storeClock)
-    return { problems, replicas, hasBackups: this.#options.backups !== undefined }
+    return {
+      problems,
+      replicas,
+      hasBackups: this.#options.backups !== undefined,
+      replicasWanted: this.#options.replicasWanted,
+    }
   }
 
   /** A local replica knows its leader even when the coordinator is out of reach. */
@@ -518,6 +523,7 @@ export class ClusterNode implements Locator {
       await this.#membership.renew()
       if (this.workers.index === 0) void this.health.coordinatorTest.run()
     } catch (error) {
+      if (this.workers.index === 0) this.health.coordinatorTest.noteFailedRenewal(error)
       if (fatalCodes.some((code) => hasCode(error, code))) this.#options.onFatal(error as Error)
       else this.#warn(error)
     } finally {
@@ -567,8 +573,7 @@ export class ClusterNode implements Locator {
     const { message, code = 'internal', details } = error as Error & { code?: string; details?: { reason?: string } }
     if (this.#isStopped || routineCodes.includes(code) || this.#warnings.has(message)) return
     this.#warnings.add(message)
-    this.#options.report('warn', code.startsWith('routing.') ? `peer connection failed: ${details?.reason}` : message, {
-      code,
-    })
+    const ofPeer = `peer connection failed: ${details?.reason}; if that node runs, check its cluster.advertise`
+    this.#options.report('warn', code.startsWith('routing.') ? ofPeer : message, { code })
   }
 }

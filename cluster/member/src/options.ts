@@ -72,6 +72,10 @@ export interface NodeOptions extends ClientOptions {
   readonly peers: readonly Address[]
   /** Used only by the node that creates the cluster. */
   readonly initial: { readonly size: number; readonly shards: number; readonly replicas: number }
+  /** The configured number of replicas, which the cluster may not have granted. */
+  readonly replicasWanted?: number | undefined
+  /** Why the node would fail after a restart. */
+  readonly restartProblem?: (() => string | undefined) | undefined
   /** Default: unlimited. */
   readonly resources?: Resources | undefined
   readonly serviceShards: readonly number[]

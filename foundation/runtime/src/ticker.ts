@@ -28,3 +28,16 @@ export function every(clock: Clock, periodMs: number, run: () => void): Timer {
     },
   }
 }
+
+/** Like `every`, but the first run starts at once, and none starts while another is running. `run` must not reject. */
+export function everyAsync(clock: Clock, periodMs: number, run: () => Promise<void>): Timer {
+  let isRunning = false
+  const start = async (): Promise<void> => {
+    if (isRunning) return
+    isRunning = true
+    await run()
+    isRunning = false
+  }
+  void start()
+  return every(clock, periodMs, start)
+}

@@ -85,7 +85,7 @@ export class AccessRegistry {
     this.file = file
     if (password !== '') this.users.setDefaultPassword(textOf(Buffer.from(password)))
     const text = file?.read({ isStart: true }) ?? ''
-    if (text !== '') this.users.load(text)
+    if (text !== '') this.users.load(text, file?.path)
     this.limitsChanged()
   }
 

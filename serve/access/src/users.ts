@@ -120,11 +120,12 @@ export class Users {
 
   /**
    * Replaces the users with those in an ACL file. If the file omits the default user, that user stays unchanged and keeps
-   * its password. Throws `access.bad_file`, listing every invalid line, with nothing changed.
+   * its password. Throws `access.bad_file`, listing every invalid line and the `path`, with nothing changed.
    */
-  load(text: string): void {
+  load(text: string, path?: string): void {
     const { users: loaded, faults } = this.#read(text)
-    if (faults.length > 0) throw accessErrors.bad_file({ faults: faults.join(' ') })
+    const remedy = path === undefined ? '' : ` Correct the ACL file ${path}.`
+    if (faults.length > 0) throw accessErrors.bad_file({ faults: faults.join(' ') + remedy })
     const before = [...this.#byName.values()]
     if (!loaded.has(defaultUserName)) loaded.set(defaultUserName, this.default)
     for (const user of before) {

@@ -46,7 +46,7 @@ function reloadUsers(registry: AccessRegistry, { logger }: WorkerContext): void 
   const { file } = registry
   if (file === undefined) return
   registry
-    .update((users) => users.load(file.read()))
+    .update((users) => users.load(file.read(), file.path))
     .then(
       () => logger.tell('info', 'reloaded the users', { file: file.path }),
       (error: unknown) => logger.log('warn', 'cannot reload the users; the previous ones stay in use', error),

@@ -1,5 +1,5 @@
 /**
- * Renews a listener's certificates when their files change. The files are polled, because not every file system sends
+ * Renews certificates when their files change. The files are polled, because not every file system sends
  * change notifications.
  *
  * Invariant: files that are unreadable, invalid or expired leave the previous certificates in use.
@@ -10,7 +10,6 @@ import { statSync } from 'node:fs'
 import { messageOf, second } from '@orbitkv/base'
 import { createTlsNetwork, type Timer, type TlsOptions } from '@orbitkv/runtime'
 import { whyUnreadable } from '../config/operator-file.ts'
-import { readPem } from '../config/pem.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
 import { onReload } from './reload.ts'
@@ -20,6 +19,8 @@ const pollMs = 2 * second
 export interface CertificateSource {
   /** What the log calls these certificates. */
   readonly name: string
+  /** Whether a node cannot join its cluster once they have expired. */
+  readonly isNeededToJoin?: boolean
   /** The files to watch. An empty path is ignored. */
   paths(): readonly string[]
   read(): TlsOptions
@@ -31,14 +32,9 @@ export function certificatesInUse(): Map<string, number> {
   return new Map()
 }
 
-/** A node reads these only when it starts, so no `CertificateRenewal` notes them. */
-export function noteClusterCertificates(worker: WorkerContext): void {
-  if (worker.config.get('cluster.coordinator') === '') return
-  for (const key of ['cluster.tls_cert_file', 'cluster.coordinator_cert_file'] as const) {
-    const path = worker.config.get(key)
-    if (path === '') continue
-    worker.shared(certificatesInUse).set(`certificates in ${key}`, Date.parse(validTo({ certificate: readPem(path) })))
-  }
+/** What a restart would find wrong with a worker's certificates, by name. Get it with `worker.shared(certificateProblems)`. */
+export function certificateProblems(): Map<string, string> {
+  return new Map()
 }
 
 export class CertificateRenewal {
@@ -70,7 +66,7 @@ export class CertificateRenewal {
   /** Throws unless `next` may replace the certificates in use. */
   check(next: TlsOptions): void {
     // This throws if the key does not match its certificate.
-    createTlsNetwork(next)
+    if (this.#current.certificate !== '') createTlsNetwork(next)
     if (this.#hasExpired(next) && !this.#hasExpired(this.#current)) throw cliErrors.tls_expired({ time: validTo(next) })
   }
 
@@ -83,13 +79,17 @@ export class CertificateRenewal {
   }
 
   #noteExpiry(): void {
+    if (this.#current.certificate === '') return
     this.#worker.shared(certificatesInUse).set(this.#source.name, Date.parse(validTo(this.#current)))
   }
 
   /** A failed reload is tried again at each poll, because a correction need not change the files themselves. */
   #poll(): void {
     const { clock, logger } = this.#worker
-    const { name } = this.#source
+    const { name, isNeededToJoin } = this.#source
+    const problems = this.#worker.shared(certificateProblems)
+    if (isNeededToJoin && this.#hasExpired(this.#current)) problems.set(name, `renew the ${name}, which have expired`)
+    else problems.delete(name)
     this.#timer = clock.after(pollMs, () => this.#poll())
     const fingerprint = fingerprintOf(this.#source.paths())
     if (fingerprint === this.#fingerprint) return
@@ -99,6 +99,7 @@ export class CertificateRenewal {
       this.use(next, fingerprint)
       logger.tell('info', `reloaded the ${name}`)
     } catch (error) {
+      problems.set(name, `restore the ${name}: ${messageOf(error)}`)
       const failure = `${fingerprint} ${messageOf(error)}`
       if (failure === this.#loggedFailure) return
       this.#loggedFailure = failure
@@ -107,7 +108,7 @@ export class CertificateRenewal {
   }
 
   #hasExpired(options: TlsOptions): boolean {
-    return Date.parse(validTo(options)) < this.#worker.clock.now()
+    return options.certificate !== '' && Date.parse(validTo(options)) < this.#worker.clock.now()
   }
 }
 
@@ -118,8 +119,8 @@ function validTo({ certificate = '' }: Pick<TlsOptions, 'certificate'>): string 
 function fingerprintOf(paths: readonly string[]): string {
   const states = paths.filter(Boolean).map((path) => {
     try {
-      const { mtimeMs, ino, size } = statSync(path)
-      return `${mtimeMs} ${ino} ${size}`
+      const { ctimeMs, ino, size } = statSync(path)
+      return `${ctimeMs} ${ino} ${size}`
     } catch (error) {
       return whyUnreadable(error)
     }

@@ -51,6 +51,8 @@ export interface ClusterStatus {
   readonly version: number
   readonly size: number
   readonly replicas: number
+  /** The nodes' `cluster.replicas`, if the cluster keeps fewer. */
+  readonly replicasWanted?: number
   readonly nodes: readonly (Pick<NodeRecord, 'id' | 'zone' | 'state' | 'lost' | 'endpoints'> & {
     readonly live: boolean
     readonly workers: number
@@ -74,6 +76,12 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
   const conditions = await askConditions(client)
   const claims = await Promise.all(Array.from(client.plan.keys(), (shard) => askLeader(client, shard)))
   const { id, size, replicas, split } = client.config
+  const { health, shards, unservedSlots, ...backups } = summarize(client, claims, conditions)
+  // A node of a healthy cluster is within its peers' reach, and so only busy.
+  const silence = ({ peer }: NodeRecord['endpoints']): NodeProblem[] => {
+    const text = `it is registered, but does not answer at ${peer.host}:${peer.port}; if it runs, check its cluster.advertise and the firewall`
+    return health === 'healthy' ? [] : [{ kind: 'link', text }]
+  }
   const nodes = [...client.metadata.all('nodes').values()]
     .filter(({ state }) => state !== 'removed')
     .map(({ id, zone, state, lost, endpoints, run }) => ({
@@ -85,9 +93,9 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
       endpoints,
       workers: workerCountOf(endpoints),
       version: versionOfNode(client.metadata, id),
-      problems: conditions.get(id)?.problems ?? problemsWhileDown(client.isLive(id) ? undefined : run),
+      problems: conditions.get(id)?.problems ?? (client.isLive(id) ? silence(endpoints) : problemsWhileDown(run)),
     }))
-  const { health, shards, unservedSlots, ...backups } = summarize(client, claims, conditions)
+  const replicasWanted = Math.max(...Array.from(conditions.values(), (condition) => condition.replicasWanted ?? 0))
   const version = versionOfCluster(client.config)
   return {
     id,
@@ -95,6 +103,7 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
     version,
     size,
     replicas,
+    ...(replicasWanted > replicas && { replicasWanted }),
     nodes,
     shards,
     unservedSlots,

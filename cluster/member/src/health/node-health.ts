@@ -26,6 +26,7 @@ import {
   type NodeProblem,
   onlyIn,
   packVerdict,
+  restartFindings,
   type Standing,
   spaceFindings,
   unpackVerdict,
@@ -181,7 +182,7 @@ export class NodeHealth implements Health {
       const text = `its replica of shard ${shard} is damaged: ${replica.damage}`
       findings.push({ kind: 'damaged', text, standing: 'sound' })
     }
-    findings.push(...this.#space)
+    findings.push(...this.#space, ...restartFindings(this.#options.restartProblem?.()))
     findings.push(this.#disk.judge(holdsUpCommits), this.coordinatorTest.finding, this.#relapses(), this.#crashLoop())
     if (this.#ticks === 0 || !reach.isCutOff) findings.push(this.#brokenLinks() ?? this.#cutLinks())
     else findings.push({ kind: 'cut-off', text: 'it is cut off from a majority of the nodes', standing: 'sound' })

@@ -18,6 +18,8 @@ export const problemKinds = [
   'coordinator-read-only',
   'quota',
   'starved',
+  'no-coordinator',
+  'cannot-restart',
 ] as const
 
 export interface NodeProblem {
@@ -76,6 +78,10 @@ export function spaceFindings(stores: readonly Store[]): Finding[] {
   const isFull = spaces.some(({ isDiskFull }) => isDiskFull)
   const isAtQuota = spaces.some(({ quotaUsed }) => quotaUsed >= quotaUsedMax)
   return [...(isFull ? [storeFindings.full] : []), ...(isAtQuota ? [storeFindings.quota] : [])]
+}
+
+export function restartFindings(text: string | undefined): Finding[] {
+  return text === undefined ? [] : [{ kind: 'cannot-restart', text, standing: 'sound' }]
 }
 
 /** The problems among `some` whose kind is not among `others`. */

@@ -5,7 +5,15 @@
 
 import { type DiskMonitor, diskProblem } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
-import { type NodeProblem, onlyIn, packVerdict, spaceFindings, storeFindings, unpackVerdict } from './problems.ts'
+import {
+  type NodeProblem,
+  onlyIn,
+  packVerdict,
+  restartFindings,
+  spaceFindings,
+  storeFindings,
+  unpackVerdict,
+} from './problems.ts'
 
 export { type NodeProblem, onlyIn, problemKinds, spaceOf } from './problems.ts'
 
@@ -26,6 +34,8 @@ export interface ServerHealthOptions {
   /** Finds a crash loop, for the worker that counts the crashes. */
   readonly isCrashing: () => boolean
   readonly crashLoopText: string
+  /** Why the server would fail after a restart. Every worker finds that by itself. */
+  readonly restartProblem?: () => string | undefined
 }
 
 export class ServerHealth implements Health {
@@ -51,14 +61,16 @@ export class ServerHealth implements Health {
       ...this.#published.filter(({ kind }) => kind === 'crash-loop' && isCrashing()),
     ]
     verdicts[worker] = packVerdict('sound', found)
-    return this.#namedBy(verdicts[worker])
+    const restart = restartFindings(this.#options.restartProblem?.()).map(({ kind, text }) => ({ kind, text }))
+    return [...this.#namedBy(verdicts[worker]), ...restart]
   }
 
   get problems(): NodeProblem[] {
     const { verdicts, diskMonitor } = this.#options
-    this.check()
+    const own = this.check()
     const ofDisk = [diskProblem(diskMonitor.progress()) ?? []].flat()
-    return [...ofDisk, ...onlyIn(this.#namedBy(verdicts.reduce((all, cell) => all | cell)), ofDisk)]
+    const ofOthers = onlyIn(this.#namedBy(verdicts.reduce((all, cell) => all | cell)), own)
+    return [...ofDisk, ...onlyIn([...own, ...ofOthers], ofDisk)]
   }
 
   notReady(): string | undefined {

@@ -277,7 +277,7 @@ function setUser(call: Call): void {
 
 function load(call: Call): void {
   const file = fileOf(call.server.access)
-  changeUsers(call, (users) => users.load(file.read()))
+  changeUsers(call, (users) => users.load(file.read(), file.path))
 }
 
 function save(call: Call): void {

@@ -2,7 +2,7 @@
 
 import type { ClientOptions } from '@orbitkv/cluster'
 import { nodeErrors } from '@orbitkv/cluster/directory'
-import { connectEtcd } from '@orbitkv/coordination'
+import { connectEtcd, type EtcdClient, type EtcdOptions } from '@orbitkv/coordination'
 import {
   type Address,
   type Clock,
@@ -10,19 +10,27 @@ import {
   type Network,
   realNetwork,
   realRandomUint32,
+  type TlsNetwork,
+  type TlsOptions,
 } from '@orbitkv/runtime'
 import type { ConfigPath } from '../../config/keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
 
-export async function clientOptions(config: Configuration, clock: Clock, endpoints: string): Promise<ClientOptions> {
+export type TlsPrefix = 'cluster.tls' | 'cluster.coordinator'
+
+export interface Connections extends ClientOptions {
+  readonly network: Network | TlsNetwork
+  readonly coordinator: EtcdClient
+}
+
+export async function clientOptions(config: Configuration, clock: Clock, endpoints: string): Promise<Connections> {
   const username = config.get('cluster.coordinator_user')
-  const rootCertificate = readPem(config, 'cluster.coordinator_ca_cert_file')
-  const certChain = readPem(config, 'cluster.coordinator_cert_file')
-  const privateKey = readPem(config, 'cluster.coordinator_key_file')
+  const coordinatorTls = readTls(config, 'cluster.coordinator')
+  const peerTls = readTls(config, 'cluster.tls')
   return {
     clock,
-    network: peerNetwork(config),
+    network: peerTls === undefined ? realNetwork : createTlsNetwork(peerTls),
     randomUint32: realRandomUint32,
     secret: config.get('cluster.secret'),
     previousSecret: config.get('cluster.previous_secret') || undefined,
@@ -32,7 +40,7 @@ export async function clientOptions(config: Configuration, clock: Clock, endpoin
       name: config.get('cluster.name'),
       clock,
       auth: username === '' ? undefined : { username, password: config.get('cluster.coordinator_password') },
-      tls: rootCertificate && { rootCertificate, ...(certChain && privateKey && { certChain, privateKey }) },
+      tls: coordinatorTls && etcdTls(coordinatorTls),
     }),
   }
 }
@@ -45,13 +53,18 @@ export function configuredPeers(
   return Array.from(peers, ([, host, port]) => ({ host, port: Number(port) }))
 }
 
-function peerNetwork(config: Configuration): Network {
-  const [certificate, key = '', authorities = ''] = (['cert', 'key', 'ca_cert'] as const).map((name) =>
-    readPem(config, `cluster.tls_${name}_file`)?.toString(),
+/** Undefined if no file is configured. Without a certificate of its own, `certificate` and `key` are empty. */
+export function readTls(config: Configuration, prefix: TlsPrefix): TlsOptions | undefined {
+  const [certificate, key = '', authorities] = (['cert', 'key', 'ca_cert'] as const).map((name) =>
+    readPem(config, `${prefix}_${name}_file`)?.toString(),
   )
-  return certificate === undefined
-    ? realNetwork
-    : createTlsNetwork({ certificate, key, authorities, clients: 'required' })
+  if (certificate === undefined && authorities === undefined) return undefined
+  return { certificate: certificate ?? '', key, authorities: authorities ?? '', clients: 'required' }
+}
+
+export function etcdTls({ certificate, key, authorities = '' }: TlsOptions): EtcdOptions['tls'] {
+  const own = certificate !== '' && { certChain: Buffer.from(certificate), privateKey: Buffer.from(key) }
+  return { rootCertificate: Buffer.from(authorities), ...own }
 }
 
 function readPem(config: Configuration, key: ConfigPath & `${string}_file`): Buffer | undefined {

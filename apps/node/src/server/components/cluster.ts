@@ -5,7 +5,14 @@
 
 import { readdir, rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
-import { ClusterNode, defaultShardCount, GuardedClock, type NodeOptions, WorkerState } from '@orbitkv/cluster'
+import {
+  ClusterNode,
+  defaultShardCount,
+  fewerReplicasText,
+  GuardedClock,
+  type NodeOptions,
+  WorkerState,
+} from '@orbitkv/cluster'
 import { installSnapshot } from '@orbitkv/log'
 import { Region } from '@orbitkv/regions'
 import { shardBackups } from '@orbitkv/restore'
@@ -15,12 +22,14 @@ import { open, removeWarmFiles, repairStore } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
 import { Repository } from '../../directory/backup/repository.ts'
 import { clusterPath } from '../../directory/cluster.ts'
+import { renewClusterCertificates } from '../cluster/certificates.ts'
 import { clientOptions, configuredPeers } from '../cluster/connect.ts'
 import { clusterHandle } from '../cluster/handle.ts'
 import { clusterMetrics } from '../cluster/metrics.ts'
 import { findSeed } from '../cluster/seed.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
+import { restartTest } from '../monitoring/restart-test.ts'
 import { regionMetrics } from '../region/metrics.ts'
 import { shareOfMachine } from './shards.ts'
 
@@ -53,10 +62,13 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
   }
 }
 
-function logJoin({ logger }: WorkerContext, node: ClusterNode): void {
+function logJoin({ config, logger }: WorkerContext, node: ClusterNode): void {
   const { size, replicas } = node.client.config
   const nodes = node.topology().nodes.length
   logger.tell('info', 'joined the cluster', { cluster: node.id, node: node.nodeId, nodes, size, replicas })
+  const wanted = config.get('cluster.replicas')
+  const isAsked = nodes > replicas || config.effective('cluster.replicas').origin.kind !== 'default'
+  if (isAsked && wanted > replicas) logger.log('warn', fewerReplicasText(replicas, wanted))
 }
 
 function extendHttp(worker: WorkerContext, node: ClusterNode): void {
@@ -77,8 +89,12 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
   const storeClock = new GuardedClock(clock, config.get('cluster.clock_offset_max'))
   const storage = replicaStorage(worker, storeClock, Math.ceil((shards * replicas) / size))
   const machine = { disk: storage.disk, clock: storeClock, randomUint32: realRandomUint32, remove: storage.remove }
+  const connections = await clientOptions(config, clock, config.get('cluster.coordinator'))
+  renewClusterCertificates(worker, connections)
   return {
-    ...(await clientOptions(config, clock, config.get('cluster.coordinator'))),
+    ...connections,
+    restartProblem: worker.shared(restartTest),
+    replicasWanted: config.get('cluster.replicas'),
     nodeId: config.get('node.id') || hostname(),
     zone: config.get('node.zone'),
     worker: { index, state },

@@ -2,7 +2,7 @@
 
 import { gauge, nodeGauge } from '@orbitkv/metrics'
 import { openFilesLeft } from '@orbitkv/runtime'
-import { certificatesInUse, noteClusterCertificates } from '../certificates.ts'
+import { certificatesInUse } from '../certificates.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { channelOver, type PeerPorts } from '../workers/ports.ts'
 
@@ -23,7 +23,6 @@ export function profilesHandle(): { take?: (durationMs: number) => Promise<(Work
 }
 
 export function start(worker: WorkerContext, ports: PeerPorts): Component {
-  noteClusterCertificates(worker)
   const profileOwn = profilerOf(worker)
   const others = ports.filter((port) => port !== undefined).map((port) => channelOver(port, profileOwn))
   worker.shared(profilesHandle).take = (durationMs) =>

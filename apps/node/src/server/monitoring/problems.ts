@@ -12,6 +12,7 @@ import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import type { Logger } from '../log.ts'
 import { CrashRecord, crashLoopText } from './crash-record.ts'
 import { diskMetrics } from './disk-metrics.ts'
+import { restartTest } from './restart-test.ts'
 
 const checkMs = 1 * second
 
@@ -59,7 +60,16 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
 function startServerHealth(worker: WorkerContext, verdicts: Int32Array, crashes: CrashRecord | undefined): Health {
   const { host, diskMonitor, index } = worker
   const isCrashing = (): boolean => crashes?.isLooping === true
-  const health = new ServerHealth({ host, diskMonitor, verdicts, worker: index, isCrashing, crashLoopText })
+  const restartProblem = worker.shared(restartTest)
+  const health = new ServerHealth({
+    host,
+    diskMonitor,
+    verdicts,
+    worker: index,
+    isCrashing,
+    crashLoopText,
+    restartProblem,
+  })
   const logging = logProblems(worker, () => health.check())
   worker.onStop(() => logging.cancel())
   return health

@@ -68,6 +68,14 @@ export const clusterCommand: Command = {
     },
     { name: 'dry-run', kind: 'switch', help: '`split`, `rebalance`: show the plan without changing anything.' },
     { name: 'at', kind: 'count', value: 'SLOT', min: 1, max: 16_383, help: '`split`: first slot of the new shard.' },
+    {
+      name: 'replicas',
+      kind: 'count',
+      value: 'N',
+      min: 1,
+      max: 7,
+      help: '`rebalance`: raise the number of copies of each shard, and split nothing.',
+    },
     { name: 'cancel', kind: 'switch', help: '`split`: cancel the split in progress.' },
     { name: 'undo', kind: 'switch', help: '`drain`: allow the node to hold replicas again.' },
     {

@@ -72,6 +72,9 @@ export async function cluster(context: Context): Promise<number> {
       throw cliErrors.flag_not_here({ flag: `--${name}`, what: `orbit cluster ${action}` })
     }
   }
+  if (args.number('replicas') !== undefined && action !== 'rebalance') {
+    throw cliErrors.flag_not_here({ flag: '--replicas', what: `orbit cluster ${action}` })
+  }
   if (action !== 'transfer' && args.operand(2) !== undefined) {
     throw cliErrors.flag_not_here({ flag: args.operand(2), what: `orbit cluster ${action}` })
   }

@@ -43,6 +43,7 @@ export const clusterSchemas = {
       ),
       size: field('number', 'Nodes needed to form the cluster.'),
       replicas: field('number', 'Copies of each shard.'),
+      replicasWanted: optional('number', "The nodes' cluster.replicas, if the cluster keeps fewer."),
       nodes: list('The nodes, except removed ones.', {
         id: node,
         zone: field('text', 'Failure domain.'),
@@ -55,7 +56,7 @@ export const clusterSchemas = {
         problems: list('Problems that the node reports.', {
           kind: field(
             'text',
-            'disk-full, disk-slow, disk-hung, disk-failed, damaged, clock, cut-off, link, unstable, starved, crash-loop, coordinator-outdated or coordinator-read-only.',
+            'disk-full, disk-slow, disk-hung, disk-failed, damaged, clock, cut-off, link, unstable, starved, crash-loop, cannot-restart, no-coordinator, coordinator-outdated or coordinator-read-only.',
           ),
           text: field('text', 'A human-readable description.'),
         }),

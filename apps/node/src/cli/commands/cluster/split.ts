@@ -11,6 +11,7 @@ import {
   type PlannedSplit,
   planRebalance,
   planSplit,
+  raiseReplicas,
   requestSplit,
   type ShardLoad,
   shardLoads,
@@ -50,6 +51,8 @@ export async function rebalance(
   client: ClusterClient,
 ): Promise<{ document: object; lines: string[] }> {
   const { args, progress: surface, clock } = context
+  const replicas = args.number('replicas')
+  if (replicas !== undefined) return replicate(context, client, replicas)
   const loads = await shardLoads(client)
   if (client.config.split !== undefined) throw clusterErrors.split_running({ shard: client.config.split.parent })
   const { splits, moves } = planRebalance(client, loads)
@@ -67,6 +70,23 @@ export async function rebalance(
   }
   await waitUntil(context, deadlineMs, async () => (await clusterStatus(client)).health === 'healthy')
   return report(context, loads, splits, moves)
+}
+
+async function replicate(
+  context: Context,
+  client: ClusterClient,
+  replicas: number,
+): Promise<{ document: object; lines: string[] }> {
+  if (context.args.on('dry-run'))
+    throw cliErrors.flag_not_here({ flag: '--dry-run', what: 'orbit cluster rebalance --replicas' })
+  await raiseReplicas(client, replicas)
+  await waitUntil(context, deadlineOf(context), async () =>
+    (await clusterStatus(client)).shards.every(({ health }) => health === 'healthy' || health === 'standby'),
+  )
+  return {
+    document: { dryRun: false, shards: [], splits: [], moves: [] },
+    lines: [`replicas of each shard: ${replicas}`],
+  }
 }
 
 async function cancel({ args }: Context, client: ClusterClient): Promise<{ document: object; lines: string[] }> {

@@ -1,6 +1,6 @@
 /** The human-readable output of `orbit cluster status`. */
 
-import type { ClusterStatus, ReplicaSummary } from '@orbitkv/cluster'
+import { type ClusterStatus, fewerReplicasText, type ReplicaSummary } from '@orbitkv/cluster'
 import { etcdShard } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { counted, table } from '../../../text.ts'
@@ -39,6 +39,7 @@ export function statusLines(status: ClusterStatus): string[] {
     '',
     ...table([['SHARD', 'HEALTH', 'EPOCH', 'REVISION', 'LEADER', 'FOLLOWERS'], ...shardRows], [2, 3]),
     ...(splitting === undefined ? [] : [`shard ${splitting} is being split`]),
+    ...(status.replicasWanted === undefined ? [] : [fewerReplicasText(replicas, status.replicasWanted)]),
     ...problemLines(status),
   ]
 }

@@ -1,0 +1,23 @@
+/** Raises the number of replicas. This only changes the cluster's record; the shards' leaders then add the copies. */
+
+import type { ClusterClient } from '../client.ts'
+import { clusterErrors } from '../errors.ts'
+
+export async function raiseReplicas(client: ClusterClient, replicas: number): Promise<void> {
+  const { metadata } = client
+  await metadata.refresh()
+  await metadata.update('cluster', 'config', () => {
+    const { config } = client
+    const refusal = (reason: string): Error => clusterErrors.cannot_replicate({ replicas, reason })
+    const nodes = [...metadata.all('nodes').values()].filter(({ id, state }) => state === 'active' && client.isLive(id))
+    if (config.split !== undefined) throw clusterErrors.split_running({ shard: config.split.parent })
+    if (replicas < config.replicas) throw refusal(`the cluster keeps ${config.replicas}, and that number cannot fall`)
+    if (nodes.length < replicas) throw refusal(`each needs an active node, and the cluster has ${nodes.length}`)
+    return { ...config, replicas }
+  })
+}
+
+export function fewerReplicasText(kept: number, wanted: number): string {
+  const remedy = `with ${wanted} nodes up, run orbit cluster rebalance --replicas ${wanted}`
+  return `cluster.replicas is ${wanted}, but the cluster keeps only ${kept} of each shard; ${remedy}`
+}
