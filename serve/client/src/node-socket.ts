@@ -21,8 +21,8 @@ export function openNodeSocket(
     headers,
     perMessageDeflate: false,
     maxPayload: 0,
-    // A mask protects a proxy that can read the connection. Both ends skip a mask of zeros.
-    ...(isOpaqueToProxies(url) && { generateMask: (mask: Buffer) => void mask.fill(0) }),
+    // RFC 6455 demands a random mask on TCP. A dialer opens a Unix socket. Both ends skip a mask of zeros.
+    ...(dialer && { generateMask: (mask: Buffer) => void mask.fill(0) }),
   })
   let stream: NetSocket | undefined
   let failure = ''
@@ -43,9 +43,4 @@ export function openNodeSocket(
     hold: (isHeld) => void (isHeld ? stream?.ref() : stream?.unref()),
     destroy: () => socket.terminate(),
   }
-}
-
-function isOpaqueToProxies(url: string): boolean {
-  const { protocol, hostname } = new URL(url)
-  return protocol === 'wss:' || /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname)
 }
