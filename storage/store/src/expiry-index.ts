@@ -11,6 +11,7 @@
  *   0 u64 expiry time, Unix ms | 8 u32 keyspace | 12.. key      (big-endian, so that keys sort by time)
  */
 
+import { keyAfter } from '@orbitkv/bytes'
 import {
   type Change,
   copyKey,
@@ -27,6 +28,9 @@ import { expiryKeyspace, leasedKeyspace } from './keyspaces.ts'
 import { leasedKey } from './leases/lease-records.ts'
 
 const headBytes = 12
+const damagedPollMs = 1000
+/** At most this many entries are found that follow a damaged one within its millisecond. */
+const neighboursMax = 10_000
 const empty = new Uint8Array(0)
 
 /** A key's expiry time and lease. Each is 0 if absent. */
@@ -53,6 +57,13 @@ export class ExpiryIndex {
    * long as history retains them.
    */
   #earliestExpiry = 0
+  /**
+   * Where scans start once they have met a damaged entry. From then on entries are passed instead of deleted: deleting its
+   * neighbours would make an engine's index rely on the damaged key, which stops all writes.
+   */
+  #resumeKey: Uint8Array | undefined
+  /** The time of the last scan that found nothing due. */
+  #idleAt = 0
 
   constructor(engine: Engine) {
     this.#engine = engine
@@ -61,6 +72,7 @@ export class ExpiryIndex {
   /** Discards the cached state of the index, which another leader may have changed. */
   reload(): void {
     this.#hasEntries = true
+    this.#resumeKey = undefined
     this.#earliestExpiry = 0
     this.next()
   }
@@ -83,7 +95,7 @@ export class ExpiryIndex {
         const name = within === undefined ? '' : nameOf(change)
         const before = within?.get(name) ?? (anyEntries ? this.#lifetimeOf(change) : unlimited)
         const after = change.kind === 'put' ? { expiresAt: change.expiresAt, lease: change.lease } : unlimited
-        if (after.expiresAt > 0 && after.expiresAt < this.#earliestExpiry) this.#earliestExpiry = after.expiresAt
+        if (after.expiresAt > 0) this.#startBy(after.expiresAt)
         written = addEntries(completed, change, before, after, now)
         within?.set(name, after)
       }
@@ -97,13 +109,14 @@ export class ExpiryIndex {
     return this.#engine.get(keyspace, key, keyStart, keyEnd, latest) ?? unlimited
   }
 
-  /** The next expiry time, or undefined if there is none or the index is corrupt. */
+  /** The next expiry time, or undefined if there is none. If the next entry is damaged, the time to look again. */
   next(): number | undefined {
-    return unlessCorrupt(() => this.#next())
+    const found = unlessCorrupt(() => ({ at: this.#next() }))
+    return found === undefined ? this.#idleAt + damagedPollMs : found.at
   }
 
   #next(): number | undefined {
-    const gte = expiryKey(this.#earliestExpiry, 0, empty)
+    const gte = this.#startKey
     for (const record of this.#engine.range(expiryKeyspace, { gte, limit: 1, at: latest })) {
       this.#earliestExpiry = parseExpiryEntry(record).at
       return this.#earliestExpiry
@@ -117,17 +130,13 @@ export class ExpiryIndex {
 
   /** Returns the changes that process up to `limit` due entries, and the number of user keys that they expire. */
   expire(now: number, limit: number): { changes: Change[]; expired: number } {
-    const due: ExpiryEntry[] = []
-    const gte = expiryKey(this.#earliestExpiry, 0, empty)
-    const lt = expiryKey(now + 1, 0, empty)
-    for (const record of this.#engine.range(expiryKeyspace, { gte, lt, limit, at: latest }))
-      due.push(parseExpiryEntry(record))
+    const { due, resumeKey } = this.#due(now, limit)
     // Inside an attempt, this loads all the records together.
     if (this.#engine.mayMiss) gather(due.length, (i) => this.#readUnlessCorrupt(due[i].keyspace, due[i].key))
     const changes: Change[] = []
     let expired = 0
     for (const { at, keyspace, key } of due) {
-      changes.push(deleteChange(expiryKeyspace, expiryKey(at, keyspace, key)))
+      if (this.#resumeKey === undefined) changes.push(deleteChange(expiryKeyspace, expiryKey(at, keyspace, key)))
       const record = this.#readUnlessCorrupt(keyspace, key)
       if (record?.expiresAt !== at) continue
       const { lease } = record
@@ -135,7 +144,56 @@ export class ExpiryIndex {
       if (lease > 0) changes.push(deleteChange(leasedKeyspace, leasedKey(lease, keyspace, key)))
       expired++
     }
+    // The caller may fail to write the changes, so entries are passed only once their keys are gone.
+    if (resumeKey !== undefined && expired === 0) this.#resumeKey = resumeKey
+    if (due.length === 0) this.#idleAt = now
     return { changes, expired }
+  }
+
+  /** Call it if damage keeps the first due key from being deleted. The key stays invisible. */
+  skipFirst(now: number): void {
+    const isFirstDamage = this.#resumeKey === undefined
+    this.#resumeKey = this.#startKey
+    // The damage may have kept only the key's entry from being deleted.
+    if (!isFirstDamage) this.#resumeKey = this.#due(now, 1).resumeKey ?? this.#resumeKey
+  }
+
+  get #startKey(): Uint8Array {
+    return this.#resumeKey ?? timeKey(this.#earliestExpiry)
+  }
+
+  #startBy(time: number): void {
+    if (time < this.#earliestExpiry) this.#earliestExpiry = time
+    if (this.#resumeKey !== undefined && time <= timeOf(this.#resumeKey)) this.#resumeKey = timeKey(time)
+  }
+
+  /** The next due entries and, after damage, where the scan that follows them starts. */
+  #due(now: number, limit: number): { due: ExpiryEntry[]; resumeKey?: Uint8Array } {
+    const { entries: due, isDamaged } = this.#scan(this.#startKey, now, limit)
+    if (isDamaged) this.#resumeKey = this.#startKey
+    if (this.#resumeKey === undefined) return { due }
+    const last = due.at(-1)
+    if (last !== undefined) return { due, resumeKey: keyAfter(expiryKey(last.at, last.keyspace, last.key)) }
+    if (!isDamaged) return { due }
+    // Search for the first time from which a scan works again, and go back from there to the damage.
+    let [damaged, sound] = [timeOf(this.#resumeKey), now + 1]
+    for (let stepMs = 1; sound - damaged > 1; stepMs *= 2) {
+      const time = damaged + Math.min(stepMs, Math.floor((sound - damaged) / 2))
+      if (this.#scan(timeKey(time), now, 1).isDamaged) damaged = time
+      else sound = time
+    }
+    return { due: this.#scan(undefined, damaged, neighboursMax).entries, resumeKey: timeKey(sound) }
+  }
+
+  /** The entries up to the time `last`, as far as a damaged one. Without `gte`, it scans backwards. */
+  #scan(gte: Uint8Array | undefined, last: number, limit: number): { entries: ExpiryEntry[]; isDamaged: boolean } {
+    const entries: ExpiryEntry[] = []
+    const range = { ...(gte ? { gte } : { reverse: true }), lt: timeKey(last + 1), limit, at: latest }
+    const isWhole = unlessCorrupt(() => {
+      for (const record of this.#engine.range(expiryKeyspace, range)) entries.push(parseExpiryEntry(record))
+      return true
+    })
+    return { entries, isDamaged: !isWhole }
   }
 
   /**
@@ -189,11 +247,21 @@ function expiryKey(at: number, keyspace: Keyspace, key: Uint8Array): Uint8Array 
   return bytes
 }
 
+/** The key before all entries of this time. */
+function timeKey(at: number): Uint8Array {
+  return expiryKey(at, 0, empty)
+}
+
+function timeOf(key: Uint8Array): number {
+  const view = new DataView(key.buffer, key.byteOffset)
+  return view.getUint32(0) * 2 ** 32 + view.getUint32(4)
+}
+
 function parseExpiryEntry(record: RecordView): ExpiryEntry {
   const bytes = copyKey(record)
   const view = new DataView(bytes.buffer, bytes.byteOffset)
   return {
-    at: view.getUint32(0) * 2 ** 32 + view.getUint32(4),
+    at: timeOf(bytes),
     keyspace: view.getUint32(8),
     key: bytes.subarray(headBytes),
   }

@@ -406,7 +406,10 @@ export class WritePath {
       this.keysExpired += expired
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
-      return error.retry === 'no' ? 'never' : 'later'
+      if (!hasCode(error, 'engine.corrupt')) return error.retry === 'no' ? 'never' : 'later'
+      if (limit > 1) return this.#expire(limit >> 1)
+      this.#expiries.skipFirst(now)
+      return 'later'
     }
     this.settleInBackground()
     return 'done'
