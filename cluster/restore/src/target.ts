@@ -1,7 +1,7 @@
 /** A backup target: its top level, and a directory for each shard. */
 
 import { BackupRepository, type BackupRepositoryOptions } from '@orbitkv/backup'
-import { FolderObjects, type ObjectStore } from '@orbitkv/objects'
+import { FolderObjects, type ObjectStore, ThreadedFolder } from '@orbitkv/objects'
 import type { Disk } from '@orbitkv/runtime'
 
 export interface BackupTargetOptions extends Omit<BackupRepositoryOptions, 'objects'> {
@@ -28,6 +28,8 @@ export class BackupTarget {
   at(directory: string): BackupRepository {
     if (directory === '') return this.top
     // Each local directory has its own lock, so that shards do not block each other.
+    if (this.top.objects instanceof ThreadedFolder)
+      return new BackupRepository({ ...this.#options, objects: this.top.objects.at(directory) })
     const objects =
       this.top.objects instanceof FolderObjects
         ? new FolderObjects(`${this.#target}/${directory}`, this.#options)

@@ -8,7 +8,7 @@
 
 import { basename, dirname } from 'node:path'
 import { hasCode } from '@orbitkv/base'
-import { entriesOf } from '@orbitkv/log/layout'
+import { entriesOf, hasStore } from '@orbitkv/log/layout'
 import {
   type Clock,
   type Disk,
@@ -284,4 +284,10 @@ export class FolderObjects implements ObjectStore {
     await makeDurableDirectory(this.#options.disk, path)
     this.#durableFolders.add(path)
   }
+}
+
+/** Stores and object folders both use a file named `lock`, so creating an object would wait for the store to close. */
+export function assertNoStore(disk: Disk, target: string): void {
+  if (hasStore(disk, target))
+    throw objectsErrors.bad_target({ target, problem: 'the directory holds a store; choose another' })
 }

@@ -4,21 +4,23 @@
  * `?endpoint=http://127.0.0.1:9000&region=eu-west-1`.
  */
 
-import { hasStore } from '@orbitkv/log/layout'
-import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
+import { type Clock, type Disk, isRealDisk, type RandomUint32 } from '@orbitkv/runtime'
 import { openAzureObjects } from './azure.ts'
 import { type S3Config, s3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
-import { FolderObjects } from './folder.ts'
+import { assertNoStore, FolderObjects } from './folder.ts'
 import { isGoogleBucketName } from './google.ts'
 import { openS3Objects } from './s3.ts'
 import { settingsOfQuery } from './target-query.ts'
+import { ThreadedFolder } from './threaded-folder.ts'
 import type { ObjectStore } from './types.ts'
 
 export interface OpenObjectsOptions {
   readonly disk: Disk
   readonly clock: Clock
   readonly randomUint32: RandomUint32
+  /** Whether another thread uses a folder on a real disk, so that a hung volume cannot block this one. */
+  readonly isOffLoop?: boolean
   /** Defaults for the settings that the target does not specify. */
   readonly s3?: Readonly<Partial<S3Config>>
 }
@@ -46,10 +48,9 @@ export async function openObjects(target: string, options: OpenObjectsOptions): 
     if (/^[a-z][a-z0-9+.-]*:\/\//i.test(target)) {
       throw objectsErrors.bad_target({ target, problem: 'only directories, s3://, gs:// and azure:// are supported' })
     }
-    // Stores and object folders both use a file named `lock`, so creating an object would wait for the store to close.
-    if (hasStore(options.disk, target)) {
-      throw objectsErrors.bad_target({ target, problem: 'the directory holds a store; choose another' })
-    }
+    const threaded = options.isOffLoop && isRealDisk(options.disk) && (await ThreadedFolder.open(target))
+    if (threaded) return threaded
+    assertNoStore(options.disk, target)
     return new FolderObjects(target, options)
   }
   const { clock, randomUint32 } = options

@@ -14,12 +14,14 @@ export interface RepositoryOptions {
   readonly env: Env
   readonly clock: Clock
   readonly disk?: Disk
+  /** A server has this, and its event loop must never wait for the target. */
+  readonly workerCount?: number
 }
 
 export class Repository extends BackupTarget {
   /** Opens the configured backup target. If none is set, the error suggests the command-line flag named by `flag`. */
   static async open(
-    { config, env, clock, disk = realDisk() }: RepositoryOptions,
+    { config, env, clock, disk = realDisk(), workerCount }: RepositoryOptions,
     flag: string,
     { isPatient = false } = {},
   ): Promise<Repository> {
@@ -28,7 +30,11 @@ export class Repository extends BackupTarget {
     const s3 = s3Config.parse(s3Settings(config.get))
     const key = readKey(config, env)
     const parts = { disk, clock, randomUint32: realRandomUint32, isPatient, ...(key && { key }) }
-    return new Repository(target, await openObjects(target, { ...parts, s3 }), parts)
+    return new Repository(
+      target,
+      await openObjects(target, { ...parts, s3, isOffLoop: workerCount !== undefined }),
+      parts,
+    )
   }
 }
 

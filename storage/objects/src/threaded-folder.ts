@@ -1,0 +1,127 @@
+/**
+ * A folder of objects (folder.ts) whose calls run on another thread (folder-thread.ts). On a hung network volume even a
+ * look-up or a `close` blocks, so a store that serves requests makes none of them itself. All folders share one thread.
+ */
+
+import { resolve } from 'node:path'
+import { Worker } from 'node:worker_threads'
+import { OrbitError, second } from '@orbitkv/base'
+import { realClock, type Timer, UpkeepJob, upkeepPieceBytes } from '@orbitkv/runtime'
+import type { Call, Place, Reply } from './folder-thread.ts'
+import type { ListOptions, ObjectInfo, ObjectStore, PutOptions } from './types.ts'
+
+const idleMsMax = 120 * second
+const pending = new Map<number, PromiseWithResolvers<unknown>>()
+let thread: Worker | undefined
+let idleTimer: Timer | undefined
+let lastId = 0
+
+export class ThreadedFolder implements ObjectStore {
+  readonly where: string
+  readonly #place: Place
+
+  private constructor(place: Place, name: string) {
+    this.#place = place
+    this.where = `the folder ${name}`
+  }
+
+  /** Resolves to undefined if the thread cannot start, as in a bundle that lacks its file. */
+  static async open(target: string): Promise<ThreadedFolder | undefined> {
+    const place = { owner: ++lastId, path: resolve(target) }
+    try {
+      return new ThreadedFolder({ ...place, path: await call(place, ['open']) }, target)
+    } catch (error) {
+      if (error instanceof OrbitError) throw error
+      return undefined
+    }
+  }
+
+  /** A subfolder with a lock of its own. It needs no `close`. */
+  at(directory: string): ThreadedFolder {
+    const name = `${this.where.slice('the folder '.length)}/${directory}`
+    return new ThreadedFolder({ ...this.#place, path: `${this.#place.path}/${directory}` }, name)
+  }
+
+  async put(key: string, body: Uint8Array, options: PutOptions = {}): Promise<void> {
+    const { ifAbsent = false, signal, upkeep = UpkeepJob.urgent(realClock) } = options
+    const copy = new Uint8Array(body.length)
+    await upkeep.inPieces(body.length, (start, end) => copy.set(body.subarray(start, end), start))
+    const isPaced = upkeep.pieceBytes === upkeepPieceBytes
+    await call(this.#place, ['put', key, copy, { ifAbsent, isPaced }], signal)
+  }
+
+  get(key: string): Promise<Uint8Array> {
+    return call(this.#place, ['get', key])
+  }
+
+  getRange(key: string, start: number, end: number): Promise<Uint8Array> {
+    return call(this.#place, ['getRange', key, start, end])
+  }
+
+  head(key: string): Promise<ObjectInfo | undefined> {
+    return call(this.#place, ['head', key])
+  }
+
+  async *list(prefix: string, { shallow = false, signal }: ListOptions = {}): AsyncIterable<string> {
+    yield* await call<string[]>(this.#place, ['list', prefix, shallow], signal)
+  }
+
+  delete(key: string): Promise<void> {
+    return call(this.#place, ['delete', key])
+  }
+
+  sweep(folder: string): Promise<number> {
+    return call(this.#place, ['sweep', folder])
+  }
+
+  close(): void {
+    thread?.postMessage({ closed: this.#place.owner })
+  }
+}
+
+async function call<Result>(place: Place, request: Call, signal?: AbortSignal): Promise<Result> {
+  const id = ++lastId
+  const reply = Promise.withResolvers<unknown>()
+  const abort = (): void => thread?.postMessage({ aborted: id })
+  thread ??= startThread()
+  thread.postMessage(
+    { id, place, request, isAborted: signal?.aborted },
+    request[0] === 'put' ? [request[2].buffer] : [],
+  )
+  thread.ref()
+  idleTimer?.cancel()
+  pending.set(id, reply)
+  signal?.addEventListener('abort', abort)
+  try {
+    return (await reply.promise) as Result
+  } finally {
+    signal?.removeEventListener('abort', abort)
+    pending.delete(id)
+    if (pending.size === 0) {
+      thread?.unref()
+      idleTimer = realClock.after(idleMsMax, endThread)
+    }
+  }
+}
+
+function startThread(): Worker {
+  const file = import.meta.url.endsWith('.ts') ? './folder-thread.ts' : './folder-thread.js'
+  // Do not inherit the program's options, such as --input-type or --import.
+  const execArgv = process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option))
+  return new Worker(new URL(file, import.meta.url), { execArgv, resourceLimits: { maxYoungGenerationSizeMb: 2 } })
+    .on('message', ({ id, result, error }: Reply) => {
+      if (error === undefined) return pending.get(id)?.resolve(result)
+      const { code, retry, message, details } = error
+      const coded = retry && Object.assign(new OrbitError(code, { retry, text: message }, details), { message })
+      pending.get(id)?.reject(coded || new Error(message))
+    })
+    .on('error', (error) => {
+      endThread()
+      for (const { reject } of pending.values()) reject(error)
+    })
+}
+
+function endThread(): void {
+  void thread?.terminate()
+  thread = undefined
+}
