@@ -76,7 +76,17 @@ const proxies = {
   programs: { nginx: 'usr/sbin/nginx', haproxy: 'usr/sbin/haproxy' },
 }
 
-/** Unpacks the programs, unless the cache has them. @param {typeof servers} set */
+/** Debian 12 and conda-forge have only etcd 3.4. This one needs no newer library, and is not put on the PATH. */
+const newerEtcd = {
+  title: 'etcd 3.5',
+  folder: join(cacheFolder, 'debian-etcd'),
+  suite: 'trixie',
+  packages: ['etcd-server=3.5.16-*'],
+  programs: { etcd: 'usr/bin/etcd' },
+}
+export const newerEtcdProgram = join(newerEtcd.folder, 'bin', 'etcd')
+
+/** Unpacks the programs, unless the cache has them. @param {typeof servers & { suite?: string }} set */
 export function unpackPrograms(set) {
   const { title, folder, packages, programs } = set
   const stamp = JSON.stringify({ packages, programs })
@@ -86,7 +96,7 @@ export function unpackPrograms(set) {
   mkdirSync(cacheFolder, { recursive: true })
   const staging = mkdtempSync(`${folder}-`)
   try {
-    for (const archive of download(join(staging, 'apt'), packages))
+    for (const archive of download(join(staging, 'apt'), packages, set.suite))
       execute('dpkg-deb', ['--extract', archive, join(staging, 'root')])
     rmSync(join(staging, 'apt'), { recursive: true })
     writeScripts(staging, set)
@@ -98,8 +108,12 @@ export function unpackPrograms(set) {
   }
 }
 
-/** Downloads the packages and their missing dependencies, with lists of its own. @param {string} state @param {string[]} packages */
-function download(state, packages) {
+/**
+ * Downloads the packages and their missing dependencies, with lists of its own. From another `suite` of the machine's mirror,
+ * it takes only the packages themselves.
+ * @param {string} state @param {string[]} packages @param {string} [suite]
+ */
+function download(state, packages, suite) {
   for (const name of ['lists', 'archives']) mkdirSync(join(state, name, 'partial'), { recursive: true })
   const settings = [
     `Dir::State::Lists=${state}/lists`,
@@ -114,7 +128,16 @@ function download(state, packages) {
   const options = ['--quiet=2', '--config-file', join(state, 'apt.conf'), ...settings.flatMap((one) => ['-o', one])]
   execute('apt-get', [...options, 'update'])
   const flags = ['--download-only', '--reinstall', '--no-install-recommends', '--allow-downgrades']
-  execute('apt-get', [...options, 'install', ...flags, ...packages])
+  if (suite === undefined) execute('apt-get', [...options, 'install', ...flags, ...packages])
+  else {
+    const query = ['indextargets', '--format', '$(REPO_URI)', 'Label: Debian']
+    const [mirror] = execute('apt-get', [...options, ...query]).split('\n')
+    const keys = '/usr/share/keyrings/debian-archive-keyring.gpg'
+    writeFileSync(join(state, 'sources.list'), `deb [signed-by=${keys}] ${mirror} ${suite} main\n`)
+    options.push('-o', `Dir::Etc::SourceList=${state}/sources.list`, '-o', 'Dir::Etc::SourceParts=-')
+    execute('apt-get', [...options, 'update'])
+    execute('apt-get', [...options, 'download', ...packages], join(state, 'archives'))
+  }
   // The C library must be the one of the machine's loader.
   const names = readdirSync(join(state, 'archives')).filter((name) => name.endsWith('.deb') && !/^libc6[_-]/.test(name))
   return names.map((name) => join(state, 'archives', name))
@@ -158,18 +181,18 @@ export function onPath(command) {
   })
 }
 
-/** Prints the command's output only if it fails. @param {string} command @param {string[]} args */
-export function execute(command, args) {
+/** Prints the command's output only if it fails. @param {string} command @param {string[]} args @param {string} [cwd] */
+export function execute(command, args, cwd) {
   const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' }
-  const { status, error, stdout, stderr } = spawnSync(command, args, { encoding: 'utf8', env })
-  if (!error && status === 0) return
+  const { status, error, stdout, stderr } = spawnSync(command, args, { encoding: 'utf8', env, cwd })
+  if (!error && status === 0) return stdout
   console.error(`${stdout ?? ''}${stderr ?? ''}`)
   throw new ToolError(`${command} failed (${error?.message ?? `exit code ${status}`}); see its messages above`)
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   await runTool(() => {
-    for (const set of [servers, proxies]) unpackPrograms(set)
+    for (const set of [servers, proxies, newerEtcd]) unpackPrograms(set)
     return 0
   })
 }

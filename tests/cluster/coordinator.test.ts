@@ -2,14 +2,17 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { connect as connectTcp, createServer } from 'node:net'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { MiB, Random } from '@orbitkv/base'
-import { type Coordinator, connectEtcd, type Entry, Metadata } from '@orbitkv/coordination'
+import { type Coordinator, connectEtcd, type Entry, Metadata, testSwap } from '@orbitkv/coordination'
 import { realClock } from '@orbitkv/runtime'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { SimulatedCoordinator } from '@orbitkv/simulation'
+import { newerEtcdProgram } from '../../tools/debian.mjs'
 import { root, temporaryFolder } from '../support/files.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually, waitMsMax } from '../support/wait.ts'
@@ -189,3 +192,92 @@ test('a full etcd refuses even a swap that cannot match, until the steps of the 
   assert.equal(await testWrite(), undefined)
   assert.ok(await coordinator.swap({ key: 'small', expected: undefined, value: '1' }))
 })
+
+for (const [version, program, missing] of [
+  ['3.4', 'etcd', false],
+  ['3.5', newerEtcdProgram, !existsSync(newerEtcdProgram) && 'etcd 3.5 is not installed (Debian 13: etcd-server)'],
+] as const) {
+  for (const tokens of ['simple', 'jwt']) {
+    const skip = missing || missingEtcd || missingOpenssl()
+    test(`etcd ${version} is secured while in use, with client certificates and ${tokens} tokens`, {
+      skip,
+    }, async (t) => {
+      const { path } = temporaryFolder(t)
+      const authority = makeAuthority(path, 'etcd')
+      const own = authority.issue('root')
+      writeFileSync(join(path, 'signing.key'), 'a key for this test')
+      const args = [`--cert-file=${own.certificateFile}`, `--key-file=${own.keyFile}`, '--bcrypt-cost=4']
+      args.push('--client-cert-auth', `--trusted-ca-file=${authority.certificateFile}`)
+      if (tokens === 'jwt') args.push(`--auth-token=jwt,sign-method=HS512,priv-key=${path}/signing.key,ttl=4s`)
+      const { members, urls } = await startEtcd(path, { program, scheme: 'https', args })
+      t.after(() => members[0].kill())
+      const etcdctl = (...commands: string[]): void => {
+        const flags = `--endpoints=${urls[0]} --cacert=${authority.certificateFile} --cert=${own.certificateFile} --key=${own.keyFile}`
+        for (const command of commands)
+          execFileSync('etcdctl', `${flags} --command-timeout=60s ${command}`.split(' '), { stdio: 'pipe' })
+      }
+      let connections = 0
+      const port = await freePort()
+      const relay = createServer((socket) => {
+        connections++
+        t.after(() => [socket, upstream].map((end) => end.destroy()))
+        const upstream = connectTcp(Number(new URL(urls[0]).port), '127.0.0.1').on('error', () => socket.destroy())
+        socket
+          .on('error', () => upstream.destroy())
+          .pipe(upstream)
+          .pipe(socket)
+      }).listen(port, '127.0.0.1')
+      t.after(() => relay.close())
+      const tlsOf = ({ certificate, key }: typeof own) => ({
+        rootCertificate: Buffer.from(authority.certificate),
+        certChain: Buffer.from(certificate),
+        privateKey: Buffer.from(key),
+      })
+      // No call times out, however busy the machine is.
+      const clock = { ...realClock, now: () => Date.now() + waitMsMax, after: () => ({ cancel() {} }) }
+      const auth = { username: 'orbit', password: 'first' }
+      const endpoints = [`https://localhost:${port}`]
+      const coordinator = await connectEtcd({
+        endpoints,
+        name: 'test',
+        clock,
+        auth,
+        tls: tlsOf(authority.issue('node')),
+      })
+      t.after(() => coordinator.close())
+      const lease = await coordinator.grant(600_000)
+      const assertWorks = async (): Promise<void> => {
+        assert.equal(await coordinator.renew(lease), true)
+        await coordinator.list()
+        assert.equal(await coordinator.swap(testSwap), undefined)
+      }
+
+      etcdctl('user add root:top', 'user add orbit:first', 'role add orbit', 'user grant-role orbit orbit')
+      etcdctl('role grant-permission orbit readwrite --prefix /orbit/', 'auth enable')
+      await checkContract(coordinator)
+      await coordinator.swap({ key: 'leased', expected: undefined, value: '', lease })
+      etcdctl('user add other:password')
+      await assertWorks()
+      if (tokens === 'jwt') await sleep(5100).then(assertWorks)
+
+      const [first, second] = ['1', '2'].map((digit) => digit.repeat(1.4 * MiB))
+      assert.ok(await coordinator.swap({ key: 'large', expected: undefined, value: first }))
+      assert.equal(await coordinator.swap({ key: 'large', expected: second, value: '' }), undefined)
+      assert.ok(await coordinator.swap({ key: 'large', expected: first, value: second }))
+      for (const spareBytes of [MiB / 4, MiB]) {
+        const room = new Metadata(coordinator).assertRoom('large', { text: first, sequence: 1 }, spareBytes)
+        await assert.rejects(room, { code: 'coordinator.too_large' })
+      }
+      assert.equal(connections, 1, 'logins, calls and streams share a connection')
+
+      coordinator.useTls(tlsOf(makeAuthority(path, 'foreign').issue('node')))
+      await assert.rejects(coordinator.list(), { code: 'coordinator.unavailable' })
+      coordinator.useTls(tlsOf(authority.issue('renewed')))
+      await assertWorks()
+      etcdctl('user delete orbit')
+      await assert.rejects(coordinator.swap(testSwap), { code: 'coordinator.denied' })
+      etcdctl('auth disable')
+      await eventually(() => assertWorks().then(() => true))
+    })
+  }
+}

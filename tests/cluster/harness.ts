@@ -25,6 +25,8 @@ const workersMax = 3
 export const secret = 'a secret for tests only'
 
 export interface EtcdOptions {
+  /** Default: the `etcd` on the PATH. */
+  readonly program?: string
   readonly members?: number
   readonly host?: string
   readonly scheme?: 'http' | 'https'
@@ -50,7 +52,10 @@ export async function startEtcd(
       'initial-advertise-peer-urls': peerUrls[index],
       'initial-cluster': peerUrls.map((peer, other) => `e${other}=${peer}`).join(','),
     }
-    return new Daemon(['etcd', ...flagsOf(flags), ...args], { data, ready: /ready to serve client requests/ })
+    return new Daemon([options.program ?? 'etcd', ...flagsOf(flags), ...args], {
+      data,
+      ready: /ready to serve client requests/,
+    })
   })
   await Promise.all(members.map((member) => member.start()))
   return { members, urls }
