@@ -5,6 +5,7 @@
  * Invariant: closing a store aborts its backups and waits for them, so none is copying files that the next open may remove.
  */
 
+import { resolve } from 'node:path'
 import type { BackupKind, BackupRepository, Moment, RestoreReport } from '@orbitkv/backup'
 import { isBytes, isDate } from '@orbitkv/base'
 import type { S3Config } from '@orbitkv/objects'
@@ -103,8 +104,8 @@ export async function restore(source: string, path: string, options: RestoreOpti
 export class EmbeddedStore extends EngineStore implements Store {
   readonly #directory: OwnedDirectory
   readonly #environment: Environment
-  /** The disk that backups to a directory are written to. */
-  readonly #targetDisk: Disk
+  /** The disk that backups to a directory are written to. Without one, another thread uses the real disk. */
+  readonly #targetDisk: Disk | undefined
   readonly #closing = new AbortController()
   readonly #running = new Set<Promise<unknown>>()
   #closed: Promise<void> | undefined
@@ -112,7 +113,7 @@ export class EmbeddedStore extends EngineStore implements Store {
 
   constructor(
     engine: ConstructorParameters<typeof EngineStore>[0],
-    options: EngineStoreOptions & { readonly directory: OwnedDirectory; readonly targetDisk: Disk },
+    options: EngineStoreOptions & { readonly directory: OwnedDirectory; readonly targetDisk: Disk | undefined },
   ) {
     super(engine, options)
     this.#directory = options.directory
@@ -162,6 +163,20 @@ export class EmbeddedStore extends EngineStore implements Store {
     }
   }
 
+  override get health(): Store['health'] {
+    const reason = this.#directory.fileGuard?.problem
+    return reason === undefined ? super.health : { status: 'failed', reason }
+  }
+
+  /** The engine reads its open files, which says nothing about their names. */
+  override async verify(progress?: (bytesDone: number, bytesTotal: number) => void): ReturnType<Store['verify']> {
+    const report = await super.verify(progress)
+    const guard = this.#directory.fileGuard
+    if (guard === undefined || report.faults.length > 0) return report
+    await guard.check()
+    return { ...report, faults: guard.missing.map((file) => ({ file, offset: 0, problem: guard.problem ?? '' })) }
+  }
+
   /** Makes `close` wait for the requests of other processes first. */
   beforeClosing(drain: () => Promise<void>): void {
     this.#drain = drain
@@ -169,8 +184,18 @@ export class EmbeddedStore extends EngineStore implements Store {
 
   override close(): Promise<void> {
     this.#closing.abort()
-    this.#closed ??= this.#closeAll(this.#drain?.().finally(() => super.close()) ?? super.close())
+    this.#closed ??= this.#closeAll(this.#drain?.().finally(() => this.#closeStore()) ?? this.#closeStore())
     return this.#closed
+  }
+
+  /** This is the last moment at which a removed file can be saved. */
+  #closeStore(): Promise<void> {
+    const guard = this.#directory.fileGuard
+    const close = (): Promise<void> => {
+      guard?.stop()
+      return super.close()
+    }
+    return guard?.check()?.then(close) ?? close()
   }
 
   /** Waits for the backups to end, then reports the result of closing. Backup errors go to their own callers. */
@@ -184,11 +209,13 @@ export class EmbeddedStore extends EngineStore implements Store {
 async function openRepository(
   target: string,
   { key, s3 }: RepositoryOptions,
-  { disk, clock }: Environment,
+  { disk: given, clock }: { readonly disk: Disk | undefined; readonly clock: Clock },
   isPatient = false,
 ): Promise<BackupRepository> {
   if (typeof target !== 'string') throw badArgument('target', 'a directory path or s3://BUCKET/PREFIX', target)
-  const location = resolvePath(disk, target)
+  const disk = given ?? realDisk()
+  const isOffLoop = given === undefined && target !== '' && !target.includes('://')
+  const location = isOffLoop ? resolve(target) : resolvePath(disk, target)
   const [{ parseKey, BackupRepository }, { openObjects }] = await Promise.all([
     import('@orbitkv/backup'),
     import('@orbitkv/objects'),
@@ -199,7 +226,7 @@ async function openRepository(
   const parts = { clock, randomUint32: realRandomUint32 }
   const bytes =
     key === undefined ? undefined : parseKey(typeof key === 'string' ? key : Buffer.from(key).toString('hex'))
-  const objects = await openObjects(location, { disk, ...parts, ...(s3 === undefined ? {} : { s3 }) })
+  const objects = await openObjects(location, { disk, isOffLoop, ...parts, ...(s3 === undefined ? {} : { s3 }) })
   return new BackupRepository({ objects, ...parts, isPatient, ...(bytes === undefined ? {} : { key: bytes }) })
 }
 

@@ -16,6 +16,10 @@ import { fixedLsmSizes, lsmSizes } from './memory-budget.ts'
 
 export const openErrors = defineErrors('open', {
   cannot_share: { retry: 'no', text: 'cannot share {path}: {reason}; open it without share, or use `orbit serve`' },
+  linked_copy: {
+    retry: 'no',
+    text: '{path} consists of links to the files of another store, such as {target}; copy that store with cp -aL',
+  },
   no_such_backend: { retry: 'no', text: 'this version has no backend {backend}; it has {backends}' },
 })
 

@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path'
 import { hasCode, messageOf } from '@orbitkv/base'
-import type { OpenTable } from '@orbitkv/engine'
+import { type OpenTable, tierCatalogName } from '@orbitkv/engine'
 import { indexBudgetBytes } from '@orbitkv/engine-log'
 import type { SharingOptions } from '@orbitkv/http/shared-store'
 import { logDirectoryOf } from '@orbitkv/log/layout'
@@ -23,6 +23,7 @@ import { EmbeddedStore } from './backup.ts'
 import { type OpenValues, openConfig } from './config.ts'
 import { finishConversion } from './convert.ts'
 import { backendIn, checkBackend, openEngine, openErrors, pick } from './engines.ts'
+import { separateFromCopies } from './linked-copy.ts'
 import { fitDefaults, fitToShare } from './memory-budget.ts'
 import type { Store } from './store.ts'
 import { resolveTiers, type TierOptions, withTiering } from './tiering.ts'
@@ -168,6 +169,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
   const directory = new OwnedDirectory(base, location)
   const own = directory.disk
   await finishConversion(own, location)
+  if (!readOnly) await separateFromCopies(own, location)
   const memory = given.memoryBytesMax === 0 ? undefined : new MemoryShare(given.memoryBytesMax, memoryShares)
   const values =
     memory === undefined ? fitDefaults(given, raw, memoryShares) : fitToShare(given, memory.bytes, memoryShares)
@@ -219,9 +221,14 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
           deferUnsyncedWrites,
           memory,
           directory,
-          targetDisk: disk ?? realDisk(),
+          targetDisk: disk,
         }),
     )
+    const { guarded } = engine
+    if (!readOnly && guarded !== undefined && store.health.status === 'ok') {
+      const catalog = { path: `${location}/${tierCatalogName}`, isSmall: true }
+      directory.guardFiles({ ...guarded, neededFiles: () => guarded.neededFiles().concat(tiering ? catalog : []) })
+    }
   } catch (error) {
     // The store's internal records may be corrupt. Release the directory, so that it can be repaired.
     memory?.release()

@@ -22,7 +22,7 @@ import {
   type SharedRecord,
   versionOfCluster,
 } from '@orbitkv/coordination'
-import { readStateFile, writeStateFile } from '@orbitkv/replication'
+import { readStateFile, restoreStateFile, writeStateFile } from '@orbitkv/replication'
 import { clusterVersionMax, clusterVersions, SlotMap } from '@orbitkv/routing'
 import type { Peer } from '@orbitkv/transport'
 import { assertCanHold } from './capacity.ts'
@@ -241,6 +241,13 @@ export class Membership {
     this.#isSaveQueued = true
     this.#lastSave = this.#saves.run(write)
     return this.#lastSave
+  }
+
+  /** Puts node.json back, without which the node would start as a new one. */
+  restoreState(): Promise<void> {
+    return restoreStateFile(this.#options, this.#path, this.#saves, () =>
+      this.#isRegistrar && this.state.cluster ? [this.state, versionOfCluster(this.state.cluster)] : undefined,
+    ).catch(this.#onError)
   }
 
   /** A stop that is not clean counts as a crash. */

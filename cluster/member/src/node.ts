@@ -113,6 +113,7 @@ export class ClusterNode implements Locator {
   #timer: Timer | undefined
   /** Cached until the next tick or change of records, because lanes ask for it often and it lists every shard. */
   #topology: Topology | undefined
+  #restoring: Promise<void> | undefined
   #isRenewing = false
   #isStopped = false
 
@@ -321,6 +322,7 @@ export class ClusterNode implements Locator {
     await this.beforeDisconnect?.()
     await this.client.close()
     await this.health.close()
+    await (this.#restoring ?? this.#restoreStateFiles())
     await this.#membership.close().catch(() => {})
     await Promise.all(Array.from(this.#supervisors.values(), (supervisor) => supervisor.close()))
   }
@@ -469,6 +471,7 @@ export class ClusterNode implements Locator {
     this.#busy.tick()
     if (++this.#ticks % warningTicks === 0) this.#warnings.clear()
     if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
+    if (this.#ticks % (2 * electionTicks) === 0) this.#restoring ??= this.#restoreStateFiles()
     this.#balancer.tick().catch((error: unknown) => this.#warn(error))
     this.#topology = undefined
     if (this.client.plan !== this.#supervisedPlan)
@@ -514,6 +517,12 @@ export class ClusterNode implements Locator {
     this.#changedShards.clear()
     this.#supervisedPlan = isComplete ? plan : undefined
     if (config.split !== undefined && this.workers.owns(config.split.child)) this.#supervisor(config.split.child)
+  }
+
+  async #restoreStateFiles(): Promise<void> {
+    await this.#membership.restoreState()
+    for (const { replica } of this.#supervisors.values()) await replica.restoreState()
+    this.#restoring = undefined
   }
 
   async #renew(): Promise<void> {

@@ -11,7 +11,7 @@
  */
 
 import { dirname } from 'node:path'
-import { assert, hasCode } from '@orbitkv/base'
+import { assert, hasCode, type Mutex } from '@orbitkv/base'
 import { entriesOf } from '@orbitkv/log'
 import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
@@ -19,7 +19,7 @@ import { compareEntries, type Entry, type Fence, unbounded } from './core/epochs
 import type { ReplicaId } from './core/quorum.ts'
 import { DamagedStore, survey } from './damaged-store.ts'
 import type { ReplicaContext } from './protocol.ts'
-import { readStateFile, writeStateFile } from './state-file.ts'
+import { readStateFile, restoreStateFile, writeStateFile } from './state-file.ts'
 
 export interface State {
   readonly id: ReplicaId
@@ -119,6 +119,11 @@ export class ReplicaDirectory {
     await this.#noteLoss(log.isEndCertain ? store.head : this.#unknownEnd(log.last.epoch))
     this.#context.report('warn', 'replica is damaged and will be rebuilt from its peers', { reason })
     return store
+  }
+
+  /** Puts replica.json back while the store is open, since the replica would lose its identity without it. */
+  restoreState(writes: Mutex, isOpen: () => boolean): Promise<void> {
+    return restoreStateFile(this.#context, this.#statePath, writes, () => (isOpen() ? [this.#state, 1] : undefined))
   }
 
   async setFence(fence: Fence): Promise<void> {

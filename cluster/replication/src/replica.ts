@@ -148,6 +148,7 @@ export class Replica implements ReplicaProtocol {
       if (health?.status === 'failed') {
         this.#context.report('warn', 'reopening a failed store', { reason: health.reason })
         this.#directory.noteEnd(this.store.log.head)
+        await this.restoreState(new Mutex())
       }
       if (health?.status !== 'damaged') return this.#reopen()
       await this.#closeStore()
@@ -238,6 +239,11 @@ export class Replica implements ReplicaProtocol {
       await this.#closeStore()
       await (this.#predates(forcedAt) ? this.#directory.keep() : this.#directory.destroy())
     })
+  }
+
+  /** A caller that holds the mutex passes a new one. */
+  restoreState(writes: Mutex = this.#mutex): Promise<void> {
+    return this.#directory.restoreState(writes, () => this.#store !== undefined).catch(this.#context.onError)
   }
 
   tick(): void {

@@ -2,9 +2,10 @@
 
 import { dirname } from 'node:path'
 import { crc32 } from 'node:zlib'
-import { MiB } from '@orbitkv/base'
-import { type Disk, makeDurableDirectory, readOrZeros, replaceFile } from '@orbitkv/runtime'
+import { MiB, type Mutex } from '@orbitkv/base'
+import { type Disk, isFileLost, isRealDisk, makeDurableDirectory, readOrZeros, replaceFile } from '@orbitkv/runtime'
 import { replicationErrors } from './errors.ts'
+import type { ReplicaContext } from './protocol.ts'
 
 const fileBytesMax = 16 * MiB
 
@@ -27,10 +28,38 @@ export function readStateFile<State>(disk: Disk, path: string, versionMax = 1): 
 
 /** Durable when it resolves. Writes to one path must not overlap. */
 export async function writeStateFile(disk: Disk, path: string, state: object, version = 1): Promise<void> {
-  const bytes = Buffer.from(`${JSON.stringify({ version, checksum: crc32(JSON.stringify(state)), state })}\n`)
+  const bytes = encode(state, version)
   // If the file exists, its directory was made durable before the first write.
   if (!disk.exists(path)) await makeDurableDirectory(disk, dirname(path))
   await replaceFile(disk, path, bytes)
+}
+
+/**
+ * Writes the file again if another program has removed or changed it. `writes` orders all writes of the file, and `saved`
+ * gives the last one's arguments, or undefined if the file is no longer needed.
+ */
+export async function restoreStateFile(
+  { storage: { disk }, report }: Pick<ReplicaContext, 'storage' | 'report'>,
+  path: string,
+  writes: Mutex,
+  saved: () => readonly [state: object, version: number] | undefined,
+): Promise<void> {
+  const lostBytes = async (): Promise<Buffer | undefined> => {
+    const last = isRealDisk(disk) ? saved() : undefined
+    const bytes = last && encode(...last)
+    return bytes && (await isFileLost(disk, path, bytes)) ? bytes : undefined
+  }
+  if ((await lostBytes()) === undefined) return
+  await writes.run(async () => {
+    const bytes = await lostBytes()
+    if (bytes === undefined) return
+    await replaceFile(disk, path, bytes)
+    report('warn', 'put back a file that another program had removed or changed', { path })
+  })
+}
+
+function encode(state: object, version: number): Buffer {
+  return Buffer.from(`${JSON.stringify({ version, checksum: crc32(JSON.stringify(state)), state })}\n`)
 }
 
 function readText(disk: Disk, path: string): string {

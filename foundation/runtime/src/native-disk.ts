@@ -2,6 +2,7 @@
 
 import fs from 'node:fs'
 import { dirname } from 'node:path'
+import { OrbitError } from '@orbitkv/base'
 import type { NativeBinding } from '@orbitkv/native'
 import { directPaths, openDirectFile } from './direct-file.ts'
 import {
@@ -23,6 +24,10 @@ import { WriteWindow } from './write-window.ts'
 /** On macOS, libuv follows a failed F_FULLFSYNC with weaker calls, which can succeed although writes were lost. */
 const libuvHidesFailures = process.platform === 'darwin'
 const lockTriesMax = 1000
+/** The magic numbers of ext4, XFS and Btrfs. Other file systems may refuse every read that must not wait. */
+const noWaitFileSystems: readonly number[] = [0xef53, 0x58465342, 0x9123683e]
+
+let probeBuffer: Uint8Array | undefined
 
 export class NativeDisk extends RealFolders {
   override readonly kind = 'native'
@@ -219,8 +224,31 @@ export class NativeFile extends RealFile {
     // A file is usually mapped after it has been written, so release the mapping used for small writes
     // (write-window.ts). Later writes use pwrite.
     this.#window.release()
-    return new NativeMapping(this.#native, this.path, this.#native.map(fd, offset, length))
+    const isCached = isCacheHidden(fd, this.path)
+      ? (start: number, bytes: number) => this.#isCached(offset + start, bytes)
+      : undefined
+    return new NativeMapping(this.#native, this.path, this.#native.map(fd, offset, length), isCached)
   }
+
+  /** Tries to read the range without waiting. If the file cannot tell, as after `close`, the range counts as cached. */
+  #isCached(offset: number, length: number): boolean {
+    probeBuffer ??= new Uint8Array(mapAlignmentBytes)
+    try {
+      for (let at = offset; at < offset + length; at += probeBuffer.length) {
+        if (this.readResident(probeBuffer, 0, Math.min(probeBuffer.length, offset + length - at), at) < 0) return false
+      }
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+    }
+    return true
+  }
+}
+
+/** Linux's mincore calls every page of another user's file resident. A read that must not wait can tell, where it works. */
+function isCacheHidden(fd: number, path: string): boolean {
+  const user = process.geteuid?.()
+  if (process.platform !== 'linux' || user === 0 || fs.fstatSync(fd).uid === user) return false
+  return noWaitFileSystems.includes(fs.statfsSync(dirname(path)).type)
 }
 
 class NativeMapping implements Mapping {
@@ -228,9 +256,11 @@ class NativeMapping implements Mapping {
   readonly #native: NativeBinding
   readonly #path: string
   readonly #buffer: ArrayBuffer
+  readonly #isCached: Mapping['isResident']
   #released = false
 
-  constructor(native: NativeBinding, path: string, buffer: ArrayBuffer) {
+  constructor(native: NativeBinding, path: string, buffer: ArrayBuffer, isCached: Mapping['isResident']) {
+    this.#isCached = isCached
     this.#native = native
     this.#path = path
     this.#buffer = buffer
@@ -248,7 +278,7 @@ class NativeMapping implements Mapping {
 
   isResident(start: number, length: number): boolean {
     this.#check()
-    const isResident = this.#native.isResident(this.bytes, start, length)
+    const isResident = this.#isCached?.(start, length) ?? this.#native.isResident(this.bytes, start, length)
     if (isResident !== undefined) return isResident
     const lead = start % mapAlignmentBytes
     return this.residentBytes(start - lead, lead + length) - this.residentBytes(start - lead, lead) === length

@@ -15,6 +15,7 @@ import { realClock } from './clock.ts'
 import type { Disk, DiskLock } from './disk.ts'
 import { diskFailure, isErrno } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
+import { FileGuard, type GuardedStore } from './file-guard.ts'
 import { overrideDisk } from './override-disk.ts'
 
 /** Commits look the directory up at most this often. The open files keep its entry in the kernel's cache. */
@@ -50,6 +51,9 @@ function realPathOf(path: string): string {
 
 export class OwnedDirectory {
   readonly disk: Disk
+  /** Set by `guardFiles`. */
+  fileGuard: FileGuard | undefined
+  readonly #base: Disk
   readonly #path: string
   readonly #files = new Set<Closable>()
   readonly #locks = new Set<DiskLock>()
@@ -60,6 +64,7 @@ export class OwnedDirectory {
 
   /** `path` must be resolved. A disk that is not real is used as it is. */
   constructor(disk: Disk, path: string) {
+    this.#base = disk
     this.#path = path
     this.disk = isRealDisk(disk) ? overrideDisk(disk, this.#overridesOf(disk)) : disk
   }
@@ -69,6 +74,12 @@ export class OwnedDirectory {
     if (isRealDisk(this.disk)) this.#guarded = { path, identity: identityOf(path) }
   }
 
+  /** From now on, the store stops writing once a file that it needs is lost. Windows hides links from a plain look-up. */
+  guardFiles(store: GuardedStore): void {
+    if (!isRealDisk(this.disk) || process.platform === 'win32') return
+    this.fileGuard = new FileGuard(this.#base, store, () => this.#assertInPlace())
+  }
+
   /** Closes what the store has left open, and waits for the reads and syncs that still use a descriptor. */
   async close(): Promise<void> {
     this.#isClosed = true
@@ -76,6 +87,7 @@ export class OwnedDirectory {
     try {
       for (const file of files) file.close()
       await Promise.allSettled([...files.map(({ closed }) => closed), ...this.#directorySyncs])
+      await this.fileGuard?.close()
     } finally {
       for (const lock of this.#locks) lock.release()
       this.#locks.clear()
@@ -93,7 +105,9 @@ export class OwnedDirectory {
       open: (path, mode) => {
         this.#assertOpen(path)
         if (mode !== 'read') this.#assertInPlace()
-        return this.#keep(disk.open(path, mode))
+        const file = this.#keep(disk.open(path, mode))
+        if (mode === 'create' && path.endsWith('.log')) void this.fileGuard?.noteCreation(path, file.written?.())
+        return file
       },
       openDirect: (path) => {
         this.#assertOpen(path)
@@ -108,7 +122,8 @@ export class OwnedDirectory {
         this.#locks.add(lock)
         return {
           release: () => {
-            if (this.#locks.delete(lock)) lock.release()
+            // Nobody else may open the store until `close` has put its files back.
+            if (this.fileGuard?.problem === undefined && this.#locks.delete(lock)) lock.release()
           },
         }
       },
@@ -123,9 +138,12 @@ export class OwnedDirectory {
       ...(disk.removeDirectoryAsync !== undefined && { removeDirectoryAsync: changing(disk.removeDirectoryAsync) }),
       ...(disk.linkAsync !== undefined && { linkAsync: changing(disk.linkAsync) }),
       remove: changing(disk.remove),
-      rename: changing(disk.rename),
+      rename: (from, to) => {
+        changing(disk.rename)(from, to)
+        this.fileGuard?.beginChange(to)()
+      },
       discard: async (path) => changing(disk.discard)(path),
-      replace: async (from, to) => changing(disk.replace)(from, to),
+      replace: async (from, to) => changing(disk.replace)(from, to).finally(this.fileGuard?.beginChange(to)),
       ...(disk.link !== undefined && { link: changing(disk.link) }),
       assertInPlace: () => {
         if (realClock.monotonic() - this.#lookedUpMs >= lookUpIntervalMs) this.#assertInPlace()

@@ -39,5 +39,5 @@ export function everyAsync(clock: Clock, periodMs: number, run: () => Promise<vo
     isRunning = false
   }
   void start()
-  return every(clock, periodMs, start)
+  return every(clock, periodMs, () => void start())
 }

@@ -8,8 +8,8 @@
  * 3. At a share of 1, `rest` waits only for the job's limit and for the next turn of the event loop.
  */
 
-import { KiB, MiB, type TokenBucket } from '@orbitkv/base'
-import type { Clock, Timer } from './clock.ts'
+import { day, KiB, MiB, type TokenBucket } from '@orbitkv/base'
+import { awaited, type Clock, realClock, type Timer } from './clock.ts'
 
 /** A local disk transfers this much in about the time of a commit, and a cloud volume counts it as one operation. */
 export const upkeepPieceBytes: number = 256 * KiB
@@ -32,10 +32,19 @@ export interface UpkeepOptions {
   readonly signal?: AbortSignal | undefined
   /** Whether a rest keeps the process alive. Default: true. */
   readonly keepsAlive?: boolean
+  /** With `keepsAlive: false`: once the process has nothing else to do, the job finishes at full speed. */
+  readonly finishesAtExit?: boolean
 }
 
 /** For each clock, the start of the first tick that no job has taken. */
 const freeTicks = new WeakMap<Clock, number>()
+
+/** Each hurries a resting job that finishes at exit. */
+const hurries = new Set<() => void>()
+
+function hurryAll(): void {
+  for (const hurry of hurries) hurry()
+}
 
 /** One job. Its pieces run one after another. */
 export class UpkeepJob {
@@ -43,6 +52,7 @@ export class UpkeepJob {
   readonly #options: UpkeepOptions
   #resumedMs: number
   #bytes = 0
+  #isFinishing = false
   #wake: (() => void) | undefined
 
   constructor(clock: Clock, options: UpkeepOptions = {}) {
@@ -123,7 +133,7 @@ export class UpkeepJob {
   }
 
   get #share(): number {
-    return Math.min(1, this.#options.share?.() ?? usualShare)
+    return this.#isFinishing ? 1 : Math.min(1, this.#options.share?.() ?? usualShare)
   }
 
   /** The work that earns a rest of one tick. */
@@ -149,16 +159,31 @@ export class UpkeepJob {
     return new Promise((resolve) => {
       const wake = (): void => {
         timer.cancel()
+        if (hurries.delete(hurry) && hurries.size === 0) process.off('beforeExit', hurryAll)
         signal?.removeEventListener('abort', wake)
         this.#wake = undefined
         this.begin()
         resolve()
       }
+      const hurry = (): void => {
+        this.#isFinishing = true
+        wake()
+      }
+      if (this.#options.finishesAtExit && this.#clock === realClock && hurries.add(hurry).size === 1)
+        process.on('beforeExit', hurryAll)
       const timer = this.afterRest(wake, delayMsMin)
       signal?.addEventListener('abort', wake)
       this.#wake = wake
     })
   }
+}
+
+/** Keeps the process alive for a caller who may wait behind a job whose rests do not. */
+export function keepAliveUntil<Result>(clock: Clock, result: Promise<Result>): Promise<Result> {
+  const timer = clock.after(day, () => {}, awaited)
+  const cancel = (): void => timer.cancel()
+  result.then(cancel, cancel)
+  return result
 }
 
 /** Reserves the next free tick, and returns the time until it starts. */

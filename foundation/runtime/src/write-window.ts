@@ -14,6 +14,7 @@
  */
 
 import fs from 'node:fs'
+import { dirname } from 'node:path'
 import type { NativeBinding } from '@orbitkv/native'
 import { mapAlignmentBytes } from './disk.ts'
 import { mappingFaults } from './unreadable.ts'
@@ -65,7 +66,8 @@ export class WriteWindow {
 
   /** Records that blocks were allocated for an empty range. */
   allocated(offset: number, length: number): void {
-    this.#keepsBlocks ??= process.platform === 'linux' && keepingFileSystems.includes(fs.statfsSync(this.#path).type)
+    this.#keepsBlocks ??=
+      process.platform === 'linux' && keepingFileSystems.includes(fs.statfsSync(dirname(this.#path)).type)
     if (!this.#keepsBlocks) return
     if (offset !== this.#allocatedTo) this.#allocatedFrom = offset
     this.#allocatedTo = offset + length

@@ -24,6 +24,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { loadLibrary, tableError, withLongKeys } from '@orbitkv/engine-table'
+import type { NeededFile } from '@orbitkv/runtime'
 import { assertPeerVersion, type DiskFile, mappingsSeeWrites } from '@orbitkv/runtime'
 import type { RootDatabase, Transaction } from 'lmdb'
 import { defaultLayout, type Layout, legacyLayout, pageBytes } from './pages.ts'
@@ -332,6 +333,10 @@ class LmdbTable implements OffLoopTable {
   async compact(): Promise<boolean> {
     await this.flush()
     return true
+  }
+
+  neededFiles(): NeededFile[] {
+    return [dataName, rootName].map((name) => ({ path: `${this.#context.directory}/${name}` }))
   }
 
   stats(): TableStats {

@@ -30,6 +30,7 @@ import {
   BatchLog,
   describeFaults,
   type Gap,
+  guardLog,
   type Log,
   readEpochs,
   type Segment,
@@ -37,7 +38,7 @@ import {
   Shipping,
   updateCommitMark,
 } from '@orbitkv/log'
-import type { DiskLock, MemoryShare } from '@orbitkv/runtime'
+import type { DiskLock, GuardedStore, MemoryShare } from '@orbitkv/runtime'
 import type { Opening } from './checkpoint/checkpoints.ts'
 import { scanFiles } from './file-scan.ts'
 import { IndexingWriter } from './indexing-writer.ts'
@@ -257,6 +258,14 @@ export class LogEngine extends LogState implements Engine {
       this.damage[0] ??
       this.#maintenance.scrubFaults[0]
     return fault === undefined ? { status: 'ok', reason: '' } : { status: 'damaged', reason: describeFaults([fault]) }
+  }
+
+  get guarded(): GuardedStore {
+    return guardLog(this.#options, this.#log, this.#batches, this.#maintenance)
+  }
+
+  commitCompactions(): Promise<void> {
+    return this.#maintenance.exclusive(() => this.#maintenance.commitNow())
   }
 
   reportDamage(fault: Fault): Error {

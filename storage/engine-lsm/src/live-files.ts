@@ -11,7 +11,9 @@ import {
   type TableLoss,
   type TableReport,
   type TierFile,
+  unlessCorrupt,
 } from '@orbitkv/engine'
+import type { NeededFile } from '@orbitkv/runtime'
 import { bytesOf, filesOf } from './compaction/policy.ts'
 import { FileCheck, type Unflushed } from './file-check.ts'
 import { OpenFiles } from './files/file-bytes.ts'
@@ -90,6 +92,15 @@ export class LiveFiles implements TableFiles {
       file.close()
       this.#removeIfUnused(name)
     }
+  }
+
+  /** The compactor's thread may have written a newer manifest than it has reported, but never an older one. */
+  needed(): NeededFile[] {
+    const { disk, directory } = this.#context
+    const path = `${directory}/${manifestName}`
+    const isOwn = (): boolean =>
+      (unlessCorrupt(() => readManifest(disk, path))?.nextFileNumber ?? -1) >= this.manifest.nextFileNumber
+    return [...this.all, { path, isOwn }]
   }
 
   writtenUpTo(time: number): TierFile[] {

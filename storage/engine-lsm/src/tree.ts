@@ -25,7 +25,7 @@ import {
   type TableReport,
   type TableStats,
 } from '@orbitkv/engine'
-import type { Timer } from '@orbitkv/runtime'
+import type { NeededFile, Timer } from '@orbitkv/runtime'
 import { hashKey } from './bloom.ts'
 import { type Channel, type Listener, openChannel } from './compaction/channel.ts'
 import { pickJob } from './compaction/policy.ts'
@@ -220,6 +220,10 @@ export class LsmTree implements Table {
     const report = await this.#files.verify({ memtables, isOutdated }, pace)
     this.#assertOpen()
     return report
+  }
+
+  neededFiles(): NeededFile[] {
+    return this.#files.needed()
   }
 
   stats(): TableStats {

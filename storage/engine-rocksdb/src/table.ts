@@ -1,7 +1,7 @@
 /** An ordered table on RocksDB, without its write-ahead log. The binding is loaded when the first table is opened. */
 
 import type { RocksDatabase } from '@harperfast/rocksdb-js'
-import { GiB, hasCode, MiB, messageOf } from '@orbitkv/base'
+import { GiB, hasCode, MiB, messageOf, unlessCode } from '@orbitkv/base'
 import {
   EmptyRanges,
   engineErrors,
@@ -19,7 +19,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { withLongKeys } from '@orbitkv/engine-table'
-import { fileBytes } from '@orbitkv/runtime'
+import { fileBytes, handOver, type NeededFile, withFile } from '@orbitkv/runtime'
 import { type RocksdbConfig, rocksdbConfig } from './config.ts'
 import { type Entries, SkippingCursor } from './cursor.ts'
 import {
@@ -95,6 +95,8 @@ class RocksdbTable implements Table {
   readonly #emptyRanges = new EmptyRanges()
   #checkpoints = 0
   #hadFiles = false
+  #manifest: string | undefined
+  #options: string | undefined
 
   constructor(binding: Binding, context: TableContext, config: RocksdbConfig) {
     this.#binding = binding
@@ -167,6 +169,7 @@ class RocksdbTable implements Table {
   async flush(): Promise<void> {
     this.#assertMayFlush()
     await this.#db.flush({ allowWriteStall: true }).catch((error) => Promise.reject(this.#error(error)))
+    handOver(this.#context.disk, this.#context.directory)
   }
 
   async checkpoint(): Promise<TableCheckpoint> {
@@ -198,7 +201,42 @@ class RocksdbTable implements Table {
     await this.flush()
     if (!hasRoomFor(this.#context, Math.min(this.stats().diskBytes - garbageBytes, compactionBytesMax))) return false
     await this.#db.compact({ bottommost: true }).catch((error) => Promise.reject(this.#error(error)))
+    handOver(this.#context.disk, this.#context.directory)
     return true
+  }
+
+  neededFiles(): NeededFile[] {
+    const { directory } = this.#context
+    const listing = this.#db.getDBProperty('rocksdb.sstables') ?? ''
+    const names = Array.from(listing.matchAll(/^ (\d+):\d+\[|^blob_file_number: (\d+)/gm), ([, table, blob]) =>
+      table === undefined ? `${blob.padStart(6, '0')}.blob` : `${table.padStart(6, '0')}.sst`,
+    )
+    this.#manifest ??= this.#namedManifest()
+    // RocksDB starts a new manifest from time to time, names it in CURRENT, and then removes the old one.
+    const isOwn = (): boolean => {
+      const named = this.#namedManifest()
+      if (named === undefined || !this.#context.disk.exists(`${directory}/${named}`)) return false
+      this.#manifest = named
+      return true
+    }
+    const files = names.concat(this.#manifest ?? []).map((name) => ({ path: `${directory}/${name}` }))
+    return [...files, { path: `${directory}/CURRENT`, isOwn }, ...this.#optionsFile()]
+  }
+
+  /** RocksDB may remove this file, and opens without it, but not with a wrong one. */
+  #optionsFile(): NeededFile[] {
+    const { disk, directory } = this.#context
+    this.#options ??= `${directory}/${disk.list(directory).findLast((name) => /^OPTIONS-\d+$/.test(name))}`
+    return [{ path: this.#options, isSmall: true, mayVanish: true }]
+  }
+
+  #namedManifest(): string | undefined {
+    const { disk, directory } = this.#context
+    const text = Buffer.alloc(32)
+    unlessCode('disk.not_found', () =>
+      withFile(disk, `${directory}/CURRENT`, (file) => file.read(text, 0, text.length, 0)),
+    )
+    return /^MANIFEST-\d+/.exec(text.toString())?.[0]
   }
 
   stats(): TableStats {

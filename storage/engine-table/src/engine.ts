@@ -33,6 +33,7 @@ import {
   type BatchHead,
   BatchLog,
   describeFaults,
+  guardLog,
   type Log,
   type LogBase,
   mayUseReserve,
@@ -42,7 +43,7 @@ import {
   tableDirectoryOf,
   updateCommitMark,
 } from '@orbitkv/log'
-import { type DiskLock, handOver } from '@orbitkv/runtime'
+import { type DiskLock, type GuardedStore, handOver } from '@orbitkv/runtime'
 import { Applier } from './applier.ts'
 import { Maintenance, type MaintenanceOptions } from './maintenance.ts'
 import { isRange, latestView, replacesAny } from './overlay.ts'
@@ -408,6 +409,13 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     if (this.#log.poison !== undefined) return { status: 'failed', reason: this.#log.poison }
     const fault = this.#faults[0] ?? this.stored.damage ?? this.#log.segments.find((segment) => segment?.damage)?.damage
     return fault === undefined ? { status: 'ok', reason: '' } : { status: 'damaged', reason: describeFaults([fault]) }
+  }
+
+  get guarded(): GuardedStore {
+    return guardLog(this.#options, this.#log, this.#batches, {
+      neededFiles: () => this.stored.table.neededFiles?.() ?? [],
+      stopWrites: () => this.#maintenance.idle(),
+    })
   }
 
   reportDamage(fault: Fault): Error {

@@ -31,6 +31,7 @@ export function withLongKeys(table: Table): Table {
     checkpoint: () => table.checkpoint(),
     compact: (garbageBytes) => table.compact(garbageBytes),
     ...(table.verify && { verify: table.verify.bind(table) }),
+    neededFiles: () => table.neededFiles?.() ?? [],
     stats: () => table.stats(),
     close: () => table.close(),
   }

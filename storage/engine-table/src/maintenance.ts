@@ -27,7 +27,7 @@ import {
   tableDirectoryOf,
   verifyLog,
 } from '@orbitkv/log'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, keepAliveUntil } from '@orbitkv/runtime'
 import type { Applier, LogMarks } from './applier.ts'
 import type { Sources } from './scan.ts'
 import { TableScrub } from './scrub.ts'
@@ -137,7 +137,7 @@ export class Maintenance {
   #summarizeSoon(): void {
     this.#summarizedBefore = this.#options.log.active
     // The next flush summarizes them too, and reports any error.
-    this.#exclusive(async () => {
+    this.#enqueue(async () => {
       await this.#drainSoon()
       await this.#summarize()
     }).catch(() => undefined)
@@ -147,7 +147,7 @@ export class Maintenance {
     if (this.#isFlushQueued || this.#isStopped) return
     this.#isFlushQueued = true
     this.#unflushedBytes = 0
-    void this.#exclusive(async () => {
+    void this.#enqueue(async () => {
       try {
         await this.#flush()
         this.flushProblem = ''
@@ -178,6 +178,10 @@ export class Maintenance {
     } catch (error) {
       if (!hasCode(error, 'engine.full')) throw error
     }
+  }
+
+  idle(): Promise<void> {
+    return this.#exclusive(async () => {})
   }
 
   async stop(): Promise<void> {
@@ -229,7 +233,7 @@ export class Maintenance {
   }
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
-    return this.#exclusive(() => this.#options.log.space.reserveFile.spendOn(() => this.#compact(scope, pause)))
+    return this.#enqueue(() => this.#options.log.space.reserveFile.spendOn(() => this.#compact(scope, pause)))
   }
 
   compactTable(garbageBytes: number): Promise<number> {
@@ -337,6 +341,11 @@ export class Maintenance {
   }
 
   #exclusive<Result>(run: () => Promise<Result>): Promise<Result> {
+    return keepAliveUntil(this.#options.clock, this.#enqueue(run))
+  }
+
+  /** Like `exclusive`, for a task that nobody awaits, or whose caller hurries the compaction before it. */
+  #enqueue<Result>(run: () => Promise<Result>): Promise<Result> {
     this.#logScrub.requestYield()
     return this.#mutex.run(() => {
       this.#assertRunning()

@@ -13,6 +13,7 @@
  *    part of a batch.
  */
 
+import type { GuardedStore } from '@orbitkv/runtime'
 import type { HistoryStart } from './histories.ts'
 import type { RecordView } from './record.ts'
 import type { LogReplication } from './replication.ts'
@@ -409,6 +410,10 @@ export interface Engine extends Log, State {
    * has no files to copy. Fails like `sync`, and with `engine.read_only` if the store is damaged.
    */
   holdFiles?(): Promise<FilesHold>
+  /** Absent if the engine writes no files. */
+  readonly guarded?: GuardedStore
+  /** Makes the finished compactions last, at once. Absent if each does so itself. */
+  commitCompactions?(): Promise<void>
   /** Absent if the engine cannot move data between tiers. */
   readonly tiers?: EngineTiers | undefined
   /** Set once after opening, if tiers are in use. */

@@ -13,7 +13,7 @@
  *    start it, change nothing, and throw the miss. A cursor that has missed can only be closed.
  */
 
-import type { Clock, Disk } from '@orbitkv/runtime'
+import type { Clock, Disk, NeededFile } from '@orbitkv/runtime'
 import type { Fault, Pace, VerifyReport } from './contract.ts'
 import { Loads } from './loads.ts'
 import type { TierFile } from './tiers.ts'
@@ -203,6 +203,8 @@ export interface Table {
    * reading every entry is the only check.
    */
   verify?(pace?: Pace): Promise<VerifyReport>
+  /** The files without which the table would not open whole. */
+  neededFiles?(): NeededFile[]
   stats(): TableStats
   /** Stops background work and closes the files. It need not flush. */
   close(): Promise<void>

@@ -3,6 +3,8 @@
 export { mayUseReserve } from './batch-limits.ts'
 export { type AppliedState, BatchLog, type RecordWriter } from './batch-log.ts'
 export { type LogSettings, logSettings } from './config.ts'
+export { readDurableWatermark } from './durable-watermark.ts'
+export { guardLog } from './guarded-log.ts'
 export { dropsCopied, HeldFiles } from './held-files.ts'
 export * from './layout.ts'
 export { Log, type LogAddress, type SegmentIndex } from './log.ts'

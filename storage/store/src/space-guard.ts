@@ -150,8 +150,10 @@ export class SpaceGuard {
     await history.dropExpired()
     const endMs = clock.monotonic() + catchUpMsMax
     while (this.#isOn && this.#isOverdue(engine.reclaimableBytes)) {
-      if ((await compactor.compactOnce()) === 0 || clock.monotonic() > endMs) return
+      if ((await compactor.compactOnce()) === 0 || clock.monotonic() > endMs) break
     }
+    // The process may end without closing the store, and the next one would then repeat these passes.
+    if (this.#isOn) await compactor.hurry(async () => engine.commitCompactions?.())
   }
 
   get #canYield(): boolean {

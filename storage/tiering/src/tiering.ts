@@ -20,7 +20,7 @@ import {
 } from '@orbitkv/engine'
 import type { OpenObjectsOptions } from '@orbitkv/objects'
 import type { Timer } from '@orbitkv/runtime'
-import { UpkeepJob } from '@orbitkv/runtime'
+import { UpkeepJob, keepAliveUntil } from '@orbitkv/runtime'
 import {
   addSample,
   applyCopyMarks,
@@ -122,6 +122,7 @@ class StoreTiering implements Tiering, StoreTiers {
   /** The status after the last pass. */
   #status: TierStatus | undefined
   readonly #passes = new Mutex()
+  #passCount = 0
   /** The last error of each kind of work, until it next succeeds. */
   readonly #failures = new Map<Work, string>()
   #failureCount = 0
@@ -345,7 +346,9 @@ class StoreTiering implements Tiering, StoreTiers {
       if (catalog.isScanned) this.#failures.delete('claim')
       return this.status()
     }
-    return this.#passes.run(() => this.#recording(work, pass))
+    const isQueued = this.#passCount++ > 0
+    const result = this.#passes.run(() => this.#recording(work, pass).finally(() => this.#passCount--))
+    return isQueued ? keepAliveUntil(clock, result) : result
   }
 
   async #recording<Result>(work: Work, run: () => Promise<Result>): Promise<Result> {
@@ -415,7 +418,10 @@ class StoreTiering implements Tiering, StoreTiers {
   #newPause(kind: 'awaited' | 'background'): Pause {
     const { clock } = this.#options
     const { signal } = this.#stopping
-    const upkeep = kind === 'awaited' ? UpkeepJob.urgent(clock) : new UpkeepJob(clock, { signal })
+    const upkeep =
+      kind === 'awaited'
+        ? UpkeepJob.urgent(clock)
+        : new UpkeepJob(clock, { signal, keepsAlive: false, finishesAtExit: true })
     return async () => {
       await upkeep.rest()
       signal.throwIfAborted()

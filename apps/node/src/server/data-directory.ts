@@ -1,11 +1,23 @@
 /** Determines a server's shards, and the worker of each, from the configuration and the data directory. */
 
+import { readFileSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { second } from '@orbitkv/base'
 import { nodeErrors } from '@orbitkv/cluster/directory'
-import { unlessCorrupt } from '@orbitkv/engine'
+import { shardsFileName, unlessCorrupt } from '@orbitkv/engine'
 import { backendOf } from '@orbitkv/log'
 import { hasStore, lockPath } from '@orbitkv/log/layout'
 import { dealShards } from '@orbitkv/routing'
-import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+import {
+  type Clock,
+  type Disk,
+  everyAsync,
+  isFileLost,
+  makeDurableDirectory,
+  OwnedDirectory,
+  replaceFile,
+  type Timer,
+} from '@orbitkv/runtime'
 import { backends } from 'orbitkv/config'
 import { Configuration } from '../config/load.ts'
 import { assertNotClusterNode, clusterPath } from '../directory/cluster.ts'
@@ -40,11 +52,26 @@ export async function openDataDirectory({ config, clock }: NodeOptions, disk: Di
   assertNotClusterNode(path)
   if (!wantsShards && !hasShards(disk, path)) return singleStore
   const folder = await openShardFolder(disk, path, wanted)
+  const keeping = keepInPlace(disk, clock, `${path}/${shardsFileName}`)
   return {
     layout: shardedLayout(folder, wanted.workers),
     markCreated: () => markShardsCreated(disk, path),
-    release: () => folder.lock.release(),
+    release() {
+      keeping.cancel()
+      folder.lock.release()
+    },
   }
+}
+
+/** Puts a file back that never changes, unless its directory has been replaced too. A failed attempt is repeated. */
+function keepInPlace(disk: Disk, clock: Clock, path: string): Timer {
+  const bytes = readFileSync(path)
+  const directory = new OwnedDirectory(disk, dirname(path))
+  directory.guard(dirname(path))
+  const restore = async (): Promise<void> => {
+    if (await isFileLost(disk, path, bytes)) await replaceFile(directory.disk, path, bytes)
+  }
+  return everyAsync(clock, 2 * second, () => restore().catch(() => {}))
 }
 
 /**

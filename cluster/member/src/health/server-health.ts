@@ -3,7 +3,7 @@
  * no peers to compare with. This file is an entry point, so that a single server need not load the rest of the cluster.
  */
 
-import { type DiskMonitor, diskProblem } from '@orbitkv/runtime'
+import { type DiskMonitor, diskProblem, lostWhileOpen } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
 import {
   type NodeProblem,
@@ -62,7 +62,9 @@ export class ServerHealth implements Health {
     ]
     verdicts[worker] = packVerdict('sound', found)
     const restart = restartFindings(this.#options.restartProblem?.()).map(({ kind, text }) => ({ kind, text }))
-    return [...this.#namedBy(verdicts[worker]), ...restart]
+    const loss = stores.map(({ health }) => health.reason).find((reason) => reason.includes(lostWhileOpen))
+    const named = this.#namedBy(verdicts[worker])
+    return [...named.map((one) => (one.kind === 'disk-failed' && loss ? { ...one, text: loss } : one)), ...restart]
   }
 
   get problems(): NodeProblem[] {

@@ -122,7 +122,9 @@ export class Checkpoints {
 
   constructor(options: CheckpointsOptions) {
     this.#options = options
-    this.#upkeep = new UpkeepJob(options.clock, { share: () => (options.isAwaited() ? 1 : idleShare) })
+    const share = (): number => (options.isAwaited() ? 1 : idleShare)
+    // Otherwise each short run would replay the same log, and start the same checkpoint.
+    this.#upkeep = new UpkeepJob(options.clock, { share, keepsAlive: false, finishesAtExit: true })
   }
 
   /** True while a checkpoint is reading the indexes. No version may be dropped meanwhile. */

@@ -16,7 +16,7 @@ import {
   shardDirectoryOf,
   verifyLog,
 } from '@orbitkv/log'
-import { makeDurableDirectory, type Timer } from '@orbitkv/runtime'
+import { keepAliveUntil, makeDurableDirectory, type NeededFile, type Timer } from '@orbitkv/runtime'
 import { Checkpoints, type CheckpointsOptions, type Opening } from '../checkpoint/checkpoints.ts'
 import { shareBytesOf, usableBytesOf } from '../memory/memory.ts'
 import { evictSegment } from '../memory/residency.ts'
@@ -177,7 +177,7 @@ export class Maintenance {
     if (this.#isStopping || this.#spacingTimer !== undefined) return
     if (!this.#checkpoints.becomesDue(this.#cooldownTimer !== undefined)) return
     // The `await` defers the start, since the caller may be in the middle of a batch. `create` never rejects.
-    void this.exclusive(async () => {
+    void this.#enqueue(async () => {
       await undefined
       if (!this.#checkpoints.isWanted) return
       const spacingMs = await this.#checkpoint()
@@ -204,6 +204,19 @@ export class Maintenance {
     if (this.#pending.bytes === 0) return
     if (!this.#options.log.space.lacksRoom) await this.#hurried(() => this.#checkpoints.create())
     await this.#commitPending()
+  }
+
+  neededFiles(): NeededFile[] {
+    return this.#pending.listedFiles.map((path) => ({ path }))
+  }
+
+  /** The inputs of pending compactions are closed, and so cannot be saved. Their outputs take their place. */
+  stopWrites(): Promise<void> {
+    return this.exclusive(async () => {
+      if (this.#pending.bytes === 0) return
+      await this.#checkpoints.forget()
+      await this.#pending.commit()
+    })
   }
 
   /** Runs a checkpoint without sleeps between its time slices. */
@@ -463,7 +476,17 @@ export class Maintenance {
    * Runs a task once no other task is running. While waiting, it asks a running scrub to stop and calls `requestStop`,
    * through which the caller can ask a running checkpoint to stop too. That goes on at the pace of `pause`, or at full speed.
    */
-  async exclusive<Result>(
+  exclusive<Result>(
+    run: () => Promise<Result>,
+    requestStop?: () => void,
+    pause?: () => Promise<void>,
+  ): Promise<Result> {
+    const result = this.#enqueue(run, requestStop, pause)
+    return pause === undefined ? keepAliveUntil(this.#options.clock, result) : result
+  }
+
+  /** Like `exclusive`, for a task that nobody awaits. */
+  async #enqueue<Result>(
     run: () => Promise<Result>,
     requestStop = () => {},
     pause?: () => Promise<void>,

@@ -44,6 +44,11 @@ export class PendingCommit {
     return this.#options.log.contents.generation + (this.bytes > 0 ? 1 : 0)
   }
 
+  /** The input files that the manifest on disk may still list. */
+  get listedFiles(): readonly string[] {
+    return this.bytes > 0 ? this.#files : []
+  }
+
   /** Takes over the input files of a compaction. `isListed` says whether the manifest on disk still lists them. */
   add(inputs: readonly Segment[], isListed: boolean): void {
     for (const { file, end } of inputs) {

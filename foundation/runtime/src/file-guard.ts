@@ -1,0 +1,226 @@
+/**
+ * Notices that another program has removed, replaced or emptied a file of an open store. Writes to such a file still
+ * succeed, so the guard stops the store's writes and puts back what it can (lost-file.ts). Only owned-directory.ts uses it.
+ *
+ * Invariants:
+ * 1. While nothing is lost, the guard writes nothing, and looks files up off the event loop, one at a time for each thread.
+ * 2. A look-up off the loop may race with the store's own changes. So a file counts as lost only if, within one turn, it is
+ *    gone, the store still needs it, and the store is not changing it.
+ */
+
+import fs from 'node:fs'
+import { messageOf, OrbitError } from '@orbitkv/base'
+import { realClock } from './clock.ts'
+import type { Disk } from './disk.ts'
+import { isErrno } from './disk-failure.ts'
+import { isEmptied, LostFile, type Sighting } from './lost-file.ts'
+
+/** A file without which the store would not open whole. */
+export interface NeededFile {
+  readonly path: string
+  /** The store does not keep it open, so the guard keeps its contents. */
+  readonly isSmall?: boolean
+  /** Only its replacement does harm. */
+  readonly mayVanish?: boolean
+  /** For a file that another thread or a library replaces: whether the file that now has the name is the store's. */
+  readonly isOwn?: () => boolean
+}
+
+export interface GuardedStore {
+  neededFiles(): NeededFile[]
+  /** Refuses writes at once, and resolves when the open files have all that was acknowledged. */
+  stopWrites(cause: Error): Promise<void>
+}
+
+/** Every text about a lost file or directory contains this. */
+export const lostWhileOpen = 'while its store was open'
+
+const roundMsMin = 1000
+/** Limits a thread to 500 look-ups a second. */
+const pauseMsPerFile = 2
+const exportRemedy = 'copy the data out before closing the store, or else run orbit repair or restore a backup'
+
+const guards = new Set<FileGuard>()
+let isScheduled = false
+
+function scheduleRound(delayMs: number): void {
+  isScheduled = guards.size > 0
+  if (isScheduled) realClock.after(Math.max(roundMsMin, delayMs), () => void runRound())
+}
+
+async function runRound(): Promise<void> {
+  let count = 0
+  for (const guard of [...guards]) count += await guard.test()
+  scheduleRound(count * pauseMsPerFile)
+}
+
+export class FileGuard {
+  /** The cause and the remedy, once a file is lost. */
+  problem: string | undefined
+  readonly #disk: Disk
+  readonly #store: GuardedStore
+  readonly #assertInPlace: () => void
+  /** `absent` is a file that has never been seen to exist, such as one whose creation is queued. */
+  readonly #seen = new Map<string, Sighting | 'absent'>()
+  readonly #changing = new Set<string>()
+  readonly #lost = new Map<string, LostFile>()
+  /** Stopping may have made lost files unnecessary. */
+  #lastNeeded: ReadonlySet<string> | undefined
+  #changes = 0
+  #saving: Promise<void> = Promise.resolve()
+
+  constructor(disk: Disk, store: GuardedStore, assertInPlace: () => void) {
+    this.#disk = disk
+    this.#store = store
+    this.#assertInPlace = assertInPlace
+    for (const { path } of store.neededFiles()) this.#seen.set(path, 'absent')
+    guards.add(this)
+    void this.check()
+    if (!isScheduled) scheduleRound(0)
+  }
+
+  /** The files that are lost and have not been put back. */
+  get missing(): string[] {
+    return [...this.#lost.values()]
+      .filter(({ isSaved, path }) => !isSaved && this.#lastNeeded?.has(path) !== false)
+      .map(({ path }) => path)
+  }
+
+  /** Call it before the store itself replaces a file, and call the result afterwards. */
+  beginChange(path: string): () => void {
+    this.#changing.add(path)
+    this.#seen.delete(path)
+    // The older contents must not be put back over the new.
+    this.#lost.get(path)?.supersede()
+    return () => {
+      this.#changes++
+      this.#changing.delete(path)
+    }
+  }
+
+  /** Learns a new segment at once, since it takes writes before the next round. */
+  async noteCreation(path: string, created: Promise<unknown> | undefined): Promise<void> {
+    this.#seen.set(path, 'absent')
+    await created
+    await this.#isUnchanged({ path })
+  }
+
+  /** Looks every file up off the event loop, and resolves to their number. */
+  async test(): Promise<number> {
+    const files = this.#needed()
+    const paths = new Set(files.map(({ path }) => path))
+    for (const path of this.#seen.keys()) if (!paths.has(path)) this.#seen.delete(path)
+    const suspects = new Set<string>()
+    for (const file of files) if (!(await this.#isUnchanged(file))) suspects.add(file.path)
+    if (suspects.size > 0 || this.#lost.size > 0) void this.check(suspects)
+    return files.length
+  }
+
+  /** Looks files up on the event loop. If any is lost, it returns a promise for the attempt to put them back. */
+  check(only?: ReadonlySet<string>): Promise<void> | undefined {
+    if (!guards.has(this)) return undefined
+    const found = this.#needed().flatMap((file) => (only?.has(file.path) === false ? [] : (this.#findLoss(file) ?? [])))
+    // A library may have removed one itself meanwhile.
+    const needed = new Set(found.length === 0 ? [] : this.#needed().map(({ path }) => path))
+    for (const file of found) {
+      if (needed.has(file.path)) this.#lost.set(file.path, file)
+      else file.close()
+    }
+    if (this.#lost.size === 0) return undefined
+    if (this.problem === undefined) {
+      const cause = this.#cause()
+      this.problem = cause.message
+      // If the last writes fail, the earlier ones are still worth saving.
+      this.#saving = this.#store.stopWrites(cause).catch(() => {})
+    }
+    this.#saving = this.#saving.then(() => this.#save())
+    return this.#saving
+  }
+
+  /** Ends the checks. Call it before the store closes its files. */
+  stop(): void {
+    guards.delete(this)
+  }
+
+  /** Call it once the store has closed, because a table's library writes until then. */
+  async close(): Promise<void> {
+    this.stop()
+    if (this.#lost.size > 0) await this.#saving.then(() => this.#save())
+    for (const file of this.#lost.values()) file.close()
+  }
+
+  #needed(): NeededFile[] {
+    return guards.has(this) ? this.#store.neededFiles().filter(({ path }) => !this.#lost.has(path)) : []
+  }
+
+  async #isUnchanged(file: NeededFile): Promise<boolean> {
+    const { path, isSmall } = file
+    const changes = this.#changes
+    try {
+      const status = await fs.promises.stat(path, { bigint: true })
+      const seen = this.#seen.get(path)
+      if (typeof seen === 'object' && !isAlike(file, seen, status)) return false
+      const contents = typeof seen === 'object' ? seen.contents : isSmall ? await fs.promises.readFile(path) : undefined
+      if (changes === this.#changes && !this.#changing.has(path)) this.#seen.set(path, { status, contents })
+      return true
+    } catch {
+      return false
+    }
+  }
+
+  #findLoss(file: NeededFile): LostFile | undefined {
+    const { path, isSmall, isOwn } = file
+    if (this.#changing.has(path)) return undefined
+    const seen = this.#seen.get(path)
+    const known = seen === 'absent' ? undefined : seen
+    try {
+      const status = fs.statSync(path, { bigint: true })
+      if (known !== undefined && isAlike(file, known, status)) return undefined
+      const contents = isSmall ? fs.readFileSync(path) : undefined
+      if (known !== undefined) {
+        if (isOwn?.() === false || isEmptied(path, known, status)) return new LostFile(path)
+        if (contents !== undefined && !known.contents?.equals(contents)) return new LostFile(path, known.contents)
+        if (!isSmall && isOwn === undefined && status.ino !== known.status.ino) {
+          // Some file systems renumber a file that nobody has open.
+          const lost = LostFile.find(path, known)
+          if (lost.hasSource || status.size !== known.status.size) return lost
+        }
+      }
+      this.#seen.set(path, { status, contents })
+      return undefined
+    } catch (error) {
+      // The store's own calls report any other failure.
+      const isGone = seen !== 'absent' && (isErrno(error, 'ENOENT') || isErrno(error, 'ENOTDIR'))
+      return isGone && !file.mayVanish ? LostFile.find(path, known) : undefined
+    }
+  }
+
+  #cause(): Error {
+    const [path] = this.#lost.keys()
+    const others = this.#lost.size > 1 ? `, like ${this.#lost.size - 1} more` : ''
+    const text = `{path} was removed, moved or replaced ${lostWhileOpen}${others}`
+    return new OrbitError('disk.not_found', { retry: 'no', text }, { path })
+  }
+
+  async #save(): Promise<void> {
+    let failure = 'the store has no copy of it'
+    for (const file of this.#lost.values()) {
+      await file.putBack(this.#disk, this.#assertInPlace).catch((error: unknown) => {
+        failure = messageOf(error).split(';')[0]
+      })
+    }
+    if (guards.has(this)) this.#lastNeeded = new Set(this.#store.neededFiles().map(({ path }) => path))
+    const [missing] = this.missing
+    const remedy =
+      missing === undefined
+        ? 'the store has put everything back, so restart it, and keep other programs out of its directory'
+        : `${missing} cannot be put back (${failure}), so ${exportRemedy}`
+    this.problem = `${this.#cause().message}; ${remedy}`
+  }
+}
+
+/** Whether a file needs no closer look. */
+function isAlike({ isSmall, isOwn }: NeededFile, { status: before }: Sighting, now: fs.BigIntStats): boolean {
+  if (now.ino !== before.ino || now.size < before.size || now.blocks < before.blocks) return false
+  return (!isSmall && isOwn === undefined) || now.ctimeNs === before.ctimeNs
+}

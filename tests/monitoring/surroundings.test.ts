@@ -1,0 +1,74 @@
+/** The files around a single server change. tests/cluster/surroundings.test.ts has what it shares with a cluster node. */
+
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import fs from 'node:fs'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { Redis } from 'ioredis'
+import { temporaryFolder } from '../support/files.ts'
+import { orbitOk, preferThisProcess, type RunOptions, startServer } from '../support/orbit.ts'
+import { eventually } from '../support/wait.ts'
+import { assertFires, noPromtool, scrape } from './prometheus.ts'
+
+preferThisProcess()
+
+async function serve(t: TestContext, options: RunOptions, data = 'data') {
+  const server = await startServer(['--data', data], options)
+  t.after(() => server.stop('SIGKILL'))
+  return { ...server, redis: new Redis(server.url, { retryStrategy: null }).on('error', () => {}) }
+}
+
+test('a server names each lost file, and its remedy keeps the data', { skip: noPromtool }, async (t) => {
+  const folder = temporaryFolder(t).path
+  const files = { 'backup.key': 'ab'.repeat(32), 'audit.log': '' }
+  const writeFiles = (): void => {
+    for (const [name, text] of Object.entries(files)) fs.writeFileSync(join(folder, name), text)
+  }
+  writeFiles()
+  const env = {
+    ORBIT_SERVER_SHARDS: '2',
+    ORBIT_BACKUP_TARGET: 'backups',
+    ORBIT_BACKUP_KEY_FILE: 'backup.key',
+    ORBIT_ACCESS_AUDIT_FILE: 'audit.log',
+  }
+  const first = await serve(t, { folder, env })
+  await first.redis.hset('order', 'state', 'paid')
+  for (const file of fs.globSync(`${folder}/{*.{key,log},data/**/*.{log,json}}`)) fs.rmSync(file)
+  await first.run.says(/restore backup\.key_file/, 'stderr')
+  await first.run.says(/was removed, moved or replaced.*restart it/, 'stderr')
+  await eventually(() => fs.globSync(`${folder}/data/**/*.{log,json}`).length >= 5)
+  await assert.rejects(first.redis.set('refused', ''))
+  assert.equal((await fetch(new URL('/readyz', first.listeners.metrics))).status, 503)
+  assertFires(['OrbitStoreFailed', 'OrbitNodeProblem/cannot-restart'], await scrape({ one: first.listeners.metrics }))
+  await first.redis.acl('SETUSER', 'ada')
+  await eventually(() => fs.readFileSync(join(folder, 'audit.log'), 'utf8').includes('ada'))
+  writeFiles()
+  await first.stop('SIGKILL')
+
+  const second = await serve(t, { folder, env })
+  fs.rmSync(join(folder, 'data'), { recursive: true, maxRetries: 5 })
+  await second.run.says(/copy the data out/, 'stderr')
+  await orbitOk(['import', second.url, '--data', 'rescued'], { folder })
+  assert.equal(await (await serve(t, { folder }, 'rescued')).redis.hget('order', 'state'), 'paid')
+})
+
+const noStrace = spawnSync('strace', ['-V']).status !== 0 && 'strace is not installed'
+
+test('the event loop makes no call at all on the backup volume, where any could hang', {
+  skip: noStrace,
+}, async (t) => {
+  const folder = temporaryFolder(t).path
+  const trace = join(folder, 'trace')
+  const wrapper = ['strace', '-D', '-y', '-s', '0', '-o', trace, '-e', 'trace=%file,%desc']
+  const { url, redis } = await serve(t, { folder, wrapper, env: { ORBIT_BACKUP_TARGET: join(folder, 'volume') } })
+  const startupBytes = fs.statSync(trace).size
+  for (const key of ['first', 'second']) {
+    await redis.set(key, 'value')
+    await orbitOk(['backup', 'now', '--url', url])
+  }
+  assert.notDeepEqual(fs.globSync(`${folder}/volume/**/*.object`), [])
+  const calls = fs.readFileSync(trace, 'latin1').slice(startupBytes)
+  assert.match(calls, /\/data\//)
+  assert.equal(calls.match(/.*\/volume.*/g), null)
+})
