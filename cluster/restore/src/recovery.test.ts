@@ -385,6 +385,15 @@ drill('verify fails once a shard that is behind would make a restore drop writes
   assert.ok(points.some(({ revision, revisionHeld }) => revision < revisionHeld))
   assert.deepEqual(points[3], before.points[3])
   assert.deepEqual((await d.verify(writtenAt)).faults, [])
+
+  // A crash leaves these backups too. They are at fault only if the other shards went on archiving.
+  const verifyLater = async () => verifySet(d.target, await pickSet(d.target, undefined), undefined, undefined, 5000)
+  const afterCrash = await verifyLater()
+  assert.deepEqual([afterCrash.faults, afterCrash.points], [[], points])
+  await clock.sleep(6000)
+  await d.put(...tags)
+  await d.backUp({ shards: [0, 1, 2] })
+  assert.match((await verifyLater()).faults[0].problem, /^a restore would drop revisions/)
 })
 
 drill('a resumed restore reads no log again once the cut is accepted', { shards: 2 }, async (d) => {

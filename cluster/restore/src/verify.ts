@@ -42,12 +42,14 @@ export interface StoreProgress {
 /**
  * The caller checks the cold objects that the reports list. `startProgress` is called for each store. It is a fault if a
  * restore would drop a write from before `archivedBy`, the time up to which every shard should have archived its log.
+ * A crash ends the shards' archives at different moments, so writes within `lagMs` of the newest archived one never count.
  */
 export async function verifySet(
   repository: BackupTarget,
   set: BackupSet,
   startProgress?: (where: string) => StoreProgress,
   archivedBy: number = Number.POSITIVE_INFINITY,
+  lagMs?: number,
 ): Promise<SetReport> {
   const reports: StoreReport[] = []
   for (const { directory, storeId } of set.members) {
@@ -68,8 +70,12 @@ export async function verifySet(
   const faults = faultsOf(set, reports)
   if (faults.length > 0) return { reports, faults, points: [] }
   try {
-    const { points, losses, warnings } = await planNewest(repository, set)
-    const overdue = losses.filter(({ since }) => since < archivedBy)
+    const { points, losses, warnings, newestTime } = await planNewest(repository, set)
+    const dueBy = lagMs === undefined ? archivedBy : Math.min(archivedBy, newestTime - lagMs)
+    // A shard that a restore would leave out altogether gets no such allowance.
+    const overdue = losses.filter(
+      ({ shard, since }) => since < (points.some((point) => point.shard === shard) ? dueBy : archivedBy),
+    )
     return { reports, faults: overdue.map((loss) => dropFault(loss, points)), points, losses, warnings }
   } catch (error) {
     if (!(error instanceof OrbitError) || !error.code.startsWith('backup.')) throw error
@@ -80,7 +86,7 @@ export async function verifySet(
 async function planNewest(
   repository: BackupTarget,
   set: BackupSet,
-): Promise<Required<Pick<SetReport, 'points' | 'losses' | 'warnings'>>> {
+): Promise<Required<Pick<SetReport, 'points' | 'losses' | 'warnings'>> & { readonly newestTime: number }> {
   const source = { repository, set, moment: undefined }
   const base = slotMapOf(set)
   const directories = new Map(set.members.map(({ shard, directory }) => [shard, directory]))
@@ -88,18 +94,21 @@ async function planNewest(
   const planned = new Map(ofKeys.map((shard) => [shard, new PlannedShard(source, shard)]))
   const cut = base && (await cutAlone([...planned.values()], base, repository.where))
   const points: RestorePoint[] = []
+  let newestTime = 0
   for (const [shard, directory] of directories) {
     if (!planned.has(shard)) {
       const { revision, time } = endOf((await planStore(source, shard, [shard]))!.plan)
       points.push({ shard, directory, revision, time, revisionHeld: revision })
     } else if (cut?.revisions.has(shard)) {
-      const { revision, time } = (await planned.get(shard)!.tail()).pointAt(cut.revisions.get(shard)!)
+      const tail = await planned.get(shard)!.tail()
+      const { revision, time } = tail.pointAt(cut.revisions.get(shard)!)
+      newestTime = Math.max(newestTime, tail.pointAt(tail.revisionMax).time)
       const loss = cut.losses.find((one) => one.shard === shard)
       const revisionHeld = cut.held.get(shard)!
       points.push({ shard, directory, revision, time, revisionHeld, ...(loss && { droppedFrom: loss.since }) })
     }
   }
-  return { points, losses: cut?.losses ?? [], warnings: cut?.warnings ?? [] }
+  return { points, losses: cut?.losses ?? [], warnings: cut?.warnings ?? [], newestTime }
 }
 
 function dropFault(loss: Loss, points: readonly RestorePoint[]): BackupFault {

@@ -24,8 +24,9 @@ export async function verify(context: Context, repository: Repository): Promise<
   const target = repository.where
   const set = await pickSet(repository, args.text('store'))
   // Shards archive their logs at different moments, so the newest transactions of a running server are incomplete.
-  const archivedBy = context.clock.now() - 2 * scheduleConfig(context.config).archiveEvery
-  const verified = await verifySet(repository, set, (where) => byteProgress(context, `checking ${where}`), archivedBy)
+  const lagMs = 2 * scheduleConfig(context.config).archiveEvery
+  const startProgress = (where: string) => byteProgress(context, `checking ${where}`)
+  const verified = await verifySet(repository, set, startProgress, context.clock.now() - lagMs, lagMs)
   const { reports, points, losses = [], warnings = [] } = verified
   const coldObjects = new Map(reports.flatMap((report) => report.coldObjects.map((object) => [object.id, object])))
   const cold = await verifyCold(context, [...coldObjects.values()])
