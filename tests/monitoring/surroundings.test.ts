@@ -47,10 +47,17 @@ test('a server names each lost file, and its remedy keeps the data', { skip: noP
   await first.stop('SIGKILL')
 
   const second = await serve(t, { folder, env })
-  fs.rmSync(join(folder, 'data'), { recursive: true, maxRetries: 5 })
-  await second.run.says(/copy the data out/, 'stderr')
-  await orbitOk(['import', second.url, '--data', 'rescued'], { folder })
-  assert.equal(await (await serve(t, { folder }, 'rescued')).redis.hget('order', 'state'), 'paid')
+  assert.equal(await second.redis.hget('order', 'state'), 'paid')
+
+  const unsharded = await serve(t, { folder }, 'single')
+  for (const [server, data] of [[second, 'data'], [unsharded, 'single']] as const) {
+    await server.redis.set('invoice', 'sent')
+    fs.rmSync(join(folder, data), { recursive: true, maxRetries: 5 })
+    await server.run.says(/copy the data out/, 'stderr')
+  }
+  assert.match((await orbitOk(['export', '-', '--format', 'ndjson', '--url', second.url])).stdout, /invoice.*sent/)
+  await orbitOk(['import', unsharded.url, '--data', 'rescued'], { folder })
+  assert.match((await orbitOk(['get', 'invoice', '--data', 'rescued'], { folder })).stdout, /sent/)
 })
 
 const noStrace = spawnSync('strace', ['-V']).status !== 0 && 'strace is not installed'

@@ -34,6 +34,7 @@ export interface GuardedStore {
 
 /** Every text about a lost file or directory contains this. */
 export const lostWhileOpen = 'while its store was open'
+export const allPutBack = 'the store has put everything back'
 
 const roundMsMin = 1000
 /** Limits a thread to 500 look-ups a second. */
@@ -213,7 +214,7 @@ export class FileGuard {
     const [missing] = this.missing
     const remedy =
       missing === undefined
-        ? 'the store has put everything back, so restart it, and keep other programs out of its directory'
+        ? `${allPutBack}, so restart it, and keep other programs out of its directory`
         : `${missing} cannot be put back (${failure}), so ${exportRemedy}`
     this.problem = `${this.#cause().message}; ${remedy}`
   }

@@ -3,7 +3,7 @@
  * no peers to compare with. This file is an entry point, so that a single server need not load the rest of the cluster.
  */
 
-import { type DiskMonitor, diskProblem, lostWhileOpen } from '@orbitkv/runtime'
+import { type DiskMonitor, diskProblem, lostWhileOpen, allPutBack } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
 import {
   type NodeProblem,
@@ -62,7 +62,9 @@ export class ServerHealth implements Health {
     ]
     verdicts[worker] = packVerdict('sound', found)
     const restart = restartFindings(this.#options.restartProblem?.()).map(({ kind, text }) => ({ kind, text }))
-    const loss = stores.map(({ health }) => health.reason).find((reason) => reason.includes(lostWhileOpen))
+    // A restart must not be advised for one store while another could not save its files, or is still saving them.
+    const losses = stores.map(({ health }) => health.reason).filter((reason) => reason.includes(lostWhileOpen))
+    const loss = losses.find((reason) => !reason.includes(allPutBack)) ?? losses[0]
     const named = this.#namedBy(verdicts[worker])
     return [...named.map((one) => (one.kind === 'disk-failed' && loss ? { ...one, text: loss } : one)), ...restart]
   }

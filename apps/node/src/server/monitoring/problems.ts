@@ -6,7 +6,7 @@
 import { second } from '@orbitkv/base'
 import { type Health, type NodeProblem, onlyIn, problemKinds, ServerHealth, spaceOf } from '@orbitkv/cluster/health'
 import { type Family, nodeGauge } from '@orbitkv/metrics'
-import { type Clock, every, type Timer, unreadableBlocks } from '@orbitkv/runtime'
+import { type Clock, every, lostWhileOpen, type Timer, unreadableBlocks } from '@orbitkv/runtime'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import type { Logger } from '../log.ts'
@@ -89,7 +89,10 @@ export function logProblems({ clock, logger }: { clock: Clock; logger: Logger },
   let before: NodeProblem[] = []
   const check = (): void => {
     const problems = find()
-    for (const { kind, text } of onlyIn(problems, before))
+    // The text about a lost file gains its remedy once the store has tried to put the file back.
+    const isNews = (problem: NodeProblem): boolean =>
+      !before.some(({ kind, text }) => kind === problem.kind && (text === problem.text || !problem.text.includes(lostWhileOpen)))
+    for (const { kind, text } of problems.filter(isNews))
       logger.tell('warn', 'this server has a problem', { kind, problem: text })
     for (const { kind } of onlyIn(before, problems))
       if (kind !== 'disk-failed') logger.tell('info', 'the problem has ended', { kind })
