@@ -50,7 +50,10 @@ test('a server names each lost file, and its remedy keeps the data', { skip: noP
   assert.equal(await second.redis.hget('order', 'state'), 'paid')
 
   const unsharded = await serve(t, { folder }, 'single')
-  for (const [server, data] of [[second, 'data'], [unsharded, 'single']] as const) {
+  for (const [server, data] of [
+    [second, 'data'],
+    [unsharded, 'single'],
+  ] as const) {
     await server.redis.set('invoice', 'sent')
     fs.rmSync(join(folder, data), { recursive: true, maxRetries: 5 })
     await server.run.says(/copy the data out/, 'stderr')

@@ -32,8 +32,11 @@ export interface UpkeepOptions {
   readonly signal?: AbortSignal | undefined
   /** Whether a rest keeps the process alive. Default: true. */
   readonly keepsAlive?: boolean
-  /** With `keepsAlive: false`: once the process has nothing else to do, the job finishes at full speed. */
-  readonly finishesAtExit?: boolean
+  /**
+   * Whether the job is abandoned, or finishes at full speed, once the process has nothing else to do. It applies only on
+   * the real clock, because the timers of another need not be the process's.
+   */
+  readonly atExit?: 'abandon' | 'finish'
 }
 
 /** For each clock, the start of the first tick that no job has taken. */
@@ -143,7 +146,7 @@ export class UpkeepJob {
 
   /** A sleep outlasts its cancellation, so it serves only a job that no signal can stop in a long wait for its limit. */
   #after(delayMs: number, run: () => void): Timer {
-    const { keepsAlive = true, signal } = this.#options
+    const { atExit, keepsAlive = atExit === undefined || this.#clock !== realClock, signal } = this.#options
     if (!keepsAlive || signal !== undefined) return this.#clock.after(delayMs, run, { keepsAlive })
     let isCancelled = false
     void this.#clock.sleep(delayMs).then(() => isCancelled || run())
@@ -169,7 +172,7 @@ export class UpkeepJob {
         this.#isFinishing = true
         wake()
       }
-      if (this.#options.finishesAtExit && this.#clock === realClock && hurries.add(hurry).size === 1)
+      if (this.#options.atExit === 'finish' && this.#clock === realClock && hurries.add(hurry).size === 1)
         process.on('beforeExit', hurryAll)
       const timer = this.afterRest(wake, delayMsMin)
       signal?.addEventListener('abort', wake)
@@ -180,6 +183,7 @@ export class UpkeepJob {
 
 /** Keeps the process alive for a caller who may wait behind a job whose rests do not. */
 export function keepAliveUntil<Result>(clock: Clock, result: Promise<Result>): Promise<Result> {
+  if ((clock.base ?? clock) !== realClock) return result
   const timer = clock.after(day, () => {}, awaited)
   const cancel = (): void => timer.cancel()
   result.then(cancel, cancel)

@@ -78,7 +78,7 @@ export class Compactor {
   constructor(options: CompactorOptions) {
     this.#options = options
     const share = (): number => (this.#waiters > 0 || this.#stopped ? 1 : 1 / (1 + this.#pace.pauseFactor))
-    this.#compaction = new UpkeepJob(options.clock, { share, keepsAlive: false })
+    this.#compaction = new UpkeepJob(options.clock, { share, atExit: 'abandon' })
     this.#writers = new Sleeper(options.clock)
     if (options.config.compaction && options.engine.capabilities.compaction) this.#schedule()
     else this.#stopped = true

@@ -20,7 +20,7 @@ import {
 } from '@orbitkv/engine'
 import type { OpenObjectsOptions } from '@orbitkv/objects'
 import type { Timer } from '@orbitkv/runtime'
-import { UpkeepJob, keepAliveUntil } from '@orbitkv/runtime'
+import { keepAliveUntil, UpkeepJob } from '@orbitkv/runtime'
 import {
   addSample,
   applyCopyMarks,
@@ -418,10 +418,7 @@ class StoreTiering implements Tiering, StoreTiers {
   #newPause(kind: 'awaited' | 'background'): Pause {
     const { clock } = this.#options
     const { signal } = this.#stopping
-    const upkeep =
-      kind === 'awaited'
-        ? UpkeepJob.urgent(clock)
-        : new UpkeepJob(clock, { signal, keepsAlive: false, finishesAtExit: true })
+    const upkeep = kind === 'awaited' ? UpkeepJob.urgent(clock) : new UpkeepJob(clock, { signal, atExit: 'finish' })
     return async () => {
       await upkeep.rest()
       signal.throwIfAborted()

@@ -3,7 +3,7 @@
  * no peers to compare with. This file is an entry point, so that a single server need not load the rest of the cluster.
  */
 
-import { type DiskMonitor, diskProblem, lostWhileOpen, allPutBack } from '@orbitkv/runtime'
+import { allPutBack, type DiskMonitor, diskProblem, lostWhileOpen } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
 import {
   type NodeProblem,

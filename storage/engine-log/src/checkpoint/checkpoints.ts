@@ -124,7 +124,7 @@ export class Checkpoints {
     this.#options = options
     const share = (): number => (options.isAwaited() ? 1 : idleShare)
     // Otherwise each short run would replay the same log, and start the same checkpoint.
-    this.#upkeep = new UpkeepJob(options.clock, { share, keepsAlive: false, finishesAtExit: true })
+    this.#upkeep = new UpkeepJob(options.clock, { share, atExit: 'finish' })
   }
 
   /** True while a checkpoint is reading the indexes. No version may be dropped meanwhile. */

@@ -91,7 +91,9 @@ export function logProblems({ clock, logger }: { clock: Clock; logger: Logger },
     const problems = find()
     // The text about a lost file gains its remedy once the store has tried to put the file back.
     const isNews = (problem: NodeProblem): boolean =>
-      !before.some(({ kind, text }) => kind === problem.kind && (text === problem.text || !problem.text.includes(lostWhileOpen)))
+      !before.some(
+        ({ kind, text }) => kind === problem.kind && (text === problem.text || !problem.text.includes(lostWhileOpen)),
+      )
     for (const { kind, text } of problems.filter(isNews))
       logger.tell('warn', 'this server has a problem', { kind, problem: text })
     for (const { kind } of onlyIn(before, problems))
