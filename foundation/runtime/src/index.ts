@@ -44,7 +44,7 @@ export { MemoryShare, memoryBytesPerStore, shareOfBudget } from './memory-share.
 export type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
 export { openFilesLeft } from './open-files.ts'
 export { isRealDisk, OwnedDirectory, resolvePath } from './owned-directory.ts'
-export { handOver } from './ownership.ts'
+export { handOver, ownerToInherit } from './ownership.ts'
 export { pause } from './pause.ts'
 export { assertPeerVersion } from './peers.ts'
 export { noteProgress, onProgress, stepsPerProgressReport } from './progress.ts'

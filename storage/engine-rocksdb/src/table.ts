@@ -19,7 +19,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { withLongKeys } from '@orbitkv/engine-table'
-import { fileBytes, handOver, type NeededFile, withFile } from '@orbitkv/runtime'
+import { fileBytes, handOver, type NeededFile, ownerToInherit, withFile } from '@orbitkv/runtime'
 import { type RocksdbConfig, rocksdbConfig } from './config.ts'
 import { type Entries, SkippingCursor } from './cursor.ts'
 import {
@@ -117,6 +117,17 @@ class RocksdbTable implements Table {
     }
     this.#db = openDatabase(binding, context.directory, options)
     this.#loader = new Loader(context, options, () => this.#diskBytes)
+    if (ownerToInherit(`${context.directory}/CURRENT`) !== undefined) process.on('exit', this.#handOverAtExit)
+  }
+
+  /** The binding flushes after the last JavaScript has run, which would leave a file of root's. */
+  readonly #handOverAtExit = (): void => {
+    try {
+      this.#db.close()
+    } catch {
+      // The log has all that was not flushed.
+    }
+    handOver(this.#context.disk, this.#context.directory)
   }
 
   get mayMiss(): boolean {
@@ -257,6 +268,7 @@ class RocksdbTable implements Table {
   }
 
   async close(): Promise<void> {
+    process.off('exit', this.#handOverAtExit)
     await this.#loader.close()
     const { disk, directory } = this.#context
     try {
