@@ -36,10 +36,11 @@ async function run(script: string): Promise<string> {
 test('a script does not wait for paced compaction, and keeps the compaction that its write waited for', async (t) => {
   const { path } = temporaryFolder(t)
   {
-    await using store = await open(path, { ...sizes, durability: 'none', compaction: false })
+    const store = await open(path, { ...sizes, durability: 'none', compaction: false })
     const value = Buffer.alloc(2000)
     for (let key = 0; key < 48_000; key++) await store.put(`k${key}`, value)
     for (let key = 0; key < 48_000; key += 3) await store.put(`k${key}`, value)
+    await store.close()
   }
   const opening = `const store = await open(${JSON.stringify(path)}, ${JSON.stringify(sizes)})`
   const passesAfterEnd = await run(`${opening}

@@ -6,8 +6,9 @@ import fs from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { Redis } from 'ioredis'
-import { temporaryFolder } from '../support/files.ts'
+import { root, temporaryFolder } from '../support/files.ts'
 import { orbitOk, preferThisProcess, type RunOptions, startServer } from '../support/orbit.ts'
+import { nodeFlags, TestProcess } from '../support/process.ts'
 import { eventually } from '../support/wait.ts'
 import { assertFires, noPromtool, scrape } from './prometheus.ts'
 
@@ -81,4 +82,31 @@ test('the event loop makes no call at all on the backup volume, where any could 
   const calls = fs.readFileSync(trace, 'latin1').slice(startupBytes)
   assert.match(calls, /\/data\//)
   assert.equal(calls.match(/.*\/volume.*/g), null)
+})
+
+test('an idle embedded store looks its files up off the event loop, and writes nothing', {
+  skip: noStrace,
+}, async (t) => {
+  const folder = temporaryFolder(t).path
+  const trace = join(folder, 'trace')
+  const script = `const store = await (await import('orbitkv')).open(${JSON.stringify(`${folder}/data`)}, { backend: 'mmap' })
+    console.log('open')
+    process.stdin.resume()`
+  const strace = ['strace', '-D', '-f', '-y', '-s', '0', '-o', trace, '-e', 'trace=%file,%desc']
+  const run = new TestProcess([...strace, process.execPath, ...nodeFlags, '--input-type=module', '-e', script], {
+    folder: root,
+    input: null,
+  })
+  t.after(() => run.kill())
+  await run.says(/open/)
+  const startupBytes = fs.statSync(trace).size
+  const calls = (pattern: RegExp): string[] =>
+    fs
+      .readFileSync(trace, 'latin1')
+      .slice(startupBytes)
+      .split('\n')
+      .filter((call) => call.includes(`${folder}/data`) && pattern.test(call))
+  await eventually(() => calls(/stat.*\.log"/).length >= 3)
+  assert.deepEqual(calls(new RegExp(`^${run.child.pid} .*\\.(log|json)`)), [])
+  assert.deepEqual(calls(/^\d+ +\w*(write|sync|rename|unlink|alloc|trunc)|O_CREAT/), [])
 })

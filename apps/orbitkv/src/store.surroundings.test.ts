@@ -28,8 +28,9 @@ const keysOf = (store: Store): string[] => Array.from(store.range(), ({ key }) =
 
 async function assertHolds(path: string, keys: readonly string[], what: string): Promise<void> {
   assert.deepEqual((await verifyStore(path)).faults, [], what)
-  await using store = await open(path, options)
+  const store = await open(path, options)
   assert.deepEqual(keysOf(store), keys.toSorted(), what)
+  await store.close()
 }
 
 async function untilReason(store: Store, pattern: RegExp): Promise<void> {
@@ -52,10 +53,11 @@ for (const backend of ['mmap', 'lsm_tree', 'btree', 'rocksdb'] as const) {
   test(backend, { skip }, async (t) => {
     const original = newPath()
     {
-      await using store = await open(original, { ...options, backend })
+      const store = await open(original, { ...options, backend })
       await store.put('compacted', value)
       await store.compact()
       await store.put('logged', value)
+      await store.close()
     }
     const clone = (): string => {
       const path = newPath()
@@ -87,7 +89,7 @@ for (const backend of ['mmap', 'lsm_tree', 'btree', 'rocksdb'] as const) {
 
     await t.test('it notices by itself, and its files are back before a crash', async () => {
       const [path, crashed] = [clone(), newPath()]
-      await using store = await open(path, options)
+      const store = await open(path, options)
       assert.deepEqual(keysOf(store), stored)
       for (const name of filesOf(path)) if (/\.(log|json|sorted|sst|mdb)$/.test(name)) fs.rmSync(join(path, name))
       const later = await store.put('later', value).then(
@@ -97,6 +99,7 @@ for (const backend of ['mmap', 'lsm_tree', 'btree', 'rocksdb'] as const) {
       await untilReason(store, /has put everything back, so restart it/)
       fs.cpSync(path, crashed, { recursive: true })
       await assertHolds(crashed, [...stored, ...later], backend)
+      await store.close()
     })
 
     await t.test('each way to copy it gives an independent store, or a refusal', async () => {
@@ -123,12 +126,13 @@ for (const [what, change] of Object.entries({
 })) {
   test(`after ${what}, the store stops writing, and its data can still be read out`, { skip }, async () => {
     const path = newPath()
-    await using store = await open(path, { ...options, backend: 'mmap' })
+    const store = await open(path, { ...options, backend: 'mmap' })
     await store.put('key', value)
     change(path)
     await untilReason(store, /cannot be put back.*copy the data out/)
     assert.notDeepEqual((await store.verify()).faults, [])
     assert.deepEqual(keysOf(store), ['key'])
+    await store.close()
   })
 }
 
@@ -139,20 +143,22 @@ for (const place of ['indexOf', 'lastIndexOf'] as const) {
     const clock = { ...realClock, now: () => Date.now() + offsetMs }
     const settings = { ...options, backend: 'mmap', durability: 'none', clock } as const
     {
-      await using store = await open(path, settings)
+      const store = await open(path, settings)
       for (let key = 0; key < 100; key++) {
         await store.put(key === 50 ? 'the damaged key' : `session ${key}`, '', { ttl: hour + 10 * key })
         await store.flush()
       }
       for (let key = 0; key < 150; key++) await store.put(`page ${key}`, value)
+      await store.close()
     }
     const file = join(path, 'log-00/0000000001.log')
     const bytes = fs.readFileSync(file)
     bytes[bytes[place]('the damaged key') + 5] ^= 1
     fs.writeFileSync(file, bytes)
-    await using store = await open(path, settings)
+    const store = await open(path, settings)
     offsetMs = 2 * hour
     for (let tries = 0; tries < 1000 && store.stats().keysExpired < 99; tries++) await sleep(20)
     assert.equal(store.stats().keysExpired, 99)
+    await store.close()
   })
 }
