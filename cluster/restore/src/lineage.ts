@@ -8,7 +8,6 @@
 
 import {
   type BackupRepository,
-  endsOf,
   holds,
   type LogPart,
   Miss,
@@ -17,6 +16,7 @@ import {
   StoreListing,
 } from '@orbitkv/backup'
 import { assert } from '@orbitkv/base'
+import type { ShardPoint } from '@orbitkv/cluster'
 import type { SlotMapData } from '@orbitkv/routing'
 import type { BackupSet } from './catalog.ts'
 import { lastOwning } from './last-owning.ts'
@@ -108,14 +108,15 @@ export class Lineage {
     return first && { from: { shard: parent, revision: first.end.revision }, first, parts }
   }
 
-  /** The highest revision below `before` at which a manifest or log part of a shard ends, or -1. */
-  endBefore(shard: number, before: number): number {
-    const isBefore = ({ revision }: { revision: number }): boolean => revision < before
-    return this.listings(shard)
-      .flatMap((listing) =>
-        endsOf(listing.newest().manifests.every(({ end }) => isBefore(end)) ? listing.newest() : listing.all()),
-      )
-      .reduce((most, end) => (isBefore(end) ? Math.max(most, end.revision) : most), -1)
+  /** The last end below the revision `before` of a shard's manifests, and of its log parts, by default of any history. */
+  endBefore(shard: number, before: number, history?: number): ShardPoint | undefined {
+    const ends = this.listings(shard).flatMap((listing) => {
+      const newest = listing.newest()
+      const { manifests } = newest.manifests.every(({ end }) => end.revision < before) ? newest : listing.all()
+      const parts = listing.parts.filter((part) => part.history === (history ?? part.history))
+      return [...manifests, ...parts].map(({ end }) => end)
+    })
+    return ends.filter(({ revision }) => revision < before).sort((a, b) => b.revision - a.revision)[0]
   }
 
   /** Whether a shard still owned a slot at the revision to which `path` leads. Only its log can tell. */

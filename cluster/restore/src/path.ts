@@ -72,7 +72,7 @@ export function pathTo(
   const fromChild = options.ignoresChildren ? undefined : pathFromChild(lineage, own, moment)
   if (fromChild !== undefined) return fromChild
   const pathOf = (vault: BackupRepository, plan: RestorePlan): PlannedStore => {
-    assert(holds(plan.base.oldest, moment), 'a path starts before its restore point')
+    assert(plan.base.oldest.revision <= revisionOf(moment), 'a path starts before its restore point')
     return { shard, directory, vault, plan: { ...plan, ...seenIn(stores) }, starts }
   }
 
@@ -83,7 +83,7 @@ export function pathTo(
     assert(from.shard < shard || from.revision < revisionOf(moment), 'an edge leads back')
     const origin = pathTo(lineage, from.shard, { revision: from.revision }, { ...options, inherits: !first.isFork })
     if (origin instanceof OrbitError && !first.isFork) reason ??= origin
-    if (origin instanceof OrbitError || !holds(origin.plan.base.oldest, moment)) continue
+    if (origin instanceof OrbitError) continue
     const plan = planOrReason(() => planFork(origin.plan, first, parts, moment))
     if (!(plan instanceof OrbitError)) return pathOf(origin.vault, plan)
     if (!isAbsent(plan) && !(isAbsent(direct) && isBridged(own, edge, plan, moment))) throw plan
@@ -130,8 +130,13 @@ function edgesTo(lineage: Lineage, own: ShardLineage, moment: Moment, direct: Re
     if (edge.first.isFork) return holds(edge.first.end, moment) && !hasCode(direct, 'backup.log_gap')
     if (moment !== undefined && 'revision' in moment)
       return edge.from.revision < moment.revision && moment.revision <= reach
-    // A branch that ends before the restore point must have all that is archived of the history.
-    return reach >= next || reach >= lineage.endBefore(own.shard, next)
+    if (reach === Number.MAX_SAFE_INTEGER) return true
+    // A branch that ends early must not stand in for a backup that is missing.
+    if (edge.first.history === history) return end !== undefined || !hasBase(own, history)
+    // The branch of a later history serves a time after this one's archive, if it goes on from there.
+    const last = lineage.endBefore(own.shard, next, history)
+    const archived = last === undefined || last.revision < history ? { revision: history, time: 0 } : last
+    return !reaches(archived, moment) && edge.from.revision <= archived.revision && archived.revision <= reach
   }
   return [...own.branches, ...(own.fork ? [own.fork] : [])]
     .map((edge) => ({ edge, reach: reachOf(own, edge, history, moment) }))
@@ -190,7 +195,7 @@ export function isAbsent(error: unknown): boolean {
 }
 
 /** The highest revision that a restore point allows. */
-export function revisionOf(moment: Moment): number {
+function revisionOf(moment: Moment): number {
   return moment !== undefined && 'revision' in moment ? moment.revision : Number.POSITIVE_INFINITY
 }
 

@@ -72,5 +72,5 @@ export async function findPathBefore(
     const path = await findPath(lineage, shard, { revision }, options)
     return path && { ...path, revision }
   }
-  return (await at(before - 1)) ?? at(await retryMisses(() => lineage.endBefore(shard, before)))
+  return (await at(before - 1)) ?? at(await retryMisses(() => lineage.endBefore(shard, before)?.revision ?? -1))
 }

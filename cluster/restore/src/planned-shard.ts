@@ -22,7 +22,7 @@ import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
 import type { ShardContents } from './cluster/records.ts'
 import { findInheritance } from './inheritance.ts'
 import { Lineage } from './lineage.ts'
-import { type PlannedStore, revisionOf } from './path.ts'
+import type { PlannedStore } from './path.ts'
 import { findPathBefore, planStore, type RestoreSource } from './plan.ts'
 import { childrenOf, claimsOf, slotMapOf } from './slots.ts'
 import { BackupTail } from './tail.ts'
@@ -125,7 +125,7 @@ export class PlannedShard {
     const { vault, plan, moment } = this.planned!
     const tail = this.emptyTail(plan)
     for await (const batches of readLog(vault, plan)) {
-      for (const batch of batches) if (batch.revision <= revisionOf(moment)) tail.add([batch])
+      for (const batch of batches) if (holds(batch, moment)) tail.add([batch])
     }
     return tail
   }

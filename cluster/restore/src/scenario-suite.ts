@@ -82,7 +82,7 @@ export class Scenario {
     const before = this.#newest.get(storeId)
     const slots = { ...SlotMap.even(shard + 1).toJSON(), version: shard + 1 }
     if (before === undefined) await this.target.top.writeMember({ set: 'set', shard, directory, storeId, slots })
-    const start = this.#starts.findLast(({ revision }) => revision <= end.revision)
+    const start = this.#starts.findLast(({ revision }) => kind === 'branch' || revision <= end.revision)
     const suffix = {
       log: '',
       fork: '-fork',

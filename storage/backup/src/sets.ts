@@ -9,6 +9,7 @@
 import { OrbitError } from '@orbitkv/base'
 import type { HistoryStart } from '@orbitkv/engine'
 import { tryDelete } from '@orbitkv/objects/write-once'
+import { backupErrors } from './errors.ts'
 import { historyOf, type LogPart } from './log-parts.ts'
 import type { Manifest, StoreBackups, Unreadable } from './manifest.ts'
 import { assertNoneNewer, endsOf, type Moment, planRestore, type RestorePlan, reaches, seenIn } from './plan.ts'
@@ -92,18 +93,23 @@ export function planReplicas(stores: readonly StoreBackups[], moment: Moment, wh
   const reaching = newestFirst.filter(
     (one) => endsOf(one).some((end) => reaches(end, moment)) && (!one.parting || reaches(one.parting, moment)),
   )
+  // Every replica of a later history knows where this one ended, but only some have backups from before.
+  const isTime = moment !== undefined && 'time' in moment
+  const furthest = newestFirst.filter(({ revision }, i) => i === 0 || (isTime && revision === newestFirst[0].revision))
   let failure: unknown
-  for (const store of reaching.length > 0 ? reaching : [newestFirst[0] ?? { manifests: [], unreadable: [] }]) {
+  for (const store of reaching.length > 0 ? reaching : furthest) {
     try {
       const plan = planRestore(store, moment, where)
       for (const other of all) assertNoneNewer(other, plan.last, moment, where)
       return { ...plan, ...seenIn(all) }
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
+      // A replica that ends at the same revision does not make up for the lost end of another.
+      if (reaching.length === 0 && error.code !== 'backup.not_covered') throw error
       failure ??= error
     }
   }
-  throw failure
+  throw failure ?? backupErrors.none({ where })
 }
 
 function candidateOf(store: StoreBackups, moment: Moment): Candidate {
