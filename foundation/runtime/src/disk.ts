@@ -36,6 +36,8 @@ export interface Disk {
   exists(path: string): boolean
   /** A file's modification time in Unix milliseconds. Only real disks provide it. */
   modifiedAt?(path: string): number
+  /** Identifies the file system that holds a path. Only real disks provide it. */
+  deviceOf?(path: string): number
   /** The sorted names in a directory. Throws if the path is not a directory. */
   list(directory: string): string[]
   /** Creates a directory and its parents. An existing directory is not an error. */

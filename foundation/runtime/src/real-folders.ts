@@ -46,6 +46,10 @@ export abstract class RealFolders implements Disk {
     return attempt('look-up', path, () => fs.statSync(locate(path)).mtimeMs)
   }
 
+  deviceOf(path: string): number {
+    return attempt('look-up', path, () => fs.statSync(locate(path)).dev)
+  }
+
   list(directory: string): string[] {
     return attempt('listing', directory, () => (isWindows ? windows.list(directory) : fs.readdirSync(directory)).sort())
   }

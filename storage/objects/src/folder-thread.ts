@@ -31,7 +31,7 @@ type Message =
   | { aborted: number }
   | { closed: number }
 
-const options = { disk: realDisk(), clock: realClock, randomUint32: realRandomUint32 }
+const options = { disk: realDisk(), clock: realClock, randomUint32: realRandomUint32, recreatesFolders: true }
 const foldersByOwner = new Map<number, Map<string, FolderObjects>>()
 const running = new Map<number, AbortController>()
 

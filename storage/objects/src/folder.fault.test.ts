@@ -1,8 +1,12 @@
 /** Objects in a folder under power cuts, a full disk, bit flips and concurrent creation by another process. */
 
 import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { hasCode, MiB, Random, seedsFor } from '@orbitkv/base'
+import { realClock, realDisk } from '@orbitkv/runtime'
 import { type CrashMode, SimulatedClock, type SimulatedDisk, simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { FolderObjects } from './folder.ts'
 
@@ -167,4 +171,19 @@ test('a new object whose name could not be synced is absent', async () => {
   disk.fail({ operation: 'syncDirectory', error: 'failed' })
   await assert.rejects(objects.put('second', Buffer.from('2')), { code: 'disk.failed' })
   assert.equal(await objects.head('second'), undefined)
+})
+
+test('a deleted folder is created again, but not on another volume', async (t) => {
+  const path = mkdtempSync(join(tmpdir(), 'orbit-objects-'))
+  t.after(() => rmSync(path, { recursive: true, force: true }))
+  const disk = realDisk()
+  const objects = new FolderObjects(path, { disk, clock: realClock, randomUint32: () => 1, recreatesFolders: true })
+  const put = (): Promise<void> => objects.put('store/data/piece', Uint8Array.of(7))
+  await put()
+  rmSync(path, { recursive: true })
+  const { mock } = t.mock.method(disk as Required<typeof disk>, 'deviceOf', () => -1)
+  await assert.rejects(put, { code: 'disk.not_found' })
+  mock.restore()
+  await put()
+  assert.deepEqual(await objects.get('store/data/piece'), Uint8Array.of(7))
 })

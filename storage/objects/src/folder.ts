@@ -45,6 +45,8 @@ export interface FolderOptions {
   readonly disk: Disk
   readonly clock: Clock
   readonly randomUint32: RandomUint32
+  /** Whether a deleted folder is created again. One that has vanished with its volume never is. */
+  readonly recreatesFolders?: boolean
 }
 
 /** An open object file, with the object's size and checksums. */
@@ -59,8 +61,8 @@ export class FolderObjects implements ObjectStore {
   readonly where: string
   readonly #options: FolderOptions
   readonly #path: string
-  /** Folders that are known to exist durably. */
-  readonly #durableFolders = new Set<string>()
+  /** Folders that are known to exist durably, each with its device if it may be created again. */
+  readonly #durableFolders = new Map<string, number | undefined>()
 
   constructor(path: string, options: FolderOptions) {
     this.#path = path
@@ -278,11 +280,21 @@ export class FolderObjects implements ObjectStore {
     )
   }
 
-  /** Creates a folder durably, checking each path only once. */
   async #makeDirectory(path: string): Promise<void> {
-    if (this.#durableFolders.has(path)) return
-    await makeDurableDirectory(this.#options.disk, path)
-    this.#durableFolders.add(path)
+    const { disk, recreatesFolders } = this.#options
+    if (this.#durableFolders.has(path) && !this.#wasDeleted(path)) return
+    await makeDurableDirectory(disk, path)
+    this.#durableFolders.set(path, recreatesFolders ? disk.deviceOf?.(path) : undefined)
+  }
+
+  /** An unmounted volume looks empty too, but writing there would fill the disk below it. */
+  #wasDeleted(path: string): boolean {
+    const { disk } = this.#options
+    const device = this.#durableFolders.get(path)
+    if (device === undefined) return false
+    let nearest = path
+    while (!disk.exists(nearest) && nearest !== dirname(nearest)) nearest = dirname(nearest)
+    return nearest !== path && disk.deviceOf?.(nearest) === device
   }
 }
 
