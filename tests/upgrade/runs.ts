@@ -6,9 +6,8 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { beatMs, type Dialect, Timeline, timedTypes, World } from '@orbitkv/actors/suite'
 import { seedsFor } from '@orbitkv/base'
-import { beatMs, type Dialect, Timeline, timedTypes } from '../../products/actors/src/timeline-suite.ts'
-import { World } from '../../products/actors/src/world-suite.ts'
 import { checkoutOf } from './checkouts.ts'
 
 const releases = { '0.5.0': 'b22ca691', '0.6.0': '52040444' } as const

@@ -6,6 +6,8 @@ import type { Actors } from './api/index.ts'
 import { type Context, initialState, type Outside, programTypes } from './programs-suite.ts'
 
 export * from './programs-suite.ts'
+export { beatMs, type Dialect, Timeline, timedTypes } from './timeline-suite.ts'
+export { World } from './world-suite.ts'
 
 type Methods = Record<string, (ctx: unknown, ...args: unknown[]) => unknown>
 
