@@ -52,6 +52,16 @@ jobs:
     with:
       command: TEST_SEEDS=new npm run test:${{ matrix.run }} --keep-going
       minutes: 300
+  # It needs the runner's Docker engine, so it runs outside a container.
+  nightly-deploy:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ${{ vars.DEPLOY_RUNNER || 'ubuntu-24.04' }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: npm run test:deploy
   # It makes a cgroup, so it runs as root and outside a container.
   nightly-soak:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

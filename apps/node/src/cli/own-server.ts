@@ -31,7 +31,7 @@ export function ownUrl({ config, env }: Settings, protocol: 'redis' | 'http'): s
 /** The URL of the container's server, if `refusal` says that only that server can use the data. Otherwise throws `refusal`. */
 export function ownUrlAfter(context: Context, refusal: unknown, protocol: 'redis' | 'http'): string {
   const isNode = context.config.get('cluster.coordinator') !== ''
-  const codes = ['cli.folder_in_use', 'engine.not_supported', ...(isNode ? ['cli.no_store'] : [])]
+  const codes = ['cli.folder_in_use', 'engine.not_supported', ...(isNode ? ['cli.no_store', 'engine.not_a_store'] : [])]
   const url = context.args.typed('data') ? undefined : ownUrl(context, protocol)
   if (url === undefined || !codes.some((code) => hasCode(refusal, code))) throw refusal
   return url

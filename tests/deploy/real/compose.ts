@@ -1,0 +1,54 @@
+/** The Compose file: a killed node, a backup, the loss of all data volumes, and a restore. */
+
+import assert from 'node:assert/strict'
+import type { TestContext } from 'node:test'
+import { hasDocker, image, type Lab, password } from './lab.ts'
+import { manual } from './shell.ts'
+import { startWriter } from './writer.ts'
+
+const project = `orbit-test-${process.pid}`
+/** No port is published, and no limit exceeds the machine's own. */
+const overrides = `services:
+${[1, 2, 3].map((n) => `  node-${n}: { image: "${image}", ports: !reset [], ulimits: { nofile: 10000, nproc: 10000 } }`).join('\n')}
+  prometheus: { ports: !reset [] }
+networks: { default: { internal: ${hasDocker} } }`
+
+export async function compose(t: TestContext, lab: Lab): Promise<void> {
+  const shell = lab.engine.within([], {
+    COMPOSE_FILE: 'source/deploy/compose/compose.yaml:overrides.yaml',
+    COMPOSE_PROJECT_NAME: project,
+    BACKUP_TARGET: '/backups',
+    BACKUP_VOLUME: '',
+  })
+  const follow = (text: string) =>
+    shell.run(
+      manual('operating/kubernetes.md', text)
+        .replace(/^export .*\n/m, '')
+        .replaceAll('orbitkv_', `${project}_`),
+    )
+  await shell.run('cat > overrides.yaml', overrides)
+  t.after(async () => {
+    if (!t.passed) console.error(await shell.run('docker compose logs --tail 20'))
+    await shell.run(`set +e; docker kill ${project}-client; docker rm --force --volumes ${project}-client
+      docker compose down --volumes`)
+  })
+  await follow('export COMPOSE_FILE')
+  const place = `docker run -i --name ${project}-client --network ${project}_default --entrypoint env ${image}`
+  const urls = [1, 2, 3].map((number) => `http://node-${number}:8080`)
+  const writer = startWriter(t, shell.within(place.split(' ')), urls, `default:${password}`)
+  await writer.check()
+  assert.doesNotMatch(await shell.run('docker compose logs'), /has no effect/)
+  if (!hasDocker) await shell.run(`podman healthcheck run ${project}-node-1-1`)
+
+  await shell.run('docker compose kill node-2')
+  await writer.check()
+  await shell.run('docker compose start node-2; docker compose exec node-1 orbit cluster status --wait 5m')
+  for (const line of ['get app:1', 'put a 1', 'stats', 'verify', 'clients'])
+    await shell.run(`docker compose exec node-2 orbit ${line}`)
+
+  await writer.pause()
+  await follow('orbit backup')
+  await shell.run('docker compose kill')
+  await follow('restore --cluster')
+  await writer.check()
+}
