@@ -129,16 +129,6 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     await assert.rejects(grpc('bob', 'getOrder', { instrument: 'BTC/USD', id: 1 }), { code: status.NOT_FOUND })
   })
 
-  await t.test('an order can be named by both of its ids, which must agree', async () => {
-    const both = { instrument: 'BTC/USD', id: 1, clientOrderId: 'a' }
-    const notFound = { code: status.NOT_FOUND }
-    for (const user of ['ann', 'matcher']) {
-      assert.equal((await grpc(user, 'getOrder', both)).user, 'ann')
-      await assert.rejects(grpc(user, 'submit', { ...both, type: 'COMMAND_TYPE_CANCEL', clientOrderId: 'b' }), notFound)
-    }
-    await assert.rejects(grpc('bob', 'getOrder', both), notFound)
-  })
-
   await t.test('gRPC', async () => {
     const { instrument } = order
     const place = { ...order, type: 'COMMAND_TYPE_PLACE', side: 'SIDE_SELL', expiresAt: 2 ** 44 }
@@ -319,6 +309,17 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     ])
     assert.equal(await refusal('bob', 'instruments/WEI/orders/1/executions'), '404 orders.not_found')
     assert.equal(await refusal('bob', 'instruments/WEI/history?user=ann'), '403 orders.forbidden')
+  })
+
+  await t.test("a caller's order can be named by both of its ids, which must agree", async () => {
+    for (const user of ['ann', 'matcher']) {
+      const { id } = (await http(user, 'orders', { ...order, instrument: 'BOTH' })).json
+      const both = { instrument: 'BOTH', id, clientOrderId: 'a' }
+      const cancel = { ...both, type: 'COMMAND_TYPE_CANCEL' }
+      assert.equal((await grpc(user, 'getOrder', both)).user, user)
+      await assert.rejects(grpc(user, 'submit', { ...cancel, clientOrderId: 'b' }), { code: status.NOT_FOUND })
+      assert.match(JSON.stringify(await grpc(user, 'execute', { commands: [cancel] })), /STATE_CANCELLED/)
+    }
   })
 
   await t.test('a filter from a newer .proto is refused', async () => {

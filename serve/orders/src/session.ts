@@ -107,7 +107,7 @@ export class Session {
 
   async get(ref: OrderRef, options: ReadOptions): Promise<Order> {
     this.#authorize('read', ref.instrument)
-    const order = await this.#orders.get({ ...ref, user: this.#userFor(ref.user, ref.id !== undefined) }, options)
+    const order = await this.#orders.get({ ...ref, user: this.#userFor(ref.user, isByIdAlone(ref)) }, options)
     if (order === undefined) throw ordersErrors.not_found({ instrument: ref.instrument })
     return order
   }
@@ -142,7 +142,7 @@ export class Session {
 
   executions(query: ExecutionQuery, options: ReadOptions): Promise<Execution[]> {
     this.#authorize('read', query.instrument)
-    return this.#orders.executions({ ...query, user: this.#userFor(query.user, query.id !== undefined) }, options)
+    return this.#orders.executions({ ...query, user: this.#userFor(query.user, isByIdAlone(query)) }, options)
   }
 
   snapshot(query: SnapshotQuery, options: ReadOptions): Promise<SnapshotPage> {
@@ -229,7 +229,7 @@ export class Session {
     for (const command of commands) {
       const { type } = command
       if (operatorCommands.some((one) => one === type)) this.#requireOperator(`${type} orders`)
-      if (type !== 'trade') command.user = this.#userFor(command.user, type !== 'place' && command.id !== undefined)
+      if (type !== 'trade') command.user = this.#userFor(command.user, type !== 'place' && isByIdAlone(command))
       instruments.add(command.instrument)
     }
     for (const instrument of instruments) this.#authorize('write', instrument)
@@ -255,4 +255,9 @@ export class Session {
   #requireOperator(what: string): void {
     if (!this.#isOperator) throw ordersErrors.forbidden({ user: this.#user, what })
   }
+}
+
+/** A client order id belongs to a user, who is the caller by default. */
+function isByIdAlone({ id, clientOrderId }: { readonly id?: unknown; readonly clientOrderId?: unknown }): boolean {
+  return id !== undefined && clientOrderId === undefined
 }

@@ -40,7 +40,7 @@ const draft = new CommandDraft()
 /** Finds the order that a command refers to. If the command specifies a user, only that user's orders match. */
 export function findOrder(book: Book, instrument: Instrument, { id, user, clientOrderId }: CommandDraft): Found {
   if (id === undefined && !clientOrderId.isGiven) throw badRequest('an order', 'named by either id or clientOrderId')
-  if (user.isGiven || id === undefined) assertText(user)
+  if (user.isGiven || clientOrderId.isGiven) assertText(user)
   if (clientOrderId.isGiven) assertText(clientOrderId)
   if (id === undefined) {
     const key = hashText(
@@ -52,11 +52,10 @@ export function findOrder(book: Book, instrument: Instrument, { id, user, client
     return findByClientId(book, instrument, key, user, clientOrderId)
   }
   const found = findById(book, instrument, integerIn('id', id, 1, u48Max))
-  if (found === undefined || !(user.isGiven || clientOrderId.isGiven)) return found
+  if (found === undefined || !user.isGiven) return found
   const view = viewOfFound(found, instrument)
   const order = orderOfFound(found)
-  return (!user.isGiven || hasUser(view, order, user)) &&
-    (!clientOrderId.isGiven || hasClientOrderId(view, order, clientOrderId))
+  return hasUser(view, order, user) && (!clientOrderId.isGiven || hasClientOrderId(view, order, clientOrderId))
     ? found
     : undefined
 }

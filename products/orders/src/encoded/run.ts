@@ -78,7 +78,8 @@ class EncodedBatch extends ResultWriter implements CommandBatch {
     reader.copy(fields.user, command.user)
     const { user, isOperator } = this.#sender
     const isForAnyUser =
-      command.type === 'trade' || (isOperator && command.type !== 'place' && command.id !== undefined)
+      command.type === 'trade' ||
+      (isOperator && command.type !== 'place' && command.id !== undefined && !command.clientOrderId.isGiven)
     if (!command.user.isGiven && !isForAnyUser) command.user.setBytes(user, 0, user.length)
     return true
   }
