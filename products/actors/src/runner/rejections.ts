@@ -10,7 +10,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import process from 'node:process'
-import { warnOnce } from '@orbitkv/base'
+import { hasCode, warnOnce } from '@orbitkv/base'
 import { reasonOf } from '../failure.ts'
 
 /** By the errors that `ctx` has thrown, and by the promises that they have left unhandled. */
@@ -61,7 +61,7 @@ function isOwned(event: string, first: object, promise: object): boolean {
   if (!owner?.hasOwn) return false
   owner.unhandled.set(promise, first)
   owners.set(promise, owner)
-  if (owner.isClosed)
+  if (owner.isClosed && !hasCode(first, 'actors.run_cancelled'))
     warnOnce('actors.work_dropped', `a branch of a method failed, and nothing awaits it: ${reasonOf(first)}`)
   return true
 }
