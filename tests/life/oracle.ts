@@ -70,12 +70,13 @@ function spanInBucket(life: Life, site: Site, shard: number): { from: number; to
 }
 
 /**
- * Whether a restore to a time may be refused. The time must lie in an outage, and the objects of some shard must have a
- * hole there: a later backup starts anew, and no log leads across the time.
+ * Whether a restore to a time may be refused. The time must lie in an outage, and the shard that `where` names must
+ * have a hole there: a later backup starts anew, and no log leads across the time.
  */
-export function mayBeUncovered(life: Life, site: Site, time: number): boolean {
+export function mayBeUncovered(life: Life, site: Site, time: number, where: string): boolean {
   if ([...site.calmPeriods].some(([from, to]) => from + sampleMs < time && time <= to)) return false
   return site.shards.some((shard) => {
+    if (!where.startsWith(directoryOf(site, shard))) return false
     const { manifests, parts } = objectsOf(life, site, shard)
     const spans: { storeId: string; from: number; to: number }[] = []
     for (const { storeId, follows, oldest, end } of manifests.sort((a, b) => a.sequence - b.sequence)) {
@@ -98,8 +99,12 @@ export function oldestInBucket(life: Life, site: Site, shard: number): number {
   return firsts.length === 0 ? 0 : Math.min(...firsts.map(({ revision }) => revision))
 }
 
+function directoryOf(site: Site, shard: number): string {
+  return site.serviceShards.includes(shard) ? 'etcd' : shardName(shard)
+}
+
 function objectsOf({ bucket }: Life, site: Site, shard: number) {
-  const directory = site.serviceShards.includes(shard) ? 'etcd' : shardName(shard)
+  const directory = directoryOf(site, shard)
   const manifests: Manifest[] = []
   const parts: { history: number; after: number; position: number; revision: number; time: number; kind?: string }[] =
     []

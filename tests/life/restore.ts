@@ -109,7 +109,8 @@ async function restoreOntoNewSite(life: Life, source: Site, moment: Moment): Pro
     await Promise.all(site.cluster.machines.map(restoreNode))
   } catch (error) {
     if (!(error instanceof OrbitError)) throw error
-    const isExpected = moment !== undefined && 'time' in moment && mayBeUncovered(life, source, moment.time)
+    const isExpected =
+      moment !== undefined && 'time' in moment && mayBeUncovered(life, source, moment.time, String(error.details.where))
     if (!isExpected || error.code !== 'backup.not_covered') throw new Violation('wrong backup', error.message)
     life.tell(`    ${error.message}`)
     life.count('times not covered')
