@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { hasDocker, image, type Lab, password } from './lab.ts'
-import { manual } from './shell.ts'
+import { hasPassed, manual } from './shell.ts'
 import { startWriter } from './writer.ts'
 
 const project = `orbit-test-${process.pid}`
@@ -28,7 +28,7 @@ export async function compose(t: TestContext, lab: Lab): Promise<void> {
     )
   await shell.run('cat > overrides.yaml', overrides)
   t.after(async () => {
-    if (!t.passed) console.error(await shell.run('docker compose logs --tail 20'))
+    if (!hasPassed(t)) console.error(await shell.run('docker compose logs --tail 20'))
     await shell.run(`set +e; docker kill ${project}-client; docker rm --force --volumes ${project}-client
       docker compose down --volumes`)
   })

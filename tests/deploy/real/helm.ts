@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { eventually } from '../../support/wait.ts'
 import { hasDocker, image, type Lab, releasedImage } from './lab.ts'
-import { manual } from './shell.ts'
+import { hasPassed, manual } from './shell.ts'
 import { startWriter } from './writer.ts'
 
 const name = 'db-orbitkv'
@@ -45,7 +45,7 @@ export async function helm(t: TestContext, lab: Lab): Promise<void> {
   await lab.host.run('cat > values.yaml', JSON.stringify(values))
   const { shell } = await lab.sandbox(200_000)
   t.after(async () => {
-    if (t.passed) return
+    if (hasPassed(t)) return
     const logs = 'kubectl logs --selector app.kubernetes.io/component=node --all-containers --prefix --tail 15'
     console.error(await shell.run(`set +e; kubectl get pods; kubectl events | tail -n 20; ${logs}; true`))
   })

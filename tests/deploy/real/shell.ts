@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import type { TestContext } from 'node:test'
 import { root } from '../../support/files.ts'
 import { type ProcessOptions, TestProcess } from '../../support/process.ts'
 
@@ -38,4 +39,9 @@ export class Shell {
 export function manual(page: string, text: string): string {
   const blocks = readFileSync(join(root, 'docs', page), 'utf8').matchAll(/^```sh\n(.*?)^```/gms)
   return [...blocks].find(([, block]) => block.includes(text))?.[1] ?? assert.fail(`${page} lacks ${text}`)
+}
+
+/** Node's types lack this member. */
+export function hasPassed(t: TestContext): boolean {
+  return Reflect.get(t, 'passed')
 }

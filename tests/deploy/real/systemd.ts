@@ -7,6 +7,7 @@ import type { TestContext } from 'node:test'
 import { root } from '../../support/files.ts'
 import { eventually } from '../../support/wait.ts'
 import { image, type Lab } from './lab.ts'
+import { hasPassed } from './shell.ts'
 import { startWriter } from './writer.ts'
 
 /** The tutorial as one script. The machine has no network, so what the tutorial installs is there already. */
@@ -43,7 +44,7 @@ export async function systemd(t: TestContext, lab: Lab): Promise<void> {
 
   await boot()
   t.after(async () => {
-    if (!t.passed) console.error(await machine.run('journalctl --unit orbitkv --lines 40'))
+    if (!hasPassed(t)) console.error(await machine.run('journalctl --unit orbitkv --lines 40'))
     await powerOff()
   })
   assert.match(await machine.run(tutorial()), /^OK\n\(error\) NOPERM .*\nhello/m)
