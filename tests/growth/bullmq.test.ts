@@ -139,18 +139,7 @@ const scenarios: Record<string, [state: string, run: (scene: Scene) => Promise<u
 }
 
 test('BullMQ', async (t) => {
-  const servers = await startPairedServers()
-  const redis = new Redis({
-    host: '127.0.0.1',
-    port: servers.port,
-    protocol: 2,
-    maxRetriesPerRequest: null,
-    retryStrategy: null,
-  })
-  t.after(() => {
-    redis.disconnect()
-    return servers.close()
-  })
+  const used = new Set<string>()
   let sent = { messages: 0, bytes: 0 }
   const { call } = Router.prototype
   Router.prototype.call = function (shard, service, request, options) {
@@ -159,27 +148,39 @@ test('BullMQ', async (t) => {
   }
   for (const [name, [state, run]] of Object.entries(scenarios)) {
     await t.test(name, async (t) => {
+      // New servers, so that the upkeep after another scenario does not count as this one's work.
+      const servers = await startPairedServers()
+      const redis = new Redis({
+        host: '127.0.0.1',
+        port: servers.port,
+        protocol: 2,
+        maxRetriesPerRequest: null,
+        retryStrategy: null,
+      })
+      t.after(() => {
+        redis.disconnect()
+        return servers.close()
+      })
       const costs: Costs[] = []
       for (const size of sizes) {
         await redis.flushall()
         const queue = new Queue('mail', { connection: redis })
         const worker = new Worker('mail', null, { connection: redis, lockDuration: hourMs })
         await worker.waitUntilReady()
-        t.after(() => worker.close(true))
         const scene = { redis, queue, worker, ids: upTo(size).map((at) => `job${100_000 + at}`) }
         await fill(scene, state)
         sent = { messages: 0, bytes: 0 }
         costs.push({ work: await workOf(() => run(scene)), ...sent })
         await Promise.all([redis.dbsize(), redis.lrange(queue.toKey('wait'), 0, -1), queue.getJobCounts()])
+        await worker.close(true)
         assert.deepEqual(servers.differences.splice(0), [])
       }
+      for (const script of servers.scripts) used.add(script)
       assertLinear(t, costs)
       assertFlat('messages', costs[0].messages, costs.at(-1)!.messages)
     })
   }
-  const unused = Object.keys(scripts).filter(
-    (name) => !servers.scripts.has(Buffer.from(scripts[name].content).toString('latin1')),
-  )
+  const unused = Object.keys(scripts).filter((name) => !used.has(Buffer.from(scripts[name].content).toString('latin1')))
   // The keys of a relay always have a hash tag.
   assert.deepEqual(
     unused.filter((name) => !name.startsWith('relay')),
