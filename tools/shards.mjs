@@ -18,23 +18,26 @@ const secondsMin = 2
 export function shardOf(files, shard, times = readJson(timesPath)) {
   const [index = 0, count = 0] = /^\d{1,3}\/\d{1,3}$/.test(shard) ? shard.split('/').map(Number) : []
   if (index < 1 || index > count) throw new ToolError(`--shard must be I/N with I from 1 to N, not ${shard}`)
+  const secondsOf = (/** @type {string} */ file) => times[file] ?? secondsMin / 2
   const totals = Array.from({ length: count }, () => 0)
   const own = new Set()
-  for (const file of longestFirst(files, times)) {
+  for (const file of [...files].sort((a, b) => secondsOf(b) - secondsOf(a) || (a < b ? -1 : 1))) {
     const lightest = totals.indexOf(Math.min(...totals))
-    totals[lightest] += times[file] ?? secondsMin / 2
+    totals[lightest] += secondsOf(file)
     if (lightest === index - 1) own.add(file)
   }
   return files.filter((file) => own.has(file))
 }
 
 /**
- * Orders files so that a run does not end waiting for one long file.
- * @param {readonly string[]} files
- * @param {Readonly<Record<string, number>>} [times]
+ * Orders groups of files so that a run does not end waiting for one long group.
+ * @param {readonly string[][]} groups
  */
-export function longestFirst(files, times = readJson(timesPath)) {
-  return [...files].sort((a, b) => (times[b] ?? 0) - (times[a] ?? 0) || (a < b ? -1 : 1))
+export function longestFirst(groups) {
+  const times = readJson(timesPath)
+  const secondsOf = (/** @type {string[]} */ group) =>
+    group.reduce((sum, file) => sum + (times[file] ?? secondsMin / 2), 0)
+  return [...groups].sort((a, b) => secondsOf(b) - secondsOf(a))
 }
 
 /** @param {ReadonlyMap<string, number>} msByFile the times of a whole run */

@@ -10,6 +10,7 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { longestFirst } from './shards.mjs'
 import { groupTests, writeGroup } from './test-groups.mjs'
 import { filesBelow, pinnedNode, root, run, sourceFlags, testFlags, toolEnvironment } from './toolchain.mjs'
 
@@ -102,7 +103,7 @@ export async function runTests(
     const outputPath = join(folder, 'output.txt')
     /** @type {Record<string, string[]>} */
     const programs = {}
-    for (const [index, group] of (isGrouped ? groupTests(files) : files.map((file) => [file])).entries()) {
+    for (const [index, group] of longestFirst(isGrouped ? groupTests(files) : files.map((file) => [file])).entries()) {
       const program = group.length === 1 ? group[0] : join(folder, `group-${index}.mjs`)
       if (group.length > 1) writeGroup(group, program)
       programs[program] = group

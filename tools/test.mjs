@@ -22,7 +22,7 @@ import { join } from 'node:path'
 import { build } from './build.mjs'
 import { affectedFolders, affectedTests, changedFiles } from './changes.mjs'
 import { installTestServers, setup } from './setup.mjs'
-import { longestFirst, recordTimes, shardOf } from './shards.mjs'
+import { recordTimes, shardOf } from './shards.mjs'
 import { describeSkips, unexpectedSkips } from './skips.mjs'
 import { addTotals, fillCompileCache, findTests, formatTotals, noTotals, onDisk, runTests } from './suite.mjs'
 import { writeTestBundles } from './test-bundles.mjs'
@@ -46,7 +46,7 @@ await runTool(async () => {
   const found = findTests({ slow: !isFast || isOfChanges, ...(filter === undefined ? {} : { filter }) })
   const selected = changed ? affectedTests(found, changed) : found
   if (selected.length === 0) throw new ToolError(`no test file has "${filter}" in its path`)
-  const share = longestFirst(shard === undefined ? selected : shardOf(selected, shard.slice('--shard='.length)))
+  const share = shard === undefined ? selected : shardOf(selected, shard.slice('--shard='.length))
   const tier = args.length === 0 ? 'quick' : flags.has('--system') && filter === undefined ? 'system' : undefined
   const files = share.filter((path) => tier === undefined || tierOf(path) === tier)
   const needsSystem = !isFast && files.some((path) => tierOf(path) === 'system')
