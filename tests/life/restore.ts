@@ -94,7 +94,9 @@ async function restoreOntoOneMachine(life: Life, source: Site): Promise<Outcome>
   life.tell(`  ${source.cluster.machines[0].name}$ orbit restore`)
   life.count('restores onto one machine')
   source.cluster.heal()
-  const { stores, losses } = await rehearse(source, source.id, undefined)
+  const { stores, losses } = await rehearse(source, source.id, undefined).catch((error: unknown) => {
+    throw error instanceof OrbitError ? new Violation('wrong backup', error.message) : error
+  })
   return outcomeOf(stores, losses)
 }
 

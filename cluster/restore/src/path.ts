@@ -128,11 +128,11 @@ function edgesTo(lineage: Lineage, own: ShardLineage, moment: Moment, direct: Re
   const isUseful = (edge: Edge, reach: number): boolean => {
     if (reach <= (end?.revision ?? -1)) return false
     if (edge.first.isFork) return holds(edge.first.end, moment) && !hasCode(direct, 'backup.log_gap')
-    if (moment !== undefined && 'revision' in moment)
-      return edge.from.revision < moment.revision && moment.revision <= reach
     if (reach === Number.MAX_SAFE_INTEGER) return true
     // A branch that ends early must not stand in for a backup that is missing.
     if (edge.first.history === history) return end !== undefined || !hasBase(own, history)
+    if (moment !== undefined && 'revision' in moment)
+      return edge.from.revision < moment.revision && moment.revision <= reach
     // The branch of a later history serves a time after this one's archive, if it goes on from there.
     const last = lineage.endBefore(own.shard, next, history)
     const archived = last === undefined || last.revision < history ? { revision: history, time: 0 } : last
