@@ -9,7 +9,7 @@ import { type Edit, prepareGuards } from '../cluster/broken-rules.ts'
 const revertedFixes: readonly (readonly [measure: string, ...Edit])[] = [
   ['files: sorted', 'sorted/compaction-policy.ts', 'small.length < smallCountMin', 'true'],
   ['keys: actors.inbox', 'runtime/acknowledgements.ts', 'inbox?.sequence !== sequence', 'true'],
-  ['keys: orders.retired', 'orders/src/retirement.ts', 'owner.now() - this.#keptMs', '0'],
+  ['keys: orders.retired', 'upkeep/retirement.ts', 'owner.now() - this.#keptMs', '0'],
   ['objects: archive', 'archive/parquet-merge.ts', 'keys.length < (keys.some(isMerged) ? 2 : filesMin)', 'true'],
 ]
 
