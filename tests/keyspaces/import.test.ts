@@ -11,6 +11,8 @@ import { temporaryFolder } from '../support/files.ts'
 const cases: [Codec<unknown>, text: string, keys: unknown[]][] = [
   [u64, '12345678', [12_345_678]],
   [u32, '1234', [1234]],
+  [u64Big, '7.0', [7n]],
+  [u32, '7.5', []],
   [i32, '-7', [-7]],
   [u64Big, '18446744073709551615', [2n ** 64n - 1n]],
   [float64, '1.5e3', [1500]],
@@ -45,3 +47,15 @@ for (const [key, text, keys] of cases) {
     }
   })
 }
+
+test('a JSON file that only resembles an export is refused with flags that import it', async (t) => {
+  const folder = temporaryFolder(t).path
+  const run = (flags: string) =>
+    runInProcess(`import rows.ndjson --data data --keyspace rows --key-codec u64${flags}`.split(' '), { folder })
+  writeFileSync(join(folder, 'rows.ndjson'), '{"key":"7","value":"a"}\n')
+  assert.match((await run('')).stderr, /--key key --value value/)
+  assert.equal((await run(' --key key --value value')).code, 0)
+  const store = await open(join(folder, 'data'))
+  t.after(() => store.close())
+  assert.equal(store.keyspace('rows', { key: u64, value: utf8 }).get(7), 'a')
+})

@@ -19,14 +19,15 @@ export function fitKey(codecName: string, key: Uint8Array, isEncoded: boolean): 
     codecs.find(({ name }) => name === codecName)?.decode(encoded, 0, encoded.length)
     return encoded
   } catch (error) {
-    return `the key does not fit the key codec ${codecName}: ${messageOf(error)}`
+    const hint = isEncoded ? '; if the file is not an export, add --key key --value value' : ''
+    return `the key does not fit the key codec ${codecName}: ${messageOf(error)}${hint}`
   }
 }
 
 function encodeNumber(codecName: string, text: string): Uint8Array | undefined {
   const codec = numbers.find(({ name }) => name === codecName)
   if (codec === undefined && codecName !== u64Big.name) return undefined
-  if (!(codec === float64 ? /^[-+]?(\d+(\.\d*)?|\.\d+)(e[-+]?\d+)?$/i : /^[-+]?\d{1,100}$/).test(text))
+  if (!(codec === float64 ? /^[-+]?(\d+(\.\d*)?|\.\d+)(e[-+]?\d+)?$/i : /^[-+]?\d{1,100}(\.0+)?$/).test(text))
     throw new Error(`${JSON.stringify(text.slice(0, 60))} is not ${codec === float64 ? 'a number' : 'an integer'}`)
-  return (codec?.encode(Number(text)) ?? u64Big.encode(BigInt(text))) as Uint8Array
+  return (codec?.encode(Number(text)) ?? u64Big.encode(BigInt(text.split('.')[0]))) as Uint8Array
 }
