@@ -52,7 +52,8 @@ for (const stalled of ['client', 'shard']) {
     else connect().hold(64 * MiB)
     const waiting = reserve(connect())
     assert.equal(room.waiterCount, 1)
-    clock.advance(10 * second)
+    clock.advance(5 * second)
+    assert.equal(room.waiterCount, 0)
     await waiting
   })
 }

@@ -58,6 +58,8 @@ export class ReplyRoom {
     const queue = this.#queues.get(client) ?? []
     this.#queues.set(client, queue)
     this.waiterCount++
+    // Progress from before anybody waited would double the delay that a stall causes.
+    if (this.#timer === undefined) this.#hasProgressed = false
     this.#timer ??= clock.after(checkMs, () => this.#check())
     return new Promise((resolve, reject) =>
       queue.push({ bytes, deadlineMs: clock.monotonic() + waitMsMax, resolve, reject }),
