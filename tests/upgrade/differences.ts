@@ -80,7 +80,22 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       wrongResult: /two values have one revision/,
     },
   ],
-  '52040444': [],
+  '52040444': [
+    {
+      tests: [
+        'serve/redis/src/workers/compatible.test.ts: a script with too many dependent steps writes nothing, and runs on one shard as its error advises',
+      ],
+      program: 'dependent-script.test.ts',
+      wrongResult: /limited to 128 rounds/,
+    },
+    {
+      tests: [
+        'serve/redis/src/workers/cross-shard.test.ts: a transaction divides its commands among shards and keeps the order of replies',
+      ],
+      program: 'crossslot-advice.test.ts',
+      wrongResult: /nothing names the setting/,
+    },
+  ],
 }
 
 export interface Growth {
