@@ -87,6 +87,14 @@ const jobs: Record<string, Job> = {
     snapshot.close()
     return inOrder(before)
   },
+  'a transaction that takes the first entry again and again': (ids, users, db) =>
+    db.transact(async (tx) => {
+      for (const id of ids) {
+        if ((await users.in(tx).index('group').get(1))?.key !== id) return id
+        users.in(tx).put(id, userOf(id))
+      }
+      return ids.length
+    }),
   async 'dropIndex and ready'(_, users, db) {
     await users.dropIndex('email')
     const index = db.keyspace(users.name, definition).index('email')

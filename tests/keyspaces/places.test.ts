@@ -179,6 +179,32 @@ for (const [place, prepare] of Object.entries(places)) {
       await assert.rejects((await restart()).keyspace('names', current).put('d', '4'), /dropIndex/)
     })
 
+    check('a program that drops an index and declares it again gets it rebuilt', async (db) => {
+      const names = () => db.keyspace('names', { ...texts, indexes: { all: { by } } })
+      await names().put('a', '1')
+      await names().dropIndex('all')
+      const index = names().index('all')
+      await eventually(() => index.get('1'))
+    })
+
+    check('a transaction works off an index from both ends, and finds what it puts back', async (db) => {
+      const jobs = db.keyspace('jobs', { ...texts, indexes: { state: { by } } })
+      await [...'123456'].reduce((batch, key) => batch.put(key, 'due'), jobs.batch()).commit()
+      const taken = await db.transact(async (tx) => {
+        const inside = jobs.in(tx)
+        let keys = ''
+        for (let turn = 0; turn < 12; turn++) {
+          if (turn === 5) inside.put('1', 'due')
+          for await (const { key } of inside.index('state').range({ prefix: 'due', reverse: turn % 2 > 0, limit: 1 })) {
+            inside.put(key, 'done')
+            keys += key
+          }
+        }
+        return keys
+      })
+      assert.equal(taken, '1625341')
+    })
+
     check('a range warns if it meets a record again because it moved, and not for its other entries', async (db) => {
       const indexes = { due: { by: (day: number) => day }, both: { by: () => ['a', 'b'], multiEntry: true } }
       const loans = db.keyspace(place, { key: u64, value: u64, indexes })

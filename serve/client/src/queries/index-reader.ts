@@ -22,7 +22,7 @@ import type { TypedReader } from '../keyspace.ts'
 import { RemoteTransaction } from '../transaction.ts'
 import type { Entry, ReadBytes, ReadOptions } from '../types.ts'
 import { readOptionNames, readOptionsOf } from './listing.ts'
-import { withOwnWrites } from './own-writes.ts'
+import { orderOf, withOwnWrites } from './own-writes.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes } from './remote-indexes.ts'
 
 export class IndexReader<Key, Value> {
@@ -72,12 +72,15 @@ export class IndexReader<Key, Value> {
     const tx = raw instanceof RemoteTransaction ? raw : undefined
     const { gte, lt, reverse } = range
     const interval = { gte: gte && toLatin1(gte), lt: lt && toLatin1(lt), reverse }
-    const stored = this.#entries.scan({ ...readOptionsOf(options), ...range }, limit) as AsyncIterable<Entry<ReadBytes>>
+    const rest = tx && orderOf(tx, index).starts.restOf(range)
+    const storedRange = { ...readOptionsOf(options), ...(rest?.range ?? range) }
+    const stored = this.#entries.scan(storedRange, limit) as AsyncIterable<Entry<ReadBytes>>
     const check = new EntryCheck(index, !tx)
     let count = 0
     for await (const found of tx ? withOwnWrites(tx, interval, stored, index) : stored) {
       const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
-      const isOwn = tx?.writes.has(toLatin1(key))
+      const isOwn = tx?.writes.has(toLatin1(key)) === true
+      if (found.revision > 0) rest?.note(found.key, isOwn)
       const record = isOwn ? tx?.ownEntry(toLatin1(key)) : { ...found, key }
       if (record && check.admits(found.key, key, record.value)) {
         yield [found.key, this.#reader.decodeEntry(record)]

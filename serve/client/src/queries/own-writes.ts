@@ -28,7 +28,7 @@ export async function* withOwnWrites(
   for (; next; next = own.next().value) yield emptyEntry(next)
 }
 
-function orderOf(tx: RemoteTransaction, index: DeclaredIndex | undefined): WriteOrder<string> {
+export function orderOf(tx: RemoteTransaction, index: DeclaredIndex | undefined): WriteOrder<string> {
   const positionsOf = (name: string): string[] => {
     if (index === undefined) return [name]
     const record = tx.ownEntry(name)

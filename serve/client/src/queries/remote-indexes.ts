@@ -64,6 +64,8 @@ export class RemoteIndexes {
   readonly #found = new Set<string>()
   /** The preparations for writes, and for the reads of each index. */
   readonly #prepared = new Map<string, Promise<void>>()
+  /** The names that this client has dropped. If it declares one again, it wants that index rebuilt. */
+  readonly #ownDrops = new Set<string>()
   #mayReadAll = false
 
   constructor(declaration: Declaration) {
@@ -136,6 +138,7 @@ export class RemoteIndexes {
     if (mayChange && !isKnown) throw argumentErrors.no_such_index({ keyspace: keyspace.name, index: name })
     await this.#send({ action: 'drop', name })
     indexes.delete(name)
+    this.#ownDrops.add(name)
     this.#found.clear()
     this.#prepared.clear()
   }
@@ -146,7 +149,9 @@ export class RemoteIndexes {
     const { mayChange, shards } = description
     const isMissing = (index: DeclaredIndex): boolean => copiesOf(index, description).includes(undefined)
     const isNew = ({ id, identity }: DeclaredIndex): boolean =>
-      !this.#found.has(id) && !shards.some(({ dropped }) => dropped?.some((one) => matches(one, identity)))
+      !this.#found.has(id) &&
+      (this.#ownDrops.has(identity.name) ||
+        !shards.some(({ dropped }) => dropped?.some((one) => matches(one, identity))))
     const missing = needed.filter((index) => isMissing(index) && (mayRevive || isNew(index)))
     this.#mayReadAll = shards.length > 0
     if (mayChange && missing.length > 0) {

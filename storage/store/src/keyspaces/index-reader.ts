@@ -24,22 +24,34 @@ export interface Found {
   readonly key: Uint8Array
 }
 
+/** What a transaction's writes mean for one range. */
+export interface OwnWrites {
+  /** The entries of its puts, which are not stored yet, in the order of the range. */
+  readonly entries: Iterator<Found, undefined>
+  /** The part of the range whose stored entries must be read, and passed to `noteStored`. */
+  readonly storedRange: Range
+  noteStored(found: Found): void
+}
+
 /** Merges a transaction's own index entries into the stored ones, in range order. */
 class Merge {
-  readonly #own: Iterator<Found, undefined> | undefined
+  readonly storedRange: Range
+  readonly #own: OwnWrites | undefined
   readonly #direction: 1 | -1
   #next: Found | undefined
 
-  constructor(own: Iterator<Found, undefined> | undefined, range: Range) {
+  constructor(own: OwnWrites | undefined, range: Range) {
+    this.storedRange = own?.storedRange ?? range
     this.#own = own
     this.#direction = range.reverse === true ? -1 : 1
-    this.#next = own?.next().value
+    this.#next = own?.entries.next().value
   }
 
   /** Yields the transaction's entries that sort before `record`, and then `record`. Without one, yields the rest. */
   *upTo(record: RecordView | undefined): Generator<Found> {
     const stored = record && { entry: copyKey(record), key: keyOfEntry(record) }
-    for (; this.#next !== undefined; this.#next = this.#own?.next().value) {
+    if (stored !== undefined) this.#own?.noteStored(stored)
+    for (; this.#next !== undefined; this.#next = this.#own?.entries.next().value) {
       const order = stored === undefined ? -1 : this.#direction * compareKeys(this.#next.entry, stored.entry)
       if (order > 0) break
       if (order < 0) yield this.#next
@@ -68,8 +80,8 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return this.#entries(entryRange(options), limit)
   }
 
-  /** The entries of a transaction's puts, which are not stored yet, in the order of the range. */
-  protected ownEntries(_range: Range): Iterator<Found, undefined> | undefined {
+  /** Returns undefined outside a transaction, or if it has written nothing. */
+  protected ownWrites(_range: Range): OwnWrites | undefined {
     return undefined
   }
 
@@ -105,8 +117,9 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   *#found(range: Range): Iterable<Found> {
     const { engine, state } = this.reading
-    const merge = new Merge(this.ownEntries(range), range)
-    for (const record of engine.range(this.storeIndex.record.id, { ...range, at: state.at })) yield* merge.upTo(record)
+    const merge = new Merge(this.ownWrites(range), range)
+    for (const record of engine.range(this.storeIndex.record.id, { ...merge.storedRange, at: state.at }))
+      yield* merge.upTo(record)
     yield* merge.upTo(undefined)
   }
 
@@ -132,8 +145,8 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   async *#foundAsync(range: Range): AsyncIterable<Found> {
     const { engine, state } = this.reading
-    const merge = new Merge(this.ownEntries(range), range)
-    const stored = engine.rangeAsync(this.storeIndex.record.id, { ...range, at: state.at })
+    const merge = new Merge(this.ownWrites(range), range)
+    const stored = engine.rangeAsync(this.storeIndex.record.id, { ...merge.storedRange, at: state.at })
     for await (const record of stored) yield* merge.upTo(record)
     yield* merge.upTo(undefined)
   }

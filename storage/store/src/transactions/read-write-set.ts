@@ -332,15 +332,19 @@ export class ReadWriteSet {
 
   // ---- ordering
 
-  /** Iterates over the entries written so far in a keyspace, in the order of their keys or of an index. */
-  writesIn(keyspace: Keyspace, range: Range, index?: StoreIndex): Generator<Placed<number>, undefined> {
+  orderOf(keyspace: Keyspace, index?: StoreIndex): WriteOrder<number> {
     this.#sorted ??= { written: Array.from({ length: this.#count }, (_, entry) => entry), orders: new Map() }
     const { written, orders } = this.#sorted
     const id = index ?? keyspace
     const order = orders.get(id) ?? new WriteOrder(written, (entry) => this.#positionsOf(entry, keyspace, index))
     orders.set(id, order)
+    return order
+  }
+
+  /** Iterates over the entries written so far in a keyspace, in the order of their keys or of an index. */
+  writesIn(keyspace: Keyspace, range: Range, index?: StoreIndex): Generator<Placed<number>, undefined> {
     const { gt, gte, lt, lte, reverse } = range
-    return order.scan({
+    return this.orderOf(keyspace, index).scan({
       gte: gt ? `${toLatin1(gt)}\0` : gte && toLatin1(gte),
       lt: lte ? `${toLatin1(lte)}\0` : lt && toLatin1(lt),
       reverse,

@@ -2,7 +2,7 @@
 
 import { fromLatin1 } from '@orbitkv/bytes/portable'
 import type { Change, Keyspace, Range } from '@orbitkv/engine'
-import { EntryReader, type Found } from '../keyspaces/index-reader.ts'
+import { EntryReader, type Found, type OwnWrites } from '../keyspaces/index-reader.ts'
 import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
@@ -28,9 +28,19 @@ class TransactionIndex<Key, Value> extends EntryReader<Key, Value> {
     this.#keyspace = reading.keyspace.record.id
   }
 
-  protected override *ownEntries(range: Range): Generator<Found, undefined> {
+  protected override ownWrites(range: Range): OwnWrites | undefined {
     const { accessed } = this.#tx
-    if (accessed.writes === 0) return
+    if (accessed.writes === 0) return undefined
+    const rest = accessed.orderOf(this.#keyspace, this.storeIndex).starts.restOf(range)
+    const noteStored = ({ entry, key }: Found): void => {
+      const own = accessed.find(this.#keyspace, key, 0, key.length)
+      rest.note(entry, own >= 0 && accessed.written(own) !== undefined)
+    }
+    return { entries: this.#ownEntries(range), storedRange: rest.range, noteStored }
+  }
+
+  *#ownEntries(range: Range): Generator<Found, undefined> {
+    const { accessed } = this.#tx
     for (const [position, entry] of accessed.writesIn(this.#keyspace, range, this.storeIndex))
       yield { entry: fromLatin1(position), key: accessed.copyKey(entry) }
   }

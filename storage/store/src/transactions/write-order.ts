@@ -6,6 +6,8 @@
  * logarithmic time, and later writes do not disturb it.
  */
 
+import { RangeStarts } from './range-starts.ts'
+
 export interface Interval {
   readonly gte?: string | undefined
   readonly lt?: string | undefined
@@ -18,6 +20,7 @@ export type Placed<Key> = readonly [position: string, key: Key]
 type Tree<Key> = readonly [left: Tree<Key>, item: Placed<Key>, right: Tree<Key>, priority: number] | undefined
 
 export class WriteOrder<Key> {
+  readonly starts: RangeStarts = new RangeStarts()
   readonly #written: readonly Key[]
   readonly #positionsOf: (key: Key) => readonly string[]
   readonly #positions = new Map<Key, readonly string[]>()
