@@ -11,6 +11,7 @@ import { type Shard, unarchivedLogName } from '@orbitkv/shard'
 import { listSetOf, pickSet } from './catalog.ts'
 import { Lineage } from './lineage.ts'
 import { neededFrom, pathsOfBranches, usedFrom } from './prune.ts'
+import { ancestorsOf } from './slots.ts'
 import type { BackupTarget } from './target.ts'
 
 export interface RetentionRequest {
@@ -21,6 +22,8 @@ export interface RetentionRequest {
 export interface Retention {
   /** By directory. */
   readonly neededFrom: Readonly<Record<string, number>>
+  /** The ids of the stores that the target had. A store that is not among them may be in another target. */
+  readonly stores: readonly string[]
 }
 
 /** An answer is reused for a tenth of the retention period, and at most for this long. */
@@ -30,7 +33,10 @@ const lastAnswers = new WeakMap<BackupTarget, RetentionRequest & { readonly answ
 export function retentionIn(target: BackupTarget, { set, keepFrom }: RetentionRequest): Promise<Retention> {
   const last = lastAnswers.get(target)
   if (last?.set === set && last.keepFrom === keepFrom) return last.answer
-  const answer = pickSet(target, set).then(async (found) => ({ neededFrom: await neededFrom(target, found, keepFrom) }))
+  const answer = pickSet(target, set).then(async (found) => ({
+    neededFrom: await neededFrom(target, found, keepFrom),
+    stores: found.members.map(({ storeId }) => storeId),
+  }))
   lastAnswers.set(target, { set, keepFrom, answer })
   answer.catch(() => lastAnswers.delete(target))
   return answer
@@ -44,13 +50,19 @@ export async function keepFromOf(
 ): Promise<number> {
   const stepMs = Math.min(reuseMsMax, Math.ceil(keepMs / 10) || 1)
   const request = { set: member.set, keepFrom: Math.floor((clock.now() - keepMs) / stepMs) * stepMs }
-  // Shard 0 may be down, lack a target or run an earlier release. This worker then finds the answer, or the error, itself.
+  // Shard 0 may be down, have another target or run an earlier release. This worker then finds the answer, or the error.
   const reply = await router
     .call<Partial<Retention>>(0, unarchivedLogName(0), request, { idempotent: true })
     .catch(() => undefined)
-  const shared = reply?.value.neededFrom ?? (await retentionIn(target, request)).neededFrom
-  // This shard may have been recovered since that answer was found.
-  const lineage = new Lineage(target, await listSetOf(target.top, member))
+  const answered = reply?.value.stores?.includes(member.storeId) ? reply.value.neededFrom : undefined
+  const shared = answered ?? (await retentionIn(target, request)).neededFrom
+  // This shard, or one that descends from it, may have been recovered since that answer was found.
+  const slots = router.slots.toJSON()
+  const descendants = router.slots.shards.filter((shard) =>
+    [...ancestorsOf(shard, slots)].some(({ ancestor }) => ancestor === member.shard),
+  )
+  const lineage = new Lineage(target, await listSetOf(target.top, { ...member, slots }))
   const paths = await pathsOfBranches(lineage, member.shard, request.keepFrom)
+  for (const shard of descendants) paths.push(...(await pathsOfBranches(lineage, shard, request.keepFrom)))
   return usedFrom(paths, target.at(member.directory).where, shared[member.directory] ?? request.keepFrom)
 }
