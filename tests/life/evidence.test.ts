@@ -3,6 +3,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { clusterStatus, requestTransfer } from '@orbitkv/cluster'
+import { BackupTarget } from '@orbitkv/restore'
+import type { Clock } from '@orbitkv/runtime'
+import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { Bucket } from './bucket.ts'
 import type { Life } from './life.ts'
 import { rehearse } from './rehearsal.ts'
@@ -124,3 +127,18 @@ for (const [who, shape] of [
       await assertRestorable(life)
     }, shape))
 }
+
+test('a follower with another key ends the promise', (t) =>
+  withLife(
+    async (life) => {
+      const { primary: site, bucket } = life
+      const machine = site.machines.find((one) => one !== site.cluster.leaderOf(0))!
+      const options = { disk: new SimulatedDisk(), randomUint32: () => 1, key: new Uint8Array(32) }
+      const withKey = (clock: Clock) => new BackupTarget('s3://backups', bucket.connect(clock), { ...options, clock })
+      t.mock.method(site, 'backupTarget', withKey)
+      site.switchOff(machine)
+      site.switchOn(machine)
+      await assertNoticed(life, /the leader of shard 0 uses another backup key/)
+    },
+    { nodes: 3, replicas: 3, shards: 1 },
+  ))

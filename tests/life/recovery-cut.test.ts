@@ -98,3 +98,20 @@ test('the plan names a shard that starts from a replica, and so cannot be cut', 
     },
     { ...shape, shards: 3 },
   ))
+
+test('a node that cannot cut backups still restores them, and the plan says so', (t) =>
+  withLife(async (life) => {
+    await loseMajority(life, 1, 0)
+    const client = life.primary.connect()
+    const call = client.peers.call.bind(client.peers)
+    const callAsUnknown: typeof call = (peer, method, body) => call(peer, method.replace('backup-cut', 'unknown'), body)
+    t.mock.method(client.peers, 'call', callAsUnknown)
+    t.mock.method(life.primary, 'connect', () => client)
+    const plans = await recoverFromBackups(life, [0, 1])
+    assert.deepEqual(
+      plans.map(({ tornWith }) => tornWith),
+      [[1], [0]],
+    )
+    assert.match(plans[0].losses.join(), /cannot be cut together: .* runs an earlier release/)
+    assert.ok(await life.until(() => plans.every(({ id }) => life.primary.cluster.leaderOf(id) !== undefined)))
+  }, shape))
