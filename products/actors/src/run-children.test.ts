@@ -6,21 +6,31 @@ import { runsOf, TerminalError } from './api/index.ts'
 import { hang, job, runWorld } from './run-suite.ts'
 import { type Script, scripted, World } from './world-suite.ts'
 
-for (const reentrant of [false, true]) {
-  test(`a failed child that only takes steps leaves its parent unchanged until a retry, reentrant: ${reentrant}`, async (t) => {
-    const { world, type, script, start, runs, outcome, state } = await runWorld(t, { reentrant })
-    let isOpen = false
-    const pay = script((ctx) =>
-      ctx.step('pay', () => world.clock.sleep(100).then(() => isOpen || Promise.reject(new TerminalError('closed')))),
-    )
-    await start((ctx) => ++ctx.state.n && ctx.call(type, 'bank').run(pay))
-    assert.match(String(await outcome()), /closed/)
-    assert.deepEqual(await state(), { n: 0 })
-    isOpen = true
-    await runs().retry(job)
-    assert.deepEqual([await outcome(), await state()], [true, { n: 1 }])
+test('a failed child that only takes steps leaves its parent unchanged until a retry', async (t) => {
+  const { world, type, script, start, runs, outcome, state } = await runWorld(t)
+  let isOpen = false
+  const pay = script((ctx) =>
+    ctx.step('pay', () => world.clock.sleep(100).then(() => isOpen || Promise.reject(new TerminalError('closed')))),
+  )
+  await start((ctx) => ++ctx.state.n && ctx.call(type, 'bank').run(pay))
+  assert.match(String(await outcome()), /closed/)
+  assert.deepEqual(await state(), { n: 0 })
+  isOpen = true
+  await runs().retry(job)
+  assert.deepEqual([await outcome(), await state()], [true, { n: 1 }])
+})
+
+test('a reentrant parent commits, and lets other calls run while its child takes a step', async (t) => {
+  const { world, type, script, start, call, outcome } = await runWorld(t, { reentrant: true })
+  const pay = script((ctx) => ctx.step('pay', () => world.clock.sleep(200)))
+  await start(async (ctx) => {
+    ctx.state.n++
+    await ctx.call(type, 'bank').run(pay)
+    return ctx.state.n
   })
-}
+  const rival = call((ctx) => ++ctx.state.n)
+  assert.deepEqual([await outcome(), await rival], [2, 2])
+})
 
 test('nested calls of other actors wait for a parent that stays, but a child may call it back', async (t) => {
   const { world, type, script, start, call, outcome } = await runWorld(t)

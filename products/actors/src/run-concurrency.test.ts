@@ -88,6 +88,53 @@ test('concurrent steps see the keys of each other, and the later write stays', a
   assert.match(String(await outcome(0, 'fails')), /made changes and then failed/)
 })
 
+test('a replay gets what the method has read from the keys of a running step', async (t) => {
+  const { world, start, outcome, state } = await runWorld(t)
+  await start(async (ctx) => {
+    const items = [{ by: 'method' }]
+    const step = ctx.step('import', async () => {
+      ctx.keys.set('progress', 'half')
+      await world.clock.sleep(200)
+      ctx.keys.set('progress', 'all')
+      Object(ctx.state.value).unshift({ by: 'step' })
+    })
+    await ctx.sleep(100)
+    ctx.keys.set('own', 'own')
+    ctx.state.value = items
+    const [item] = items
+    const seen = [ctx.keys.get('progress'), ...ctx.keys.list().map(({ value }) => value)]
+    await step
+    await ctx.sleep(100)
+    item.by += ' twice'
+    return seen
+  })
+  assert.deepEqual(await outcome(), ['half', 'own', 'half'])
+  assert.deepEqual(await state(), { n: 0, value: [{ by: 'step' }, { by: 'method twice' }] })
+})
+
+for (const mishap of ['crash', 'failure']) {
+  test(`a write on which the method has built counts once after a ${mishap} of its running step`, async (t) => {
+    const { type, script } = scripted()
+    const world = new World(t)
+    const { actors, changeLeader } = await world.host([type])
+    const attempts = [mishap === 'crash' ? hang : () => world.clock.sleep(200).then(() => assert.fail()), () => {}]
+    const both = script(async (ctx) => {
+      const add = (n: number): void => ctx.keys.set('sum', (ctx.keys.get<number>('sum') ?? 0) + n)
+      const step = ctx.step('add', () => {
+        add(1)
+        return attempts.shift()!()
+      })
+      await Promise.all([step, ctx.sleep(100).then(() => add(10))])
+      return ctx.keys.get('sum')
+    })
+    await actors.get(type, 'a').run(script((ctx) => ctx.start('job', { method: 'run', args: [both] })))
+    await world.pass(150)
+    if (mishap === 'crash') changeLeader()
+    await world.pass(3000)
+    assert.equal((await runsOf(actors).find(job))?.result, 11)
+  })
+}
+
 test('a run reports the work that it does not await, and nothing else', async (t) => {
   const { world, start, outcome } = await runWorld(t)
   const branches: [Script, RegExp][] = [

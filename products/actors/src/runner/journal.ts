@@ -8,7 +8,7 @@
  * Invariants:
  * 1. The method sees only those outcomes of entries that are stored. Any other failure ends the turn, and the promise that the
  *    method awaits never settles, so that no `catch` or `finally` of its own runs.
- * 2. A checkpoint has the changes of the method or those of steps, never both, since a replay repeats only the first.
+ * 2. The changes of the method are recorded apart from those of steps, since a replay repeats only the first.
  * 3. A replay shows each outcome once, after the method has reached its entry. It reaches every recorded entry, and starts and writes nothing.
  *
  * docs/decisions/actors.md walks through a replay.
@@ -115,10 +115,9 @@ export class Journal {
     return this.#replay
   }
 
-  /** A run stays for a child if it awaits nothing else. A reentrant one does so only to keep its changes uncommitted. */
+  /** A run stays for a child if it awaits nothing else. A reentrant one has to let other calls run, so it never does. */
   get mayStay(): boolean {
-    if (this.#isAwaitingEntry || this.steps.running.size > 0) return false
-    return !this.#turn.isReentrant || this.#turn.isStateChanged || this.#turn.effects.has(() => true)
+    return !this.#turn.isReentrant && !this.#isAwaitingEntry && this.steps.running.size === 0
   }
 
   /** The errors of the entries and calls whose promises the method has never used. */
@@ -344,7 +343,7 @@ export class Journal {
       return this.#end(this.#ending)
     }
     if (steps.running.size > 0) {
-      if (this.#news === 'stretch' && !areTied) return this.#checkpoint()
+      if (this.#news === 'stretch' && !areTied) return steps.areRead ? this.#deferStretch() : this.#checkpoint()
       const resumptions = this.#stepResumptions.splice(0)
       for (const resume of resumptions) resume()
       if (resumptions.length > 0) return undefined
@@ -440,7 +439,7 @@ export class Journal {
     const isWaiting =
       steps.running.size > 0 ? [...steps.running].every(({ waits }) => waits > 0) : calls.inFlight + this.#waits > 0
     // Another call's change would conflict with uncommitted keys.
-    const needsLock = calls.stays > 0 || (steps.running.size > 0 && turn.effects.keys.size > 0)
+    const needsLock = steps.running.size > 0 && turn.effects.keys.size > 0
     return mayUnlock && isWaiting && !needsLock ? turn.unlockFor(this.#untilWoken()) : this.#untilWoken()
   }
 
@@ -465,6 +464,13 @@ export class Journal {
     return new Promise((resolve) => {
       this.#wake = resolve
     })
+  }
+
+  /** A stretch that has read the key of a running step commits with that step, which may still fail or run again. */
+  #deferStretch(): undefined {
+    if (this.#isAwaitingEntry) this.#turn.recording.add({ kind: 'await' })
+    this.#state!.recordEarly()
+    this.#news = 'due'
   }
 
   async #checkpoint(): Promise<void> {

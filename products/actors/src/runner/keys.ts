@@ -37,25 +37,31 @@ export class Keys implements KeyReader {
   }
 
   list<Value>(options: KeyListOptions = {}): { key: string; value: Value }[] {
-    const entries = this.#entries(keyRangeOf(options))
+    const entries = listChanged(this.#source, this.#id, keyRangeOf(options), this.#changes)
     if (entries.length > listedMax) {
       throw actorErrors.too_large({ what: 'a listing of keys without a limit', max: listedMax, unit: 'keys' })
     }
     return entries.map(([key, text]) => ({ key, value: decodeStored(text) as Value }))
   }
+}
 
-  #entries(range: KeyRange): KeyEntry[] {
-    const { prefix, after, reverse, limit } = range
-    const compare = (a: string, b: string): number => (reverse ? -1 : 1) * Buffer.from(a).compare(Buffer.from(b))
-    const changed = [...(this.#changes ?? [])].filter(
-      ([key]) => key.startsWith(prefix) && (after === undefined || compare(key, after) > 0),
-    )
-    if (changed.length === 0) return this.#source.listKeys(this.#id, range)
-    const deletions = changed.filter(([, text]) => text === '').length
-    const stored = this.#source.listKeys(this.#id, { ...range, limit: limit + deletions })
-    return [...new Map([...stored, ...changed])]
-      .filter(([, text]) => text !== '')
-      .sort(([a], [b]) => compare(a, b))
-      .slice(0, limit)
-  }
+/** Lists the keys of `source` with the changes laid over them. */
+export function listChanged(
+  source: KeySource,
+  id: string,
+  range: KeyRange,
+  changes?: ReadonlyMap<string, string>,
+): KeyEntry[] {
+  const { prefix, after, reverse, limit } = range
+  const compare = (a: string, b: string): number => (reverse ? -1 : 1) * Buffer.from(a).compare(Buffer.from(b))
+  const changed = [...(changes ?? [])].filter(
+    ([key]) => key.startsWith(prefix) && (after === undefined || compare(key, after) > 0),
+  )
+  if (changed.length === 0) return source.listKeys(id, range)
+  const deletions = changed.filter(([, text]) => text === '').length
+  const stored = source.listKeys(id, { ...range, limit: limit + deletions })
+  return [...new Map([...stored, ...changed])]
+    .filter(([, text]) => text !== '')
+    .sort(([a], [b]) => compare(a, b))
+    .slice(0, limit)
 }

@@ -21,8 +21,6 @@ export class NestedCalls {
   readonly replies: (() => void)[] = []
   readonly unsent = new Map<number, PendingCall>()
   inFlight = 0
-  /** How many of the calls in flight have become children, for which the run stays. */
-  stays = 0
   /** The number of calls in the journal. */
   count = 0
   readonly #turn: RunnerTurn
@@ -118,9 +116,7 @@ export class NestedCalls {
 
   async #stay(message: NestedCall): Promise<string> {
     if (this.#turn.isEnded || !this.#turn.journal.mayStay) return runMarker
-    this.stays++
-    this.#onReply()
-    return this.#turn.host.call({ ...message, stays: true }).finally(() => this.stays--)
+    return this.#turn.host.call({ ...message, stays: true })
   }
 
   /** Fails the turn and returns false if a call could take effect a second time. A call in the journal keeps its arguments. */

@@ -43,6 +43,10 @@ export class PendingEffects {
     return this.#effects.some(({ step }) => isSelected(step))
   }
 
+  keysOf(isSelected: Selection): Map<string, string> {
+    return new Map(this.#effects.flatMap(({ list, item, step }) => (list === 'keys' && isSelected(step) ? [item] : [])))
+  }
+
   /** The steps that made the latest changes to the matching keys. */
   writersOf(matches: (key: string) => boolean): RunningStep[] {
     const writers = new Map<string, RunningStep | undefined>()

@@ -19,9 +19,11 @@ export class RunState {
   /** The number of outcomes that the method has seen. */
   shownCount = 0
   readonly #turn: RunnerTurn
-  /** The last committed state. `#by` says whether the method or its steps have changed it since. */
+  /** The last recorded state. `#by` says whether the method or its steps have changed it since. */
   #snapshot: Snapshot | undefined
   #by: EditsObservation['by'] = 'method'
+  /** Whether the last recorded state has yet to commit. */
+  #isAhead = false
   /** In a replay: a copy of the last recorded state, once one is needed, and the edits that it lacks. */
   #copy: unknown
   #edits: Edit[] = []
@@ -48,9 +50,19 @@ export class RunState {
     this.#checkGiven([])
   }
 
+  /** Records the method's changes if steps go on before those commit. */
+  recordEarly(): void {
+    const { isStateChanged, loaded, stateText } = this.#turn
+    this.record(isStateChanged, [], { ...loaded, text: stateText })
+    this.#isAhead = isStateChanged
+    this.beforeSteps()
+  }
+
   /** Records the state that the run is committing. */
-  record(isChanged: boolean, ended: RunningSteps['ended']): void {
-    const { recording, loaded, state } = this.#turn
+  record(isChanged: boolean, ended: RunningSteps['ended'], loaded: StoredState = this.#turn.loaded): void {
+    const { recording, state } = this.#turn
+    isChanged ||= this.#isAhead
+    this.#isAhead = false
     const snapshot = this.#snapshot
     const by = this.#by
     const parts = partsOf(state)

@@ -38,8 +38,8 @@ export interface RunningStep extends StepStart {
   hasChanged: boolean
   /** Whether it may have made or seen a change that cannot commit on its own. */
   isTied: boolean
-  /** Who has read a key that it has not committed. */
-  readBy?: 'method' | 'step'
+  /** Whether the method or another step has read a key that it has not committed. */
+  isRead?: boolean
 }
 
 export interface EndedStep {
@@ -81,11 +81,16 @@ export class RunningSteps {
     return Math.min(...Array.from(this.running, ({ deadline }) => deadline))
   }
 
+  /** Whether other code has read a key that a running step may still take back. */
+  get areRead(): boolean {
+    return [...this.running].some(({ isRead }) => isRead)
+  }
+
   /** Whether the ended steps must wait for the running ones. `ownState` says that any change to the state is theirs. */
   areTied(ownState: boolean): boolean {
     if (this.running.size === 0) return false
     if (this.ended.some(spoils)) return true
-    return ownState && ([...this.running].some(({ readBy }) => readBy === 'step') || this.#turn.isStateChanged)
+    return ownState && (this.areRead || this.#turn.isStateChanged)
   }
 
   /**
@@ -104,8 +109,7 @@ export class RunningSteps {
     const open = this.ended.filter(({ step, isStored }) => !isStored || step.isTied)
     const last = this.running.size === 0 && open.length === 1 ? open[0].step : undefined
     // The end of the turn takes back the changes of the only step, but would hold up nested calls until its next attempt.
-    if (last && !last.readBy && (last.isTied || last.hasChanged || !this.#turn.journal.calls.isBusy))
-      return open[0].failure
+    if (last && (last.isTied || last.hasChanged || !this.#turn.journal.calls.isBusy)) return open[0].failure
     const { step, failure } = this.ended.find(spoils) ?? {}
     if (!step || !failure || [...this.running].some(({ isOnce }) => isOnce)) return undefined
     const { actor } = this.#turn.details
@@ -168,11 +172,9 @@ export class RunningSteps {
     const reader = this.current
     for (const writer of writers) {
       if (writer === reader || !(this.running.has(writer) || writer.isTied)) continue
-      if (reader === undefined) writer.readBy ??= 'method'
-      else {
-        writer.readBy = 'step'
-        writer.isTied = reader.isTied = true
-      }
+      writer.isRead = writer.isTied = true
+      // Any step may see what the method makes of the key.
+      for (const step of reader === undefined ? this.running : [reader]) step.isTied = true
     }
   }
 
@@ -260,5 +262,5 @@ export class RunningSteps {
 
 /** Whether the step has failed after a change that cannot be taken back alone. */
 function spoils({ step, failure }: EndedStep): boolean {
-  return failure !== undefined && (step.hasChanged || step.readBy !== undefined)
+  return failure !== undefined && (step.hasChanged || step.isRead === true)
 }

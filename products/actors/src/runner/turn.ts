@@ -34,7 +34,7 @@ import { labelOf } from '../protocol.ts'
 import { assertAuthorized } from './authorize.ts'
 import { Context } from './context.ts'
 import { Journal } from './journal.ts'
-import { Keys } from './keys.ts'
+import { Keys, listChanged } from './keys.ts'
 import type { LocalInstance } from './local-instance.ts'
 import { createsActor, PendingEffects, type Selection } from './pending-effects.ts'
 import { Recording } from './recording.ts'
@@ -133,9 +133,9 @@ export class RunnerTurn implements KeySource {
   /** The uncommitted keys, of which the caller reads those that match. */
   changedKeys(isRead: (key: string) => boolean): ReadonlyMap<string, string> | undefined {
     this.assertRunning()
-    const keys = this.#effects?.keys
+    const keys = this.#isBesideSteps ? this.#effects?.keysOf((step) => !step) : this.#effects?.keys
     const steps = this.#journal?.steps
-    if (keys?.size && steps?.running.size && !steps.alone) steps.onKeysRead(this.#effects!.writersOf(isRead))
+    if (this.#effects && steps?.running.size && !steps.alone) steps.onKeysRead(this.#effects.writersOf(isRead))
     return this.#committingKeys?.length ? new Map([...this.#committingKeys, ...(keys ?? [])]) : keys
   }
 
@@ -204,12 +204,14 @@ export class RunnerTurn implements KeySource {
   }
 
   getKey(id: string, key: string): string {
-    return this.observe(`key ${key}`, () => this.host.getKey(id, key))
+    return this.observe(`key ${key}`, () => this.#keysOfSteps?.get(key) ?? this.host.getKey(id, key))
   }
 
   listKeys(id: string, range: KeyRange): KeyEntry[] {
     const { prefix, after = '', reverse, limit } = range
-    return this.observe(`keys ${limit} ${reverse} ${prefix}\0${after}`, () => this.host.listKeys(id, range))
+    return this.observe(`keys ${limit} ${reverse} ${prefix}\0${after}`, () =>
+      listChanged(this.host, id, range, this.#keysOfSteps),
+    )
   }
 
   now(): number {
@@ -314,6 +316,16 @@ export class RunnerTurn implements KeySource {
     // Avoid an unhandled rejection, which would end the process, if the method does not await a nested call that fails.
     result.catch(() => {})
     return result
+  }
+
+  /** Whether the running code is the method's own, while steps have yet to end. */
+  get #isBesideSteps(): boolean {
+    return this.#journal !== undefined && this.#journal.steps.running.size > 0 && this.step === undefined
+  }
+
+  /** A replay does not repeat the writes of steps, so the method's reads of them are recorded like those of stored keys. */
+  get #keysOfSteps(): ReadonlyMap<string, string> | undefined {
+    return this.#isBesideSteps ? this.#effects?.keysOf((step) => step !== undefined) : undefined
   }
 
   get #endedError(): Error {
