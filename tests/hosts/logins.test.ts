@@ -15,18 +15,24 @@ import { WebSocket } from 'ws'
 import { eventually } from '../support/wait.ts'
 import { clientOf, listen } from './application.ts'
 
-async function application(t: TestContext) {
-  const sessions = new Map(Object.entries({ s1: 'ann', server: 'server' }))
+async function application(t: TestContext, timeout = 30_000) {
+  const sessions = new Map(Object.entries({ s1: 'ann', s3: 'li', server: 'server' }))
   const Inbox = defineActor({
     name: 'inbox',
+    timeout,
     state: () => ({}),
     authenticate({ credentials, request }) {
       const user = credentials ? sessions.get(credentials) : (request?.headers.get('x-user') ?? 'guest')
       if (user === 'outage') throw new Error('fetch failed')
+      if (user === 'slow') return new Promise<string>(() => sessions.set('s1', 'ann'))
       return user ?? assert.fail('signed out')
     },
     onConnect: (ctx) => assert.notEqual(ctx.caller, 'guest', 'no guests'),
-    methods: { who: (ctx) => ctx.caller, deliver: (ctx, mail: string) => ctx.emit(mail) },
+    methods: {
+      who: (ctx) => ctx.caller,
+      online: (ctx) => ctx.connections().map(({ caller }) => caller),
+      deliver: (ctx, mail: string) => ctx.emit(mail),
+    },
   })
   const actors = await testActors({ actors: [Inbox] })
   const clock = new SimulatedClock()
@@ -38,6 +44,7 @@ async function application(t: TestContext) {
     const user = sessions.get(incoming.headers.cookie ?? '')
     if (user === 'banned') return response.writeHead(401).end()
     incoming.headers['x-user'] = user
+    if (user === 'li') incoming.headers['x-address'] = '北京\n中国'
     return handlers[0].node(incoming, response)
   })
   for (const { upgrade } of handlers) server.on('upgrade', upgrade)
@@ -53,12 +60,12 @@ async function application(t: TestContext) {
       await clock.advanceAwaiting(1000)
     }
   }
-  return { sessions, actors, url, deliver, passMinute }
+  return { sessions, actors, server, url, deliver, passMinute }
 }
 
 test('authenticate sees a header as the middleware has left it', async (t) => {
   const { url } = await application(t)
-  for (const [cookie, result] of Object.entries({ s1: 'ann', none: 'guest' })) {
+  for (const [cookie, result] of Object.entries({ s1: 'ann', s3: 'li', none: 'guest' })) {
     const headers = { cookie, 'x-user': 'bob' }
     const reply = await fetch(`${url}/v1/actors/inbox/a/who`, { method: 'POST', headers, body: '{}' })
     assert.deepEqual(await reply.json(), { result })
@@ -91,6 +98,37 @@ for (const place of ['embedded', 'client']) {
   }
 }
 
+for (const [what, timeout] of Object.entries({ authenticate: 1000, 'its request': 30_000 })) {
+  test(`a subscription outlasts a timeout of ${what}`, async (t) => {
+    const { sessions, actors, deliver } = await application(t, timeout)
+    const stream = actors.subscribe('inbox', 'a', { credentials: 's1' })
+    await stream.ready
+    const first = stream.next().then(({ value }) => value?.name, String)
+    sessions.set('s1', 'slow')
+    await actors.advance(15_000)
+    await deliver('first')
+    await eventually(() => sessions.get('s1') === 'ann')
+    // A longer advance skips ahead without running timeouts.
+    for (let ms = 0; ms < timeout + 5000; ms += 5000) await actors.advance(5000)
+    assert.equal(await first, 'first')
+  })
+}
+
+test('a connection whose user has logged out is opened anew as the caller that it has become', async (t) => {
+  const { sessions, actors, url, deliver } = await application(t)
+  const connection = actorsOf(clientOf(t, url)).connect('inbox', 'a', { credentials: 's1' })
+  const online = async () => String(await actors.call('inbox', 'a', 'online', [], { credentials: 'server' }))
+  await connection.ready
+  await actors.advance(15_000)
+  await deliver('first')
+  await connection.next()
+  assert.equal(await online(), 'ann')
+  sessions.set('s1', 'anonymous')
+  await actors.advance(15_000)
+  await deliver('second')
+  assert.deepEqual([(await connection.next()).value?.name, await online()], ['second', 'anonymous'])
+})
+
 test('a WebSocket passes the middleware again each minute, and takes its new headers or its refusal', async (t) => {
   const { sessions, actors, url, deliver, passMinute } = await application(t)
   const socket = new WebSocket(`${url}/v1/connect`, subprotocol, { headers: { cookie: 's1', 'x-user': 'bob' } })
@@ -120,6 +158,23 @@ test('an HTTP subscription with a cookie ends after a minute, with an error that
   const reply = await fetch(`${url}/v1/actors/inbox/a/events`, { headers: { cookie: 's1' } })
   await passMinute()
   assert.match(await reply.text(), /http.unavailable/)
+})
+
+test('an HTTP connection that nobody reads is renewed after that minute, and misses no event', async (t) => {
+  const { actors, server, url, deliver, passMinute } = await application(t)
+  server.prependListener('request', ({ headers }) => (headers.cookie = 's1'))
+  const statuses: string[] = []
+  const connection = actorsOf(clientOf(t, url, { transport: 'http', attemptTimeout: 120_000 })).connect('inbox', 'a', {
+    onStatus: (status) => statuses.push(status),
+  })
+  await connection.ready
+  await deliver('first')
+  await Promise.all([once(server, 'request'), passMinute()])
+  await deliver('second')
+  for (const name of ['first', 'second']) assert.equal((await connection.next()).value?.name, name)
+  await actors.advance(5000)
+  assert.deepEqual(await actors.call('inbox', 'a', 'online', [], { credentials: 'server' }), ['ann'])
+  assert.deepEqual(statuses, ['connected'])
 })
 
 test('a request that offers another protocol reaches the application with its body', async (t) => {

@@ -2,7 +2,7 @@
  * Subscriptions to an actor's events. They can start at any position, survive leader changes, and hold a connection.
  */
 
-import { second } from '@orbitkv/base'
+import { hasCode, second } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
 import { decodeValue } from './api/json.ts'
 import { checkPosition } from './api/reference.ts'
@@ -23,6 +23,7 @@ import { callActor } from './runtime/environment.ts'
 const progressMs = second
 /** How often a subscriber is authenticated again. The shard may remember each result for 5 s more. */
 const readmitMs = 10 * second
+const timeouts = ['actors.deadline_exceeded', 'routing.timeout']
 
 export type Steps = AsyncIterableIterator<EventStep>
 
@@ -122,7 +123,8 @@ class Follower implements Steps, PageReader {
         this.identity = { ...this.identity, caller }
         return
       } catch (error) {
-        if (!isOutage(error)) throw error
+        const isUndecided = isOutage(error) || timeouts.includes(Object(error).code)
+        if (!isUndecided || hasCode(error, 'actors.not_connected')) throw error
         await this.#feed.idle()
       }
     }

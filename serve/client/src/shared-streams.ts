@@ -88,6 +88,8 @@ export class SharedStreams {
       for await (const event of this.#open(isPlain ? members[0].request : shared, lifetime.signal)) {
         lifetime.signal.throwIfAborted()
         hasEvents = true
+        // A handler ends a request that has to pass its login again. Members that nobody reads would not reconnect.
+        if (event.event === 'error' && event.data.includes('"the connection is closed"')) return this.#move([members])
         if (event.event === 'part') {
           const [index, part] = JSON.parse(event.data)
           this.#receive(members[index], part)
@@ -160,16 +162,19 @@ export class SharedStreams {
   #scheduleMerge(): void {
     this.#mergeTimer ??= clock.after(mergeDelayMs, () => {
       const carriers = [...this.#carriers.keys()].filter(isMergeable)
-      const members = carriers.flat()
       this.#mergeTimer = undefined
-      if (carriers.length < 2 && !members.some(hasLeft)) return
-      for (const carrier of carriers) this.#close(carrier)
-      for (const member of members) {
-        if (!hasLeft(member)) member.state = 'moving'
-        for (const event of member.held.splice(0)) member.unreadChars -= charsOf(event)
-      }
-      this.#start(members)
+      if (carriers.length > 1 || carriers.flat().some(hasLeft)) this.#move(carriers)
     })
+  }
+
+  #move(carriers: Member[][]): void {
+    const members = carriers.flat()
+    for (const carrier of carriers) this.#close(carrier)
+    for (const member of members) {
+      if (!hasLeft(member)) member.state = 'moving'
+      for (const event of member.held.splice(0)) member.unreadChars -= charsOf(event)
+    }
+    this.#start(members)
   }
 
   #close(members: Member[]): void {

@@ -108,6 +108,20 @@ export class Connections {
   }
 
   /**
+   * Ends a connection whose client has become another caller, since the actor would go on sending it the first one's events. Without
+   * `callerId`, two objects may differ only in something like an expiry time, so they count as one caller.
+   */
+  async assertCaller(actor: ActorName, id: string, caller = ''): Promise<void> {
+    const { shard, records, registry } = this.#environment
+    const type = registry.get(actor.type)
+    const stored = await loadAndRun(shard, () => records.get('connections', new ActorAddress(actor).key(id)))
+    if (stored === undefined || type.identify(stored.text) === type.identify(caller)) return
+    if (type.manifest.callerId === undefined && stored.text.startsWith('{') && caller.startsWith('{')) return
+    this.dismiss(actor, id)
+    throw actorErrors.not_connected({ actor: labelOf(actor) })
+  }
+
+  /**
    * Creates the connection and runs `onConnect`, or takes over an existing connection. Rejects if `onConnect` fails.
    */
   async connect(request: ConnectionRequest, caller: string | undefined): Promise<ConnectReply> {

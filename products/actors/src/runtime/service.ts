@@ -357,6 +357,7 @@ export class ActorService implements Service<ActorRequest> {
     const type = this.#environment.registry.get(request.type)
     const isSame = caller === undefined || type.identify(caller) === type.identify(request.admittedAs!)
     if (!isSame && type.hasHook('onConnect')) await this.#connections.admitSubscriber(request, caller)
+    if (request.connection !== undefined) await this.#connections.assertCaller(request, request.connection, caller)
     return { after: 0, events: [], caller }
   }
 

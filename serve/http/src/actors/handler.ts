@@ -215,9 +215,15 @@ function textsOf(headers: IncomingHttpHeaders): IncomingHttpHeaders {
   const texts: IncomingHttpHeaders = {}
   for (const [name, value] of Object.entries(headers)) {
     if (value === undefined || value === null) delete texts[name.toLowerCase()]
-    else if (name[0] !== ':') texts[name.toLowerCase()] = String(value)
+    else if (name[0] !== ':') texts[name.toLowerCase()] = headerValueOf(String(value))
   }
   return texts
+}
+
+/** `Headers` refuses line breaks and characters beyond Latin-1, so those become spaces and the bytes of UTF-8. */
+function headerValueOf(text: string): string {
+  if (!/[\0\r\n\u0100-\uffff]/.test(text)) return text
+  return Buffer.from(text.replace(/[\0\r\n]/g, ' ')).toString('latin1')
 }
 
 function routesOf(gateway: ActorGateway, types: readonly string[], statuses?: Statuses): Route[] {
