@@ -136,6 +136,49 @@ for (const [what, change] of Object.entries({
   })
 }
 
+test('close fails if the directory of its last writes is gone, whether or not the store has noticed', {
+  skip,
+}, async () => {
+  for (const hasNoticed of [false, true]) {
+    const store = await open(newPath(), { ...options, backend: 'mmap', durability: 'none' })
+    await store.put('key', value)
+    fs.rmSync(store.path, { recursive: true })
+    if (hasNoticed) assert.notDeepEqual((await store.verify()).faults, [])
+    await assert.rejects(store.close(), { code: 'disk.not_found' })
+    assert.equal(fs.existsSync(store.path), false)
+  }
+})
+
+test('an idle store goes on once its directory has been moved back', { skip }, async () => {
+  const path = newPath()
+  const store = await open(path, { ...options, backend: 'mmap' })
+  fs.renameSync(path, `${path}.moved`)
+  await store.verify()
+  assert.equal(store.health.status, 'failed')
+  fs.renameSync(`${path}.moved`, path)
+  await store.put('key', value)
+  for (let tries = 0; tries < 3000 && store.health.reason !== ''; tries++) await sleep(20)
+  assert.equal(store.health.status, 'ok')
+  await store.close()
+  await assertHolds(path, ['key'], 'moved back')
+})
+
+test('a compaction that is not yet committed takes the place of its removed inputs', { skip }, async () => {
+  const path = newPath()
+  const sizes = { historyMs: 0, garbageBytesMin: MiB, garbagePercentMax: 5, checkpointBytes: 8 * MiB }
+  const loader = await open(path, { ...options, ...sizes, backend: 'mmap', durability: 'none', compaction: false })
+  const keys = Array.from({ length: 2000 }, (_, index) => `key ${index}`)
+  for (const key of [...keys, ...keys.slice(0, 300).filter((_, index) => index % 2 === 0)]) await loader.put(key, value)
+  await loader.close()
+  const store = await open(path, { ...options, ...sizes })
+  for (let tries = 0; tries < 30_000 && !store.stats().details.pendingCompactionBytes; tries++) await sleep(2)
+  assert.notEqual(store.stats().details.pendingCompactionBytes, 0)
+  for (const name of filesOf(path)) if (name.endsWith('.log')) fs.rmSync(join(path, name))
+  await store.close()
+  assert.match(store.health.reason, /has put everything back/)
+  await assertHolds(path, keys, 'compacted')
+})
+
 for (const place of ['indexOf', 'lastIndexOf'] as const) {
   test(`other keys still expire after damage to ${place === 'indexOf' ? 'an entry of the expiry index' : 'an expiring key'}`, async () => {
     const path = newPath()

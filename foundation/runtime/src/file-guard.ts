@@ -6,10 +6,11 @@
  * 1. While nothing is lost, the guard writes nothing, and looks files up off the event loop, one at a time for each thread.
  * 2. A look-up off the loop may race with the store's own changes. So a file counts as lost only if, within one turn, it is
  *    gone, the store still needs it, and the store is not changing it.
+ * 3. The loss of the whole directory is only reported. The store's own writes fail then, including those of `close`.
  */
 
 import fs from 'node:fs'
-import { messageOf, OrbitError } from '@orbitkv/base'
+import { hasCode, messageOf, OrbitError } from '@orbitkv/base'
 import { realClock } from './clock.ts'
 import type { Disk } from './disk.ts'
 import { isErrno } from './disk-failure.ts'
@@ -56,8 +57,6 @@ async function runRound(): Promise<void> {
 }
 
 export class FileGuard {
-  /** The cause and the remedy, once a file is lost. */
-  problem: string | undefined
   readonly #disk: Disk
   readonly #store: GuardedStore
   readonly #assertInPlace: () => void
@@ -67,6 +66,8 @@ export class FileGuard {
   readonly #lost = new Map<string, LostFile>()
   /** Stopping may have made lost files unnecessary. */
   #lastNeeded: ReadonlySet<string> | undefined
+  #fileProblem: string | undefined
+  #directoryProblem: string | undefined
   #changes = 0
   #saving: Promise<void> = Promise.resolve()
 
@@ -80,8 +81,14 @@ export class FileGuard {
     if (!isScheduled) scheduleRound(0)
   }
 
+  /** The cause and the remedy, once a file is lost. */
+  get problem(): string | undefined {
+    return this.#fileProblem ?? this.#directoryProblem
+  }
+
   /** The files that are lost and have not been put back. */
   get missing(): string[] {
+    if (this.#directoryProblem !== undefined) return this.#needed().map(({ path }) => path)
     return [...this.#lost.values()]
       .filter(({ isSaved, path }) => !isSaved && this.#lastNeeded?.has(path) !== false)
       .map(({ path }) => path)
@@ -113,13 +120,15 @@ export class FileGuard {
     for (const path of this.#seen.keys()) if (!paths.has(path)) this.#seen.delete(path)
     const suspects = new Set<string>()
     for (const file of files) if (!(await this.#isUnchanged(file))) suspects.add(file.path)
-    if (suspects.size > 0 || this.#lost.size > 0) void this.check(suspects)
+    if (suspects.size > 0 || this.problem !== undefined) void this.check(suspects)
     return files.length
   }
 
   /** Looks files up on the event loop. If any is lost, it returns a promise for the attempt to put them back. */
   check(only?: ReadonlySet<string>): Promise<void> | undefined {
     if (!guards.has(this)) return undefined
+    if (this.#lost.size === 0) this.#directoryProblem = this.#findDirectoryLoss()
+    if (this.#directoryProblem !== undefined) return undefined
     const found = this.#needed().flatMap((file) => (only?.has(file.path) === false ? [] : (this.#findLoss(file) ?? [])))
     // A library may have removed one itself meanwhile.
     const needed = new Set(found.length === 0 ? [] : this.#needed().map(({ path }) => path))
@@ -128,9 +137,9 @@ export class FileGuard {
       else file.close()
     }
     if (this.#lost.size === 0) return undefined
-    if (this.problem === undefined) {
+    if (this.#fileProblem === undefined) {
       const cause = this.#cause()
-      this.problem = cause.message
+      this.#fileProblem = cause.message
       // If the last writes fail, the earlier ones are still worth saving.
       this.#saving = this.#store.stopWrites(cause).catch(() => {})
     }
@@ -166,6 +175,17 @@ export class FileGuard {
       return true
     } catch {
       return false
+    }
+  }
+
+  #findDirectoryLoss(): string | undefined {
+    try {
+      this.#assertInPlace()
+      return undefined
+    } catch (error) {
+      // The store's own calls report any other failure.
+      if (!hasCode(error, 'disk.not_found')) return undefined
+      return `${messageOf(error).split(';')[0]}; it cannot be put back, so ${exportRemedy}`
     }
   }
 
@@ -216,7 +236,7 @@ export class FileGuard {
       missing === undefined
         ? `${allPutBack}, so restart it, and keep other programs out of its directory`
         : `${missing} cannot be put back (${failure}), so ${exportRemedy}`
-    this.problem = `${this.#cause().message}; ${remedy}`
+    this.#fileProblem = `${this.#cause().message}; ${remedy}`
   }
 }
 
