@@ -22,7 +22,12 @@ async function serve(t: TestContext, options: RunOptions, data = 'data') {
 
 test('a server names each lost file, and its remedy keeps the data', { skip: noPromtool }, async (t) => {
   const folder = temporaryFolder(t).path
-  const files = { 'backup.key': 'ab'.repeat(32), 'audit.log': '' }
+  const files = {
+    'backup.key': 'ab'.repeat(32),
+    'audit.log': '',
+    'orders.toml': '[instruments.X]\ntick = "1"\nlot = "1"\n',
+    'actors.mjs': `export * from '${new URL('../ageing/actors.ts', import.meta.url)}'`,
+  }
   const writeFiles = (): void => {
     for (const [name, text] of Object.entries(files)) fs.writeFileSync(join(folder, name), text)
   }
@@ -32,11 +37,16 @@ test('a server names each lost file, and its remedy keeps the data', { skip: noP
     ORBIT_BACKUP_TARGET: 'backups',
     ORBIT_BACKUP_KEY_FILE: 'backup.key',
     ORBIT_ACCESS_AUDIT_FILE: 'audit.log',
+    ORBIT_ORDERS_FILE: 'orders.toml',
+    ORBIT_ORDERS_PORT: '0',
+    ORBIT_ACTORS_MODULE: 'actors.mjs',
   }
   const first = await serve(t, { folder, env })
   await first.redis.hset('order', 'state', 'paid')
   for (const file of fs.globSync(`${folder}/{*.{key,log},data/**/*.{log,json}}`)) fs.rmSync(file)
   await first.run.says(/restore backup\.key_file/, 'stderr')
+  for (const name of ['orders.toml', 'actors.mjs']) fs.rmSync(join(folder, name))
+  for (const text of [/restore orders\.file/, /restore actors\.module/]) await first.run.says(text, 'stderr')
   await first.run.says(/was removed, moved or replaced.*restart it/, 'stderr')
   await eventually(() => fs.globSync(`${folder}/data/**/*.{log,json}`).length >= 5)
   await assert.rejects(first.redis.set('refused', ''))

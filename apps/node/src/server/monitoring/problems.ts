@@ -89,10 +89,13 @@ export function logProblems({ clock, logger }: { clock: Clock; logger: Logger },
   let before: NodeProblem[] = []
   const check = (): void => {
     const problems = find()
-    // The text about a lost file gains its remedy once the store has tried to put the file back.
+    // The text about a lost file gains its remedy once the store has tried to put the file back, and that about a
+    // restart gains each further cause.
     const isNews = (problem: NodeProblem): boolean =>
       !before.some(
-        ({ kind, text }) => kind === problem.kind && (text === problem.text || !problem.text.includes(lostWhileOpen)),
+        ({ kind, text }) =>
+          kind === problem.kind &&
+          (text === problem.text || (kind !== 'cannot-restart' && !problem.text.includes(lostWhileOpen))),
       )
     for (const { kind, text } of problems.filter(isNews))
       logger.tell('warn', 'this server has a problem', { kind, problem: text })
