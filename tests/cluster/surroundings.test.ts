@@ -17,6 +17,7 @@ import { Redis } from 'ioredis'
 import { assertFires, highest, noPromtool, scrape } from '../monitoring/prometheus.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { orbit, preferThisProcess } from '../support/orbit.ts'
+import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd, secret, TestCluster, type TestNode } from './harness.ts'
 
@@ -53,32 +54,34 @@ test('the surroundings of a cluster change', { skip }, async (t) => {
     for (const use of ['peer', 'client']) issue(use)
   }
   writeFiles()
+  const [plainUrl, secureUrl] = [`http://localhost:${await freePort()}`, `https://localhost:${await freePort()}`]
   const etcdTls = [
+    `--listen-client-urls=${plainUrl},${secureUrl}`,
     `--cert-file=${admin.certificateFile}`,
     `--key-file=${admin.keyFile}`,
     `--trusted-ca-file=${authority.certificateFile}`,
   ]
   const cluster = new TestCluster(t, {
     size: 1,
-    etcd: { scheme: 'https', host: 'localhost', args: [...etcdTls, '--client-cert-auth', '--bcrypt-cost=4'] },
+    etcd: { args: [...etcdTls, '--client-cert-auth', '--bcrypt-cost=4'] },
     args: ['--config', at('orbit.toml')],
     env: {
       ...tlsEnv('TLS', 'peer'),
-      ...tlsEnv('COORDINATOR', 'client'),
-      ORBIT_CLUSTER_COORDINATOR_USER: 'orbit',
-      ORBIT_CLUSTER_COORDINATOR_PASSWORD: 'first',
+      ORBIT_CLUSTER_COORDINATOR: plainUrl,
+      ORBIT_CLUSTER_COORDINATOR_USER: 'former',
+      ORBIT_CLUSTER_COORDINATOR_PASSWORD: 'old',
       ORBIT_REDIS_ACL_FILE: at('users.acl'),
     },
   })
   await cluster.startCoordinator()
-  const { nodes, etcd } = cluster
+  const { nodes } = cluster
   for (let count = 0; count < 3; count++) await cluster.addNode({ wrapper })
   await Promise.all(nodes.map((node) => node.start()))
 
   const env = { ...tlsEnv('TLS', 'own-root'), ...tlsEnv('COORDINATOR', 'own-root'), ORBIT_CLUSTER_SECRET: secret }
-  const command = (...args: string[]) => orbit(['cluster', ...args, '--coordinator', etcd.urls[0]], { env })
+  const command = (...args: string[]) => orbit(['cluster', ...args, '--coordinator', secureUrl], { env })
   const etcdctl = (line: string, input = ''): void => {
-    const flags = `--endpoints=${etcd.urls[0]} --cacert=${authority.certificateFile} --cert=${admin.certificateFile} --key=${admin.keyFile}`
+    const flags = `--endpoints=${secureUrl} --cacert=${authority.certificateFile} --cert=${admin.certificateFile} --key=${admin.keyFile}`
     execFileSync('etcdctl', `${flags} --command-timeout=60s ${line}`.split(' '), { input, stdio: 'pipe' })
   }
   const restart = async (node: TestNode, variables = {}): Promise<void> => {
@@ -109,147 +112,170 @@ test('the surroundings of a cluster change', { skip }, async (t) => {
       written.push(key)
     }
     await victim.start()
-    // A third crash in a row would keep the node from leading for a while.
-    if (Math.ceil(kills / 3) === 2) await restart(victim)
     await untilHealthy()
     for (const key of written)
       await eventually(async () => (await (await fetch(`${victim.url}/v1/kv/${key}`)).text()) === key)
   }
 
-  const rows: Row[] = [
-    {
-      what: 'a cluster of one node has grown to three',
-      change: untilHealthy,
-      problem: {
-        texts: [/keeps only 1 of each shard.*run orbit cluster rebalance --replicas 3/],
-        async remedy() {
-          assert.match((await command('rebalance', '--replicas', '4')).stderr, /the cluster has 3/)
-          assert.equal((await command('rebalance', '--replicas', '3')).code, 0)
-          assert.match((await command('rebalance', '--replicas', '2')).stderr, /cannot fall/)
+  // Starting a node costs the most, so changes that cannot hide each other share a round and its kill.
+  const rounds: Row[][] = [
+    [
+      {
+        what: 'a cluster of one node has grown to three',
+        change: untilHealthy,
+        problem: {
+          texts: [/keeps only 1 of each shard.*run orbit cluster rebalance --replicas 3/],
+          async remedy() {
+            assert.match((await command('rebalance', '--replicas', '4')).stderr, /the cluster has 3/)
+            assert.equal((await command('rebalance', '--replicas', '3')).code, 0)
+            assert.match((await command('rebalance', '--replicas', '2')).stderr, /cannot fall/)
+          },
         },
       },
-    },
-    {
-      what: 'etcd starts to ask for passwords, and all certificates are renewed',
-      async change() {
-        for (const line of [
-          'user add root:top',
-          'user add orbit:first',
-          'role add orbit',
-          'user grant-role orbit orbit',
-        ])
-          etcdctl(line)
-        for (const line of ['role grant-permission orbit readwrite --prefix /orbit/', 'auth enable']) etcdctl(line)
-        writeFiles()
-        for (const key of ['tls', 'coordinator'])
-          await eventually(() =>
-            nodes.every(({ output }) => output.includes(`reloaded the certificates in cluster.${key}`)),
-          )
-      },
-    },
-    {
-      what: 'a clean-up job removes logs and small files on every node',
-      async change() {
-        const files = remove('**/{*.log,*.json,committed}')
-        assert.equal(files.length, 3 + 9 * 4)
-        await eventually(() => files.every((file) => fs.existsSync(file)))
-      },
-    },
-    {
-      what: 'etcd does not trust the new client certificate',
-      change: () => issue('client', foreign),
-      problem: {
-        kind: 'no-coordinator',
-        texts: [/is degraded/, /cannot hold an election.*certificates/],
-        remedy: () => issue('client'),
-      },
-    },
-    {
-      what: 'the files that a start reads are replaced by wrong ones',
-      change() {
-        fs.writeFileSync(at('users.acl'), 'user ada +nonsense\n')
-        fs.writeFileSync(at('orbit.toml'), '[cluster]\nreplikas = 3\n')
-        issue('peer', foreign)
-      },
-      problem: {
-        kind: 'cannot-restart',
-        texts: [
-          /is degraded/,
-          /line 1: Unknown command.*users\.acl/,
-          /orbit\.toml:2/,
-          /no authority in cluster\.tls_ca_cert_file/,
-        ],
-        remedy: writeFiles,
-      },
-    },
-    {
-      what: "etcd's password changes",
-      change: () => etcdctl('user passwd orbit --interactive=false', 'second\n'),
-      problem: {
-        kind: 'no-coordinator',
-        texts: [/is degraded/, /check cluster\.coordinator_user and its password, and restart/],
-        async remedy() {
-          for (const node of nodes) await restart(node, { ORBIT_CLUSTER_COORDINATOR_PASSWORD: 'second' })
+      {
+        what: 'etcd starts to ask for passwords',
+        change() {
+          for (const line of ['user add root:top', 'user add former:old', 'role add orbit']) etcdctl(line)
+          etcdctl('role grant-permission orbit readwrite --prefix /orbit/')
+          for (const line of ['user grant-role former orbit', 'auth enable']) etcdctl(line)
         },
       },
-    },
-    {
-      what: 'the files that a start reads are removed, and a data directory is closed to its user',
-      change() {
-        for (const name of ['users.acl', 'orbit.toml', 'peer.key', 'client.pem']) fs.rmSync(at(name))
-        fs.chmodSync(nodes[0].data, 0o500)
-      },
-      problem: {
-        kind: 'cannot-restart',
-        texts: [
-          /is degraded/,
-          /restore redis\.acl_file/,
-          /restore the configuration/,
-          /peer\.key/,
-          /client\.pem/,
-          /its owner and its mode/,
-        ],
-        remedy() {
+    ],
+    [
+      {
+        what: 'the nodes move to https and to a second user one at a time, and all certificates are renewed',
+        async change() {
+          for (const line of ['user add orbit:first', 'user grant-role orbit orbit']) etcdctl(line)
+          for (const node of nodes) {
+            await restart(node, {
+              ...tlsEnv('COORDINATOR', 'client'),
+              ORBIT_CLUSTER_COORDINATOR: secureUrl,
+              ORBIT_CLUSTER_COORDINATOR_USER: 'orbit',
+              ORBIT_CLUSTER_COORDINATOR_PASSWORD: 'first',
+            })
+          }
+          etcdctl('user delete former')
           writeFiles()
-          fs.chmodSync(nodes[0].data, 0o700)
+          for (const key of ['tls', 'coordinator'])
+            await eventually(() =>
+              nodes.every(({ output }) => output.includes(`reloaded the certificates in cluster.${key}`)),
+            )
         },
       },
-    },
-    {
-      what: 'the data directory of a node is moved away',
-      async change() {
-        const { data } = nodes[1]
-        fs.renameSync(data, `${data}.moved`)
-        await eventually(() => fs.globSync(`${data}/**/{node,replica}.json`).length === 4)
+      {
+        what: 'a clean-up job removes logs and small files on every node',
+        async change() {
+          await untilHealthy()
+          const files = remove('**/{*.log,*.json,committed}')
+          assert.equal(files.length, 3 + 9 * 4)
+          await eventually(() => files.every((file) => fs.existsSync(file)))
+        },
       },
-    },
-    {
-      what: 'a node returns under another host name, and then advertises a wrong address',
-      async change() {
-        await nodes[2].kill('SIGTERM')
-        const renamed = await orbit(['serve', '--data', nodes[2].data, '--redis-port', '0', '--metrics-port', '0'], {
-          env: nodes[2].env,
-        })
-        assert.match(renamed.stderr, /set node\.id to n3/)
-        await restart(nodes[2], { ORBIT_CLUSTER_ADVERTISE: '127.0.0.2' })
+    ],
+    [
+      {
+        what: 'etcd does not trust the new client certificate',
+        change: () => issue('client', foreign),
+        problem: {
+          kind: 'no-coordinator',
+          texts: [/is degraded/, /cannot hold an election.*certificates/],
+          remedy: () => issue('client'),
+        },
       },
-      problem: {
-        kind: 'link',
-        texts: [/node n3: .*does not answer at 127\.0\.0\.2.*cluster\.advertise/],
-        remedy: () => restart(nodes[2], { ORBIT_CLUSTER_ADVERTISE: '127.0.0.1' }),
+      {
+        what: 'the files that a start reads are replaced by wrong ones',
+        change() {
+          fs.writeFileSync(at('users.acl'), 'user ada +nonsense\n')
+          fs.writeFileSync(at('orbit.toml'), '[cluster]\nreplikas = 3\n')
+          issue('peer', foreign)
+        },
+        problem: {
+          kind: 'cannot-restart',
+          texts: [
+            /is degraded/,
+            /line 1: Unknown command.*users\.acl/,
+            /orbit\.toml:2/,
+            /no authority in cluster\.tls_ca_cert_file/,
+          ],
+          remedy: writeFiles,
+        },
       },
-    },
+    ],
+    [
+      {
+        what: "etcd's password changes",
+        change: () => etcdctl('user passwd orbit --interactive=false', 'second\n'),
+        problem: {
+          kind: 'no-coordinator',
+          texts: [/is degraded/, /check cluster\.coordinator_user and its password, and restart/],
+          async remedy() {
+            for (const node of nodes) await restart(node, { ORBIT_CLUSTER_COORDINATOR_PASSWORD: 'second' })
+          },
+        },
+      },
+    ],
+    [
+      {
+        what: 'the data directory of a node is moved away',
+        async change() {
+          const { data } = nodes[1]
+          fs.renameSync(data, `${data}.moved`)
+          await eventually(() => fs.globSync(`${data}/**/{node,replica}.json`).length === 4)
+          await untilHealthy()
+        },
+      },
+      {
+        what: 'the files that a start reads are removed, and a data directory is closed to its user',
+        change() {
+          for (const name of ['users.acl', 'orbit.toml', 'peer.key', 'client.pem']) fs.rmSync(at(name))
+          fs.chmodSync(nodes[0].data, 0o500)
+        },
+        problem: {
+          kind: 'cannot-restart',
+          texts: [
+            /is degraded/,
+            /restore redis\.acl_file/,
+            /restore the configuration/,
+            /peer\.key/,
+            /client\.pem/,
+            /its owner and its mode/,
+          ],
+          remedy() {
+            writeFiles()
+            fs.chmodSync(nodes[0].data, 0o700)
+          },
+        },
+      },
+    ],
+    [
+      {
+        what: 'a node returns under another host name, and then advertises a wrong address',
+        async change() {
+          await nodes[2].kill('SIGTERM')
+          const renamed = await orbit(['serve', '--data', nodes[2].data, '--redis-port', '0', '--metrics-port', '0'], {
+            env: nodes[2].env,
+          })
+          assert.match(renamed.stderr, /set node\.id to n3/)
+          await restart(nodes[2], { ORBIT_CLUSTER_ADVERTISE: '127.0.0.2' })
+        },
+        problem: {
+          kind: 'link',
+          texts: [/node n3: .*does not answer at 127\.0\.0\.2.*cluster\.advertise/],
+          remedy: () => restart(nodes[2], { ORBIT_CLUSTER_ADVERTISE: '127.0.0.1' }),
+        },
+      },
+    ],
   ]
 
   const metricsUrls = Object.fromEntries(
     nodes.map(({ id, ports }) => [id, `http://127.0.0.1:${ports.metrics}/metrics`]),
   )
-  for (const { what, change, problem } of rows) {
+  for (const rows of rounds) {
     let hasPassed = false
-    await t.test(what, async () => {
-      await change()
-      if (problem !== undefined) {
-        const { kind, texts, remedy } = problem
+    await t.test(rows.map(({ what }) => what).join('; '), async () => {
+      for (const { change } of rows) await change()
+      const problems = rows.flatMap(({ problem }) => problem ?? [])
+      for (const { kind, texts } of problems) {
         await eventually(async () => {
           await sleep(500)
           const { stdout } = await command('status')
@@ -260,8 +286,8 @@ test('the surroundings of a cluster change', { skip }, async (t) => {
           assertFires([`OrbitNodeProblem/${kind}`], series)
           return true
         })
-        await remedy()
       }
+      for (const { remedy } of problems) await remedy()
       await assertSurvives()
       hasPassed = true
     })
@@ -269,17 +295,62 @@ test('the surroundings of a cluster change', { skip }, async (t) => {
   }
 })
 
-test("users that nearly fill etcd's requests cannot grow, but can be revoked", { skip: missingEtcd }, async (t) => {
+test('a node starts with an expired certificate and with too many users', { skip }, async (t) => {
   const cluster = new TestCluster(t, { size: 1, etcd: { args: ['--max-request-bytes=200000'] } })
   const file = join(cluster.directory, 'users.acl')
-  const tenants = Array.from({ length: 1000 }, (_, index) => `user t${index} on >secret ~t${index}:* +@read +@write\n`)
+  const tenants = Array.from({ length: 2000 }, (_, index) => `user t${index} on >secret ~t${index}:* +@read +@write\n`)
   fs.writeFileSync(file, tenants.join(''))
-  await cluster.start(() => ({ env: { ORBIT_REDIS_ACL_FILE: file } }))
-  const redis = new Redis(cluster.nodes[0].ports.redis, '127.0.0.1', { retryStrategy: null }).on('error', () => {})
-  await assert.rejects(redis.acl('SETUSER', 'newcomer', 'on'), /--max-request-bytes/)
-  await assert.rejects(redis.acl('SETUSER', 't1', '~more:*'), /--max-request-bytes/)
-  for (const rules of ['-get', '-@write', 'resetkeys', 'resetpass >new', 'off', 'reset'])
-    assert.equal(await redis.acl('SETUSER', 't1', ...rules.split(' ')), 'OK')
-  assert.equal(await redis.acl('DELUSER', 't2'), 1)
-  for (const name of ['t1', 't2']) await assert.rejects(redis.auth(name, 'secret'), /WRONGPASS/)
+  const authority = makeAuthority(cluster.directory, 'own')
+  const { certificate, certificateFile, keyFile } = authority.issue('peer')
+  const signer = ['-CA', authority.certificateFile, '-CAkey', authority.keyFile]
+  const input = execFileSync('openssl', ['req', '-new', '-key', keyFile, '-subj', '/CN=peer'])
+  execFileSync('openssl', ['x509', '-req', ...signer, '-days', '0', '-out', certificateFile], { input, stdio: 'pipe' })
+  const env = {
+    ORBIT_REDIS_ACL_FILE: file,
+    ORBIT_CLUSTER_SHARDS: '1',
+    ORBIT_CLUSTER_TLS_CERT_FILE: certificateFile,
+    ORBIT_CLUSTER_TLS_KEY_FILE: keyFile,
+    ORBIT_CLUSTER_TLS_CA_CERT_FILE: authority.certificateFile,
+  }
+  await cluster.startCoordinator()
+  const node = await cluster.addNode({ env })
+  // The first election would interrupt a change of the users.
+  const start = async (): Promise<void> => {
+    await node.start()
+    await eventually(async () => (await fetch(`${node.url}/v1/kv/key`, { method: 'PUT', body: 'value' })).ok)
+  }
+  await start()
+  const connect = (): Redis => new Redis(node.ports.redis, '127.0.0.1', { retryStrategy: null }).on('error', () => {})
+
+  await t.test('the certificate is a problem until it is renewed', async () => {
+    await eventually(() => /renew the certificates in cluster\.tls_cert_file, which have expired/.test(node.output))
+    assertFires(
+      ['OrbitNodeProblem/cannot-restart'],
+      await scrape({ one: `http://127.0.0.1:${node.ports.metrics}/metrics` }),
+    )
+    fs.writeFileSync(certificateFile, certificate)
+    await eventually(() => /a problem has ended.*cannot-restart/.test(node.output))
+  })
+
+  await t.test("users that exceed etcd's requests are revoked in their file", async () => {
+    const remedy = /edit it and restart each node/
+    await eventually(() => remedy.test(node.output))
+    await assert.rejects(connect().acl('DELUSER', 't0'), remedy)
+    fs.writeFileSync(file, tenants.slice(1).join(''))
+    await node.kill('SIGTERM')
+    await start()
+    await assert.rejects(connect().auth('t0', 'secret'), /WRONGPASS/)
+  })
+
+  await t.test("users that nearly fill etcd's requests cannot grow, but can be revoked", async () => {
+    const redis = connect()
+    fs.writeFileSync(file, tenants.slice(1, 1000).join(''))
+    assert.equal(await redis.acl('LOAD'), 'OK')
+    await assert.rejects(redis.acl('SETUSER', 'newcomer', 'on'), /--max-request-bytes/)
+    await assert.rejects(redis.acl('SETUSER', 't1', '~more:*'), /--max-request-bytes/)
+    for (const rules of ['-get', '-@write', 'resetkeys', 'resetpass >new', 'off', 'reset'])
+      assert.equal(await redis.acl('SETUSER', 't1', ...rules.split(' ')), 'OK')
+    assert.equal(await redis.acl('DELUSER', 't2'), 1)
+    for (const name of ['t1', 't2']) await assert.rejects(redis.auth(name, 'secret'), /WRONGPASS/)
+  })
 })

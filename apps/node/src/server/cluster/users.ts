@@ -1,7 +1,7 @@
 /** Connects the user registry to a cluster node. */
 
 import type { AccessRegistry, SharedUsers } from '@orbitkv/access'
-import { hasCode, KiB } from '@orbitkv/base'
+import { hasCode, KiB, OrbitError } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
 import type { WorkerContext } from '../component.ts'
 
@@ -10,6 +10,7 @@ const usersDocument = 'users'
 const revocationBytes = 128 * KiB
 /** Shorter texts are far below that limit. */
 const testedLengthMin = 64 * KiB
+const fileTooLarge = 'the ACL file is too large to share; to change a user, edit it and restart each node'
 
 /**
  * Shares the ACL users across the cluster through the coordinator. Each node uses its configured users until a user is
@@ -43,16 +44,20 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
   }
   if (worker.index === 0 && node.shared.read(usersDocument) === undefined) {
     assertRoom(registry.current.text, 0).catch((error: unknown) => {
-      if (!hasCode(error, 'coordinator.too_large')) return
-      const warning = 'the ACL file is too large to share; to change a user, edit it and restart each node'
-      worker.logger.log('warn', warning, error)
+      if (hasCode(error, 'coordinator.too_large')) worker.logger.log('warn', fileTooLarge, error)
     })
   }
   const refreshWorkers = node.workers.gather<void, void>('users', () => node.client.metadata.refresh())
   return {
     read: async () => node.shared.read(usersDocument),
     async swap(text, version) {
-      await assertRoom(text, grantsLength(text) > grantsLength(registry.current.text) ? revocationBytes : 0)
+      const isGrant = grantsLength(text) > grantsLength(registry.current.text)
+      await assertRoom(text, isGrant ? revocationBytes : 0).catch((error: unknown) => {
+        // The file is in force until the first change has been stored.
+        if (version > 0 || !hasCode(error, 'coordinator.too_large')) throw error
+        const remedy = `${fileTooLarge}, or raise etcd's --max-request-bytes`
+        throw new OrbitError('coordinator.too_large', { retry: 'no', text: remedy }, (error as OrbitError).details)
+      })
       const isSwapped = await node.shared.swap(usersDocument, text, version)
       // Refresh all workers now, since the client's next connection may reach any of them. One that does not respond
       // catches up later, as other nodes do.
