@@ -1,13 +1,13 @@
 /** The variables of the image beside an operator's file, and commands that share them with a server. */
 
 import assert from 'node:assert/strict'
-import { existsSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { temporaryFolder } from '../support/files.ts'
 import { orbit, orbitOk, preferThisProcess, Run } from '../support/orbit.ts'
 import { freePort } from '../support/ports.ts'
-import { type Env, image } from './containers.ts'
+import { type Env, image, notLinux } from './containers.ts'
 
 preferThisProcess()
 
@@ -53,6 +53,47 @@ for (const backend of ['mmap', 'lsm_tree']) {
     assert.deepEqual(await notes(), [])
   })
 }
+
+test("a command without the server's --config does not create a store that displaces the server's", async (t) => {
+  const { folder, own, options, run } = container(t, { ORBIT_REDIS_HOST: '', ORBIT_MONITORING_METRICS_ENDPOINT: '' })
+  writeFileSync(join(folder, 'mounted.toml'), 'persistence.mmap.data_dir = "volume"')
+  await run('put a 1 --config=mounted.toml')
+  const server = new Run(
+    'serve --config=mounted.toml --redis-port=0 --http-port=0 --metrics-port=0'.split(' '),
+    options,
+  )
+  await server.says(/serves/).finally(() => server.kill('SIGTERM'))
+  await run('put b 2')
+  assert.equal(await run('get a --config=mounted.toml'), '1')
+  assert.equal(await run('get b --config=mounted.toml'), '2')
+  assert.equal(existsSync(own), false)
+})
+
+test('nobody is told to move a store onto another', async (t) => {
+  const { run, notes, configure } = container(t)
+  await run('put a 1')
+  await run('put a 2 --data=volume')
+  configure('persistence.mmap.data_dir = "volume"')
+  assert.match((await notes()).join(), /volume holds data too/)
+})
+
+test("the store stays on the image's volume if the file's directory is on none", { skip: notLinux }, async (t) => {
+  const volume = mkdtempSync('/dev/shm/orbit-')
+  t.after(() => rmSync(volume, { recursive: true }))
+  const own = join(volume, 'orbit')
+  const { folder, notes, configure } = container(t, { ORBIT_DATA_DIR: own, ORBIT_IMAGE_DATA_DIR: own })
+  const [root, asked, kept] = ['/', folder, volume].map((path) => statSync(path).dev)
+  if (asked !== root || kept === root)
+    return t.skip('temporary files must be on the root file system, and /dev/shm on another')
+  configure('persistence.mmap.data_dir = "writable"')
+  assert.match((await notes()).join(), /no volume is mounted/)
+})
+
+test('the remedy that turns eviction on says that keys are deleted', async (t) => {
+  const { notes, configure } = container(t)
+  configure('store.cache_policy = "lfu"')
+  assert.match((await notes()).join(), /keys may be deleted/)
+})
 
 test("each of the image's addresses stays, and is reported with a remedy that works", async (t) => {
   const { options, notes, configure } = container(t)

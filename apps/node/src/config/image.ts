@@ -5,10 +5,11 @@
  * win, because the container's published ports lead to them. A value of the file that loses is reported with its remedy.
  */
 
-import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs'
+import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { applyBackendDirectory } from './backend-keys.ts'
-import type { EffectiveValue, Env } from './load.ts'
+import type { Configuration, EffectiveValue, Env } from './load.ts'
 
 const dataKey = 'persistence.mmap.data_dir'
 /** The variables of deploy/Dockerfile, apart from the data directory. */
@@ -26,6 +27,22 @@ export function isFromImage(variable: string, env: Env): boolean {
   return isInImage(env) && own !== undefined && env[variable] === own
 }
 
+/** The file, beside the image's directory, that names the directory that the server has used instead. */
+const pointerPath = (env: Env): string => `${env.ORBIT_IMAGE_DATA_DIR}.path`
+
+/** Without this record, a command that lacks the server's --config would create a store that wins at the next start. */
+export async function recordDataDirectory(config: Configuration, env: Env): Promise<void> {
+  if (!isFromImage('ORBIT_DATA_DIR', env) || config.effective(dataKey).origin.kind !== 'file') return
+  // Where this fails, no command can create a store either.
+  await writeFile(pointerPath(env), resolve(config.get(dataKey))).catch(() => {})
+}
+
+function followRecord(used: EffectiveValue, env: Env): EffectiveValue {
+  if (!isFromImage(used.origin.label, env) || !existsSync(pointerPath(env))) return used
+  const value = readFileSync(pointerPath(env), 'utf8')
+  return holdsData(value) && !holdsData(String(used.value)) ? { ...used, value } : used
+}
+
 /** Changes `values`. `ofFile` holds them as they were before any variable or flag was read. */
 export function settleImageDefaults(
   values: Map<string, EffectiveValue>,
@@ -34,6 +51,7 @@ export function settleImageDefaults(
 ): void {
   ofFile.set('persistence.backend', values.get('persistence.backend') as EffectiveValue)
   applyBackendDirectory(ofFile)
+  if (ofFile.get(dataKey)?.origin.kind !== 'file') values.set(dataKey, followRecord(values.get(dataKey)!, env))
   for (const [path, used] of values) {
     const wanted = ofFile.get(path)
     const variable = used.origin.label
@@ -47,22 +65,37 @@ export function settleImageDefaults(
         `the image sets ${variable}=${used.value}`,
         `to use the file's value, set ${variable} to an empty string`,
       )
-    } else if (kept !== asked && existsSync(kept) && readdirSync(kept).length > 0) {
-      const remedy = `keep that volume, or stop the container and move the directory to ${asked} before you remove it`
+    } else if (kept !== asked && holdsData(kept)) {
+      const remedy =
+        holdsData(asked) && asked !== dirname(kept)
+          ? `keep both volumes, because ${asked} holds data too; to use that data instead, set ${variable}=${asked}`
+          : `keep its volume, or stop the container and move all its files into a volume that is mounted for ${asked}`
       overrule(`the image's directory ${kept} holds the store, and stays in use`, remedy)
-    } else if (lacksVolume(asked)) {
+    } else if (lacksVolume(asked, kept)) {
       overrule(`no volume is mounted for ${asked}, so the store is in ${kept}`, `keep the volume of ${kept}`)
     } else values.set(path, wanted)
   }
 }
 
-/** Whether the path is in the container's own file system, where this user cannot create it. */
-function lacksVolume(path: string): boolean {
-  if (!existsSync(path)) return lacksVolume(dirname(path))
+/** An unreadable directory may hold data. */
+function holdsData(path: string): boolean {
   try {
-    accessSync(path, constants.W_OK)
-    return false
+    return readdirSync(path).some((name) => name !== 'lost+found')
   } catch {
-    return statSync(path).dev === statSync('/').dev
+    return existsSync(path)
+  }
+}
+
+const nearestExisting = (path: string): string => (existsSync(path) ? path : nearestExisting(dirname(path)))
+const isOnVolume = (path: string): boolean => statSync(nearestExisting(path)).dev !== statSync('/').dev
+
+/** Whether `asked` is in the container's own file system, and is less durable than `kept` or cannot be created. */
+function lacksVolume(asked: string, kept: string): boolean {
+  if (isOnVolume(asked)) return false
+  try {
+    accessSync(nearestExisting(asked), constants.W_OK)
+    return isOnVolume(kept)
+  } catch {
+    return true
   }
 }

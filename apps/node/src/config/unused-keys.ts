@@ -123,7 +123,10 @@ const rules: readonly Rule[] = [
   needs(/^orders\./, 'orders.file', '', '"orders.toml"'),
   needs(/^backup\./, 'backup.target', '', '"DIRECTORY"'),
   needs(/^access\.audit_/, 'access.audit_file', '', '"audit.log"'),
-  needs(/^store\.cache_/, 'store.cache_bytes_max', 0, '"1GiB"'),
+  {
+    ...needs(/^store\.cache_/, 'store.cache_bytes_max', 0, '"1GiB"'),
+    remedy: `remove it, or, only if keys may be deleted to make room, ${add('store.cache_bytes_max = "1GiB"')}`,
+  },
   needs(/^monitoring\.(alerts\.|metrics_endpoint$)/, 'monitoring.enabled', false, 'true'),
   {
     ...needs(/^monitoring\.traces\./, 'monitoring.traces.endpoint', '', '"http://COLLECTOR:4318"'),
