@@ -1,7 +1,7 @@
 /** The variables of the image beside an operator's file, and commands that share them with a server. */
 
 import assert from 'node:assert/strict'
-import { existsSync, mkdtempSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { temporaryFolder } from '../support/files.ts'
@@ -95,6 +95,18 @@ test('the remedy that turns eviction on says that keys are deleted', async (t) =
   assert.match((await notes()).join(), /keys may be deleted/)
 })
 
+function markAsNode(directory: string): void {
+  mkdirSync(join(directory, 'cluster'), { recursive: true })
+  writeFileSync(join(directory, 'cluster/node.json'), '{}')
+}
+
+test("nobody is told to empty or repair a cluster node's directory", async (t) => {
+  const { folder, own } = container(t)
+  markAsNode(own)
+  const { stderr } = await orbit(['get', 'a', '--data', own], { folder })
+  assert.match(stderr, /of a cluster node; .*--url.*engine\.not_a_store/)
+})
+
 test("each of the image's addresses stays, and is reported with a remedy that works", async (t) => {
   const { options, notes, configure } = container(t)
   configure('redis.host = "127.0.0.1"\nhttp.port = 8443\nmonitoring.metrics_endpoint = "127.0.0.1:9479"')
@@ -120,7 +132,7 @@ test('neither the image nor the output of `config show` causes a warning', async
 
 test("commands reach the container's server, whose password no other address gets", async (t) => {
   const port = String(await freePort())
-  const { options, run } = container(t, {
+  const { folder, options, run } = container(t, {
     ORBIT_REDIS_HOST: '127.0.0.1',
     ORBIT_REDIS_PORT: port,
     ORBIT_HTTP_PORT: String(await freePort()),
@@ -134,6 +146,16 @@ test("commands reach the container's server, whose password no other address get
     for (const line of ['put a 1', 'clients', 'backup', 'verify']) await run(line)
     assert.equal(await run('get a'), '1')
     assert.match((await orbit(['get', 'a', `--url=redis://localhost:${port}`], options)).stderr, /NOAUTH/)
+
+    // The first node of a cluster keeps the outdated store that the cluster was created from.
+    await run('put a outdated --data=first')
+    markAsNode(join(folder, 'first'))
+    Object.assign(options.env, { ORBIT_DATA_DIR: 'first', ORBIT_CLUSTER_COORDINATOR: 'http://127.0.0.1:1' })
+    assert.equal(await run('get a'), '1')
+    assert.equal(await run('get a --data=first'), 'outdated')
+    assert.doesNotMatch(await run('verify'), /first/)
+    await run('backup')
+    assert.equal((await run('backup list')).match(/^store /gm)?.length, 1)
   } finally {
     await server.kill('SIGTERM')
   }

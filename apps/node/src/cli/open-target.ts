@@ -1,6 +1,6 @@
 /** Opens the target of a client command: the server at --url, or else the configured data directory. */
 
-import { hasCode, type OrbitError, urlWithoutSecrets } from '@orbitkv/base'
+import { hasCode, OrbitError, urlWithoutSecrets } from '@orbitkv/base'
 import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { ShardedTarget } from '@orbitkv/transfer'
@@ -9,13 +9,14 @@ import type { OpenOptions, Store } from 'orbitkv'
 import type { Client } from 'orbitkv/client'
 import { etcdDirectory } from '../config/etcd-keys.ts'
 import { storeOptions } from '../config/store-options.ts'
+import { isClusterNode } from '../directory/cluster.ts'
 import type { DataDirectory, StoreLocation } from '../directory/stores.ts'
 import { cliErrors } from '../errors.ts'
 import type { Arguments } from './args/parse.ts'
 import type { Context } from './context.ts'
 import { credentialsOf } from './credentials.ts'
 import { urlOf } from './flags.ts'
-import { ownUrlAfter } from './own-server.ts'
+import { ownNodeUrl, ownUrlAfter } from './own-server.ts'
 import { connectToOwner } from './owner.ts'
 
 export { urlOf }
@@ -63,6 +64,8 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   const url = serverOf(context)
   const protocol = keyspaceNameOf(args) === undefined ? 'redis' : 'http'
   if (url !== undefined) return openServer(context, purpose, urlOf(args, protocol) ?? url)
+  const nodeUrl = ownNodeUrl(context, protocol)
+  if (nodeUrl !== undefined) return openServer(context, purpose, nodeUrl)
   const path = config.get('persistence.mmap.data_dir')
   return openDirectory(context, purpose)
     .catch(async (error) => openClient(context, purpose, await connectToOwner(context, error), path))
@@ -221,7 +224,12 @@ export function folderError(
   location: Pick<StoreLocation, 'directory'>,
   error: unknown,
 ): unknown {
-  if (hasCode(error, 'disk.not_found')) return cliErrors.no_store({ path: storePath(config, location) }, error)
+  const path = storePath(config, location)
+  if (hasCode(error, 'disk.not_found')) return cliErrors.no_store({ path }, error)
+  if (hasCode(error, 'engine.not_a_store') && isClusterNode(path)) {
+    const text = '{path} is the data directory of a cluster node; leave it as it is, and reach its data with --url'
+    return new OrbitError('engine.not_a_store', { retry: 'no', text }, (error as OrbitError).details, error)
+  }
   return hasCode(error, 'disk.locked') ? folderInUse(config.get('persistence.mmap.data_dir'), args, error) : error
 }
 

@@ -5,6 +5,7 @@ import { rootCertificates } from 'node:tls'
 import { hasCode } from '@orbitkv/base'
 import { isInImage } from '../config/image.ts'
 import { readPem } from '../config/pem.ts'
+import { isClusterNode } from '../directory/cluster.ts'
 import { listenerAt } from '../server/listener.ts'
 import type { Context } from './context.ts'
 
@@ -26,6 +27,13 @@ export function ownUrl({ config, env }: Settings, protocol: 'redis' | 'http'): s
   const local = isTls ? config.get('cluster.advertise') || 'localhost' : '127.0.0.1'
   const host = bound === '0.0.0.0' || bound === '::' ? local : bound
   return port > 0 ? listenerAt(isTls ? `${protocol}s` : protocol, { host, port }).url : undefined
+}
+
+/** The URL of the container's cluster node. A store in its directory is only what the cluster was created from. */
+export function ownNodeUrl(context: Context, protocol: 'redis' | 'http'): string | undefined {
+  const { args, config } = context
+  const isNode = config.get('cluster.coordinator') !== '' && isClusterNode(config.get('persistence.mmap.data_dir'))
+  return isNode && !args.typed('data') ? ownUrl(context, protocol) : undefined
 }
 
 /** The URL of the container's server, if `refusal` says that only that server can use the data. Otherwise throws `refusal`. */

@@ -12,14 +12,14 @@ import { counted, thousands } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { folderError, folderOptions, serverUnlessLocal } from '../open-target.ts'
-import { ownUrlAfter } from '../own-server.ts'
+import { ownNodeUrl, ownUrlAfter } from '../own-server.ts'
 import { askOwner } from '../owner.ts'
 import { runServerJob } from '../server-job.ts'
 import { byteProgress } from '../terminal/progress.ts'
 
 export async function verify(context: Context): Promise<number> {
   const { output, json } = context
-  const url = serverUnlessLocal(context, 'redis')
+  const url = serverUnlessLocal(context, 'redis') ?? ownNodeUrl(context, 'redis')
   const ask = (server: string): Promise<VerifyResult> =>
     runServerJob(context, server, ['ORBIT.VERIFY'], cliErrors.verify_failed)
   const { path, reports } = await (url === undefined

@@ -10,7 +10,7 @@ import { counted, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { serverUnlessLocal } from '../../open-target.ts'
-import { ownUrlAfter } from '../../own-server.ts'
+import { ownNodeUrl, ownUrlAfter } from '../../own-server.ts'
 import { backUpByOwner } from './by-owner.ts'
 import { backUpDirectory, backUpServer, printResult } from './now.ts'
 import { backupDocument, timeText } from './output.ts'
@@ -25,7 +25,9 @@ export async function backup(context: Context): Promise<number> {
   const action = args.operand(0) ?? 'now'
   if (action !== 'now' && args.typed('url')) throw cliErrors.flags_conflict({ first: action, second: '--url' })
   const url =
-    action === 'now' && (args.typed('url') || !args.typed('to')) ? serverUnlessLocal(context, 'redis') : undefined
+    action === 'now' && (args.typed('url') || !args.typed('to'))
+      ? (serverUnlessLocal(context, 'redis') ?? ownNodeUrl(context, 'redis'))
+      : undefined
   if (url !== undefined) {
     await printResult(context, await backUpServer(context, url))
     return exitCodes.ok.code

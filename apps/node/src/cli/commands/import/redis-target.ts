@@ -11,6 +11,7 @@ import { readDirectory } from '../../../directory/stores.ts'
 import type { Context } from '../../context.ts'
 import { credentialsOf } from '../../credentials.ts'
 import { openFolder, serverOf } from '../../open-target.ts'
+import { ownNodeUrl } from '../../own-server.ts'
 import { withLocalServer } from './redis-local-server.ts'
 
 export interface RedisTarget {
@@ -27,7 +28,7 @@ export async function withRedisTarget<Result>(
   use: (target: RedisTarget) => Promise<Result>,
 ): Promise<Result> {
   const { clock, config } = context
-  const url = serverOf(context)
+  const url = serverOf(context) ?? ownNodeUrl(context, 'redis')
   if (url !== undefined) {
     const connection = new RedisConnection(await RespClient.connect(url, clock, credentialsOf(context, url)))
     try {
