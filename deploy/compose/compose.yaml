@@ -7,6 +7,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 30s
   depends_on: [etcd, node-1]
+  env_file: [backup.env]
   ulimits: { nofile: 65536 }
   healthcheck:
     # Podman splits the command at spaces.
@@ -23,12 +24,6 @@ x-environment: &environment
   ORBIT_CLUSTER_PEERS: node-1:7390,node-2:7390,node-3:7390
   # /backups, which the nodes share, or the URL of a bucket.
   ORBIT_BACKUP_TARGET: ${BACKUP_TARGET:-}
-  ORBIT_BACKUP_KEY: ${BACKUP_KEY:-}
-  # These come from the shell, if it has them.
-  AWS_ACCESS_KEY_ID:
-  AWS_SECRET_ACCESS_KEY:
-  AWS_SESSION_TOKEN:
-  AWS_REGION:
 
 services:
   node-1:

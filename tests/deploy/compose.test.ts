@@ -28,8 +28,8 @@ const skip =
   (!onPath('prometheus') && 'prometheus is not installed (Debian: prometheus)')
 const dashboard = JSON.parse(readFileSync(join(root, 'deploy/helm/orbitkv/files/dashboard.json'), 'utf8'))
 
-function composeServices(env: Env): Record<string, Service> {
-  const args = ['--file', join(root, 'deploy/compose/compose.yaml'), 'config', '--format', 'json']
+function composeServices(env: Env, ...flags: string[]): Record<string, Service> {
+  const args = ['--file', join(root, 'deploy/compose/compose.yaml'), ...flags, 'config', '--format', 'json']
   return JSON.parse(execFileSync(compose!, args, { env, encoding: 'utf8', stdio: 'pipe' })).services
 }
 
@@ -40,6 +40,21 @@ test('compose refuses to start without a password', { skip }, () => {
 test('one service builds the image', { skip }, () => {
   const services = Object.values(composeServices({ PASSWORD: 'x', CLUSTER_SECRET: 'x' }))
   assert.equal(services.filter((service) => 'build' in service).length, 1)
+})
+
+test("the backup's keys come from the shell, unless an operator's env_file has them", { skip }, (t) => {
+  const env = { PASSWORD: 'x', CLUSTER_SECRET: 'x' }
+  const keysOf = ({ 'node-1': { environment } }: Record<string, Service>) => [
+    environment?.ORBIT_BACKUP_KEY,
+    environment?.AWS_ACCESS_KEY_ID,
+  ]
+  const services = composeServices({ ...env, BACKUP_KEY: 'a $b #"', AWS_ACCESS_KEY_ID: 'c' })
+  // `config` prints each dollar sign twice.
+  assert.deepEqual(keysOf(services), ['a $$b #"', 'c'])
+  const folder = temporaryFolder(t).path
+  writeFileSync(join(folder, 'own.env'), 'ORBIT_BACKUP_KEY=d\nAWS_ACCESS_KEY_ID=e\n')
+  writeFileSync(join(folder, 'own.yaml'), `services: { node-1: { env_file: "${folder}/own.env" } }`)
+  assert.deepEqual(keysOf(composeServices(env, '--file', join(folder, 'own.yaml'))), ['d', 'e'])
 })
 
 test('compose forms a cluster, and every dashboard query has data', { skip }, async (t) => {
