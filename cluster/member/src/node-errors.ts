@@ -24,7 +24,7 @@ export const nodeErrors = defineErrors('node', {
   },
   still_splitting: {
     retry: 'later',
-    text: 'the split or the moves that follow it are still in progress; see orbit cluster status',
+    text: 'the split or the moves of replicas are still in progress; see orbit cluster status',
   },
   still_transferring: {
     retry: 'later',
