@@ -28,7 +28,11 @@ export const quickTests = {
 }
 
 /** The tests beside the code that need an installed program. */
-export const systemTests = ['bench/redis/with-servers.', 'foundation/runtime/src/queued-disk.']
+export const systemTests = [
+  'apps/node/src/cli/commands/import/foreign-stores.',
+  'bench/redis/with-servers.',
+  'foundation/runtime/src/queued-disk.',
+]
 
 /** @param {string} path @returns {Tier} */
 export function tierOf(path) {

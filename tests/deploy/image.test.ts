@@ -1,10 +1,10 @@
 /** The variables of the image beside an operator's file, and commands that share them with a server. */
 
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { temporaryFolder } from '../support/files.ts'
+import { root, temporaryFolder } from '../support/files.ts'
 import { orbit, orbitOk, preferThisProcess, Run } from '../support/orbit.ts'
 import { freePort } from '../support/ports.ts'
 import { type Env, image, notLinux } from './containers.ts'
@@ -159,4 +159,12 @@ test("commands reach the container's server, whose password no other address get
   } finally {
     await server.kill('SIGTERM')
   }
+})
+
+test('a command follows the golden record of version 1', async (t) => {
+  const { folder, own, run } = container(t)
+  await run('put a 1 --data volume')
+  const golden = readFileSync(join(root, 'fixtures/image-path-v1/orbit.path'), 'utf8')
+  writeFileSync(`${own}.path`, golden.replace('/var/lib/orbitkv/data', join(folder, 'volume')))
+  assert.equal(await run('get a'), '1')
 })

@@ -27,7 +27,7 @@ export function isFromImage(variable: string, env: Env): boolean {
   return isInImage(env) && own !== undefined && env[variable] === own
 }
 
-/** The file, beside the image's directory, that names the directory that the server has used instead. */
+/** The file that names the directory that the server has used instead of the image's. Spec: docs/formats/image-path-v1.md */
 const pointerPath = (env: Env): string => `${env.ORBIT_IMAGE_DATA_DIR}.path`
 
 /** Without this record, a command that lacks the server's --config would create a store that wins at the next start. */
