@@ -78,8 +78,8 @@ function withName(value: unknown, name: string): unknown {
 /** A server looks for a client order id without a user among the caller's orders. */
 function withCaller(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(withCaller)
-  const { id, user, clientOrderId } = Object(value)
-  return clientOrderId === 'buy' && id === undefined && user === undefined ? { ...value!, user: 'default' } : value
+  const { user, clientOrderId } = Object(value)
+  return clientOrderId === 'buy' && user === undefined ? { ...value!, user: 'default' } : value
 }
 
 /** A server also takes the caller for the user of a placement or a list. */

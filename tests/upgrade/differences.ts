@@ -82,6 +82,11 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
   ],
   '52040444': [
     {
+      tests: ['tests/orders/remote-arguments.test.ts: every call has the same outcome embedded and remote'],
+      program: 'order-both-ids.test.ts',
+      wrongResult: /user must be/,
+    },
+    {
       tests: [
         'serve/redis/src/workers/compatible.test.ts: a script with too many dependent steps writes nothing, and runs on one shard as its error advises',
       ],
