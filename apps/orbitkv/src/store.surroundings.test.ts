@@ -97,7 +97,8 @@ for (const backend of ['mmap', 'lsm_tree', 'btree', 'rocksdb'] as const) {
         () => [],
       )
       await untilReason(store, /has put everything back, so restart it/)
-      fs.cpSync(path, crashed, { recursive: true })
+      // Without the addon, the lock names this process, which a real crash would have ended.
+      fs.cpSync(path, crashed, { recursive: true, filter: (file) => !file.startsWith(join(path, 'lock')) })
       await assertHolds(crashed, [...stored, ...later], backend)
       await store.close()
     })
