@@ -15,11 +15,10 @@ import { WebSocket } from 'ws'
 import { eventually } from '../support/wait.ts'
 import { clientOf, listen } from './application.ts'
 
-async function application(t: TestContext, timeout = 30_000) {
+async function application(t: TestContext, settings: object = { reauthenticate: true }) {
   const sessions = new Map(Object.entries({ s1: 'ann', s3: 'li', server: 'server' }))
   const Inbox = defineActor({
     name: 'inbox',
-    timeout,
     state: () => ({}),
     authenticate({ credentials, request }) {
       const user = credentials ? sessions.get(credentials) : (request?.headers.get('x-user') ?? 'guest')
@@ -33,6 +32,7 @@ async function application(t: TestContext, timeout = 30_000) {
       online: (ctx) => ctx.connections().map(({ caller }) => caller),
       deliver: (ctx, mail: string) => ctx.emit(mail),
     },
+    ...settings,
   })
   const actors = await testActors({ actors: [Inbox] })
   const clock = new SimulatedClock()
@@ -100,7 +100,7 @@ for (const place of ['embedded', 'client']) {
 
 for (const [what, timeout] of Object.entries({ authenticate: 1000, 'its request': 30_000 })) {
   test(`a subscription outlasts a timeout of ${what}`, async (t) => {
-    const { sessions, actors, deliver } = await application(t, timeout)
+    const { sessions, actors, deliver } = await application(t, { timeout, reauthenticate: true })
     const stream = actors.subscribe('inbox', 'a', { credentials: 's1' })
     await stream.ready
     const first = stream.next().then(({ value }) => value?.name, String)
@@ -175,6 +175,35 @@ test('an HTTP connection that nobody reads is renewed after that minute, and mis
   await actors.advance(5000)
   assert.deepEqual(await actors.call('inbox', 'a', 'online', [], { credentials: 'server' }), ['ann'])
   assert.deepEqual(statuses, ['connected'])
+})
+
+for (const reauthenticate of [undefined, false]) {
+  test(`with reauthenticate ${reauthenticate}, an HTTP subscription outlasts its ticket, also beside a cookie`, async (t) => {
+    const warn = t.mock.method(process, 'emitWarning', () => {})
+    const { sessions, actors, server, url, deliver, passMinute } = await application(t, { reauthenticate })
+    server.prependListener('request', ({ headers }) => (headers.cookie = 'theme=dark'))
+    const client = clientOf(t, url, { transport: 'http', attemptTimeout: 120_000 })
+    const stream = actorsOf(client).subscribe('inbox', 'a', { credentials: 's1' })
+    await stream.ready
+    sessions.delete('s1')
+    await actors.advance(15_000)
+    await passMinute()
+    await deliver('first')
+    assert.equal((await stream.next()).value?.name, 'first')
+    const isReported = warn.mock.calls.some((call) => /set reauthenticate to true/.test(String(call.arguments[0])))
+    assert.equal(isReported, reauthenticate === undefined)
+  })
+}
+
+test('credentials that authenticate ignores do not keep a stream open after a logout', async (t) => {
+  let isSignedIn = true
+  const { actors } = await application(t, { authenticate: () => isSignedIn || assert.fail('signed out') })
+  const stream = actors.subscribe('inbox', 'a', { credentials: 'anything' })
+  await stream.ready
+  const refused = assert.rejects(stream.next(), { code: 'actors.unauthenticated' })
+  isSignedIn = false
+  for (let seconds = 0; seconds < 15; seconds++) await actors.advance(1000)
+  await refused
 })
 
 test('a request that offers another protocol reaches the application with its body', async (t) => {

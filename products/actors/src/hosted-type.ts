@@ -42,6 +42,7 @@ export interface TypeManifest extends TypeInfo, RetryPolicy {
   readonly errors: 'all' | 'public'
   readonly concurrency: number
   readonly callerId?: string | undefined
+  readonly reauthenticate?: boolean | undefined
   readonly retry: Readonly<Record<string, Partial<RetryPolicy> | undefined>>
 }
 
@@ -60,6 +61,7 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
     errors: definition.errors ?? 'all',
     concurrency: definition.concurrency ?? 10_000,
     callerId: definition.callerId,
+    reauthenticate: definition.reauthenticate,
     attempts: definition.attempts ?? 10,
     retryDelay: definition.retryDelay ?? 100,
     retry: definition.retry ?? {},

@@ -2,12 +2,11 @@
 
 import type { OrbitError } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
-import { encodeJson } from './api/json.ts'
 import type { ActorType, TypeInfo } from './api/types.ts'
 import type { ActorCode, AuthorizeStart, Instance, InstanceStart, KeySource, Refusals, ViewStart } from './code.ts'
-import { failureOf, isOutage } from './failure.ts'
-import { type ActorName, labelOf } from './protocol.ts'
-import { authenticationRequestOf } from './runner/authentication.ts'
+import { failureOf } from './failure.ts'
+import type { ActorName } from './protocol.ts'
+import { runAuthenticate } from './runner/authentication.ts'
 import { authorizeReaders } from './runner/authorize.ts'
 import { LoadedType } from './runner/loaded-type.ts'
 import { LocalInstance } from './runner/local-instance.ts'
@@ -88,14 +87,6 @@ export class Registry implements ActorCode {
   }
 
   async authenticate(type: string, input: string): Promise<string> {
-    const { definition } = this.get(type)
-    const request = authenticationRequestOf(input)
-    try {
-      return encodeJson(await definition.authenticate?.(request), 'the caller')
-    } catch (error) {
-      const actor = { type, id: request.id }
-      if (isOutage(error)) throw actorErrors.auth_unavailable({ actor: labelOf(actor) }, error)
-      throw failureOf(error, actor, 'authenticate')
-    }
+    return runAuthenticate(this.get(type), input)
   }
 }

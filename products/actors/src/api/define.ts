@@ -64,6 +64,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   onError: checkFunction,
   authenticate: checkFunction,
   callerId: (value) => unless(typeof value === 'string', 'must name a property of the caller'),
+  reauthenticate: (value) => unless(typeof value === 'boolean', 'must be true or false'),
   authorize: checkFunction,
   onConnect: checkFunction,
   onDisconnect: checkFunction,

@@ -301,6 +301,11 @@ export interface ActorDefinition<
    */
   readonly callerId?: string
   /**
+   * Whether open subscriptions and connections end with their login. By default they do, unless `authenticate` reads
+   * the `credentials` that they passed, which may be a ticket that is valid only once.
+   */
+  readonly reauthenticate?: boolean
+  /**
    * Allows an external call, subscription or connection by returning true. It runs before each call, and again before
    * an open stream receives more events. It must be synchronous and change nothing.
    */

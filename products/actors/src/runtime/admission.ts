@@ -14,7 +14,7 @@ import { contextValues } from '../empty-context.ts'
 import { publicFailureOf } from '../failure.ts'
 import { type HostedType, requestMethod } from '../hosted-type.ts'
 import { type ActorName, labelOf, type Sender } from '../protocol.ts'
-import type { Reader } from '../protocol-clients.ts'
+import type { EventsRequest, Reader } from '../protocol-clients.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
 import { getKey, listKeys } from './actor-keys.ts'
@@ -27,6 +27,8 @@ const rememberedMax = 10_000
 const keyCharsMax = 2048
 const runningMax = 10_000
 const callerBytesMax = 4096
+
+type Applicant = ActorName & Sender & Pick<EventsRequest, 'admittedAs'>
 
 export class Admission {
   readonly #environment: Environment
@@ -45,7 +47,7 @@ export class Admission {
    * text. It is synchronous if the type has no `authenticate`.
    */
   admit<Reply>(
-    request: ActorName & Sender & { readonly method?: string },
+    request: Applicant & { readonly method?: string },
     admitted: (caller: string | undefined) => Reply | Promise<Reply>,
   ): Reply | Promise<Reply> {
     const type = this.#environment.registry.get(request.type)
@@ -96,8 +98,11 @@ export class Admission {
     }
   }
 
-  #callerOf(type: HostedType, { id, credentials, user, headers }: ActorName & Sender): Promise<string> {
-    const input = JSON.stringify({ id, credentials, user, headers })
+  #callerOf(type: HostedType, { id, credentials, user, headers, admittedAs }: Applicant): Promise<string> {
+    const { reauthenticate } = type.manifest
+    if (admittedAs !== undefined && reauthenticate === false) return Promise.resolve(admittedAs)
+    const ticketHolder = credentials && !reauthenticate ? admittedAs : undefined
+    const input = JSON.stringify({ id, credentials, user, headers, ticketHolder })
     const key = type.name + (input.length <= keyCharsMax ? input : ` ${digest(input)}`)
     this.#forgetIfDue()
     // Without credentials, the hook may find its user in an `AsyncLocalStorage`, so another context cannot share the result.

@@ -137,12 +137,22 @@ export function mountActors(
     // A compressing middleware would hold the events back.
     if (outgoing.events !== undefined) outgoing.headers['cache-control'] = 'no-store, no-transform'
     if (outgoing.events === undefined || method === 'HEAD') ended.abort()
-    else if (hasLogin(headers) && subscriptionPath.test(`${method} ${url}`)) {
+    else if (hasLogin(headers) && subscriptionPath.test(`${method} ${url}`) && !keepsLogin(url, headers)) {
       // Only a new request passes the middleware again. The client resumes from its position.
       const timer = clock.after(loginMs, () => ended.abort())
       ended.signal.addEventListener('abort', () => timer.cancel())
     }
     return toResponse(outgoing, method === 'HEAD', () => ended.abort())
+  }
+
+  /** Whether a stream must not be made to reconnect, because its credentials may be valid only once. */
+  function keepsLogin(url: string, headers: IncomingHttpHeaders): boolean {
+    const isShared = url.startsWith('/v1/streams')
+    const reached = types.filter((type) => isShared || url.startsWith(`/v1/actors/${typeNameOf(type)}/`))
+    const hasTicket = 'orbit-credentials' in headers
+    const keeps = ({ authenticate, reauthenticate }: Record<string, unknown>): boolean =>
+      reauthenticate === undefined ? hasTicket && authenticate !== undefined : !reauthenticate
+    return reached.length > 0 && reached.map(Object).every(keeps)
   }
 
   /** Only the application's middleware sees the response. */
