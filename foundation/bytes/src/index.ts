@@ -14,8 +14,10 @@ export {
 export { crc32c, crc32cMany, crc32cTables } from './crc32c.ts'
 export { compileGlob, type Glob } from './glob.ts'
 export {
+  copiedBytesMax,
   discardPages,
   freeBuffer,
+  grown,
   largeBuffer,
   largeBufferPlacement,
   mappedBuffer,

@@ -5,11 +5,15 @@
  * Placement is process-wide: the setting of the most recently opened store applies to all.
  */
 
-import { MiB } from '@orbitkv/base'
+/// <reference lib="es2024.sharedmemory" />
+
+import { GiB, MiB } from '@orbitkv/base'
 import { native } from '@orbitkv/native'
 
 /** Smaller buffers do not benefit from 2 MiB huge pages. */
 const hugeBytesMin = 4 * MiB
+/** `grown` reserves address space for an array that becomes larger than this. */
+export const copiedBytesMax: number = 1 * MiB
 
 export interface Placement {
   readonly hugePages: boolean
@@ -38,7 +42,31 @@ export function mappedBuffer(bytes: number): ArrayBuffer {
   return native === undefined || bytes < hugeBytesMin ? largeBuffer(bytes) : place(native.mapMemory(bytes))
 }
 
-function place(buffer: ArrayBuffer): ArrayBuffer {
+/**
+ * Returns an array of `length` elements that starts with those of `list`, which must not be used again. A large one grows in
+ * place, in a SharedArrayBuffer that nothing shares: V8 compiles its views like ordinary ones, unlike a resizable ArrayBuffer's.
+ */
+export function grown<List extends Int32Array | Uint8Array | Float64Array>(list: List, length: number): List {
+  const bytes = length * list.BYTES_PER_ELEMENT
+  const buffer = (bytes > copiedBytesMax && grownInPlace(list.buffer, bytes)) || largeBuffer(bytes)
+  const larger = new (list.constructor as new (...span: [ArrayBufferLike, number, number]) => List)(buffer, 0, length)
+  if (buffer !== list.buffer) larger.set(list)
+  return larger
+}
+
+/** Returns undefined if there is no address space to reserve, as under `ulimit -v`. */
+function grownInPlace(old: ArrayBufferLike, bytes: number): SharedArrayBuffer | undefined {
+  try {
+    const buffer = old instanceof SharedArrayBuffer ? old : new SharedArrayBuffer(0, { maxByteLength: 4 * GiB })
+    buffer.grow(bytes)
+    return place(new DataView(buffer, 0, bytes)).buffer
+  } catch (error) {
+    if (Object(error).name === 'RangeError') return undefined
+    throw error
+  }
+}
+
+function place<Memory extends ArrayBuffer | DataView>(buffer: Memory): Memory {
   const bytes = buffer.byteLength
   if (native === undefined || bytes < hugeBytesMin) return buffer
   if (placement.hugePages) tookHugePages = native.advise(buffer, 0, bytes, 'huge-pages')
@@ -49,7 +77,11 @@ function place(buffer: ArrayBuffer): ArrayBuffer {
 /** Prefaults a range of a large buffer off the event loop, so that later writes do not incur page faults. */
 export function takePages({ buffer, byteOffset }: Uint8Array, start: number, bytes: number): void {
   if (bytes > 0 && buffer.byteLength >= hugeBytesMin)
-    native?.takePages(buffer as ArrayBuffer, byteOffset + start, bytes)
+    native?.takePages(
+      buffer instanceof SharedArrayBuffer ? new DataView(buffer, 0, buffer.byteLength) : buffer,
+      byteOffset + start,
+      bytes,
+    )
 }
 
 /**

@@ -288,6 +288,14 @@ static bool read_buffer(napi_env env, napi_value value, struct bytes *out) {
   return false;
 }
 
+/** Node-API shows the memory of a SharedArrayBuffer only through a view. */
+static bool read_memory(napi_env env, napi_value value, struct bytes *out) {
+  void *data;
+  if (napi_get_dataview_info(env, value, &out->length, &data, NULL, NULL) != napi_ok) return read_buffer(env, value, out);
+  out->data = data;
+  return true;
+}
+
 static struct mapping *read_mapping(napi_env env, napi_value value) {
   struct bytes bytes;
   if (!read_buffer(env, value, &bytes)) return NULL;
@@ -374,7 +382,7 @@ napi_value advise(napi_env env, napi_callback_info info) {
   if (!read_arguments(env, info, 4, values)) return NULL;
   struct bytes bytes;
   size_t start, length;
-  if (!read_buffer(env, values[0], &bytes)) return NULL;
+  if (!read_memory(env, values[0], &bytes)) return NULL;
   if (!read_span(env, values[1], values[2], &bytes, &start, &length)) return NULL;
   const struct advice *advice = read_advice(env, values[3]);
   if (advice == NULL) return NULL;
@@ -462,7 +470,7 @@ napi_value take_pages(napi_env env, napi_callback_info info) {
   if (!read_arguments(env, info, 3, values)) return NULL;
   struct bytes bytes;
   size_t start, length;
-  if (!read_buffer(env, values[0], &bytes)) return NULL;
+  if (!read_memory(env, values[0], &bytes)) return NULL;
   if (!read_span(env, values[1], values[2], &bytes, &start, &length)) return NULL;
   uintptr_t page_bytes = page_size();
   uintptr_t from = ((uintptr_t)bytes.data + start + page_bytes - 1) / page_bytes * page_bytes;
@@ -558,7 +566,7 @@ napi_value prefer_node(napi_env env, napi_callback_info info) {
   if (!read_arguments(env, info, 2, values)) return NULL;
   struct bytes bytes;
   int64_t node;
-  if (!read_buffer(env, values[0], &bytes)) return NULL;
+  if (!read_memory(env, values[0], &bytes)) return NULL;
   if (!read_integer(env, values[1], "node", numa_nodes_max - 1, &node)) return NULL;
   bool taken = false;
 #if defined(__linux__) && defined(SYS_mbind)

@@ -52,12 +52,12 @@ export interface NativeBinding {
   /** The offset of the first page of a mapping that was replaced by zeros, or -1. */
   firstFault(buffer: ArrayBuffer): number
   /** madvise, on a mapping or any other buffer. Returns false if the kernel does not support the advice. */
-  advise(buffer: ArrayBuffer, start: number, length: number, advice: NativeAdvice): boolean
+  advise(buffer: ArrayBuffer | DataView, start: number, length: number, advice: NativeAdvice): boolean
   /**
    * Prefaults a range of any buffer off the event loop, so that the first write does not wait for a page fault. Best
    * effort. For a file mapping, only cached pages are mapped, and only for reading.
    */
-  takePages(buffer: ArrayBuffer, start: number, length: number): void
+  takePages(buffer: ArrayBuffer | DataView, start: number, length: number): void
   /** Gives the whole pages of a view back to the system (MADV_DONTNEED). Their contents are lost. Best effort. */
   discardPages(bytes: Uint8Array): void
   /** Gives the free pages of the C allocator back to the system, off the event loop (malloc_trim). It needs glibc. */
@@ -65,7 +65,7 @@ export interface NativeBinding {
   /** How many bytes of a range of a mapping are resident (mincore). `start` must be a multiple of the page size. */
   residentBytes(buffer: ArrayBuffer, start: number, length: number): number
   /** Prefers a NUMA node for the buffer's pages. Returns false if the node does not exist or the policy cannot be set. */
-  preferNode(buffer: ArrayBuffer, node: number): boolean
+  preferNode(buffer: ArrayBuffer | DataView, node: number): boolean
   /** The NUMA node of the buffer's first whole page, or -1 if unknown. */
   nodeOf(buffer: ArrayBuffer): number
   /** Repeats pread until `length` bytes or the end of the file. Returns the number of bytes read. */

@@ -16,17 +16,23 @@ export interface TableMemory {
 const defaultMemory: TableMemory = { take: (length) => new Int32Array(largeBuffer(4 * length)), release() {} }
 
 export class HashTable {
-  slots: Int32Array = new Int32Array(32)
+  slots: Int32Array
   /** Wraps an index into `slots`. Each slot starts at an even index. */
-  mask = 30
+  mask: number
   #size = 0
   readonly #loadMax: number
   readonly #memory: TableMemory
 
   /** A higher load factor saves memory and slows lookups. */
-  constructor(loadMax = 5 / 8, memory = defaultMemory) {
+  constructor(loadMax = 5 / 8, memory = defaultMemory, length?: number) {
+    this.slots = length === undefined ? new Int32Array(32) : memory.take(length)
+    this.mask = this.slots.length - 2
     this.#memory = memory
     this.#loadMax = loadMax
+  }
+
+  get size(): number {
+    return this.#size
   }
 
   add(hash: number, entry: number): void {

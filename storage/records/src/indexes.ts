@@ -4,18 +4,20 @@
  * A row must not change its indexed fields while it is in an index. Lookups take the key from the draft row.
  */
 
+import { grown } from '@orbitkv/bytes'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { cursorOf, type IndexDefinition, type TableDefinition } from './definition.ts'
 import type { Field } from './fields.ts'
-import { HashTable } from './hash-table.ts'
-import { draft, grown, type Rows } from './rows.ts'
+import { IntegerList } from './integer-list.ts'
+import { draft, type Rows } from './rows.ts'
 import { SortedList } from './sorted-list.ts'
+import { SplitTable } from './split-table.ts'
 
 export abstract class Index {
   readonly definition: IndexDefinition
   readonly key: Key
   protected readonly rows: Rows
-  protected readonly entries = new HashTable()
+  protected readonly entries = new SplitTable()
   readonly #cursor: ReturnType<typeof cursorOf> | undefined
 
   constructor(rows: Rows, { fields }: TableDefinition, definition: IndexDefinition) {
@@ -47,8 +49,8 @@ export abstract class Index {
 export class UniqueIndex extends Index {
   find(): number {
     const { key } = this
-    const { slots, mask } = this.entries
     const hash = key.hash(draft)
+    const { slots, mask } = this.entries.partOf(hash)
     for (let at = (hash << 1) & mask; ; at = (at + 2) & mask) {
       const row = slots[at + 1]!
       if (row === 0 || (slots[at] === hash && key.equals(row, draft))) return row
@@ -84,7 +86,7 @@ export class GroupIndex extends Index {
   #counts = new Int32Array(0)
   #sums = new Float64Array(0)
   #groupEnd = 1
-  readonly #freeGroups: number[] = []
+  readonly #freeGroups = new IntegerList()
 
   constructor(rows: Rows, table: TableDefinition, definition: IndexDefinition) {
     super(rows, table, definition)
@@ -98,7 +100,7 @@ export class GroupIndex extends Index {
 
   /** The group with the key of a row, or 0, which is empty. */
   findGroup(row: number = draft, hash: number = this.key.hash(row)): number {
-    const { slots, mask } = this.entries
+    const { slots, mask } = this.entries.partOf(hash)
     for (let at = (hash << 1) & mask; ; at = (at + 2) & mask) {
       const group = slots[at + 1]!
       if (group === 0 || (slots[at] === hash && this.key.equals(this.#heads[group]!, row))) return group
@@ -146,7 +148,7 @@ export class GroupIndex extends Index {
 
   add(row: number): void {
     const at = row * linkWords
-    if (at >= this.#links.length) this.#links = grown(this.#links, at + linkWords)
+    if (at >= this.#links.length) this.#links = grown(this.#links, 2 * (at + linkWords))
     const hash = this.key.hash(row)
     const group = this.findGroup(row, hash) || this.#createGroup(row, hash)
     const links = this.#links
@@ -178,9 +180,9 @@ export class GroupIndex extends Index {
   #createGroup(row: number, hash: number): number {
     const group = this.#freeGroups.pop() ?? this.#groupEnd++
     if (group >= this.#heads.length) {
-      this.#heads = grown(this.#heads, group + 1)
-      this.#counts = grown(this.#counts, group + 1)
-      this.#sums = grown(this.#sums, group + 1)
+      this.#heads = grown(this.#heads, 2 * (group + 1))
+      this.#counts = grown(this.#counts, 2 * (group + 1))
+      this.#sums = grown(this.#sums, 2 * (group + 1))
     }
     this.entries.add(hash, group)
     this.#sorted?.insert(group, (other) => this.key.compare(this.#heads[other]!, row) >= 0)

@@ -6,14 +6,14 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { prefixEnd } from '@orbitkv/bytes'
+import { grown, prefixEnd } from '@orbitkv/bytes'
 import type { Keyspace, RecordView } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import type { TableDefinition } from './definition.ts'
 import { recordsErrors } from './errors.ts'
 import { TextField } from './fields.ts'
 import { createIndex, GroupIndex, type Index, UniqueIndex } from './indexes.ts'
-import { draft, grown, Rows } from './rows.ts'
+import { draft, Rows } from './rows.ts'
 import type { WriteBatch } from './write-batch.ts'
 
 const isLive = 1
@@ -234,7 +234,7 @@ export class RowTable {
 
   #allocate(): number {
     const row = this.rows.allocate()
-    if (row >= this.#flags.length) this.#flags = grown(this.#flags, row + 1)
+    if (row >= this.#flags.length) this.#flags = grown(this.#flags, 2 * (row + 1))
     this.rows.copy(draft, row)
     return row
   }
@@ -247,7 +247,8 @@ export class RowTable {
     this.#flags[row] = flags === isLive ? isLive | isTouched | wasLive : isTouched
     if (flags !== isLive) return
     const { words, recordWords } = this.rows
-    if (this.#undoEnd + recordWords > this.#undo.length) this.#undo = grown(this.#undo, this.#undoEnd + recordWords)
+    if (this.#undoEnd + recordWords > this.#undo.length)
+      this.#undo = grown(this.#undo, 2 * (this.#undoEnd + recordWords))
     const undo = this.#undo
     for (let i = 0; i < recordWords; i++) undo[this.#undoEnd + i] = words[row * recordWords + i]!
     this.#undoEnd += recordWords

@@ -8,9 +8,9 @@
 /// <reference lib="es2024.sharedmemory" />
 
 import { GiB, MiB } from '@orbitkv/base'
-import { largeBuffer } from '@orbitkv/bytes'
 import type { TableDefinition } from './definition.ts'
 import { recordsErrors } from './errors.ts'
+import { IntegerList } from './integer-list.ts'
 
 /** Keeps every offset within 31 bits. Only address space is reserved. */
 const tableBytesMax = 2 * GiB - MiB
@@ -29,7 +29,7 @@ export class Rows {
   capacity = 0
   readonly #table: string
   readonly #buffer = new SharedArrayBuffer(0, { maxByteLength: tableBytesMax })
-  readonly #free: number[] = []
+  readonly #free = new IntegerList()
 
   constructor({ name, recordBytes }: TableDefinition) {
     this.#table = name
@@ -86,13 +86,4 @@ export class Rows {
     this.words = new Int32Array(this.#buffer, 0, length / 4)
     this.bytes = new Uint8Array(this.#buffer, 0, length)
   }
-}
-
-/** A copy of the array with capacity for twice `length` elements. */
-export function grown<List extends Int32Array | Uint8Array | Float64Array>(list: List, length: number): List {
-  const larger = new (list.constructor as new (buffer: ArrayBuffer) => List)(
-    largeBuffer(length * 2 * list.BYTES_PER_ELEMENT),
-  )
-  larger.set(list)
-  return larger
 }

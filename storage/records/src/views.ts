@@ -6,10 +6,11 @@
  * define them once for each record and keep the view.
  */
 
+import { grown } from '@orbitkv/bytes'
 import type { Fields, RecordOf } from './definition.ts'
 import { recordsErrors } from './errors.ts'
 import type { RowTable } from './row-table.ts'
-import { draft, grown } from './rows.ts'
+import { draft } from './rows.ts'
 
 export type View<F extends Fields> = RecordOf<F> & {
   /** A copy as a plain object. */
@@ -96,7 +97,7 @@ export class Views {
   }
 
   onInserted(row: number): void {
-    if (row >= this.#generations.length) this.#generations = grown(this.#generations, row + 1)
+    if (row >= this.#generations.length) this.#generations = grown(this.#generations, 2 * (row + 1))
     this.#generations[row]!++
     if (row < this.#kept.length) this.#kept[row] = undefined
   }

@@ -6,7 +6,7 @@
  * only reads, so a wrong guess costs nothing but time.
  */
 
-import type { HashTable } from '@orbitkv/records'
+import type { SplitTable } from '@orbitkv/records'
 import type { Instrument, Instruments } from '../book/instruments.ts'
 import { isRejection } from '../errors.ts'
 import { offsets } from '../format/record.ts'
@@ -90,12 +90,16 @@ export class Lookahead {
   }
 }
 
-const addSlot = ({ slots, mask }: HashTable, hash: number): void => prefetch.add(slots, (hash << 1) & mask)
+function addSlot(table: SplitTable, hash: number): void {
+  const { slots, mask } = table.partOf(hash)
+  prefetch.add(slots, (hash << 1) & mask)
+}
 
 /**
  * Returns the table's first entry with this hash, or 0. It does not compare keys, so the entry may be the wrong one.
  */
-function guess({ slots, mask }: HashTable, hash: number): number {
+function guess(table: SplitTable, hash: number): number {
+  const { slots, mask } = table.partOf(hash)
   let at = (hash << 1) & mask
   while (slots[at + 1] !== 0 && slots[at] !== hash) at = (at + 2) & mask
   return slots[at + 1]!

@@ -3,7 +3,7 @@
  * it has an order, and the user's name is read from its first order.
  */
 
-import type { HashTable } from '@orbitkv/records'
+import type { SplitTable } from '@orbitkv/records'
 import { offsets, userBytesOf } from '../format/record.ts'
 import { equalWords } from '../format/schema.ts'
 import { prefetch } from './prefetch.ts'
@@ -20,7 +20,7 @@ const accountWords = 4
 
 export class Accounts {
   readonly #rows: Rows
-  readonly table: HashTable
+  readonly table: SplitTable
   /** An account is identified by the index of its first word. Account 0 is unused. */
   #words: Int32Array = new Int32Array(16)
   #end = accountWords
@@ -37,7 +37,7 @@ export class Accounts {
 
   /** The account of the user whose name is in `text`, or 0. */
   find(userHash: number, text: DataView, start: number, bytes: number): number {
-    const { slots, mask } = this.table
+    const { slots, mask } = this.table.partOf(userHash)
     const { view } = this.#rows
     for (let at = (userHash << 1) & mask; slots[at + 1] !== 0; at = (at + 2) & mask) {
       if (slots[at] !== userHash) continue

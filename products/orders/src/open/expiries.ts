@@ -3,23 +3,25 @@
  * without a search.
  */
 
+import { IntegerList } from '@orbitkv/records'
 import { expiryOf } from '../format/record.ts'
 import { link, type Rows, recordOf } from './rows.ts'
 
 export class Expiries {
   readonly #rows: Rows
   /** The rows in heap order. Index 0 is unused, and the root is at index 1. */
-  readonly #heap: number[] = [0]
+  readonly #heap = new IntegerList()
 
   constructor(rows: Rows) {
     this.#rows = rows
+    this.#heap.push(0)
   }
 
   /** Returns up to `countMax` of the rows whose time has passed, earliest first. */
   due(nowMs: number, countMax: number): readonly number[] {
-    const heap = this.#heap
+    const heap = this.#heap.items
     const rows: number[] = []
-    while (rows.length < countMax && heap.length > 1 && this.#timeOf(heap[1]!) <= nowMs) {
+    while (rows.length < countMax && this.#heap.length > 1 && this.#timeOf(heap[1]!) <= nowMs) {
       rows.push(heap[1]!)
       this.remove(heap[1]!)
     }
@@ -34,7 +36,7 @@ export class Expiries {
 
   add(row: number): void {
     if (this.#timeOf(row) === 0) this.#rows.words[row + link.expiry] = 0
-    else this.#settle(row, this.#heap.push(row) - 1)
+    else this.#settle(row, this.#heap.push(row))
   }
 
   remove(row: number): void {
@@ -51,12 +53,12 @@ export class Expiries {
 
   /** Sifts a row up or down from a vacant heap position. */
   #settle(row: number, position: number): void {
-    const heap = this.#heap
+    const { items: heap, length } = this.#heap
     const time = this.#timeOf(row)
     for (; position > 1 && this.#timeOf(heap[position >> 1]!) > time; position >>= 1)
       this.#put(heap[position >> 1]!, position)
-    for (let child = 2 * position; child < heap.length; child = 2 * position) {
-      if (child + 1 < heap.length && this.#timeOf(heap[child + 1]!) < this.#timeOf(heap[child]!)) child++
+    for (let child = 2 * position; child < length; child = 2 * position) {
+      if (child + 1 < length && this.#timeOf(heap[child + 1]!) < this.#timeOf(heap[child]!)) child++
       if (this.#timeOf(heap[child]!) >= time) break
       this.#put(heap[child]!, position)
       position = child
@@ -65,7 +67,7 @@ export class Expiries {
   }
 
   #put(row: number, position: number): void {
-    this.#heap[position] = row
+    this.#heap.items[position] = row
     this.#rows.words[row + link.expiry] = position
   }
 }

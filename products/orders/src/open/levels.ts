@@ -6,7 +6,7 @@
  * and 0 means no level.
  */
 
-import { type HashTable, SortedList } from '@orbitkv/records'
+import { SortedList, type SplitTable } from '@orbitkv/records'
 import { type Amount, add, rescale, subtract } from '../commands/amounts.ts'
 import { priorityOf, type Scales } from '../format/record.ts'
 import { mix } from '../format/schema.ts'
@@ -34,7 +34,7 @@ export function hashOfPrice(price: Amount): number {
 export class Levels {
   readonly #rows: Rows
   /** `table` finds a level by price. `#bids` and `#asks` keep the levels sorted, best price first. */
-  readonly table: HashTable
+  readonly table: SplitTable
   readonly #bids = new SortedList()
   readonly #asks = new SortedList()
   #words: Int32Array = new Int32Array(2 * levelWords)
@@ -63,8 +63,8 @@ export class Levels {
 
   /** The level at a price, or 0. */
   at(side: Side, price: Amount): number {
-    const { slots, mask } = this.table
     const hash = hashOfPrice(price)
+    const { slots, mask } = this.table.partOf(hash)
     for (let at = (hash << 1) & mask; slots[at + 1] !== 0; at = (at + 2) & mask) {
       const level = slots[at + 1]!
       if (slots[at] === hash && this.side(level) === side && this.price(level) === price) return level

@@ -7,7 +7,7 @@
  * Invariant: `priceScale` and `quantityScale` (numbers of decimals) are at least those of every order's record.
  */
 
-import type { HashTable } from '@orbitkv/records'
+import type { SplitTable } from '@orbitkv/records'
 import { type Amount, rescale } from '../commands/amounts.ts'
 import type { TextInput } from '../commands/draft.ts'
 import {
@@ -54,8 +54,8 @@ export class OpenOrders implements Scales {
   readonly accounts: Accounts
   readonly expiries: Expiries
   readonly #seed: number
-  readonly idTable: HashTable
-  readonly clientIdTable: HashTable
+  readonly idTable: SplitTable
+  readonly clientIdTable: SplitTable
 
   constructor(rows: Rows, seed: number) {
     this.rows = rows
@@ -69,16 +69,15 @@ export class OpenOrders implements Scales {
 
   /** Frees the memory of the indexes. They must be empty, and must not be used again. */
   release(): void {
-    for (const { slots } of [this.idTable, this.clientIdTable, this.levels.table, this.accounts.table])
-      this.rows.slabs.release(slots)
+    for (const table of [this.idTable, this.clientIdTable, this.levels.table, this.accounts.table]) table.release()
     this.levels.release()
     this.accounts.release()
   }
 
   /** The row of the order with this id, or 0. */
   byId(id: number): number {
-    const { slots, mask } = this.idTable
     const hash = hashOfId(id)
+    const { slots, mask } = this.idTable.partOf(hash)
     for (let at = (hash << 1) & mask; slots[at + 1] !== 0; at = (at + 2) & mask)
       if (slots[at] === hash && idOf(this.rows.view, recordOf(slots[at + 1]!)) === id) return slots[at + 1]!
     return 0
@@ -86,7 +85,7 @@ export class OpenOrders implements Scales {
 
   /** The row of an order, or 0. `hash` is the low 32 bits of the client order id's key (index/keys.ts). */
   byClientId(hash: number, user: TextInput, clientOrderId: TextInput): number {
-    const { slots, mask } = this.clientIdTable
+    const { slots, mask } = this.clientIdTable.partOf(hash)
     const { view } = this.rows
     for (let at = (hash << 1) & mask; slots[at + 1] !== 0; at = (at + 2) & mask) {
       if (slots[at] !== hash) continue

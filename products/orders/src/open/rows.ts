@@ -2,13 +2,13 @@
  * The allocator for a shard's open orders. Each order is a row: eight words of index links followed by the order
  * record. A row is identified by the index of its first word, and 0 means no row.
  *
- * All rows are in one buffer on huge pages. Physical memory is allocated only as pages are used, so the buffer can grow
- * in large steps and is seldom copied.
+ * All rows are in one buffer on huge pages. Physical memory is allocated only as pages are used, and a large buffer grows
+ * in place.
  */
 
 import { GiB, KiB, MiB } from '@orbitkv/base'
-import { mappedBuffer, takePages } from '@orbitkv/bytes'
-import { HashTable, recordsErrors } from '@orbitkv/records'
+import { grown, takePages } from '@orbitkv/bytes'
+import { recordsErrors, SplitTable } from '@orbitkv/records'
 import { lengthOf, recordBytesMax } from '../format/record.ts'
 import { copyWords } from '../format/schema.ts'
 import { prefetch } from './prefetch.ts'
@@ -31,7 +31,7 @@ const linkBytes = 32
 const lineWords = 16
 const pageWords = (2 * MiB) / 4
 const sizeStepBytes = 16
-const bufferBytes = [16 * KiB, 256 * KiB, 2 * MiB, 64 * MiB, GiB, 4 * GiB - MiB]
+const bufferBytes = [16 * KiB, 256 * KiB, 2 * MiB, 64 * MiB, 256 * MiB, GiB, 2 * GiB, 4 * GiB - MiB]
 
 /** The offset of a row's record in `view`. */
 export const recordOf = (row: number): number => row * 4 + linkBytes
@@ -67,7 +67,7 @@ export function prefetchWalks(words: Int32Array, walks: readonly Walk[]): void {
 
 export class Rows {
   /** Two views of the row buffer. `add` replaces both when it grows the buffer. */
-  words = new Int32Array(bufferBytes[0]! / 4)
+  words: Int32Array = new Int32Array(bufferBytes[0]! / 4)
   view: DataView = new DataView(this.words.buffer)
   /** Memory for the hash tables and filters of the shard's instruments. */
   readonly slabs = new Slabs()
@@ -77,8 +77,8 @@ export class Rows {
   /** For each size class, a list of free rows that is linked through their first words. */
   readonly #free = new Int32Array(sizeClassOf(recordBytesMax) + 1)
 
-  newTable(): HashTable {
-    return new HashTable(undefined, this.slabs)
+  newTable(): SplitTable {
+    return new SplitTable(this.slabs)
   }
 
   /** Copies a record into a new row. Throws `records.table_full`. */
@@ -114,16 +114,14 @@ export class Rows {
   #prefault(): void {
     const { buffer, byteLength } = this.view
     const start = 4 * (this.#prefaultAtWord + pageWords / 2)
-    takePages(new Uint8Array(buffer), start, Math.min(8 * pageWords, byteLength - start))
+    takePages(new Uint8Array(buffer, 0, byteLength), start, Math.min(8 * pageWords, byteLength - start))
     this.#prefaultAtWord += pageWords
   }
 
   #grow(): void {
     const bytes = bufferBytes.find((one) => one > this.view.byteLength)
     if (bytes === undefined) throw recordsErrors.table_full({ table: 'orders', max: this.#count })
-    const words = new Int32Array(mappedBuffer(bytes))
-    words.set(this.words)
-    this.words = words
-    this.view = new DataView(words.buffer)
+    this.words = grown(this.words, bytes / 4)
+    this.view = new DataView(this.words.buffer, 0, bytes)
   }
 }
