@@ -39,6 +39,24 @@ describe('expiry', () => {
     assert.ok(store.stats().keysLive <= batchKeys, `${store.stats().keysLive} keys are left`)
   })
 
+  storeTest('a writer waits for the deletions that it owes, and they take many turns', async (setup) => {
+    const { store } = setup
+    function write(prefix: string, count: number, ttl: number): Promise<number> {
+      const batch = store.batch()
+      for (let i = 0; i < count; i++) batch.put(`${prefix}/${i}`, 'v', { ttl })
+      return batch.commit()
+    }
+    await write('old', 4000, 1)
+    await pass(setup, 1)
+    let isAcknowledged = false
+    void write('new', 2000, 60_000).then(() => (isAcknowledged = true))
+    for (let before = store.stats().keysExpired; !isAcknowledged; before = store.stats().keysExpired) {
+      await turn()
+      assert.ok(store.stats().keysExpired - before <= 500)
+    }
+    assert.equal(store.stats().keysExpired, 3500)
+  })
+
   storeTest('a key exists until its expiry time, and not after it', async (setup) => {
     const { store } = setup
     await store.put('k', 'v', { ttl: 1000 })

@@ -13,8 +13,8 @@ export type Expired = 'done' | 'later' | 'never'
 const keysPerPiece = { min: 32, max: 500 }
 /** Watchers wait for the deletions, so they take at least half of the time, and all of it once they are this far behind. */
 const lateMsMax = 20_000
-/** While keys are overdue, each write with an expiry adds deletions that need no rest, so that writers cannot outrun them. */
-const owedKeys = { perWrite: 2, max: 50_000 }
+/** While keys are overdue, each write with an expiry owes deletions. Writers wait while more than `free` are owed. */
+const owedKeys = { perWrite: 2, free: 1000, max: 50_000 }
 /**
  * The longest timer delay. Expiry times follow the wall clock, which may jump, so they are checked at least this often.
  */
@@ -29,6 +29,7 @@ export class Expirer {
   /** Whether the last piece left expired keys. */
   #isBehind = false
   #owedKeyCount = 0
+  #writers: PromiseWithResolvers<void> | undefined
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
   #stopped = true
@@ -38,7 +39,7 @@ export class Expirer {
     this.#expiries = expiries
     this.#clock = clock
     this.#expire = expire
-    const share = (): number => Math.max(1 / 2, (clock.now() - this.#dueAt) / lateMsMax)
+    const share = (): number => (this.#writers ? 1 : Math.max(1 / 2, (clock.now() - this.#dueAt) / lateMsMax))
     this.#upkeep = new UpkeepJob(clock, { share, keepsAlive: false })
   }
 
@@ -50,7 +51,15 @@ export class Expirer {
   /** Call it after a batch of `writeCount` changes, whose first key expires at `at`. */
   scheduleBy(at: number, writeCount = 1): void {
     if (this.#isBehind) this.#owedKeyCount = Math.min(this.#owedKeyCount + owedKeys.perWrite * writeCount, owedKeys.max)
-    if (at < this.#dueAt) this.#schedule()
+    if (this.#owedKeyCount > owedKeys.free && this.#writers === undefined) {
+      this.#writers = Promise.withResolvers()
+      if (this.#timer !== undefined) this.#schedule('done')
+    } else if (at < this.#dueAt) this.#schedule()
+  }
+
+  /** What a writer must await before it is acknowledged, so that it cannot outrun the deletions. */
+  get backlog(): Promise<void> | undefined {
+    return this.#writers?.promise
   }
 
   /** Whether expired keys are deleted in the background. */
@@ -70,7 +79,9 @@ export class Expirer {
 
   stop(): void {
     this.#stopped = true
+    this.#isBehind = false
     this.#timer?.cancel()
+    this.#repay(this.#owedKeyCount)
   }
 
   #schedule(after?: Expired): void {
@@ -81,20 +92,28 @@ export class Expirer {
     const delayMs = after === 'later' ? sleepMsMax : Math.min(this.#dueAt - this.#clock.now(), sleepMsMax)
     this.#isBehind = after === 'done' && delayMs <= 0
     if (!this.#isBehind) {
-      this.#owedKeyCount = 0
+      this.#repay(this.#owedKeyCount)
       if (Number.isFinite(this.#dueAt)) this.#timer = this.#clock.after(Math.max(1, delayMs), this.#deleteSome)
       return
     }
-    const count = Math.max(this.#upkeep.nextCount(this.#keyCount), this.#owedKeyCount, keysPerPiece.min)
+    const count = Math.max(this.#upkeep.nextCount(this.#keyCount), keysPerPiece.min)
     this.#keyCount = Math.min(count, keysPerPiece.max)
-    // A microtask runs before the writers get another turn, and keeps the stack flat.
-    if (this.#owedKeyCount > 0) queueMicrotask(this.#deleteSome)
-    else this.#timer = this.#upkeep.afterRest(this.#deleteSome)
+    if (this.#writers === undefined) this.#timer = this.#upkeep.afterRest(this.#deleteSome)
+    else void this.#clock.turn().then(this.#deleteSome)
+  }
+
+  #repay(keyCount: number): void {
+    this.#owedKeyCount = Math.max(0, this.#owedKeyCount - keyCount)
+    if (this.#owedKeyCount > owedKeys.free) return
+    this.#writers?.resolve()
+    this.#writers = undefined
   }
 
   readonly #deleteSome = (): void => {
+    this.#timer?.cancel()
+    this.#timer = undefined
     this.#upkeep.begin()
-    this.#owedKeyCount = Math.max(0, this.#owedKeyCount - this.#keyCount)
+    this.#repay(this.#keyCount)
     const expired = retryCold(() =>
       this.#isActive && this.isDue(this.#clock.now()) ? this.#expire(this.#keyCount) : 'done',
     )
@@ -107,6 +126,8 @@ export class Expirer {
   }
 
   readonly #continue = (expired: Expired): void => {
-    if (expired !== 'never' && !this.#stopped) this.#schedule(expired)
+    if (expired !== 'never' && !this.#stopped) return this.#schedule(expired)
+    this.#isBehind = false
+    this.#repay(this.#owedKeyCount)
   }
 }

@@ -449,31 +449,14 @@ export class WritePath {
     this.#settle(this.#options.config.durability, done, false)
   }
 
-  /**
-   * Like `settle`, but with a callback, which is delayed while compaction, eviction or a watch's consumer is behind.
-   */
+  /** Like `settle`, but with a callback, which is delayed while background work is behind. */
   settleWrite(durability: Durability, done: Done): void {
-    const settled: Done = (error) => {
-      if (error !== undefined || !this.#mustWait) done(error)
-      else void this.#wait().then(() => done())
-    }
-    this.#settle(durability, settled, false)
+    this.#settle(durability, this.#delayed(done, false), false)
   }
 
-  /**
-   * Like `settleWrite`, for a server's replies. A delay would hold up all of the server's clients, so it is applied
-   * only when compaction or the table is far behind, or the disk is nearly full.
-   */
+  /** Like `settleWrite`, for a server's replies. */
   settleReplies(done: Done, durability: Durability | undefined, level: AckLevel | undefined): void {
-    const { compactor, space, config } = this.#options
-    const settled: Done = (error) => {
-      if (error !== undefined) return done(error)
-      const delay =
-        space.stall(true) ?? this.engine.backlog ?? (compactor.mustServerWait ? compactor.wait(true) : undefined)
-      if (delay === undefined) done()
-      else void delay.then(() => done())
-    }
-    this.#settle(durability ?? config.durability, settled, true, level)
+    this.#settle(durability ?? this.#options.config.durability, this.#delayed(done, true), true, level)
   }
 
   /**
@@ -487,19 +470,33 @@ export class WritePath {
     else this.gate.settle(durability, done, now, level)
   }
 
-  get #mustWait(): boolean {
-    const { committer, compactor, space, watches } = this.#options
-    if (space.stall(false) !== undefined || this.engine.backlog !== undefined) return true
-    return committer.mustWait || compactor.mustWait || watches.mustWait || this.evictor?.mustWait === true
+  #delayed(done: Done, isServer: boolean): Done {
+    return (error) => {
+      const delays = error === undefined ? this.#backPressure(isServer) : []
+      if (delays.length === 0) done(error)
+      else void Promise.all(delays).then(() => done())
+    }
   }
 
-  async #wait(): Promise<void> {
+  /**
+   * Everything that a writer must await before it is acknowledged. A server's delay holds up all of its clients, so it has
+   * higher thresholds, and none of the waits that only give the event loop a turn.
+   */
+  #backPressure(isServer: boolean): Promise<void>[] {
     const { committer, compactor, space, watches } = this.#options
-    if (committer.mustWait) await committer.wait()
-    if (watches.mustWait) await watches.wait()
-    if (compactor.mustWait) await compactor.wait()
-    await space.stall(false)
-    await this.engine.backlog
-    await this.evictor?.wait()
+    const delays: Promise<void>[] = []
+    addDelay(delays, space.stall(isServer))
+    addDelay(delays, this.engine.backlog)
+    addDelay(delays, this.expirer.backlog)
+    if (isServer ? compactor.mustServerWait : compactor.mustWait) delays.push(compactor.wait(isServer))
+    if (isServer) return delays
+    if (committer.mustWait) delays.push(committer.wait())
+    if (watches.mustWait) delays.push(watches.wait())
+    if (this.evictor?.mustWait) delays.push(this.evictor.wait())
+    return delays
   }
+}
+
+function addDelay(delays: Promise<void>[], delay: Promise<void> | undefined): void {
+  if (delay !== undefined) delays.push(delay)
 }
