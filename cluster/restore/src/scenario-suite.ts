@@ -1,7 +1,7 @@
 /**
  * A backup target that is written as text. Its backups hold no data, so it serves only for planning.
  *
- *   SHARD STORE full|incremental OLDEST..END   a backup with these revisions; STORE is a letter from a to f
+ *   SHARD STORE full|incremental OLDEST..END   a backup with these revisions; STORE is a few hexadecimal digits
  *   SHARD STORE archive END                    a log archive
  *   SHARD STORE log|branch AFTER..END          a log part
  *   SHARD STORE fork REVISION                  the shard is split off the one before it
@@ -40,7 +40,7 @@ export class Scenario {
     ])
     this.target = new BackupTarget(
       '/target',
-      { where: 'the target', ...Object.fromEntries(counted) } as ObjectStore,
+      { where: 'the target', close: () => {}, ...Object.fromEntries(counted) } as ObjectStore,
       options,
     )
   }
@@ -55,7 +55,7 @@ export class Scenario {
       assert.equal(`${question}= ${await this.describePath(Number(words[1]), moment)}`, line)
     } else if (line !== '' && words[0] !== '#') {
       const [first, last = first] = words[3].split('..').map((revision) => this.#batch(Number(revision)))
-      await this.#add(Number(words[0]), words[1].repeat(32), words[2], first, last)
+      await this.#add(Number(words[0]), ''.padEnd(32, words[1]), words[2], first, last)
     }
   }
 
