@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import { encodeText } from '@orbitkv/bytes'
 import { deleteRangeChange, putChange, type RecordView } from '@orbitkv/engine'
 import { Cache } from './cache.ts'
+import { Entries } from './entries.ts'
 import { type CachePolicy, cachedBytes } from './types.ts'
 
 const keyCount = 5000
@@ -43,6 +44,21 @@ for (const policy of policies) {
     assert.deepEqual([cache.stats().bytes, cache.stats().entries], [0, 0])
   })
 }
+
+test('clearing a keyspace reads no entry once the earlier ones are swept, also when its generation wraps', (t) => {
+  const totals = { hits: 0, misses: 0, evictions: 0, refusals: 0 }
+  const options = { policy: 'lru', keys: 'all', keyspaces: [0, 64], randomUint32: () => 1, now: 0, totals } as const
+  const cache = new Cache({ ...options, bytesMax: 1_000_000 })
+  for (let round = 0; round < 300; round++) {
+    cache.recordWrite([0, 64].map((keyspace) => putChange(keyspace, encodeText('key'), nothing)))
+    const { mock } = t.mock.method(Entries.prototype, 'word')
+    cache.recordWrite([deleteRangeChange(0, nothing)])
+    assert.equal(mock.callCount(), 0)
+    mock.restore()
+    while (cache.sweep(100));
+    assert.equal(cache.stats().entries, 1)
+  }
+})
 
 test('the methods keep their released names', () => {
   const totals = { hits: 0, misses: 0, evictions: 0, refusals: 0 }

@@ -57,10 +57,10 @@ const pendingReadsMax = 64
 /** The maximum number of stale entries that one search for a victim removes. */
 const sweptPerSearchMax = 1000
 /**
- * The highest generation number of a keyspace. If a keyspace is cleared at this generation, its entries are removed
- * synchronously and the number restarts at 0.
+ * Generation numbers wrap around at this count. Twice in each cycle, a clear first finishes any sweep that is still under
+ * way, so no stale entry is left when its number is used again.
  */
-const generationMax = 127
+const generationCount = 128
 
 /** The fields that decide whether a key is evictable. */
 type EvictionFields = Pick<RecordView, 'expiresAt' | 'lease' | 'tag'>
@@ -448,19 +448,15 @@ export class Cache {
     const count = this.#counts[keyspace]
     if (count === 0) return
     const isAlone = count === this.#entries.count - this.#staleCount
-    if (!isAlone && this.#generations[keyspace] === generationMax) {
-      while (this.sweep(this.#entries.bucketCount));
-      for (const entry of this.#entries.all()) if (this.#keyspaceOf(entry) === keyspace) this.#remove(entry)
-      this.#generations[keyspace] = 0
-      return
-    }
     this.#counts[keyspace] = 0
     if (!isAlone) {
+      const generation = (this.#generations[keyspace] + 1) % generationCount
+      if (generation % (generationCount / 2) === 0) this.sweep(this.#entries.bucketCount)
       this.#staleCount += count
       this.#bytes -= this.#bytesOf[keyspace]
       this.#evictableBytes -= this.#evictableOf[keyspace]
       this.#bytesOf[keyspace] = this.#evictableOf[keyspace] = 0
-      this.#generations[keyspace] = this.#generations[keyspace] + 1
+      this.#generations[keyspace] = generation
       return
     }
     this.#bytesOf[keyspace] = this.#evictableOf[keyspace] = 0
