@@ -39,6 +39,7 @@ export { Random, seedsFor } from './random.ts'
 export { isBytes, isDate, isError, isPromise, messageOf } from './realms.ts'
 export { countWhile } from './search.ts'
 export { urlWithoutSecrets, valueWithoutSecrets, withoutSecrets } from './secrets.ts'
+export { SplitMap } from './split-map.ts'
 export { TokenBucket } from './token-bucket.ts'
 export { total } from './total.ts'
 export {

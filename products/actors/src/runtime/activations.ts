@@ -3,6 +3,7 @@
  * least recently used first, when their number reaches the limit.
  */
 
+import { SplitMap } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import type { HostedType } from '../hosted-type.ts'
@@ -25,7 +26,7 @@ export class Activations implements ActivationOwner {
   readonly totals: MailboxTotals = { calls: 0, bytes: 0 }
   size = 0
   isDraining = false
-  readonly #byType = new Map<string, Map<string, Activation>>()
+  readonly #byType = new Map<string, SplitMap<string, Activation>>()
   /** Activations with an asynchronous job. */
   readonly #pending = new Set<Activation>()
   /**
@@ -166,7 +167,7 @@ export class Activations implements ActivationOwner {
       }
       this.#deactivate(this.#oldest)
     }
-    this.#byType.set(type, (this.#byType.get(type) ?? new Map()).set(id, activation))
+    this.#byType.set(type, (this.#byType.get(type) ?? new SplitMap<string, Activation>()).set(id, activation))
     this.size++
     return activation
   }

@@ -12,7 +12,7 @@
  * 2. A lease that has started to end cannot be renewed, and finishes ending after a restart.
  */
 
-import { hasCode, MinHeap, OrbitError } from '@orbitkv/base'
+import { hasCode, MinHeap, OrbitError, SplitMap } from '@orbitkv/base'
 import {
   type Change,
   deleteChange,
@@ -78,7 +78,7 @@ export type LeasesOptions = Pick<
 
 export class StoreLeases implements Leases {
   readonly #options: LeasesOptions
-  readonly #leases = new Map<number, Lease>()
+  #leases = new SplitMap<number, Lease>()
   /** When to check the leases. Each has one entry, which may be earlier than necessary. */
   #timers = new MinHeap(isEarlier)
   #timer: Timer | undefined
@@ -95,7 +95,7 @@ export class StoreLeases implements Leases {
   start(): void {
     this.#stopped = false
     const { clock } = this.#options
-    this.#leases.clear()
+    this.#leases = new SplitMap()
     this.#timers = new MinHeap(isEarlier)
     this.#timerAtMs = Number.POSITIVE_INFINITY
     const nowMs = clock.monotonic()
@@ -208,7 +208,10 @@ export class StoreLeases implements Leases {
 
   ids(): number[] {
     this.#assertKnown()
-    return [...this.#leases.keys()].filter((id) => this.#liveLease(id) !== undefined).sort((a, b) => a - b)
+    const nowMs = this.#options.clock.monotonic()
+    const ids: number[] = []
+    for (const lease of this.#leases.values()) if (isLive(lease, nowMs)) ids.push(lease.id)
+    return Array.from(new Float64Array(ids).sort())
   }
 
   /** Returns a live lease, or throws `store.no_such_lease`. */
@@ -252,8 +255,7 @@ export class StoreLeases implements Leases {
   #liveLease(id: number): Lease | undefined {
     this.#assertKnown()
     const lease = this.#leases.get(id)
-    const isLive = lease !== undefined && !lease.isEnding && lease.endsAtMs > this.#options.clock.monotonic()
-    return isLive ? lease : undefined
+    return lease !== undefined && isLive(lease, this.#options.clock.monotonic()) ? lease : undefined
   }
 
   /**
@@ -410,6 +412,10 @@ export class StoreLeases implements Leases {
     else this.#options.append(changes)
     return isLast
   }
+}
+
+function isLive({ isEnding, endsAtMs }: Lease, nowMs: number): boolean {
+  return !isEnding && endsAtMs > nowMs
 }
 
 function leasePut(id: number, record: Parameters<typeof leaseValue>[0]): Change {
