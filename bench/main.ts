@@ -52,7 +52,7 @@ ${benches.map(({ name, question }) => `  ${name.padEnd(10)} ${question}`).join('
   --part A,B     run only these parts (${benches.map(({ name, parts }) => `${name}: ${parts.join(', ')}`).join('; ')})
   --peers A,B    compare only with these peers (${benches.flatMap(({ name, peers }) => (peers === undefined ? [] : [`${name}: ${peers.join(', ')}`])).join('; ')})
   --rate N       requests per second (cluster: latency, mixed; steady)
-  --seconds N    duration of each measurement (steady)
+  --seconds N    duration of each measurement (cluster: mixed, region; steady)
   --floor LINE   command that starts a node of a baseline quorum log (cluster: writes, latency; see bench/cluster/floor.ts)
   --release REF  commit or checkout to compare with, instead of the last release (release)
   --json         print the report as JSON on standard output; progress goes to standard error

@@ -77,8 +77,9 @@ export const latency: Part = async (scope, options) => {
   }
 }
 
-/** With a floor, the two sides take turns of a minute, so that each gets ten minutes. */
-export const mixed: Part = async (scope, { quick, rate = defaultPerSecond / 2, floor: command }) => {
+/** With a floor, the two sides take turns, so that each gets the whole duration. */
+export const mixed: Part = async (scope, options) => {
+  const { quick, rate = defaultPerSecond / 2, seconds = quick ? 10 : 600, floor: command } = options
   const floor = command === undefined ? undefined : await startFloor(scope, command)
   const folder = temporaryFolder('orbit-pauses-')
   scope.after(async () => folder.remove())
@@ -87,7 +88,8 @@ export const mixed: Part = async (scope, { quick, rate = defaultPerSecond / 2, f
   const sides = [{ name: 'OrbitKV', load: await filledLoad(scope, await leaderPorts(cluster)), all: newLatencies() }]
   if (floor !== undefined)
     sides.push({ name: 'floor', load: await filledLoad(scope, floor.ports), all: newLatencies() })
-  const [turns, turnMs] = quick ? [2, 5000] : [10, 60_000]
+  const turns = quick ? 2 : Math.ceil(seconds / 60)
+  const turnMs = (1000 * seconds) / turns
   for (const { load } of sides) await load.run(rate, quick ? 5000 : 30_000)
   pauses.clear()
   const lagsMs: number[] = []
@@ -104,7 +106,7 @@ export const mixed: Part = async (scope, { quick, rate = defaultPerSecond / 2, f
     }
   }
   const rows = sides.map(({ name, all }) => ({ name, values: valuesOf(all) }))
-  const title = `70% reads at ${rate}/s for ${(turns * turnMs) / 1000} s, in ms`
+  const title = `70% reads at ${rate}/s for ${seconds} s, in ms`
   return {
     grids: [{ part: 'mixed', title, columns, rows }, pauses.grid('mixed')],
     limits: [atMost('mixed', 'replication lag p99', quantile(lagsMs, 0.99), 100, 'ms')],

@@ -6,6 +6,7 @@ import { type Bench, isSelected } from '../harness/bench.ts'
 import { type Comparison, type Findings, joinFindings } from '../harness/report.ts'
 import { latency, mixed } from './latency.ts'
 import { atMost, compare, type Part } from './parts.ts'
+import { region } from './region.ts'
 import { failover, reads, rebuild, stall, writes } from './replication.ts'
 import { restore } from './restore.ts'
 import { shards } from './shards.ts'
@@ -27,7 +28,21 @@ const transactions: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
   return { comparisons, limits: [atMost('transactions', 'memory for 10,000 open transactions', openMiB, 200, 'MiB')] }
 }
 
-const parts = { writes, reads, latency, failover, rebuild, stall, mixed, transactions, split, shards, workers, restore }
+const parts = {
+  writes,
+  reads,
+  latency,
+  failover,
+  rebuild,
+  stall,
+  mixed,
+  transactions,
+  split,
+  shards,
+  workers,
+  restore,
+  region,
+}
 
 export const cluster: Bench = {
   name: 'cluster',

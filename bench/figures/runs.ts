@@ -83,13 +83,14 @@ const table = {
   backends: { args: 'backends --keys 300000', trialArgs: '--keys 20000', peers: ['rocksdb-js'], seconds: 120 },
   node: { args: 'redis --part node --keys 200000 --rounds 3', trialArgs: '--keys 10000', peers: [], seconds: 90 },
   queries: { args: 'actors --part lease,scale --keys 100000', trialArgs: '--keys 20000', peers: [], seconds: 60 },
-  lag: { args: 'cluster --part mixed', peers: [], seconds: 660, isLong: true },
-  large: {
-    args: 'engines --part large --peers lmdb --rounds 3',
-    trialArgs: '--keys 20000',
-    peers: ['lmdb-js'],
-    seconds: 1800,
-    isLong: true,
+  reads: { args: 'store --part reads --keys 1000000 --rounds 3', trialArgs: '--keys 20000', peers: [], seconds: 20 },
+  large: { args: 'store --part reads --keys 10000000 --rounds 3', trialArgs: '--keys 20000', peers: [], seconds: 70 },
+  lag: { args: 'cluster --part mixed --seconds 60', trialArgs: '--seconds 3', peers: [], seconds: 110 },
+  region: {
+    args: 'cluster --part region --keys 100000 --seconds 30',
+    trialArgs: '--keys 2000 --seconds 2',
+    peers: [],
+    seconds: 90,
   },
   upkeep: {
     args: 'cold --part lifecycle --keys 20000000',

@@ -4,8 +4,8 @@ import { format, notRecorded, type Unit } from './cells.ts'
 import type { RunName } from './runs.ts'
 import type { CellsByRun, Table } from './tables.ts'
 
-/** A rate must reach its goal, and a time must stay within it. A target that no run measures has no `run`. */
-type Target = readonly [what: string, goal: number, unit: Unit, run?: RunName, key?: string]
+/** A rate must reach its goal, and a time must stay within it. */
+type Target = readonly [what: string, goal: number, unit: Unit, run: RunName, key: string]
 
 const mixedGoalsUs = {
   Read: { p50: 500, p95: 1000, p99: 2000, 'p99.9': 10_000 },
@@ -32,12 +32,12 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
     ['Batch of orders p99, at 50,000 orders/s', 10, 'ms', 'orders', 'network | * | 50000 placements/s | p99 ms'],
     ["Embedded actor's call with its lease p99, unsynced", 50, 'µs', 'queries', 'lease | *, p99'],
     ['Query of 10,000 actors', 500, 'ms', 'queries', 'scale | query of * by prefix'],
-    ['Embedded read p99', 10, 'µs'],
+    ['Embedded read among a million keys, p99', 10_000, 'ns', 'reads', 'reads | Time in ns | get | p99'],
     ['Embedded read, mean', 1051, 'ns', ...embedded('get')],
     ['Embedded read without a copy, mean', 716, 'ns', ...embedded('view')],
     ['Embedded insert, mean', 3970, 'ns', 'embedded', 'core | Time per operation, * | insert | OrbitKV'],
     ['Embedded mix with 20% writes, mean', 2268, 'ns', ...embedded('mixed 80/20')],
-    ['Embedded read among 10 million keys, mean', 2100, 'ns', 'large', 'large | get | lmdb-js | ours'],
+    ['Embedded read among 10 million keys, mean', 2100, 'ns', 'large', 'reads | Time in ns | get | mean'],
   ],
   throughput: [
     ['Reads of 1 KB, pipelines of 16', 100_000, '/s', ...redis('strings | 1 KB GET -P 16')],
@@ -83,16 +83,16 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
       'reopen',
       'reopen | 5,000,000 * without a checkpoint',
     ],
-    ['Replication lag p99', 100, 'ms', 'lag', 'mixed | replication lag p99'],
-    ['Lag of a standby region', 1, 's'],
-    ['Promoting a standby region', 3600, 's'],
+    ['Replication lag p99, over one minute', 100, 'ms', 'lag', 'mixed | replication lag p99'],
+    ['Lag of a standby region p99', 1, 's', 'region', 'region | lag p99'],
+    ['Promoting a standby region that holds 100 MB', 3600, 's', 'region', 'region | promotion with *'],
   ],
 }
 
-function rowOf(cells: CellsByRun, [what, goal, unit, run, key = '']: Target): string[] {
-  const value = run && cells[run].number(key)
+function rowOf(cells: CellsByRun, [what, goal, unit, run, key]: Target): string[] {
+  const value = cells[run].number(key)
   const shown = (number: number): string => format(number, unit, 3)
-  const source = run === undefined ? 'none' : `\`${run}\``
+  const source = `\`${run}\``
   if (value === undefined) return [what, shown(goal), '', notRecorded, source]
   const isMet = unit === '/s' ? value >= goal : value <= goal
   return [what, shown(goal), shown(value), isMet ? 'met' : '**missed**', source]
