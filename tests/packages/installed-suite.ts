@@ -147,13 +147,19 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
     assert.deepEqual([without.status, status, stderr], [0, 0, ''])
   })
 
-  test('an embedded store loads few files, and its stack traces name functions', async () => {
-    const program = `let files = 0
-      ;(await import('node:module')).registerHooks({ load: (url, context, next) => (files += url.startsWith('file:'), next(url, context)) })
-      const store = await (await import('orbitkv')).open('./few'); await store.close()
-      try { store.get('key') } catch ({ stack }) { console.log(JSON.stringify({ files, stack })) }`
-    const { files, stack } = JSON.parse(await evaluate(program))
-    assert.ok(files < 50, `${files} files`)
+  test('an embedded store loads few files and bytes, and its stack traces name functions', async () => {
+    const program = `const sizes = []
+      ;(await import('node:module')).registerHooks({ load: (url, context, next) => {
+        const loaded = next(url, context)
+        if (url.startsWith('file:')) sizes.push(loaded.source?.length ?? 0)
+        return loaded
+      } })
+      const store = await (await import('orbitkv')).open('./few'); await store.put('a', 'b'); await store.close()
+      const files = sizes.length, bytes = sizes.reduce((sum, size) => sum + size)
+      try { store.get('key') } catch ({ stack }) { console.log(JSON.stringify({ files, bytes, stack })) }`
+    const { files, bytes, stack } = JSON.parse(await evaluate(program))
+    assert.ok(files < 20, `${files} files`)
+    assert.ok(bytes < 1.5 * MiB, `${bytes} bytes`)
     assert.match(stack, /\.get \(.*@orbitkv\/store\//)
   })
 

@@ -53,6 +53,7 @@ export function removeBundle() {
 export async function writeBundle() {
   // Imported here, because esbuild may not be installed yet when this file is loaded.
   const { mergeModules } = await import('./merge-modules.mjs')
+  const { joinLayers } = await import('./join-layers.mjs')
   removeBundle()
   // A program can only import the library, so nothing else needs type declarations.
   const typed = new Set(bundledFolders([library, level]))
@@ -71,6 +72,7 @@ export async function writeBundle() {
   for (const folder of thirdPartyOf(bundledFolders()).copied) copyThirdParty(folder)
   await copyAddons()
   linkBundle(bundle, filesBelow('dist/exports'))
+  await joinLayers(bundle)
 }
 
 /** Copies what a package needs at run time, with its declarations and licences. @param {string} folder */

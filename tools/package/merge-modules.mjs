@@ -45,11 +45,14 @@ export async function mergeModules({ folder, modules, exported, destination, rea
   }
 }
 
-/** Saves Node building the namespace of node:fs, which loads everything that it exports lazily. @param {string} text */
+/** Saves Node building a module for each built-in, which loads everything that it exports lazily. @param {string} text */
 function withDirectBuiltins(text) {
-  return text.replace(/^import (\w+|\{[^}]*\}) from "(node:(?:fs|util))";$/gm, (_, names, builtin) => {
-    return `const ${names.replaceAll(' as ', ': ')} = process.getBuiltinModule("${builtin}");`
-  })
+  return text.replace(
+    /^import (\w+|\{[^}]*\}) from "(node:(?:async_hooks|fs|fs\/promises|os|path|url|util|worker_threads))";$/gm,
+    (_, names, builtin) => {
+      return `const ${names.replaceAll(' as ', ': ')} = process.getBuiltinModule("${builtin}");`
+    },
+  )
 }
 
 /** Threads, child processes and programs: modules that nothing imports, or that a module with `import.meta` names. @param {string[]} modules */
