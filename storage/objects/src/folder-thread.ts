@@ -15,7 +15,7 @@ export interface Place {
 
 export type Call =
   | readonly ['open']
-  | readonly ['put', key: string, body: Uint8Array<ArrayBuffer>, { ifAbsent: boolean; isPaced: boolean }]
+  | readonly ['put', key: string, body: Uint8Array, { ifAbsent: boolean; isPaced: boolean }]
   | readonly ['get' | 'head' | 'delete' | 'sweep', key: string]
   | readonly ['getRange', key: string, start: number, end: number]
   | readonly ['list', prefix: string, shallow: boolean]
@@ -64,7 +64,9 @@ function run({ owner, path }: Place, request: Call, signal: AbortSignal): unknow
     case 'put': {
       const [, key, body, { ifAbsent, isPaced }] = request
       const upkeep = new UpkeepJob(realClock, { share: () => (isPaced ? 1 / 2 : 1), signal })
-      return folder.put(key, body, { ifAbsent, upkeep, signal }).finally(() => freeBuffer(body))
+      return folder.put(key, body, { ifAbsent, upkeep, signal }).finally(() => {
+        if (!(body.buffer instanceof SharedArrayBuffer)) freeBuffer(body as Uint8Array<ArrayBuffer>)
+      })
     }
     case 'getRange':
       return folder.getRange(request[1], request[2], request[3])

@@ -5,7 +5,8 @@
 
 import { resolve } from 'node:path'
 import { Worker } from 'node:worker_threads'
-import { OrbitError, second } from '@orbitkv/base'
+import { MiB, OrbitError, second } from '@orbitkv/base'
+import { discardPages } from '@orbitkv/bytes'
 import { realClock, type Timer, UpkeepJob, upkeepPieceBytes } from '@orbitkv/runtime'
 import type { Call, Place, Reply } from './folder-thread.ts'
 import type { ListOptions, ObjectInfo, ObjectStore, PutOptions } from './types.ts'
@@ -15,6 +16,11 @@ const pending = new Map<number, PromiseWithResolvers<unknown>>()
 let thread: Worker | undefined
 let idleTimer: Timer | undefined
 let lastId = 0
+
+/** Bodies of these sizes reach the thread in shared buffers that are used again, because touching fresh memory is slow. */
+const shared = { bytesMin: 1 * MiB, bytesMax: 17 * MiB, idleMs: 2 * second }
+const spareBuffers: Uint8Array[] = []
+let spareTimer: Timer | undefined
 
 export class ThreadedFolder implements ObjectStore {
   readonly where: string
@@ -44,10 +50,14 @@ export class ThreadedFolder implements ObjectStore {
 
   async put(key: string, body: Uint8Array, options: PutOptions = {}): Promise<void> {
     const { ifAbsent = false, signal, upkeep = UpkeepJob.urgent(realClock) } = options
-    const copy = new Uint8Array(body.length)
+    const isShared = body.length >= shared.bytesMin && body.length <= shared.bytesMax
+    const buffer = isShared ? (spareBuffers.pop() ?? new Uint8Array(new SharedArrayBuffer(shared.bytesMax))) : undefined
+    const copy = buffer?.subarray(0, body.length) ?? new Uint8Array(body.length)
     await upkeep.inPieces(body.length, (start, end) => copy.set(body.subarray(start, end), start))
     const isPaced = upkeep.pieceBytes === upkeepPieceBytes
-    await call(this.#place, ['put', key, copy, { ifAbsent, isPaced }], signal)
+    await call(this.#place, ['put', key, copy, { ifAbsent, isPaced }], signal).finally(
+      () => buffer && keepSpare(buffer),
+    )
   }
 
   get(key: string): Promise<Uint8Array> {
@@ -79,6 +89,12 @@ export class ThreadedFolder implements ObjectStore {
   }
 }
 
+function keepSpare(buffer: Uint8Array): void {
+  spareBuffers.push(buffer)
+  spareTimer?.cancel()
+  spareTimer = realClock.after(shared.idleMs, () => spareBuffers.forEach(discardPages))
+}
+
 async function call<Result>(place: Place, request: Call, signal?: AbortSignal): Promise<Result> {
   const id = ++lastId
   const reply = Promise.withResolvers<unknown>()
@@ -86,7 +102,7 @@ async function call<Result>(place: Place, request: Call, signal?: AbortSignal): 
   thread ??= startThread()
   thread.postMessage(
     { id, place, request, isAborted: signal?.aborted },
-    request[0] === 'put' ? [request[2].buffer] : [],
+    request[0] === 'put' && !(request[2].buffer instanceof SharedArrayBuffer) ? [request[2].buffer] : [],
   )
   thread.ref()
   idleTimer?.cancel()
@@ -124,4 +140,5 @@ function startThread(): Worker {
 function endThread(): void {
   void thread?.terminate()
   thread = undefined
+  spareBuffers.length = 0
 }
