@@ -10,9 +10,12 @@ import type { ExpiryIndex } from './expiry-index.ts'
  */
 export type Expired = 'done' | 'later' | 'never'
 
-const keysPerPiece = { min: 32, max: 500 }
-/** Watchers wait for the deletions, so they take at least half of the time, and all of it once they are this far behind. */
-const lateMsMax = 20_000
+const keysPerPiece = { min: 16, max: 500 }
+/** Watchers wait for the deletions, so they take half of the time, unless users have written within `busyMs`. */
+const shares = { idle: 1 / 2, busy: 1 / 5 }
+const busyMs = 10
+/** The deletions take all of the time once they are this far behind. */
+const lateMsMax = 120_000
 /** While keys are overdue, each write with an expiry owes deletions. Writers wait while more than `free` are owed. */
 const owedKeys = { perWrite: 2, free: 1000, max: 50_000 }
 /**
@@ -29,6 +32,7 @@ export class Expirer {
   /** Whether the last piece left expired keys. */
   #isBehind = false
   #owedKeyCount = 0
+  #writtenAt = 0
   #writers: PromiseWithResolvers<void> | undefined
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
@@ -39,7 +43,8 @@ export class Expirer {
     this.#expiries = expiries
     this.#clock = clock
     this.#expire = expire
-    const share = (): number => (this.#writers ? 1 : Math.max(1 / 2, (clock.now() - this.#dueAt) / lateMsMax))
+    const share = (): number =>
+      this.#writers ? 1 : Math.max(this.isBusy ? shares.busy : shares.idle, (clock.now() - this.#dueAt) / lateMsMax)
     this.#upkeep = new UpkeepJob(clock, { share, keepsAlive: false })
   }
 
@@ -55,6 +60,15 @@ export class Expirer {
       this.#writers = Promise.withResolvers()
       if (this.#timer !== undefined) this.#schedule('done')
     } else if (at < this.#dueAt) this.#schedule()
+  }
+
+  noteWrite(now: number): void {
+    this.#writtenAt = now
+  }
+
+  /** Whether a backlog of deletions competes with users' writes. */
+  get isBusy(): boolean {
+    return this.#isBehind && Math.abs(this.#clock.now() - this.#writtenAt) < busyMs
   }
 
   /** What a writer must await before it is acknowledged, so that it cannot outrun the deletions. */

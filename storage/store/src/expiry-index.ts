@@ -11,7 +11,7 @@
  *   0 u64 expiry time, Unix ms | 8 u32 keyspace | 12.. key      (big-endian, so that keys sort by time)
  */
 
-import { keyAfter } from '@orbitkv/bytes'
+import { copyBytes, keyAfter } from '@orbitkv/bytes'
 import {
   type Change,
   copyKey,
@@ -32,6 +32,9 @@ const damagedPollMs = 1000
 /** At most this many entries are found that follow a damaged one within its millisecond. */
 const neighboursMax = 10_000
 const empty = new Uint8Array(0)
+/** Heads are read and written here, because V8 gives a small array a buffer of its own before it makes a view of it. */
+const head = new Uint8Array(headBytes)
+const headView = new DataView(head.buffer)
 
 /** A key's expiry time and lease. Each is 0 if absent. */
 interface Lifetime {
@@ -45,6 +48,7 @@ interface ExpiryEntry {
   readonly at: number
   readonly keyspace: Keyspace
   readonly key: Uint8Array
+  readonly entryKey: Uint8Array
 }
 
 export class ExpiryIndex {
@@ -135,8 +139,8 @@ export class ExpiryIndex {
     if (this.#engine.mayMiss) gather(due.length, (i) => this.#readUnlessCorrupt(due[i].keyspace, due[i].key))
     const changes: Change[] = []
     let expired = 0
-    for (const { at, keyspace, key } of due) {
-      if (this.#resumeKey === undefined) changes.push(deleteChange(expiryKeyspace, expiryKey(at, keyspace, key)))
+    for (const { at, keyspace, key, entryKey } of due) {
+      if (this.#resumeKey === undefined) changes.push(deleteChange(expiryKeyspace, entryKey))
       const record = this.#readUnlessCorrupt(keyspace, key)
       if (record?.expiresAt !== at) continue
       const { lease } = record
@@ -173,7 +177,7 @@ export class ExpiryIndex {
     if (isDamaged) this.#resumeKey = this.#startKey
     if (this.#resumeKey === undefined) return { due }
     const last = due.at(-1)
-    if (last !== undefined) return { due, resumeKey: keyAfter(expiryKey(last.at, last.keyspace, last.key)) }
+    if (last !== undefined) return { due, resumeKey: keyAfter(last.entryKey) }
     if (!isDamaged) return { due }
     // Search for the first time from which a scan works again, and go back from there to the damage.
     let [damaged, sound] = [timeOf(this.#resumeKey), now + 1]
@@ -239,10 +243,10 @@ function hasExpiryOrLease(changes: readonly Change[]): boolean {
 
 function expiryKey(at: number, keyspace: Keyspace, key: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(headBytes + key.length)
-  const view = new DataView(bytes.buffer)
-  view.setUint32(0, Math.floor(at / 2 ** 32))
-  view.setUint32(4, at >>> 0)
-  view.setUint32(8, keyspace)
+  headView.setUint32(0, Math.floor(at / 2 ** 32))
+  headView.setUint32(4, at >>> 0)
+  headView.setUint32(8, keyspace)
+  copyBytes(bytes, 0, head, 0, headBytes)
   bytes.set(key, headBytes)
   return bytes
 }
@@ -253,16 +257,16 @@ function timeKey(at: number): Uint8Array {
 }
 
 function timeOf(key: Uint8Array): number {
-  const view = new DataView(key.buffer, key.byteOffset)
-  return view.getUint32(0) * 2 ** 32 + view.getUint32(4)
+  return parseHead(key).at
+}
+
+function parseHead(key: Uint8Array): Pick<ExpiryEntry, 'at' | 'keyspace'> {
+  copyBytes(head, 0, key, 0, headBytes)
+  return { at: headView.getUint32(0) * 2 ** 32 + headView.getUint32(4), keyspace: headView.getUint32(8) }
 }
 
 function parseExpiryEntry(record: RecordView): ExpiryEntry {
-  const bytes = copyKey(record)
-  const view = new DataView(bytes.buffer, bytes.byteOffset)
-  return {
-    at: timeOf(bytes),
-    keyspace: view.getUint32(8),
-    key: bytes.subarray(headBytes),
-  }
+  const entryKey = copyKey(record)
+  const { at, keyspace } = parseHead(entryKey)
+  return { at, keyspace, key: entryKey.slice(headBytes), entryKey }
 }

@@ -8,7 +8,7 @@
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { type Change, type Engine, engineErrors, gather, Loads, latest, load, userKeyBytesMax } from '@orbitkv/engine'
-import type { RandomUint32 } from '@orbitkv/runtime'
+import type { RandomUint32, Timer } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { Evictor } from './cache/evictor.ts'
 import { ClockSkew } from './clock-skew.ts'
@@ -41,6 +41,7 @@ const ttlMsMax = 100 * 365 * 86_400_000
 /** The approximate log overhead of one record. */
 const recordOverheadBytes = 64
 const expiriesPerResetStep = 500
+const settleDelayMs = 20
 
 /** Whether changes may be merged into the previous batch: never (`alone`), or as `Log.extend` or `Log.join` allows. */
 export type Joining = 'alone' | 'extend' | 'join'
@@ -83,6 +84,7 @@ export class WritePath {
   readonly #expiries: ExpiryIndex
   readonly #skew: ClockSkew
   #hasCollections: boolean
+  #settleTimer: Timer | undefined
   /** Set when the current batch is closed, so that the next write takes a new revision. */
   #isBatchOver = false
 
@@ -122,6 +124,8 @@ export class WritePath {
   stop(): void {
     this.leases.stop()
     this.expirer.stop()
+    this.#settleTimer?.cancel()
+    this.#settleTimer = undefined
     this.evictor?.stop()
   }
 
@@ -258,6 +262,7 @@ export class WritePath {
     if (joining !== undefined) this.#isBatchOver = false
     this.keyspaces.appended()
     const revision = this.engine.appendedRevision
+    this.expirer.noteWrite(now)
     if (firstExpiry !== Number.POSITIVE_INFINITY) this.expirer.scheduleBy(firstExpiry, changes.length)
     this.evictor?.run()
     if (this.#skew.hasChanged) this.#saveSkew()
@@ -411,8 +416,18 @@ export class WritePath {
       this.#expiries.skipFirst(now)
       return 'later'
     }
-    this.settleInBackground()
+    if (this.expirer.isBusy) this.#settleWithNextWrite()
+    else this.settleInBackground()
     return 'done'
+  }
+
+  /** Lets a user's commit take the newest batch along. That commit would otherwise wait behind a sync for the batch alone. */
+  #settleWithNextWrite(): void {
+    this.endBatch()
+    this.#settleTimer ??= this.clock.after(settleDelayMs, () => {
+      this.#settleTimer = undefined
+      this.settleInBackground()
+    })
   }
 
   #newEvictor(cache: Cache): Evictor {
