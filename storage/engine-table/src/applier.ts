@@ -28,6 +28,7 @@ import { putVersion, type Version } from './version.ts'
 
 /** Keys processed per step of a large range delete, or of dropping history. */
 const keysPerStep = 512
+const keysPerCheck = 32
 /** One step drains the logged batches that hold this many changes, since it must first load what each replaces. */
 const changesPerStep = 1024
 /** A batch buffer that has grown beyond this is not kept. */
@@ -133,14 +134,13 @@ export class Applier {
   }
 
   /** Drops some of the undo entries and tombstones that no retained state needs. True if none is left. */
-  retire(): boolean {
+  retire(isOver?: () => boolean): boolean {
     const stored = this.#stored
     const { oldestRevision } = this.#marks
     if (stored.meta.undoVersions === 0 && stored.total('deleted') === 0) return true
     const end = undoStart(oldestRevision + 1)
-    const { keys, bytes } = this.#undoEntries(end)
+    const { keys, bytes, isDone } = this.#undoEntries(end, isOver)
     if (keys.length > 0) this.#drop(keys, bytes)
-    const isDone = keys.length < keysPerStep
     this.#undoResume = isDone ? end : Buffer.from(keyAfter(keys.at(-1) as Buffer))
     this.#undoResumeRevision = oldestRevision + 1
     return isDone
@@ -209,21 +209,23 @@ export class Applier {
     copyBytes(this.#batch.bytes, start, scratchKey, 0, keyBytes)
   }
 
-  #undoEntries(end: Uint8Array): { keys: Buffer[]; bytes: number } {
+  #undoEntries(end: Uint8Array, isOver?: () => boolean): { keys: Buffer[]; bytes: number; isDone: boolean } {
     const keys: Buffer[] = []
     let bytes = 0
     const start = this.#undoResume
-    if (Buffer.compare(start, end) >= 0) return { keys, bytes }
+    if (Buffer.compare(start, end) >= 0) return { keys, bytes, isDone: true }
     const cursor = this.#stored.table.cursor({ start, end, reverse: false, entries: keysPerStep })
     try {
-      while (keys.length < keysPerStep && cursor.next()) {
+      while (cursor.next()) {
         keys.push(Buffer.from(cursor.key))
         bytes += cursor.value.length
+        if (keys.length === keysPerStep || (keys.length % keysPerCheck === 0 && isOver?.()))
+          return { keys, bytes, isDone: false }
       }
     } finally {
       cursor.close()
     }
-    return { keys, bytes }
+    return { keys, bytes, isDone: true }
   }
 
   #drop(undoKeys: readonly Buffer[], undoBytes: number): void {

@@ -53,7 +53,7 @@ import { OverlayWriter } from './writer.ts'
 
 /** The overlay is drained at this size if the table is ready for it. */
 const drainAt = { changes: 512, bytes: 1 * MiB }
-/** After a sync, a table that prefers small writes gets them at this size, so that reads wait for less. */
+/** With each sync, a table that prefers small writes gets them at this size, so that reads wait for less. */
 const earlyDrainAt = { changes: 16, bytes: 64 * KiB }
 /** At this size it is drained even if the table stalls the event loop. */
 const overlayMax = { changes: 65_536, bytes: 64 * MiB }
@@ -254,6 +254,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   trySync(): number | undefined {
     this.assertWritable()
+    if (this.stored.table.prefersSmallWrites) this.#drainIfReady(earlyDrainAt)
     return this.backlog === undefined ? this.#batches.trySync() : undefined
   }
 
@@ -308,7 +309,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   // ---- from the overlay to the table
 
-  retain(revision: number): boolean {
+  retain(revision: number, isOver?: () => boolean): boolean {
     assert(revision <= this.publishedRevision, 'only published revisions are discarded')
     this.oldestRevision = Math.max(this.oldestRevision, revision)
     if (this.closed || this.#readOnly !== undefined) return true
@@ -316,7 +317,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     const isDue = first !== undefined && first.revision <= this.oldestRevision
     if (isDue && !this.#batches.isDiskBehind && this.#drain() === false && this.#applier.range === undefined)
       return false
-    return this.#writeTable(() => this.#applier.retire()) ?? true
+    return this.#writeTable(() => this.#applier.retire(isOver)) ?? true
   }
 
   get versionsRetained(): number {

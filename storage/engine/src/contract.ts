@@ -364,9 +364,10 @@ export interface State {
   keyspaces(): Keyspace[]
   /**
    * Allows history before `revision` to be discarded; reads of it then fail with `engine.compacted`. This bound never moves
-   * backwards. Each call drops a bounded number of versions, and returns false if more remain.
+   * backwards. Each call drops a bounded number of versions, and returns false if more remain. An engine that
+   * reads each version in order to drop it stops early once `isOver` returns true.
    */
-  retain(revision: number): boolean
+  retain(revision: number, isOver?: () => boolean): boolean
   readonly oldestRevision: number
   /** The number of old versions retained, excluding each key's newest. */
   readonly versionsRetained: number

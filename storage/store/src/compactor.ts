@@ -98,7 +98,7 @@ export class Compactor {
     if (this.#recordsSinceTick < recordsPerTick) return
     this.#recordsSinceTick = 0
     const { engine, config, history } = this.#options
-    if (engine.versionsRetained > config.historyVersionsMax) history.tick()
+    if (engine.versionsRetained > config.historyVersionsMax) history.trim()
     if (this.#recordsSinceCheck < recordsPerCheck) return
     this.#recordsSinceCheck = 0
     if (!this.#stopped) this.#check()

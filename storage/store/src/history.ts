@@ -23,7 +23,7 @@ import {
   retryCold,
   unlessCorrupt,
 } from '@orbitkv/engine'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
 import { historyKeyspace } from './keyspaces.ts'
@@ -32,8 +32,8 @@ import type { ForcedRecovery } from './replication/types.ts'
 const tickMs = 1000
 /** The maximum number of `Engine.retain` calls in one `tick`. Each call drops a bounded number of old versions. */
 const callsPerTick = 4
-/** The delay before the next tick if this one left work undone. */
-const continueMs = 5
+/** A piece of trimming takes no further versions after this time. Dropping those that it has taken needs about as long. */
+const pieceMs = 0.25
 const empty = new Uint8Array(0)
 /** The maximum number of pins that `pins` lists, oldest first. */
 const pinsListedMax = 16
@@ -105,6 +105,9 @@ export class History {
   #skipped = Number.NEGATIVE_INFINITY
   /** The tick that is waiting for the disk. */
   #loading: Promise<unknown> | undefined
+  readonly #upkeep: UpkeepJob
+  /** Set while old versions are left for a later piece. */
+  #nextPiece: Timer | undefined
   #timer: Timer | undefined
   #stopped = false
 
@@ -112,9 +115,10 @@ export class History {
     this.#engine = engine
     this.#clock = clock
     this.#config = config
+    this.#upkeep = new UpkeepJob(clock, { keepsAlive: false })
     // If the record is corrupt, the store opens without it, and at worst serves history that was discarded.
     unlessCorrupt(() => this.reload())
-    this.#schedule(tickMs)
+    this.#schedule()
   }
 
   /**
@@ -215,17 +219,44 @@ export class History {
   stop(): void {
     this.#stopped = true
     this.#timer?.cancel()
+    this.#nextPiece?.cancel()
   }
 
-  #schedule(delayMs: number): void {
+  #schedule(): void {
     if (this.#stopped) return
-    this.#timer = this.#clock.after(delayMs, () => this.#schedule(this.tick() ? tickMs : continueMs))
+    this.#timer = this.#clock.after(tickMs, () => {
+      this.#trimPiece(() => this.#tick(this.#isPieceOver))
+      this.#schedule()
+    })
   }
+
+  /** Starts to discard history in small pieces. A writer that calls it before those have ended does a whole `tick` itself. */
+  trim(): void {
+    if (this.#nextPiece === undefined) this.#trimPiece(() => this.#tick(this.#isPieceOver))
+    else if (this.tick()) this.#trimPiece(() => true)
+  }
+
+  #trimPiece(step: () => boolean): void {
+    this.#nextPiece?.cancel()
+    this.#nextPiece = undefined
+    this.#upkeep.begin()
+    if (this.#attempt(step) || this.#stopped) return
+    // The versions that are left would count as an excess again, so later pieces keep the oldest revision as it is.
+    const rest = (): boolean => this.#retain(this.#engine.oldestRevision, this.#isPieceOver)
+    this.#nextPiece = this.#upkeep.afterRest(() => this.#trimPiece(rest))
+  }
+
+  readonly #isPieceOver = (): boolean => this.#upkeep.workedMs >= pieceMs
 
   /** Discards a bounded amount of history, without blocking on the disk. Returns true if nothing more can be discarded now. */
   tick(): boolean {
+    return this.#attempt(() => this.#tick())
+  }
+
+  /** Timers and writes call this method, and a corrupt log must not make them fail. `Store.health` reports the corruption. */
+  #attempt(step: () => boolean): boolean {
     if (this.#loading !== undefined) return false
-    const isDone = retryCold(this.#tickUnlessCorrupt)
+    const isDone = retryCold(() => unlessCorrupt(() => (this.#stopped && Loads.isRepeat) || step()) ?? true)
     if (typeof isDone === 'boolean') return isDone
     // A failed load is repeated by the next tick, and reported by the reads that need the same data.
     const ended = (): void => {
@@ -235,19 +266,19 @@ export class History {
     return false
   }
 
-  readonly #tickUnlessCorrupt = (): boolean => {
-    // Timers and writes call this method, and a corrupt log must not make them fail. `Store.health` reports the
-    // corruption.
-    return unlessCorrupt(() => (this.#stopped && Loads.isRepeat) || this.#tick()) ?? true
-  }
-
-  #tick(): boolean {
+  #tick(isOver?: () => boolean): boolean {
     const engine = this.#engine
     if (engine.capabilities.follows === true) this.reload()
     this.#revokePins()
     if (engine.versionsRetained === 0 && engine.oldestRevision === engine.publishedRevision) return true
-    const target = this.#clampToPins(this.#oldestKept())
-    for (let call = 0; call < callsPerTick; call++) if (engine.retain(target)) return true
+    return this.#retain(this.#clampToPins(this.#oldestKept()), isOver)
+  }
+
+  #retain(revision: number, isOver?: () => boolean): boolean {
+    for (let call = 0; call < callsPerTick; call++) {
+      if (this.#engine.retain(revision, isOver)) return true
+      if (isOver?.()) break
+    }
     return false
   }
 
