@@ -286,6 +286,7 @@ export class OrdersService implements Service<OrdersRequest> {
 
   stop(): void {
     const { reusable } = this.#loader
+    this.#upkeep?.stop()
     this.#waiters.close()
     if (reusable !== undefined) this.#settings.books.set(this.#shard.store, reusable)
   }

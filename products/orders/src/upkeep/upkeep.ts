@@ -2,13 +2,14 @@
  * Schedules a leader's background writes: checkpoints, index flushes and merges, trimming and joining of the event history,
  * pruning of receipts, and the removal of retired instruments.
  *
- * Each event earns credit, measured in bytes of work. Before each batch of commands, the jobs run in short steps until
- * the credit is spent. Background work therefore keeps pace with any command rate, and no batch waits long. A job
+ * Each event earns credit, measured in bytes of work, which the jobs spend in short slices between the batches of commands.
+ * Credit beyond a limit is spent before the next batch, so the jobs keep pace with any command rate. A job
  * that fails or waits for the disk goes on later, and delays neither commands nor other jobs.
  */
 
-import { KiB, minute, OrbitError, second } from '@orbitkv/base'
+import { KiB, MiB, minute, OrbitError, second } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
+import { type Timer, UpkeepJob } from '@orbitkv/runtime'
 import { runInBackground, type Shard } from '@orbitkv/shard'
 import type { Book } from '../book/book.ts'
 import type { Instrument } from '../book/instruments.ts'
@@ -30,7 +31,11 @@ const creditBytesPerEvent = 768
  * The minimum credit for each tick. If events have earned less since the previous tick, the tick adds the difference.
  */
 const creditBytesPerTick = 1024 * KiB
-const creditBytesMax = 8192 * KiB
+/** The instruments of a shard tend to flush and merge at the same time, and this much credit can wait for later slices. */
+const deferredBytesMax = 64 * MiB
+const creditBytesMax = deferredBytesMax + 8 * MiB
+const sliceMs = 0.1
+const share = 1 / 10
 /** After this long without a flush, an instrument's in-memory index entries are written even if they are few. */
 const flushAfterMs = 10 * second
 /** An instrument that does not change is examined this often, unless one of its jobs is due sooner. */
@@ -61,6 +66,10 @@ export class Upkeep {
   readonly #wakeAtMs = new Map<Instrument, number>()
   /** The instruments that may have work to do, in round-robin order. */
   readonly #queue = new Set<Instrument>()
+  readonly #slices: UpkeepJob
+  #nextSlice: Timer | undefined
+  /** Whether a slice has run between batches since the last tick. */
+  #needsCommit = false
   #creditBytes = 0
   #earnedBytes = 0
   #reviewAtMs = 0
@@ -70,6 +79,7 @@ export class Upkeep {
   constructor(shard: Shard, book: Book, retention: Retention, mayEvict: (instrument: Instrument) => boolean) {
     this.#shard = shard
     this.#book = book
+    this.#slices = new UpkeepJob(shard.clock, { share: () => share, keepsAlive: false })
     this.#retention = retention
     this.#mayEvict = mayEvict
     const purge =
@@ -103,14 +113,26 @@ export class Upkeep {
     this.#earnedBytes = 0
     this.work()
     this.#purgeSome()
+    if (this.#needsCommit) this.#shard.commit().catch((error: unknown) => this.#shard.reportError(error))
+    this.#needsCommit = false
   }
 
-  /** Runs job steps until the credit is spent or no work is left. Each step is a transaction. */
+  stop(): void {
+    this.#nextSlice?.cancel()
+  }
+
+  /** Runs job steps until the slice ends, the credit is spent or no work is left. Each step is a transaction. */
   work(): void {
+    if (this.#nextSlice !== undefined && this.#creditBytes <= deferredBytesMax) return
     const book = this.#book
     this.#nowMs = this.#shard.clock.monotonic()
+    this.#slices.begin()
     for (const instrument of this.#queue) {
       if (this.#creditBytes <= 0) return
+      if (this.#creditBytes <= deferredBytesMax && this.#slices.workedMs > sliceMs) {
+        this.#nextSlice ??= this.#slices.afterRest(this.#workBetweenBatches)
+        return
+      }
       this.#queue.delete(instrument)
       // Nothing announces the end of an upgrade, or that the archive has finished with an instrument.
       this.#wakeAtMs.set(instrument, book.writesV3() && !instrument.isRetired ? this.#nowMs + idleReviewMs : 0)
@@ -122,6 +144,18 @@ export class Upkeep {
       }
     }
     this.#creditBytes = Math.min(this.#creditBytes, 0)
+  }
+
+  /** The next batch or tick commits these steps, so that no batch waits behind a sync of theirs. */
+  readonly #workBetweenBatches = (): void => {
+    this.#nextSlice = undefined
+    this.#needsCommit = true
+    try {
+      this.#book.owner.beginTurn()
+      this.work()
+    } catch (error) {
+      this.#shard.reportError(error)
+    }
   }
 
   #wake(instrument: Instrument, atMs: number): void {
