@@ -8,7 +8,7 @@ import { condaProgram } from '../../tools/conda.mjs'
 import { diskBytesRead, makeColdGroup } from '../cold/limits.ts'
 import { folderDiskBytes } from '../harness/folders.ts'
 import { residentMemory } from '../harness/process-stats.ts'
-import type { Findings } from '../harness/report.ts'
+import { type Findings, joinFindings } from '../harness/report.ts'
 import { type RunningServer, type ServerOptions, startServer } from '../redis/servers.ts'
 import { fill, keyOf, kinds, type Target } from './load.ts'
 import {
@@ -16,6 +16,7 @@ import {
   floorOf,
   goalsMs,
   gridsOf,
+  highestRate,
   type Latency,
   latencyOf,
   limitsOf,
@@ -56,10 +57,17 @@ export const valkey: Part = async (trial) => {
   return report(trial, await filledServer(trial, { peer }))
 }
 
-export const lsmTree: Part = async (trial) => {
-  const floor = await floorOf(trial, 1)
+/** It runs at half the rate. */
+export const lsmTree: Part = async (whole) => {
+  const floor = await floorOf(whole, 1)
+  const trial = { ...whole, perSecond: whole.perSecond / 2 }
   const filled = await filledServer(trial, { variables: { ORBIT_PERSISTENCE_BACKEND: 'lsm_tree' } })
-  return report(trial, filled, { floor, factors: { 99: 10 } })
+  const findings = await report(trial, filled, { floor, factors: { 99: 10 } })
+  const rates = await highestRate(trial, async (slower) => {
+    const latency = latencyOf(await measure(slower, filled))
+    return kinds.every((kind) => latency(kind, 99) <= goalsMs[kind][99])
+  })
+  return joinFindings([findings, { grids: [rates] }])
 }
 
 /** The backup goes to the store's own disk. */

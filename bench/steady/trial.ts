@@ -112,6 +112,19 @@ export function limitsOf(part: string, ours: Latency, floor: Latency, factor: nu
   }))
 }
 
+/** Halves the rate until `isMet` says that a shorter measurement has kept the goals. The result is 0 if none has. */
+export async function highestRate(trial: Trial, isMet: (trial: Trial) => Promise<boolean>): Promise<Grid> {
+  let perSecond = trial.perSecond
+  const seconds = Math.ceil(trial.seconds / 5)
+  while (perSecond > 0 && !(await isMet({ ...trial, perSecond, seconds })))
+    perSecond = perSecond >= trial.perSecond / 6 ? Math.round(perSecond / 2) : 0
+  const rows = [
+    { name: 'measured', values: [trial.perSecond] },
+    { name: 'within the goals for p99', values: [perSecond] },
+  ]
+  return { part: trial.part, title: 'Rate', columns: ['per second'], rows }
+}
+
 export function gridsOf(part: string, seconds: readonly Second[], floor?: Latency): Grid[] {
   const rowsOf = (prefix: string, latency: Latency) =>
     kinds.map((kind) => ({ name: prefix + kind, values: percents.map((percent) => latency(kind, percent)) }))
