@@ -129,10 +129,6 @@ export class Upkeep {
     this.#slices.begin()
     for (const instrument of this.#queue) {
       if (this.#creditBytes <= 0) return
-      if (this.#creditBytes <= deferredBytesMax && this.#slices.workedMs > sliceMs) {
-        this.#nextSlice ??= this.#slices.afterRest(this.#workBetweenBatches)
-        return
-      }
       this.#queue.delete(instrument)
       // Nothing announces the end of an upgrade, or that the archive has finished with an instrument.
       this.#wakeAtMs.set(instrument, book.writesV3() && !instrument.isRetired ? this.#nowMs + idleReviewMs : 0)
@@ -142,6 +138,9 @@ export class Upkeep {
         else if (book.owner.mayMiss) runInBackground(this.#shard, job, () => this.#run(instrument, job))
         else this.#run(instrument, job)
       }
+      if (this.#creditBytes > deferredBytesMax || this.#slices.workedMs < sliceMs) continue
+      this.#nextSlice ??= this.#slices.afterRest(this.#workBetweenBatches)
+      if (this.#queue.size > 0) return
     }
     this.#creditBytes = Math.min(this.#creditBytes, 0)
   }
