@@ -8,7 +8,7 @@
 const firstEntriesMax = 16_384
 const partBits = 10
 
-export class SplitMap<Key extends string | number, Value extends object> {
+export class SplitMap<Key extends string | number | bigint, Value extends object> {
   readonly #first = new Map<Key, Value>()
   /** Empty until `#first` overflows, so a small map computes no hash of its own. */
   #parts: Map<Key, Value>[] = []
@@ -58,8 +58,9 @@ export class SplitMap<Key extends string | number, Value extends object> {
 }
 
 /** A multiplicative hash, whose upper bits depend on the whole key. A number must be an integer to spread well. */
-function hashOf(key: string | number): number {
+function hashOf(key: string | number | bigint): number {
   const multiplier = 0x9e3779b1
+  if (typeof key === 'bigint') return hashOf(Number(BigInt.asUintN(48, key ^ (key >> 48n))))
   if (typeof key === 'number') return Math.imul(Math.imul(key / 2 ** 32, multiplier) ^ key, multiplier)
   let hash = 0
   for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ key.charCodeAt(at), multiplier)

@@ -3,7 +3,7 @@
  * leader gives every lease its full TTL again, so a lease may end late but never early.
  */
 
-import { MiB } from '@orbitkv/base'
+import { MiB, SplitMap } from '@orbitkv/base'
 import { type Change, deleteChange } from '@orbitkv/engine'
 import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 import { runInBackground, type Shard } from '@orbitkv/shard'
@@ -15,6 +15,8 @@ import { randomId, type State } from './state.ts'
 const ttlSecondsMin = 2
 const ttlSecondsMax = 9e9
 const expiriesPerTickMax = 1000
+/** With a million leases, one may therefore end two seconds late. */
+const checksPerTickMax = 50_000
 /**
  * Size limit for one batch of a revoke, which keeps it within the engine's limits. A lease with more keys than fit is
  * revoked over several revisions.
@@ -23,6 +25,7 @@ const revokeBytesMax = 48 * MiB
 const recordOverheadBytes = 64
 
 interface Lease {
+  readonly id: bigint
   readonly ttlSeconds: number
   readonly deadlineMs: number
 }
@@ -32,9 +35,11 @@ export class Leases {
   readonly #state: State
   readonly #clock: Clock
   readonly #random: RandomUint32
-  readonly #byId = new Map<bigint, Lease>()
-  /** No lease expires before this. */
+  readonly #byId = new SplitMap<bigint, Lease>()
+  /** No lease expires before this, apart from those in `#unchecked`. */
   #earliestMs = Number.POSITIVE_INFINITY
+  /** The rest of a search for expired leases. */
+  #unchecked: Iterator<Lease> | undefined
 
   constructor(shard: Shard, state: State, random: RandomUint32) {
     this.#shard = shard
@@ -101,34 +106,42 @@ export class Leases {
 
   /** All leases, with the TTLs that they were granted. */
   all(): { id: bigint; ttlSeconds: number }[] {
-    return Array.from(this.#byId, ([id, { ttlSeconds }]) => ({ id, ttlSeconds }))
+    return Array.from(this.#byId.values(), ({ id, ttlSeconds }) => ({ id, ttlSeconds }))
   }
 
   /** Lists the lease ids in order of expiry. */
   list(): BodyOf<'leaseLeases'> {
-    return { leases: [...this.#byId].sort(([, a], [, b]) => a.deadlineMs - b.deadlineMs).map(([ID]) => ({ ID })) }
+    return {
+      leases: [...this.#byId.values()].sort((a, b) => a.deadlineMs - b.deadlineMs).map(({ id }) => ({ ID: id })),
+    }
   }
 
   expire(): void {
     const nowMs = this.#clock.monotonic()
-    if (nowMs < this.#earliestMs) return
-    let earliestMs = Number.POSITIVE_INFINITY
-    let expired = 0
-    for (const [id, lease] of this.#byId) {
+    if (this.#unchecked === undefined) {
+      if (nowMs < this.#earliestMs) return
+      this.#earliestMs = Number.POSITIVE_INFINITY
+      this.#unchecked = this.#byId.values()
+    }
+    for (let checked = 0, expired = 0; checked < checksPerTickMax && expired < expiriesPerTickMax; checked++) {
+      const { done, value: lease } = this.#unchecked.next()
+      if (done) {
+        this.#unchecked = undefined
+        return
+      }
       // A lease whose keys are still loading stays due.
-      earliestMs = Math.min(earliestMs, lease.deadlineMs)
+      this.#earliestMs = Math.min(this.#earliestMs, lease.deadlineMs)
       if (lease.deadlineMs > nowMs) continue
-      if (expired++ === expiriesPerTickMax) return
+      expired++
       runInBackground(this.#shard, lease, () => {
-        if (this.#byId.get(id) === lease) this.revoke(id)
+        if (this.#byId.get(lease.id) === lease) this.revoke(lease.id)
       })
     }
-    this.#earliestMs = earliestMs
   }
 
   #renew(id: bigint, ttlSeconds: number): void {
     const deadlineMs = this.#clock.monotonic() + 1000 * ttlSeconds
-    this.#byId.set(id, { ttlSeconds, deadlineMs })
+    this.#byId.set(id, { id, ttlSeconds, deadlineMs })
     this.#earliestMs = Math.min(this.#earliestMs, deadlineMs)
   }
 }

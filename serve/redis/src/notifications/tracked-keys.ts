@@ -5,11 +5,16 @@
  * disconnected client retains no other memory. `bytes` is the approximate size of all rows.
  */
 
+import { SplitMap } from '@orbitkv/base'
+
 /** The approximate size of a row excluding its key, and of each client after the first. */
 const rowBytes = 150
 const clientBytes = 50
 
 interface Row {
+  readonly key: string
+  older: Row | undefined
+  newer: Row | undefined
   /** A single client, the common case, is stored as a bare number. */
   clients: number | Set<number>
   /** The revision at which the key was read; the oldest, if there are several readers. */
@@ -17,8 +22,9 @@ interface Row {
 }
 
 export class TrackedKeys {
-  /** Oldest row first. */
-  readonly #rows = new Map<string, Row>()
+  #rows = new SplitMap<string, Row>()
+  #oldest: Row | undefined
+  #newest: Row | undefined
   /** The total number of client entries in all rows. */
   #clients = 0
   #bytes = 0
@@ -39,7 +45,11 @@ export class TrackedKeys {
   add(key: string, client: number, revision: number): void {
     const row = this.#rows.get(key)
     if (row === undefined) {
-      this.#rows.set(key, { clients: client, revision })
+      const older = this.#newest
+      this.#newest = { key, older, newer: undefined, clients: client, revision }
+      if (older === undefined) this.#oldest = this.#newest
+      else older.newer = this.#newest
+      this.#rows.set(key, this.#newest)
       this.#clients++
       this.#bytes += rowBytes + key.length
     } else if (row.clients === client) row.revision = revision
@@ -63,6 +73,10 @@ export class TrackedKeys {
     if (row === undefined || row.revision >= revision) return []
     const clients = typeof row.clients === 'number' ? [row.clients] : [...row.clients]
     this.#rows.delete(key)
+    if (row.older === undefined) this.#oldest = row.newer
+    else row.older.newer = row.newer
+    if (row.newer === undefined) this.#newest = row.older
+    else row.newer.older = row.older
     this.#clients -= clients.length
     this.#bytes -= rowBytes + key.length + (clients.length - 1) * clientBytes
     return clients
@@ -70,12 +84,12 @@ export class TrackedKeys {
 
   /** The key of the oldest row. */
   get oldest(): string | undefined {
-    for (const key of this.#rows.keys()) return key
-    return undefined
+    return this.#oldest?.key
   }
 
   clear(): void {
-    this.#rows.clear()
+    this.#rows = new SplitMap()
+    this.#oldest = this.#newest = undefined
     this.#clients = this.#bytes = 0
   }
 }
