@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { align8 } from '@orbitkv/bytes'
-import { copyOut } from './reader.ts'
+import { copyOut, toBytes } from './reader.ts'
 
 test('a value is copied correctly at any alignment, and is unaffected by its source and later copies', () => {
   const lengths = [...Array(300).keys(), 4095, 4096, 4097]
@@ -19,4 +19,12 @@ test('a value is copied correctly at any alignment, and is unaffected by its sou
     }
   }
   for (const { copy, expected } of copies) assert.deepEqual(copy, expected)
+})
+
+test('a string of any length is encoded as UTF-8, and is unaffected by later strings', () => {
+  const texts = ['a', 'é', '€', '😀', '\ud800'].flatMap((char) =>
+    Array.from({ length: 70 }, (_, count) => [char.repeat(count), 'k'.repeat(count) + char]).flat(),
+  )
+  const encoded = texts.map((text) => toBytes(text, 'a key'))
+  for (const [index, text] of texts.entries()) assert.deepEqual(encoded[index], new TextEncoder().encode(text))
 })

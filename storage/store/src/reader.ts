@@ -38,9 +38,15 @@ export function keyEnd(key: Bytes): number {
   return key.length
 }
 
+/** V8 keeps an array of up to 64 bytes in its heap, which is far cheaper than the buffer that `TextEncoder` allocates. */
+const shortTextCharsMax = 64
+const shortText = new Uint8Array(shortTextCharsMax * utf8BytesPerCharMax)
+
 /** Converts a key or value to bytes. Strings are encoded, and bytes are returned without copying. */
 export function toBytes(value: Bytes, name: string): Uint8Array {
-  if (typeof value === 'string') return encodeText(value)
+  if (typeof value === 'string') {
+    return value.length > shortTextCharsMax ? encodeText(value) : shortText.slice(0, encodeTextInto(value, shortText))
+  }
   if (isBytes(value)) return value
   throw storeErrors.bad_argument({ name, expected: 'a string or a Uint8Array', found: typeof value })
 }
