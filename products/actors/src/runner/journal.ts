@@ -83,7 +83,7 @@ export class Journal {
   #isAtCheckpoint = false
   /** The promises of the entries and calls that have failed, and those of the calls that wait for a child, by its signal. */
   readonly #failed: (readonly [WatchedPromise<unknown>, unknown])[] = []
-  readonly #children = new Map<string, WatchedPromise<unknown>>()
+  #children: Map<string, WatchedPromise<unknown>> | undefined
   /** Set once the method of a stored run has returned or thrown. */
   #ending: Ending | undefined
   #wake = (): void => {}
@@ -129,7 +129,7 @@ export class Journal {
   get unfinished(): string[] {
     const hasEffects = (step: unknown): boolean => this.#turn.effects.has((owner) => owner === step)
     const steps = [...this.steps.running].filter((step) => step.isOnce || hasEffects(step))
-    const awaited = this.#awaited.filter(({ request }) => this.#children.get(request.name)?.isAwaited ?? true)
+    const awaited = this.#awaited.filter(({ request }) => this.#children?.get(request.name)?.isAwaited ?? true)
     return [...steps.map(({ name }) => `step ${name}`), ...awaited.map(({ request }) => describe(request))]
   }
 
@@ -219,6 +219,7 @@ export class Journal {
   }
 
   get #isAwaitingEntry(): boolean {
+    if (this.#open.size === 0) return false
     return [...this.#open.values()].findLast(({ promise }) => promise.isAwaited) !== undefined
   }
 
@@ -261,6 +262,7 @@ export class Journal {
         return value
       }
       message = call.message
+      this.#children ??= new Map()
       this.#children.set(message.signal!, promiseOf())
       await this.enter(() => ({ kind: 'signal', name: message.signal! }))
     }

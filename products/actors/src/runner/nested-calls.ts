@@ -26,7 +26,7 @@ export class NestedCalls {
   readonly #turn: RunnerTurn
   readonly #onReply: () => void
   #place = ''
-  #counts = new Map<string, number>()
+  #counts: Map<string, number> | undefined
   /**
    * The times that a stored run has read since its last checkpoint. They are stored before a call, so that a turn after a crash
    * makes the call with the same arguments, and it takes effect once.
@@ -61,7 +61,7 @@ export class NestedCalls {
   /** Adds what identifies a call of a stored run that has reached this many entries. */
   identify(message: OutgoingMessage, entries: number): NestedCall {
     const place = `${entries} false`
-    if (place !== this.#place) this.#counts = new Map()
+    if (this.#counts === undefined || place !== this.#place) this.#counts = new Map()
     this.#place = place
     const call = placed(message, place, this.#counts)
     if (this.#turn.start.isFormat4) return call

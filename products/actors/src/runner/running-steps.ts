@@ -60,7 +60,7 @@ export class RunningSteps {
   alone: RunningStep | undefined
   readonly #turn: RunnerTurn
   readonly #onEnd: () => void
-  readonly #started = new WeakSet<RunningStep>()
+  #started: WeakSet<RunningStep> | undefined
   /** The step that has used the state last, and the state before that. */
   #suspect: { readonly step: RunningStep; readonly state: string } | undefined
   /** The state when a step last started or ended, if one has since the last commit. */
@@ -73,6 +73,7 @@ export class RunningSteps {
 
   /** The step whose code is running. */
   get current(): RunningStep | undefined {
+    if (this.#started === undefined) return undefined
     const step = currentStep.getStore()
     return step !== undefined && this.#started.has(step) ? step : this.alone
   }
@@ -98,6 +99,7 @@ export class RunningSteps {
    * siblings, whose changes may be refused. The others need it only if the next commit `isHeldUp`.
    */
   unstored(isHeldUp: boolean): EndedStep[] {
+    if (this.ended.length === 0) return []
     const finished = this.ended.filter(({ end, isStored }) => !isStored && 'result' in end.outcome)
     const once = finished.filter(({ step }) => step.isOnce)
     if (once.length > 0 && (isHeldUp || this.ended.length > once.length)) return once
@@ -106,6 +108,7 @@ export class RunningSteps {
 
   /** The error that must end the turn, once `unstored` is empty. It waits for the steps that run at most once. */
   get failure(): OrbitError | undefined {
+    if (this.ended.length === 0) return undefined
     const open = this.ended.filter(({ step, isStored }) => !isStored || step.isTied)
     const last = this.running.size === 0 && open.length === 1 ? open[0].step : undefined
     // The end of the turn takes back the changes of the only step, but would hold up nested calls until its next attempt.
@@ -142,6 +145,7 @@ export class RunningSteps {
     warnOfLostVariables(type.method(method), this.#turn.label).catch(() => {})
     const before = isAlone ? undefined : this.#tieIfChanged()
     this.running.add(step)
+    this.#started ??= new WeakSet()
     this.#started.add(step)
     if (isAlone) this.alone = step
     else this.#turn.watchState(() => this.#onStateUse())
