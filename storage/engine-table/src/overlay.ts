@@ -82,7 +82,7 @@ export class Overlay {
   /** Keys and values of the pending versions and of those that they replace. */
   bytes = 0
   #ranges: PendingRange[] = []
-  readonly #spaces = new Map<number, PendingKeys>()
+  #spaces = new Map<number, PendingKeys>()
   #sequence = 0
 
   /** Whether any change of a keyspace is pending. */
@@ -136,11 +136,7 @@ export class Overlay {
   }
 
   add(id: string, position: number, version: Version, previous: Version | undefined): PendingVersion {
-    let keys = this.#spaces.get(version.keyspace)
-    if (keys === undefined) {
-      keys = new PendingKeys()
-      this.#spaces.set(version.keyspace, keys)
-    }
+    const keys = this.#keysOf(version.keyspace)
     const { revision } = version
     const older = keys.newest.get(id)
     const sequence = ++this.#sequence
@@ -181,13 +177,11 @@ export class Overlay {
 
   /** Removes the oldest changes, which the table now holds. */
   shift(count: number): void {
-    if (count === this.queue.length) {
-      this.queue.length = this.bytes = 0
-      this.#ranges = []
-      this.#spaces.clear()
+    const removed = this.queue.splice(0, count)
+    if (this.queue.length <= count) {
+      this.#rebuild()
       return
     }
-    const removed = this.queue.splice(0, count)
     const firstKept = this.queue[0].sequence
     for (const pending of removed) {
       if (isRange(pending)) this.#ranges.shift()
@@ -217,6 +211,29 @@ export class Overlay {
     let pending = this.find(keyspace, id, latestView)
     while (pending?.older !== undefined) pending = pending.older
     if (pending !== undefined) pending.previous = undefined
+  }
+
+  #keysOf(keyspace: number): PendingKeys {
+    let keys = this.#spaces.get(keyspace)
+    if (keys === undefined) {
+      keys = new PendingKeys()
+      this.#spaces.set(keyspace, keys)
+    }
+    return keys
+  }
+
+  /** Makes new maps for the queue. A lasting `Map` would keep its removed versions until a full collection, as `InFlightMap` explains. */
+  #rebuild(): void {
+    this.#spaces = new Map()
+    this.#ranges = this.queue.filter(isRange)
+    this.bytes = 0
+    for (const pending of this.queue) {
+      if (isRange(pending)) continue
+      const keys = this.#keysOf(pending.version.keyspace)
+      pending.older = keys.newest.get(pending.id)
+      keys.set(pending)
+      this.bytes += bytesOf(pending)
+    }
   }
 
   #forget(pending: PendingVersion): void {

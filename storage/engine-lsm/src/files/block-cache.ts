@@ -3,7 +3,7 @@
  * A block larger than a slot is left to the operating system's page cache.
  */
 
-import { freeBuffer, largeBuffer } from '@orbitkv/bytes'
+import { freeBuffer, mappedBuffer } from '@orbitkv/bytes'
 import type { Block } from './block.ts'
 import { blockBytesMax } from './format.ts'
 
@@ -83,7 +83,7 @@ export class BlockCache {
     const used = this.#maps.length
     if (used < slots) {
       const pageBytes = Math.min(slotsPerPage, capacity - used) * blockBytesMax
-      if (used % slotsPerPage === 0) this.#pages.push(new Uint8Array(largeBuffer(pageBytes)))
+      if (used % slotsPerPage === 0) this.#pages.push(new Uint8Array(mappedBuffer(pageBytes)))
       return used
     }
     for (;;) {
