@@ -6,7 +6,7 @@
  */
 
 import { forEachConcurrently, MiB } from '@orbitkv/base'
-import { crc32c } from '@orbitkv/bytes'
+import { crc32c, discardPages, mappedBuffer } from '@orbitkv/bytes'
 import type { HeldFile } from '@orbitkv/engine'
 import { dropsCopied, FileCheck, type FileFault } from '@orbitkv/log'
 import { type Clock, type Disk, memoryBytes, readOrZerosAsync, UpkeepJob } from '@orbitkv/runtime'
@@ -101,7 +101,7 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
   const buffers: Buffer[] = []
   const piecesThatFit = Math.max(1, Math.floor((memoryShareMax * memoryBytes()) / pieceBytesMax))
   await forEachConcurrently(wanted, Math.min(concurrentPiecesMax, piecesThatFit), async (range, index, worker) => {
-    buffers[worker] ??= Buffer.allocUnsafeSlow(bufferBytes)
+    buffers[worker] ??= Buffer.from(mappedBuffer(bufferBytes))
     if (range.file.kind === 'table') {
       if (!tableChecks.has(range.file)) tableChecks.set(range.file, options.checkTable(range.file))
       await tableChecks.get(range.file)
@@ -111,6 +111,8 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
     piecesLeft.set(range.file, left)
     if (left === 0) await options.copied(range.file)
   })
+  // These buffers prompt no garbage collection, so they could otherwise stay for a long time.
+  for (const buffer of buffers) if (buffer.length >= 4 * MiB) discardPages(buffer)
   return pieces
 }
 
