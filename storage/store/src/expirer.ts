@@ -14,6 +14,7 @@ const keysPerPiece = { min: 16, max: 500 }
 /** Watchers wait for the deletions, so they take half of the time, unless users have written within `busyMs`. */
 const shares = { idle: 1 / 2, busy: 1 / 5 }
 const busyMs = 10
+const usualRestMsMax = 2
 /** The deletions take all of the time once they are this far behind. */
 const lateMsMax = 120_000
 /** While keys are overdue, each write with an expiry owes deletions. Writers wait while more than `free` are owed. */
@@ -33,6 +34,7 @@ export class Expirer {
   #isBehind = false
   #owedKeyCount = 0
   #writtenAt = 0
+  #restedFromMs = 0
   #writers: PromiseWithResolvers<void> | undefined
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
@@ -112,6 +114,7 @@ export class Expirer {
     }
     const count = Math.max(this.#upkeep.nextCount(this.#keyCount), keysPerPiece.min)
     this.#keyCount = Math.min(count, keysPerPiece.max)
+    this.#restedFromMs = this.#clock.monotonic()
     if (this.#writers === undefined) this.#timer = this.#upkeep.afterRest(this.#deleteSome)
     else void this.#clock.turn().then(this.#deleteSome)
   }
@@ -127,6 +130,9 @@ export class Expirer {
     this.#timer?.cancel()
     this.#timer = undefined
     this.#upkeep.begin()
+    // A saturated event loop is late to end a rest, so the piece grows in order to keep its share.
+    const lateness = Math.floor((this.#clock.monotonic() - this.#restedFromMs) / usualRestMsMax)
+    this.#keyCount = Math.min(this.#keyCount * Math.max(1, lateness), keysPerPiece.max)
     this.#repay(this.#keyCount)
     const expired = retryCold(() =>
       this.#isActive && this.isDue(this.#clock.now()) ? this.#expire(this.#keyCount) : 'done',
