@@ -26,10 +26,16 @@ export function causeOf({ ms, runningMs, queuedMs, idleMs, collectingMs }: Pause
   return causes[1 + times.indexOf(Math.max(...times))]
 }
 
+/** The time for which the host of a virtual machine has not run its cores, in pauses of any length. */
+function stolenMs(): number {
+  return 10 * Number(readFileSync('/proc/stat', 'latin1').split(/ +/)[8])
+}
+
 export class PauseLog {
   /** The variables that make a Node process record its pauses here. */
   readonly env: Readonly<Record<string, string>>
   readonly #path: string
+  #stolenBeforeMs = 0
 
   constructor(directory: string) {
     this.#path = join(directory, 'pauses.jsonl')
@@ -40,6 +46,7 @@ export class PauseLog {
 
   clear(): void {
     writeFileSync(this.#path, '')
+    this.#stolenBeforeMs = stolenMs()
   }
 
   read(): Pause[] {
@@ -53,6 +60,15 @@ export class PauseLog {
       const durations = pauses.filter((pause) => causeOf(pause) === name).map(({ ms }) => ms)
       return { name, values: [durations.length, durations.reduce((a, b) => a + b, 0), Math.max(0, ...durations)] }
     })
-    return { part, title: 'Pauses over 10 ms, by main cause', columns: ['count', 'total ms', 'longest ms'], rows }
+    const stolen = {
+      name: 'cores withheld by the host',
+      values: [undefined, stolenMs() - this.#stolenBeforeMs, undefined],
+    }
+    return {
+      part,
+      title: 'Pauses over 10 ms, by main cause',
+      columns: ['count', 'total ms', 'longest ms'],
+      rows: [...rows, stolen],
+    }
   }
 }
