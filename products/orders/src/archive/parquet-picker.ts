@@ -13,8 +13,8 @@ import { loadPackage } from './archive.ts'
 import { orderRelation, rowOf } from './columns.ts'
 import { indexPageHeader } from './parquet-columns.ts'
 
-/** Returns the orders with these ids, or undefined if it finds none or the file has another layout. */
-export type PickOrders = (file: Uint8Array, ids: ReadonlySet<number>) => Order[] | undefined
+/** Returns the orders with these ids, or undefined if it finds none or the file has another layout. `isUnique` says that no id has two rows. */
+export type PickOrders = (file: Uint8Array, ids: ReadonlySet<number>, isUnique?: boolean) => Order[] | undefined
 
 interface Page {
   readonly firstRow: number
@@ -48,12 +48,12 @@ export async function loadPicker(): Promise<PickOrders> {
     }
   }
 
-  return (file, ids) => {
+  return (file, ids, isUnique = false) => {
     const footerBytes = viewOfBytes(file).getUint32(file.length - 8, true) + 8
     const columns = ownColumns(parquetMetadata(new Uint8Array(file.subarray(-footerBytes)).buffer))
     // In a shifted file, the first row has no instrument.
     if (columns === undefined || valuesAt(pagesOf(file, columns[0]!), false, [0]) === undefined) return undefined
-    const rows = rowsWith(pagesOf(file, columns[1]!), ids)
+    const rows = rowsWith(pagesOf(file, columns[1]!), ids, isUnique)
     if (rows.length === 0) return undefined
     const values = columns.map((column) => valuesAt(pagesOf(file, column), column.type === 'INT64', rows))
     if (values.includes(undefined)) return undefined
@@ -84,7 +84,7 @@ function ownColumns({ schema, row_groups: groups }: FileMetaData): ColumnMetaDat
 const integerAt = (page: DataView, row: number): number =>
   page.getUint32(8 * row, true) + page.getInt32(8 * row + 4, true) * 2 ** 32
 
-function rowsWith(pages: Iterable<Page>, ids: ReadonlySet<number>): number[] {
+function rowsWith(pages: Iterable<Page>, ids: ReadonlySet<number>, isUnique: boolean): number[] {
   const rows: number[] = []
   const min = Math.min(...ids)
   const max = Math.max(...ids)
@@ -94,6 +94,7 @@ function rowsWith(pages: Iterable<Page>, ids: ReadonlySet<number>): number[] {
       const id = integerAt(page, row)
       if (id >= min && id <= max && ids.has(id)) rows.push(firstRow + row)
     }
+    if (isUnique && rows.length === ids.size) break
   }
   return rows
 }

@@ -93,7 +93,7 @@ export async function openParquet(target: ArchiveFiles): Promise<Backend> {
   ): Promise<Order[] | undefined> {
     const file = await getIfPresent(objects, key, signal)
     const ids = new Set(wanted.map(({ id }) => id))
-    return file && (pick(file, ids) ?? (await decode(orderRelation, key, file)).rows(ids))
+    return file && (pick(file, ids, !isMerged(key)) ?? (await decode(orderRelation, key, file)).rows(ids))
   }
 
   /** Finds orders of one instrument in the files of their batches and, once one of those is gone, by listing. */
