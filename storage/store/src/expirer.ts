@@ -95,9 +95,8 @@ export class Expirer {
 
   stop(): void {
     this.#stopped = true
-    this.#isBehind = false
     this.#timer?.cancel()
-    this.#repay(this.#owedKeyCount)
+    this.#releaseWriters()
   }
 
   #schedule(after?: Expired): void {
@@ -108,7 +107,7 @@ export class Expirer {
     const delayMs = after === 'later' ? sleepMsMax : Math.min(this.#dueAt - this.#clock.now(), sleepMsMax)
     this.#isBehind = after === 'done' && delayMs <= 0
     if (!this.#isBehind) {
-      this.#repay(this.#owedKeyCount)
+      this.#releaseWriters()
       if (Number.isFinite(this.#dueAt)) this.#timer = this.#clock.after(Math.max(1, delayMs), this.#deleteSome)
       return
     }
@@ -117,6 +116,11 @@ export class Expirer {
     this.#restedFromMs = this.#clock.monotonic()
     if (this.#writers === undefined) this.#timer = this.#upkeep.afterRest(this.#deleteSome)
     else void this.#clock.turn().then(this.#deleteSome)
+  }
+
+  #releaseWriters(): void {
+    this.#isBehind = false
+    this.#repay(this.#owedKeyCount)
   }
 
   #repay(keyCount: number): void {
@@ -146,8 +150,7 @@ export class Expirer {
   }
 
   readonly #continue = (expired: Expired): void => {
-    if (expired !== 'never' && !this.#stopped) return this.#schedule(expired)
-    this.#isBehind = false
-    this.#repay(this.#owedKeyCount)
+    if (expired !== 'never' && !this.#stopped) this.#schedule(expired)
+    else this.#releaseWriters()
   }
 }
