@@ -73,11 +73,16 @@ export class Cells {
     return median && min && max ? { median, min, max } : undefined
   }
 
+  /** Every value that the key matches, in the order in which they were recorded. */
+  series(key: string): number[] {
+    const pattern = new RegExp(`^${key.replace(/[^\w *]/g, '\\$&').replaceAll('*', '[^|]*')}$`)
+    return Object.entries(this.#result?.values ?? {}).flatMap(([name, value]) => (pattern.test(name) ? [value] : []))
+  }
+
   #find(key: string, isOptional = false): number | undefined {
     if (this.#result === undefined) return undefined
-    const pattern = new RegExp(`^${key.replace(/[^\w *]/g, '\\$&').replaceAll('*', '[^|]*')}$`)
-    const found = Object.entries(this.#result.values).filter(([name]) => pattern.test(name))
-    if (found.length === 1) return found[0][1]
+    const found = this.series(key)
+    if (found.length === 1) return found[0]
     if (!isOptional) this.#onMissing(key)
     return undefined
   }

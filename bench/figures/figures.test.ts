@@ -47,9 +47,15 @@ test('a loss is bold, a flawed result is announced, and a missing value is repor
 
 test('a verdict follows from the recorded value, and a target without one says so', () => {
   const page = (values: Result['values']): string =>
-    render({ etcd: { ...results.etcd!, values } }).files.get('docs/targets.md')!
-  const recorded = page({ 'requests | Put | etcd | ours': 10_000, 'requests | Put p99 | etcd | ours': 5.1 })
-  assert.ok(recorded.includes('| etcd puts | 10,000/s | 10,000/s | met |'))
+    render({ etcd: { ...results.etcd!, values }, orders: { ...results.orders!, values } }).files.get('docs/targets.md')!
+  const recorded = page({ 'network | placements | mariadb | ours': 100_000, 'requests | Put p99 | etcd | ours': 5.1 })
+  assert.ok(recorded.includes('| Orders over gRPC | 100,000/s | 100,000/s | met |'))
   assert.ok(recorded.includes('| etcd put p99 | 5 ms | 5.1 ms | **missed** |'))
   assert.ok(page({}).includes('| etcd puts | 10,000/s | | not recorded |'))
+})
+
+test('a target is not met by a run far below its size', () => {
+  const values = { 'durable | 1 KB SET -P 16, wall clock | valkey | ours': 200_000 }
+  const page = render({ redis: { ...results.redis!, values } }).files.get('docs/targets.md')!
+  assert.match(page, /writes of a petabyte node.* 200,000\/s \| unproven /)
 })

@@ -1,6 +1,8 @@
 /** The tables of the manual. Each is named after the marker that places it in a page, and quotes the values of runs.ts. */
 
-import type { Cells, Unit } from './cells.ts'
+import { median } from '../harness/statistics.ts'
+import { timelineTitle } from '../steady/trial.ts'
+import { type Cells, format, type Unit } from './cells.ts'
 import type { RunName } from './runs.ts'
 import { targetTables } from './targets.ts'
 
@@ -34,9 +36,9 @@ export const headlines: readonly Bar[] = [
   bar('Starting a process', 'lmdb-js', 'start', 'start | plain | lmdb'),
   bar('Reads of data larger than memory', coldPeers, 'cold', 'ycsb-c | mmap, uniform | *'),
   bar('Scans of data larger than memory', coldPeers, 'cold', 'ycsb-e | mmap, uniform | *'),
-  bar('Redis GET of 100 B', 'Valkey', 'redis', 'strings | 100 B GET -P 1 | valkey'),
-  bar('Redis SET of 1 KB, pipelined and logged', 'Valkey', 'redis', 'logged | 1 KB SET -P 16 | valkey'),
-  bar('BullMQ jobs', 'Valkey', 'bullmq', 'bullmq | * | Valkey'),
+  bar('Redis GET of 100 B, by CPU time', 'Valkey', 'redis', 'strings | 100 B GET -P 1 | valkey'),
+  bar('Pipelined, logged SET of 1 KB, by CPU time', 'Valkey', 'redis', 'logged | 1 KB SET -P 16 | valkey'),
+  bar('BullMQ jobs, by CPU time', 'Valkey', 'bullmq', 'bullmq | * | Valkey'),
   bar('etcd puts on one server', 'etcd', 'etcd', 'requests | Put | etcd'),
   bar('Durable actor calls', 'workerd', 'actors', 'http | durable counter, 32 actors | workerd'),
 ]
@@ -59,10 +61,20 @@ function latencyRows(cells: Cells, label: string, peer: string, comparison: stri
   return sides.map(([field, side]) => [`${label}, ${side}`, ...cells.percentiles(`${comparison} | ${field}`, unit)])
 }
 
+/** One stall can decide the p99 of a whole run, so this compares the intervals. */
+function intervalsText(steady: Cells, kind: string): string {
+  const [ours, theirs] = ['mmap', 'valkey'].map((part) => steady.series(`${part} | ${timelineTitle} | * | ${kind}`))
+  if (ours.length === 0 || theirs.length === 0) return ''
+  const lower = theirs.filter((ms, index) => ms < ours[index]).length
+  const medians = [theirs, ours].map((series) => format(median(series), 'ms')).join(' against ')
+  return `\nFor ${kind}, **Valkey's p99 was lower in ${lower} of ${theirs.length} intervals**, with a median of ${medians}.`
+}
+
 export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   ...targetTables,
 
   headlines: (cells) => ({
+    caption: `A cluster of three nodes on one machine has a write p99 of ${cells.cluster.value('writes | p99 at half load', 'ms')} at half its peak rate.`,
     rows: [
       ['Workload', 'Peer', 'Ratio'],
       ...headlines.map(({ workload, peer, run, comparison }) => [workload, peer, cells[run].ratio(comparison)]),
@@ -203,7 +215,8 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
 
   latency: ({ steady }) => ({
     caption:
-      'A million values of 1 KB are written three times. Then 20,000 requests a second arrive for five minutes, of which 30% are synced writes.',
+      'A million values of 1 KB are written three times. Then 20,000 requests a second arrive for five minutes, of which 30% are synced writes.\n' +
+      `This is one run, whose tail a single stall can decide.${intervalsText(steady, 'reads')}${intervalsText(steady, 'writes')}`,
     rows: [
       latencyHeading,
       ...Object.entries({ Read: 'reads', Write: 'writes' }).flatMap(([label, kind]) => [

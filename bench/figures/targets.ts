@@ -89,13 +89,17 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
   ],
 }
 
+/** These runs hold at most a hundredth of their targets' keys: 100 million or more on a node, and a million for etcd. */
+const undersizedRuns: readonly RunName[] = ['steady', 'redis', 'node', 'etcd', 'cluster', 'lag', 'region']
+
 function rowOf(cells: CellsByRun, [what, goal, unit, run, key]: Target): string[] {
   const value = cells[run].number(key)
   const shown = (number: number): string => format(number, unit, 3)
   const source = `\`${run}\``
   if (value === undefined) return [what, shown(goal), '', notRecorded, source]
   const isMet = unit === '/s' ? value >= goal : value <= goal
-  return [what, shown(goal), shown(value), isMet ? 'met' : '**missed**', source]
+  const success = undersizedRuns.includes(run) ? 'unproven' : 'met'
+  return [what, shown(goal), shown(value), isMet ? success : '**missed**', source]
 }
 
 export const targetTables: Readonly<Record<string, (cells: CellsByRun) => Table>> = Object.fromEntries(
