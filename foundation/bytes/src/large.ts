@@ -8,7 +8,7 @@
 /// <reference lib="es2024.sharedmemory" />
 
 import { GiB, MiB } from '@orbitkv/base'
-import { native } from '@orbitkv/native'
+import { isAddressSpaceLimited, native } from '@orbitkv/native'
 
 /** Smaller buffers do not benefit from 2 MiB huge pages. */
 const hugeBytesMin = 4 * MiB
@@ -54,8 +54,9 @@ export function grown<List extends Int32Array | Uint8Array | Float64Array>(list:
   return larger
 }
 
-/** Returns undefined if there is no address space to reserve, as under `ulimit -v`. */
+/** Returns undefined if there is no address space to spare. */
 function grownInPlace(old: ArrayBufferLike, bytes: number): SharedArrayBuffer | undefined {
+  if (!(old instanceof SharedArrayBuffer) && isAddressSpaceLimited()) return undefined
   try {
     const buffer = old instanceof SharedArrayBuffer ? old : new SharedArrayBuffer(0, { maxByteLength: 4 * GiB })
     buffer.grow(bytes)

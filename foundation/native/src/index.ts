@@ -12,6 +12,8 @@
 
 import { loadAddon } from './load-addon.ts'
 
+export { isAddressSpaceLimited } from './address-space.ts'
+
 export type NativeAdvice = 'normal' | 'random' | 'sequential' | 'will-need' | 'cold' | 'page-out' | 'huge-pages'
 
 /**
