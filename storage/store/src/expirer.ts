@@ -17,7 +17,10 @@ const busyMs = 10
 const usualRestMsMax = 2
 /** The deletions take all of the time once they are this far behind. */
 const lateMsMax = 120_000
-/** While keys are overdue, each write with an expiry owes deletions. Writers wait while more than `free` are owed. */
+/**
+ * While keys are overdue, each write with an expiry owes deletions. Writers wait while more than `free` are owed. Only
+ * those that write on without waiting can owe more than `max`, and that excess is deleted before their next turn.
+ */
 const owedKeys = { perWrite: 2, free: 1000, max: 50_000 }
 /**
  * The longest timer delay. Expiry times follow the wall clock, which may jump, so they are checked at least this often.
@@ -25,7 +28,7 @@ const owedKeys = { perWrite: 2, free: 1000, max: 50_000 }
 const sleepMsMax = 1000
 
 export class Expirer {
-  readonly #expiries: ExpiryIndex
+  readonly #expiries: Pick<ExpiryIndex, 'next'>
   readonly #clock: Clock
   readonly #expire: (limit: number) => Expired
   readonly #upkeep: UpkeepJob
@@ -41,7 +44,7 @@ export class Expirer {
   #stopped = true
   #isOn = true
 
-  constructor(expiries: ExpiryIndex, clock: Clock, expire: (limit: number) => Expired) {
+  constructor(expiries: Pick<ExpiryIndex, 'next'>, clock: Clock, expire: (limit: number) => Expired) {
     this.#expiries = expiries
     this.#clock = clock
     this.#expire = expire
@@ -57,8 +60,10 @@ export class Expirer {
 
   /** Call it after a batch of `writeCount` changes, whose first key expires at `at`. */
   scheduleBy(at: number, writeCount = 1): void {
-    if (this.#isBehind) this.#owedKeyCount = Math.min(this.#owedKeyCount + owedKeys.perWrite * writeCount, owedKeys.max)
+    if (this.#isBehind)
+      this.#owedKeyCount = Math.min(this.#owedKeyCount + owedKeys.perWrite * writeCount, 2 * owedKeys.max)
     if (this.#owedKeyCount > owedKeys.free && this.#writers === undefined) {
+      this.#owedKeyCount = Math.min(this.#owedKeyCount, owedKeys.max)
       this.#writers = Promise.withResolvers()
       if (this.#timer !== undefined) this.#schedule('done')
     } else if (at < this.#dueAt) this.#schedule()
@@ -115,6 +120,8 @@ export class Expirer {
     this.#keyCount = Math.min(count, keysPerPiece.max)
     this.#restedFromMs = this.#clock.monotonic()
     if (this.#writers === undefined) this.#timer = this.#upkeep.afterRest(this.#deleteSome)
+    // A microtask runs before the writers get another turn, and keeps the stack flat.
+    else if (this.#owedKeyCount > owedKeys.max) queueMicrotask(this.#deleteSome)
     else void this.#clock.turn().then(this.#deleteSome)
   }
 
