@@ -60,7 +60,8 @@ test("expiry leaves its commits to users' writes, and makes them itself once tho
   assert.deepEqual([store.stats().keysExpired, store.publishedRevision], [1000, store.owner.revision])
 })
 
-test('a checkpoint of orders is written between batches, and committed', async (t) => {
+/** Leaves a checkpoint of orders for the next slice of upkeep. */
+async function deferCheckpoint(t: TestContext) {
   const { store, clock } = await openSlow(t)
   const host = hostStore(store, clock, assert.ifError)
   host.register(ordersService({ instruments: { X: { tick: '1', lot: '1' } } }))
@@ -79,6 +80,18 @@ test('a checkpoint of orders is written between batches, and committed', async (
       Array.from({ length: 300 }, () => ({ type: 'reduce', instrument: 'X', id, quantity: '1' }) as const),
     )
   assert.equal(store.owner.revision, first + 3)
+  return { store, clock, host, first }
+}
+
+test('a slice of upkeep reports no error if the store has closed before its orders', async (t) => {
+  const { store, clock, host } = await deferCheckpoint(t)
+  await store.close()
+  assert.doesNotThrow(() => clock.advance(60))
+  host.stop()
+})
+
+test('a checkpoint of orders is written between batches, and committed', async (t) => {
+  const { store, clock, host, first } = await deferCheckpoint(t)
   await clock.advanceAwaiting(200)
   assert.ok(store.owner.revision > first + 3)
   assert.equal(store.publishedRevision, store.owner.revision)

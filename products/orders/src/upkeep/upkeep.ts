@@ -7,7 +7,7 @@
  * that fails or waits for the disk goes on later, and delays neither commands nor other jobs.
  */
 
-import { KiB, MiB, minute, OrbitError, second } from '@orbitkv/base'
+import { hasCode, KiB, MiB, minute, OrbitError, second } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import { type Timer, UpkeepJob } from '@orbitkv/runtime'
 import { runInBackground, type Shard } from '@orbitkv/shard'
@@ -153,7 +153,8 @@ export class Upkeep {
       this.#book.owner.beginTurn()
       this.work()
     } catch (error) {
-      this.#shard.reportError(error)
+      // A program may end by closing only its store.
+      if (!hasCode(error, 'store.closed')) this.#shard.reportError(error)
     }
   }
 
