@@ -15,7 +15,7 @@ import { WebSocket } from 'ws'
 import { eventually } from '../support/wait.ts'
 import { clientOf, listen } from './application.ts'
 
-async function application(t: TestContext, settings: object = { reauthenticate: true }) {
+async function application(t: TestContext, settings: object = { reauthenticate: true }, stopping?: AbortSignal) {
   const sessions = new Map(Object.entries({ s1: 'ann', s3: 'li', server: 'server' }))
   const Inbox = defineActor({
     name: 'inbox',
@@ -34,10 +34,11 @@ async function application(t: TestContext, settings: object = { reauthenticate: 
     },
     ...settings,
   })
-  const actors = await testActors({ actors: [Inbox] })
+  const types = [Inbox, defineActor({ name: 'news', state: () => ({}), methods: {} })]
+  const actors = await testActors({ actors: types })
   const clock = new SimulatedClock()
   const handlers = [0, 1].map(() =>
-    mountActors(actors as never, { types: [Inbox] }, { clock, onError: assert.ifError }),
+    mountActors(actors as never, { types }, { clock, onError: assert.ifError, stopping }),
   )
   const { server, url } = await listen(t, async (incoming, response) => {
     if (incoming.url === '/echo') return response.end(`${incoming.method} ${await text(incoming)}`)
@@ -190,10 +191,45 @@ for (const reauthenticate of [undefined, false]) {
     await passMinute()
     await deliver('first')
     assert.equal((await stream.next()).value?.name, 'first')
-    const isReported = warn.mock.calls.some((call) => /set reauthenticate to true/.test(String(call.arguments[0])))
-    assert.equal(isReported, reauthenticate === undefined)
+    const warnings = warn.mock.calls.map((call) => call.arguments[0]).join('\n')
+    for (const warning of [/its caller; set reauthenticate/, /middleware again; set reauthenticate/]) {
+      assert.equal(warning.test(warnings), reauthenticate === undefined)
+    }
+  })
+
+  test(`with reauthenticate ${reauthenticate}, streams that share a request outlast their tickets`, async (t) => {
+    const { sessions, actors, server, url, deliver, passMinute } = await application(t, { reauthenticate }, t.signal)
+    const paths: unknown[] = []
+    server.prependListener('request', (incoming) => {
+      incoming.headers.cookie = 'theme=dark'
+      if (incoming.url !== '/v1/cluster') paths.push(incoming.url)
+    })
+    const remote = actorsOf(clientOf(t, url, { transport: 'http', attemptTimeout: 120_000 }))
+    const streams = ['s1', 's3'].map((credentials) => remote.subscribe('inbox', 'a', { credentials }))
+    await Promise.all(streams.map(({ ready }) => ready))
+    for (const ticket of ['s1', 's3']) sessions.delete(ticket)
+    await actors.advance(15_000)
+    await passMinute()
+    await deliver('first')
+    for (const stream of streams) assert.equal((await stream.next()).value?.name, 'first')
+    assert.deepEqual(paths, ['/v1/streams'])
   })
 }
+
+test('neither empty credentials nor those of another stream exempt a subscription from the middleware', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  const { url, passMinute } = await application(t, {}, t.signal)
+  const path = '/v1/actors/inbox/a/events'
+  const headers = { cookie: 's1', 'orbit-credentials': 's1' }
+  const body = JSON.stringify({ requests: [headers, {}].map((own) => ['GET', path, own]) })
+  const replies = [
+    await fetch(url + path, { headers: { ...headers, 'orbit-credentials': '' } }),
+    await fetch(`${url}/v1/streams`, { method: 'POST', headers, body }),
+  ]
+  await passMinute()
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /shares its HTTP request.*reauthenticate/)
+  for (const reply of replies) assert.match(await reply.text(), /http.unavailable/)
+})
 
 test('credentials that authenticate ignores do not keep a stream open after a logout', async (t) => {
   let isSignedIn = true

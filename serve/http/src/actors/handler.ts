@@ -18,12 +18,14 @@ import { toResponse } from '../api.ts'
 import { httpConfig } from '../config.ts'
 import { Dispatcher, refusal } from '../dispatcher.ts'
 import { httpErrors, type Statuses } from '../errors.ts'
+import { parseJson } from '../input.ts'
 import { corsHeaders, isCrossOrigin, preflightHeaders } from '../origins.ts'
 import { type Route, route } from '../route.ts'
 import { streamsRoute } from '../routes/streams.ts'
 import { Sockets, senderOf } from '../sockets.ts'
 import { Visitor } from '../visitor.ts'
 import { callRoutes, followRoutes } from './call-routes.ts'
+import { mustReconnect, type StreamHead } from './renewal.ts'
 import { textOf } from './requests.ts'
 import {
   claimUpgrade,
@@ -117,6 +119,7 @@ export function mountActors(
     }
     const url = routePath.exec(pathname + search)?.[0] ?? '/'
     let caller: Caller | undefined
+    let body: Promise<Buffer> | undefined
     const ended = new AbortController()
     const outgoing = await dispatcher.dispatch({
       method,
@@ -125,7 +128,7 @@ export function mountActors(
       headers,
       // `onRequest` judges its senders itself, and may be the target of a link.
       login: { caller: () => (caller ??= admit(url.startsWith('/v1/webhooks/') ? {} : headers)) },
-      readBody: () => readBody(request),
+      readBody: () => (body = readBody(request)),
       onClose(end) {
         if (signal.aborted) end()
         for (const source of [signal, ended.signal]) source.addEventListener('abort', end)
@@ -137,22 +140,16 @@ export function mountActors(
     // A compressing middleware would hold the events back.
     if (outgoing.events !== undefined) outgoing.headers['cache-control'] = 'no-store, no-transform'
     if (outgoing.events === undefined || method === 'HEAD') ended.abort()
-    else if (hasLogin(headers) && subscriptionPath.test(`${method} ${url}`) && !keepsLogin(url, headers)) {
+    else if (hasLogin(headers) && subscriptionPath.test(`${method} ${url}`)) {
+      const streams: StreamHead[] =
+        body === undefined ? [[method, url, headers]] : Object(parseJson(await body)).requests
       // Only a new request passes the middleware again. The client resumes from its position.
-      const timer = clock.after(loginMs, () => ended.abort())
+      const timer = clock.after(loginMs, () => {
+        if (mustReconnect(types, streams)) ended.abort()
+      })
       ended.signal.addEventListener('abort', () => timer.cancel())
     }
     return toResponse(outgoing, method === 'HEAD', () => ended.abort())
-  }
-
-  /** Whether a stream must not be made to reconnect, because its credentials may be valid only once. */
-  function keepsLogin(url: string, headers: IncomingHttpHeaders): boolean {
-    const isShared = url.startsWith('/v1/streams')
-    const reached = types.filter((type) => isShared || url.startsWith(`/v1/actors/${typeNameOf(type)}/`))
-    const hasTicket = 'orbit-credentials' in headers
-    const keeps = ({ authenticate, reauthenticate }: Record<string, unknown>): boolean =>
-      reauthenticate === undefined ? hasTicket && authenticate !== undefined : !reauthenticate
-    return reached.length > 0 && reached.map(Object).every(keeps)
   }
 
   /** Only the application's middleware sees the response. */

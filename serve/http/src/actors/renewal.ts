@@ -1,0 +1,35 @@
+/** Decides whether an HTTP request that carries subscriptions must reconnect, so that it passes the application's middleware again. */
+
+import type { IncomingHttpHeaders } from 'node:http'
+import { type ActorType, typeNameOf } from '@orbitkv/actors'
+import { warnOnce } from '@orbitkv/base'
+
+export type StreamHead = readonly [method: string, url: string, headers: IncomingHttpHeaders]
+
+/** A `ticket` is kept by default, because credentials may be valid only once. */
+type Login = 'renewed' | 'kept' | 'ticket'
+
+/** A request can only reconnect as a whole, and no stream may exempt another from the middleware. */
+export function mustReconnect(types: readonly ActorType[], streams: readonly StreamHead[]): boolean {
+  const logins = new Set(streams.map((stream) => loginOf(types, stream)))
+  if (logins.has('renewed') && logins.size > 1) {
+    warnOnce(
+      'actors.unauthenticated',
+      'a stream must log in again because it shares its HTTP request; give one-time credentials as a function, or set reauthenticate to false on all its types',
+    )
+  } else if (logins.has('ticket')) {
+    warnOnce(
+      'actors.unauthenticated',
+      'an HTTP stream with credentials does not pass the middleware again; set reauthenticate to true to check such streams, or to false to keep them',
+    )
+  }
+  return logins.has('renewed')
+}
+
+function loginOf(types: readonly ActorType[], [, url, headers]: StreamHead): Login {
+  const { authenticate, reauthenticate } = Object(
+    types.find((type) => url.startsWith(`/v1/actors/${typeNameOf(type)}/`)),
+  )
+  if (reauthenticate !== undefined) return reauthenticate ? 'renewed' : 'kept'
+  return authenticate !== undefined && headers['orbit-credentials'] ? 'ticket' : 'renewed'
+}
