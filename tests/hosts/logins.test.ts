@@ -34,7 +34,7 @@ async function application(t: TestContext, settings: object = { reauthenticate: 
     },
     ...settings,
   })
-  const types = [Inbox, defineActor({ name: 'news', state: () => ({}), methods: {} })]
+  const types = [Inbox, defineActor({ name: 'news', state: () => ({}), methods: {}, reauthenticate: true })]
   const actors = await testActors({ actors: types })
   const clock = new SimulatedClock()
   const handlers = [0, 1].map(() =>
@@ -201,11 +201,13 @@ for (const reauthenticate of [undefined, false]) {
     const { sessions, actors, server, url, deliver, passMinute } = await application(t, { reauthenticate }, t.signal)
     const paths: unknown[] = []
     server.prependListener('request', (incoming) => {
-      incoming.headers.cookie = 'theme=dark'
+      incoming.headers.cookie = 'server'
       if (incoming.url !== '/v1/cluster') paths.push(incoming.url)
     })
     const remote = actorsOf(clientOf(t, url, { transport: 'http', attemptTimeout: 120_000 }))
-    const streams = ['s1', 's3'].map((credentials) => remote.subscribe('inbox', 'a', { credentials }))
+    const streams = [{ credentials: 's1' }, { credentials: 's3' }, {}].map((login) =>
+      remote.subscribe('inbox', 'a', login),
+    )
     await Promise.all(streams.map(({ ready }) => ready))
     for (const ticket of ['s1', 's3']) sessions.delete(ticket)
     await actors.advance(15_000)
@@ -216,12 +218,17 @@ for (const reauthenticate of [undefined, false]) {
   })
 }
 
-test('neither empty credentials nor those of another stream exempt a subscription from the middleware', async (t) => {
+test('empty credentials are no ticket, and a ticket exempts no type with reauthenticate from the middleware', async (t) => {
   const warn = t.mock.method(process, 'emitWarning', () => {})
   const { url, passMinute } = await application(t, {}, t.signal)
   const path = '/v1/actors/inbox/a/events'
   const headers = { cookie: 's1', 'orbit-credentials': 's1' }
-  const body = JSON.stringify({ requests: [headers, {}].map((own) => ['GET', path, own]) })
+  const body = JSON.stringify({
+    requests: [
+      ['GET', path, headers],
+      ['GET', '/v1/actors/news/a/events', {}],
+    ],
+  })
   const replies = [
     await fetch(url + path, { headers: { ...headers, 'orbit-credentials': '' } }),
     await fetch(`${url}/v1/streams`, { method: 'POST', headers, body }),

@@ -7,12 +7,13 @@ import { warnOnce } from '@orbitkv/base'
 export type StreamHead = readonly [method: string, url: string, headers: IncomingHttpHeaders]
 
 /** A `ticket` is kept by default, because credentials may be valid only once. */
-type Login = 'renewed' | 'kept' | 'ticket'
+type Login = 'required' | 'renewed' | 'kept' | 'ticket'
 
-/** A request can only reconnect as a whole, and no stream may exempt another from the middleware. */
+/** A request can only reconnect as a whole, so a ticket keeps it open unless a type has `reauthenticate: true`. */
 export function mustReconnect(types: readonly ActorType[], streams: readonly StreamHead[]): boolean {
   const logins = new Set(streams.map((stream) => loginOf(types, stream)))
-  if (logins.has('renewed') && logins.size > 1) {
+  const reconnects = logins.has('required') || (logins.has('renewed') && !logins.has('ticket'))
+  if (reconnects && (logins.has('ticket') || logins.has('kept'))) {
     warnOnce(
       'actors.unauthenticated',
       'a stream must log in again because it shares its HTTP request; give one-time credentials as a function, or set reauthenticate to false on all its types',
@@ -23,13 +24,13 @@ export function mustReconnect(types: readonly ActorType[], streams: readonly Str
       'an HTTP stream with credentials does not pass the middleware again; set reauthenticate to true to check such streams, or to false to keep them',
     )
   }
-  return logins.has('renewed')
+  return reconnects
 }
 
 function loginOf(types: readonly ActorType[], [, url, headers]: StreamHead): Login {
   const { authenticate, reauthenticate } = Object(
     types.find((type) => url.startsWith(`/v1/actors/${typeNameOf(type)}/`)),
   )
-  if (reauthenticate !== undefined) return reauthenticate ? 'renewed' : 'kept'
+  if (reauthenticate !== undefined) return reauthenticate ? 'required' : 'kept'
   return authenticate !== undefined && headers['orbit-credentials'] ? 'ticket' : 'renewed'
 }
