@@ -116,8 +116,7 @@ export class Expirer {
       if (Number.isFinite(this.#dueAt)) this.#timer = this.#clock.after(Math.max(1, delayMs), this.#deleteSome)
       return
     }
-    const count = Math.max(this.#upkeep.nextCount(this.#keyCount), keysPerPiece.min)
-    this.#keyCount = Math.min(count, keysPerPiece.max)
+    this.#keyCount = Math.min(this.#upkeep.nextCount(this.#keyCount), keysPerPiece.max)
     this.#restedFromMs = this.#clock.monotonic()
     if (this.#writers === undefined) this.#timer = this.#upkeep.afterRest(this.#deleteSome)
     // A microtask runs before the writers get another turn, and keeps the stack flat.
@@ -143,7 +142,8 @@ export class Expirer {
     this.#upkeep.begin()
     // A saturated event loop is late to end a rest, so the piece grows in order to keep its share.
     const lateness = Math.floor((this.#clock.monotonic() - this.#restedFromMs) / usualRestMsMax)
-    this.#keyCount = Math.min(this.#keyCount * Math.max(1, lateness), keysPerPiece.max)
+    const count = this.#keyCount * Math.max(1, lateness)
+    this.#keyCount = Math.min(Math.max(count, keysPerPiece.min), keysPerPiece.max)
     this.#repay(this.#keyCount)
     const expired = retryCold(() =>
       this.#isActive && this.isDue(this.#clock.now()) ? this.#expire(this.#keyCount) : 'done',
