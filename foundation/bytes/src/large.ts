@@ -61,9 +61,9 @@ function grownInPlace(old: ArrayBufferLike, bytes: number): SharedArrayBuffer | 
     const buffer = old instanceof SharedArrayBuffer ? old : new SharedArrayBuffer(0, { maxByteLength: 4 * GiB })
     buffer.grow(bytes)
     return place(new DataView(buffer, 0, bytes)).buffer
-  } catch (error) {
-    if (Object(error).name === 'RangeError') return undefined
-    throw error
+  } catch {
+    // The reservation was refused, or this runtime cannot pass shared memory to the addon.
+    return undefined
   }
 }
 

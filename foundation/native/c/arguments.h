@@ -77,6 +77,29 @@ static inline bool read_bytes(napi_env env, napi_value value, const char *name, 
   return false;
 }
 
+static inline bool read_buffer(napi_env env, napi_value value, struct bytes *out) {
+  void *data;
+  if (napi_get_arraybuffer_info(env, value, &data, &out->length) == napi_ok) {
+    out->data = data;
+    return true;
+  }
+  throw_argument(env, "buffer", "an ArrayBuffer");
+  return false;
+}
+
+/** Also takes a DataView of a SharedArrayBuffer, whose memory Node-API shows only through a view. */
+static inline bool read_memory(napi_env env, napi_value value, struct bytes *out) {
+  void *data;
+  napi_value buffer;
+  bool is_plain;
+  if (napi_get_dataview_info(env, value, &out->length, &data, &buffer, NULL) != napi_ok ||
+      napi_is_arraybuffer(env, buffer, &is_plain) != napi_ok || is_plain) {
+    return read_buffer(env, value, out);
+  }
+  out->data = data;
+  return true;
+}
+
 /** Reads the `start` and `length` arguments of a span, which must lie within `bytes`. */
 static inline bool read_span(napi_env env, napi_value start_value, napi_value length_value, const struct bytes *bytes,
                              size_t *start, size_t *length) {

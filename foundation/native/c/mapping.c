@@ -278,24 +278,6 @@ napi_value map_memory(napi_env env, napi_callback_info info) {
   return new_mapping(env, length, MAP_PRIVATE | MAP_ANON, -1, 0);
 }
 
-static bool read_buffer(napi_env env, napi_value value, struct bytes *out) {
-  void *data;
-  if (napi_get_arraybuffer_info(env, value, &data, &out->length) == napi_ok) {
-    out->data = data;
-    return true;
-  }
-  throw_argument(env, "buffer", "an ArrayBuffer");
-  return false;
-}
-
-/** Node-API shows the memory of a SharedArrayBuffer only through a view. */
-static bool read_memory(napi_env env, napi_value value, struct bytes *out) {
-  void *data;
-  if (napi_get_dataview_info(env, value, &out->length, &data, NULL, NULL) != napi_ok) return read_buffer(env, value, out);
-  out->data = data;
-  return true;
-}
-
 static struct mapping *read_mapping(napi_env env, napi_value value) {
   struct bytes bytes;
   if (!read_buffer(env, value, &bytes)) return NULL;

@@ -8,6 +8,7 @@ import { grown } from '@orbitkv/bytes'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { cursorOf, type IndexDefinition, type TableDefinition } from './definition.ts'
 import type { Field } from './fields.ts'
+import type { HashTable } from './hash-table.ts'
 import { IntegerList } from './integer-list.ts'
 import { draft, type Rows } from './rows.ts'
 import { SortedList } from './sorted-list.ts'
@@ -17,7 +18,7 @@ export abstract class Index {
   readonly definition: IndexDefinition
   readonly key: Key
   protected readonly rows: Rows
-  protected readonly entries = new SplitTable()
+  protected readonly parts = new SplitTable()
   readonly #cursor: ReturnType<typeof cursorOf> | undefined
 
   constructor(rows: Rows, { fields }: TableDefinition, definition: IndexDefinition) {
@@ -28,6 +29,11 @@ export abstract class Index {
       definition.on.map((name) => fields[name]!),
     )
     this.#cursor = definition.where && cursorOf(fields)
+  }
+
+  /** @deprecated Use `parts`. An index that has been read through this member grows in one step. */
+  protected get entries(): HashTable {
+    return this.parts.join()
   }
 
   /** Whether the row belongs in this index. */
@@ -50,7 +56,7 @@ export class UniqueIndex extends Index {
   find(): number {
     const { key } = this
     const hash = key.hash(draft)
-    const { slots, mask } = this.entries.partOf(hash)
+    const { slots, mask } = this.parts.partOf(hash)
     for (let at = (hash << 1) & mask; ; at = (at + 2) & mask) {
       const row = slots[at + 1]!
       if (row === 0 || (slots[at] === hash && key.equals(row, draft))) return row
@@ -58,15 +64,15 @@ export class UniqueIndex extends Index {
   }
 
   add(row: number): void {
-    this.entries.add(this.key.hash(row), row)
+    this.parts.add(this.key.hash(row), row)
   }
 
   remove(row: number): void {
-    this.entries.remove(this.key.hash(row), row)
+    this.parts.remove(this.key.hash(row), row)
   }
 
   clear(): void {
-    this.entries.clear()
+    this.parts.clear()
   }
 }
 
@@ -100,7 +106,7 @@ export class GroupIndex extends Index {
 
   /** The group with the key of a row, or 0, which is empty. */
   findGroup(row: number = draft, hash: number = this.key.hash(row)): number {
-    const { slots, mask } = this.entries.partOf(hash)
+    const { slots, mask } = this.parts.partOf(hash)
     for (let at = (hash << 1) & mask; ; at = (at + 2) & mask) {
       const group = slots[at + 1]!
       if (group === 0 || (slots[at] === hash && this.key.equals(this.#heads[group]!, row))) return group
@@ -184,13 +190,13 @@ export class GroupIndex extends Index {
       this.#counts = grown(this.#counts, 2 * (group + 1))
       this.#sums = grown(this.#sums, 2 * (group + 1))
     }
-    this.entries.add(hash, group)
+    this.parts.add(hash, group)
     this.#sorted?.insert(group, (other) => this.key.compare(this.#heads[other]!, row) >= 0)
     return group
   }
 
   #deleteGroup(group: number, row: number): void {
-    this.entries.remove(this.key.hash(row), group)
+    this.parts.remove(this.key.hash(row), group)
     this.#sorted?.remove((other) => this.key.compare(this.#heads[other]!, row) >= 0)
     this.#freeGroups.push(group)
   }

@@ -45,6 +45,15 @@ export class SplitTable {
     for (const part of this.#directory) part.clear()
   }
 
+  /** Turns the parts into one that never splits, and returns it. */
+  join(): HashTable {
+    const [whole, ...others] = new Set(this.#directory)
+    this.#directory = [whole]
+    whole.stride = strideMax
+    for (const { slots } of others) this.#takeEntries(slots)
+    return whole
+  }
+
   /** Frees the memory. The table must not be used again. */
   release(): void {
     for (const { slots } of new Set(this.#directory)) this.#memory?.release(slots)
@@ -58,6 +67,10 @@ export class SplitTable {
       half.stride = 2 * stride
       for (let index = first; index < this.#directory.length; index += half.stride) this.#directory[index] = half
     }
+    this.#takeEntries(slots)
+  }
+
+  #takeEntries(slots: Int32Array): void {
     for (let at = 0; at < slots.length; at += 2)
       if (slots[at + 1] !== 0) this.partOf(slots[at]!).add(slots[at]!, slots[at + 1]!)
     this.#memory?.release(slots)
