@@ -227,6 +227,23 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
     ],
   }),
 
+  tails({ tails }) {
+    const p99 = (part: string, row: string): string => tails.value(`${part} | Latency in ms | ${row} | p99`, 'ms')
+    const row = (label: string, part: string): string[] => [label, p99(part, 'reads'), p99(part, 'writes')]
+    const rate = (part: string): string => tails.value(`${part} | Rate | measured | *`, '/s')
+    return {
+      caption: `Other loads have [longer tails](decisions/upkeep.md#what-remains). These ran once on ${tails.keys} keys, for about 20 s each.`,
+      rows: [
+        ['Load', 'Read p99', 'Write p99'],
+        ['The floor', p99('backup', 'floor reads'), p99('backup', 'floor writes')],
+        row('During a full backup', 'backup'),
+        row('While a third of the keys expires', 'expiry'),
+        row(`\`lsm_tree\` at ${rate('lsm_tree')}`, 'lsm_tree'),
+        row(`Orders at ${rate('orders')}, half their peak; reads go to the archive`, 'orders'),
+      ],
+    }
+  },
+
   'steady-resources': ({ steady }) => ({
     rows: [
       ['Fill included', 'OrbitKV', 'Valkey'],
