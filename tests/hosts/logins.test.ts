@@ -178,6 +178,18 @@ test('an HTTP connection that nobody reads is renewed after that minute, and mis
   assert.deepEqual(statuses, ['connected'])
 })
 
+test('an outage of authenticate is not reported as the end of a ticket', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  const { sessions, actors, deliver } = await application(t, {})
+  const stream = actors.subscribe('inbox', 'a', { credentials: 's1' })
+  await stream.ready
+  sessions.set('s1', 'outage')
+  await actors.advance(15_000)
+  await deliver('first')
+  assert.equal((await stream.next()).value?.name, 'first')
+  assert.doesNotMatch(warn.mock.calls.map((call) => call.arguments[0]).join(), /reauthenticate/)
+})
+
 for (const reauthenticate of [undefined, false]) {
   test(`with reauthenticate ${reauthenticate}, an HTTP subscription outlasts its ticket, also beside a cookie`, async (t) => {
     const warn = t.mock.method(process, 'emitWarning', () => {})

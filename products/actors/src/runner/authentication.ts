@@ -1,7 +1,7 @@
 /** Runs `authenticate` on the JSON text that the shard sends. */
 
 import querystring from 'node:querystring'
-import { warnOnce } from '@orbitkv/base'
+import { hasCode, warnOnce } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { encodeJson } from '../api/json.ts'
 import type { AuthenticationRequest } from '../api/types.ts'
@@ -24,7 +24,8 @@ export async function runAuthenticate(type: LoadedType, input: string): Promise<
     },
   })
   const checked = callerOf(type, request)
-  const caller = await checked.catch(() => undefined)
+  // An outage says nothing about the credentials.
+  const caller = await checked.catch((error) => (hasCode(error, 'actors.auth_unavailable') ? ticketHolder : undefined))
   if (!isTicket) return checked
   if (type.identify(caller) !== type.identify(ticketHolder)) {
     const problem = `a stream of actor type ${type.name} stays open although its credentials no longer give its caller`
