@@ -88,3 +88,31 @@ test('a cancelled reminder commits only with interrupt: false, which its error n
   }
   assert.match(String(world.errors), /interrupt: false/)
 })
+
+test("the objects that an error holds do not displace the rest of a step's result", async (t) => {
+  const { start, outcome } = await runWorld(t)
+  await start(async (ctx) => {
+    const state = ctx.state as { order?: { id: number } }
+    const { order, mail } = await ctx.step('save', () => {
+      state.order = { id: 1 }
+      return { error: Object.assign(new Error('late'), { details: {} }), order: state.order, mail: { to: 'ann' } }
+    })
+    await ctx.sleep(100)
+    return [mail, order === state.order]
+  })
+  assert.deepEqual(await outcome(), [{ to: 'ann' }, true])
+})
+
+test("an error in a step's result keeps its code and status, even if it refers to itself", async (t) => {
+  const { start, outcome } = await runWorld(t)
+  const cause = Object.assign(new Error('reset'), { code: 'ECONNRESET' })
+  const failure = new Error('refused', { cause })
+  Object.assign(failure, { status: 429, request: { failure } })
+  await start(async (ctx) => {
+    const [settled] = await ctx.step('send', () => Promise.allSettled([Promise.reject(failure)]))
+    await ctx.sleep(100)
+    const { reason } = settled as PromiseRejectedResult
+    return { status: reason.status, code: reason.cause.code, hasOthers: 'code' in reason || 'status' in reason.cause }
+  })
+  assert.deepEqual(await outcome(), { status: 429, code: 'ECONNRESET', hasOthers: false })
+})

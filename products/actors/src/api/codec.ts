@@ -15,7 +15,9 @@ import { assertJson, checkSize, decodeValue, encodeJson, encodeValue } from './j
 import type { ActorCodec } from './types.ts'
 
 const marker = '~'
+const errorProperties = ['code', 'status', 'statusCode']
 const superjson = new SuperJSON()
+superjson.allowErrorProps(...errorProperties)
 // superjson would write bytes as lists of numbers, and cannot read a Buffer back.
 superjson.registerCustom<Buffer, string>(
   { isApplicable: Buffer.isBuffer, serialize: toBase64, deserialize: (text) => Buffer.from(text, 'base64') },
@@ -44,7 +46,7 @@ export function encodeStored(value: unknown, what: string, codec: ActorCodec | u
 
 /**
  * Encodes a value that only a run's own code reads again. Besides what either codec stores, it may hold undefined, any number, a URL,
- * and an Error, of which the name and message are kept.
+ * and an Error, of which the name, message, cause and `errorProperties` are kept.
  */
 export function encodeResult(value: unknown, what: string): string {
   try {
@@ -52,16 +54,33 @@ export function encodeResult(value: unknown, what: string): string {
   } catch (error) {
     if (!hasCode(error, 'actors.not_json')) throw error
   }
-  assertJson(value, what, (member) => {
-    const isLeaf =
-      member === undefined || typeof member === 'number' || member instanceof URL || member instanceof Error
-    return isLeaf ? [] : partsOf(member)
-  })
+  assertJson(value, what, resultPartsOf)
   return checkSize(marker + stringify(value, what), what)
 }
 
 export function decodeStored(text: string): unknown {
-  return text[0] === marker ? superjson.parse(text.slice(1)) : decodeValue(text)
+  if (text[0] !== marker) return decodeValue(text)
+  const value = superjson.parse(text.slice(1))
+  if (text.includes('["Error"')) dropAbsentProperties(value)
+  return value
+}
+
+/** superjson gives every error all of `errorProperties`, which would change the answer to `'code' in error`. */
+function dropAbsentProperties(value: unknown): void {
+  const errors = new Set<Error>()
+  assertJson(value, 'a stored result', (member) => {
+    if (member instanceof Error) errors.add(member)
+    return resultPartsOf(member)
+  })
+  for (const error of errors) {
+    for (const name of errorProperties) if (Reflect.get(error, name) === undefined) Reflect.deleteProperty(error, name)
+    if (error.cause instanceof Error) errors.add(error.cause)
+  }
+}
+
+function resultPartsOf(value: unknown): unknown[] | undefined {
+  const isLeaf = value === undefined || typeof value === 'number' || value instanceof URL || value instanceof Error
+  return isLeaf ? [] : partsOf(value)
 }
 
 /**

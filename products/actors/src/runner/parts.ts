@@ -28,6 +28,8 @@ export function isSameKind(a: object, b: object): boolean {
 export function partsOf(value: unknown, parts: object[] = []): object[] {
   if (!isPart(value)) return parts
   parts.push(value)
+  // The objects that an error holds are not stored with it, and may be circular.
+  if (value instanceof Error) return parts
   if (isPlain(value)) for (const member of Array.isArray(value) ? value : Object.values(value)) partsOf(member, parts)
   else if (isMap(value) || isSet(value)) for (const member of value.values()) partsOf(member, parts)
   return parts
