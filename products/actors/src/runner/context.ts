@@ -39,6 +39,22 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
   state: unknown
   readonly #turn: RunnerTurn
 
+  // A method may destructure its context. Each function is bound when it is read, so a call pays only for those that it uses.
+  static {
+    for (const [name, method] of Object.entries(Object.getOwnPropertyDescriptors(Context.prototype))) {
+      const code: unknown = method.value
+      if (typeof code !== 'function' || name === 'constructor') continue
+      Object.defineProperty(Context.prototype, name, {
+        get(this: Context) {
+          return code.bind(this)
+        },
+        set(this: Context, value: unknown) {
+          Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true })
+        },
+      })
+    }
+  }
+
   constructor(turn: RunnerTurn) {
     this.id = turn.instance.actor.id
     this.caller = decodeValue(turn.start.caller ?? '')
