@@ -73,3 +73,28 @@ test("the test runner's fake timers do not stop the actors", async (t) => {
   assert.deepEqual((await actors.inspect(Alarm, 'a')).state, { rings: 1 })
   await actors.close()
 })
+
+for (const reentrant of [false, true]) {
+  test(`time advances while a method or step waits for a sleeping run, with reentrant: ${reentrant}`, async (t) => {
+    const Job = defineActor({
+      name: 'job',
+      state: () => ({}),
+      reentrant,
+      timeout: 6000,
+      methods: {
+        outer: (ctx, ms: number): Promise<number> => ctx.step('call', () => ctx.call(Job, 'b').inner(ms)),
+        inner: (ctx, ms: number): Promise<number> => ctx.call(Job, 'c').nap(ms),
+        async nap(ctx, ms: number): Promise<number> {
+          await ctx.sleep(ms)
+          return ctx.step('work', () => sleep(5).then(() => ctx.now()))
+        },
+      },
+    })
+    const actors = await testActors({ actors: [Job], now: new Date(0) })
+    t.after(() => actors.close())
+    const job = actors.get(Job, 'a')
+    const [time] = await Promise.all([job.outer(300), actors.advance(1000)])
+    assert.equal(time, 300)
+    await Promise.all([assert.rejects(job.inner(dayMs), { code: 'actors.deadline_exceeded' }), actors.advance(dayMs)])
+  })
+}

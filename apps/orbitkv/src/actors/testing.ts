@@ -41,7 +41,7 @@ export interface TestActors extends Actors, AsyncDisposable {
 const tickMs = 100
 /**
  * `advance` covers this much time in steps of `tickMs`, so that closed connections time out. After that it jumps from
- * one reminder to the next.
+ * one reminder to the next, unless a method waits for a run and could miss its deadline.
  */
 const tickedMs = 5 * second
 /** The limit on `settle`, in real time. */
@@ -90,7 +90,7 @@ export async function testActors(given: TestActorsOptions): Promise<TestActors &
     while (clock.now() < until) {
       const dueInMs = Math.min(actors.service().nextDueAt(), until) - clock.now()
       const stepMs = Math.min(dueInMs, tickMs)
-      if (clock.now() >= tickedUntil) clock.stepWall(dueInMs - stepMs)
+      if (clock.now() >= tickedUntil && !actors.service().isAwaitingRun) clock.stepWall(dueInMs - stepMs)
       await clock.advanceSettling(stepMs)
       actors.service().checkTimers()
       await settle()

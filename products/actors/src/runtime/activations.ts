@@ -7,7 +7,7 @@ import { SplitMap } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import type { HostedType } from '../hosted-type.ts'
-import type { ActorName } from '../protocol.ts'
+import { type ActorName, labelOf } from '../protocol.ts'
 import { Activation, type ActivationOwner } from './activation.ts'
 import type { Attempt } from './attempt.ts'
 import { DeadlockDetector } from './deadlocks.ts'
@@ -53,9 +53,20 @@ export class Activations implements ActivationOwner {
     this.#overdueBefore = isClockBehind ? Number.POSITIVE_INFINITY : environment.owner.now()
   }
 
-  /** A run that stays for a child is as idle as that child, and so are the jobs behind it. */
-  get isIdle(): boolean {
-    return [...this.#pending].every(({ mailbox }) => mailbox.holder?.turn?.isStaying)
+  /**
+   * A turn that waits for a run, directly or through other calls, is as idle as that run, and so are the jobs behind it.
+   * `runCallees` is `Runs.callees`.
+   */
+  isIdle(runCallees: readonly string[]): boolean {
+    const pending = [...this.#pending]
+    const waiting = new Set(runCallees.length === 0 ? [] : [...runCallees, ...pending.map(({ label }) => label)])
+    const waits = ({ turn }: Attempt): boolean =>
+      turn !== undefined &&
+      (turn.isStaying || (turn.callees.length > 0 && turn.callees.every((callee) => waiting.has(labelOf(callee)))))
+    return pending.every(({ mailbox, attempts }) => {
+      const running = mailbox.holder === undefined ? [...attempts] : [mailbox.holder]
+      return running.length > 0 && running.every(waits)
+    })
   }
 
   /** The number of messages, reminders and runs in progress. */

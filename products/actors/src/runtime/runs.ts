@@ -39,6 +39,8 @@ const waitForSignal: Outcome = { result: runMarker }
 interface Caller {
   readonly timer: Timer
   readonly isParent: boolean
+  /** The label of the run's actor, if the caller is a method or step that stays in progress until the run ends. */
+  readonly callee: string | undefined
   readonly answer: (outcome: Outcome | Error) => void
 }
 
@@ -54,6 +56,11 @@ export class Runs {
   constructor(activations: Activations) {
     this.#activations = activations
     this.#environment = activations.environment
+  }
+
+  /** The labels of the actors for whose runs a method or step in progress waits. */
+  get callees(): string[] {
+    return [...this.#callers.values()].flatMap((callers) => [...callers].flatMap(({ callee }) => callee ?? []))
   }
 
   /** Runs the next turn of a run whose timer is due, or deletes a run that failed long ago. */
@@ -84,13 +91,14 @@ export class Runs {
   }
 
   /** Resolves to the result of a call that has become this run. `guard` has the outcome if the run has just ended. */
-  async resultOf(address: ActorAddress, id: string, guard: Guard | undefined, stayMs?: number): Promise<string> {
+  async resultOf(address: ActorAddress, id: string, guard: Guard | undefined, origin?: Job['origin']): Promise<string> {
     const { shard, records } = this.#environment
     const actor = labelOf(address)
     const outcome = await loadAndRun(shard, () => {
       const run = records.get('runs', address.key(id))?.header
       if (run === undefined || run.failure !== undefined) return guard?.find()
-      if (run.receipt?.parent === undefined) return this.#endOf(address, id)
+      if (run.receipt?.parent === undefined) return this.#endOf(address, id, undefined, origin && actor)
+      const stayMs = origin?.stayMs
       const mayStay =
         stayMs !== undefined &&
         !StoredRun.find(this.#environment, new Batch(this.#environment), address, id)?.entries.hasWaits
@@ -225,7 +233,12 @@ export class Runs {
     return run !== undefined
   }
 
-  #endOf(address: ActorAddress, id: string, stayMs?: number): Outcome | Error | Promise<Outcome | Error> {
+  #endOf(
+    address: ActorAddress,
+    id: string,
+    stayMs?: number,
+    callee?: string,
+  ): Outcome | Error | Promise<Outcome | Error> {
     const isParent = stayMs !== undefined
     const name = `${labelOf(address)}\0${id}`
     const stillRunning = (): Outcome | Error =>
@@ -236,6 +249,7 @@ export class Runs {
       const callers = this.#callers.get(name) ?? new Set()
       const caller: Caller = {
         isParent,
+        callee,
         timer: this.#environment.shard.clock.after(stayMs ?? callerWaitMs, () => caller.answer(stillRunning())),
         answer: (outcome) => {
           caller.timer.cancel()

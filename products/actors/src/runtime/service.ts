@@ -264,9 +264,14 @@ export class ActorService implements Service<ActorRequest> {
     return ['resend', 'drop', 'run'].includes(request.kind) ? labelOf(request as ActorName) : undefined
   }
 
+  /** Whether a method or step waits for a run, while its deadline approaches. */
+  get isAwaitingRun(): boolean {
+    return this.#runs.callees.length > 0 && !this.#activations.isIdle([])
+  }
+
   /** Whether nothing is running, being delivered or due. */
   get isIdle(): boolean {
-    return this.#activations.isIdle && this.#scheduler.isIdle(this.#activations.backgroundJobs)
+    return this.#activations.isIdle(this.#runs.callees) && this.#scheduler.isIdle(this.#activations.backgroundJobs)
   }
 
   /**
@@ -426,7 +431,7 @@ export class ActorService implements Service<ActorRequest> {
       if (text[0] !== runMarker) return text
       const run = text.slice(runMarker.length)
       if (job.streamId !== undefined) this.#polls.onJoined(request, job.streamId, run)
-      return this.#runs.resultOf(new ActorAddress(request), run, guard, job.origin?.stayMs)
+      return this.#runs.resultOf(new ActorAddress(request), run, guard, job.origin)
     }
     return typeof result === 'string' ? follow(result) : result.then(follow)
   }
