@@ -135,6 +135,8 @@ test('onRequest answers a webhook, and commits only if it returns', async (t) =>
   const response = await send('signed')
   const hooks = ['POST /api/orbit/v1/webhooks/desk/a/paid é=1']
   assert.deepEqual([response.status, response.headers.get('x-actor'), await response.json()], [202, 'a', hooks])
+  const slashed = await fetch(`${url}/v1/webhooks/desk/b/`, { headers: { authorization: 'signed' } })
+  assert.deepEqual(await slashed.json(), ['GET /api/orbit/v1/webhooks/desk/b/ '])
 })
 
 test('a user who cannot be authenticated keeps trying, and delays no other user of the client', async (t) => {

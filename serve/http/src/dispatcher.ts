@@ -73,7 +73,9 @@ export class Dispatcher {
     this.#options = options
     for (const route of routes) {
       const pattern = route.path.replace(/\{(\w+)\}/g, ':$1').replace(/\{(\w+)\+\}/, ':$1{.+}')
-      this.#router.add(route.method, pattern, { route, template: route.path.split('/') })
+      const target = { route, template: route.path.split('/') }
+      this.#router.add(route.method, pattern, target)
+      if (route.allowsTrailingSlash === true) this.#router.add(route.method, `${pattern}/`, target)
     }
   }
 

@@ -48,6 +48,7 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
   /** `{name}` is one segment; a final `{name+}` is the rest of the path. */
   readonly path: string
+  readonly allowsTrailingSlash?: boolean
   /** The OpenAPI operation id, and the label in metrics. */
   readonly name: string
   readonly summary: string

@@ -22,6 +22,7 @@ export function webhookRoutes(gateway: ActorGateway, place: 'server' | 'applicat
     route({
       method,
       path: `/v1/webhooks/{type}/{id}${hasRest ? '/{path+}' : ''}`,
+      allowsTrailingSlash: !hasRest,
       name: `${method.toLowerCase()}Webhook${hasRest ? 'Path' : ''}`,
       summary: "Pass the request to the actor's onRequest",
       ...(method !== 'GET' && { body: rawBody }),
