@@ -114,6 +114,21 @@ test('every call has the same outcome embedded and remote', async (t) => {
   t.after(() => remote.close())
   t.after(() => server.run.kill())
   const { orders: embedded } = await Embedded.open(t, { instruments: { '*': rules } })
+  await t.test('a batch has its results although the caller has emptied its array', async () => {
+    for (const orders of [embedded, remote]) {
+      const batch = [placement('a'), placement('b')]
+      const results = orders.execute(batch)
+      batch.length = 0
+      assert.equal((await results).length, 2)
+    }
+  })
+  await t.test('an abort ends a feed in the middle of a page', async () => {
+    const stop = new AbortController()
+    const feed = remote.events({ instrument: 'BTC', after: 0 }, { signal: stop.signal })
+    await feed.next()
+    stop.abort()
+    assert.equal((await feed.next()).done, true)
+  })
   const differences: string[] = []
   for (const [call, sample] of Object.entries(samples('@', '@')) as [Call, unknown[]][]) {
     // Each trial has an instrument and a user of its own.

@@ -5,7 +5,8 @@ import { test } from 'node:test'
 import { injectMisses } from '@orbitkv/engine/suite'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { openOrders } from './embedded.ts'
-import { openStore } from './orders-suite.ts'
+import { Embedded, openStore, placement } from './orders-suite.ts'
+import { limits } from './types.ts'
 
 test('batches and queries on cold data use the arguments as they were at the call', async (t) => {
   const store = await openStore('/orders', { disk: new SimulatedDisk() })
@@ -26,4 +27,41 @@ test('batches and queries on cold data use the arguments as they were at the cal
     names,
   )
   assert.ok(injected.count > 0)
+})
+
+test('a cancelAll of several batches keeps its filter, and close waits for it', async (t) => {
+  const { orders } = await Embedded.open(t, {}, { disk: new SimulatedDisk() })
+  await orders.execute(Array.from({ length: limits.batchCommandsMax }, (_, i) => placement(`${i}`)))
+  await orders.execute([placement('a'), placement('b'), placement('c', { user: 'bob' })])
+  const filter = { user: 'ann' }
+  const cancelled = orders.cancelAll(filter)
+  filter.user = 'bob'
+  const [count] = await Promise.all([cancelled, orders.close()])
+  assert.equal(count, limits.batchCommandsMax + 2)
+  await assert.rejects(orders.cancelAll(filter), { code: 'orders.closed' })
+})
+
+test('cancelAll applies a filter that is a getter', async (t) => {
+  const { orders } = await Embedded.open(t, {}, { disk: new SimulatedDisk() })
+  await orders.execute([placement('a'), placement('b', { user: 'bob' })])
+  class Trader {
+    readonly instrument = 'BTC'
+    get user(): string {
+      return 'ann'
+    }
+  }
+  assert.equal(await orders.cancelAll(new Trader()), 1)
+})
+
+test('a running feed keeps its query, and yields nothing after an abort', async (t) => {
+  const { orders } = await Embedded.open(t, {}, { disk: new SimulatedDisk() })
+  const query = { instrument: 'BTC', user: 'ann' }
+  const stop = new AbortController()
+  const feed = orders.events(query, { signal: stop.signal })
+  const first = feed.next()
+  query.user = 'bob'
+  await orders.execute([placement('a'), placement('b'), placement('c', { user: 'bob' })])
+  assert.equal((await first).value?.order.user, 'ann')
+  stop.abort()
+  assert.equal((await feed.next()).done, true)
 })

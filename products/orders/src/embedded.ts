@@ -115,7 +115,8 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   /** Waits for calls in progress and closes the archive. The store stays open. */
   close(): Promise<void> {
     if (this.#closing === undefined) this.beginCall()
-    this.#closing ??= this.#host.drain(0).then(() => {
+    this.#closing ??= this.awaitLongCalls().then(async () => {
+      await this.#host.drain(0)
       this.#host.stop()
       return this.#release()
     })

@@ -73,6 +73,7 @@ interface Group {
 export class Orders {
   readonly #router: Router
   readonly #singles: CallBatcher
+  readonly #longCalls = new Set<Promise<unknown>>()
 
   /**
    * Individual commands are batched automatically. With a clock, a batch collects the commands of one event loop turn.
@@ -154,12 +155,16 @@ export class Orders {
   /** Cancels the matching orders in batches, and resolves to their number. It is not atomic. */
   async cancelAll(filter: OrderFilter): Promise<number> {
     assertFields(filter, 'cancelAll')
-    let total = 0
-    for (;;) {
-      const counts = await this.#callSome<number>(filter?.instrument, { kind: 'cancelAll', filter: { ...filter } }, {})
-      for (const count of counts) total += count
-      if (counts.every((count) => count < limits.batchCommandsMax)) return total
-    }
+    const { instrument, user, side } = filter ?? {}
+    const request = { kind: 'cancelAll', filter: { instrument, user, side } } as const
+    return this.#longCall(async () => {
+      let total = 0
+      for (;;) {
+        const counts = await this.#route<number>(instrument, request, {})
+        for (const count of counts) total += count
+        if (counts.every((count) => count < limits.batchCommandsMax)) return total
+      }
+    })
   }
 
   /** Finds open, finished and archived orders. */
@@ -337,17 +342,22 @@ export class Orders {
    * an empty page comes every few seconds.
    */
   async *pages(query: EventQuery, { signal }: StreamOptions = {}): AsyncGenerator<EventPage> {
+    const { instrument, user } = query ?? {}
     let page = await this.history(query)
     while (!signal?.aborted) {
       yield page
-      const request = { kind: 'events', query: { ...query, after: page.sequence }, wait: true } as const
-      page = await raceAbort(this.#call<EventPage>(query.instrument, request, reading()), signal, () => page)
+      const request = { kind: 'events', query: { instrument, user, after: page.sequence }, wait: true } as const
+      page = await raceAbort(this.#call<EventPage>(instrument, request, reading()), signal, () => page)
     }
   }
 
   /** Yields the stored events, and then new ones as they commit. Ends when the signal is aborted. */
   async *events(query: EventQuery, options?: StreamOptions): AsyncGenerator<OrderEvent> {
-    for await (const page of this.pages(query, options)) yield* page.events
+    for await (const page of this.pages(query, options))
+      for (const event of page.events) {
+        if (options?.signal?.aborted) return
+        yield event
+      }
   }
 
   /** Archives the finished orders now instead of at the next interval. */
@@ -362,6 +372,10 @@ export class Orders {
   protected beginCall(): void {
     this.assertOpen()
     this.#singles.flush()
+  }
+
+  protected async awaitLongCalls(): Promise<void> {
+    await Promise.allSettled(this.#longCalls)
   }
 
   protected async executeAtomically(given: readonly Command[], settle?: Settlement): Promise<Ack[]> {
@@ -390,9 +404,17 @@ export class Orders {
   #list<Value>(listing: Listing, query: ListQuery, options?: ReadOptions): ReturnType<typeof listPage<Value>> {
     assertFields(query, 'list')
     this.#assertUpgraded('a list by time', clusterVersions.third)
-    return listPage<Value>(listing, copyOf(query), (request) =>
-      this.#callSome(request.instrument, request, reading(options)),
+    return this.#longCall(() =>
+      listPage<Value>(listing, query, (request) => this.#route(request.instrument, request, reading(options))),
     )
+  }
+
+  /** Runs a call of several requests. It is admitted once, so that closing does not stop it halfway. */
+  #longCall<Value>(run: () => Promise<Value>): Promise<Value> {
+    this.beginCall()
+    const call = run()
+    this.#longCalls.add(call)
+    return call.finally(() => this.#longCalls.delete(call))
   }
 
   async #setHalted(instrument: string, isHalted: boolean): Promise<void> {
@@ -483,14 +505,17 @@ export class Orders {
     return (await this.#router.callSlot<Value>(slotOfInstrument(instrument), serviceName, request, options)).value
   }
 
-  /** Calls the instrument's shard, or every shard if no instrument is given. */
-  async #callSome<Value>(
-    instrument: string | undefined,
-    request: OrdersRequest,
-    options: CallOptions,
-  ): Promise<Value[]> {
-    if (instrument !== undefined) return [await this.#call(instrument, request, options)]
+  #callSome<Value>(instrument: string | undefined, request: OrdersRequest, options: CallOptions): Promise<Value[]> {
     this.beginCall()
+    return this.#route(instrument, request, options)
+  }
+
+  /** Calls the instrument's shard, or every shard if no instrument is given. */
+  async #route<Value>(instrument: string | undefined, request: OrdersRequest, options: CallOptions): Promise<Value[]> {
+    if (instrument !== undefined) {
+      assertInstrumentName(instrument)
+      return [(await this.#router.callSlot<Value>(slotOfInstrument(instrument), serviceName, request, options)).value]
+    }
     return this.#router.withSlotMap((map, timeoutMs) => {
       const calls = map.shards.map(async (shard) => {
         // Send the expected slot ranges. A shard that split after this map was read rejects the call, so no instrument

@@ -63,7 +63,7 @@ function remoteOrders(calls: Calls): ConnectedOrders {
       const { atomic = false } = requestOf(methods.execute.request, 'execute', options)
       if (!Array.isArray(commands) || commands.length > limits.batchCommandsMax)
         throw badRequest('commands', `an array of at most ${limits.batchCommandsMax} commands`)
-      return calls.run(() => calls.execute(commands, atomic))
+      return calls.run(() => calls.execute(commands.slice(), atomic))
     },
     async cancelAll(filter) {
       const request = requestOf(methods.cancelAll.request, 'cancelAll', filter)
@@ -124,7 +124,11 @@ function remoteOrders(calls: Calls): ConnectedOrders {
     },
     pages: (query, options) => calls.pages(query, options),
     async *events(query, options) {
-      for await (const page of calls.pages(query, options)) yield* page.events
+      for await (const page of calls.pages(query, options))
+        for (const event of page.events) {
+          if (options?.signal?.aborted) return
+          yield event
+        }
     },
     archiveNow: async () => void (await calls.send(methods.archiveNow, {})),
     close: () => calls.close(),
