@@ -1,6 +1,7 @@
 /** CONFIG and TIME. */
 
 import { textOf } from '@orbitkv/access'
+import type { Clock } from '@orbitkv/runtime'
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
 import { nameMatcher } from '../core/read-arguments.ts'
@@ -10,6 +11,9 @@ import { changeUsers } from './change-users.ts'
 
 const admins = { group: 'server', categories: [], complexity: 'O(N) for N settings' } as const
 const adminFlags = ['admin', 'noscript', 'loading', 'stale'] as const
+
+/** The last reply of TIME, in microseconds. Queues and rate limiters use it as a unique, ordered id. */
+const lastTimesUs = new WeakMap<Clock, number>()
 
 const configSubcommands: readonly CommandSpec[] = [
   {
@@ -90,12 +94,15 @@ export const adminCommands: readonly CommandSpec[] = [
     complexity: 'O(1)',
     summary: 'Returns the Unix time in seconds and microseconds.',
     syntax: '',
-    difference: 'Has millisecond resolution.',
+    difference: 'Within a millisecond, the microseconds count the calls of one worker.',
     run: ({ server, reply }) => {
       const nowMs = server.clock.now()
+      const lastUs = lastTimesUs.get(server.clock) ?? -1
+      const count = Math.floor(lastUs / 1000) === nowMs ? Math.min((lastUs % 1000) + 1, 999) : 0
+      lastTimesUs.set(server.clock, nowMs * 1000 + count)
       reply.array(2)
       reply.bulkInteger(Math.floor(nowMs / 1000))
-      reply.bulkInteger((nowMs % 1000) * 1000)
+      reply.bulkInteger((nowMs % 1000) * 1000 + count)
     },
   },
 ]

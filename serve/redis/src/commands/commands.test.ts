@@ -280,6 +280,16 @@ describe('time', () => {
   })
   after(() => setup.close())
 
+  test('TIME increases within a millisecond, and never runs into the next', async () => {
+    const script = `local times = {}
+      for i = 1, 1001 do times[i] = tostring(redis.call('TIME')[2] % 1000) end
+      return {times[1], times[2], times[1001]}`
+    for (let round = 0; round < 2; round++) {
+      assert.equal(await client.call('EVAL', script, '0'), array('0', '1', '999'))
+      await setup.pass(1)
+    }
+  })
+
   test('an expired key is invisible to every command', async () => {
     await client.call('SET', 'a', '1', 'PX', '500')
     await setup.pass(450)
