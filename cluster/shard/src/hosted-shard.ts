@@ -157,7 +157,8 @@ export class HostedShard implements Shard {
         owner.beginTurn()
         service.tick()
       } catch (error) {
-        this.reportError(error)
+        // A program may end by closing only its store.
+        if (!hasCode(error, 'store.closed')) this.reportError(error)
       }
     }
     if (owner.revision !== revision) this.commit().catch((error: unknown) => this.reportError(error))

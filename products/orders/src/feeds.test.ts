@@ -148,3 +148,13 @@ test('orders expire in the order of their times, whatever is cancelled meanwhile
     expired.every(({ order }) => order.updatedAt >= order.expiresAt && order.updatedAt <= order.expiresAt + 100),
   )
 })
+
+test('a program that closes only its store gets no background errors', async (t) => {
+  const clock = new SimulatedClock()
+  const errors: unknown[] = []
+  const options = { clock, onError: (error: unknown) => errors.push(error) }
+  const { store } = await Embedded.open(t, options, { clock, disk: new MemoryDisk() })
+  await store.close()
+  await clock.advanceAwaiting(300)
+  assert.deepEqual(errors, [])
+})
