@@ -141,6 +141,17 @@ for (const [place, prepare] of Object.entries(places)) {
       assert.equal(await names.clear({ gte: undefined, lt: 'b' } as object), 1)
     })
 
+    check('clear, count and page do not take a list, a date or a promise for the whole range', async (db) => {
+      const names = db.keyspace('names', { ...texts, indexes: { all: { by } } })
+      await names.put('a', '1')
+      for (const given of [[], new Set(['b']), new Date(0), Promise.resolve({ prefix: 'b' })] as object[]) {
+        await assert.rejects(names.clear(given), { code: 'store.bad_range' })
+        await assert.rejects(names.page(given), { code: 'store.bad_range' })
+        await assert.rejects(names.index('all').count(given), { code: 'store.bad_range' })
+      }
+      assert.equal(await names.clear(Object.create(null)), 1)
+    })
+
     check('a build runs beside writes, names a duplicate, and resumes once that is gone', async (db, restart) => {
       const batch = db.keyspace('names', texts).batch()
       for (let i = 0; i < 700; i++) batch.put(`k${i}`, `v${i}`)

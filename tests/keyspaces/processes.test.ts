@@ -64,6 +64,51 @@ test('a reader awaits an index, and watches a keyspace, that the writer makes la
   assert.equal(index.get(1)?.key, 'a')
 })
 
+test("a reader's range fails if the writer rebuilds its index meanwhile", async (t) => {
+  const writer = await open(temporaryFolder(t).path)
+  await writer.keyspace('scores', indexed).batch().put('a', 1).put('b', 2).commit()
+  const reader = await open(writer.path, { readOnly: true })
+  t.after(() => Promise.all([reader.close(), writer.close()]))
+  const index = reader.keyspace('scores', indexed).index('all')
+  await index.ready()
+  const ranges = [index.range()[Symbol.iterator](), index.rangeAsync()[Symbol.asyncIterator]()]
+  for (const range of ranges) await range.next()
+  await writer.keyspace('scores', indexed).dropIndex('all')
+  await writer.keyspace('scores', indexed).index('all').ready()
+  await realClock.turn()
+  for (const range of ranges) await assert.rejects(async () => range.next(), { code: 'store.index_building' })
+  assert.equal([...index.range()].length, 2)
+})
+
+test('a reader does not take a dropped index for one whose function has changed', async (t) => {
+  const writer = await open(temporaryFolder(t).path, { durability: 'none' })
+  await writer.keyspace('dropped', indexed).put('a', 1)
+  const reader = await open(writer.path, { readOnly: true })
+  t.after(() => Promise.all([reader.close(), writer.close()]))
+  const warn = t.mock.method(process, 'emitWarning')
+  reader.keyspace('dropped', indexed)
+  await writer.keyspace('dropped', indexed).dropIndex('all')
+  await writer.keyspace('dropped', indexed).index('all').ready()
+  assert.equal(warn.mock.callCount(), 0)
+})
+
+test('an owner brings back an index that it declares and a script has dropped', async (t) => {
+  const owner = await open(temporaryFolder(t).path, { share: true })
+  const script = await connect(owner.path)
+  t.after(() => script.close().then(() => owner.close()))
+  const scores = owner.keyspace('scores', { ...numbers, indexes: { all: { ...indexed.indexes.all, unique: true } } })
+  const index = scores.index('all')
+  await scores.put('a', 1)
+  await script.keyspace('scores', numbers).dropIndex('all')
+  await script.keyspace('scores', numbers).put('b', 2)
+  assert.throws(() => index.get(1), /was dropped/)
+  await index.ready()
+  await assert.rejects(scores.put('c', 2), { code: 'store.not_unique' })
+  await script.keyspace('scores', numbers).dropIndex('all')
+  await scores.put('c', 3)
+  await assert.rejects(scores.put('d', 3), { code: 'store.not_unique' })
+})
+
 for (const backend of ['mmap', 'lsm_tree'] as const) {
   test(`commands work beside the program that shares a directory (${backend})`, async (t) => {
     const folder = temporaryFolder(t).path

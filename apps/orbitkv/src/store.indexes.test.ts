@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import { MiB } from '@orbitkv/base'
-import { copyKey, copyValue, deleteRangeChange } from '@orbitkv/engine'
+import { copyKey, copyValue, defaultLimits, deleteRangeChange } from '@orbitkv/engine'
 import {
   asDatabase,
   type IndexReader,
@@ -310,6 +310,60 @@ describe('building an index', () => {
 })
 
 describe('index errors', () => {
+  storeTest('an asynchronous range fails if its index is dropped meanwhile', async ({ store }) => {
+    const users = await filled(store)
+    const range = users.index('byAge').rangeAsync()[Symbol.asyncIterator]()
+    await range.next()
+    await users.dropIndex('byAge')
+    await assert.rejects(range.next(), { code: 'store.no_such_index' })
+  })
+
+  storeTest('an expired record does not stop a build', async ({ store, clock, open: openAgain }) => {
+    const batch = withoutIndexes(store).batch()
+    for (const key of ['a', 'c']) batch.put(key, { email: 'same@x', age: 1 }, { ttl: 100 })
+    await batch
+      .put('b', { email: 'same@x', age: 1 })
+      .put('d', null as never, { ttl: 100 })
+      .commit()
+    await store.close()
+    await clock.advance(200)
+    const users = open(await openAgain())
+    await users.index('byEmail').ready()
+    assert.equal(found(users.index('byEmail')), 'b')
+    await assert.rejects(users.put('a', { email: 'same@x', age: 1 }), { code: 'store.not_unique' })
+  })
+
+  storeTest('keys expire and are cleared although their entries together exceed a batch', async ({ store, clock }) => {
+    const users = asDatabase(store).keyspace('users', { ...codecs, indexes })
+    for (let age = 0; age < 20; age++) await users.put(`k${age}`, { age }, age < 10 ? { ttl: 100 } : {})
+    // Reaching the real limit takes 64 MiB of entries.
+    const { batchRecordsMax } = defaultLimits
+    Object.assign(defaultLimits, { batchRecordsMax: 15 })
+    try {
+      for (let turns = 0; turns < 20; turns++) {
+        await clock.advance(1000)
+        await store.flush()
+      }
+      assert.equal(store.stats().keysExpired, 10)
+      assert.equal(await users.clear(), 10)
+      assert.equal(entriesIn(store, 1027), 0)
+    } finally {
+      Object.assign(defaultLimits, { batchRecordsMax })
+    }
+  })
+
+  storeTest('a build divides records with many entries among several batches', async ({ store }) => {
+    for (let age = 0; age < 3; age++) await withoutIndexes(store).put(`k${age}`, { age })
+    const many = { by: () => Array.from({ length: 600 }, (_, i) => i), multiEntry: true }
+    const before = store.stats().appendedPosition
+    const index = asDatabase(store)
+      .keyspace('users', { ...codecs, indexes: { many } })
+      .index('many')
+    await index.ready()
+    assert.equal(store.stats().appendedPosition - before, 3, 'the declaration and two slices')
+    assert.equal(await index.count({ prefix: 599 }), 3)
+  })
+
   storeTest(
     'a program that does not declare an index cannot write until it drops it',
     async ({ store, reopen, clock }) => {

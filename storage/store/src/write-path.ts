@@ -411,6 +411,7 @@ export class WritePath {
       this.keysExpired += expired
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
+      if (limit > 1 && hasCode(error, 'engine.batch_too_large')) return this.#expire(limit >> 1)
       if (!hasCode(error, 'engine.corrupt')) return error.retry === 'no' ? 'never' : 'later'
       if (limit > 1) return this.#expire(limit >> 1)
       this.#expiries.skipFirst(now)

@@ -20,6 +20,8 @@ import type { StoreIndex } from './store-index.ts'
 
 /** Keys per slice, which takes about a millisecond. */
 const keysPerSlice = 256
+/** A slice also ends once it has this many entries, so that those of a multi-entry index fit in a batch. */
+const entriesPerSlice = 1024
 /** The retry interval after a transient failure, such as a full disk. */
 const retryMs = 1000
 
@@ -64,12 +66,16 @@ export class IndexBuilder {
    * Warns if the index lacks entries that its declared function produces. The writer compares every record if the
    * function's source has changed. Otherwise a sample is compared, because a function that it calls may have changed.
    */
-  async check(keyspace: NamedKeyspace, index: StoreIndex, isWriter: boolean): Promise<void> {
+  async check(keyspace: NamedKeyspace, index: StoreIndex, isWriter: boolean, refresh?: () => void): Promise<void> {
     const declared = index.functions
     const { source } = declared
     const isFull = isWriter && (index.record.source ?? source) !== source
+    const { id } = index.record
     const isWanted = (): boolean =>
-      !this.#stopping.signal.aborted && keyspace.indexes.includes(index) && index.declared?.source === source
+      !this.#stopping.signal.aborted &&
+      keyspace.indexes.includes(index) &&
+      index.record.id === id &&
+      index.declared?.source === source
     await index.building
     if (index.record.builtAt === undefined) return
     try {
@@ -77,8 +83,13 @@ export class IndexBuilder {
       for (await this.#host.clock.turn(); isWanted(); ) {
         const step = steps.next()
         if (!step.done) await step.value
-        else if (!step.value) return declared.warnOfChange()
-        else break
+        else if (step.value) break
+        else {
+          // A reader may not have noticed yet that the writer has dropped the index.
+          refresh?.()
+          if (isWanted()) declared.warnOfChange()
+          return
+        }
       }
       if (!isWanted() || !isWriter || index.record.source === source || keyspace.isNew) return
       this.#host.appendHousekeeping([indexChange({ ...index.record, source })])
@@ -131,7 +142,8 @@ export class IndexBuilder {
         if (record === undefined) return
         // A slice lost in a power cut is redone, so only the last one needs to wait for a sync.
         await this.#host.settle(record.builtAt === undefined ? { durability: 'interval' } : {})
-        index.record = record
+        // The index has another id if it was dropped meanwhile.
+        if (index.record.id === record.id) index.record = record
       } catch (error) {
         if (!(error instanceof OrbitError) || error.retry !== 'later') throw error
         await pause(clock, retryMs, this.#stopping.signal)
@@ -147,14 +159,15 @@ export class IndexBuilder {
     const writer = new IndexWriter(engine, this.#host.now())
     const after = cursor === undefined ? {} : { gt: Uint8Array.from(Buffer.from(cursor, 'hex')) }
     let scanned = 0
+    let isLast = true
     let last: Uint8Array | undefined
     for (const found of engine.range(rest.of, { ...after, limit: keysPerSlice, at: latest })) {
       last = copyKey(found)
       writer.addMissing(index, last, found)
-      scanned++
+      isLast = ++scanned < keysPerSlice && writer.changes.length < entriesPerSlice
+      if (!isLast) break
     }
     writer.assertUnique()
-    const isLast = scanned < keysPerSlice
     const record = isLast
       ? { ...rest, builtAt: engine.appendedRevision }
       : { ...rest, cursor: Buffer.from(last as Uint8Array).toString('hex') }

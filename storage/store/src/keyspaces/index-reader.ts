@@ -6,13 +6,14 @@
  */
 
 import { compareKeys } from '@orbitkv/bytes'
-import { copyKey, published, type Range, type RecordView } from '@orbitkv/engine'
+import { copyKey, type Keyspace, published, type Range, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkKnownOptions, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
 import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-types.ts'
 import { entryRange, exactly } from './declared-index.ts'
 import { EntryCheck } from './entry-check.ts'
+import { noKeyspace } from './keyspaces.ts'
 import { checkListing, pageOf } from './listing.ts'
 import { decodedKey, decodedValue, isExpired, type Reading } from './reading.ts'
 import { keyOfEntry, type StoreIndex, storedEntryOf } from './store-index.ts'
@@ -101,6 +102,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     this.assertReadable()
     if (left === 0) return
     const check = new EntryCheck(this.storeIndex.functions, limit > 1 && state.at === published)
+    const { id } = this.storeIndex.record
     let startedMs = meter.begin()
     for (const { entry, key } of this.#found(range)) {
       const record = engine.get(keyspace.record.id, key, 0, key.length, state.at)
@@ -109,7 +111,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
       if (startedMs !== notMeasured) meter.end(startedMs)
       yield found
       if (--left === 0) return
-      this.assertReadable()
+      this.assertReadable(id)
       startedMs = meter.begin()
     }
     if (startedMs !== notMeasured) meter.end(startedMs)
@@ -145,9 +147,10 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   async *#foundAsync(range: Range): AsyncIterable<Found> {
     const { engine, state } = this.reading
+    const { id } = this.storeIndex.record
     const merge = new Merge(this.ownWrites(range), range)
-    const stored = engine.rangeAsync(this.storeIndex.record.id, { ...merge.storedRange, at: state.at })
-    for await (const record of stored) yield* merge.upTo(record)
+    for await (const record of engine.rangeAsync(id, { ...merge.storedRange, at: state.at })) yield* merge.upTo(record)
+    if (state.at === published) this.assertReadable(id)
     yield* merge.upTo(undefined)
   }
 
@@ -171,7 +174,8 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return record !== undefined && !isExpired(this.reading.state, record)
   }
 
-  protected assertReadable(): void {
+  /** Dropping an index ends a live scan of it early, so a scan passes the id with which it began. */
+  protected assertReadable(scannedId: Keyspace = noKeyspace): void {
     const { state, keyspace } = this.reading
     state.assertReadable()
     const { record, failure } = this.storeIndex
@@ -181,6 +185,8 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     if (!keyspace.indexes.includes(this.storeIndex)) throw storeErrors.no_such_index(details)
     if (failure !== undefined) throw failure
     if (record.builtAt === undefined) throw storeErrors.index_building({ ...details, state: 'is being built' })
+    if (state.at === published && scannedId !== noKeyspace && scannedId !== record.id)
+      throw storeErrors.index_building({ ...details, state: 'was rebuilt during this read; to read it again' })
     if (state.at >= 0 && state.at < record.builtAt) {
       throw storeErrors.index_not_then({ ...details, built: record.builtAt, asked: state.at })
     }
@@ -199,13 +205,15 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
     const range = { ...entryRange(options), at: state.at }
     let count = 0
     this.assertReadable()
-    for await (const entry of engine.rangeAsync(index.record.id, range)) {
+    const { id } = index.record
+    for await (const entry of engine.rangeAsync(id, range)) {
       if (count === options.limit) break
       const stored = storedEntryOf(entry)
       const record = await engine.getAsync(keyspace.record.id, stored.key, state.at)
       this.assertReadable()
       if (this.isLive(record) && index.belongsTo(stored, record)) count++
     }
+    if (state.at === published) this.assertReadable(id)
     return count
   }
 

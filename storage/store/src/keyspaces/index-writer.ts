@@ -98,6 +98,12 @@ export class IndexWriter {
   /** Adds the entries of an existing record that the index lacks. Used by index builds. */
   addMissing(index: StoreIndex, key: Uint8Array, record: RecordView): void {
     const { id, filledTo } = index.record
+    if (this.#isExpired(record)) {
+      // A snapshot may still see the record, so it gets its entries, but it cannot fail the build.
+      for (const indexKey of index.functions.storedKeysOf(key, record.bytes, record.valueStart, record.valueBytes))
+        this.changes.push(index.putEntry(indexEntry(indexKey, key), key.length))
+      return
+    }
     for (const entry of index.entriesOf(key, record)) {
       // The entries of a client's unfinished build have not been checked for uniqueness, so they are added again.
       if (filledTo === undefined && this.#engine.get(id, entry, 0, entry.length, latest) !== undefined) continue
@@ -159,8 +165,11 @@ export class IndexWriter {
   /** Whether a key's value is live and still produces this entry. */
   #isLive(index: StoreIndex, key: Uint8Array, entry: Uint8Array): boolean {
     const record = this.#engine.get(index.record.of, key, 0, key.length, latest)
-    if (record === undefined || (record.expiresAt !== 0 && record.expiresAt <= this.#now)) return false
-    return index.yields(key, record, entry)
+    return record !== undefined && !this.#isExpired(record) && index.yields(key, record, entry)
+  }
+
+  #isExpired({ expiresAt }: RecordView): boolean {
+    return expiresAt !== 0 && expiresAt <= this.#now
   }
 }
 

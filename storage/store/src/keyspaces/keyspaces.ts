@@ -264,7 +264,7 @@ export class Keyspaces implements KeyspaceDirectory {
     const mustCheck = index === stored && index.declared?.source !== source
     index.declared = declared
     if (index.record.builtAt === undefined && !this.#follows) this.#builder.start(keyspace, index)
-    if (mustCheck) index.checking = this.#builder.check(keyspace, index, !this.#follows)
+    if (mustCheck) index.checking = this.#builder.check(keyspace, index, !this.#follows, () => this.assertReadable())
   }
 
   /** Finds or adds an index, and replaces a different one of the same name. The keyspace's next write records that. */
@@ -315,18 +315,21 @@ export class Keyspaces implements KeyspaceDirectory {
     if (keyspace.dormant.delete(name)) return
     const index = keyspace.indexes.find(({ record }) => record.name === name)
     if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
+    const { record } = index
     this.remove(keyspace, index)
-    this.#ownDrops.add(index.record)
+    keyspace.dormant.delete(name)
+    this.#ownDrops.add(record)
     await this.host.settle({})
   }
 
-  /** Appends the deletion of an index. */
+  /** Appends the deletion of an index. If this program declares it, it becomes dormant. */
   remove(keyspace: NamedKeyspace, index: StoreIndex): void {
     this.host.queue.drain()
     this.writePending(keyspace)
     this.host.append(dropChanges(index.record))
     keyspace.dropped.set(index.record.name, index.record)
     keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
+    if (index.declared !== undefined) this.#declare(keyspace, index.declared, index)
     this.#forget(keyspace)
   }
 

@@ -1,5 +1,6 @@
 /** Counts, pages and clears a range, for the store and for the client. Nothing here may import Node modules. */
 
+import { hasCode, isDate } from '@orbitkv/base'
 import { fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
 import { argumentErrors } from '../argument-errors.ts'
 import { checkOptions, optionNames } from '../options.ts'
@@ -20,9 +21,12 @@ export interface ByteRange {
 /** An entry with the bytes that it sorts by: its key, or its entry in an index. */
 export type Positioned<Key, Value> = readonly [position: Uint8Array, entry: TypedEntry<Key, Value>]
 
-/** These calls refuse an unknown option, with which `clear` would delete every key. */
+/** These calls refuse an unknown option, and an object such as a Set or a promise, with which `clear` would delete every key. */
 export function checkListing(options: object, more: readonly string[] = []): void {
   checkOptions(options)
+  if (Symbol.iterator in options || 'then' in options || isDate(options)) {
+    throw argumentErrors.bad_range({ problem: 'a range must be an object of options' })
+  }
   const known = [...optionNames.range, ...more]
   const unknown = Object.keys(options).find((name) => !known.includes(name))
   if (unknown === undefined) return
@@ -49,13 +53,22 @@ export async function clearAll(
   keys: AsyncIterable<Uint8Array>,
   remove: (keys: Uint8Array[]) => Promise<unknown>,
 ): Promise<number> {
+  // The index entries of the keys can make a batch too large.
+  const removeAll = async (some: Uint8Array[]): Promise<void> => {
+    try {
+      await remove(some)
+    } catch (error) {
+      if (!hasCode(error, 'engine.batch_too_large')) throw error
+      for (const key of some) await remove([key])
+    }
+  }
   const batch: Uint8Array[] = []
   let count = 0
   for await (const key of keys) {
     count++
-    if (batch.push(key) === deletesPerBatch) await remove(batch.splice(0))
+    if (batch.push(key) === deletesPerBatch) await removeAll(batch.splice(0))
   }
-  if (batch.length > 0) await remove(batch)
+  if (batch.length > 0) await removeAll(batch)
   return count
 }
 
