@@ -51,6 +51,20 @@ test('a write takes effect once when its owner is killed before the reply, and a
   }
 })
 
+test('a reader of a table backend waits for the lock', async (t) => {
+  const writer = await open(temporaryFolder(t).path, { backend: 'lsm_tree' })
+  t.after(() => writer.close())
+  await writer.put('a', '1')
+  const [reader] = await Promise.all([
+    open(writer.path, { readOnly: true, waitForLock: 60_000 }),
+    assert
+      .rejects(open(writer.path, { readOnly: true, waitForLock: 50 }), { code: 'engine.not_supported' })
+      .then(() => writer.close()),
+  ])
+  assert.ok(reader.has('a'))
+  await reader.close()
+})
+
 test('a reader awaits an index, and watches a keyspace, that the writer makes later', async (t) => {
   const writer = await open(temporaryFolder(t).path)
   await writer.keyspace('old', numbers).put('a', 1)

@@ -124,7 +124,9 @@ export async function openUnshared(path: string, options: OpenOptions): Promise<
     try {
       return await openNow(path, options)
     } catch (error) {
-      if (!hasCode(error, 'disk.locked') || clock.monotonic() >= deadlineMs) throw error
+      // The reader of a table backend reports the lock as the cause of `engine.not_supported`.
+      const reason = hasCode(error, 'engine.not_supported') ? (error as Error).cause : error
+      if (!hasCode(reason, 'disk.locked') || clock.monotonic() >= deadlineMs) throw error
     }
     await clock.sleep(lockPollMs)
   }
