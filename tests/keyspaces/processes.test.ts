@@ -146,6 +146,7 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
       [await run('get a'), await run('scan'), await run('scan --keyspace scores --keys-only')],
       ['1', 'a\t1\n', 'ann\n'],
     )
+    assert.match(await run('import raw.csv'), /1 replaced an earlier value\n/)
     await run('export scores.ndjson --keyspace scores')
     assert.match(await refusal('import scores.ndjson --keyspace scores'), /dropIndex/)
     assert.match(await refusal('scan --keyspace copy'), /no keyspace copy/)

@@ -210,7 +210,7 @@ const compact: Command = {
   operands: [],
   flags: [dataFlag, compressionFlag, ...commonFlags],
   examples: [
-    { line: 'orbit compact --data ./data', does: 'compact ./data, which no other process may have open' },
+    { line: 'orbit compact --data ./data', does: 'compact ./data, which must be closed or shared' },
     { line: 'orbit compact --compression zstd', does: 'compact and compress ./data' },
   ],
   exits: ['store', 'damage'],

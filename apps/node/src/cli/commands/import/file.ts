@@ -42,9 +42,9 @@ const rejectBytesMax = 4096 * KiB
 
 type FileFormat = Format | 'tsv' | 'json'
 
-function fileLines(summary: ImportSummary): string[] {
+function fileLines(summary: ImportSummary, { key, keyTemplate }: MappingFlags): string[] {
   return summaryLines(summary, 'record').map((line) =>
-    line.includes(' replaced an earlier ') ? `${line}${rowHint}` : line,
+    (key ?? keyTemplate) !== undefined && line.includes(' replaced an earlier ') ? `${line}${rowHint}` : line,
   )
 }
 
@@ -70,7 +70,7 @@ export async function importFile(context: Context, format: FileFormat): Promise<
     const source = await unlessStopped(context, decodedSource(raw, args.text('encoding')))
     const summary = await withTarget(context, 'create', (target) => importInto(context, plan, source, target))
     if (json) await output.json(summary)
-    else if (summary.finished) await output.lines(fileLines(summary))
+    else if (summary.finished) await output.lines(fileLines(summary, plan.mapping))
     if (summary.finished) return exitCodes.ok.code
     const next = fromInput ? 'standard input cannot be resumed' : 'run the same command to continue'
     throw stoppedError(interrupts, `${counted(summary.records, 'record')} of ${plan.file} imported; ${next}`)
