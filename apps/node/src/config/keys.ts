@@ -117,7 +117,7 @@ const ownKeys = [
       default: 0,
       min: 0,
       max: 1024,
-      why: 'number of shards, fixed when the directory is created; 0 means one per worker',
+      why: 'number of shards of a new directory; 0 means one per worker',
     }),
   ),
   configKey(
