@@ -232,8 +232,11 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
 
   const oldNode = findOldNode()
   test('an old Node is told which version is needed', { skip: !oldNode && 'needs Node 18 or 20 on PATH' }, async () => {
-    const message = await evaluate(`await import('orbitkv').catch((error) => console.log(error.message))`, oldNode)
-    assert.match(message, /^orbitkv needs Node 22\.18 or later, but this is Node [\d.]+\n$/)
+    for (const entry of ['orbitkv', 'orbitkv/level']) {
+      // Node 18 lacks this function, and Node 20 has it.
+      const program = `delete process.getBuiltinModule; await import('${entry}').catch((error) => console.log(error.message))`
+      assert.match(await evaluate(program, oldNode), /^orbitkv needs Node 22\.18 or later, but this is Node [\d.]+\n$/)
+    }
     await assert.rejects(output(oldNode as string, [command('orbit')], folder, env), /too old; use Node 22\.18/)
   })
 }

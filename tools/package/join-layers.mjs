@@ -10,7 +10,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import { build } from 'esbuild'
-import { root, ToolError } from '../toolchain.mjs'
+import { filesBelow, root, ToolError } from '../toolchain.mjs'
 
 /** A layer is what its files import, less the layers before it. Some commands and threads need only the first layers. */
 const layers = {
@@ -38,6 +38,15 @@ export async function joinLayers(bundle) {
     await writeLayer(layer, files, joined)
     separate.add(layer)
   }
+  for (const entry of filesBelow('dist/exports')) if (entry.endsWith('.js')) checkVersionFirst(join(root, entry))
+}
+
+/** Joining reorders imports, and an old Node would fail before it reaches node-version.ts. @param {string} entry */
+function checkVersionFirst(entry) {
+  const text = readFileSync(entry, 'utf8')
+  const files = reachable([join(entry, '..', text.split("'")[1] ?? '')], staticImport)
+  const check = [...files].find((file) => readFileSync(file, 'utf8').includes('orbitkv needs Node'))
+  if (check !== undefined) writeFileSync(entry, `import '${specifierOf(check, entry)}'\n${text}`)
 }
 
 /** @param {string} layer @param {string[]} files @param {Set<string>} joined these files, and those of earlier layers */
