@@ -53,6 +53,11 @@ export async function checkFiles(config: Configuration, clock: Clock): Promise<C
       createTlsNetwork({ certificate: readPem(path), key: readPem(keyFile), clients: 'none' }),
     )
   }
+  await check('cluster.tls_cert_file', async () => {
+    if (faults.length > 0) return
+    const { peerFaults } = await import('../../server/cluster/certificates.ts')
+    for (const fault of peerFaults(config)) addNote('cluster.tls_cert_file', `other nodes may refuse it: ${fault}`)
+  })
   let isOpenToAll = config.get('redis.requirepass') === '' && config.get('redis.acl_file') === ''
   await check('redis.acl_file', (path) => {
     if (config.faults.length > 0) return
