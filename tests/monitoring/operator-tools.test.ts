@@ -7,6 +7,7 @@ import { test } from 'node:test'
 import { Redis } from 'ioredis'
 import { temporaryFolder } from '../support/files.ts'
 import { orbit, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
+import { eventually } from '../support/wait.ts'
 
 preferThisProcess()
 
@@ -17,7 +18,7 @@ test('a server with two workers gives a bundle without secrets or keys, and relo
   writeFileSync(acl, admin)
   const env = { ORBIT_REDIS_ACL_FILE: acl, ORBIT_REDIS_PASSWORD: 'sesame', ORBIT_REDIS_REQUIREPASS: 'sesame' }
   const server = await startServer(['--data', join(path, 'data'), '--workers', '2', '--http-port', '0'], {
-    env: { ...env, ORBIT_SERVER_RELOAD_ON_SIGHUP: 'true' },
+    env: { ...env, ORBIT_SERVER_RELOAD_ON_SIGHUP: 'true', ORBIT_ACCESS_AUDIT_FILE: join(path, 'audit.log') },
   })
   t.after(() => server.stop())
   const redis = new Redis(server.port, '127.0.0.1', { password: 'sesame' })
@@ -52,6 +53,7 @@ test('a server with two workers gives a bundle without secrets or keys, and relo
   process.kill(server.pid, 'SIGHUP')
   await server.run.says(/reloaded the users/, 'stderr')
   assert.deepEqual(await redis.acl('USERS'), ['ada', 'default'])
+  await eventually(() => /"signal".*"created","target":"ada"/.test(readFileSync(join(path, 'audit.log'), 'utf8')))
   rmSync(acl)
   process.kill(server.pid, 'SIGHUP')
   await server.run.says(/cannot reload the users/, 'stderr')

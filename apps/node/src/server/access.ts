@@ -1,7 +1,7 @@
 /** Builds the access control settings and the user registry from the configuration. */
 
 import { existsSync } from 'node:fs'
-import { type AccessRegistry, accessConfig, type ClientTableOptions } from '@orbitkv/access'
+import { type AccessRegistry, accessConfig, type ClientTableOptions, rulesByUser, userChanges } from '@orbitkv/access'
 import { GiB, MiB, minute } from '@orbitkv/base'
 import { type AccessSettings, createAccessRegistry } from '@orbitkv/redis'
 import { memoryBytes } from '@orbitkv/runtime'
@@ -42,13 +42,22 @@ export function accessRegistry(worker: WorkerContext): AccessRegistry {
 }
 
 /** Does what ACL LOAD does. */
-function reloadUsers(registry: AccessRegistry, { logger }: WorkerContext): void {
+function reloadUsers(registry: AccessRegistry, { clock, logger }: WorkerContext): void {
   const { file } = registry
   if (file === undefined) return
   registry
-    .update((users) => users.load(file.read(), file.path))
+    .update((users) => {
+      const before = rulesByUser(users)
+      users.load(file.read(), file.path)
+      return userChanges(before, rulesByUser(users))
+    })
     .then(
-      () => logger.tell('info', 'reloaded the users', { file: file.path }),
+      (changes) => {
+        const subject = { protocol: 'signal', user: '', address: '' }
+        for (const change of changes)
+          registry.audit.record({ event: 'user', ...subject, ...change, outcome: 'ok' }, clock.now())
+        logger.tell('info', 'reloaded the users', { file: file.path, changed: changes.length })
+      },
       (error: unknown) => logger.log('warn', 'cannot reload the users; the previous ones stay in use', error),
     )
 }
