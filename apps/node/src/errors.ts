@@ -64,7 +64,7 @@ export const cliErrors = defineErrors('cli', {
   },
   backup_damaged: {
     retry: 'no',
-    text: 'damaged or missing objects in {target}: {faults}; create a new backup with `orbit backup --full`',
+    text: 'damaged or missing objects in {target}: {faults}; create a new backup with `orbit backup --full`. Damage in older backups is reported until they are pruned',
   },
   restored_damaged: {
     retry: 'no',
