@@ -74,6 +74,20 @@ test('a server names each lost file, and its remedy keeps the data', { skip: noP
   assert.match((await orbitOk(['get', 'invoice', '--data', 'rescued'], { folder })).stdout, /sent/)
 })
 
+test('backups do not count as restorable while their key file holds another key', async (t) => {
+  const folder = temporaryFolder(t).path
+  const writeKey = (byte: string): void => fs.writeFileSync(join(folder, 'backup.key'), byte.repeat(32))
+  writeKey('ab')
+  const env = { ORBIT_BACKUP_TARGET: 'backups', ORBIT_BACKUP_KEY_FILE: 'backup.key', ORBIT_BACKUP_ARCHIVE_EVERY: '1s' }
+  const { run, listeners } = await serve(t, { folder, env })
+  const metrics = async (): Promise<string> => (await fetch(listeners.metrics)).text()
+  writeKey('cd')
+  await run.says(/backup\.key_file no longer holds the key/, 'stderr')
+  assert.match(await metrics(), /^orbit_backup_incomplete\S* 1$/m)
+  writeKey('AB')
+  await eventually(async () => /^orbit_backup_incomplete\S* 0$/m.test(await metrics()))
+})
+
 const noStrace = spawnSync('strace', ['-V']).status !== 0 && 'strace is not installed'
 
 test('the event loop makes no call at all on the backup volume, where any could hang', {

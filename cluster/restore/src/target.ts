@@ -11,6 +11,8 @@ export interface BackupTargetOptions extends Omit<BackupRepositoryOptions, 'obje
 
 export class BackupTarget {
   readonly top: BackupRepository
+  /** Why this node's backups may not be restorable, in words. */
+  problem: string | undefined
   readonly #target: string
   readonly #options: BackupTargetOptions
 
@@ -23,6 +25,10 @@ export class BackupTarget {
 
   get where(): string {
     return this.top.where
+  }
+
+  get key(): Uint8Array | undefined {
+    return this.#options.key
   }
 
   at(directory: string): BackupRepository {

@@ -147,7 +147,7 @@ export class UnarchivedLog implements Service<RetentionRequest | undefined> {
   }
 
   get backupProblem(): string | undefined {
-    return this.progress.problem
+    return this.#target?.problem ?? this.progress.problem
   }
 
   call(): ArchivedPoint

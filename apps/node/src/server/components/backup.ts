@@ -6,6 +6,7 @@
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import type { SetMember } from '@orbitkv/backup'
 import { counter, type Family, gauge } from '@orbitkv/metrics'
 import {
@@ -16,16 +17,19 @@ import {
   unarchivedLogName,
   unarchivedLogService,
 } from '@orbitkv/restore'
-import { realDisk } from '@orbitkv/runtime'
+import { everyAsync, realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
-import { Repository, scheduleConfig } from '../../directory/backup/repository.ts'
+import { Repository, readKey, scheduleConfig } from '../../directory/backup/repository.ts'
 import { shardName } from '../../directory/sharded.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { jobs } from '../jobs.ts'
+import { stateOf } from '../monitoring/restart-test.ts'
 
 const lastArchiveMsMin = 5000
+const keyReplaced =
+  'backup.key_file no longer holds the key that encrypts the backups; put that key back, or restart with a new backup.target'
 
 export async function start(worker: WorkerContext): Promise<Component> {
   const { config, host, logger } = worker
@@ -35,6 +39,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
   }
   const repository = await Repository.open(worker, '--to')
   worker.onStop(() => repository.close())
+  if (config.get('backup.key_file') !== '') await watchKey(worker, repository)
   /** The latest service of each shard that this worker has led. */
   const services = new Map<number, BackupService>()
   const startService = (shard: Shard): BackupService => {
@@ -81,6 +86,25 @@ export async function start(worker: WorkerContext): Promise<Component> {
         logs(),
       ),
   }
+}
+
+/** The key is read only at the start, so once its file has another, this process may hold the last copy. */
+async function watchKey(worker: WorkerContext, repository: Repository): Promise<void> {
+  const { config, env, clock, logger } = worker
+  const path = config.get('backup.key_file')
+  let state = await stateOf(path)
+  const timer = everyAsync(clock, scheduleConfig(config).archiveEvery, async () => {
+    const previous = state
+    state = await stateOf(path)
+    if (state === previous) return
+    try {
+      repository.problem = isDeepStrictEqual(readKey(config, env), repository.key) ? undefined : keyReplaced
+      if (repository.problem !== undefined && worker.index === 0) logger.log('warn', keyReplaced)
+    } catch {
+      // The restart test reports a file that is missing or invalid.
+    }
+  })
+  worker.onStop(() => timer.cancel())
 }
 
 function hasUnservedEtcdData({ config }: WorkerContext): boolean {
@@ -139,7 +163,7 @@ function metricsOf(services: readonly BackupService[], logs: readonly Unarchived
     ),
     gauge(
       'orbit_backup_incomplete',
-      "1 if this node's backup target has lost an object of the newest backup, or lacks what another node has written.",
+      "1 if this node's backup target lacks an object of the newest backup or what another node has written, or its key was replaced.",
       ofLogs(({ backupProblem }) => Number(backupProblem !== undefined)),
     ),
     gauge(

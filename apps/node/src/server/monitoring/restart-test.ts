@@ -69,7 +69,7 @@ function needsOf({ config, env }: WorkerContext): Need[] {
 }
 
 /** A pipe can be read only once, so it never counts as changed. */
-function stateOf(path: string): Promise<string> {
+export function stateOf(path: string): Promise<string> {
   return stat(path).then((status) => (status.isFIFO() ? 'pipe' : `${status.ino} ${status.ctimeMs}`), whyUnreadable)
 }
 
