@@ -16,7 +16,14 @@ export { type DenialContext, type DenialEntry, DenialLog, type DenialReason } fr
 export { accessErrors } from './errors.ts'
 export { LoginGuard } from './login-guard.ts'
 export { type RateDenial, Rates } from './rates.ts'
-export { AccessRegistry, type AccessSettings, type SharedUsers, type UsersFile, type UsersVersion } from './registry.ts'
+export {
+  AccessRegistry,
+  type AccessSettings,
+  type SharedUsers,
+  type UserSaves,
+  type UsersFile,
+  type UsersVersion,
+} from './registry.ts'
 export {
   currentRequest,
   type RecordedKeys,

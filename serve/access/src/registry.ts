@@ -53,6 +53,15 @@ export interface SharedUsers {
   read(): Promise<UsersVersion | undefined>
   /** Stores the text if the current version is `expectedVersion` (0 if there is none). Resolves to whether it did. */
   swap(text: string, expectedVersion: number): Promise<boolean>
+  /** Set in a cluster, where each node has a file of its own. */
+  readonly saves?: UserSaves
+}
+
+export interface UserSaves {
+  /** Tells the other nodes that this text was saved. It never rejects. */
+  record(path: string, text: string): Promise<void>
+  /** Whether another text was saved after this file last changed. */
+  isOutdated(path: string, text: string): boolean
 }
 
 const attemptsMax = 64

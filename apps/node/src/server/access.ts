@@ -7,6 +7,7 @@ import { type AccessSettings, createAccessRegistry } from '@orbitkv/redis'
 import { memoryBytes } from '@orbitkv/runtime'
 import { accessSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
+import { cliErrors } from '../errors.ts'
 import { auditFile } from './audit-file.ts'
 import type { WorkerContext } from './component.ts'
 import { onReload } from './reload.ts'
@@ -16,6 +17,7 @@ import { usersFile } from './users-file.ts'
 const buffersBytesMin = 128 * MiB
 /** What the default budget allows the other protocols, beside all that Redis's own limit allows. */
 const otherBuffersBytes = 1 * GiB
+const outdated = 'it is older than the last ACL SAVE of the cluster; run ACL SAVE on this node, or ACL LOAD to use it'
 
 /**
  * Creates the registry of users and their permissions. Get it with `worker.shared(accessRegistry)`, so that all
@@ -41,14 +43,17 @@ export function accessRegistry(worker: WorkerContext): AccessRegistry {
   return registry
 }
 
-/** Does what ACL LOAD does. */
+/** Does what ACL LOAD does, unless that would undo another node's ACL SAVE. */
 function reloadUsers(registry: AccessRegistry, { clock, logger }: WorkerContext): void {
   const { file } = registry
   if (file === undefined) return
   registry
     .update((users) => {
       const before = rulesByUser(users)
-      users.load(file.read(), file.path)
+      const text = file.read()
+      if (registry.shared?.saves?.isOutdated(file.path, text))
+        throw cliErrors.users_file({ path: file.path, reason: outdated })
+      users.load(text, file.path)
       return userChanges(before, rulesByUser(users))
     })
     .then(

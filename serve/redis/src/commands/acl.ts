@@ -286,13 +286,12 @@ function save(call: Call): void {
   const text = `${access.users.lines.join('\n')}\n`
   const problemOf = (error: unknown): string =>
     `ERR There was an error trying to save the ACLs to ${file.path}: ${(error as Error).message}`
+  // A save must work without the coordinator, so the reply does not wait for it.
+  const record = (): undefined => void access.registry.shared?.saves?.record(file.path, text)
   // A transaction cannot wait.
   if (file.writeAsync !== undefined && !call.isInTransaction) {
     const answer = answerLater(call, 'ERR the ACL file has not been saved yet')
-    void file
-      .writeAsync(text)
-      .then(() => undefined, problemOf)
-      .then(answer)
+    void file.writeAsync(text).then(record, problemOf).then(answer)
     return
   }
   try {
@@ -300,6 +299,7 @@ function save(call: Call): void {
   } catch (error) {
     throw new CommandError(problemOf(error))
   }
+  record()
   call.reply.ok()
 }
 

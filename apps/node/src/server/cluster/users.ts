@@ -4,6 +4,7 @@ import type { AccessRegistry, SharedUsers } from '@orbitkv/access'
 import { hasCode, KiB, OrbitError } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
 import type { WorkerContext } from '../component.ts'
+import { savesInCluster } from './saved-users.ts'
 
 const usersDocument = 'users'
 /** Grants must leave this much of etcd's limit on a request, since a revocation such as `-get` lengthens the text too. */
@@ -49,6 +50,7 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
   }
   const refreshWorkers = node.workers.gather<void, void>('users', () => node.client.metadata.refresh())
   return {
+    saves: savesInCluster(node, worker),
     read: async () => node.shared.read(usersDocument),
     async swap(text, version) {
       const isGrant = grantsLength(text) > grantsLength(registry.current.text)
