@@ -88,6 +88,28 @@ test('concurrent steps see the keys of each other, and the later write stays', a
   assert.match(String(await outcome(0, 'fails')), /made changes and then failed/)
 })
 
+test('a step or the method can signal and cancel a run that a running step has started', async (t) => {
+  const { world, script, start, runs, outcome } = await runWorld(t)
+  const waiter = script((ctx) => ctx.waitFor('go'))
+  const siblings: [Script, string][] = [
+    [(ctx) => ctx.step('tell', () => ctx.notify('waiter', 'go')), 'done'],
+    [(ctx) => ctx.sleep(1).then(() => ctx.notify('waiter', 'go')), 'done'],
+    [(ctx) => ctx.step('stop', () => ctx.cancelRun('waiter')), 'cancelled'],
+  ]
+  for (const [index, [sibling, status]] of siblings.entries()) {
+    const actor = String(index)
+    await start((ctx) => {
+      const begun = ctx.step('begin', () => {
+        ctx.start('waiter', { method: 'run', args: [waiter] })
+        return world.clock.sleep(200)
+      })
+      return Promise.all([begun, sibling(ctx)]).then(() => true)
+    }, actor)
+    assert.equal(await outcome(500, actor), true)
+    assert.equal((await runs().find({ ...job, actor, id: 'waiter' }))?.status, status)
+  }
+})
+
 test('a replay gets what the method has read from the keys of a running step', async (t) => {
   const { world, start, outcome, state } = await runWorld(t)
   await start(async (ctx) => {

@@ -130,24 +130,22 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
   }
 
   start(id: string, { method = id, args = [], replace = true }: StartOptions = {}): void {
-    const { effects, instance } = this.#turn
+    const { instance } = this.#turn
     const run = checkId(id, 'the id of a run')
     if (!this.#turn.isReplaying) instance.type.assertMethod(method)
     const text = encodeArguments(args)
-    effects.add('runs', { kind: 'start', run, method, args: text, keepsFailed: !replace }, text)
+    this.#turn.changeRun({ kind: 'start', run, method, args: text, keepsFailed: !replace }, text)
   }
 
   notify(id: string, signal: string, value: unknown = true): void {
-    const { effects } = this.#turn
     const run = checkId(id, 'the id of a run')
     const name = checkId(signal, 'the name of a signal')
     const text = encodeValue(value, 'a signal')
-    effects.add('runs', { kind: 'signal', run, name, value: text }, text)
+    this.#turn.changeRun({ kind: 'signal', run, name, value: text }, text)
   }
 
   cancelRun(id: string): void {
-    const { effects } = this.#turn
-    effects.add('runs', { kind: 'cancel', run: checkId(id, 'the id of a run') }, id)
+    this.#turn.changeRun({ kind: 'cancel', run: checkId(id, 'the id of a run') }, id)
   }
 
   runs(): RunSummary[] {

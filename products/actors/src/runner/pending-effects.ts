@@ -55,6 +55,13 @@ export class PendingEffects {
     return [...writers.values()].filter((step) => step !== undefined)
   }
 
+  /** The steps whose changes to a run must commit before this one, because either of the two starts it. */
+  predecessorsOf({ kind, run }: Effects['runs'][number]): RunningStep[] {
+    return this.#effects.flatMap(({ list, item, step }) =>
+      step && list === 'runs' && item.run === run && (kind === 'start' || item.kind === 'start') ? [step] : [],
+    )
+  }
+
   discard(isSelected: Selection): void {
     this.#keep(this.#effects.filter(({ step }) => !isSelected(step)))
   }

@@ -171,7 +171,7 @@ export class RunningSteps {
     throw this.#turn.rejections.own(actorErrors.call_ended(this.#detailsOf(step)))
   }
 
-  /** Call it when the running code reads uncommitted keys of these steps. */
+  /** Call it when the running code reads uncommitted keys of these steps, or builds on their changes to a run. */
   onKeysRead(writers: readonly RunningStep[]): void {
     const reader = this.current
     for (const writer of writers) {

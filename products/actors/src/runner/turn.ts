@@ -139,6 +139,13 @@ export class RunnerTurn implements KeySource {
     return this.#committingKeys?.length ? new Map([...this.#committingKeys, ...(keys ?? [])]) : keys
   }
 
+  changeRun(change: Effects['runs'][number], text: string): void {
+    const { effects } = this
+    const steps = this.#journal?.steps
+    if (steps?.running.size && !steps.alone) steps.onKeysRead(effects.predecessorsOf(change))
+    effects.add('runs', change, text)
+  }
+
   get recording(): Recording {
     if (this.#recording === undefined) {
       this.#recording = new Recording(this.start.run?.observations)
