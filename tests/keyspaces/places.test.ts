@@ -11,7 +11,7 @@ import { temporaryFolder } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 import { Program } from './programs.ts'
 
-type Start = () => Promise<Database>
+type Start = (embedded?: { readonly readOnly: boolean }) => Promise<Database>
 
 const warnings: string[] = []
 process.removeAllListeners('warning').on('warning', ({ message }) => warnings.push(message))
@@ -27,7 +27,7 @@ const served =
 const places: Record<string, (t: TestContext) => Promise<Start>> = {
   async embedded(t) {
     const { path } = temporaryFolder(t)
-    return async () => asDatabase(await open(path, quick))
+    return async (options) => asDatabase(await open(path, options ?? quick))
   },
   async shared(t) {
     const store = await open(temporaryFolder(t).path, { ...quick, share: true })
@@ -67,9 +67,9 @@ for (const [place, prepare] of Object.entries(places)) {
     test(name, async (t) => {
       const start = await prepare(t)
       let db = await start()
-      const restart: Start = async () => {
+      const restart: Start = async (embedded) => {
         await db.close()
-        db = await start()
+        db = await start(embedded)
         return db
       }
       await run(db, restart).finally(() => db.close())
@@ -181,7 +181,7 @@ for (const [place, prepare] of Object.entries(places)) {
       const outdated = { ...texts, indexes: { kept: { by }, gone: { by } } }
       await db.keyspace('names', outdated).put('a', '1')
       await (await restart()).keyspace('names', current).dropIndex('gone')
-      const report = (await restart()).keyspace('names', outdated)
+      const report = (await restart({ readOnly: true })).keyspace('names', outdated)
       await report.index('kept').ready()
       assert.equal(await report.index('kept').count(), 1)
       await assert.rejects(report.index('gone').count(), /the index gone of names was dropped/)

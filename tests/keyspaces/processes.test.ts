@@ -13,6 +13,7 @@ import { actorsOf, connect } from 'orbitkv/client'
 import { root, temporaryFolder } from '../support/files.ts'
 import { orbit, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
 import { nodeFlags, TestProcess } from '../support/process.ts'
+import { eventually } from '../support/wait.ts'
 import { Tally } from './actors.ts'
 import { Program } from './programs.ts'
 
@@ -104,6 +105,28 @@ test('a reader does not take a dropped index for one whose function has changed'
   await writer.keyspace('dropped', indexed).dropIndex('all')
   await writer.keyspace('dropped', indexed).index('all').ready()
   assert.equal(warn.mock.callCount(), 0)
+})
+
+test('a writer rebuilds an index that an earlier program has dropped, before its first put', async (t) => {
+  const unique = { ...numbers, indexes: { all: { ...indexed.indexes.all, unique: true } } }
+  const earlier = await open(temporaryFolder(t).path, { durability: 'none' })
+  await earlier.keyspace('scores', unique).put('a', 1)
+  await earlier.keyspace('scores', unique).dropIndex('all')
+  await earlier.close()
+  const writer = await open(earlier.path, { durability: 'none' })
+  t.after(() => writer.close())
+  const scores = writer.keyspace('scores', unique)
+  await eventually(() => scores.index('all').get(1))
+  await assert.rejects(scores.put('b', 1), { code: 'store.not_unique' })
+})
+
+test("a client's duplicate has its key without quotes in the details", async (t) => {
+  const owner = await open(temporaryFolder(t).path, { share: true, durability: 'none' })
+  const script = await connect(owner.path)
+  t.after(() => script.close().then(() => owner.close()))
+  const scores = script.keyspace('scores', { ...numbers, indexes: { all: { ...indexed.indexes.all, unique: true } } })
+  await scores.put('a', 1)
+  await assert.rejects(scores.put('b', 1), { details: { keyspace: 'scores', index: 'all', key: 'b', other: '"a"' } })
 })
 
 test('an owner brings back an index that it declares and a script has dropped', async (t) => {

@@ -83,7 +83,10 @@ async function withKeys(remote: Remote, { operations }: AtomicWrite, error: Orbi
     .map((one) => index.formatKey(decodeBytes(one.key)))
   const holders = [...written, ...(await indexes.holdersOf(index, decodeBytes({ base64: claimed }))), other]
   const details = { keyspace, index: name, key, other: holders.find((one) => one !== key) }
-  return asServerError(409, indexErrors.not_unique(details))
+  const named = asServerError(409, indexErrors.not_unique(details))
+  // Programs compare `details.key` with their key, so it keeps the server's form, which has no quotes.
+  Object.assign(named.details, { key: error.details.key })
+  return named
 }
 
 async function withEntries(

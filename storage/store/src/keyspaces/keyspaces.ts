@@ -57,7 +57,7 @@ export interface NamedKeyspace {
   readonly indexes: StoreIndex[]
   /** The index that was last dropped under each name. */
   readonly dropped: Map<string, IndexIdentity>
-  /** Dropped indexes that this program still declares. Only a put or `ready` brings one back, so a reader does not. */
+  /** Dropped indexes that this program still declares. A writer's put, `ready` or new declaration brings one back. */
   readonly dormant: Map<string, StoreIndex>
   /** True until the keyspace's directory record has been written. Until then, the keyspace holds no data. */
   isNew: boolean
@@ -88,8 +88,6 @@ export class Keyspaces implements KeyspaceDirectory {
   /** Keyspaces whose writes need extra changes: those with indexes or pending directory records. */
   readonly #needsCompletion = new Map<Keyspace, NamedKeyspace>()
   readonly #builder: IndexBuilder
-  /** A program that drops an index and then declares it wants it rebuilt. */
-  readonly #ownDrops = new WeakSet<IndexIdentity>()
   #nextId: Keyspace = 0
   /**
    * What a follower saw when it last checked the directory: the count of role changes, the log position and the
@@ -219,7 +217,10 @@ export class Keyspaces implements KeyspaceDirectory {
     }
     const { keyCodec: found } = keyspace.record
     if (found !== keyCodec) throw storeErrors.keyspace_codec({ keyspace: name, found, asked: keyCodec })
-    for (const settings of indexes) this.#declare(keyspace, settings)
+    for (const settings of indexes) {
+      if (this.#follows) this.#declare(keyspace, settings)
+      else this.#activate(keyspace, settings)
+    }
     return keyspace
   }
 
@@ -243,7 +244,7 @@ export class Keyspaces implements KeyspaceDirectory {
     const { identity } = declared
     const { name } = identity
     const dropped = keyspace.indexes.some(({ record }) => record.name === name) ? undefined : keyspace.dropped.get(name)
-    if (dropped === undefined || !isSameIndex(dropped, identity) || this.#ownDrops.has(dropped)) {
+    if (dropped === undefined || !isSameIndex(dropped, identity)) {
       this.#activate(keyspace, declared, reused)
       return
     }
@@ -315,10 +316,8 @@ export class Keyspaces implements KeyspaceDirectory {
     if (keyspace.dormant.delete(name)) return
     const index = keyspace.indexes.find(({ record }) => record.name === name)
     if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
-    const { record } = index
     this.remove(keyspace, index)
     keyspace.dormant.delete(name)
-    this.#ownDrops.add(record)
     await this.host.settle({})
   }
 
