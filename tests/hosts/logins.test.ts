@@ -130,6 +130,20 @@ test('a connection whose user has logged out is opened anew as the caller that i
   assert.deepEqual([(await connection.next()).value?.name, await online()], ['second', 'anonymous'])
 })
 
+test('the end of a connection with an invented guest id names the setting that keeps it', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  for (const reauthenticate of [false, undefined]) {
+    const { actors, url, deliver } = await application(t, { reauthenticate, authenticate: () => crypto.randomUUID() })
+    const connection = actorsOf(clientOf(t, url)).connect('inbox', 'a')
+    await connection.ready
+    await actors.advance(15_000)
+    await deliver('first')
+    await connection.next()
+    const warnings = warn.mock.calls.map((call) => call.arguments[0]).join()
+    assert.equal(/another caller; set reauthenticate/.test(warnings), reauthenticate === undefined)
+  }
+})
+
 test('a WebSocket passes the middleware again each minute, and takes its new headers or its refusal', async (t) => {
   const { sessions, actors, url, deliver, passMinute } = await application(t)
   const socket = new WebSocket(`${url}/v1/connect`, subprotocol, { headers: { cookie: 's1', 'x-user': 'bob' } })

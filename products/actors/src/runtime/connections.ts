@@ -7,7 +7,7 @@
  * `onDisconnect`, so each hook takes effect once. Every record has a lease, and a new leader grants them all anew.
  */
 
-import { second } from '@orbitkv/base'
+import { second, warnOnce } from '@orbitkv/base'
 import { type LongPolls, loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
@@ -117,6 +117,10 @@ export class Connections {
     const stored = await loadAndRun(shard, () => records.get('connections', new ActorAddress(actor).key(id)))
     if (stored === undefined || type.identify(stored.text) === type.identify(caller)) return
     if (type.manifest.callerId === undefined && stored.text.startsWith('{') && caller.startsWith('{')) return
+    if (type.manifest.reauthenticate === undefined) {
+      const problem = `a connection of actor type ${type.name} has ended because authenticate gave another caller`
+      warnOnce('actors.not_connected', `${problem}; set reauthenticate to false to keep such connections, or to true`)
+    }
     this.dismiss(actor, id)
     throw actorErrors.not_connected({ actor: labelOf(actor) })
   }
