@@ -12,7 +12,7 @@ export interface Method<Request, Response> {
   readonly response: Message<Response>
   /** Paths that accept the request as JSON in a POST. */
   readonly jsonPaths?: readonly string[]
-  /** A call may wait for other clients without limit, so a closing server does not wait for its answer. */
+  /** A call may wait for other clients without limit, so a closing server waits for it only if it sets `onServerClose`. */
   readonly isBlocking?: boolean
 }
 
@@ -37,6 +37,8 @@ export interface Call {
   readonly remainingMs?: number | undefined
   /** Request metadata, by lower-case name. */
   header(name: string): string | undefined
+  /** If this is set, a closing server calls it and waits. The handler answers what it has begun, and then fails the call with `refusal`. */
+  onServerClose?: ((refusal: GrpcError) => void) | undefined
 }
 
 /** Told of one call's traffic and outcome. It must not throw. */
@@ -55,8 +57,6 @@ export interface StreamCall<Response> extends Call {
   readonly isFull: boolean
   /** Resolves once the call is not full. Rejects if it has ended. */
   drained(): Promise<void>
-  /** If this is set, a closing server calls it and waits. The handler answers what it has begun, and then fails the call with `refusal`. */
-  onServerClose?: ((refusal: GrpcError) => void) | undefined
 }
 
 type UnaryHandler<Request, Response> = (

@@ -69,8 +69,8 @@ export abstract class ServerCall implements StreamCall<unknown> {
 
   /** Whether the call may have changed data, so that its client needs the answer. */
   get isOwed(): boolean {
-    if (this.route?.kind !== 'unary') return this.onServerClose !== undefined
-    return this.phase !== 'receiving' && !this.route.method.isBlocking
+    if (this.route?.kind !== 'unary' || this.route.method.isBlocking) return this.onServerClose !== undefined
+    return this.phase !== 'receiving'
   }
 
   get isFull(): boolean {

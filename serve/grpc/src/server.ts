@@ -169,12 +169,18 @@ export class GrpcServer {
     const disconnect = (): void => {
       const isOwed = clock.monotonic() < endMs && [...this.#calls].some((call) => call.isOwed)
       if (isOwed) timer = clock.after(closePollMs, disconnect)
-      else for (const socket of this.#sockets) socket.destroy()
+      else this.#disconnect()
     }
     let timer = clock.after(this.#calls.size === 0 ? 10 : closeGraceMs, disconnect)
     await closed
     timer.cancel()
     for (const call of this.#calls) call.markEnded()
+  }
+
+  #disconnect(): void {
+    // A gRPC client reports a lost connection as UNAVAILABLE by itself. A JSON client has to be told.
+    for (const call of this.#calls) if (call instanceof JsonCall && call.route?.kind === 'stream') call.fail(stopping())
+    for (const socket of this.#sockets) socket.destroy()
   }
 
   /** The HTTP/2 preface starts with PRI, which is not an HTTP/1 method. */

@@ -38,14 +38,14 @@ export function concurrencyRoutes(context: WatchContext): Route[] {
   const session = (call: Call): Session => new Session(context, call)
   return [
     unary({ ...rpc.lock, isBlocking: true }, async ({ name, lease }, call) => {
-      const { header, leader } = await session(call).acquire({ name, lease, value: noBytes })
+      const { header, leader } = await session(call).acquire({ name, lease, value: noBytes }, call)
       return { header, key: leader.key }
     }),
     unary(rpc.unlock, ({ key }, call) => {
       checkKeyRange(singleKey(key))
       return context.backend.call('deleteRange', { ...singleKey(key), prev_kv: false }, context.backend.callerOf(call))
     }),
-    unary({ ...rpc.campaign, isBlocking: true }, (request, call) => session(call).acquire(request)),
+    unary({ ...rpc.campaign, isBlocking: true }, (request, call) => session(call).acquire(request, call)),
     unary(rpc.proclaim, async ({ leader, value }, call) => {
       const response = await session(call).ifHeld(leader, { request_put: { ...leader, value } })
       if (!response.succeeded) throw new GrpcError(status.unknown, 'election: not leader')
@@ -70,6 +70,7 @@ class Session {
   readonly #context: WatchContext
   readonly #caller: Caller
   readonly #signal: AbortSignal
+  readonly #stopping = new AbortController()
 
   constructor(context: WatchContext, call: Call) {
     this.#context = context
@@ -77,7 +78,9 @@ class Session {
     this.#signal = call.signal
   }
 
-  async acquire(request: RequestOf<'campaign'>): Promise<{ header: ResponseHeader; leader: LeaderKey }> {
+  async acquire(request: RequestOf<'campaign'>, call: Call): Promise<{ header: ResponseHeader; leader: LeaderKey }> {
+    // A stopping server must remove a waiter's key while it can still write, or the key would later hold the lock.
+    call.onServerClose = (refusal) => this.#stopping.abort(refusal)
     const leader = await this.#enter(request)
     const predecessor = {
       ...contenders(request.name),
@@ -164,7 +167,8 @@ class Session {
    */
   async #nextChange(range: KeyRange, after: number): Promise<number> {
     const changed = new AbortController()
-    const signal = AbortSignal.any([changed.signal, this.#signal])
+    const signal = AbortSignal.any([changed.signal, this.#signal, this.#stopping.signal])
+    signal.throwIfAborted()
     const send = ({ events, canceled }: Init<WatchResponse>): void => {
       if (canceled || events?.length) changed.abort(events?.[0]?.kv?.mod_revision ?? 0)
     }
@@ -172,6 +176,7 @@ class Session {
     const request = WatchRequest.create({ create_request: { ...range, start_revision: after + 1 } })
     await new WatchStream(this.#context, output, this.#caller).run([request])
     this.#signal.throwIfAborted()
+    this.#stopping.signal.throwIfAborted()
     return changed.signal.reason
   }
 }

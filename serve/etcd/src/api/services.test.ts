@@ -8,6 +8,7 @@ import { etcdShard } from '@orbitkv/routing'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { allKeys, prefixRange } from '../key-range.ts'
 import { bytes, openStore, startHarness, temporaryFolder, text, watch } from '../server-suite.ts'
+import { type KeyValue, RangeRequest } from '../wire/kv.ts'
 import { rpc } from '../wire/methods.ts'
 
 const key = bytes('k')
@@ -34,6 +35,29 @@ test('a lock passes over contenders that gave up or lost their lease', async (t)
   await client.call(rpc.leaseRevoke, { ID: 3n })
   await client.call(rpc.unlock, { key: bytes('k/1') })
   assert.deepEqual(await Promise.all(contenders), ['k/1 at 2', 'failed', 'failed', 'k/4 at 8'])
+})
+
+test('a stopping server withdraws waiting contenders, keeps the holder, and ends JSON watches', async (t) => {
+  const { client, server, host, url } = await startHarness(t)
+  const holder = await client.call(rpc.lock, { name: key })
+  const changes = await watch(client, allKeys)
+  const stopping = { status: status.unavailable, message: 'the server is stopping' }
+  const refusals = [
+    assert.rejects(client.call(rpc.lock, { name: key }), stopping),
+    assert.rejects(client.call(rpc.campaign, { name: key }), stopping),
+  ]
+  await changes.eventsThrough(4)
+  const stream = await fetch(`${url}/v3/watch`, { method: 'POST', body: '{"create_request": {"key": "YQ=="}}' })
+  const closed = server.close()
+  await Promise.all(refusals)
+  const range = { operation: 'range', request: RangeRequest.create(allKeys), caller: 'server' }
+  const { value } = await host.router.call<{ kvs: KeyValue[] }>(etcdShard, 'etcd', range)
+  assert.deepEqual(
+    value.kvs.map((kv) => text(kv.key)),
+    [text(holder.key)],
+  )
+  assert.match(await stream.text(), /"grpc_code":14/)
+  await closed
 })
 
 test('an observer sees each leader and proclamation', async (t) => {
