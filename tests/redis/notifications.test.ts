@@ -42,6 +42,8 @@ const commands: readonly (readonly (string | number)[])[] = [
   ['RENAME', 'e', 'g'],
   ['RENAMENX', 'g', 'h'],
   ['COPY', 'h', 'i'],
+  ['COPY', 'h', 'i', 'REPLACE'],
+  ['RENAME', 'hll', 'hll2'],
   ['RPUSH', 'list', 'a', 'b', 'c'],
   ['LPUSHX', 'list', 'z'],
   ['LINSERT', 'list', 'BEFORE', 'a', 'y'],
@@ -141,7 +143,7 @@ describe('key events', { skip }, () => {
   /** The events received for all commands. `end` is published last. */
   async function heard(port: number): Promise<string[]> {
     const [speaks, listens] = [await RawClient.connect(port), await RawClient.connect(port)]
-    await speaks.call('CONFIG', 'SET', 'notify-keyspace-events', 'AKEm')
+    await speaks.call('CONFIG', 'SET', 'notify-keyspace-events', 'AKEmn')
     await listens.call('PSUBSCRIBE', '*')
     for (const command of commands) {
       await speaks.call(...command)

@@ -22,7 +22,8 @@ export function eventsOf(command: Command, call: Call, changes: readonly Recorde
   const isTargetFirst = targetsFirst.has(command.name) && changes.length === 2 && isKeyAt(call, changes[0], 1)
   const isSourceFirst = command.name === 'move' && changes[0]?.isDelete === false
   for (const change of isTargetFirst || isSourceFirst ? changes.toReversed() : changes) {
-    if (change.isNew) events.push({ kind: 'n', name: 'new', change })
+    if (recreating.has(fullName) && !change.isDelete) events.unshift({ kind: 'n', name: 'new', change })
+    else if (change.isNew) events.push({ kind: 'n', name: 'new', change })
     const named = own === undefined ? [plain[fullName] ?? fullName] : own(call, change)
     for (const name of named) {
       const kind = genericNames.has(name) ? 'g' : classOf
@@ -52,6 +53,9 @@ const genericNames = new Set(['del', 'expire', 'persist'])
 
 /** Commands whose event for the destination (argument 2) precedes the event for the source (argument 1). */
 const targetsFirst = new Set(['lmove', 'blmove', 'rpoplpush', 'brpoplpush'])
+
+/** Commands that report their destination as `new` before any other event, even if they replace it. */
+const recreating = new Set(['rename', 'renamenx', 'move', 'copy', 'restore'])
 
 /** Events that already imply deletion, so no `del` follows them. */
 const deletes = new Set(['del', 'rename_from', 'move_from'])
