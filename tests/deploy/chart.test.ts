@@ -61,6 +61,8 @@ test('bad values fail at render and name the field', { skip: noHelm }, async (t)
     'backup: { schedule: nightly }': /backup.schedule/,
     'podLabels: { app.kubernetes.io/name: x }': /podLabels|app\.kubernetes\.io\/name/,
     'restore: { from: /backups }': /restore.from/,
+    'config:': /missing property 'config'|config is required/,
+    'persistence: { size: 0Gi }': /persistence.size/,
     'replicaCount: 2': /replicaCount must be at least replicationFactor/,
     'autoscaling: { enabled: true, minReplicas: 7 }': /autoscaling.maxReplicas must be at least/,
     'autoscaling: { enabled: true, maxReplicas: 50 }': /autoscaling.maxReplicas exceeds shards/,
@@ -82,6 +84,23 @@ test('ports, mounts, labels and the user reach the pods', { skip: noHelm }, asyn
     volumeMounts.slice(-2).map(({ mountPath }: Resource) => mountPath),
     ['/etc/orbit/files', '/warm'],
   )
+})
+
+test("a parent chart's condition, a fraction and empty annotations are accepted", { skip: noHelm }, async (t) => {
+  const values = '{ enabled: true, podAnnotations: null, etcd: { resources: { limits: { memory: 0.5Gi } } } }'
+  assert.match(await tools(temporaryFolder(t).path).helm('template orbit', values), /"memory":"0.5Gi"/)
+})
+
+test('a specific label replaces a common one, and no key is repeated', { skip: noHelm }, async (t) => {
+  const monitoring = { serviceMonitor: true, rules: true, dashboard: true, labels: { team: 'ops' } }
+  const values = JSON.stringify({ commonLabels: { team: 'all' }, podLabels: { team: 'pod' }, monitoring })
+  const manifests = await tools(temporaryFolder(t).path).helm('template orbit', values)
+  for (const { errors } of parseAllDocuments(manifests)) assert.deepEqual(errors.map(String), [])
+  for (const { metadata, spec } of resourcesOf(manifests)) {
+    const component = metadata.labels['app.kubernetes.io/component']
+    assert.equal(metadata.labels.team, component === 'monitoring' ? 'ops' : 'all')
+    if (spec?.template) assert.equal(spec.template.metadata.labels.team, component === 'node' ? 'pod' : 'all')
+  }
 })
 
 test('the ServiceMonitor selects the metrics port, and the rules are those of alerts.yml', {

@@ -24,12 +24,14 @@ app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
 {{- end }}
 {{- end }}
 
-{{/* Takes a list of the root context, a component and a name suffix. */}}
+{{/* Takes a list of the root context, a component, a name suffix, and any maps of further labels. */}}
 {{- define "orbitkv.metadata" -}}
-name: {{ include "orbitkv.name" (first .) }}{{ last . }}
+{{- $labels := include "orbitkv.labels" (slice . 0 2) | fromYaml }}
+{{- range slice . 3 }}{{ $labels = mergeOverwrite $labels (default dict .) }}{{ end -}}
+name: {{ include "orbitkv.name" (first .) }}{{ index . 2 }}
 namespace: {{ (first .).Release.Namespace | quote }}
 labels:
-  {{- include "orbitkv.labels" (initial .) | nindent 2 }}
+  {{- toYaml $labels | nindent 2 }}
 {{- end }}
 
 {{- define "orbitkv.secret" -}}

@@ -3,10 +3,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  {{- include "orbitkv.metadata" (list . "monitoring" "") | nindent 2 }}
-    {{- range $label, $value := .Values.monitoring.labels }}
-    {{ $label }}: {{ quote $value }}
-    {{- end }}
+  {{- include "orbitkv.metadata" (list . "monitoring" "" .Values.monitoring.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:
@@ -22,10 +19,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  {{- include "orbitkv.metadata" (list . "monitoring" "") | nindent 2 }}
-    {{- range $label, $value := .Values.monitoring.labels }}
-    {{ $label }}: {{ quote $value }}
-    {{- end }}
+  {{- include "orbitkv.metadata" (list . "monitoring" "" .Values.monitoring.labels) | nindent 2 }}
 spec:
   {{- .Files.Get "files/alerts.yml" | nindent 2 }}
 {{- end }}
@@ -34,8 +28,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  {{- include "orbitkv.metadata" (list . "monitoring" "-dashboard") | nindent 2 }}
-    {{- merge (dict "grafana_dashboard" "1") .Values.monitoring.labels | toYaml | nindent 4 }}
+  {{- include "orbitkv.metadata" (list . "monitoring" "-dashboard" .Values.monitoring.labels (dict "grafana_dashboard" "1")) | nindent 2 }}
 data:
   orbitkv.json: |
     {{- .Files.Get "files/dashboard.json" | nindent 4 }}

@@ -74,10 +74,9 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "orbitkv.labels" $component | nindent 8 }}
-        {{- include "orbitkv.extraLabels" .Values.podLabels | indent 8 }}
+        {{- mergeOverwrite (include "orbitkv.labels" $component | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations:
-        {{- merge (dict "orbitkv/config" (include "orbitkv.config" .)) .Values.podAnnotations | toYaml | nindent 8 }}
+        {{- merge (dict "orbitkv/config" (include "orbitkv.config" .)) (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: {{ add .Values.drainSeconds 60 }}
