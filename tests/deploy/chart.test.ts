@@ -103,6 +103,24 @@ test('a specific label replaces a common one, and no key is repeated', { skip: n
   }
 })
 
+test('the backup job mounts the volumes that hold its certificates', { skip: noHelm }, async (t) => {
+  const files = { tls_cert_file: '/tls/crt', tls_key_file: '/tls/key', tls_ca_cert_file: '/etc/orbit/files/ca' }
+  const values = JSON.stringify({
+    backup: { target: 's3://bucket/orbit' },
+    config: { redis: { tls_port: 7380, tls_only: true, ...files } },
+    filesConfigMap: 'authority',
+    extraVolumes: ['tls', 't'].map((name) => ({ name, secret: { secretName: name } })),
+    extraVolumeMounts: ['tls', 't'].map((name) => ({ name, mountPath: `/${name}` })),
+  })
+  const resources = resourcesOf(await tools(temporaryFolder(t).path).helm('template orbit', values))
+  const { containers, volumes } = resources.find(({ kind }) => kind === 'CronJob').spec.jobTemplate.spec.template.spec
+  for (const list of [volumes, containers[0].volumeMounts])
+    assert.deepEqual(
+      list?.map(({ name }: Resource) => name),
+      ['files', 'tls'],
+    )
+})
+
 test('the ServiceMonitor selects the metrics port, and the rules are those of alerts.yml', {
   skip: noHelm,
 }, async (t) => {
