@@ -205,6 +205,11 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || noMinio || n
     assert.deepEqual((await get('secret/orbit')).data, secret.data)
   })
 
+  await t.test('an upgrade cannot change the number of etcd members', async () => {
+    const upgrade = helm('upgrade orbit --dry-run=server', JSON.stringify({ ...values, etcd: { members: 1 } }))
+    await assert.rejects(upgrade, /etcd.members must stay 3/)
+  })
+
   const { items } = await get('statefulsets,cronjobs,configmaps,secrets')
   const stored = (kind: string, name: string) =>
     items.find((item: Resource) => item.kind === kind && item.metadata.name === name)

@@ -6,6 +6,12 @@
 {{- range until (int .Values.etcd.members) }}
 {{- $members = append $members (printf "%s-%d=http://%s-%d.%s:2380" $name . $name . $domain) }}
 {{- end }}
+{{- /* The list of members counts, since the set may be scaled to zero. */}}
+{{- $pod := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "template" "spec" dict | toJson }}
+{{- $installed := regexFindAll "-etcd-[0-9]=http" $pod -1 | uniq | len }}
+{{- if and $installed (ne $installed (len $members)) }}
+{{- fail (printf "etcd.members must stay %d: changing it after the installation can leave etcd without a majority" $installed) }}
+{{- end }}
 {{- $own := printf "http://$(POD).%s" $domain }}
 {{- $config := dict
   "name" "$(POD)"
