@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
@@ -331,6 +331,16 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || noMinio || n
     running.push(await startPod(pods.at(-1)!))
     assert.ok(replicasOfLast(await status()) > 0)
     assert.equal(Buffer.from((await client.get('greeting'))!).toString(), 'hello')
+  })
+
+  await t.test('a pod that was scaled in before it joined can start later', async () => {
+    const { spec, machine } = pods.at(-1)!
+    const [init] = spec.initContainers
+    const env = environmentOf(init, { 'metadata.name': 'orbit-3', 'spec.nodeName': machine })
+    mount('late', spec, init)
+    containers.write('late', '/data/drained', '')
+    await containers.run('late', init.command, { ...env, ORBIT_NODE_ID: 'orbit-4' })
+    assert.ok(!existsSync(containers.path('late', '/data/drained')))
   })
 
   await t.test('an etcd pod that has lost its volume joins again under a new id', async () => {

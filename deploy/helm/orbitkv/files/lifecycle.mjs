@@ -5,7 +5,7 @@
  * deletes data, and a pod that returns after a scale-in takes replicas again.
  */
 
-import { execFileSync, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'
@@ -24,23 +24,15 @@ async function start() {
   writeFileSync('/tmp/zone', process.env.ORBIT_NODE_ZONE)
   if (RESTORE_FROM && !existsSync('/data/orbit/cluster/node.json')) await restore()
   if (!existsSync(drainedMarker)) return
-  drain('--undo')
+  // A pod may have been scaled in before it joined.
+  await orbit(['cluster', 'drain', pod, '--undo'], 'cluster.no_such_node')
   rmSync(drainedMarker)
 }
 
 /** Every pod restores its own shards, and resumes if it is restarted. A cluster that has another origin is left alone. */
 async function restore() {
   const flags = [...(RESTORE_AT ? ['--at', RESTORE_AT] : []), ...(RESTORE_STORE ? ['--store', RESTORE_STORE] : [])]
-  const child = spawn('orbit', ['restore', '--cluster', '--from', RESTORE_FROM, ...flags], {
-    stdio: ['ignore', 'inherit', 'pipe'],
-  })
-  let end = ''
-  child.stderr.on('data', (text) => {
-    process.stderr.write(text)
-    end = (end + text).slice(-4096)
-  })
-  const [code] = await once(child, 'close')
-  if (code !== 0 && !end.includes('node.cluster_exists')) process.exit(1)
+  await orbit(['restore', '--cluster', '--from', RESTORE_FROM, ...flags], 'node.cluster_exists')
 }
 
 async function stop() {
@@ -49,11 +41,19 @@ async function stop() {
   // Scaling to zero stops the cluster, and leaves nowhere to move to.
   if (!spec.replicas || Number(ordinal) < spec.replicas) return
   writeFileSync(drainedMarker, '')
-  drain('--wait', `${DRAIN_SECONDS}s`)
+  await orbit(['cluster', 'drain', pod, '--wait', `${DRAIN_SECONDS}s`], 'cluster.no_such_node')
 }
 
-function drain(...flags) {
-  execFileSync('orbit', ['cluster', 'drain', pod, ...flags], { stdio: 'inherit' })
+/** Ends the hook if the command fails with any other error than `harmlessCode`. */
+async function orbit(args, harmlessCode) {
+  const child = spawn('orbit', args, { stdio: ['ignore', 'inherit', 'pipe'] })
+  let end = ''
+  child.stderr.on('data', (text) => {
+    process.stderr.write(text)
+    end = (end + text).slice(-4096)
+  })
+  const [code] = await once(child, 'close')
+  if (code !== 0 && !end.includes(harmlessCode)) process.exit(1)
 }
 
 async function kubernetes(path) {
