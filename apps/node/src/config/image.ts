@@ -27,6 +27,16 @@ export function isFromImage(variable: string, env: Env): boolean {
   return isInImage(env) && own !== undefined && env[variable] === own
 }
 
+/** Kubernetes sets `ORBIT_HTTP_PORT=tcp://…` for a service named orbit-http, which also hides the image's value. */
+export function withoutPortLinks(env: Env): Env {
+  let kept = env
+  for (const [name, value = ''] of Object.entries(env)) {
+    const isLink = name.endsWith('_PORT') && value.includes('://') && name.replace(/PORT$/, 'SERVICE_HOST') in env
+    if (isLink) kept = { ...kept, [name]: isInImage(env) ? addresses[name] : undefined }
+  }
+  return kept
+}
+
 /** The file that names the directory that the server has used instead of the image's. Spec: docs/formats/image-path-v1.md */
 const pointerPath = (env: Env): string => `${env.ORBIT_IMAGE_DATA_DIR}.path`
 

@@ -123,6 +123,16 @@ test('unknown variables are errors, except for Kubernetes service variables', ()
   )
 })
 
+test('a Kubernetes service link that has the name of a port setting is ignored', () => {
+  const link = { ORBIT_HTTP_PORT: 'tcp://127.0.0.1:80' }
+  const env = { ...link, ORBIT_HTTP_SERVICE_HOST: '127.0.0.1' }
+  assert.deepEqual(faults(undefined, env), [])
+  assert.equal(load('http.port = 81', env).get('http.port'), 81)
+  assert.equal(load(undefined, { ...env, ORBIT_HTTP_PORT: '82' }).get('http.port'), 82)
+  assert.equal(load(undefined, { ...env, ORBIT_IMAGE_DATA_DIR: folder }).get('http.port'), 8080)
+  assert.match(faults(undefined, link)[0], /must be a whole number/)
+})
+
 test('two variables for one key must agree', () => {
   const both = { ORBIT_DATA_DIR: 'a', ORBIT_PERSISTENCE_MMAP_DATA_DIR: 'b' }
   assert.match(faults(undefined, both)[0], /ORBIT_PERSISTENCE_MMAP_DATA_DIR is set to "b"; keep only one/)

@@ -12,7 +12,7 @@ import { cliErrors } from '../errors.ts'
 import { escapeText } from '../text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
 import { readDocument } from './document.ts'
-import { isInImage, settleImageDefaults } from './image.ts'
+import { isInImage, settleImageDefaults, withoutPortLinks } from './image.ts'
 import type { ConfigKey } from './key.ts'
 import { type ComputedPath, type ConfigPath, configKeys, otherVariables, relationFaults, type ValueOf } from './keys.ts'
 import { unusedKeys } from './unused-keys.ts'
@@ -112,7 +112,8 @@ export interface ConfigInput {
  * Loads and validates the configuration. Throws only if the file cannot be read or parsed (`cli.no_config_file`,
  * `cli.config_syntax`). Other errors are returned in `faults`.
  */
-export function loadConfig({ env, folder, args }: ConfigInput): Configuration {
+export function loadConfig({ env: given, folder, args }: ConfigInput): Configuration {
+  const env = withoutPortLinks(given)
   const reading = new Reading()
   const file = readFile(args.text('config'), folder)
   if (file !== undefined) {
