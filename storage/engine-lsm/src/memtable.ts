@@ -9,7 +9,7 @@
  * moved, so no write pauses. Entries and leaves are named by their word index.
  */
 
-import { compareBytes, copyBytes, copyPiece } from '@orbitkv/bytes'
+import { compareBytes, copyBytes, copyPiece, discardPages } from '@orbitkv/bytes'
 import { TableBatch, tableKeyBytesMax } from '@orbitkv/engine'
 import { hashKey } from './bloom.ts'
 import { Entry, type Source } from './merge.ts'
@@ -104,16 +104,41 @@ export class SortedEntries implements MemtableImage {
   }
 }
 
+/**
+ * The buffers of closed trees. Shared memory does not prompt a garbage collection, so they may stay mapped for long, and
+ * Linux refuses to fork a process once adjacent ones exceed the machine's memory. New memtables therefore reuse them.
+ */
+const released = new Set<WeakRef<SharedArrayBuffer>>()
+
+function takeReleased(bytes: number): SharedArrayBuffer | undefined {
+  for (const reference of released) {
+    const buffer = reference.deref()
+    if (buffer !== undefined && buffer.byteLength !== bytes) continue
+    released.delete(reference)
+    if (buffer !== undefined) return buffer
+  }
+  return undefined
+}
+
 export class Memtable extends SortedEntries {
   usedBytes: number
   readonly #bucketCount: number
   readonly #view: DataView
 
   constructor(capacityBytes: number) {
-    super({ buffer: new SharedArrayBuffer(4 * Math.ceil(capacityBytes / 4)), leaves: [] })
+    const bytes = 4 * Math.ceil(capacityBytes / 4)
+    const reused = takeReleased(bytes)
+    super({ buffer: reused ?? new SharedArrayBuffer(bytes), leaves: [] })
     this.#view = new DataView(this.buffer)
     this.#bucketCount = 2 ** Math.floor(Math.log2(capacityBytes / bytesPerBucket))
     this.usedBytes = 4 * this.#bucketCount
+    if (reused !== undefined) this.clear()
+  }
+
+  /** Frees the memory. No thread may read or write the memtable afterwards. */
+  release(): void {
+    discardPages(this.bytes)
+    released.add(new WeakRef(this.buffer))
   }
 
   /** The capacity that an empty memtable needs for this batch. */

@@ -104,6 +104,18 @@ test('closing frees the memtables without waiting for a garbage collection', { s
   assert.deepEqual(middleBytes(), [0, 0], 'discarded pages read as zeros')
 })
 
+test('a tree reuses the memtables of closed trees, without their entries', async () => {
+  const buffers = new Set<ArrayBufferLike>()
+  for (let round = 0; round < 6; round++) {
+    const tree = await openTree(new SimulatedDisk(), '/tree', { lsmMemtableBytes: 20 * KiB })
+    write(tree, puts(round, 1))
+    assert.deepEqual([scan(tree), get(tree, keyOf(round - 1))], [puts(round, 1), undefined])
+    buffers.add(tree.get(encodeText(keyOf(round)), 0, keyOf(round).length)!.buffer)
+    await tree.close()
+  }
+  assert.equal(buffers.size, 1)
+})
+
 test('a kill during flushes and compaction keeps every flushed batch whole', async (t) => {
   const directory = temporary(t)
   const program = `

@@ -267,8 +267,7 @@ export class LsmTree implements Table {
       await this.#channel.close()
     }
     this.#failOutstanding(engineErrors.closed({ path: this.#context.directory }))
-    // Shared memory does not prompt a garbage collection, so it could stay for as long as the process runs.
-    for (const memtable of [...this.#memtables, this.#spare]) if (memtable !== undefined) discardPages(memtable.bytes)
+    for (const memtable of [...this.#memtables, this.#spare]) memtable?.release()
     await this.#files.close()
   }
 
