@@ -160,7 +160,7 @@ async function takeLock(
     }
   } catch (error) {
     if (!isReader || !hasCode(error, 'disk.locked')) throw error
-    const what = `read ${path} while it is open elsewhere; read through its server, or close it there`
+    const what = `read ${path} while it is open elsewhere; read through its server or an owner with the option share, or close it there`
     throw engineErrors.not_supported({ engine: backend, what }, error)
   }
 }

@@ -425,8 +425,10 @@ export class EngineStore extends StoreReader implements Store {
     this.assertReadable()
     this.#writes.queue.drain()
     const { engine } = this
-    if (engine.holdFiles === undefined)
-      throw engineErrors.not_supported({ engine: engine.name, what: 'be copied by files' })
+    if (engine.holdFiles === undefined) {
+      const what = engine.capabilities.follows ? 'be backed up with readOnly; use its writer' : 'be copied by files'
+      throw engineErrors.not_supported({ engine: engine.name, what })
+    }
     const histories = readAllHistories(engine, published)
     return Object.assign(await engine.holdFiles(), { histories })
   }
