@@ -30,6 +30,7 @@ const exceptions: Readonly<Record<string, string>> = {
   'serve/client/src/retry.ts': 'a deadline over requests and sleeps that hold the process',
   'serve/etcd/src/shard/': 'listeners hold a server',
   'serve/grpc/src/server.ts': 'listeners hold a server',
+  'serve/http/src/shared-store.ts': 'only other processes wait, and they must not hold the owner',
   'serve/redis/': 'listeners hold a server',
   'storage/engine-log/src/memory/residency.ts': 'background work that nobody awaits',
   'storage/engine-table/src/scrub.ts': 'background work that nobody awaits',

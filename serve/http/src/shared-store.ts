@@ -14,7 +14,7 @@ import * as v from 'valibot'
 import { HttpApi } from './api.ts'
 import { errorBody, httpErrors } from './errors.ts'
 import { idempotencyKey } from './fields.ts'
-import { type Route, route } from './route.ts'
+import { type Route, route, type ServerEvent } from './route.ts'
 import { addStandardRoutes } from './routes/index.ts'
 
 export interface SharingOptions {
@@ -49,7 +49,7 @@ export async function shareStore(store: Store, options: SharingOptions): Promise
     notReady: () => undefined,
     metrics: async () => [],
   })
-  api.add(jobRoute(options), ...options.routes)
+  api.add(jobRoute(options), pinRoute(store, clock), ...options.routes)
   try {
     await api.listen({ network: localNetwork(directory), address: { host: '127.0.0.1', port: 0 } })
   } catch (error) {
@@ -57,6 +57,25 @@ export async function shareStore(store: Store, options: SharingOptions): Promise
     throw error
   }
   return () => api.close(drainMsMax).finally(() => host.stop())
+}
+
+/** A client's snapshot pins nothing, so a command keeps this stream open while it scans one. */
+function pinRoute(store: Store, clock: Clock): Route {
+  async function* events(signal: AbortSignal): AsyncIterable<ServerEvent> {
+    const snapshot = store.snapshot({ name: 'command' })
+    const aborted = new Promise((resolve) => signal.addEventListener('abort', resolve))
+    try {
+      while (!signal.aborted) {
+        yield { event: 'progress', id: `${snapshot.revision}`, data: {} }
+        // Unlike `pause`, this timer does not keep the owner alive.
+        await Promise.race([aborted, new Promise<void>((resolve) => clock.after(second, resolve))])
+      }
+    } finally {
+      snapshot.close()
+    }
+  }
+  const summary = 'Retain the history from now on, until the stream is closed'
+  return route({ method: 'GET', path: '/v1/pin', name: 'pin', summary, reply: 'events', handle: () => ({ events }) })
 }
 
 /** A job may outlast any request, so its caller repeats the request, with the same id, until the reply has a result. */

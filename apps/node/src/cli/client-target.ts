@@ -32,14 +32,17 @@ export class ClientTarget implements Target {
   keysLeftOut = 0
   readonly #client: Client
   readonly #clock: Clock
+  /** Whether the client is connected to the owner of a directory, and not to a server. */
+  readonly #isOwner: boolean
   readonly keyspace: TargetKeyspace | undefined
   #lastWrite: Promise<unknown> = Promise.resolve()
 
-  constructor(client: Client, label: string, clock: Clock, keyspace?: TargetKeyspace) {
+  constructor(client: Client, label: string, clock: Clock, keyspace?: TargetKeyspace, isOwner = false) {
     this.#client = client
     this.label = label
     this.#clock = clock
     this.keyspace = keyspace
+    this.#isOwner = isOwner
   }
 
   get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -55,9 +58,12 @@ export class ClientTarget implements Target {
   }
 
   async *pages({ limit: left = Infinity, withExpiry: _, ...range }: ScanRange): AsyncGenerator<Entries> {
+    const snapshot = this.#isOwner ? await this.#pinnedSnapshot() : undefined
+    // A snapshot expires keys by the time of its revision.
+    const expiredBy = this.#isOwner ? this.#clock.now() : 0
     const { name: keyspace, keyCodec } = this.keyspace ?? {}
     for (let cursor: string | null | undefined; left > 0 && cursor !== null; ) {
-      const query = { ...range, keyspace, keyCodec, cursor, limit: Math.min(left, pageEntriesMax) }
+      const query = { ...range, keyspace, keyCodec, cursor, snapshot, limit: Math.min(left, pageEntriesMax) }
       const page: JsonPage = await this.#client.api.read({ method: 'GET', path: '/v1/kv', query })
       const plain = page.entries.filter(({ type }) => type === 'string' || range.keysOnly)
       const entries = plain
@@ -67,7 +73,7 @@ export class ClientTarget implements Target {
           revision,
           expiresAt,
         }))
-        .filter(({ key }) => !isOwnKey(key))
+        .filter(({ key, expiresAt }) => !isOwnKey(key) && (expiresAt === 0 || expiresAt > expiredBy))
       this.keysLeftOut += page.entries.length - plain.length
       left -= entries.length
       cursor = page.cursor
@@ -98,6 +104,14 @@ export class ClientTarget implements Target {
 
   close(): Promise<void> {
     return this.#client.close()
+  }
+
+  /** Resolves to the token of a snapshot that the owner retains until the client closes. */
+  async #pinnedSnapshot(): Promise<string> {
+    const pin = this.#client.api.subscribe({ method: 'GET', path: '/v1/pin' }, String)
+    // An owner of 0.6.0 cannot pin. The snapshot then lasts as long as its history, and a later read fails.
+    await Promise.race([pin.ready, pin.next()]).catch(() => {})
+    return (await this.#client.snapshot()).token
   }
 
   /** Resolves to the number of entries that replaced a value. */

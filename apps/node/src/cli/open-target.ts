@@ -68,7 +68,7 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   if (nodeUrl !== undefined) return openServer(context, purpose, nodeUrl)
   const path = config.get('persistence.mmap.data_dir')
   return openDirectory(context, purpose)
-    .catch(async (error) => openClient(context, purpose, await connectToOwner(context, error), path))
+    .catch(async (error) => openClient(context, purpose, await connectToOwner(context, error), path, true))
     .catch((error) => openServer(context, purpose, ownUrlAfter(context, error, protocol)))
 }
 
@@ -97,12 +97,18 @@ function keyspaceOf({ args }: Context, purpose: Purpose, name: string, stored: s
   return { name, keyCodec }
 }
 
-async function openClient(context: Context, purpose: Purpose, client: Client, label: string): Promise<Target> {
+async function openClient(
+  context: Context,
+  purpose: Purpose,
+  client: Client,
+  label: string,
+  isOwner = false,
+): Promise<Target> {
   const { ClientTarget, keyCodecOn } = await import('./client-target.ts')
   const name = keyspaceNameOf(context.args)
   try {
     const keyspace = name === undefined ? undefined : keyspaceOf(context, purpose, name, await keyCodecOn(client, name))
-    return new ClientTarget(client, label, context.clock, keyspace)
+    return new ClientTarget(client, label, context.clock, keyspace, isOwner)
   } catch (error) {
     await client.close()
     throw error
@@ -194,10 +200,18 @@ export async function openFolder(
 ): Promise<Store> {
   const options = await folderOptions(context.config, location)
   // Imported lazily: a command that talks to a server starts in half the time without the storage engines.
-  const { open } = await import('orbitkv')
+  const { open, openConfig } = await import('orbitkv')
   const mode = { createIfMissing: purpose === 'create', readOnly: purpose === 'read' }
+  // A backup adds no history, and the program that writes the store may retain more than this configuration does.
+  const { historyMs, historyVersionsMax } = openConfig.settings
+  const history = context.args.command.name === 'backup' && {
+    historyMs: historyMs.max!,
+    historyVersionsMax: historyVersionsMax.max!,
+  }
+  // The limits on pins are meant for a server's clients, and must not end a long export.
+  const pins = { pinMsMax: 0, pinBytesMax: 0 }
   try {
-    return await open(storePath(context.config, location), { ...options, ...mode })
+    return await open(storePath(context.config, location), { ...options, ...mode, ...history, ...pins })
   } catch (error) {
     throw purpose === 'create' && hasCode(error, 'disk.not_found') ? error : folderError(context, location, error)
   }

@@ -1,12 +1,22 @@
 /**
- * A data directory opened in this process. The process has exclusive access, so it uses the store's low-level `owner`
- * interface, which exposes expiry times. No other writer can run between two pages of a scan.
+ * A data directory opened in this process. It uses the store's low-level `owner` interface, which exposes expiry times.
+ * A read-only store follows its writer, so a scan reads from a snapshot.
  */
 
 import { assert } from '@orbitkv/base'
 import { shortText } from '@orbitkv/base/text'
 import { prefixEnd } from '@orbitkv/bytes'
-import { type Change, ColdRecord, copyKey, copyValue, deleteChange, putChange, type Range } from '@orbitkv/engine'
+import {
+  type Change,
+  ColdRecord,
+  copyKey,
+  copyValue,
+  deleteChange,
+  latest,
+  putChange,
+  type Range,
+  unlessCorrupt,
+} from '@orbitkv/engine'
 import type { Store } from '@orbitkv/store'
 import { countUserKeys } from '@orbitkv/store'
 import { cliErrors } from '../errors.ts'
@@ -70,6 +80,16 @@ export class FolderTarget implements Target {
   }
 
   async *pages(range: ScanRange): AsyncGenerator<readonly Entry[]> {
+    // A damaged store may not know the time of its last revision, which a snapshot needs.
+    const snapshot = unlessCorrupt(() => this.store.snapshot())
+    try {
+      yield* this.#pagesAt(snapshot?.revision ?? latest, range)
+    } finally {
+      snapshot?.close()
+    }
+  }
+
+  async *#pagesAt(at: number, range: ScanRange): AsyncGenerator<readonly Entry[]> {
     const { limit = Number.POSITIVE_INFINITY, keysOnly = false } = range
     let page: Entry[] = []
     let pageBytes = 0
@@ -77,7 +97,10 @@ export class FolderTarget implements Target {
     const keyspace = this.#keyspaceToRead
     if (limit === 0 || keyspace === undefined) return
     this.store.owner.beginTurn()
-    for (const record of this.store.owner.range(keyspace, engineRange(range))) {
+    const now = this.store.owner.now()
+    for (const record of this.store.owner.range(keyspace, { ...engineRange(range), at })) {
+      // A read at a revision expires keys by the time of that revision.
+      if (record.expiresAt !== 0 && record.expiresAt <= now) continue
       const key = copyKey(record)
       if (isOwnKey(key)) continue
       if (record.tag !== plainTag && !keysOnly) {
