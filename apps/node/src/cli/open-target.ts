@@ -1,6 +1,6 @@
 /** Opens the target of a client command: the server at --url, or else the configured data directory. */
 
-import { hasCode, OrbitError, urlWithoutSecrets } from '@orbitkv/base'
+import { hasCode, type OrbitError, urlWithoutSecrets } from '@orbitkv/base'
 import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { ShardedTarget } from '@orbitkv/transfer'
@@ -9,7 +9,7 @@ import type { OpenOptions, Store } from 'orbitkv'
 import type { Client } from 'orbitkv/client'
 import { etcdDirectory } from '../config/etcd-keys.ts'
 import { storeOptions } from '../config/store-options.ts'
-import { isClusterNode } from '../directory/cluster.ts'
+import { isClusterNode, nodeDirectoryError } from '../directory/cluster.ts'
 import type { DataDirectory, StoreLocation } from '../directory/stores.ts'
 import { cliErrors } from '../errors.ts'
 import type { Arguments } from './args/parse.ts'
@@ -116,6 +116,8 @@ async function openClient(
 }
 
 async function openDirectory(context: Context, purpose: Purpose): Promise<Target> {
+  const { checkOutdatedStore } = await import('./outdated-store.ts')
+  checkOutdatedStore(context)
   const target = await openStores(context, purpose)
   const name = keyspaceNameOf(context.args)
   if (name === undefined) return target
@@ -241,8 +243,7 @@ export function folderError(
   const path = storePath(config, location)
   if (hasCode(error, 'disk.not_found')) return cliErrors.no_store({ path }, error)
   if (hasCode(error, 'engine.not_a_store') && isClusterNode(path)) {
-    const text = '{path} is the data directory of a cluster node; leave it as it is, and reach its data with --url'
-    return new OrbitError('engine.not_a_store', { retry: 'no', text }, (error as OrbitError).details, error)
+    return nodeDirectoryError((error as OrbitError).details, error)
   }
   return hasCode(error, 'disk.locked') ? folderInUse(config.get('persistence.mmap.data_dir'), args, error) : error
 }

@@ -3,6 +3,7 @@
  * provided the cluster's initial data. Spec: docs/formats/cluster-v1.md
  */
 
+import { OrbitError } from '@orbitkv/base'
 import { clusterPath, nodeErrors } from '@orbitkv/cluster/directory'
 import { realDisk } from '@orbitkv/runtime'
 
@@ -18,4 +19,9 @@ export function isClusterNode(dataDirectory: string): boolean {
  */
 export function assertNotClusterNode(dataDirectory: string): void {
   if (isClusterNode(dataDirectory)) throw nodeErrors.needs_coordinator({ path: dataDirectory })
+}
+
+export function nodeDirectoryError(details: OrbitError['details'], cause?: unknown): OrbitError {
+  const text = '{path} is the data directory of a cluster node; leave it as it is, and reach its data with --url'
+  return new OrbitError('engine.not_a_store', { retry: 'no', text }, details, cause)
 }

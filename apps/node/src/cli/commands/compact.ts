@@ -7,10 +7,12 @@ import { readDirectory, total } from '../../directory/stores.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { eachStore } from '../open-target.ts'
+import { checkOutdatedStore } from '../outdated-store.ts'
 import { askOwner } from '../owner.ts'
 
 export async function compact(context: Context): Promise<number> {
   const { output, json } = context
+  checkOutdatedStore(context)
   const directory = await readDirectory(context.config)
   const { path } = directory
   const sizes = await eachStore(context, directory, 'change', async (store, { shard }) => {

@@ -12,6 +12,7 @@ import { counted, thousands } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { folderError, folderOptions, serverUnlessLocal } from '../open-target.ts'
+import { checkOutdatedStore } from '../outdated-store.ts'
 import { ownNodeUrl, ownUrlAfter } from '../own-server.ts'
 import { askOwner } from '../owner.ts'
 import { runServerJob } from '../server-job.ts'
@@ -49,6 +50,7 @@ export async function verify(context: Context): Promise<number> {
 }
 
 async function verifyDirectory(context: Context): Promise<VerifyResult> {
+  checkOutdatedStore(context)
   const { verifyStore } = await import('orbitkv')
   const { path, stores, sharded } = await readDirectory(context.config, { isDamaged: true })
   const reports: VerifyReport[] = []

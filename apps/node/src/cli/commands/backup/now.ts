@@ -12,6 +12,7 @@ import { thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { stoppedError } from '../../interrupts.ts'
 import { eachStore } from '../../open-target.ts'
+import { checkOutdatedStore } from '../../outdated-store.ts'
 import { runServerJob } from '../../server-job.ts'
 import { byteProgress } from '../../terminal/progress.ts'
 import { backupDocument } from './output.ts'
@@ -19,6 +20,7 @@ import { backupDocument } from './output.ts'
 export async function backUpDirectory(context: Context, repository: Repository): Promise<BackupResult> {
   const { args, config, clock, interrupts } = context
   const rate = config.effective('backup.bytes_per_second')
+  checkOutdatedStore(context)
   const directory = await readDirectory(config)
   const { path, sharded } = directory
   let set = sharded?.nodeId

@@ -11,6 +11,7 @@ import { readDirectory } from '../../../directory/stores.ts'
 import type { Context } from '../../context.ts'
 import { credentialsOf } from '../../credentials.ts'
 import { openFolder, serverOf } from '../../open-target.ts'
+import { checkOutdatedStore } from '../../outdated-store.ts'
 import { ownNodeUrl } from '../../own-server.ts'
 import { withLocalServer } from './redis-local-server.ts'
 
@@ -37,6 +38,7 @@ export async function withRedisTarget<Result>(
       await connection.close()
     }
   }
+  checkOutdatedStore(context)
   const { path, stores: locations, sharded } = await readDirectory(config)
   const stores: Store[] = []
   // A random password keeps other local users out, regardless of the configured access rules.

@@ -10,6 +10,7 @@ import { table } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { openFolder } from '../../open-target.ts'
+import { checkOutdatedStore } from '../../outdated-store.ts'
 import { replayErrors } from './errors.ts'
 
 const barWidth = 30
@@ -33,6 +34,7 @@ export async function depth(context: Context): Promise<number> {
 }
 
 async function readBooks(context: Context, path: string, levels: number): Promise<Map<string, Depth>> {
+  checkOutdatedStore(context)
   const disk = realDisk()
   const options = { ...storeOptions(context.config), readOnly: true, createIfMissing: false }
   const openers: (() => Promise<Store>)[] = hasShards(disk, path)

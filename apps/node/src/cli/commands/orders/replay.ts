@@ -9,6 +9,7 @@ import { counted, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { openFolder } from '../../open-target.ts'
+import { checkOutdatedStore } from '../../outdated-store.ts'
 import { Progress } from '../../terminal/progress.ts'
 import type { Feed } from './feed.ts'
 import { itchFeed } from './itch.ts'
@@ -72,6 +73,7 @@ interface Totals {
 
 async function apply(context: Context, feed: Feed, replayer: Replayer, onProgress: () => void): Promise<Totals> {
   const rules = { tick: formatUnits(1, feed.priceScale), lot: formatUnits(1, feed.quantityScale), priceMin: '0' }
+  checkOutdatedStore(context)
   const store = await openFolder(context, 'create')
   try {
     const orders = await openOrders(store, { instruments: { '*': rules } })
