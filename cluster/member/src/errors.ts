@@ -18,7 +18,7 @@ export const clusterErrors = defineErrors('cluster', {
   },
   cannot_seed: {
     retry: 'no',
-    text: '{path} holds a standalone store, which only the first node of a new cluster may do; use an empty directory to join',
+    text: '{path} is beside a standalone store, which only the first node of a new cluster may have; join with an empty data directory, or keep the data by starting first under a new cluster.name',
   },
   coordinator_stale: {
     retry: 'no',
