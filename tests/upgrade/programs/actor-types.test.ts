@@ -19,6 +19,11 @@ const servicesOf = (actors: Actors): Services => ({ actors })
 type Context = ActorContext<{ n: number }> & RunContext
 const methods: Methods<{ n: number }, unknown, object, RunContext> = { nap: (ctx: Context) => ctx.sleep(1) }
 defineActor({ name: 'sleeper', state: () => ({ n: 0 }), methods, onActivate: (ctx: Context) => ctx.start('nap') })
+defineActor({
+  name: 'alarm',
+  state: () => ({}),
+  methods: { stop: (ctx, names: string[]) => names.forEach(ctx.cancelReminder, ctx) },
+})
 
 test('a value of the type Actors fits a type that is inferred from actorsOf, which has runs', async (t) => {
   const hosted = await testActors({ actors: [Counter] })

@@ -164,6 +164,7 @@ export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
    * `interrupt` is false.
    */
   cancelReminder(name: string, options?: { readonly interrupt?: boolean }): void
+  cancelReminder(name: string): void
   /** The actor's reminders, sorted by name, including this call's changes. */
   reminders(): ReminderInfo[]
   /**
