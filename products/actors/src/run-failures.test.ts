@@ -116,3 +116,15 @@ test("an error in a step's result keeps its code and status, even if it refers t
   })
   assert.deepEqual(await outcome(), { status: 429, code: 'ECONNRESET', hasOthers: false })
 })
+
+test("an error's status that cannot be stored does not fail its step", async (t) => {
+  const { start, outcome } = await runWorld(t)
+  class Status {
+    readonly retryAfter = 1n
+  }
+  await start(async (ctx) => {
+    const error = await ctx.step('send', () => Object.assign(new Error('refused'), { status: new Status() }))
+    return error.message
+  })
+  assert.equal(await outcome(), 'refused')
+})

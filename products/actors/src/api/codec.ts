@@ -18,19 +18,22 @@ const marker = '~'
 const errorProperties = ['code', 'status', 'statusCode']
 const superjson = new SuperJSON()
 superjson.allowErrorProps(...errorProperties)
-// superjson would write bytes as lists of numbers, and cannot read a Buffer back.
-superjson.registerCustom<Buffer, string>(
-  { isApplicable: Buffer.isBuffer, serialize: toBase64, deserialize: (text) => Buffer.from(text, 'base64') },
-  'Buffer',
-)
-superjson.registerCustom<Uint8Array, string>(
-  {
-    isApplicable: (value) => value instanceof Uint8Array,
-    serialize: toBase64,
-    deserialize: (text) => new Uint8Array(Buffer.from(text, 'base64')),
-  },
-  'Uint8Array',
-)
+const withBareErrors = new SuperJSON()
+for (const instance of [superjson, withBareErrors]) {
+  // superjson would write bytes as lists of numbers, and cannot read a Buffer back.
+  instance.registerCustom<Buffer, string>(
+    { isApplicable: Buffer.isBuffer, serialize: toBase64, deserialize: (text) => Buffer.from(text, 'base64') },
+    'Buffer',
+  )
+  instance.registerCustom<Uint8Array, string>(
+    {
+      isApplicable: (value) => value instanceof Uint8Array,
+      serialize: toBase64,
+      deserialize: (text) => new Uint8Array(Buffer.from(text, 'base64')),
+    },
+    'Uint8Array',
+  )
+}
 
 /** Encodes a value for storage. Throws `actors.not_json` or `actors.too_large`, with `what` describing the value. */
 export function encodeStored(value: unknown, what: string, codec: ActorCodec | undefined): string {
@@ -105,10 +108,12 @@ function partsOf(value: unknown): unknown[] | undefined {
   return prototype === Uint8Array.prototype || prototype === Buffer.prototype ? [] : undefined
 }
 
-function stringify(value: unknown, what: string): string {
+function stringify(value: unknown, what: string, instance: SuperJSON = superjson): string {
   try {
-    return superjson.stringify(value)
+    return instance.stringify(value)
   } catch (error) {
+    // The code or status of an error may be anything, and must not fail a step whose work is done.
+    if (instance === superjson) return stringify(value, what, withBareErrors)
     // superjson refuses properties named constructor, prototype or __proto__.
     throw actorErrors.not_json({ what, path: 'it', found: `refused by superjson (${messageOf(error)})` })
   }
