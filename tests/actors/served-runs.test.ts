@@ -42,6 +42,7 @@ export const Order = defineActor({
   name: 'order',
   state: () => ({}),
   methods: {
+    wait: (ctx) => ctx.waitFor('approval'),
     async stall(ctx) {
       const approval = async () => await ctx.waitFor('approval')
       await Promise.race([approval(), ctx.sleep(1)])
@@ -64,6 +65,15 @@ test('a run that would stall becomes a dead letter, which is counted after a res
         const metrics = await fetch(`${url}/v1/metrics?prefix=orbit_actor_stored_dead_letters`)
         return Object(await metrics.json()).samples.at(0)?.value === 1
       })
+      if (!isRestarted) continue
+      const reply = fetch(`${url}/v1/actors/order/8/wait`, {
+        method: 'POST',
+        headers: { 'idempotency-key': 'k' },
+        body: '{}',
+      })
+      await eventually(async () => (await actorsOf(client).inspect('order', '8')).details?.runs?.length === 1)
+      const [response] = await Promise.all([reply, server.stop()])
+      assert.match(await response.text(), /routing.outcome_unknown/, 'a stop answers those who wait for a run')
     } finally {
       await client.close()
       await server.stop()

@@ -26,6 +26,8 @@ export interface CallOptions {
   readonly idempotent?: boolean | undefined
   /** For an idempotent call, the request to send instead once an earlier attempt may have run. */
   readonly repeatedRequest?: unknown
+  /** If it returns false, an idempotent call fails with `routing.outcome_unknown` instead of being sent again. */
+  readonly mayRepeat?: (() => boolean) | undefined
   /** The call fails with `routing.wrong_shard` unless the shard owns all of these. */
   readonly slots?: readonly number[] | undefined
   /** Whether the reply says where the call's time went. Only such a call reads the clock at each step. */
@@ -103,7 +105,7 @@ export class Router {
       }
       let timer = this.#clock.after(timeoutMs, expire, awaited)
       // A shard of this thread runs the call at once, and its own calls are already part of this one's time.
-      CallOrigin.within(undefined, () => this.#send(call, idempotent, options.repeatedRequest, progress)).then(
+      CallOrigin.within(undefined, () => this.#send(call, idempotent, options, progress)).then(
         (reply) => {
           timer.cancel()
           if (reply === undefined) return expire()
@@ -145,7 +147,8 @@ export class Router {
     }
   }
 
-  async #send(call: Call, idempotent: boolean, repeated: unknown, progress: Progress): Promise<Reply | undefined> {
+  async #send(call: Call, idempotent: boolean, options: CallOptions, progress: Progress): Promise<Reply | undefined> {
+    const { repeatedRequest: repeated, mayRepeat } = options
     for (let attempt = 0; !progress.isExpired; attempt++) {
       // A read that a replica refused goes straight to the leader; without a leader, replicas are tried again.
       const replica = call.consistency !== 'strong' && attempt % 2 === 0 ? 'any' : 'leader'
@@ -159,7 +162,7 @@ export class Router {
         } catch (error) {
           if (wasNotRun(error)) progress.attemptsInDoubt--
           else if (progress.attemptsInDoubt > 1 && isRefusal(error)) throw refusedInDoubt(error)
-          else if (!idempotent || !hasCode(error, 'routing.outcome_unknown')) throw error
+          else if (!idempotent || !hasCode(error, 'routing.outcome_unknown') || mayRepeat?.() === false) throw error
         }
       }
       if (replica === 'leader') await this.#clock.sleep(backoffMs(attempt, backoffMsMin, backoffMsMax))

@@ -124,6 +124,7 @@ export class ActorGateway implements ActorsWithRuns {
   readonly #tracestate: (() => string | undefined) | undefined
   readonly #subscriptions = new Set<ActorSubscription>()
   #isClosed = false
+  #repeatsCalls = true
 
   /**
    * For embedded actors, `onlyShard` is the single shard's host. Calls without an explicit timeout go straight to it,
@@ -338,9 +339,15 @@ export class ActorGateway implements ActorsWithRuns {
     return purgeType(this.#openRouter(), type)
   }
 
+  /** From now on, a call whose outcome is unknown fails. Otherwise the caller of a run would wait for a shard that is stopping. */
+  stopRepeating(): void {
+    this.#repeatsCalls = false
+  }
+
   /** Refuses further operations and ends subscriptions. */
   shutDown(): void {
     this.#isClosed = true
+    this.stopRepeating()
     for (const subscription of this.#subscriptions) subscription.close()
   }
 
@@ -426,7 +433,7 @@ export class ActorGateway implements ActorsWithRuns {
       return this.#onlyShard.call(call).then(({ value }) => value as string)
     }
     const timeoutMs = timeout === undefined ? this.#timeoutMsOf(request.type) : checkInteger(timeout, 'timeout', 1, day)
-    return sendCall(this.#router, request, { timeoutMs, acknowledgement: ack })
+    return sendCall(this.#router, request, { timeoutMs, acknowledgement: ack, mayRepeat: () => this.#repeatsCalls })
   }
 
   /** Connection ids are visible to other clients, so a client supplies a secret instead, and the id is its hash. */

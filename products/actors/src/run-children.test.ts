@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runsOf, TerminalError } from './api/index.ts'
 import { hang, job, runWorld } from './run-suite.ts'
-import { type Script, scripted, World } from './world-suite.ts'
+import { outcomeOf, type Script, scripted, World } from './world-suite.ts'
 
 test('a failed child that only takes steps leaves its parent unchanged until a retry', async (t) => {
   const { world, type, script, start, runs, outcome, state } = await runWorld(t)
@@ -144,3 +144,26 @@ test('a wide run that awaits an outside promise beside its losers fails instead 
   })
   assert.match(String(await outcome()), /await that promise in a step/)
 })
+
+for (const waiter of ['caller', 'method', 'message', 'step'] as const) {
+  test(`a ${waiter} that waits for a run does not delay a stop, and gets its result after the restart`, async (t) => {
+    const { world, type, script, state, restart } = await runWorld(t, { attempts: waiter === 'step' ? 2 : 1 })
+    const child = script((ctx) => ctx.sleep(1000).then(() => ++ctx.state.n))
+    const ask: Script = async (ctx) => (ctx.state.value = await ctx.call(type, 'b').run(child))
+    const method = script(ask)
+    const message = script((ctx) => ctx.send(type, 'a').run(method))
+    const index = { caller: child, method, message, step: script((ctx) => ctx.step('ask', () => ask(ctx))) }[waiter]
+    const call = () => outcomeOf(world.actors.get(type, 'a', { idempotencyKey: 'k', timeout: 50_000 }).run(index))
+    const first = call()
+    await world.pass(300)
+    const closed = world.actors.close()
+    for (let seconds = 0; seconds < 60; seconds++) await world.clock.advanceAwaiting(1000)
+    await closed
+    assert.equal(await first, waiter === 'message' ? undefined : 'routing.outcome_unknown')
+    await restart()
+    const second = call()
+    await world.pass(1000)
+    assert.equal(await second, waiter === 'message' ? undefined : 1)
+    assert.deepEqual([await state(), world.errors], [waiter === 'caller' ? { n: 1 } : { n: 0, value: 1 }, []])
+  })
+}

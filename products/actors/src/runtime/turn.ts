@@ -424,7 +424,15 @@ export class ShardTurn implements TurnHost {
     }
     if (this.#storingProgress !== undefined) await this.#storingProgress
     await (owner.settled ? undefined : shard.commit())
-    return await sendCall(shard.router, request, { timeoutMs: this.timeoutMs + deadlineSlackMs })
+    const mayRepeat = (): boolean => !this.#activation.owner.isDraining
+    try {
+      return await sendCall(shard.router, request, { timeoutMs: this.timeoutMs + deadlineSlackMs, mayRepeat })
+    } catch (error) {
+      // The callee may be a run that continues only after this stop, so the job is left to the next leader.
+      const isLeft = request.idempotency !== undefined && !mayRepeat() && hasCode(error, 'routing.outcome_unknown')
+      if (isLeft && !this.#isEnded) this.#attempt.abort(error)
+      throw error
+    }
   }
 
   /** A retry of this run tries each failed child again, so each has a place of its own among the last calls. */

@@ -68,6 +68,7 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
     },
     drain: (deadlineMs) =>
       new Promise((done) => {
+        gateway.stopRepeating()
         clock.after(deadlineMs, done)
         void Promise.all(services().map((one) => one.drain())).then(() => done())
       }),
