@@ -1,9 +1,12 @@
 /** Mounted actors give the answers of one process that never stops, through deploys, kills and edits. */
 
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { mountActors as handlerOf } from '@orbitkv/http/actors'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { open } from 'orbitkv'
 import { actorHandler, mountActors } from 'orbitkv/actors/http'
 import { actorsOf } from 'orbitkv/client'
@@ -11,7 +14,7 @@ import { temporaryFolder } from '../support/files.ts'
 import { orbit, orbitOk, preferThisProcess, Run } from '../support/orbit.ts'
 import { nodeFlags, TestProcess } from '../support/process.ts'
 import { eventually } from '../support/wait.ts'
-import { clientOf } from './application.ts'
+import { clientOf, listen } from './application.ts'
 import { jobOf } from './instance.ts'
 
 preferThisProcess()
@@ -85,6 +88,44 @@ test('a signal without a listener still ends the process, and the next start res
   await actors.start()
   await eventually(() => effects().length > 1)
   assert.deepEqual(effects(), ['charge in old', 'ship in new'])
+})
+
+test('an instance without a successor stops waiting for one, and does not deny that a call has run', async (t) => {
+  const { startOld, effects, finish } = site(t)
+  const { old, url } = await startOld('closes')
+  const request = { method: 'POST', headers: { 'idempotency-key': 'k' }, body: '{"args": ["charge", "ship"]}' }
+  const reply = fetch(`${url}/v1/actors/job/a/work?timeout=60000`, request)
+  await eventually(effects)
+  const page = actorsOf(clientOf(t, url, { timeout: 500 }))
+  let calls = 0
+  const load = setInterval(() => page.call('job', String(calls++), 'add').catch(() => {}), 100)
+  t.after(() => clearInterval(load))
+  const ended = old.kill('SIGTERM')
+  await old.says(/stopping/)
+  finish('charge')
+  assert.equal(Object(await (await reply).json()).error.code, 'routing.outcome_unknown')
+  assert.equal((await ended).code, 0)
+})
+
+test('a long call does not keep a page on the WebSocket of a mount that has stopped', async (t) => {
+  const { Job, actors, effects, finish } = site(t)
+  const clock = new SimulatedClock()
+  const stop = new AbortController()
+  const handler = handlerOf(
+    actors as never,
+    { types: [Job] },
+    { clock, onError: assert.ifError, stopping: stop.signal },
+  )
+  const { server, url } = await listen(t, handler.node)
+  const upgraded = once(server.on('upgrade', handler.upgrade), 'upgrade')
+  const work = actorsOf(clientOf(t, url)).call('job', 'a', 'work', ['charge'])
+  const [, socket] = await upgraded
+  await eventually(effects)
+  stop.abort()
+  await clock.advanceAwaiting(5000)
+  const { destroyed } = socket
+  finish('charge')
+  assert.deepEqual([destroyed, await work, effects()], [true, 'done', ['charge in new']])
 })
 
 test('mounting a directory again replaces the code, and keeps state and connections', async (t) => {

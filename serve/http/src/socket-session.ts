@@ -144,6 +144,11 @@ export class SocketSession {
     this.#socket.close(drainedCode)
   }
 
+  /** Closes the connection at once. Its client repeats the calls that have no reply. */
+  terminate(): void {
+    this.#socket.terminate()
+  }
+
   get #isOpen(): boolean {
     return this.#socket.readyState === this.#socket.OPEN
   }

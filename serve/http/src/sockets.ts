@@ -90,6 +90,10 @@ export class Sockets {
     for (const session of this.#sessions) session.drain()
   }
 
+  terminate(): void {
+    for (const session of this.#sessions) session.terminate()
+  }
+
   #scheduleSweep(): void {
     const { clock, requestMsMax } = this.#options
     this.#sweeper ??= clock.after(requestMsMax / sweepsPerTimeout, () => {

@@ -61,6 +61,8 @@ export class Mount {
   /** The latest search for an owner. */
   #search: Promise<void> | undefined
   #leaving: Promise<void> | undefined
+  /** When a process that is stopping gives up waiting for a successor. */
+  #givesUpAtMs = Number.POSITIVE_INFINITY
   #isClosed = false
   #stopListening: (() => void) | undefined
 
@@ -124,7 +126,9 @@ export class Mount {
       if (!hadFailed) onError(error)
     }
     const hasLeft = this.#leaving !== undefined && this.#owned === undefined
-    if (hasLeft) this.#relay.expire(leavingHeldMsMax, () => this.#noOwner('this one is stopping'))
+    if (!hasLeft || this.#connection?.isOpen) this.#givesUpAtMs = clock.monotonic() + leavingHeldMsMax
+    const waitMs = clock.monotonic() < this.#givesUpAtMs ? leavingHeldMsMax : 0
+    if (hasLeft) this.#relay.expire(waitMs, () => this.#noOwner('this one is stopping'))
     else this.#relay.expire(heldMsMax, () => this.#noOwner('the one that has it open does not share its actors'))
     const options = this.stopping.signal.aborted ? undefined : awaited
     clock.after(hasFailed ? retryMs : pollMs, () => void this.#poll(hasFailed), options)
@@ -160,6 +164,8 @@ export class Mount {
   }
 
   #leave(): Promise<void> {
+    // The relay still repeats calls for the next owner.
+    this.gateway.stopRepeating()
     this.#leaving ??= inEmptyContext(() => this.#handOver())
     return this.#leaving
   }

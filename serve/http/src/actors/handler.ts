@@ -9,7 +9,7 @@ import type { Duplex } from 'node:stream'
 import { getRequestListener } from '@hono/node-server'
 import { AccessRegistry, Catalogue } from '@orbitkv/access'
 import { type ActorGateway, type ActorType, actorErrors, typeNameOf } from '@orbitkv/actors'
-import { MiB, minute } from '@orbitkv/base'
+import { MiB, minute, second } from '@orbitkv/base'
 import { clusterVersionMax } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import * as v from 'valibot'
@@ -70,6 +70,8 @@ interface HandlerHost {
 const bodyBytesMax = 8 * MiB
 /** How often a WebSocket or subscription with a login goes through the application's middleware again. */
 const loginMs = minute
+/** How long calls may keep the WebSocket of a stopped mount open. Its client gets no events until it closes. */
+const drainMsMax = 5 * second
 const subscriptionPath = /^(GET .*\/events|PUT .*\/connection|POST \/v1\/streams)(\?|$)/
 const routePath = /\/v1\/(?:(?:actors|webhooks)\/.*|(?:cluster|streams)(?:\?.*)?)$/
 
@@ -99,6 +101,7 @@ export function mountActors(
   stopping?.addEventListener('abort', () => {
     dispatcher.closeStreams()
     sockets.drain()
+    clock.after(drainMsMax, () => sockets.terminate())
   })
   if (stopping?.aborted) dispatcher.closeStreams()
 
