@@ -38,25 +38,6 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
   readonly connection: string | undefined
   state: unknown
   readonly #turn: RunnerTurn
-  #bound: Record<PropertyKey, unknown> | undefined
-
-  // A method may destructure its context. Each function is bound when it is read, so a call pays only for those that it uses.
-  // A proxy behind the prototype does that, because test spies do not accept a getter.
-  static {
-    const methods: Record<PropertyKey, () => unknown> = {}
-    for (const [name, method] of Object.entries(Object.getOwnPropertyDescriptors(Context.prototype))) {
-      if (typeof method.value !== 'function' || name === 'constructor') continue
-      Object.defineProperty(methods, name, method)
-      Reflect.deleteProperty(Context.prototype, name)
-    }
-    const get = (_: object, name: PropertyKey, context: object): unknown => {
-      if (!(#bound in context) || !Object.hasOwn(methods, name)) return Reflect.get(methods, name, context)
-      context.#bound ??= {}
-      context.#bound[name] ??= methods[name].bind(context)
-      return context.#bound[name]
-    }
-    Object.setPrototypeOf(Context.prototype, new Proxy(methods, { get }))
-  }
 
   constructor(turn: RunnerTurn) {
     this.id = turn.instance.actor.id
