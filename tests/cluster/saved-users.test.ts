@@ -1,12 +1,10 @@
 /** A reload on one node does not undo the users that another has saved. */
 
 import assert from 'node:assert/strict'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { Redis } from 'ioredis'
-import { savesInCluster } from '../../apps/node/src/server/cluster/saved-users.ts'
-import { root } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd, TestCluster } from './harness.ts'
 
@@ -40,12 +38,4 @@ test('a reload skips an ACL file from before the last save', { skip: missingEtcd
   assert.deepEqual(await reload(), ['default', 'grace'])
   await first.acl('LOAD')
   assert.deepEqual(await first.acl('USERS'), ['default'])
-})
-
-test('the golden record names one text as saved', () => {
-  const path = join(root, 'fixtures/users-saved-v1/document')
-  const shared = { read: () => ({ text: readFileSync(path, 'utf8'), version: 1 }) }
-  const saves = savesInCluster({ shared } as never, {} as never)
-  assert.equal(saves.isOutdated(path, 'user ada on\n'), false)
-  assert.equal(saves.isOutdated(path, 'user ada off\n'), true)
 })

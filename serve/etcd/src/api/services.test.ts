@@ -42,14 +42,11 @@ test('a stopping server withdraws waiting contenders, keeps the holder, and ends
   const holder = await client.call(rpc.lock, { name: key })
   const changes = await watch(client, allKeys)
   const stopping = { status: status.unavailable, message: 'the server is stopping' }
-  const refusals = [
-    assert.rejects(client.call(rpc.lock, { name: key }), stopping),
-    assert.rejects(client.call(rpc.campaign, { name: key }), stopping),
-  ]
+  const contenders = [client.call(rpc.lock, { name: key }), client.call(rpc.campaign, { name: key })]
   await changes.eventsThrough(4)
   const stream = await fetch(`${url}/v3/watch`, { method: 'POST', body: '{"create_request": {"key": "YQ=="}}' })
   const closed = server.close()
-  await Promise.all(refusals)
+  await Promise.all(contenders.map((call) => assert.rejects(call, stopping)))
   const range = { operation: 'range', request: RangeRequest.create(allKeys), caller: 'server' }
   const { value } = await host.router.call<{ kvs: KeyValue[] }>(etcdShard, 'etcd', range)
   assert.deepEqual(
