@@ -122,7 +122,7 @@ test('a writer rebuilds an index that an earlier program has dropped, before its
 
 test("a client's duplicate has its key without quotes in the details", async (t) => {
   const owner = await open(temporaryFolder(t).path, { share: true, durability: 'none' })
-  const script = await connect(owner.path)
+  const script = asDatabase(await connect(owner.path))
   t.after(() => script.close().then(() => owner.close()))
   const scores = script.keyspace('scores', { ...numbers, indexes: { all: { ...indexed.indexes.all, unique: true } } })
   await scores.put('a', 1)
@@ -131,7 +131,7 @@ test("a client's duplicate has its key without quotes in the details", async (t)
 
 test('an owner brings back an index that it declares and a script has dropped', async (t) => {
   const owner = await open(temporaryFolder(t).path, { share: true })
-  const script = await connect(owner.path)
+  const script = asDatabase(await connect(owner.path))
   t.after(() => script.close().then(() => owner.close()))
   const scores = owner.keyspace('scores', { ...numbers, indexes: { all: { ...indexed.indexes.all, unique: true } } })
   const index = scores.index('all')
