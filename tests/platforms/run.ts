@@ -79,6 +79,8 @@ async function bundleContractSuite(): Promise<void> {
         name: 'installed',
         setup(plugin) {
           plugin.onResolve({ filter: /^@orbitkv\// }, ({ path }) => {
+            // Of the simulation, the package has only the clock.
+            if (path === '@orbitkv/runtime/simulated') return undefined
             const [, name, ...subpath] = path.split('/')
             const folder = `./node_modules/orbitkv/dist/node_modules/@orbitkv/${name}`
             const { exports } = JSON.parse(readFileSync(join(project, folder, 'package.json'), 'utf8'))
