@@ -81,12 +81,22 @@ test("the store stays on the image's volume if the file's directory is on none",
   const volume = mkdtempSync('/dev/shm/orbit-')
   t.after(() => rmSync(volume, { recursive: true }))
   const own = join(volume, 'orbit')
-  const { folder, notes, configure } = container(t, { ORBIT_DATA_DIR: own, ORBIT_IMAGE_DATA_DIR: own })
+  const { folder, options, run, notes, configure } = container(t, { ORBIT_DATA_DIR: own, ORBIT_IMAGE_DATA_DIR: own })
   const [root, asked, kept] = ['/', folder, volume].map((path) => statSync(path).dev)
   if (asked !== root || kept === root)
     return t.skip('temporary files must be on the root file system, and /dev/shm on another')
   configure('persistence.mmap.data_dir = "writable"')
   assert.match((await notes()).join(), /no volume is mounted/)
+
+  // Once a server has used that directory, a new store would displace its data.
+  writeFileSync(`${own}.path`, join(folder, 'writable'))
+  for (const file of ['persistence.mmap.data_dir = "writable"', '']) {
+    configure(file)
+    assert.match((await orbit(['put', 'a', '1'], options)).stderr, /mount its volume/)
+  }
+  assert.equal(existsSync(own), false)
+  rmSync(`${own}.path`)
+  await run('put a 1')
 })
 
 test('the remedy that turns eviction on says that keys are deleted', async (t) => {

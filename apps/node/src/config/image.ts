@@ -7,9 +7,9 @@
 
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
-import { dirname, resolve } from 'node:path'
+import { dirname, isAbsolute, resolve } from 'node:path'
 import { applyBackendDirectory } from './backend-keys.ts'
-import type { Configuration, EffectiveValue, Env } from './load.ts'
+import type { ConfigFault, Configuration, EffectiveValue, Env } from './load.ts'
 
 const dataKey = 'persistence.mmap.data_dir'
 /** The variables of deploy/Dockerfile, apart from the data directory. */
@@ -51,6 +51,17 @@ function followRecord(used: EffectiveValue, env: Env): EffectiveValue {
   if (!isFromImage(used.origin.label, env) || !existsSync(pointerPath(env))) return used
   const value = readFileSync(pointerPath(env), 'utf8')
   return holdsData(value) && !holdsData(String(used.value)) ? { ...used, value } : used
+}
+
+/** A new store in the image's directory would stay in use even after the recorded directory's volume is back. */
+export function missingVolumeFault(values: ReadonlyMap<string, EffectiveValue>, env: Env): ConfigFault | undefined {
+  const used = values.get(dataKey)!
+  const label = pointerPath(env)
+  if (!isFromImage(used.origin.label, env) || !existsSync(label) || holdsData(String(used.value))) return undefined
+  const value = readFileSync(label, 'utf8')
+  if (!isAbsolute(value) || !lacksVolume(value, String(used.value))) return undefined
+  const fault = `the store was last in this directory; mount its volume, or delete ${label} to start empty`
+  return { key: dataKey, value, origin: { kind: 'file', label }, fault }
 }
 
 /** Changes `values`. `ofFile` holds them as they were before any variable or flag was read. */

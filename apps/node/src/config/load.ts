@@ -12,7 +12,7 @@ import { cliErrors } from '../errors.ts'
 import { escapeText } from '../text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
 import { readDocument } from './document.ts'
-import { isInImage, settleImageDefaults, withoutPortLinks } from './image.ts'
+import { isInImage, missingVolumeFault, settleImageDefaults, withoutPortLinks } from './image.ts'
 import type { ConfigKey } from './key.ts'
 import { type ComputedPath, type ConfigPath, configKeys, otherVariables, relationFaults, type ValueOf } from './keys.ts'
 import { unusedKeys } from './unused-keys.ts'
@@ -130,6 +130,8 @@ export function loadConfig({ env: given, folder, args }: ConfigInput): Configura
   for (const { flag, raw } of args.overrides())
     reading.set(flag.configKey, raw, { kind: 'flag', label: `--${flag.name}` })
   if (isInImage(env)) settleImageDefaults(reading.values, ofFile, { env, folder })
+  const missing = missingVolumeFault(reading.values, env)
+  if (missing !== undefined) reading.fault(missing)
   return reading.finish(file?.path, env)
 }
 
