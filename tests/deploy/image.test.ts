@@ -178,3 +178,20 @@ test('a command follows the golden record of version 1', async (t) => {
   writeFileSync(`${own}.path`, golden.replace('/var/lib/orbitkv/data', join(folder, 'volume')))
   assert.equal(await run('get a'), '1')
 })
+
+test("commands reach the container's server if it has several shards", async (t) => {
+  const port = String(await freePort())
+  const { options, run } = container(t, {
+    ORBIT_REDIS_HOST: '',
+    ORBIT_REDIS_PORT: port,
+    ORBIT_MONITORING_METRICS_ENDPOINT: '',
+  })
+  const server = new Run('serve --shards=2 --backend=lsm_tree --http-port=0 --metrics-port=0'.split(' '), options)
+  try {
+    await server.says(/serves/)
+    await run('put a 1')
+    assert.equal(await run('get a'), '1')
+  } finally {
+    await server.kill('SIGTERM')
+  }
+})

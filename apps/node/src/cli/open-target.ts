@@ -8,6 +8,7 @@ import { FolderTarget, ServerTarget, type Target, type TargetKeyspace } from '@o
 import type { OpenOptions, Store } from 'orbitkv'
 import type { Client } from 'orbitkv/client'
 import { etcdDirectory } from '../config/etcd-keys.ts'
+import { isInImage } from '../config/image.ts'
 import { storeOptions } from '../config/store-options.ts'
 import { isClusterNode, nodeDirectoryError } from '../directory/cluster.ts'
 import type { DataDirectory, StoreLocation } from '../directory/stores.ts'
@@ -150,6 +151,12 @@ async function openStores(context: Context, purpose: Purpose): Promise<FolderTar
       throw cliErrors.open_transactions({ path })
     }
     return new FolderTarget(store, valueBytesMax)
+  }
+  if (isInImage(context.env)) {
+    // Shards open on first use, when a refusal comes too late to turn to the container's server.
+    const { withStoredBackend } = await import('../server/data-directory.ts')
+    const needsLock = purpose !== 'read' || withStoredBackend(config, realDisk()).get('persistence.backend') !== 'mmap'
+    if (needsLock && isLocked(path)) await (await open(sharded.slots.shards[0])).close()
   }
   return new ShardedTarget({ path, slots: sharded.slots, valueBytesMax, open })
 }
