@@ -1,12 +1,14 @@
 /** The variables of the image beside an operator's file, and commands that share them with a server. */
 
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { root, temporaryFolder } from '../support/files.ts'
 import { orbit, orbitOk, preferThisProcess, Run } from '../support/orbit.ts'
 import { freePort } from '../support/ports.ts'
+import { eventually } from '../support/wait.ts'
 import { type Env, image, notLinux } from './containers.ts'
 
 preferThisProcess()
@@ -194,4 +196,13 @@ test("commands reach the container's server if it has several shards", async (t)
   } finally {
     await server.kill('SIGTERM')
   }
+})
+
+test('the kernel kills a command before the server when memory runs out', { skip: notLinux }, async (t) => {
+  const { folder, options } = container(t)
+  // The command waits for a writer of this pipe.
+  execFileSync('mkfifo', [join(folder, 'rows.ndjson')])
+  const command = new Run(['import', 'rows.ndjson'], options)
+  t.after(() => command.kill('SIGKILL'))
+  await eventually(async () => readFileSync(`/proc/${command.child.pid}/oom_score_adj`, 'utf8') === '1000\n')
 })

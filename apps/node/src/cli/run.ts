@@ -5,7 +5,7 @@
 
 import { withoutSecrets } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
-import { isFromImage } from '../config/image.ts'
+import { isFromImage, yieldMemoryToServer } from '../config/image.ts'
 import { envOfKey } from '../config/keys.ts'
 import { type Env, faultsLine, loadConfig } from '../config/load.ts'
 import { cliErrors } from '../errors.ts'
@@ -81,6 +81,7 @@ async function runCommand(command: Command, args: Arguments, host: Host, report:
   // The image's address needs a password only where it is listened on.
   const faults = config.faults.filter(({ origin }) => command.name === 'serve' || !isFromImage(origin.label, host.env))
   if (faults.length > 0 && command.needsNoConfig !== true) throw cliErrors.config_faults({ faults: faultsLine(faults) })
+  if (command.name !== 'serve') await yieldMemoryToServer()
   const run = await runners[command.name]()
   const { interrupts } = host
   const work = run({ ...host, args, config, json, progress: json ? silentNotes : host.notes }).catch(

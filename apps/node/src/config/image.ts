@@ -27,6 +27,11 @@ export function isFromImage(variable: string, env: Env): boolean {
   return isInImage(env) && own !== undefined && env[variable] === own
 }
 
+/** A command that reads the store builds a second index within the server's memory limit, and must be the one to die. */
+export async function yieldMemoryToServer(): Promise<void> {
+  if (isInImage(process.env)) await writeFile('/proc/self/oom_score_adj', '1000').catch(() => {})
+}
+
 /** Kubernetes sets `ORBIT_HTTP_PORT=tcp://…` for a service named orbit-http, which also hides the image's value. */
 export function withoutPortLinks(env: Env): Env {
   let kept = env
