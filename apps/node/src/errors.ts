@@ -37,7 +37,7 @@ export const cliErrors = defineErrors('cli', {
   users_file: { retry: 'no', text: 'cannot use the ACL file {path} ({reason}); restore or correct it' },
   unwritable_setting: {
     retry: 'no',
-    text: '{setting} names {path}, which cannot be written ({reason}); correct the setting, or give this user write permission',
+    text: '{setting} names {path}, which cannot be written ({reason}); correct the setting, or give this user write permission (under systemd, also ReadWritePaths=)',
   },
   users_file_lost: {
     retry: 'no',

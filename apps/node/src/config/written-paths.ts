@@ -1,6 +1,6 @@
 /** The settings that name a place where OrbitKV writes, so that a failure there can say which setting to correct. */
 
-import { accessSync, constants, existsSync } from 'node:fs'
+import { accessSync, constants, existsSync, readFileSync } from 'node:fs'
 import { dirname, resolve, sep } from 'node:path'
 import { type ErrorDetails, OrbitError } from '@orbitkv/base'
 import { realDisk, resolvePath } from '@orbitkv/runtime'
@@ -18,11 +18,12 @@ interface Place {
   readonly path: string
 }
 
+const placeOf = (path: string): string => resolvePath(realDisk({ native: false }), path) + sep
+
 /** Adds the setting to the message of an error about its directory. The code stays, because scripts compare it. */
 export function withSetting(error: unknown, config: Configuration): unknown {
   const { code, message, details } = Object(error) as { code: string; message: string; details?: ErrorDetails }
   if (!unwritableCodes.includes(code) || typeof details?.path !== 'string') return error
-  const placeOf = (path: string): string => resolvePath(realDisk({ native: false }), path) + sep
   const failed = placeOf(details.path)
   const places = placesOf(config).sort((a, b) => b.path.length - a.path.length)
   // Creating a directory may fail at one of its parents.
@@ -30,7 +31,10 @@ export function withSetting(error: unknown, config: Configuration): unknown {
     places.find(({ path }) => failed.startsWith(placeOf(path))) ??
     places.find(({ path }) => !existsSync(path) && placeOf(path).startsWith(failed))
   if (place === undefined) return error
-  const text = '{message}, or correct {setting}'
+  const text =
+    details.reason === 'EROFS'
+      ? '{path} is on a read-only mount (EROFS); make it writable (under systemd, with ReadWritePaths=), or correct {setting}'
+      : '{message}, or correct {setting}'
   return new OrbitError(code, { retry: 'no', text }, { ...details, message, setting: place.setting }, error)
 }
 
@@ -51,6 +55,22 @@ export function unwritableSetting(setting: string, value: string): Error[] {
       return [cliErrors.unwritable_setting({ setting, path, reason: whyUnreadable(error) }, error)]
     }
   })
+}
+
+/** `mounts` is the text of /proc/self/mountinfo, in which a mount's source directory precedes its mount point. */
+export function privateTmpWarnings(config: Configuration, mounts: string = readMounts()): string[] {
+  const points = [...mounts.matchAll(/\/systemd-private-\S+ (\/\S+)/g)].map(([, point]) => point + sep)
+  return placesOf(config)
+    .filter(({ path }) => points.some((point) => placeOf(path).startsWith(point)))
+    .map(({ setting, path }) => `${setting} names ${path}, which systemd deletes at each stop (PrivateTmp=); move it`)
+}
+
+function readMounts(): string {
+  try {
+    return readFileSync('/proc/self/mountinfo', 'utf8')
+  } catch {
+    return ''
+  }
 }
 
 function placesOf(config: Configuration): Place[] {

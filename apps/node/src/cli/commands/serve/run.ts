@@ -4,7 +4,7 @@ import { formatDuration } from '@orbitkv/base'
 import { DiskMonitor, keepAllocatorTrimmed, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
 import { recordDataDirectory } from '../../../config/image.ts'
 import { unusedKeyWarnings } from '../../../config/unused-keys.ts'
-import { unwritableSettings } from '../../../config/written-paths.ts'
+import { privateTmpWarnings, unwritableSettings } from '../../../config/written-paths.ts'
 import type { NodeOptions } from '../../../server/component.ts'
 import { openDataDirectory, withStoredBackend } from '../../../server/data-directory.ts'
 import { fitHeapsToBudget } from '../../../server/heap-budget.ts'
@@ -67,6 +67,7 @@ async function run(
   const disk = diskMonitor.watch(realDisk(), config.get('persistence.mmap.data_dir'))
   const server = await startServer(options, await openDataDirectory(options, disk), diskMonitor)
   for (const error of unwritableSettings(config)) logger.log('error', 'a directory is unusable', error)
+  for (const warning of privateTmpWarnings(config)) logger.log('warn', warning)
   await recordDataDirectory(config, options.env)
   await announce(context, server)
   logger.tell('info', 'ready', {
