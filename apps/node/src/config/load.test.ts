@@ -108,6 +108,7 @@ test('unknown keys and sections get a suggestion, even in the wrong section', ()
 
 test('unknown variables are errors, except for Kubernetes service variables', () => {
   assert.match(faults(undefined, { ORBIT_PERSISTANCE_BACKEND: 'mmap' })[0], /did you mean ORBIT_PERSISTENCE_BACKEND\?/)
+  assert.match(faults(undefined, { ORBIT_REDIS_REQUIREPASS_FILE: '/a' })[0], /REQUIREPASS, set to the file's contents/)
   assert.match(faults(undefined, { ORBIT_FOO: '1' })[0], /ORBIT_FOO: unknown variable; `orbit config show`/)
   assert.deepEqual(
     faults(undefined, {

@@ -295,11 +295,13 @@ function readEnvironment(reading: Reading, env: Readonly<Record<string, string |
     if (!name.startsWith(variablePrefix) || seen.has(name) || value === undefined || name in otherVariables) continue
     if (serviceLink.test(name) || value.startsWith('tcp://') || value.startsWith('udp://')) continue
     const near = nearest(name.slice(variablePrefix.length), known)
+    // Renaming the variable alone would make the path the secret.
+    const hint = name === `${variablePrefix}${near}_FILE` ? ", set to the file's contents" : ''
     reading.fault({
       key: name,
       value,
       origin: { kind: 'environment', label: 'environment' },
-      fault: unknown('variable', near === undefined ? undefined : variablePrefix + near),
+      fault: unknown('variable', near === undefined ? undefined : variablePrefix + near + hint),
     })
   }
 }
