@@ -33,7 +33,7 @@ export function withSetting(error: unknown, config: Configuration): unknown {
   if (place === undefined) return error
   const text =
     details.reason === 'EROFS'
-      ? '{path} is on a read-only mount (EROFS); make it writable (under systemd, with ReadWritePaths=), or correct {setting}'
+      ? '{path} cannot be read or written (EROFS); make its mount writable (under systemd, with ReadWritePaths=), or correct {setting}'
       : '{message}, or correct {setting}'
   return new OrbitError(code, { retry: 'no', text }, { ...details, message, setting: place.setting }, error)
 }
