@@ -76,6 +76,7 @@ export interface KeyTracking {
   forget(session: Session): void
   began(call: Call): void
   ended(command: Command, call: Call): void
+  writing(command: Command, call: Call): void
   replaced(): void
 }
 

@@ -41,6 +41,10 @@ export class TrackedKeys {
     return this.#bytes
   }
 
+  has(key: string): boolean {
+    return this.#rows.get(key) !== undefined
+  }
+
   /** Records that a client read a key at `revision`. The caller must ensure that later writes get a later revision. */
   add(key: string, client: number, revision: number): void {
     const row = this.#rows.get(key)

@@ -211,6 +211,22 @@ describe('a client that has read a key', () => {
   })
 })
 
+for (const mode of [[], ['BCAST']]) {
+  test(`a client's own write is invalidated before its next reply: TRACKING ON ${mode}`, async () => {
+    await track(...mode)
+    for (const [commands, expected] of [
+      [[['SET', 'k', 1]], `+OK\r\n${invalidation('k')}`],
+      [[['SETNX', 'k', 2]], ':0\r\n'],
+      [[['MULTI'], ['DEL', 'k'], ['EXEC']], `+OK\r\n+QUEUED\r\n*1\r\n:1\r\n${invalidation('k')}`],
+      [[['EVAL', 'return redis.call("HSET", "k", "f", 1)', 0]], `:1\r\n${invalidation('k')}`],
+      [[['FLUSHDB']], `+OK\r\n${fullInvalidation}`],
+    ] as const) {
+      await reader.call('EXISTS', 'k')
+      assert.equal(await reader.say(commands.map(encode).join('') + encode(['PING'])), `${expected}+PONG\r\n`)
+    }
+  })
+}
+
 describe('BCAST', () => {
   test('reports every key with a matching prefix, whether read or not', async () => {
     await track('BCAST', 'PREFIX', 'a', 'PREFIX', 'b', 'NOLOOP')

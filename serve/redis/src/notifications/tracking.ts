@@ -3,7 +3,8 @@
  *
  * In the default mode, a client that reads a key is added to a table (tracked-keys.ts) and notified once, when the key next
  * changes. BCAST clients are notified of every matching change and are not in the table. Changes come from store watches, so
- * all causes are covered: commands, expiry, eviction and writes by the embedding process.
+ * all causes are covered: commands, expiry, eviction and writes by the embedding process. A watch reports a change only after
+ * its reply has left, so the keys that a tracking client writes are invalidated earlier, together with that reply.
  *
  * Invariant: a client that has read a value is notified of any later change. When databases are flushed or swapped, or a
  * watch is lost, clients are told that any key may have changed. When the table is full, its oldest keys are invalidated.
@@ -48,6 +49,8 @@ interface Change {
  * changes.
  */
 const ownRevisionsMax = 100_000
+/** Beyond this many changes, BCAST clients may be notified twice. */
+const announcedMax = 10_000
 /** The channel on which a RESP2 client receives redirected invalidations. */
 const channel = '__redis__:invalidate'
 
@@ -59,6 +62,8 @@ export class Tracking {
   readonly #broadcasts = new Map<string, Set<Session>>()
   /** Maps each revision written solely by a NOLOOP client to that client's ID. */
   readonly #ownRevisions = new Map<number, number>()
+  /** The changes, as `REVISION:NAME`, that BCAST clients have been sent and no watch has reported yet. */
+  readonly #announced = new Set<string>()
   #revisionBefore = 0
   readonly #watches: DatabaseWatches
   readonly #uses = new Uses()
@@ -110,6 +115,7 @@ export class Tracking {
     this.#watches.close()
     this.#read.clear()
     this.#ownRevisions.clear()
+    this.#announced.clear()
   }
 
   // ---- commands of tracking clients
@@ -164,18 +170,53 @@ export class Tracking {
 
   // ---- invalidations
 
+  /** Called before a tracking client's write. If it changes anything, all keys that it may write are invalidated. */
+  writing(command: Command, { arguments: args, session }: Call): void {
+    if (session.tracking?.isNoLoop === true) return
+    const { owner, server } = this.#options
+    const { keys, keyCount } = usesOf(command, args, 0, this.#uses)
+    const names = keys
+      .slice(0, keyCount)
+      .filter(({ isWritten }) => isWritten)
+      .map(({ bytes, start, end }) => nameOf(session.database, bytes, start, end))
+      .filter((name) => this.#read.has(name) || this.#isBroadcast(name))
+    if (names.length === 0) return
+    owner.endBatch()
+    const revision = owner.revision + 1
+    server.later(() => {
+      if (owner.revision < revision) return
+      owner.endBatch()
+      this.#announce(names.map((name) => ({ name, revision })))
+    })
+  }
+
+  #isBroadcast(name: string): boolean {
+    for (const prefix of this.#broadcasts.keys()) if (keyOf(name).startsWith(prefix)) return true
+    return false
+  }
+
+  #announce(changes: readonly Change[]): void {
+    for (const change of changes) this.#invalidateReaders(change)
+    if (this.#announced.size > announcedMax) this.#announced.clear()
+    const unsent = changes.filter((change) => this.#isBroadcast(change.name) && !this.#announced.has(idOf(change)))
+    for (const change of unsent) this.#announced.add(idOf(change))
+    for (const [prefix, sessions] of this.#broadcasts) this.#invalidatePrefix(prefix, sessions, unsent)
+  }
+
   /** Called after a flush or swap. Sends every client one full invalidation instead of one per key. */
   replaced(): void {
     if (this.#clients.size === 0) return
     const { clock, inTurn, owner, server } = this.#options
-    const proceed = (): void => {
+    const proceed = (revision: number): void => {
       if (this.#clients.size === 0) return
       this.#watches.restart()
-      this.#invalidateAll()
+      if (owner.revision > revision) this.#invalidateAll()
     }
     server.later(() => {
       this.#watches.close()
-      owner.settle(() => clock.after(0, () => inTurn(proceed)))
+      this.#invalidateAll()
+      const { revision } = owner
+      owner.settle(() => clock.after(0, () => inTurn(() => proceed(revision))))
     })
   }
 
@@ -195,7 +236,8 @@ export class Tracking {
       changes.push({ name: nameOf(database, key, 0, key.length), revision: isByCommand ? revision : undefined })
     }
     for (const change of changes) this.#invalidateReaders(change)
-    for (const [prefix, sessions] of this.#broadcasts) this.#invalidatePrefix(prefix, sessions, changes)
+    const unsent = changes.filter((change) => !this.#announced.delete(idOf(change)))
+    for (const [prefix, sessions] of this.#broadcasts) this.#invalidatePrefix(prefix, sessions, unsent)
   }
 
   #invalidatePrefix(prefix: string, sessions: Iterable<Session>, changes: readonly Change[]): void {
@@ -255,6 +297,10 @@ export class Tracking {
       else replyKeys(reply, keys)
     })
   }
+}
+
+function idOf({ name, revision }: Change): string {
+  return `${revision}:${name}`
 }
 
 function keyOf(name: string): string {

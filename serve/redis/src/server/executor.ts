@@ -363,6 +363,7 @@ export class Executor implements CommandRunner {
     const isTracking = session.tracking !== undefined
     if (isTracking) server.tracking.began(call)
     try {
+      if (isTracking && command.isWrite) server.tracking.writing(command, call)
       ;(command.run as (call: Call) => void)(call)
       if (isTracking) server.tracking.ended(command, call)
       if (notifications.isOn) notifications.ended(command, call)
