@@ -49,6 +49,8 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     viewer: '~* +@read',
     cache: '~cache:* +@all',
     narrow: '~orders:A +@all',
+    most: '~orders:[^B]* +@all',
+    lister: '~orders:[*] +@all',
     leaver: '~* +@all',
   }
   const users = Object.entries(rights).map(([name, allowed]) => `user ${name} on >${name}-password ${allowed}\n`)
@@ -110,6 +112,9 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     for (const user of ['viewer', 'cache']) assert.equal(await refusal(user, 'orders', order), '403 http.forbidden')
     assert.equal(await refusal('narrow', 'orders/cancel', {}), '403 http.forbidden')
     assert.equal(await refusal('narrow', 'instruments'), '403 http.forbidden')
+    assert.equal(await refusal('most', 'orders/cancel', {}), '403 http.forbidden')
+    assert.equal(await refusal('most', 'instruments'), '403 http.forbidden')
+    assert.equal((await http('lister', 'instruments')).status, 200)
     assert.equal(await refusal('ann', 'orders/cancel', []), '400 http.bad_request')
     const repeated = await fetch(`${listeners.http.url}/v1/${btc}/orders/1/fill`, {
       method: 'POST',

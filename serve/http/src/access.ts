@@ -240,6 +240,17 @@ export class Caller {
     this.#deny('key', `${textOf(prefix)}*`, 'some keys of this range; use a prefix that its key patterns cover')
   }
 
+  /** As `authorize`, for the key `PREFIX*`, which stands for every key with the prefix. */
+  authorizeWildcard(name: string, prefix: string, use: 'read' | 'write'): void {
+    this.authorize(name, Buffer.from(`${prefix}*`), use)
+    const command = this.#commandNumber(name)
+    const covers = use === 'read' ? 'allowsPrefix' : 'allowsWritingPrefix'
+    // A pattern may name the asterisk. One such as `[^B]*` matches it only by chance, and then matches NUL too.
+    const other = useOf(command, Buffer.from(`${prefix}\0`), use === 'read')
+    if (this.#rights.some((rights) => !rights[covers](command, Buffer.from(prefix)) && !rights.denies(other)))
+      this.#deny('key', `${prefix}*`, `${name} on all of ${prefix}*`)
+  }
+
   /** Counts one operation against the rate limits. Throws `http.rate_limited`. */
   admit(): void {
     const { rates } = this.#access

@@ -248,8 +248,9 @@ export class Session {
 
   /** The ACL treats an instrument as the key `orders:NAME`, and a call on all instruments as `orders:*`. */
   #authorize(use: 'read' | 'write', instrument: string | undefined): void {
-    const key = Buffer.from(`orders:${instrument ?? '*'}`)
-    this.#caller.authorize(use === 'read' ? 'get' : 'set', key, use)
+    const command = use === 'read' ? 'get' : 'set'
+    if (instrument === undefined) this.#caller.authorizeWildcard(command, 'orders:', use)
+    else this.#caller.authorize(command, Buffer.from(`orders:${instrument}`), use)
   }
 
   #requireOperator(what: string): void {
