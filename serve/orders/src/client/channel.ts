@@ -150,9 +150,25 @@ export class Channel {
   }
 }
 
-/** Resolves to the failure unless the node answers. A node that does not answer in time loses its connection. */
-async function probe(connection: GrpcClient): Promise<GrpcError | undefined> {
-  const timer = clock.after(silenceMs, () => connection.close(), awaited)
+/** Each connection's probe in progress, which its waiting calls share. */
+const probes = new WeakMap<GrpcClient, Promise<GrpcError | undefined>>()
+/** The connections on which a call has had a response since their probe last checked. */
+const answering = new WeakSet<GrpcClient>()
+
+function probe(connection: GrpcClient): Promise<GrpcError | undefined> {
+  const result = probes.get(connection) ?? sendProbe(connection).finally(() => probes.delete(connection))
+  probes.set(connection, result)
+  return result
+}
+
+/** Resolves to the failure unless the node answers. A node that answers no call in time loses its connection. */
+async function sendProbe(connection: GrpcClient): Promise<GrpcError | undefined> {
+  const check = (): void => {
+    if (answering.delete(connection)) timer = clock.after(silenceMs, check, awaited)
+    else connection.close()
+  }
+  answering.delete(connection)
+  let timer = clock.after(silenceMs, check, awaited)
   const failure = await connection.call(healthCheck, {}).then(
     () => undefined,
     (error: GrpcError) => (error.status === status.unimplemented ? undefined : error),
@@ -180,6 +196,7 @@ async function* responsesOf<Request, Response>(
       timer = undefined
     })
     if (done) return
+    answering.add(connection)
     yield value
   }
 }

@@ -1,0 +1,40 @@
+/** When the remote client gives up a connection whose calls are waiting. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { createServer, type ServerHttp2Stream } from 'node:http2'
+import type { AddressInfo } from 'node:net'
+import { test } from 'node:test'
+import { healthCheck } from '@orbitkv/grpc'
+import { Channel } from './channel.ts'
+
+function answer(stream: ServerHttp2Stream): void {
+  stream.respond({ ':status': 200, 'grpc-status': '0' })
+  stream.end(Buffer.alloc(5))
+}
+
+test('waiting calls share one probe, and keep their connection until it answers nothing', async (t) => {
+  const waiting: ServerHttp2Stream[] = []
+  const server = createServer().listen(0, '127.0.0.1').once('stream', answer)
+  await once(server, 'listening')
+  const channel = new Channel(`http://127.0.0.1:${(server.address() as AddressInfo).port}`, {})
+  t.after(() => {
+    channel.close()
+    server.close()
+  })
+  await channel.open()
+  server.on('stream', (stream: ServerHttp2Stream) => waiting.push(stream.on('error', () => {})))
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const calls = [1, 2, 3].map(() => channel.call(healthCheck, {}, { effect: 'once' }))
+  while (waiting.length < calls.length) await once(server, 'stream')
+  for (const index of [0, 1]) {
+    t.mock.timers.tick(5000)
+    answer(waiting[index]!)
+    await calls[index]
+  }
+  while (waiting.length === calls.length) await once(server, 'stream')
+  assert.equal(waiting.length, calls.length + 1)
+  t.mock.timers.tick(5000)
+  t.mock.timers.tick(5000)
+  await assert.rejects(calls[2]!, { code: 'routing.outcome_unknown' })
+})
