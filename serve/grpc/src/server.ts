@@ -275,8 +275,18 @@ export class GrpcServer {
 
   #checkStalls(): void {
     for (const call of this.#calls) call.checkStall()
+    for (const socket of this.#sockets) if (isReset(socket)) socket.destroy()
     this.#stallTimer = this.#options.clock.after(this.#options.stallMs ?? 60_000, () => this.#checkStalls())
   }
+}
+
+/**
+ * node:http2 never notices a TLS connection that is reset in the middle of a read, and its streams stay open. This asks
+ * the system, because `remoteAddress` is cached.
+ */
+function isReset(socket: Socket): boolean {
+  const handle = (socket as unknown as { _handle?: { getpeername?(address: object): number } })._handle
+  return (handle?.getpeername?.({}) ?? 0) < 0
 }
 
 function tlsServerOptions({ clients }: TlsOptions): tls.TlsOptions {
