@@ -40,8 +40,13 @@ async function distantPort(scope: Scope, port: number, delayMs: number): Promise
   return (server.address() as AddressInfo).port
 }
 
-export async function startRegions(scope: Scope, size: number, delayMs: number) {
-  const primary = await new TestCluster(scope, { size, env: { ORBIT_CLUSTER_SHARDS: '3' } }).start()
+export async function startRegions(
+  scope: Scope,
+  size: number,
+  delayMs: number,
+  primaryEnv: Record<string, string> = {},
+) {
+  const primary = await new TestCluster(scope, { size, env: { ORBIT_CLUSTER_SHARDS: '3', ...primaryEnv } }).start()
   const ports = await Promise.all(primary.nodes.map(({ ports: { peer } }) => distantPort(scope, peer, delayMs)))
   const env = { ORBIT_REGION_PRIMARY: ports.map((port) => `127.0.0.1:${port}`).join(',') }
   const standby = new TestCluster(scope, { size, env })

@@ -2,10 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { globSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { schemas } from '@orbitkv/node'
 import { RawClient } from '../redis/resp.ts'
+import { temporaryFolder } from '../support/files.ts'
 import { parseDocument, preferThisProcess } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd } from './harness.ts'
@@ -14,7 +16,9 @@ import { failOver, startRegions } from './region-drill.ts'
 preferThisProcess()
 
 test('a standby region', { skip: missingEtcd }, async (t) => {
-  const regions = await startRegions(t, 1, 50)
+  const usersFile = join(temporaryFolder(t).path, 'users.acl')
+  writeFileSync(usersFile, 'user ada on >password\n')
+  const regions = await startRegions(t, 1, 50, { ORBIT_REDIS_ACL_FILE: usersFile })
   const { primary, standby, command } = regions
   const [node] = standby.nodes
 
@@ -33,6 +37,21 @@ test('a standby region', { skip: missingEtcd }, async (t) => {
     assert.match(metrics, /^orbit_cluster_leaderless_shards 0$/m)
     assert.equal(metrics.match(/^orbit_region_lag_seconds\{shard="\d"\} [\d.]+$/gm)?.length, 3)
     parseDocument((await command('status', '--json')).stdout, schemas.regionStatus.fields)
+  })
+
+  await t.test('warns that it lacks the configured users of its primary', async () => {
+    await eventually(() => node.output.includes('run ACL SETUSER default on the primary'))
+  })
+
+  await t.test('refuses a change of users that its primary would undo', async (t) => {
+    const [east, west] = await Promise.all([primary.nodes[0], node].map(({ ports }) => RawClient.connect(ports.redis)))
+    t.after(() => east.close())
+    t.after(() => west.close())
+    assert.deepEqual(await west.call('ACL', 'SETUSER', 'grace'), { status: 'OK' })
+    await east.call('ACL', 'SETUSER', 'default')
+    await eventually(async () => JSON.stringify(await west.call('ACL', 'USERS')).includes('ada'))
+    assert.match(JSON.stringify(await west.call('ACL', 'DELUSER', 'ada')), /read-only standby/)
+    assert.deepEqual(await west.call('ACL', 'SETUSER', 'ada', 'on'), { status: 'OK' })
   })
 
   await t.test('will take read leases, as its primary does', async () => {
@@ -77,4 +96,16 @@ test('a standby region', { skip: missingEtcd }, async (t) => {
       assert.match(partial.stderr, /shard 0: its replica cannot be read.*\nshard 1: \d+ writes? never reached/)
     },
   )
+
+  await t.test('recovers a lost coordinator from a node that has started since', async () => {
+    const [etcd] = standby.etcd.members
+    await Promise.all([node.kill(), etcd.wipe()])
+    await etcd.start()
+    const starting = node.start()
+    await eventually(() => node.output.includes('coordinator.state_lost'))
+    const { code, stderr } = await standby.command('recover', '--peers', `127.0.0.1:${node.ports.peer}`)
+    assert.equal(code, 0, stderr)
+    await starting
+    assert.match(await (await fetch(`${node.url}/v1/kv/greeting`)).text(), /hello/)
+  })
 })

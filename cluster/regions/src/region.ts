@@ -64,11 +64,26 @@ export class Region {
     return this.#standby.reports()
   }
 
+  /** Users that come from the nodes' configuration are not copied, so a standby compares their digests. */
+  setConfiguredUsers(digest: string): void {
+    this.#source.configuredUsers = digest
+  }
+
+  /** Throws `region.read_only` if the primary answers, and its copy of a shared document would replace this text. */
+  async assertKeeps(document: string, text: string): Promise<void> {
+    if (this.record.role !== 'standby') return
+    const primary = await this.#link.describe().catch(() => undefined)
+    if (primary?.role !== 'primary' || primary.origin !== this.record.origin) return
+    if (primary.shared.some(([name, record]) => name === document && record.text !== text))
+      throw regionErrors.read_only()
+  }
+
   /** Joins the cluster, which is first created with the primary's shards if it is a new standby. */
   async join(signal?: AbortSignal): Promise<void> {
     const mayCreate = this.#options.primary.length > 0 && this.#node.workers.index === 0
-    if (mayCreate) await this.#retry(() => this.#createStandby(), signal)
+    const isSettled = !mayCreate || (await this.#retry(() => this.#tryCreateStandby(), signal))
     await this.#node.join(signal)
+    if (!isSettled) await this.#retry(() => this.#createStandby(), signal)
     if (this.#node.workers.index === 0) await this.#retry(() => this.#farewells.retract(), signal)
     const { role, peer } = this.record
     if (role === 'deposed') throw regionErrors.deposed({ successor: peer })
@@ -94,7 +109,7 @@ export class Region {
     })
     void this.#repeat(describeMs, async () => {
       if (!this.#isFirstNode) return
-      if (this.record.role === 'standby') await this.#standby.followPrimary()
+      if (this.record.role === 'standby') await this.#standby.followPrimary(this.#source.configuredUsers)
       else if (this.record.role === 'primary') await this.#depose()
     })
   }
@@ -119,6 +134,17 @@ export class Region {
     } catch (error) {
       // The node prepares a new shard at its next tick.
       if (!hasCode(error, 'replication.not_ready')) throw error
+    }
+  }
+
+  /** Returns false if the coordinator has lost records. The node then waits in its join, where a recovery can reach it. */
+  async #tryCreateStandby(): Promise<boolean> {
+    try {
+      await this.#createStandby()
+      return true
+    } catch (error) {
+      if (error !== this.#node.client.metadata.refusal) throw error
+      return false
     }
   }
 
@@ -163,7 +189,7 @@ export class Region {
     if (role === 'deposed') this.#options.onFatal(regionErrors.deposed({ successor: peer }))
   }
 
-  async #retry(step: () => Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+  async #retry<Result>(step: () => Promise<Result>, signal: AbortSignal | undefined): Promise<Result> {
     const { clock, joinTimeoutMs } = this.#options
     for (const startedMs = clock.monotonic(); ; await clock.sleep(describeMs)) {
       try {

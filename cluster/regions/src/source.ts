@@ -45,6 +45,7 @@ interface Transfer {
 }
 
 export class Source {
+  configuredUsers: string | undefined
   readonly #node: ClusterNode
   readonly #onError: (error: unknown) => void
   readonly #transfers = new Map<string, Transfer>()
@@ -131,6 +132,7 @@ export class Source {
       slots: slots.toJSON(),
       serviceShards: [...client.plan.keys()].filter((shard) => shard >= serviceShardMin),
       shared: [...client.metadata.all('shared')].filter(([name]) => name === 'users'),
+      configuredUsers: this.configuredUsers,
       readLeases: client.config.readLeases,
     }
   }

@@ -29,6 +29,8 @@ type StandbyMethod = 'region.report' | 'region.pending' | 'region.publish' | 're
 
 /** While nothing waits to be published, rounds only follow splits and moves, and run this seldom. */
 const idleRoundMs = 1 * second
+const usersDiffer =
+  "the primary's configured users differ from this standby's; to copy them, run ACL SETUSER default on the primary"
 
 export class Standby implements Locator {
   readonly #node: ClusterNode
@@ -43,6 +45,7 @@ export class Standby implements Locator {
   readonly #opening = new Mutex()
   #idleUntilMs = 0
   #rotation = 0
+  #hasWarnedOfUsers = false
 
   constructor(
     node: ClusterNode,
@@ -144,7 +147,7 @@ export class Standby implements Locator {
   }
 
   /** Copies the primary's list of shards and its users. */
-  async followPrimary(): Promise<void> {
+  async followPrimary(configuredUsers: string | undefined): Promise<void> {
     const { client } = this.#node
     const primary = await this.#link.call('region.describe')
     const region = readRegion(client)
@@ -160,6 +163,9 @@ export class Standby implements Locator {
       const own = this.#node.shared.read(name)
       if (own?.text !== text) await this.#node.shared.swap(name, text, own?.version ?? 0)
     }
+    if (this.#hasWarnedOfUsers || this.#node.shared.read('users') !== undefined) return
+    this.#hasWarnedOfUsers = (primary.configuredUsers ?? configuredUsers) !== configuredUsers
+    if (this.#hasWarnedOfUsers) this.#options.report('warn', usersDiffer, {})
   }
 
   async stop(): Promise<void> {

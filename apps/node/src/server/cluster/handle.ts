@@ -1,9 +1,10 @@
 /** Lets other components reach the worker's cluster node without loading the cluster's code. */
 
 import type { ClusterNode } from '@orbitkv/cluster'
+import type { Region } from '@orbitkv/regions'
 import type { WorkerContext } from '../component.ts'
 
-export function clusterHandle(): { node?: ClusterNode } {
+export function clusterHandle(): { node?: ClusterNode; region?: Region } {
   return {}
 }
 

@@ -30,6 +30,6 @@ export function savesInCluster({ shared }: ClusterNode, { logger }: WorkerContex
   }
 }
 
-function digestOf(text: string): string {
+export function digestOf(text: string): string {
   return createHash('sha256').update(text, 'latin1').digest('hex')
 }

@@ -4,7 +4,8 @@ import type { AccessRegistry, SharedUsers } from '@orbitkv/access'
 import { hasCode, KiB, OrbitError } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
 import type { WorkerContext } from '../component.ts'
-import { savesInCluster } from './saved-users.ts'
+import { clusterHandle } from './handle.ts'
+import { digestOf, savesInCluster } from './saved-users.ts'
 
 const usersDocument = 'users'
 /** Grants must leave this much of etcd's limit on a request, since a revocation such as `-get` lengthens the text too. */
@@ -18,6 +19,8 @@ const fileTooLarge = 'the ACL file is too large to share; to change a user, edit
  * first changed. From then on, the coordinator's copy replaces them.
  */
 export function shareInCluster(registry: AccessRegistry, node: ClusterNode, worker: WorkerContext): SharedUsers {
+  const { region } = worker.shared(clusterHandle)
+  region?.setConfiguredUsers(digestOf(registry.current.text))
   const configured = registry.users.default.hashes.join()
   const receive = (): void => {
     const users = node.shared.read(usersDocument)
@@ -53,6 +56,7 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
     saves: savesInCluster(node, worker),
     read: async () => node.shared.read(usersDocument),
     async swap(text, version) {
+      await region?.assertKeeps(usersDocument, text)
       const isGrant = grantsLength(text) > grantsLength(registry.current.text)
       await assertRoom(text, isGrant ? revocationBytes : 0).catch((error: unknown) => {
         // The file is in force until the first change has been stored.

@@ -47,6 +47,7 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
   worker.shared(clusterHandle).node = node
   const region = new Region(node, { ...options, primary: configuredPeers(worker.config, 'region.primary') })
   worker.onStop(() => region.stop())
+  worker.shared(clusterHandle).region = region
   await region.join(worker.signal)
   extendHttp(worker, node)
   if (worker.index === 0) logJoin(worker, node)
