@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { hasCode, hour, MiB } from '@orbitkv/base'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
-import { type OpenOptions, open, type Store } from './index.ts'
+import { type OpenOptions, open, type Store, utf8 } from './index.ts'
 
 const value = new Uint8Array(100_000).fill(1)
 
@@ -52,6 +52,23 @@ for (const [limit, settings, capacityBytes] of [
     assert.equal(store.get('doc0', { at: 490 })?.length, value.length)
   })
 }
+
+test('a full store still deletes records and drops indexes after a new index is declared', async (t) => {
+  const { store } = await smallStore(t, { storedBytesMax: MiB, compaction: false })
+  const texts = { key: utf8, value: utf8 }
+  const index = { by: (text: string) => text }
+  await store.keyspace('names', { ...texts, indexes: { old: index } }).put('a', 'Ada')
+  for (const bytes of [100_000, 2000, 1]) {
+    const fillUp = async (): Promise<void> => {
+      for (let i = 0; i < 500; i++) await store.put(`${bytes}:${i}`, value.subarray(0, bytes))
+    }
+    await assert.rejects(fillUp, { code: 'engine.store_full' })
+  }
+  const names = store.keyspace('names', { ...texts, indexes: { old: index, added: index } })
+  assert.equal(await names.delete('a'), true)
+  await names.dropIndex('old')
+  assert.throws(() => names.index('old').get('Ada'), { code: 'store.no_such_index' })
+})
 
 test('history stays while there is space', async (t) => {
   const { store } = await smallStore(t)

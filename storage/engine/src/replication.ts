@@ -12,11 +12,16 @@ export const epochKeyspace = keyspaceTable.store.epochs
 export const historyKeyspace = keyspaceTable.store.history
 
 /**
- * Whether puts in this keyspace may use the disk space reserved for deletes. Elections, history compaction and splits
- * write to these keyspaces, and a full store may need any of them before it can free space.
+ * Whether puts in this keyspace may use the disk space reserved for deletes. Elections, history compaction, splits and
+ * changes of indexes write to these keyspaces, and a full store may need any of them before it can free space.
  */
 export function isReserveKeyspace(keyspace: number): boolean {
-  return keyspace === epochKeyspace || keyspace === historyKeyspace || keyspace === keyspaceTable.shard.ownership
+  return (
+    keyspace === epochKeyspace ||
+    keyspace === historyKeyspace ||
+    keyspace === keyspaceTable.shard.ownership ||
+    keyspace === keyspaceTable.store.directory
+  )
 }
 
 /** A replica's part of its node's disk quota. */
