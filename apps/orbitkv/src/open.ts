@@ -206,7 +206,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
   const { valueBytesMax } = values
   let store: EmbeddedStore
   try {
-    if (!readOnly) directory.guard(logDirectoryOf(location))
+    if (!readOnly || engine.capabilities.follows) directory.guard(logDirectoryOf(location))
     const environment = { path: location, disk: own, clock, randomUint32, isReadOnly: readOnly }
     store = await withTiering(
       engine,

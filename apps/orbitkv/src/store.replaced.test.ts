@@ -1,0 +1,41 @@
+/** A reader whose store is converted or replaced can no longer follow the writer. */
+
+import assert from 'node:assert/strict'
+import { cpSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { realClock } from '@orbitkv/runtime'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { convert, open } from './index.ts'
+
+const changes: Record<string, (path: string) => unknown> = {
+  converted: (path) => convert(path, { backend: 'lsm_tree', reserveBytes: 0 }),
+  'replaced by a copy': (path) => {
+    renameSync(path, `${path}.old`)
+    cpSync(`${path}.old`, path, { recursive: true })
+  },
+}
+
+for (const [name, change] of Object.entries(changes)) {
+  test(`a reader reports that its store was ${name}`, { skip: process.platform === 'win32' }, async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), 'orbit-'))
+    t.after(() => rmSync(folder, { recursive: true }))
+    const writer = await open(join(folder, 'data'), { reserveBytes: 0 })
+    await writer.put('a', '1')
+    await writer.close()
+    const clock = new SimulatedClock()
+    const reader = await open(writer.path, { readOnly: true, clock })
+    t.after(() => reader.close())
+    const warn = t.mock.method(process, 'emitWarning', () => {})
+    clock.advance(1100)
+    assert.deepEqual(reader.health, { status: 'ok', reason: '' })
+    await change(writer.path)
+    // The directory is looked up at most every 10 ms of real time.
+    await realClock.sleep(20)
+    clock.advance(2200)
+    assert.equal(reader.health.status, 'failed')
+    assert.deepEqual(warn.mock.calls.at(-1)?.arguments, [reader.health.reason, { code: 'ORBIT_READER_DETACHED' }])
+    assert.ok(reader.has('a'))
+  })
+}
