@@ -21,9 +21,10 @@ interface Entry {
 export function planCatalog(
   owner: Owner,
   definitions: readonly TableDefinition[],
-): { prefixes: Uint8Array[]; changes: Change[] } {
+): { prefixes: Uint8Array[]; changes: Change[]; addsTable: boolean } {
   const changes: Change[] = []
-  let nextId = owner.count(catalogKeyspace) + 1
+  const firstId = owner.count(catalogKeyspace) + 1
+  let nextId = firstId
   const prefixes = definitions.map((definition) => {
     const name = Buffer.from(definition.name)
     const record = owner.get(catalogKeyspace, name, 0, name.length)
@@ -37,7 +38,7 @@ export function planCatalog(
     new DataView(prefix.buffer).setUint32(0, entry.id)
     return prefix
   })
-  return { prefixes, changes }
+  return { prefixes, changes, addsTable: nextId > firstId }
 }
 
 function entryOf({ key, fields }: TableDefinition, id: number): Entry {

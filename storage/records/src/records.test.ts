@@ -20,9 +20,9 @@ const accounts = defineTable('accounts', {
 })
 type Account = { id: bigint; email: string; tier: 'free' | 'paid'; balance: string; points: number }
 
-async function memoryStore(t: TestContext, options = {}) {
+async function memoryStore(t: TestContext, options = {}, disk = new MemoryDisk(), readOnly = false) {
   const config = { zeroAhead: false, reserveBytes: 0, ...options }
-  const engine = await openLogEngine('records', { disk: new MemoryDisk(), clock: realClock, config })
+  const engine = await openLogEngine('records', { disk, clock: realClock, config, readOnly })
   const store = new EngineStore(engine, {
     path: 'records',
     clock: realClock,
@@ -142,6 +142,18 @@ test('values are exact at their limits, and refused beyond them', async (t) => {
   }
   assert.deepEqual((await rest.insert(extreme)).toJSON(), extreme)
   assert.equal(accounts.recordBytes, 64)
+})
+
+test('a reader may append a field before the writer does, but cannot create a table', async (t) => {
+  const disk = new MemoryDisk()
+  const writer = await memoryStore(t, {}, disk)
+  await (await openRecords(writer, { accounts })).transact((tables) => tables.accounts.insert({ id: 1n, points: 5 }))
+  await writer.close()
+  const reader = await memoryStore(t, {}, disk, true)
+  const wider = { fields: { ...fields, visits: u32() }, key: ['id'] } as const
+  await assert.rejects(openRecords(reader, { other: defineTable('other', wider) }), { code: 'engine.read_only' })
+  const [account] = (await openRecords(reader, { accounts: defineTable('accounts', wider) })).tables.accounts
+  assert.deepEqual([account.points, account.visits], [5, 0])
 })
 
 test('a view reads in place, and fails once its record is deleted', async (t) => {

@@ -1,6 +1,6 @@
 /** The record tables of a store: opening, transactions and snapshots. Manual: docs/records.md */
 
-import { isPromise } from '@orbitkv/base'
+import { isPromise, unlessCode } from '@orbitkv/base'
 import type { Store } from '@orbitkv/store'
 import { planCatalog, recordKeyspace } from './catalog.ts'
 import type { FieldName, TableDefinition } from './definition.ts'
@@ -46,11 +46,13 @@ export class Records<D extends Definitions> implements Disposable {
     const repeated = list.find(({ name }, index) => list.findIndex((other) => other.name === name) < index)
     if (repeated) throw recordsErrors.bad_definition({ table: repeated.name, problem: 'two tables have this name' })
     owner.beginTurn()
-    const { prefixes, changes } = planCatalog(owner, list)
+    const { prefixes, changes, addsTable } = planCatalog(owner, list)
     this.#store = store
     this.#rowTables = list.map((definition, index) => new RowTable(definition, recordKeyspace, prefixes[index]))
     for (const table of this.#rowTables) table.load(owner)
-    if (changes.length > 0) owner.write(changes)
+    if (addsTable) owner.write(changes)
+    // A reader need not record its appended fields, which it reads as zero.
+    else if (changes.length > 0) unlessCode('engine.read_only', () => owner.write(changes))
     const tables = Object.keys(definitions).map((name, index) => [name, this.#createTable(index)])
     this.tables = Object.fromEntries(tables)
     openStores.set(store, this)
