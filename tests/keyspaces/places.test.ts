@@ -281,6 +281,17 @@ for (const [place, prepare] of Object.entries(places)) {
       assert.equal((await rebuilt.get('upper'))?.key, 'z')
     })
 
+    check('a changed function is noticed if it fails on the stored records', async (db, restart) => {
+      await db.keyspace(place, { ...texts, indexes: { domain: { by } } }).put('a', 'ada')
+      const indexes = { domain: { by: (text: string) => text.split('@')[1].toLowerCase() } }
+      await (await restart())
+        .keyspace(place, { ...texts, indexes })
+        .index('domain')
+        .ready()
+      await realClock.turn()
+      assert.ok(warnings.some((one) => one.includes(`domain of ${place} was built with another function`)))
+    })
+
     check('a changed value codec, a lost type and an unknown option each warn', async (db, restart) => {
       await db.keyspace(place, { key: utf8, value: jsonOf<unknown>() }).put('a', { deep: [new Set()] })
       await warned('json does not keep a Set')

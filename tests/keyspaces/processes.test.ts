@@ -72,6 +72,7 @@ test('a reader awaits an index, and watches a keyspace, that the writer makes la
   const reader = asDatabase(await open(writer.path, { readOnly: true }))
   t.after(() => Promise.all([reader.close(), writer.close()]))
   const index = reader.keyspace('old', indexed).index('all')
+  assert.throws(() => index.get(1), { code: 'store.index_building', message: /missing or declared differently/ })
   const waits = [index.ready(), collect(reader.keyspace('new', numbers).watch(), 1)] as const
   await writer.keyspace('old', indexed).index('all').ready()
   await writer.keyspace('new', numbers).put('b', 2)

@@ -183,9 +183,14 @@ export class RemoteIndexes {
       if (!isChanged) return
     }
     const isFull = isAwaited && mayChange && isChanged
-    for await (const { records } of this.#steps(index, isFull ? {} : { limit: sampledRecords }, 'storedKeysOf')) {
-      const { shards } = await this.#send({ action: 'check', index: referenceOf(index), records })
-      if (shards.some(({ lacksEntries }) => lacksEntries)) return index.warnOfChange()
+    try {
+      for await (const { records } of this.#steps(index, isFull ? {} : { limit: sampledRecords })) {
+        const { shards } = await this.#send({ action: 'check', index: referenceOf(index), records })
+        if (shards.some(({ lacksEntries }) => lacksEntries)) return index.warnOfChange()
+      }
+    } catch (error) {
+      if (hasCode(error, 'store.index_failed')) return index.warnOfChange()
+      throw error
     }
     if (isFull) await this.#send({ action: 'finish', index: referenceOf(index), source: index.source })
   }
@@ -195,7 +200,7 @@ export class RemoteIndexes {
     let after = reached.includes(undefined) ? undefined : reached.sort()[0]
     const rest =
       after === undefined ? {} : { gt: Uint8Array.from(after.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16)) }
-    for await (const { records, lastKey } of this.#steps(index, rest, 'keysOf')) {
+    for await (const { records, lastKey } of this.#steps(index, rest)) {
       const last = Array.from(lastKey, (byte) => byte.toString(16).padStart(2, '0')).join('')
       await this.#send({ action: 'fill', index: referenceOf(index), records, after, last })
       after = last
@@ -204,14 +209,10 @@ export class RemoteIndexes {
     await this.#send({ action: 'finish', index: referenceOf(index), after })
   }
 
-  async *#steps(
-    index: DeclaredIndex,
-    range: RangeOptions,
-    compute: 'keysOf' | 'storedKeysOf',
-  ): AsyncIterable<{ records: object[]; lastKey: Uint8Array }> {
+  async *#steps(index: DeclaredIndex, range: RangeOptions): AsyncIterable<{ records: object[]; lastKey: Uint8Array }> {
     let step = { records: [] as object[], lastKey: new Uint8Array(0), entries: 0, bytes: 0 }
     for await (const { key, value, revision } of this.records.range({ ...range, ...strong })) {
-      const keys = index[compute](key, value)
+      const keys = index.keysOf(key, value)
       step.records.push({ key: encodeBytes(key, 'key'), revision, indexKeys: keys.map((by) => encodeBytes(by, 'key')) })
       step.lastKey = key
       step.entries += Math.max(1, keys.length)

@@ -8,7 +8,8 @@ import { IndexBuilder } from './index-builder.ts'
 import type { KeyspaceHost, NamedKeyspace } from './keyspaces.ts'
 import { StoreIndex } from './store-index.ts'
 
-test('a build is retried on a full disk, and closing cancels its timer', async () => {
+test('a build is retried on a full disk, and closing cancels its timer', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
   const clock = new SimulatedClock()
   let attempts = 0
   const host = {
@@ -29,6 +30,8 @@ test('a build is retried on a full disk, and closing cancels its timer', async (
     if (wanted < 3) clock.advance(1000)
   }
   assert.equal(clock.nextTimerMs(), 1000)
+  assert.equal(warn.mock.callCount(), 1)
+  assert.match(String(warn.mock.calls[0].arguments[0]), /byAge of users .*engine.full/)
   builder.stop()
   await index.building
   assert.equal(clock.nextTimerMs(), undefined)

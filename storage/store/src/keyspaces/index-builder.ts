@@ -8,7 +8,7 @@
  * Invariant: an index is readable from the revision of its last slice, and only once that slice has committed.
  */
 
-import { isError, OrbitError } from '@orbitkv/base'
+import { hasCode, isError, OrbitError, warnOnce } from '@orbitkv/base'
 import { type At, attempts, copyKey, gather, latest, published, retryCold } from '@orbitkv/engine'
 import { pause } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
@@ -96,6 +96,8 @@ export class IndexBuilder {
       index.record = { ...index.record, source }
       await this.#host.settle({ durability: 'interval' })
     } catch (error) {
+      // The function that built the index accepted every record.
+      if (hasCode(error, 'store.index_failed')) declared.warnOfChange()
       // The program's own calls report a damaged or full store, and the next open checks again.
       if (!(error instanceof OrbitError)) throw error
     }
@@ -115,9 +117,10 @@ export class IndexBuilder {
       let last: Uint8Array | undefined
       for (const found of engine.range(record.of, { ...(after && { gt: after }), limit, at })) {
         last = copyKey(found)
-        for (const indexKey of declared.storedKeysOf(last, found.bytes, found.valueStart, found.valueBytes)) {
-          // A client's build leaves out the records that have expired.
-          if (found.expiresAt === 0 || found.expiresAt > this.#host.now()) entries.push(indexEntry(indexKey, last))
+        // A client's build leaves out the records that have expired.
+        if (found.expiresAt !== 0 && found.expiresAt <= this.#host.now()) continue
+        for (const indexKey of declared.keysOf(last, found.bytes, found.valueStart, found.valueBytes)) {
+          entries.push(indexEntry(indexKey, last))
         }
       }
       const exists = (entry: Uint8Array): boolean => engine.get(record.id, entry, 0, entry.length, at) !== undefined
@@ -146,6 +149,10 @@ export class IndexBuilder {
         if (index.record.id === record.id) index.record = record
       } catch (error) {
         if (!(error instanceof OrbitError) || error.retry !== 'later') throw error
+        if (error.code.endsWith('full')) {
+          const problem = `the build of the index ${index.record.name} of ${index.keyspace} waits for space (${error.code})`
+          warnOnce('ORBIT_INDEX_STALLED', `${problem}; delete keys, or give the store more`)
+        }
         await pause(clock, retryMs, this.#stopping.signal)
       }
       await clock.turn()

@@ -184,7 +184,10 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
       throw storeErrors.index_building({ ...details, state: 'was dropped; to rebuild it' })
     if (!keyspace.indexes.includes(this.storeIndex)) throw storeErrors.no_such_index(details)
     if (failure !== undefined) throw failure
-    if (record.builtAt === undefined) throw storeErrors.index_building({ ...details, state: 'is being built' })
+    if (record.builtAt === undefined) {
+      const unmatched = 'is missing or declared differently in the writer; once they agree'
+      throw storeErrors.index_building({ ...details, state: record.id === noKeyspace ? unmatched : 'is being built' })
+    }
     if (state.at === published && scannedId !== noKeyspace && scannedId !== record.id)
       throw storeErrors.index_building({ ...details, state: 'was rebuilt during this read; to read it again' })
     if (state.at >= 0 && state.at < record.builtAt) {
