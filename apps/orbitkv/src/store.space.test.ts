@@ -70,6 +70,16 @@ test('a full store still deletes records and drops indexes after a new index is 
   assert.throws(() => names.index('old').get('Ada'), { code: 'store.no_such_index' })
 })
 
+test('puts cannot use the space that a delete allocated beyond storedBytesMax', async (t) => {
+  const { store } = await smallStore(t, { storedBytesMax: MiB, compaction: false })
+  await fill(store, String)
+  const batch = store.batch()
+  for (let i = 0; i < 20; i++) batch.delete(`${i}`.padEnd(8000))
+  await batch.commit()
+  assert.ok(store.stats().logBytes > MiB)
+  await assert.rejects(store.put('more', value), { code: 'engine.store_full' })
+})
+
 test('history stays while there is space', async (t) => {
   const { store } = await smallStore(t)
   await fill(store, () => 'doc', 60)

@@ -106,6 +106,8 @@ export class Log {
   #cuts = 0
   /** The monotonic time of this process's first write to the active segment. */
   #firstWriteMs: number | undefined
+  /** Whether a delete made the last allocation, which may then lie beyond the quota. */
+  #mustCheckQuota = false
 
   constructor(options: LogOptions) {
     this.#options = options
@@ -268,6 +270,10 @@ export class Log {
   reserve(bytes: number, deletesOnly: boolean): void {
     this.#writer.catchUp()
     if (!deletesOnly && !this.space.reserveFile.take()) throw engineErrors.full({ path: this.directory })
+    if (!deletesOnly && this.#mustCheckQuota) {
+      this.space.assertFits(bytes, Number.POSITIVE_INFINITY)
+      this.#mustCheckQuota = false
+    }
     const segment = this.active
     const isOld = !deletesOnly && this.#isActiveOld()
     if (segment.end + bytes <= segment.zeroedEnd && !isOld) return
@@ -278,6 +284,7 @@ export class Log {
       this.#startSegment(bytes, deletesOnly)
     this.#preallocate(bytes, deletesOnly)
     this.space.didAllocate = true
+    this.#mustCheckQuota = deletesOnly
   }
 
   #isActiveOld(): boolean {
