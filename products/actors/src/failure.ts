@@ -97,9 +97,13 @@ export function publicFailureOf(error: unknown, actor: ActorName, method: string
   return source === undefined || source === own.actor ? error : actorErrors[name]({ ...error.details, ...own })
 }
 
+/** Some libraries throw plain objects, and Node reports a refused connection as an AggregateError without a message. */
 export function reasonOf(error: unknown): string {
   try {
-    return String(messageOf(error)).slice(0, shownCharsMax)
+    let reason = String(messageOf(error))
+    if (reason === '[object Object]') reason = String(Object(error).message ?? reason)
+    if (reason === '' && error instanceof AggregateError) reason = error.errors.map(messageOf).join('; ')
+    return reason.slice(0, shownCharsMax)
   } catch {
     return 'it threw a value that has no text'
   }
