@@ -6,7 +6,7 @@ import { minute } from '@orbitkv/base'
 import { actorErrors, TerminalError } from './api/index.ts'
 import { job, runWorld } from './run-suite.ts'
 import { Runs } from './runtime/runs.ts'
-import type { Script } from './world-suite.ts'
+import { Counter, type Script } from './world-suite.ts'
 
 const failing: Script = async (ctx) => {
   for (const name of ['first', 'second']) await ctx.step(name, () => 'old')
@@ -127,4 +127,26 @@ test("an error's status that cannot be stored does not fail its step", async (t)
     return error.message
   })
   assert.equal(await outcome(), 'refused')
+})
+
+test('a retry does not repeat a failed step or child after a step has compensated for it', async (t) => {
+  const { world, type, script, start, runs, outcome } = await runWorld(t, { attempts: 1 })
+  let charges = 0
+  const pay: Script = (ctx) => ctx.step('pay', () => Promise.reject(new Error(`declined ${++charges}`)))
+  const child = script(pay)
+  const payments: Record<string, Script> = { a: pay, b: (ctx) => ctx.call(type, 'bank').run(child) }
+  for (const [actor, payment] of Object.entries(payments)) {
+    await start(async (ctx) => {
+      try {
+        await payment(ctx)
+      } catch (error) {
+        await ctx.step('release', () => ctx.call(Counter, 'seats').add(1))
+        throw error
+      }
+    }, actor)
+    await world.pass(100)
+    assert.equal(await runs().retry({ ...job, actor }), true)
+    assert.match(String(await outcome(100, actor)), /declined/)
+  }
+  assert.deepEqual([charges, await world.actors.get(Counter, 'seats').read()], [2, 2])
 })
