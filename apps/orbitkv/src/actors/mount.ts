@@ -62,7 +62,7 @@ export class Mount {
   #search: Promise<void> | undefined
   #leaving: Promise<void> | undefined
   /** When a process that is stopping gives up waiting for a successor. */
-  #givesUpAtMs = Number.POSITIVE_INFINITY
+  #givesUpAtMs: number | undefined
   #isClosed = false
   #stopListening: (() => void) | undefined
 
@@ -126,12 +126,20 @@ export class Mount {
       if (!hadFailed) onError(error)
     }
     const hasLeft = this.#leaving !== undefined && this.#owned === undefined
-    if (!hasLeft || this.#connection?.isOpen) this.#givesUpAtMs = clock.monotonic() + leavingHeldMsMax
-    const waitMs = clock.monotonic() < this.#givesUpAtMs ? leavingHeldMsMax : 0
-    if (hasLeft) this.#relay.expire(waitMs, () => this.#noOwner('this one is stopping'))
+    if (hasLeft) this.#relay.expire(this.#leavingWaitMs(), () => this.#noOwner('this one is stopping'))
     else this.#relay.expire(heldMsMax, () => this.#noOwner('the one that has it open does not share its actors'))
     const options = this.stopping.signal.aborted ? undefined : awaited
     clock.after(hasFailed ? retryMs : pollMs, () => void this.#poll(hasFailed), options)
+  }
+
+  /** The wait for a successor starts when there is no owner, however long a call was held while the last one stopped. */
+  #leavingWaitMs(): number {
+    if (this.#connection?.isOpen) {
+      this.#givesUpAtMs = undefined
+      return leavingHeldMsMax
+    }
+    this.#givesUpAtMs ??= clock.monotonic() + leavingHeldMsMax
+    return clock.monotonic() < this.#givesUpAtMs ? heldMsMax : 0
   }
 
   async #findOwner(): Promise<void> {
