@@ -107,26 +107,28 @@ test('an instance without a successor stops waiting for one, and does not deny t
   assert.equal((await ended).code, 0)
 })
 
-test('a long call does not keep a page on the WebSocket of a mount that has stopped', async (t) => {
-  const { Job, actors, effects, finish } = site(t)
-  const clock = new SimulatedClock()
-  const stop = new AbortController()
-  const handler = handlerOf(
-    actors as never,
-    { types: [Job] },
-    { clock, onError: assert.ifError, stopping: stop.signal },
-  )
-  const { server, url } = await listen(t, handler.node)
-  const upgraded = once(server.on('upgrade', handler.upgrade), 'upgrade')
-  const work = actorsOf(clientOf(t, url)).call('job', 'a', 'work', ['charge'])
-  const [, socket] = await upgraded
-  await eventually(effects)
-  stop.abort()
-  await clock.advanceAwaiting(5000)
-  const { destroyed } = socket
-  finish('charge')
-  assert.deepEqual([destroyed, await work, effects()], [true, 'done', ['charge in new']])
-})
+for (const retryWrites of [true, false]) {
+  test(`a stopped mount ${retryWrites ? 'closes' : 'keeps'} the WebSocket of a long call, with retryWrites ${retryWrites}`, async (t) => {
+    const { Job, actors, effects, finish } = site(t)
+    const clock = new SimulatedClock()
+    const stop = new AbortController()
+    const handler = handlerOf(
+      actors as never,
+      { types: [Job] },
+      { clock, onError: assert.ifError, stopping: stop.signal },
+    )
+    const { server, url } = await listen(t, handler.node)
+    const upgraded = once(server.on('upgrade', handler.upgrade), 'upgrade')
+    const work = actorsOf(clientOf(t, url, { retryWrites })).call('job', 'a', 'work', ['charge'])
+    const [, socket] = await upgraded
+    await eventually(effects)
+    stop.abort()
+    await clock.advanceAwaiting(5000)
+    const { destroyed } = socket
+    finish('charge')
+    assert.deepEqual([destroyed, await work, effects()], [retryWrites, 'done', ['charge in new']])
+  })
+}
 
 test('mounting a directory again replaces the code, and keeps state and connections', async (t) => {
   const { folder, data, Job, actors } = site(t)

@@ -63,6 +63,7 @@ interface Exchange {
   creditBytes: number
   /** Whether the request came in an `operations` frame. */
   readonly wantsResults: boolean
+  readonly isRepeatable: boolean
   /** Releases the source of its stream. */
   end?: () => void
   onCredit?: () => void
@@ -144,9 +145,9 @@ export class SocketSession {
     this.#socket.close(drainedCode)
   }
 
-  /** Closes the connection at once. Its client repeats the calls that have no reply. */
+  /** Closes the connection at once, if its client can repeat the calls that have no reply. */
   terminate(): void {
-    this.#socket.terminate()
+    if ([...this.#exchanges.values()].every(({ isRepeatable }) => isRepeatable)) this.#socket.terminate()
   }
 
   get #isOpen(): boolean {
@@ -207,7 +208,8 @@ export class SocketSession {
   }
 
   #run(id: number, [method, url, headers]: RequestHead, body: Uint8Array, wantsResults: boolean): void {
-    const exchange: Exchange = { isCancelled: false, creditBytes: initialCreditBytes, wantsResults }
+    const isRepeatable = method !== 'POST' || 'idempotency-key' in headers
+    const exchange: Exchange = { isCancelled: false, creditBytes: initialCreditBytes, wantsResults, isRepeatable }
     const bodyBytes = body.length
     this.#callCount++
     const outgoing = this.#options.dispatcher.dispatchAtOnce({
