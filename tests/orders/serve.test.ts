@@ -51,6 +51,8 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     narrow: '~orders:A +@all',
     most: '~orders:[^B]* +@all',
     lister: '~orders:[*] +@all',
+    named: '~orders:?* +@all',
+    broad: '~[^_]* +@all',
     leaver: '~* +@all',
   }
   const users = Object.entries(rights).map(([name, allowed]) => `user ${name} on >${name}-password ${allowed}\n`)
@@ -114,7 +116,7 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     assert.equal(await refusal('narrow', 'instruments'), '403 http.forbidden')
     assert.equal(await refusal('most', 'orders/cancel', {}), '403 http.forbidden')
     assert.equal(await refusal('most', 'instruments'), '403 http.forbidden')
-    assert.equal((await http('lister', 'instruments')).status, 200)
+    for (const user of ['lister', 'named', 'broad']) assert.equal((await http(user, 'instruments')).status, 200, user)
     assert.equal(await refusal('ann', 'orders/cancel', []), '400 http.bad_request')
     const repeated = await fetch(`${listeners.http.url}/v1/${btc}/orders/1/fill`, {
       method: 'POST',

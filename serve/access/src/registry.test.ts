@@ -50,4 +50,6 @@ test('a prefix is allowed only if every key under it is readable', () => {
   for (const rules of ['~*', '+get ~ab', '+get ~abc*', '+get %W~a*', '+get ~a[b*', '+get (~a*)'])
     assert.ok(!allows(rules, 'ab'), rules)
   assert.ok(!allows('+get ~a\\*', 'a*'))
+  for (const glob of ['[^_]*', 'a[a-c]*']) assert.ok(allows(`+get ~${glob}`, 'ab'), glob)
+  for (const glob of ['ab[^_]*', 'a[b-]*', 'a[b\\]*']) assert.ok(!allows(`+get ~${glob}`, 'ab'), glob)
 })

@@ -40,9 +40,9 @@ export interface ChannelUse extends Span {
 }
 
 /**
- * Matches a glob that ends in an unescaped `*`. Globs with a character class never match, as the `*` could be in it.
+ * Matches a glob that ends in an unescaped `*`. Its character classes must be plainly closed, or the `*` could be in one.
  */
-const endsInWildcard = /^(?:[^\\[]|\\.)*\*$/s
+const endsInWildcard = /^(?:[^\\[]|\\.|\[\^?(?:\w-\w|[^\\\]^-])+\])*\*$/s
 
 export class Selector {
   commands: CommandSet

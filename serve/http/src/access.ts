@@ -247,8 +247,15 @@ export class Caller {
     const covers = use === 'read' ? 'allowsPrefix' : 'allowsWritingPrefix'
     // A pattern may name the asterisk. One such as `[^B]*` matches it only by chance, and then matches NUL too.
     const other = useOf(command, Buffer.from(`${prefix}\0`), use === 'read')
-    if (this.#rights.some((rights) => !rights[covers](command, Buffer.from(prefix)) && !rights.denies(other)))
-      this.#deny('key', `${prefix}*`, `${name} on all of ${prefix}*`)
+    for (const rights of this.#rights) {
+      if (rights[covers](command, Buffer.from(prefix)) || rights.denies(other)) continue
+      // `PREFIX?*` lacks only the prefix itself, which names nothing.
+      const longer = Buffer.from(`${prefix}?`)
+      for (let byte = 0; byte < 256; byte++) {
+        longer[longer.length - 1] = byte
+        if (!rights[covers](command, longer)) this.#deny('key', `${prefix}*`, `${name} on all of ${prefix}*`)
+      }
+    }
   }
 
   /** Counts one operation against the rate limits. Throws `http.rate_limited`. */
