@@ -110,4 +110,8 @@ test('compose forms a cluster, and every dashboard query has data', { skip }, as
   })
   // A scrape that outlasts the short interval fails, and hides its node's series until the next.
   await eventually(async () => (await query('min(orbit_storage_used_bytes)'))[0] > 0)
+
+  const env = { ...image.env, ...services['node-1'].environment }
+  const output = await containers.run('node-1', ['orbit', 'actors', 'reload'], env)
+  assert.equal(output.match(/: reloaded /g)?.length, 3)
 })

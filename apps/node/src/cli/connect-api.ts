@@ -12,18 +12,27 @@ type Call = Parameters<Client['api']['call']>[0]
 export const apiUrlOf = (context: Context): string =>
   urlOf(context.args, 'http') ?? ownUrl(context, 'http') ?? defaultUrl
 
-export function connectApi(context: Context, options?: ConnectOptions, url = apiUrlOf(context)): Promise<Client> {
+/** If `url` came from a server's list of nodes, `listedBy` is that server, whose login is valid on them too. */
+export function connectApi(
+  context: Context,
+  options?: ConnectOptions,
+  url = apiUrlOf(context),
+  listedBy = url,
+): Promise<Client> {
   const { ORBIT_CLIENT_CERT_FILE: certFile, ORBIT_CLIENT_KEY_FILE: keyFile, [passwordVariable]: password } = context.env
   const tls = certFile && { cert: readPem(certFile), key: readPem(keyFile || certFile) }
-  return connect(url, { ...ownLogin(context, url), ...(password && { password }), ...(tls && { tls }), ...options })
+  // A password that is meant for TLS must not go out in plain text.
+  const own = ownLogin(context, listedBy.startsWith('https:') && !url.startsWith('https:') ? url : listedBy)
+  return connect(url, { ...own, ...(password && { password }), ...(tls && { tls }), ...options })
 }
 
-/** Makes one call on the node that the command names, and on no other. */
+/** Makes one call on the node that the command names, or on one that it lists at `url`, and on no other. */
 export async function callNode<Reply>(context: Context, call: Call, timeout?: number, url?: string): Promise<Reply> {
   const client = await connectApi(
     context,
     { discover: false, ...(timeout && { timeout, attemptTimeout: timeout }) },
     url,
+    apiUrlOf(context),
   )
   return client.api.call<Reply>(call).finally(() => client.close())
 }

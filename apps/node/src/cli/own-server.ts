@@ -45,7 +45,7 @@ export function ownUrlAfter(context: Context, refusal: unknown, protocol: 'redis
   return url
 }
 
-/** The server's own password and certificate. No other address ever receives them. */
+/** The server's own password and certificate. Only it and the nodes that it lists ever receive them. */
 export function ownLogin(settings: Settings, url: string): OwnLogin {
   if (![ownUrl(settings, 'redis'), ownUrl(settings, 'http')].includes(url.replace(/\/$/, ''))) return {}
   const { config, env } = settings
