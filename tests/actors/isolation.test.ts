@@ -198,3 +198,14 @@ test('--watch reloads ordinary TypeScript outside a project, and keeps the old m
   await server.run.says(/its process was replaced/, 'stderr')
   assert.deepEqual(await actors.call('doc', 'a', 'edition'), ['two', ['left one']])
 })
+
+test("a signal for the server's whole group does not end a runner", {
+  skip: process.platform === 'win32',
+}, async () => {
+  const actor = actors.get(Unruly, 'signalled')
+  const pid = await actor.pid()
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
+    process.kill(pid, signal)
+    assert.equal(await actor.pid(), pid, signal)
+  }
+})

@@ -23,8 +23,8 @@ let tasks: Tasks | undefined
 let isTracing = false
 let tracedTask: number | undefined
 
-// A terminal or service manager signals the whole group, but the server still needs its runners while it drains.
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {})
+// A terminal or service manager signals the whole group, but the server needs its runners while it drains or reloads.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {})
 process.on('unhandledRejection', (error) => onStray(error, 'unhandled rejection'))
 process.on('uncaughtException', (error) => onStray(error, 'uncaught exception'))
 process.exit = (code) => {
