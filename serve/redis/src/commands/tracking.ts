@@ -39,7 +39,7 @@ export const trackingSubcommands: readonly CommandSpec[] = [
     summary: 'Turns invalidation messages on or off.',
     syntax: 'ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]',
     difference:
-      'Refused with several shards. Invalidations follow the commit. BCAST needs read access to all keys. SWAPDB counts as FLUSHALL. `redis.tracking_bytes_max` replaces `tracking-table-max-keys`.',
+      "Refused with several shards. Invalidations of other clients' writes follow the commit, and may follow the reply to a later PING. BCAST needs read access to all keys. SWAPDB counts as FLUSHALL. `redis.tracking_bytes_max` replaces `tracking-table-max-keys`.",
     run: track,
   },
   {
