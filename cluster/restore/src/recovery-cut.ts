@@ -30,13 +30,17 @@ export async function cutTogether(
     newest.set(shard, { revision, heldAt: time, jumps, suspect: suspectEndOf(tail) })
     if (revision < (recovered.get(shard) ?? Number.POSITIVE_INFINITY)) tails.set(shard, tail)
   }
+  const orphansAt = (shard: number, revision: number): Need[] => orphansOf(tails.get(shard)!, revision, newest, shard)
   const needsOf = (shard: number, tail: BackupTail): Need[] => [
     // After an unrecorded recovery, a need may name a revision that was lost long ago.
     ...tail.needsOfTransactions.filter((need) => tails.has(need.shard) && !newest.get(need.shard)?.suspect),
-    ...orphansOf(tail, tail.revisionMax, newest, shard).map((need) => ({
-      ...need,
-      revision: Number.POSITIVE_INFINITY,
-    })),
+    // This shard may have served long after the transactions that an earlier disaster tore, so those cut nothing.
+    ...orphansAt(shard, tail.revisionMax)
+      .filter((need) => !tails.has(need.shard))
+      .map((need) => ({
+        ...need,
+        revision: Number.POSITIVE_INFINITY,
+      })),
   ]
   // Each further round starts a shard from an older backup, so the loop ends.
   rounds: for (;;) {
@@ -59,8 +63,9 @@ export async function cutTogether(
         continue rounds
       }
       const { revision, time } = tail.pointAt(reached(shard))
+      const isTorn = lacks || orphansAt(shard, revision).length > 0
       // The needs of other shards do not tell which writes to a parent concern the keys that this shard inherits.
-      points.set(shard, { revision, time, isWhole: !lacks && one.shard === shard && !newest.get(shard)?.suspect })
+      points.set(shard, { revision, time, isWhole: !isTorn && one.shard === shard && !newest.get(shard)?.suspect })
     }
     return points
   }
