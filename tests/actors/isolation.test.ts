@@ -50,6 +50,17 @@ after(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
+test("a signal for the server's whole group does not end a runner", {
+  skip: process.platform === 'win32',
+}, async () => {
+  const actor = actors.get(Unruly, 'signalled')
+  const pid = await actor.pid()
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
+    process.kill(pid, signal)
+    assert.equal(await actor.pid(), pid, signal)
+  }
+})
+
 test('a view reads its keys at the same moment as the state, while calls go on', async () => {
   const writer = actors.get(Unruly, 'viewed')
   await writer.both()
@@ -197,15 +208,4 @@ test('--watch reloads ordinary TypeScript outside a project, and keeps the old m
   process.kill((await actors.call('doc', 'a', 'pid')) as number, 'SIGKILL')
   await server.run.says(/its process was replaced/, 'stderr')
   assert.deepEqual(await actors.call('doc', 'a', 'edition'), ['two', ['left one']])
-})
-
-test("a signal for the server's whole group does not end a runner", {
-  skip: process.platform === 'win32',
-}, async () => {
-  const actor = actors.get(Unruly, 'signalled')
-  const pid = await actor.pid()
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
-    process.kill(pid, signal)
-    assert.equal(await actor.pid(), pid, signal)
-  }
 })

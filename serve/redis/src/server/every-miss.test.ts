@@ -46,7 +46,7 @@ const written: Readonly<Record<string, string>> = {
   xsetid: 'XSETID a 9-9',
 }
 /** Their replies show counters, revisions or random choices, so only their effects are compared. */
-const varying = /rand|^spop|^info|^memory|^orbit\.|^object\|(idle|freq)/
+const varying = /rand|^spop|^info|^time$|^memory|^orbit\.|^object\|(idle|freq)/
 /** The set of elements that they remove is random too. */
 const randomEffects = /^spop/
 /** They need a cluster, a setting or a file that this server lacks. Their refusals are compared. */
