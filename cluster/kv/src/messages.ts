@@ -270,7 +270,13 @@ export type KvRequest =
   | { readonly kind: 'batch'; readonly requests: readonly (Get | Write)[] }
   | { readonly kind: 'scan'; readonly scan: Scan; readonly at: number | undefined }
   | { readonly kind: 'history'; readonly key: Uint8Array; readonly limit: number; readonly at: number | undefined }
-  | { readonly kind: 'revision'; readonly time: number | undefined; readonly slot?: number | undefined }
+  | {
+      readonly kind: 'revision'
+      readonly time: number | undefined
+      readonly slot?: number | undefined
+      /** The caller applies the revision up to this slot, so the shard refuses if a split has moved it. */
+      readonly lastSlot?: number
+    }
   | { readonly kind: 'stats' }
   | {
       readonly kind: 'watch'

@@ -47,6 +47,11 @@ export function parseSession(token: string): Position {
   return parsePosition(token, 'session token').map((part, i) => ({ ...part, toleratesLoss: !parts[i].includes('.0') }))
 }
 
+/** The parts that name any of `slots`. A slot map from before a split would also select the part of the other half. */
+export function partsWith(position: Position, slots: readonly number[]): Position {
+  return position.filter(({ first, last }) => slots.some((slot) => first <= slot && slot <= last))
+}
+
 /** The highest revision that the position has for any slot of the shard. */
 export function revisionOfShard(position: Position, slots: SlotMap, shard: number): number | undefined {
   const owned = slots.rangesOf(shard)

@@ -1,7 +1,7 @@
 /** The key-value service of one shard. The shard host holds each reply until the data that it read has committed. */
 
 import { type At, type Change, gather, Loads, latest, published } from '@orbitkv/engine'
-import { type Call, slotCount } from '@orbitkv/routing'
+import { type Call, routingErrors, slotCount } from '@orbitkv/routing'
 import { TimeSlice } from '@orbitkv/runtime'
 import {
   type LockedSlots,
@@ -199,6 +199,9 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         return historyInSlices(this.#shard, request.key, request.limit, at)
       }
       case 'revision':
+        if (request.lastSlot !== undefined && !this.#shard.owns(request.lastSlot)) {
+          throw routingErrors.wrong_shard({ shard: this.#shard.id, slot: request.lastSlot })
+        }
         return request.time === undefined ? store.owner.revision : stateAt(store, new Date(request.time)).revision
       case 'lease':
         return this.#lease(request)

@@ -25,7 +25,7 @@ import {
   type Write,
   type WriteResult,
 } from './messages.ts'
-import { formatPosition, formatSession, type Position, revisionOfShard } from './position.ts'
+import { formatPosition, formatSession, type Position, partsWith, revisionOfShard } from './position.ts'
 import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf } from './ranges.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
 
@@ -101,7 +101,7 @@ export class KvSession {
     if (snapshot !== undefined || slots.length === 0 || slots.some((slot) => map.shardOfSlot(slot) !== shard)) {
       return this.batch(gets)
     }
-    const { consistency, minRevision } = this.#readOptionsOf(shard)
+    const { consistency, minRevision } = this.#readOptionsOf({ shard, slots })
     const options = { consistency, minRevision, idempotent: true, slots, timeoutMs, origin: this.#origin }
     const request: KvRequest = { kind: 'batch', requests: gets }
     const reply = orRejected(() => this.#router.callAtOnce<Outcome[]>(shard, serviceName, request, options))
@@ -134,10 +134,10 @@ export class KvSession {
   /** Returns a token for the revisions of the shards that hold `range`, now or at `time` (Unix ms). It pins nothing. */
   async snapshot(range: KeyRange, time?: number): Promise<string> {
     const slot = slotOfRange(range)
-    const ask = async (to: TimedTarget) =>
-      [to.shard, await this.#callLeader<number>(to, { kind: 'revision', time, slot })] as const
+    const ask = async (to: TimedTarget, lastSlot: number) =>
+      [to.shard, await this.#callLeader<number>(to, { kind: 'revision', time, slot, lastSlot })] as const
     return this.#router.withSlotMap(async (map, timeoutMs) => {
-      const revisions = targetsOf(map, slot).map((target) => ask({ ...target, timeoutMs }))
+      const revisions = targetsOf(map, slot).map((to) => ask({ ...to, timeoutMs }, map.lastSlotOf(to.shard)))
       return formatPosition(map, new Map(await Promise.all(revisions)))
     }, this.#options.timeoutMs)
   }
@@ -229,21 +229,21 @@ export class KvSession {
     )
   }
 
-  #snapshotOf({ shard }: Target): number | undefined {
+  #snapshotOf({ shard, slots }: Target): number | undefined {
     const { snapshot } = this.#options
     if (snapshot === undefined) return undefined
-    const revision = revisionOfShard(snapshot, this.#router.slots, shard)
+    const revision = revisionOfShard(partsWith(snapshot, slots), this.#router.slots, shard)
     if (revision === undefined) throw kvErrors.cross_shard()
     return revision
   }
 
   #read<Value>(target: TimedTarget, request: KvRequest): Promise<Value> {
-    return this.#call(target, request, this.#readOptionsOf(target.shard))
+    return this.#call(target, request, this.#readOptionsOf(target))
   }
 
-  #readOptionsOf(shard: number): CallOptions {
+  #readOptionsOf({ shard, slots }: Target): CallOptions {
     const { consistency, after, snapshot } = this.#options
-    const floor = snapshot ?? (consistency === 'session' ? after : undefined)
+    const floor = (snapshot && partsWith(snapshot, slots)) ?? (consistency === 'session' ? after : undefined)
     const minRevision = floor && revisionOfShard(floor, this.#router.slots, shard)
     // A read of a lost snapshot has errors of its own, and must not report a lost session.
     const toleratesLoss = snapshot || floor?.some((part) => part.revision === minRevision && part.toleratesLoss)

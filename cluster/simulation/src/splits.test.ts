@@ -4,7 +4,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { planRebalance, planSplit, requestSplit, shardLoads } from '@orbitkv/cluster'
 import { putChange } from '@orbitkv/engine'
-import { KvSession, kvService, parsePosition } from '@orbitkv/kv'
+import { KvSession, kvService, parsePosition, toKeyRange } from '@orbitkv/kv'
+import { Router, slotOf } from '@orbitkv/routing'
 import type { ServiceDefinition } from '@orbitkv/shard'
 import { transactionService } from '@orbitkv/transactions'
 import { SimulatedCluster } from './cluster.ts'
@@ -70,6 +71,39 @@ test('keys, revisions, snapshots, leases and the records of services move with t
     await use((session) => session.lease({ kind: 'lease', action: 'revoke', id: 7 }))
     assert.deepEqual(storedKeys(), [0, 0])
   })
+})
+
+test('a node that has not learned of a split keeps the revisions of the two halves apart', async (t) => {
+  const { cluster, use } = setUp()
+  const kept = keys.find((key) => slotOf(key, 0, key.length) < 8192)!
+  const moved = keys.find((key) => slotOf(key, 0, key.length) >= 8192)!
+  const put = async (key: Buffer, value: string, times: number) => {
+    const mutations = [{ op: 'put', key, value: Buffer.from(value) } as const]
+    for (let i = 0; i < times; i++) await use((session) => session.write({ kind: 'write', conditions: [], mutations }))
+  }
+  const { token, entry } = await cluster.run(async () => {
+    await cluster.untilHealthy()
+    const oldMap = await cluster.machines[0].request(async (router) => router.slots)
+    await requestSplit(cluster.admin, { parent: 0, first: 8192 })
+    await cluster.verify()
+    const useOldMap: typeof use = (run, settings) =>
+      cluster.machines[0].request(({ locator }) => {
+        const router = new Router({ slots: oldMap, locate: locator.locate.bind(locator) }, cluster.clock)
+        const result = run(new KvSession(router, settings))
+        router.locator = locator
+        return result
+      })
+    await put(kept, 'then', 1)
+    await put(moved, 'ahead', 10)
+    const snapshot = parsePosition(await use((session) => session.snapshot(everything.range)), 'snapshot')
+    await put(kept, 'later', 20)
+    return {
+      token: await useOldMap((session) => session.snapshot(toKeyRange({ key: kept }))),
+      entry: await useOldMap((session) => session.get(kept), { snapshot }),
+    }
+  })
+  await t.test('when it takes a snapshot', () => assert.match(token, /^0-8191\.\d+$/))
+  await t.test('when it reads one', () => assert.equal(Buffer.from(entry!.value).toString(), 'then'))
 })
 
 test('a sweep whose commit times out is resumed by the same leader', async () => {
