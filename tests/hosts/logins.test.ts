@@ -130,18 +130,58 @@ test('a connection whose user has logged out is opened anew as the caller that i
   assert.deepEqual([(await connection.next()).value?.name, await online()], ['second', 'anonymous'])
 })
 
-test('the end of a connection with an invented guest id names the setting that keeps it', async (t) => {
+test('the end of a connection whose caller has changed names the setting that keeps it', async (t) => {
   const warn = t.mock.method(process, 'emitWarning', () => {})
   for (const reauthenticate of [false, undefined]) {
-    const { actors, url, deliver } = await application(t, { reauthenticate, authenticate: () => crypto.randomUUID() })
+    let user = 'ann'
+    const { actors, url, deliver } = await application(t, { reauthenticate, authenticate: () => user })
     const connection = actorsOf(clientOf(t, url)).connect('inbox', 'a')
     await connection.ready
+    user = 'bob'
     await actors.advance(15_000)
     await deliver('first')
     await connection.next()
     const warnings = warn.mock.calls.map((call) => call.arguments[0]).join()
     assert.equal(/another caller; set reauthenticate/.test(warnings), reauthenticate === undefined)
   }
+})
+
+for (const logout of ['before', 'during', 'after']) {
+  test(`a logout ${logout} its admission leaves a user no connection, but an invented guest keeps one`, async (t) => {
+    let answersLeft = { before: 1, during: 2 }[logout] ?? Infinity
+    const authenticate = (): string => (answersLeft-- > 0 ? 'ann' : crypto.randomUUID())
+    const { actors, url, deliver } = await application(t, { authenticate })
+    const remote = actorsOf(clientOf(t, url))
+    assert.equal(await remote.call('inbox', 'a', 'who', []), 'ann')
+    const connection = remote.connect('inbox', 'a')
+    await connection.ready
+    answersLeft = 0
+    const online: string[] = []
+    for (const mail of ['first', 'second']) {
+      await actors.advance(15_000)
+      await deliver(mail)
+      await connection.next()
+      online.push(String(await actors.call('inbox', 'a', 'online', [])))
+    }
+    assert.match(online[0], /^[\da-f-]{36}$/)
+    assert.equal(online[1], online[0])
+  })
+}
+
+test('a guest who takes over the connection of a user does not keep it', async (t) => {
+  let user: string | undefined = 'ann'
+  const { actors, server, url, deliver } = await application(t, { authenticate: () => user ?? crypto.randomUUID() })
+  const connection = actorsOf(clientOf(t, url, { transport: 'http' })).connect('inbox', 'a')
+  await connection.ready
+  user = undefined
+  server.prependListener('request', ({ headers }) => (headers.cookie = 'none'))
+  server.closeAllConnections()
+  for (const ms of [0, 15_000]) {
+    await actors.advance(ms)
+    await deliver('mail')
+    await connection.next()
+  }
+  assert.match(String(await actors.call('inbox', 'a', 'online', [])), /^[\da-f-]{36}$/)
 })
 
 test('a WebSocket passes the middleware again each minute, and takes its new headers or its refusal', async (t) => {

@@ -30,10 +30,17 @@ const callerBytesMax = 4096
 
 type Applicant = ActorName & Sender & Pick<EventsRequest, 'admittedAs'>
 
+interface Login {
+  caller: Promise<string>
+  readonly context: unknown[]
+  /** Set once a connection has asked. It resolves to the caller if that is an invented guest. */
+  guest?: Promise<string | undefined>
+}
+
 export class Admission {
   readonly #environment: Environment
   /** Cached results of `authenticate`, keyed by its input. Each waits for the one that it replaces, which keeps calls in order. */
-  readonly #callers = new Map<string, { readonly caller: Promise<string>; readonly context: unknown[] }>()
+  readonly #callers = new Map<string, Login>()
   #clearedAtMs = 0
   #generation = 0
   #running = 0
@@ -44,11 +51,12 @@ export class Admission {
 
   /**
    * Rejects requests for internal methods, authenticates the sender, and then calls `admitted` with the caller as JSON
-   * text. It is synchronous if the type has no `authenticate`.
+   * text. It is synchronous if the type has no `authenticate`. Only a request that `opensConnection` learns of a guest.
    */
   admit<Reply>(
     request: Applicant & { readonly method?: string },
-    admitted: (caller: string | undefined) => Reply | Promise<Reply>,
+    admitted: (caller: string | undefined, isGuest?: boolean) => Reply | Promise<Reply>,
+    opensConnection = false,
   ): Reply | Promise<Reply> {
     const type = this.#environment.registry.get(request.type)
     const { internal } = type
@@ -59,10 +67,12 @@ export class Admission {
     }
     const run = (): Reply | Promise<Reply> => {
       if (!type.hasHook('authenticate') || method === requestMethod) return admitted(undefined)
-      return this.#callerOf(type, request).then((caller) => {
+      const { caller, guest } = this.#loginOf(type, request, opensConnection)
+      const enter = (text: string, isGuest?: boolean): Reply | Promise<Reply> => {
         resume(this.#environment)
-        return admitted(caller)
-      })
+        return admitted(text, isGuest)
+      }
+      return opensConnection ? caller.then(async (text) => enter(text, text === (await guest))) : caller.then(enter)
     }
     if (type.manifest.errors === 'all') return run()
     return new Promise<Reply>((resolve) => resolve(run())).catch((error: unknown) => {
@@ -98,24 +108,54 @@ export class Admission {
     }
   }
 
-  #callerOf(type: HostedType, { id, credentials, user, headers, admittedAs }: Applicant): Promise<string> {
+  #loginOf(
+    type: HostedType,
+    { id, credentials, user, headers, admittedAs }: Applicant,
+    opensConnection: boolean,
+  ): Login {
     const { reauthenticate } = type.manifest
-    if (admittedAs !== undefined && reauthenticate === false) return Promise.resolve(admittedAs)
+    if (admittedAs !== undefined && reauthenticate === false)
+      return { caller: Promise.resolve(admittedAs), context: [] }
     const ticketHolder = credentials && !reauthenticate ? admittedAs : undefined
     const input = JSON.stringify({ id, credentials, user, headers, ticketHolder })
     const key = type.name + (input.length <= keyCharsMax ? input : ` ${digest(input)}`)
     this.#forgetIfDue()
     // Without credentials, the hook may find its user in an `AsyncLocalStorage`, so another context cannot share the result.
     const context = credentials || this.#environment.registry.isIsolated ? [] : contextValues()
+    const login = this.#remember(key, context, () => this.#authenticate(type, id, input))
+    if (opensConnection && reauthenticate === undefined && !credentials && login.guest === undefined) {
+      const { caller } = login
+      login.guest = caller.then((first) => this.#findGuest(type, id, input, first)).catch(() => undefined)
+      login.caller = login.guest.then((guest) => guest ?? caller)
+    }
+    return login
+  }
+
+  /**
+   * Returns a caller that `authenticate` has invented, and which therefore has no login to lose. Such an answer differs from both the
+   * one before and the one after it. The first may be a user who has just logged out, and the last one who has just logged in.
+   */
+  async #findGuest(type: HostedType, id: string, input: string, first: string): Promise<string | undefined> {
+    // The object of a user who is logged in may differ each time too, in something like an expiry time.
+    const hasId = (caller: string): boolean => type.manifest.callerId !== undefined || !caller.startsWith('{')
+    if (!hasId(first)) return undefined
+    const middle = await this.#authenticate(type, id, input)
+    if (!hasId(middle) || type.identify(middle) === type.identify(first)) return undefined
+    const last = await this.#authenticate(type, id, input)
+    return type.identify(middle) === type.identify(last) ? undefined : middle
+  }
+
+  #remember(key: string, context: unknown[], authenticate: () => Promise<string>): Login {
     const known = this.#callers.get(key)
     if (known?.context.length === context.length && known.context.every((value, at) => value === context[at])) {
-      return known.caller
+      return known
     }
-    const own = this.#authenticate(type, id, input)
+    const own = authenticate()
     const caller = known === undefined ? own : Promise.allSettled([known.caller, own]).then(() => own)
-    this.#callers.set(key, { caller, context })
-    caller.catch(() => this.#callers.get(key)?.caller === caller && this.#callers.delete(key))
-    return caller
+    const login = { caller, context }
+    this.#callers.set(key, login)
+    caller.catch(() => this.#callers.get(key) === login && this.#callers.delete(key))
+    return login
   }
 
   async #authenticate(type: HostedType, id: string, input: string): Promise<string> {

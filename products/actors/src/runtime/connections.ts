@@ -48,6 +48,8 @@ interface Lease {
   expiresAtMs: number
   /** The subscription that currently uses the connection. It is unknown after a leader change. */
   holder?: string
+  /** Its caller, if `authenticate` has invented that. It too is unknown after a leader change. */
+  guest?: string | undefined
   /** The actor has ended the connection, so it cannot be renewed or taken over. */
   isDismissed?: boolean
   /** Set while `onDisconnect` waits or runs. */
@@ -78,6 +80,10 @@ export class Connections {
   has(actor: ActorName, id: string): boolean {
     const lease = this.#leases.get(nameOf(actor, id))
     return lease !== undefined && lease.ending === undefined && !lease.isDismissed
+  }
+
+  guestOf(actor: ActorName, id: string): string | undefined {
+    return this.#leases.get(nameOf(actor, id))?.guest
   }
 
   dismiss(actor: ActorName, id: string): void {
@@ -128,9 +134,10 @@ export class Connections {
   /**
    * Creates the connection and runs `onConnect`, or takes over an existing connection. Rejects if `onConnect` fails.
    */
-  async connect(request: ConnectionRequest, caller: string | undefined): Promise<ConnectReply> {
+  async connect(request: ConnectionRequest, caller: string | undefined, isGuest = false): Promise<ConnectReply> {
     const { records } = this.#environment
     let start: ConnectReply
+    let isCreated = false
     const { connection: id, holder, after } = request
     const address = new ActorAddress(request)
     const lease = this.#leases.get(nameOf(address, id))
@@ -150,13 +157,18 @@ export class Connections {
       if (counted !== undefined) await counted
       resume(this.#environment)
       const guard = creation(records, address.key(id), `connect ${id} ${holder}`, caller, () => {
+        isCreated = true
         if (after === undefined) return
         const missed = { gt: address.key('', after), lt: address.range().lt, limit: missedEventsMax }
         if (records.keys(keyspaces.events, missed).length === missedEventsMax) start = newestSequence(records, address)
       })
       await this.#activations.submit(address, () => ({ ...hookJob('onConnect', id, caller, guard), access: 'connect' }))
     }
-    this.#grant(address, id).holder = holder
+    const granted = this.#grant(address, id)
+    granted.holder = holder
+    // A user who has logged out may take over the old connection as a guest, and must not keep it.
+    if (!isGuest) granted.guest = undefined
+    else if (isCreated) granted.guest = caller
     return start
   }
 

@@ -223,15 +223,23 @@ export class ActorService implements Service<ActorRequest> {
         return inspect(this.#activations, request)
       case 'events':
         if (request.isAdmitted) return this.#polls.poll(request)
-        return this.#admission.admit(request, (caller) =>
-          request.admittedAs === undefined ? this.#firstPage(request, caller) : this.#readmit(request, caller),
+        if (request.admittedAs !== undefined)
+          return this.#admission.admit(request, (caller) => this.#readmit(request, caller))
+        return this.#admission.admit(
+          request,
+          (caller) => this.#firstPage(request, caller),
+          request.connection !== undefined,
         )
       case 'authorize':
         return this.#admission.authorize(request, request.readers)
       case 'output':
         return this.#polls.pollOutput(request)
       case 'connect':
-        return this.#admission.admit(request, (caller) => this.#connections.connect(request, caller))
+        return this.#admission.admit(
+          request,
+          (caller, isGuest) => this.#connections.connect(request, caller, isGuest),
+          true,
+        )
       case 'renew':
         return this.#connections.renew(request)
       case 'release':
@@ -359,6 +367,8 @@ export class ActorService implements Service<ActorRequest> {
 
   /** If a subscriber has become another caller, such as a guest after a logout, `onConnect` has to accept that one. */
   async #readmit(request: EventsRequest, caller: string | undefined): Promise<EventsReply> {
+    const guest = request.connection && this.#connections.guestOf(request, request.connection)
+    if (guest) return { after: 0, events: [], caller: guest }
     const type = this.#environment.registry.get(request.type)
     const isSame = caller === undefined || type.identify(caller) === type.identify(request.admittedAs!)
     if (!isSame && type.hasHook('onConnect')) await this.#connections.admitSubscriber(request, caller)
