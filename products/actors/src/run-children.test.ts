@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runsOf, TerminalError } from './api/index.ts'
+import { inEmptyContext } from './empty-context.ts'
 import { hang, job, runWorld } from './run-suite.ts'
 import { outcomeOf, type Script, scripted, World } from './world-suite.ts'
 
@@ -47,6 +48,21 @@ test('nested calls of other actors wait for a parent that stays, but a child may
   const grandchild = childOf('c', (ctx) => ctx.step('ask', () => ask(ctx)))
   await start(childOf('b', (ctx) => ctx.step('first', () => {}).then(() => grandchild(ctx))))
   assert.deepEqual([await outcome(200), world.errors], [1, []])
+})
+
+test("a step's call outside ctx releases its ancestors at once, or before its timeout if it cannot be traced", async (t) => {
+  const { world, type, script, start, call, outcome } = await runWorld(t, { attempts: 1 })
+  const ask = () => call((ctx) => ctx.state.n)
+  let count = 0
+  for (const work of [ask, () => inEmptyContext(ask)]) {
+    const leaf = script((ctx) => ctx.step('ask', work, { timeout: 1500 }))
+    const middle = script((ctx) => ctx.step('first', () => {}).then(() => ctx.call(type, 'c').run(leaf)))
+    for (const child of [leaf, middle]) {
+      await start((ctx) => ++ctx.state.n && ctx.call(type, 'b').run(child))
+      assert.equal(await outcome(work === ask ? 200 : 1100), ++count)
+    }
+  }
+  assert.deepEqual(world.errors, [])
 })
 
 test('a parent is released before its timeout, by a restart, and by its cancellation', async (t) => {

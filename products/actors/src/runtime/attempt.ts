@@ -21,6 +21,7 @@ import type { HookName, HostedType } from '../hosted-type.ts'
 import { labelOf, type Outcome, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
+import { currentChild, stayMsForStep } from './child-stays.ts'
 import { deadlock } from './deadlocks.ts'
 import { deleteActor } from './effects.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
@@ -52,6 +53,8 @@ export class Attempt {
   /** Whether it is recording its failure, which only the end of the shard's role interrupts. */
   isFailing = false
   turn: ShardTurn | undefined
+  /** The `currentChild` of a call that waits in the mailbox. */
+  callingChild: string | undefined
   readonly #environment: Environment
   #identity: string | undefined
   #permits: Permits | undefined
@@ -138,6 +141,9 @@ export class Attempt {
       const { timeoutMs } = turn
       turn.stays?.check()
       const runningMs = turn.runningMs(nowMs)
+      // The step may be waiting for its parent through a client or HTTP, where its call looks like anyone else's.
+      if (turn.isChild && runningMs >= stayMsForStep(turn.stepTimeoutMsMin))
+        this.#environment.runs.onWaiting(activation.address, this.runId)
       if (runningMs >= timeoutMs)
         this.#interrupt?.(actorErrors.deadline_exceeded({ actor, method: turn.method, timeoutMs }))
       else if (runningMs >= markAfterMs && job.mark !== undefined) this.#setMark(job.mark, true)
@@ -268,6 +274,7 @@ export class Attempt {
       throw actorErrors.overloaded({ max: mailboxBytesMax, what: 'bytes of waiting calls' })
     }
     this.#waitingSinceMs = shard.clock.monotonic()
+    if (job.origin === undefined) this.callingChild = currentChild.getStore()
     const locked = activation.mailbox.wait(this, false)
     activation.mailbox.holder?.turn?.stays?.check()
     return locked
@@ -423,7 +430,10 @@ export class Attempt {
     if (job.kind === 'hook' && job.method === 'onActivate') this.#mayHaveCreated = stored === undefined
     this.turn = turn
     try {
-      const started = rested?.wake(this) ?? turn.run(instance, stored)
+      const isTraced = turn.isChild && !this.#environment.registry.isIsolated
+      const started =
+        rested?.wake(this) ??
+        (isTraced ? currentChild.run(activation.label, () => turn.run(instance, stored)) : turn.run(instance, stored))
       const outcome = 'finished' in started ? yield* this.#awaitTurn(started.finished) : started
       turn.end()
       this.turn = undefined

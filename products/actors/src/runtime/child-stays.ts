@@ -3,17 +3,27 @@
  * The stay ends with the child's reply, or with `runMarker`, after which the run commits and waits without memory.
  *
  * Invariant: a stay fails nothing that waiting would have let succeed. It ends before the calls behind it are refused as busy, when
- * the child needs this actor, and when the run is cancelled or its shard stops.
+ * the child needs this actor or its step is about to time out, and when the run is cancelled or its shard stops.
  */
 
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { second } from '@orbitkv/base'
 import { runMarker } from '../journal-types.ts'
 import { type ActorName, type CallRequest, labelOf, type WaitsReply } from '../protocol.ts'
 import type { Activation } from './activation.ts'
 import { callActor, isFailure, sendCall } from './environment.ts'
 
-/** The part of its type's timeout for which a run may stay between two checkpoints. */
+/** The part of its type's timeout for which a run may stay between two checkpoints, and of the timeout of a child's step. */
 const timeoutShare = 0.9
 const probedActorsMax = 1024
+
+/** The actor whose child run has started the current code. It identifies the calls that an embedded child makes outside `ctx`. */
+export const currentChild: AsyncLocalStorage<string> = new AsyncLocalStorage()
+
+/** How long a parent stays during one step of its child. It leaves the step at least a second, or half of a short timeout. */
+export function stayMsForStep(timeoutMs: number): number {
+  return Math.min(timeoutShare * timeoutMs, Math.max(timeoutMs - second, timeoutMs / 2))
+}
 
 export class ChildStays {
   readonly #activation: Activation
@@ -58,7 +68,7 @@ export class ChildStays {
   check(): void {
     const { owner, mailbox } = this.#activation
     if (owner.isDraining) this.release()
-    if (this.#isProbing || !mailbox.waiters.some(({ who }) => who.job.origin ?? who.job.run)) return
+    if (this.#isProbing || !mailbox.waiters.some(({ who }) => who.job.origin ?? who.job.run ?? who.callingChild)) return
     this.#isProbing = true
     // The next tick repeats a probe that cannot reach a shard.
     this.#probe()
@@ -68,10 +78,11 @@ export class ChildStays {
 
   /** Releases the actor if a child waits for it, directly or through others. */
   async #probe(): Promise<void> {
-    const { label, environment } = this.#activation
+    const { label, environment, mailbox } = this.#activation
     const reached = new Map(this.children.map((child) => [labelOf(child), child]))
     for (const actor of reached.values()) {
-      if (reached.has(label) || reached.size > probedActorsMax) return this.release()
+      const isCalling = mailbox.waiters.some(({ who }) => who.callingChild === labelOf(actor))
+      if (isCalling || reached.has(label) || reached.size > probedActorsMax) return this.release()
       const request = { kind: 'waits', ...actor } as const
       const { callees, awaited = callees } = await callActor<WaitsReply>(environment.shard.router, request, {
         idempotent: true,

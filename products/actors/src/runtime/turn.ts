@@ -71,6 +71,8 @@ export class ShardTurn implements TurnHost {
   /** How long its code may run until the next checkpoint. */
   timeoutMs: number
   isFormat4: boolean
+  /** Whether it continues a run for which a parent may stay. */
+  isChild = false
   repeats: Run['repeats']
   /** Its stays for children since the last checkpoint. */
   stays: ChildStays | undefined
@@ -132,6 +134,10 @@ export class ShardTurn implements TurnHost {
 
   get isStaying(): boolean {
     return this.stays !== undefined && this.stays.count > 0
+  }
+
+  get stepTimeoutMsMin(): number {
+    return Math.min(...(this.#steps?.values() ?? []))
   }
 
   get isReentrant(): boolean {
@@ -412,6 +418,7 @@ export class ShardTurn implements TurnHost {
     this.#names = this.#journal.entries.map(({ name }) => name)
     this.#steps = new Map()
     this.repeats = header.repeats
+    this.isChild = header.receipt?.parent !== undefined
     this.isFormat4 &&= header.pages === undefined
     for (const one of this.#journal.observations) if (one.kind === 'state' && !one.kept) this.#baseText = one.text
   }
