@@ -150,3 +150,25 @@ test('a retry does not repeat a failed step or child after a step has compensate
   }
   assert.deepEqual([charges, await world.actors.get(Counter, 'seats').read()], [2, 2])
 })
+
+test('a retry warns if it repeats a step after whose failure the method has made a call', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  const { start, runs, outcome } = await runWorld(t, { attempts: 1 })
+  for (const actor of ['plain', 'saga']) {
+    let charges = 0
+    await start(async (ctx) => {
+      await ctx.call(Counter, 'seats').add(1)
+      try {
+        return await ctx.step('pay', () => charges++ || assert.fail('declined'))
+      } catch (error) {
+        if (actor === 'saga') await ctx.call(Counter, 'seats').add(-1)
+        throw error
+      }
+    }, actor)
+    await outcome(100, actor)
+    await runs().retry({ ...job, actor })
+    assert.equal(await outcome(100, actor), 1)
+    const warnings = warn.mock.calls.map((call) => call.arguments[0]).join()
+    assert.equal(/compensating call in a step/.test(warnings), actor === 'saga')
+  }
+})

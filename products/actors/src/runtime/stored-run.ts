@@ -7,7 +7,7 @@
  * 3. A signal is taken by a wait, passed to the run that starts anew under the same id, or reported.
  */
 
-import type { OrbitError } from '@orbitkv/base'
+import { type OrbitError, warnOnce } from '@orbitkv/base'
 import { clusterVersions, toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -298,9 +298,17 @@ export class StoredRun {
 
   /** Returns false unless the run has failed. */
   retry(): boolean {
-    const { failure, receipt } = this.header
+    const { failure, receipt, method, sent = [] } = this.header
     if (failure === undefined) return false
     this.#dropLetter()
+    // The journal cannot tell a call that undoes earlier work from one that only reports the failure.
+    if (sent.length > 0 && this.entries.with('failed').some(([, { kind, isSpent }]) => kind === 'step' && !isSpent)) {
+      const problem = `a retry of ${method} of actor type ${this.address.type} repeats a failed step, although a call followed it`
+      warnOnce(
+        'actors.step_failed',
+        `${problem}; put a compensating call in a step, or the run goes on as if nothing had been undone`,
+      )
+    }
     this.entries.retry()
     if (receipt !== undefined) {
       this.batch.put('receipts', this.address.key(receipt.identity), { fingerprint: receipt.fingerprint, run: this.id })
