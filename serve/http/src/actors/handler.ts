@@ -93,9 +93,12 @@ export function mountActors(
   const rights = ['orbit.actor', 'orbit.watch'].map((name) => ({ name, classes: [], isOpen: false }))
   const access = new AccessRegistry(new Catalogue(rights))
   // The standard request is built from `rawHeaders`, which lacks the changes of middleware.
-  const node = getRequestListener((request, { incoming }) => answer(request, textsOf(incoming.headers)), {
-    overrideGlobalObjects: false,
-  })
+  const node = getRequestListener(
+    (request, { incoming }) => answer(request, textsOf(incoming.headers), Object(incoming).baseUrl),
+    {
+      overrideGlobalObjects: false,
+    },
+  )
   // Like the holder of a token, a caller has no user name to pass to `authenticate`.
   const grant = { user: access.users.default, scope: access.users.default }
   stopping?.addEventListener('abort', () => {
@@ -110,9 +113,10 @@ export function mountActors(
     return new Caller(access, clock, { headers, socket: {}, visitor }, grant)
   }
 
-  async function answer(request: Request, given: IncomingHttpHeaders): Promise<Response> {
+  /** `baseUrl` is the start of the path, which Express removes from the URL. A webhook's signature may cover it. */
+  async function answer(request: Request, given: IncomingHttpHeaders, baseUrl?: unknown): Promise<Response> {
     const { method, signal, url: href } = request
-    const { host, pathname, search } = new URL(href)
+    const { origin, host, pathname, search } = new URL(href)
     const headers: IncomingHttpHeaders = { host, ...given }
     const handshake = claimUpgrade(request, node)
     if (handshake !== undefined) return accept(handshake, headers)
@@ -127,7 +131,7 @@ export function mountActors(
     const outgoing = await dispatcher.dispatch({
       method,
       url,
-      href,
+      href: typeof baseUrl === 'string' && baseUrl.startsWith('/') ? origin + baseUrl + pathname + search : href,
       headers,
       // `onRequest` judges its senders itself, and may be the target of a link.
       login: { caller: () => (caller ??= admit(url.startsWith('/v1/webhooks/') ? {} : headers)) },
