@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { decodeStored, encodeStored, storedAsJson } from './api/codec.ts'
+import { decodeStored, encodeResult, encodeStored, storedAsJson } from './api/codec.ts'
 
 const extended = {
   at: new Date(1_700_000_000_000),
@@ -48,4 +48,15 @@ test('what would come back changed is refused', () => {
   }
   assert.throws(() => encodeStored(extended, 'the state', 'json'), /at is an instance of Date/)
   assert.throws(() => encodeStored(new Uint8Array(800_000), 'the state', 'superjson'), { code: 'actors.too_large' })
+})
+
+test("a step's result may have JSON under the names constructor and prototype, beside other values", () => {
+  const team = { name: ',"constructor_":', prototype: true }
+  const car = { constructor: team, constructor_: 2, at: new Date(5), team }
+  const result = { car, cars: new Map([[1n, new Set([[car]])]]), bytes: Buffer.from('hi') }
+  const decoded = decodeStored(encodeResult(result, 'the result')) as typeof result
+  assert.deepEqual(Object.entries(decoded.car), Object.entries(car))
+  assert.equal([...decoded.cars.get(1n)!][0][0], decoded.car)
+  assert.deepEqual(decoded.bytes, result.bytes)
+  assert.throws(() => encodeResult({ constructor: new Date(5) }, 'the result'), { code: 'actors.not_json' })
 })

@@ -15,6 +15,8 @@ import { assertJson, checkSize, decodeValue, encodeJson, encodeValue } from './j
 import type { ActorCodec } from './types.ts'
 
 const marker = '~'
+const reservedName = /^(constructor|prototype)_*$/
+const escapedNames = /([{,]"(?:constructor|prototype)_*)_":/g
 const errorProperties = ['code', 'status', 'statusCode']
 const superjson = new SuperJSON()
 superjson.allowErrorProps(...errorProperties)
@@ -58,7 +60,33 @@ export function encodeResult(value: unknown, what: string): string {
     if (!hasCode(error, 'actors.not_json')) throw error
   }
   assertJson(value, what, resultPartsOf)
-  return checkSize(marker + stringify(value, what), what)
+  let text: string
+  try {
+    text = stringify(value, what)
+  } catch {
+    text = stringify(escapeNames(value, what), what).replace(escapedNames, '$1":')
+  }
+  return checkSize(marker + text, what)
+}
+
+/**
+ * Copies a value, and adds an underscore to each `reservedName`. superjson refuses to write such a property, but reads one that holds
+ * plain JSON which nothing else refers to. Throws `actors.not_json` if it holds more.
+ */
+function escapeNames(value: unknown, what: string, copies = new Map<unknown, unknown>()): unknown {
+  if (typeof value !== 'object' || value === null || resultPartsOf(value)?.length === 0) return value
+  if (copies.has(value)) return copies.get(value)
+  const copyOf = (member: unknown): unknown => escapeNames(member, what, copies)
+  const entryOf = ([name, member]: [string, unknown]): [string, unknown] =>
+    reservedName.test(name)
+      ? [`${name}_`, copyOf(JSON.parse(encodeJson([member], `property ${name} of ${what}`))[0])]
+      : [name, copyOf(member)]
+  if (Array.isArray(value)) copies.set(value, value.map(copyOf))
+  else if (value instanceof Set) copies.set(value, new Set([...value].map(copyOf)))
+  else if (value instanceof Map)
+    copies.set(value, new Map([...value].map(([key, member]) => [copyOf(key), copyOf(member)])))
+  else copies.set(value, Object.fromEntries(Object.entries(value).map(entryOf)))
+  return copies.get(value)
 }
 
 export function decodeStored(text: string): unknown {
