@@ -5,7 +5,7 @@ import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { ShardedTarget } from '@orbitkv/transfer'
 import { FolderTarget, ServerTarget, type Target, type TargetKeyspace } from '@orbitkv/transfer/targets'
-import type { OpenOptions, Store } from 'orbitkv'
+import type { OpenOptions, openConfig, Store } from 'orbitkv'
 import type { Client } from 'orbitkv/client'
 import { etcdDirectory } from '../config/etcd-keys.ts'
 import { isInImage } from '../config/image.ts'
@@ -211,18 +211,28 @@ export async function openFolder(
   // Imported lazily: a command that talks to a server starts in half the time without the storage engines.
   const { open, openConfig } = await import('orbitkv')
   const mode = { createIfMissing: purpose === 'create', readOnly: purpose === 'read' }
-  // A backup adds no history, and the program that writes the store may retain more than this configuration does.
-  const { historyMs, historyVersionsMax } = openConfig.settings
-  const history = context.args.command.name === 'backup' && {
-    historyMs: historyMs.max!,
-    historyVersionsMax: historyVersionsMax.max!,
-  }
+  const history = purpose !== 'read' && keptHistory(context, openConfig)
   // The limits on pins are meant for a server's clients, and must not end a long export.
   const pins = { pinMsMax: 0, pinBytesMax: 0 }
   try {
     return await open(storePath(context.config, location), { ...options, ...mode, ...history, ...pins })
   } catch (error) {
     throw purpose === 'create' && hasCode(error, 'disk.not_found') ? error : folderError(context, location, error)
+  }
+}
+
+/**
+ * Lifts the default limits on history, since the store's program may retain more. A backup adds no history, so it lifts
+ * configured limits too. Bulk loads keep the limit on versions, which bounds their memory.
+ */
+function keptHistory({ args, config }: Pick<Context, 'args' | 'config'>, { settings }: typeof openConfig): OpenOptions {
+  const { name } = args.command
+  const isLifted = (key: 'store.history_ms' | 'store.history_versions_max'): boolean =>
+    name === 'backup' || config.effective(key).origin.kind === 'default'
+  const isBulk = name === 'import' || name === 'orders'
+  return {
+    ...(isLifted('store.history_ms') && { historyMs: settings.historyMs.max! }),
+    ...(isLifted('store.history_versions_max') && !isBulk && { historyVersionsMax: settings.historyVersionsMax.max! }),
   }
 }
 

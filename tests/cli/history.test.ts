@@ -1,0 +1,34 @@
+/** What becomes of a program's history when a command writes to its closed store. */
+
+import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { test } from 'node:test'
+import { hour, MiB } from '@orbitkv/base'
+import { realClock } from '@orbitkv/runtime'
+import { open } from 'orbitkv'
+import { temporaryFolder } from '../support/files.ts'
+import { orbitOk, preferThisProcess } from '../support/orbit.ts'
+
+preferThisProcess()
+
+test('a command drops old history only if its configuration sets an age', async (t) => {
+  const folder = temporaryFolder(t).path
+  const options = { historyMs: 48 * hour, segmentBytes: MiB }
+  const clock = { ...realClock, now: () => realClock.now() - 24 * hour }
+  const store = await open(`${folder}/data`, { ...options, clock })
+  const at = await store.put('key', 'first')
+  for (let i = 0; i < 8; i++) await store.put('key', new Uint8Array(MiB / 2))
+  await store.close()
+  writeFileSync(`${folder}/rows.csv`, 'key,value\nb,2\n')
+
+  async function isKeptBy(line: string, settings = {}): Promise<boolean> {
+    // With this much garbage, a process trims the history at its first write.
+    await orbitOk(line.split(' '), { folder, env: { ORBIT_STORE_GARBAGE_BYTES_MIN: '1MiB', ...settings } })
+    const reopened = await open(store.path, options)
+    const { oldestRevision } = reopened.stats()
+    await reopened.close()
+    return oldestRevision <= at
+  }
+  for (const line of ['put a 1', 'del a', 'import rows.csv']) assert.equal(await isKeptBy(line), true, line)
+  assert.equal(await isKeptBy('put a 1', { ORBIT_STORE_HISTORY_MS: '1h' }), false)
+})
