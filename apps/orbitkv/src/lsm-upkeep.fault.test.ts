@@ -17,10 +17,10 @@ const valueOf = (number: number): string => String(number).padEnd(1000)
 const flushesOf = (engine: Engine): number => Number(engine.stats().details.flushes)
 
 /** As with the defaults, a memtable fills shortly before a checkpoint is due. */
-function open(disk: SimulatedDisk): Promise<Engine> {
+function open(disk: SimulatedDisk, storedBytesMax = 0): Promise<Engine> {
   const openTable = lsmTable({ lsmMemtableBytes: 3 * MiB, lsmCompression: 'none' })
   const config = { checkpointBytes: 3.5 * MiB, segmentBytes: 256 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0 }
-  return openTableEngine('/store', { disk, backend: 'lsm_tree', openTable, config })
+  return openTableEngine('/store', { disk, backend: 'lsm_tree', openTable, config: { ...config, storedBytesMax } })
 }
 
 async function insert(engine: Engine, keys: number): Promise<void> {
@@ -82,4 +82,16 @@ test('unsynced writers wait for a table that is behind, so that their changes do
   behind = undefined
   await writing
   await store.close()
+})
+
+test('the free part of a quota excludes what the memtable will flush', async (t) => {
+  const engine = await open(simulatedServerDisk(), 8 * MiB)
+  t.after(() => engine.close())
+  await insert(engine, 2000)
+  assert.equal(flushesOf(engine), 0)
+  const before = engine.space!().freeBytes
+  await engine.compact('all')
+  assert.ok(flushesOf(engine) > 0)
+  const takenBytes = before - engine.space!().freeBytes
+  assert.ok(takenBytes < MiB / 2, `the flush took ${takenBytes} bytes that were reported as free`)
 })

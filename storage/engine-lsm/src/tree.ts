@@ -237,6 +237,7 @@ export class LsmTree implements Table {
     const unflushedBytes = this.#memtables.reduce((sum, { contentBytes }) => sum + contentBytes, 0)
     return {
       diskBytes,
+      unflushedBytes,
       headroomBytes: unflushedBytes + Math.min(diskBytes, this.#tuning.jobBytesMax),
       memoryBytes: memtableBytes + blocks.usedBytes + indexBytes + pieceBytes,
       details: {

@@ -77,6 +77,7 @@ export class Maintenance {
   /** The active segment when the sealed ones were last summarized. */
   #summarizedBefore: Segment | undefined
   #tableBytes = 0
+  #memtableBytes = 0
   #bytesSinceSize = sizeEveryBytes
 
   constructor(options: MaintenanceOptions, parts: Parts) {
@@ -195,6 +196,7 @@ export class Maintenance {
   tableStats(): TableStats {
     const stats = this.#options.stored.table.stats()
     this.#tableBytes = stats.diskBytes
+    this.#memtableBytes = stats.unflushedBytes ?? 0
     this.#bytesSinceSize = 0
     return stats
   }
@@ -219,7 +221,8 @@ export class Maintenance {
   /** Every sealed segment and undo entry becomes garbage once history is dropped, as do the old versions in the overlay. */
   space(): Space {
     const { log, stored } = this.#options
-    const quotaBytes = log.space.quotaBytes - this.tableBytes
+    // The log can be reclaimed only after a flush, so what that will write is not free.
+    const quotaBytes = log.space.quotaBytes - this.tableBytes - this.#memtableBytes
     return {
       freeBytes: Math.max(0, Math.min(log.space.budget().freeBytes, quotaBytes - log.storedBytes)),
       deadBytes: log.storedBytes - (log.newestLog?.end ?? 0) + stored.meta.undoBytes + this.#parts.engine.overlay.bytes,

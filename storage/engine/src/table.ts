@@ -141,6 +141,8 @@ export interface TableStats {
   readonly diskBytes: number
   /** Free disk space that the next flush and compaction may need. Puts must leave it free, so that deletes can reclaim space. */
   readonly headroomBytes: number
+  /** About how much the next flush adds to `diskBytes`. */
+  readonly unflushedBytes?: number
   /** Memtables, caches, filters and indexes. */
   readonly memoryBytes: number
   /** Added to `EngineStats.details`. */
