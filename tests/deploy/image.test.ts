@@ -206,3 +206,31 @@ test('the kernel kills a command before the server when memory runs out', { skip
   t.after(() => command.kill('SIGKILL'))
   await eventually(async () => readFileSync(`/proc/${command.child.pid}/oom_score_adj`, 'utf8') === '1000\n')
 })
+
+test("commands accept the certificate of the container's server under any name, and no other", async (t) => {
+  const { folder, options, run } = container(t, {
+    ORBIT_REDIS_HOST: '127.0.0.1',
+    ORBIT_REDIS_TLS_PORT: String(await freePort()),
+    ORBIT_HTTP_PORT: String(await freePort()),
+    ORBIT_MONITORING_METRICS_ENDPOINT: '',
+    ORBIT_REDIS_TLS_ONLY: 'true',
+    ORBIT_REDIS_TLS_CERT_FILE: 'own.crt',
+    ORBIT_REDIS_TLS_KEY_FILE: 'own.key',
+    ORBIT_REDIS_TLS_CA_CERT_FILE: 'own.crt',
+  })
+  for (const name of ['own', 'other']) {
+    const create = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes'
+    const line = `${create} -subj /CN=${name}.example -keyout ${name}.key -out ${name}.crt`
+    execFileSync('openssl', line.split(' '), { cwd: folder, stdio: 'pipe' })
+  }
+  const server = new Run(['serve', '--metrics-port=0'], options)
+  try {
+    await server.says(/serves/)
+    const lines = ['put a 1', 'clients']
+    for (const line of lines) await run(line)
+    Object.assign(options.env, { ORBIT_REDIS_TLS_CERT_FILE: 'other.crt', ORBIT_REDIS_TLS_KEY_FILE: 'other.key' })
+    for (const line of lines) assert.match((await orbit(line.split(' '), options)).stderr, /altname/i)
+  } finally {
+    await server.kill('SIGTERM')
+  }
+})

@@ -23,7 +23,8 @@ export function connectApi(
   const tls = certFile && { cert: readPem(certFile), key: readPem(keyFile || certFile) }
   // A password that is meant for TLS must not go out in plain text.
   const own = ownLogin(context, listedBy.startsWith('https:') && !url.startsWith('https:') ? url : listedBy)
-  return connect(url, { ...own, ...(password && { password }), ...(tls && { tls }), ...options })
+  const check = own.tls && { checkServerIdentity: own.tls.checkServerIdentity }
+  return connect(url, { ...own, ...(password && { password }), ...(tls && { tls: { ...tls, ...check } }), ...options })
 }
 
 /** Makes one call on the node that the command names, or on one that it lists at `url`, and on no other. */

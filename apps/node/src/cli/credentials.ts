@@ -11,8 +11,8 @@ import { ownLogin } from './own-server.ts'
 export function credentialsOf(context: Context, url: string): Credentials {
   const own = ownLogin(context, url)
   const password = context.env[passwordVariable] || own.password
-  const identity = own.tls && createSecureContext(own.tls)
-  return { ...(password && { password }), ...(identity && { identity }), ...identityOf(context.env) }
+  const tls = own.tls && { identity: createSecureContext(own.tls), checkServerIdentity: own.tls.checkServerIdentity }
+  return { ...(password && { password }), ...tls, ...identityOf(context.env) }
 }
 
 /** Loads the TLS client certificate that the environment names, if any. Throws `cli.tls_file` if it is unusable. */

@@ -1,7 +1,8 @@
 /** Lets a command inside a container reach that container's server, whose settings it shares. */
 
+import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { rootCertificates } from 'node:tls'
+import { checkServerIdentity, rootCertificates } from 'node:tls'
 import { hasCode } from '@orbitkv/base'
 import { isInImage } from '../config/image.ts'
 import { readPem } from '../config/pem.ts'
@@ -13,7 +14,12 @@ type Settings = Pick<Context, 'config' | 'env'>
 
 export interface OwnLogin {
   readonly password?: string
-  readonly tls?: { readonly ca: string; readonly cert: string; readonly key: string }
+  readonly tls?: {
+    readonly ca: string
+    readonly cert: string
+    readonly key: string
+    readonly checkServerIdentity: typeof checkServerIdentity
+  }
 }
 
 /** Undefined outside the image, and if the server has no fixed port for this protocol. */
@@ -56,5 +62,9 @@ export function ownLogin(settings: Settings, url: string): OwnLogin {
   const authorities = [config.get('redis.tls_ca_cert_file'), env.NODE_EXTRA_CA_CERTS].flatMap((path) =>
     path ? readPem(path) : [],
   )
-  return { ...login, tls: { cert, key, ca: [cert, ...authorities, ...rootCertificates].join('\n') } }
+  const ca = [cert, ...authorities, ...rootCertificates].join('\n')
+  // The server's own certificate identifies it, even if it does not name the local address.
+  const check: typeof checkServerIdentity = (host, peer) =>
+    peer.raw.equals(new X509Certificate(cert).raw) ? undefined : checkServerIdentity(host, peer)
+  return { ...login, tls: { cert, key, ca, checkServerIdentity: check } }
 }

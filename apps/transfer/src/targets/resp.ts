@@ -7,7 +7,7 @@
 
 import { connect, isIP, type Socket } from 'node:net'
 import querystring from 'node:querystring'
-import { connect as connectSecure, type SecureContext } from 'node:tls'
+import { connect as connectSecure, type PeerCertificate, type SecureContext } from 'node:tls'
 import { KiB, MiB, OrbitError, second, urlWithoutSecrets } from '@orbitkv/base'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
@@ -51,9 +51,11 @@ export interface Credentials {
   readonly password?: string
   /** Holds the TLS client certificate. */
   readonly identity?: SecureContext
+  /** Replaces Node's check that the server's certificate names the host. */
+  readonly checkServerIdentity?: (host: string, peer: PeerCertificate) => Error | undefined
 }
 
-export interface DialAddress extends Pick<Credentials, 'identity'> {
+export interface DialAddress extends Pick<Credentials, 'identity' | 'checkServerIdentity'> {
   readonly url: string
   readonly host: string
   readonly port: number
@@ -107,10 +109,16 @@ export class RespClient {
   }
 
   /** Connects to a parsed address. `url` names it in messages. Errors: `cli.no_server`, `cli.not_trusted`. */
-  static dial({ url, host, port, isSecure, identity }: DialAddress, clock: Clock): Promise<RespClient> {
+  static dial(
+    { url, host, port, isSecure, identity, checkServerIdentity }: DialAddress,
+    clock: Clock,
+  ): Promise<RespClient> {
     return new Promise((resolve, reject) => {
       // SNI takes host names only, not IP addresses.
-      const names = isIP(host) === 0 ? { servername: host } : {}
+      const names = {
+        ...(isIP(host) === 0 && { servername: host }),
+        ...(checkServerIdentity && { checkServerIdentity }),
+      }
       const secured = isSecure ? connectSecure({ host, port, ...names, secureContext: identity }) : undefined
       const socket = secured ?? connect({ host, port })
       const timer = clock.after(connectMs, () =>
