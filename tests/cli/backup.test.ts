@@ -48,6 +48,7 @@ async function steps(target: string, folder: string, env: Record<string, string>
   assert.match((await orbitOk(['backup', 'verify', ...to], options)).stdout, /^valid: .*, 3 backups, \d+ objects, /)
   const checked = await orbitJson<{ ok: boolean }>(['backup', 'verify', ...to], schemas.backupVerify.fields, options)
   assert.equal(checked.ok, true)
+  assert.match((await orbitOk(['backup', 'prune', ...to, '--keep', '1h'], options)).stdout, /3 backups kept/)
   await orbitJson(['backup', 'prune', ...to], schemas.backupPrune.fields, options)
   assert.match(
     (await orbitOk(['backup', 'prune', ...to], options)).stdout,

@@ -175,6 +175,7 @@ class Reading {
 
   finish(file: string | undefined, env: Env): Configuration {
     applyBackendDirectory(this.values)
+    this.#fitScheduleToKeep()
     // An invalid value is replaced by its default, so that the remaining checks can still run.
     const wrong = new Set(this.#faults.map(({ key }) => key))
     for (const { path, fault } of relationFaults(this.#valueOf)) {
@@ -189,6 +190,14 @@ class Reading {
       remedy,
     }))
     return new Configuration(file, this.#faults, notes, this.values)
+  }
+
+  /** Only `orbit backup` has --keep. It runs no schedule, so the schedule's intervals must not limit the flag. */
+  #fitScheduleToKeep(): void {
+    const { origin } = this.values.get('backup.keep') as EffectiveValue
+    if (origin.kind !== 'flag') return
+    for (const path of ['backup.full_every', 'backup.incremental_every'] as const)
+      this.set(path, Math.min(this.#valueOf(path), this.#valueOf('backup.keep')), origin)
   }
 
   readonly #valueOf = ((path: string) => this.values.get(path)?.value) as ValueOf
