@@ -77,7 +77,7 @@ test('a directory that is missing, a file, not a store, of a newer format or in 
   writeFileSync(manifest, intact)
   const server = await startServer(['--data', 'store'], options)
   try {
-    await fails(['put', 'a', 'b', '--data', 'store'], 4, 'cli.folder_in_use', /--url redis:/, options)
+    await fails(['put', 'a', 'b', '--data', 'store'], 4, 'cli.folder_in_use', /--url redis:.*share: true/, options)
     await fails(
       ['compact', '--data', 'store'],
       4,

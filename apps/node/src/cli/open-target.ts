@@ -280,5 +280,7 @@ export function folderInUse(path: string, { command }: Arguments, cause: unknown
     : 'stop that process first'
   const isUnverified = (cause as OrbitError | undefined)?.details?.unverified === true
   const unlock = isUnverified ? `; if it has already stopped, run: orbit unlock --data ${path}` : ''
-  return cliErrors.folder_in_use({ path, wayOut: wayOut + unlock }, cause)
+  const mayShare = hasUrl || command.name === 'compact'
+  const share = mayShare ? '; most commands also work beside a program that opens it with share: true' : ''
+  return cliErrors.folder_in_use({ path, wayOut: wayOut + (unlock || share) }, cause)
 }
