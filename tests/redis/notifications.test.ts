@@ -16,6 +16,8 @@ const commands: readonly (readonly (string | number)[])[] = [
   ['SETNX', 'b', '1'],
   ['SETNX', 'b', '1'],
   ['MSET', 'c', '1', 'd', '2'],
+  ['MSET', 'twice', '1', 'd', '2', 'twice', '3'],
+  ['MSETNX', 'again', '1', 'again', '2'],
   ['MSETNX', 'e', '1', 'f', '2'],
   ['GETSET', 'a', '1'],
   ['GETEX', 'a', 'EX', 100],

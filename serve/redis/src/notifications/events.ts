@@ -5,6 +5,7 @@
 
 import type { Call, Command, CommandGroup } from '../core/command.ts'
 import type { EventClass } from '../protocol/event-classes.ts'
+import { latin1 } from '../protocol/text.ts'
 import type { RecordedChange } from './recording-owner.ts'
 
 export interface KeyEvent {
@@ -16,6 +17,7 @@ export interface KeyEvent {
 /** The events of a command's changes, in order. */
 export function eventsOf(command: Command, call: Call, changes: readonly RecordedChange[]): KeyEvent[] {
   const { fullName } = command
+  if (fullName.startsWith('mset') && 2 * changes.length < call.arguments.count - 1) changes = ofEachPair(call, changes)
   const own = special[fullName]
   const classOf = classes[command.group] ?? 'g'
   const events: KeyEvent[] = []
@@ -34,6 +36,20 @@ export function eventsOf(command: Command, call: Call, changes: readonly Recorde
     }
   }
   return events
+}
+
+/** MSET writes a repeated key once, but Redis reports each of its pairs. */
+function ofEachPair({ arguments: args }: Call, changes: readonly RecordedChange[]): RecordedChange[] {
+  const byKey = new Map(changes.map((change) => [latin1(change.key, 0, change.key.length), change]))
+  const pairs: RecordedChange[] = []
+  for (let index = 1; index < args.count; index += 2) {
+    const key = latin1(args.bytes, args.start(index), args.end(index))
+    const change = byKey.get(key)
+    if (change === undefined) continue
+    pairs.push(change)
+    byKey.set(key, { ...change, isNew: false })
+  }
+  return pairs
 }
 
 const classes: Partial<Record<CommandGroup, EventClass>> = {
