@@ -110,7 +110,9 @@ export class ClientTarget implements Target {
   async #pinnedSnapshot(): Promise<string> {
     const pin = this.#client.api.subscribe({ method: 'GET', path: '/v1/pin' }, String)
     // An owner of 0.6.0 cannot pin. The snapshot then lasts as long as its history, and a later read fails.
-    await Promise.race([pin.ready, pin.next()]).catch(() => {})
+    await Promise.race([pin.ready, pin.next()]).catch((error: unknown) => {
+      if (!hasCode(error, 'http.no_such_route')) throw error
+    })
     return (await this.#client.snapshot()).token
   }
 
