@@ -5,7 +5,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { runInProcess } from '@orbitkv/node/in-process'
-import { type Codec, float64, i32, json, open, tuple, u32, u64, u64Big, utf8 } from 'orbitkv'
+import { pack, unpack } from 'msgpackr'
+import { type Codec, float64, i32, json, msgpack, open, tuple, u32, u64, u64Big, utf8 } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
 
 const cases: [Codec<unknown>, text: string, keys: unknown[]][] = [
@@ -22,6 +23,8 @@ const cases: [Codec<unknown>, text: string, keys: unknown[]][] = [
   [u32, '-1', []],
   [json, 'ada', []],
   [tuple(), 'ada', []],
+  // As MessagePack, the text 7 is the number 55.
+  [msgpack({ pack, unpack }), '7', []],
 ]
 
 for (const [key, text, keys] of cases) {
