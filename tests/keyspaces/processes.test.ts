@@ -130,7 +130,7 @@ test("a client's duplicate has its key without quotes in the details", async (t)
   await assert.rejects(scores.put('b', 1), { details: { keyspace: 'scores', index: 'all', key: 'b', other: '"a"' } })
 })
 
-test('an owner brings back an index that it declares and a script has dropped', async (t) => {
+test('an owner warns of an index that a script has dropped, and brings it back in ready', async (t) => {
   const owner = await open(temporaryFolder(t).path, { share: true })
   const script = asDatabase(await connect(owner.path))
   t.after(() => script.close().then(() => owner.close()))
@@ -139,12 +139,15 @@ test('an owner brings back an index that it declares and a script has dropped', 
   await scores.put('a', 1)
   await script.keyspace('scores', numbers).dropIndex('all')
   await script.keyspace('scores', numbers).put('b', 2)
-  assert.throws(() => index.get(1), /was dropped/)
+  assert.throws(() => index.get(1), { code: 'store.no_such_index' })
   await index.ready()
   await assert.rejects(scores.put('c', 2), { code: 'store.not_unique' })
   await script.keyspace('scores', numbers).dropIndex('all')
+  const warn = t.mock.method(process, 'emitWarning', () => {})
   await scores.put('c', 3)
-  await assert.rejects(scores.put('d', 3), { code: 'store.not_unique' })
+  await scores.put('d', 3)
+  assert.equal(warn.mock.callCount(), 1)
+  assert.match(String(warn.mock.calls[0].arguments[0]), /all of scores was dropped/)
 })
 
 for (const backend of ['mmap', 'lsm_tree'] as const) {

@@ -181,7 +181,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     const { record, failure } = this.storeIndex
     const details = { keyspace: keyspace.record.name, index: record.name }
     if (keyspace.dormant.has(record.name))
-      throw storeErrors.index_building({ ...details, state: 'was dropped; to rebuild it' })
+      throw failure ?? storeErrors.index_building({ ...details, state: 'was dropped; to rebuild it' })
     if (!keyspace.indexes.includes(this.storeIndex)) throw storeErrors.no_such_index(details)
     if (failure !== undefined) throw failure
     if (record.builtAt === undefined) {

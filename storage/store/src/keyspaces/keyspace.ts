@@ -4,6 +4,7 @@
  */
 
 import { AsyncResource } from 'node:async_hooks'
+import { warnOnce } from '@orbitkv/base'
 import { isolated } from '@orbitkv/codecs'
 import {
   type Change,
@@ -277,8 +278,15 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     return schema === undefined ? value : validated(schema, this.name, key, value)
   }
 
+  #warnOfDropped(): void {
+    for (const name of this.#keyspace.dormant.keys()) {
+      const problem = `the index ${name} of ${this.name} was dropped, so writes neither update nor check it`
+      warnOnce('ORBIT_INDEX_DROPPED', `${problem}; to rebuild it, await its ready()`)
+    }
+  }
+
   #encoded(key: Key, value: Value): Uint8Array {
-    if (this.#keyspace.dormant.size > 0) this.#keyspaces.revive(this.#keyspace)
+    if (this.#keyspace.dormant.size > 0) this.#warnOfDropped()
     this.#keyspaces.noteValueCodec(this.#keyspace, this.#options.value.name)
     return toBytes(encodedValue(this.name, this.#options.value, key, value), 'a value')
   }

@@ -57,7 +57,7 @@ export interface NamedKeyspace {
   readonly indexes: StoreIndex[]
   /** The index that was last dropped under each name. */
   readonly dropped: Map<string, IndexIdentity>
-  /** Dropped indexes that this program still declares. A writer's put, `ready` or new declaration brings one back. */
+  /** Dropped indexes that this program still declares. A writer's `ready` or new declaration brings one back. */
   readonly dormant: Map<string, StoreIndex>
   /** True until the keyspace's directory record has been written. Until then, the keyspace holds no data. */
   isNew: boolean
@@ -141,6 +141,8 @@ export class Keyspaces implements KeyspaceDirectory {
 
   #reloadIndexes(keyspace: NamedKeyspace, records: readonly IndexRecord[]): void {
     const known = [...keyspace.indexes.splice(0), ...keyspace.dormant.values()]
+    // The log may have lost the deletion of an index.
+    for (const index of keyspace.dormant.values()) index.failure = undefined
     keyspace.dormant.clear()
     for (const record of records) {
       const index = known.find((one) => one.record.name === record.name) ?? this.#newIndex(keyspace, record)
@@ -253,11 +255,6 @@ export class Keyspaces implements KeyspaceDirectory {
     keyspace.dormant.set(name, Object.assign(index, { record, declared }))
   }
 
-  /** Brings back the dropped indexes that this program declares, because it is about to write. */
-  revive(keyspace: NamedKeyspace): void {
-    for (const { functions } of keyspace.dormant.values()) this.#activate(keyspace, functions)
-  }
-
   #activate(keyspace: NamedKeyspace, declared: DeclaredIndex, reused?: StoreIndex): void {
     const { identity, source } = declared
     const stored = keyspace.indexes.find(({ record }) => record.name === identity.name)
@@ -329,6 +326,7 @@ export class Keyspaces implements KeyspaceDirectory {
     keyspace.dropped.set(index.record.name, index.record)
     keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
     if (index.declared !== undefined) this.#declare(keyspace, index.declared, index)
+    index.failure = storeErrors.no_such_index({ keyspace: index.keyspace, index: index.record.name })
     this.#forget(keyspace)
   }
 
