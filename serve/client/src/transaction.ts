@@ -60,8 +60,10 @@ export async function transact<Result>(
       try {
         result = await run(tx.in(undefined))
       } catch (error) {
+        // A read may have built its index after the snapshot was taken.
+        if (attempt < attempts && hasCode(error, 'store.index_not_then')) continue
         // The function may have failed only because it saw different shards at different times.
-        conflict = await tx.findInconsistentRead()
+        conflict = await tx.check().catch(() => undefined)
         if (conflict === undefined) throw error
       } finally {
         tx.isEnded = true
@@ -116,14 +118,14 @@ class Execution {
   async commit(mayGiveWay: boolean): Promise<Condition | undefined> {
     const { retries } = this.remote
     const operations = [...this.#parts.values()].flatMap((part) => [...part.writes.values()])
-    if (operations.length === 0) return this.snapshots.isSerializable ? undefined : this.#send([])
+    if (operations.length === 0) return this.check()
     const queued = mayGiveWay && !retries.isEmpty && this.#conditions.find((read) => retries.mustJoin(queueOf(read)))
     return queued || this.#send(operations)
   }
 
   /** Resolves to a read that is known to have changed, if the function may have seen an inconsistent state. */
-  async findInconsistentRead(): Promise<Condition | undefined> {
-    return this.snapshots.isSerializable ? undefined : this.#send([]).catch(() => undefined)
+  async check(): Promise<Condition | undefined> {
+    return this.snapshots.isSerializable ? undefined : this.#send([])
   }
 
   get #conditions(): Condition[] {

@@ -23,7 +23,7 @@ import { RemoteTransaction } from '../transaction.ts'
 import type { Entry, ReadBytes, ReadOptions } from '../types.ts'
 import { readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
-import { type IndexEntry, indexesOf, type RemoteIndexes } from './remote-indexes.ts'
+import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
 
 export class IndexReader<Key, Value> {
   readonly #reader: TypedReader<Key, Value>
@@ -91,7 +91,6 @@ export class IndexReader<Key, Value> {
 
   get #entries(): TypedReader<Key, Value>['raw'] {
     const { raw, declaration } = this.#reader
-    const { name, version } = this.#index.identity
-    return raw.in({ ...declaration.keyspace, index: { name, version } })
+    return raw.in({ ...declaration.keyspace, index: referenceOf(this.#index) })
   }
 }

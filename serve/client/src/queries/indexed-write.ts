@@ -100,7 +100,7 @@ async function withEntries(
   const key = decodeBytes(operation.key)
   const value = operation.op === 'put' ? decodeBytes(operation.value) : undefined
   const read = { timeout, signal, consistency: 'strong' } as const
-  const [replaced] = await Promise.all([indexes.records.getEntry(key, read), indexes.prepareWrite(read)])
+  const [replaced] = await Promise.all([indexes.records.getEntry(key, read), indexes.prepare(indexes.all, read)])
   const updates = indexes.all.map((index) => ({
     ...index.identity,
     before: toJson(replaced && index.storedKeysOf(key, replaced.value)),

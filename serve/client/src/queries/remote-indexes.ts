@@ -4,6 +4,7 @@
  */
 
 import { hasCode, MiB, raceAbort } from '@orbitkv/base'
+import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { argumentErrors } from '@orbitkv/store/typed-codec'
 import {
   DeclaredIndex,
@@ -23,6 +24,7 @@ import type { Entry, RangeOptions, ReadOptions } from '../types.ts'
 /** A step of a build ends with the record that reaches one of these limits. */
 const stepEntriesMax = 500
 const stepBytesMax = MiB
+const buildPollMs = 10
 const strong = { consistency: 'strong' } as const
 
 interface StoredIndex extends IndexIdentity {
@@ -57,15 +59,15 @@ export function indexesOf(declaration: Declaration): RemoteIndexes {
 export class RemoteIndexes {
   readonly records: RemoteReader
   readonly #declaration: Declaration
-  readonly #byName = new Map<string, { readonly definition: object; readonly index: DeclaredIndex }>()
+  readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
   /** The running builds, by index name and version. */
   readonly #builds = new Map<string, Promise<void>>()
   /** The ids of the indexes that this client has found on the server. It does not bring one back that is then dropped. */
   readonly #found = new Set<string>()
   /** The preparations for writes, and for the reads of each index. */
-  readonly #prepared = new Map<string, Promise<void>>()
-  /** The names that this client has dropped. If it declares one again, it wants that index rebuilt. */
-  readonly #ownDrops = new Set<string>()
+  readonly #prepared = new Map<string, Promise<Description>>()
+  /** The ids of the indexes that this client left uncreated while it used others. */
+  readonly #deferred = new Set<string>()
   #mayReadAll = false
 
   constructor(declaration: Declaration) {
@@ -82,41 +84,41 @@ export class RemoteIndexes {
     const definition = this.#declaration.indexes.get(name)
     if (definition === undefined) throw argumentErrors.no_such_index({ keyspace, index: name })
     const known = this.#byName.get(name)
-    if (known?.definition === definition) return known.index
+    if (known?.[0] === definition) return known[1]
     const index = new DeclaredIndex(keyspace, definition, name, definition.indexes![name])
-    this.#byName.set(name, { definition, index })
+    this.#byName.set(name, [definition, index])
     return index
   }
 
-  prepareWrite(options: ReadOptions): Promise<void> {
-    return this.#prepare(this.all, true, options)
+  /**
+   * A new index stops the writers that lack it, so a read creates none if its own exists. A program may count on their
+   * builds having begun then, so the reads of a deferred index wait for its build, up to their timeout.
+   */
+  async prepareRead(index: DeclaredIndex, options: ReadOptions): Promise<void> {
+    await this.prepare([index], options)
+    let leftMs = this.#deferred.has(index.id) ? this.#declaration.remote.transport.timeoutOf(options) : 0
+    for (; leftMs > 0 && this.#builds.has(JSON.stringify(index.identity)); leftMs -= buildPollMs) {
+      options.signal?.throwIfAborted()
+      await clock.sleep(buildPollMs)
+    }
   }
 
-  /** A new index stops the writers that lack it. A read therefore creates none if its own exists or was dropped. */
-  prepareRead(index: DeclaredIndex, options: ReadOptions): Promise<void> {
-    return this.#prepare([index], false, options)
-  }
-
-  async #prepare(used: readonly DeclaredIndex[], isWrite: boolean, options: ReadOptions): Promise<void> {
-    const { timeout, consistency, signal } = options
+  async prepare(used: readonly DeclaredIndex[], { timeout, consistency, signal }: ReadOptions): Promise<void> {
     const needed = used.filter(({ id }) => !this.#found.has(id))
     if (needed.length === 0) return
-    const name = `${isWrite}${needed.map(({ id }) => id)}`
+    const name = `${needed.map(({ id }) => id)}`
     const done =
       this.#prepared.get(name) ??
-      this.#create(needed, isWrite, { timeout, consistency }).then(
-        () => {},
-        (error) => {
-          this.#prepared.delete(name)
-          throw error
-        },
-      )
+      this.#create(needed, { timeout, consistency }).catch((error) => {
+        this.#prepared.delete(name)
+        throw error
+      })
     this.#prepared.set(name, done)
-    return raceAbort(done, signal, () => signal?.throwIfAborted())
+    await raceAbort(done, signal, () => signal?.throwIfAborted())
   }
 
   async ready(index: DeclaredIndex): Promise<void> {
-    await this.#resume(index, await this.#create([index], true, strong), true)
+    await this.#resume(index, await this.#create([index], strong), true)
   }
 
   /** The keys of the first two records with an index key, if the user may see them. */
@@ -138,33 +140,33 @@ export class RemoteIndexes {
     if (mayChange && !isKnown) throw argumentErrors.no_such_index({ keyspace: keyspace.name, index: name })
     await this.#send({ action: 'drop', name })
     indexes.delete(name)
-    this.#ownDrops.add(name)
     this.#found.clear()
     this.#prepared.clear()
   }
 
   /** Creates the needed indexes, and with them any other new ones. It starts the builds of all that exist. */
-  async #create(needed: readonly DeclaredIndex[], mayRevive: boolean, options: ReadOptions): Promise<Description> {
+  async #create(needed: readonly DeclaredIndex[], options: ReadOptions): Promise<Description> {
     let description = await this.#send({ action: 'describe' }, options)
     const { mayChange, shards } = description
     const isMissing = (index: DeclaredIndex): boolean => copiesOf(index, description).includes(undefined)
-    const isNew = ({ id, identity }: DeclaredIndex): boolean =>
-      !this.#found.has(id) &&
-      (this.#ownDrops.has(identity.name) ||
-        !shards.some(({ dropped }) => dropped?.some((one) => matches(one, identity))))
-    const missing = needed.filter((index) => isMissing(index) && (mayRevive || isNew(index)))
+    const isWanted = ({ id, identity }: DeclaredIndex): boolean =>
+      needed.some((one) => one.id === id) ||
+      (!this.#found.has(id) && !shards.some(({ dropped }) => dropped?.some((one) => matches(one, identity))))
     this.#mayReadAll = shards.length > 0
-    if (mayChange && missing.length > 0) {
+    if (mayChange && needed.some(isMissing)) {
       const indexes = this.all
-        .filter((index) => missing.some(({ id }) => id === index.id) || (isMissing(index) && isNew(index)))
+        .filter(isMissing)
+        .filter(isWanted)
         .map(({ identity, source }) => ({ ...identity, source }))
       description = await this.#send({ action: 'declare', indexes }, options)
     }
     for (const index of this.all) {
-      if (isMissing(index) || this.#found.has(index.id)) continue
-      this.#found.add(index.id)
-      // `ready` reports a failure, and look-ups say that the index is not built.
-      this.#resume(index, description, false).catch(() => {})
+      if (isMissing(index)) this.#deferred.add(index.id)
+      else if (!this.#found.has(index.id)) {
+        this.#found.add(index.id)
+        // `ready` reports a failure, and look-ups say that the index is not built.
+        this.#resume(index, description, false).catch(() => {})
+      }
     }
     return description
   }
@@ -184,7 +186,7 @@ export class RemoteIndexes {
     }
     const isFull = isAwaited && mayChange && isChanged
     try {
-      for await (const { records } of this.#steps(index, isFull ? {} : { limit: sampledRecords })) {
+      for await (const [records] of this.#steps(index, isFull ? {} : { limit: sampledRecords })) {
         const { shards } = await this.#send({ action: 'check', index: referenceOf(index), records })
         if (shards.some(({ lacksEntries }) => lacksEntries)) return index.warnOfChange()
       }
@@ -200,7 +202,7 @@ export class RemoteIndexes {
     let after = reached.includes(undefined) ? undefined : reached.sort()[0]
     const rest =
       after === undefined ? {} : { gt: Uint8Array.from(after.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16)) }
-    for await (const { records, lastKey } of this.#steps(index, rest)) {
+    for await (const [records, lastKey] of this.#steps(index, rest)) {
       const last = Array.from(lastKey, (byte) => byte.toString(16).padStart(2, '0')).join('')
       await this.#send({ action: 'fill', index: referenceOf(index), records, after, last })
       after = last
@@ -209,19 +211,24 @@ export class RemoteIndexes {
     await this.#send({ action: 'finish', index: referenceOf(index), after })
   }
 
-  async *#steps(index: DeclaredIndex, range: RangeOptions): AsyncIterable<{ records: object[]; lastKey: Uint8Array }> {
-    let step = { records: [] as object[], lastKey: new Uint8Array(0), entries: 0, bytes: 0 }
+  async *#steps(index: DeclaredIndex, range: RangeOptions): AsyncIterable<[records: object[], lastKey: Uint8Array]> {
+    const records: object[] = []
+    let lastKey: Uint8Array | undefined
+    let entries = 0
+    let bytes = 0
     for await (const { key, value, revision } of this.records.range({ ...range, ...strong })) {
       const keys = index.keysOf(key, value)
-      step.records.push({ key: encodeBytes(key, 'key'), revision, indexKeys: keys.map((by) => encodeBytes(by, 'key')) })
-      step.lastKey = key
-      step.entries += Math.max(1, keys.length)
-      step.bytes += keys.reduce((sum, by) => sum + by.length + key.length, key.length)
-      if (step.entries < stepEntriesMax && step.bytes < stepBytesMax) continue
-      yield step
-      step = { records: [], lastKey: key, entries: 0, bytes: 0 }
+      records.push({ key: encodeBytes(key, 'key'), revision, indexKeys: keys.map((by) => encodeBytes(by, 'key')) })
+      lastKey = key
+      entries += keys.length || 1
+      bytes += key.length
+      for (const by of keys) bytes += by.length + key.length
+      if (entries < stepEntriesMax && bytes < stepBytesMax) continue
+      yield [records.splice(0), key]
+      entries = 0
+      bytes = 0
     }
-    if (step.records.length > 0) yield step
+    if (records.length > 0) yield [records, lastKey!]
   }
 
   /** Every entry exists by now, so later writes cannot add a duplicate. Those that are there already are neighbours. */
@@ -264,6 +271,6 @@ function copiesOf({ identity }: DeclaredIndex, { shards }: Description): (Stored
   return shards.map(({ indexes }) => indexes?.find((stored) => matches(stored, identity)))
 }
 
-function referenceOf({ identity: { name, version } }: DeclaredIndex): { name: string; version: number } {
+export function referenceOf({ identity: { name, version } }: DeclaredIndex): { name: string; version: number } {
   return { name, version }
 }

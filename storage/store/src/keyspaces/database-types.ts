@@ -185,7 +185,7 @@ export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   at(snapshot: DatabaseSnapshot): DatabaseKeyspaceReads<Key, Value, IndexName>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
   in(tx: DatabaseTransaction): DatabaseKeyspaceReads<Key, Value, IndexName> & BufferedWrites<Key, Value>
-  /** Deletes an index. An embedded writer that declares it again rebuilds it. A client does so at its first put, or in `ready`. */
+  /** Deletes an index. An embedded writer that declares it again rebuilds it. A client does so when it first writes or uses that index. */
   dropIndex(name: string): Promise<void>
 }
 
