@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { schemas } from '@orbitkv/node'
+import { utf8 } from 'orbitkv'
 import { RawClient } from '../redis/resp.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { parseDocument, preferThisProcess } from '../support/orbit.ts'
@@ -37,6 +38,20 @@ test('a standby region', { skip: missingEtcd }, async (t) => {
     assert.match(metrics, /^orbit_cluster_leaderless_shards 0$/m)
     assert.equal(metrics.match(/^orbit_region_lag_seconds\{shard="\d"\} [\d.]+$/gm)?.length, 3)
     parseDocument((await command('status', '--json')).stdout, schemas.regionStatus.fields)
+  })
+
+  await t.test('has an index ready only if the primary has built it', async (t) => {
+    const [east, west] = await Promise.all([primary.nodes[0], node].map(({ url }) => connect(url)))
+    t.after(() => Promise.all([east.close(), west.close()]))
+    const all = { by: (name: string) => name }
+    const definition = { key: utf8, value: utf8, indexes: { all } }
+    await east.keyspace('names', definition).put('1', 'Ann')
+    await east.keyspace('names', definition).index('all').ready()
+    const index = west.keyspace('names', definition).index('all')
+    await eventually(() => index.get('Ann', { consistency: 'eventual' }))
+    await index.ready()
+    const missing = west.keyspace('names', { ...definition, indexes: { other: all } }).index('other')
+    await assert.rejects(missing.ready(), { code: 'region.read_only' })
   })
 
   await t.test('warns that it lacks the configured users of its primary', async () => {

@@ -5,6 +5,7 @@
  * Invariant: as in the embedded store, an entry is returned only if its record produces it.
  */
 
+import { hasCode } from '@orbitkv/base'
 import type { IndexKey, IndexKeyRange, PageCursor, TypedEntry, TypedPage } from '@orbitkv/store/typed-codec'
 import {
   type ByteRange,
@@ -36,8 +37,14 @@ export class IndexReader<Key, Value> {
     this.#index = this.#indexes.named(name)
   }
 
-  ready(): Promise<void> {
-    return this.#indexes.ready(this.#index)
+  async ready(): Promise<void> {
+    try {
+      await this.#indexes.ready(this.#index)
+    } catch (error) {
+      if (!hasCode(error, 'region.read_only')) throw error
+      // A standby cannot build an index. This read fails unless every shard has the primary's finished one.
+      await this.count({ limit: 1, consistency: 'eventual' })
+    }
   }
 
   async get(by: IndexKey, options: ReadOptions = {}): Promise<TypedEntry<Key, Value> | undefined> {
