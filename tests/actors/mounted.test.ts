@@ -66,7 +66,7 @@ async function mount(t: TestContext, options: ConnectOptions = {}) {
     server.close()
     await embedded.close()
   })
-  return { server, Desk, embedded, handler, url, client, gates, seen, cut }
+  return { Desk, embedded, handler, url, client, gates, seen, cut }
 }
 
 for (const transport of ['websocket', 'http'] as const) {
@@ -165,14 +165,4 @@ test('server rendering makes a client and renders a hook without any request', a
   )
   assert.equal(Status({ enabled: true }), 'connecting', 'as when Next.js renders with another copy of React')
   await assert.rejects(actors.call('desk', 'a', 'who'), { message: /absolute outside a web page/ })
-})
-
-test('onRequest sees the path that Express has moved to baseUrl', async (t) => {
-  const { url, server } = await mount(t)
-  const baseUrl = '/api/orbit'
-  server.prependListener('request', (request) =>
-    Object.assign(request, { baseUrl, url: request.url?.slice(baseUrl.length) }),
-  )
-  const response = await fetch(`${url}/v1/webhooks/desk/a/paid`, { headers: { authorization: 'signed' } })
-  assert.deepEqual(await response.json(), ['GET /api/orbit/v1/webhooks/desk/a/paid '])
 })

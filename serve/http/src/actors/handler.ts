@@ -93,12 +93,9 @@ export function mountActors(
   const rights = ['orbit.actor', 'orbit.watch'].map((name) => ({ name, classes: [], isOpen: false }))
   const access = new AccessRegistry(new Catalogue(rights))
   // The standard request is built from `rawHeaders`, which lacks the changes of middleware.
-  const node = getRequestListener(
-    (request, { incoming }) => answer(request, textsOf(incoming.headers), Object(incoming).baseUrl),
-    {
-      overrideGlobalObjects: false,
-    },
-  )
+  const node = getRequestListener((request, { incoming }) => answer(request, textsOf(incoming.headers)), {
+    overrideGlobalObjects: false,
+  })
   // Like the holder of a token, a caller has no user name to pass to `authenticate`.
   const grant = { user: access.users.default, scope: access.users.default }
   stopping?.addEventListener('abort', () => {
@@ -113,10 +110,9 @@ export function mountActors(
     return new Caller(access, clock, { headers, socket: {}, visitor }, grant)
   }
 
-  /** `baseUrl` is the start of the path, which Express removes from the URL. A webhook's signature may cover it. */
-  async function answer(request: Request, given: IncomingHttpHeaders, baseUrl?: unknown): Promise<Response> {
+  async function answer(request: Request, given: IncomingHttpHeaders): Promise<Response> {
     const { method, signal, url: href } = request
-    const { origin, host, pathname, search } = new URL(href)
+    const { host, pathname, search } = new URL(href)
     const headers: IncomingHttpHeaders = { host, ...given }
     const handshake = claimUpgrade(request, node)
     if (handshake !== undefined) return accept(handshake, headers)
@@ -131,7 +127,7 @@ export function mountActors(
     const outgoing = await dispatcher.dispatch({
       method,
       url,
-      href: typeof baseUrl === 'string' && baseUrl.startsWith('/') ? origin + baseUrl + pathname + search : href,
+      href,
       headers,
       // `onRequest` judges its senders itself, and may be the target of a link.
       login: { caller: () => (caller ??= admit(url.startsWith('/v1/webhooks/') ? {} : headers)) },
