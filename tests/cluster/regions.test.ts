@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { schemas } from '@orbitkv/node'
-import { utf8 } from 'orbitkv'
+import { asDatabase, utf8 } from 'orbitkv'
 import { RawClient } from '../redis/resp.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { parseDocument, preferThisProcess } from '../support/orbit.ts'
@@ -41,7 +41,9 @@ test('a standby region', { skip: missingEtcd }, async (t) => {
   })
 
   await t.test('has an index ready only if the primary has built it', async (t) => {
-    const [east, west] = await Promise.all([primary.nodes[0], node].map(({ url }) => connect(url)))
+    const [east, west] = await Promise.all(
+      [primary.nodes[0], node].map(async ({ url }) => asDatabase(await connect(url))),
+    )
     t.after(() => Promise.all([east.close(), west.close()]))
     const all = { by: (name: string) => name }
     const definition = { key: utf8, value: utf8, indexes: { all } }

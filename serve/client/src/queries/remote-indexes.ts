@@ -114,7 +114,7 @@ export class RemoteIndexes {
         throw error
       })
     this.#prepared.set(name, done)
-    await raceAbort(done, signal, () => signal?.throwIfAborted())
+    await raceAbort<unknown>(done, signal, () => signal?.throwIfAborted())
   }
 
   async ready(index: DeclaredIndex): Promise<void> {
