@@ -58,7 +58,7 @@ export interface Order {
 export interface Placement {
   readonly instrument: string
   readonly user: string
-  /** The caller's id for the order. It is unique per user and instrument, and can never be reused. */
+  /** The caller's id for the order. It is unique per user and instrument, for as long as receipts are kept. */
   readonly clientOrderId: string
   readonly side: Side
   readonly price: string
@@ -103,7 +103,7 @@ export interface Fill extends Target {
 /** Fills a buy and a sell order, or neither. */
 export interface Trade {
   readonly instrument: string
-  /** The caller's id for the trade. It is unique within the instrument for ever. Repeating a trade changes nothing. */
+  /** The caller's id for the trade. It is unique within the instrument, for as long as receipts are kept. Repeating a trade changes nothing. */
   readonly tradeId: string
   readonly buyId: number
   readonly sellId: number

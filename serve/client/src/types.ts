@@ -47,7 +47,7 @@ export interface ConnectOptions {
   readonly timeout?: number
   /** Milliseconds of silence after which a node counts as failed. Default: 5,000. */
   readonly attemptTimeout?: number
-  /** The size of the HTTP connection pool for each node. Each watch opens an extra connection. Default: 16. */
+  /** The size of the HTTP connection pool for each node. Watches do not use it. Default: 16. */
   readonly connections?: number
   readonly consistency?: Consistency
   readonly ack?: Acknowledgement
