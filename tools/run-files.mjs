@@ -32,6 +32,8 @@ const progressMs = 15_000
 const msByFile = {}
 /** @type {import('./skips.mjs').Skip[]} */
 const skips = []
+/** @type {string[]} */
+const errors = []
 const nameOf = (/** @type {string} */ file) => relative('.', file).replaceAll('\\', '/')
 let hasPassed = false
 const files = Object.keys(programs)
@@ -49,7 +51,7 @@ events.on('test:summary', ({ file, success, counts, duration_ms: durationMs }) =
     return
   }
   hasPassed = success
-  writeFileSync(totalsPath, JSON.stringify({ totals: { ...counts, durationMs }, skips, msByFile }))
+  writeFileSync(totalsPath, JSON.stringify({ totals: { ...counts, durationMs }, skips, errors, msByFile }))
 })
 // A grouped file is a suite, whose result follows those of its tests.
 let hasTests = false
@@ -65,6 +67,9 @@ for (const type of /** @type {const} */ (['test:pass', 'test:fail'])) {
     hasTests = nesting > 0
   })
 }
+events.on('test:fail', ({ name, details: { error } }) => {
+  if (Object(error).failureType !== 'subtestsFailed') errors.push(`${name}: ${error.cause?.stack ?? error.message}`)
+})
 let doneCount = 0
 let failedCount = 0
 // Unlike the events above, this one does not wait for the files that started earlier.

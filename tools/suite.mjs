@@ -90,13 +90,13 @@ export async function fillCompileCache(files) {
  * @param {readonly string[]} files
  * @param {{ node?: string, variables?: Record<string, string>, isQuiet?: boolean, isGrouped?: boolean, showsProgress?: boolean }} [options]
  *   `isQuiet`: the runner's output is not shown but returned; `isGrouped`: files may share a process (test-groups.mjs)
- * @returns {Promise<{ exitCode: number, totals: Totals, output: string, skips: Skip[], msByFile: Record<string, number> }>}
+ * @returns {Promise<{ exitCode: number, totals: Totals, output: string, skips: Skip[], errors: string[], msByFile: Record<string, number> }>}
  */
 export async function runTests(
   files,
   { node = pinnedNode(), variables = {}, isQuiet = false, isGrouped = false, showsProgress = false } = {},
 ) {
-  if (files.length === 0) return { exitCode: 0, totals: noTotals(), output: '', skips: [], msByFile: {} }
+  if (files.length === 0) return { exitCode: 0, totals: noTotals(), output: '', skips: [], errors: [], msByFile: {} }
   const folder = mkdtempSync(join(tmpdir(), 'orbit-totals-'))
   try {
     const totalsPath = join(folder, 'totals.json')
@@ -120,8 +120,8 @@ export async function runTests(
     const settingsPath = join(folder, 'settings.json')
     writeFileSync(settingsPath, JSON.stringify(settings))
     const exitCode = await run(node, [...sourceFlags, join(root, 'tools/run-files.mjs'), settingsPath], { env })
-    const { totals, skips = [], msByFile = {} } = JSON.parse(readIfThere(totalsPath) || '{}')
-    return { exitCode, totals: { ...noTotals(), ...totals }, output: readIfThere(outputPath), skips, msByFile }
+    const { totals, skips = [], errors = [], msByFile = {} } = JSON.parse(readIfThere(totalsPath) || '{}')
+    return { exitCode, totals: { ...noTotals(), ...totals }, output: readIfThere(outputPath), skips, errors, msByFile }
   } finally {
     rmSync(folder, { recursive: true, force: true })
   }

@@ -12,6 +12,7 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { installTestServers, setup } from './setup.mjs'
 import { findTests, runTests } from './suite.mjs'
+import { writeTestBundles } from './test-bundles.mjs'
 import { nodePackage, npmCommand, pinnedNode, root, run, runTool, ToolError } from './toolchain.mjs'
 
 /** The oldest version that `engines` allows, and the newest tested. The one in between is pinned in package.json. */
@@ -25,9 +26,10 @@ await runTool(async () => {
   const files = findTests({ slow: all })
   const oldest = await installedNode(oldestVersion)
   const newest = await installedNode(newestVersion)
+  const variables = { TEST_BUNDLES: await writeTestBundles() }
   let failedCount = 0
   for (const node of [oldest, pinnedNode(), newest]) {
-    const { exitCode, totals, output } = await runTests(files, { node, isQuiet: true })
+    const { exitCode, totals, output } = await runTests(files, { node, variables, isGrouped: true, isQuiet: true })
     const passed = exitCode === 0 && totals.tests > 0
     if (!passed) {
       console.log(output)

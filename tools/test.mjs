@@ -61,6 +61,8 @@ await runTool(async () => {
 
   /** @type {string[]} */
   const failures = []
+  /** @type {string[]} */
+  const errors = []
   let totals = noTotals()
   let bundles = ''
   /** @type {import('./skips.mjs').Skip[]} */
@@ -82,6 +84,7 @@ await runTool(async () => {
     if (isQuiet && result.exitCode !== 0) console.log(result.output.replace(/^ *[✔▶﹣ℹ] .*\n/gm, ''))
     totals = addTotals(totals, result.totals)
     skips.push(...result.skips)
+    errors.push(...result.errors)
     unexpected.push(...unexpectedSkips(result.skips, { hasAddon: variables.ORBIT_NATIVE !== '0' }))
     for (const [file, ms] of Object.entries(result.msByFile)) msByFile.set(file, (msByFile.get(file) ?? 0) + ms)
     if (result.exitCode !== 0 || result.totals.failed > 0) failures.push(name)
@@ -114,6 +117,8 @@ await runTool(async () => {
     failures.push('unexpected skips')
   }
   if (files.length > 0 && totals.passed + totals.failed === 0) failures.push('no test ran')
+  // A viewer of logs may show only the end, which a later pass has filled.
+  for (const error of errors.slice(0, 3)) console.log(`error: ${error.slice(0, 2000)}`)
   const success =
     skips.length === 0 ? 'all passed' : `${totals.passed} passed, and ${skips.length} tests or suites were skipped`
   console.log(`test: ${failures.length === 0 ? success : `failed: ${failures.join(', ')}`}`)

@@ -92,6 +92,12 @@ test('every kind of skip is reported with its reason, and a missing program is u
   assert.match(describeSkips(skips, 'skipped')[0], /^skipped: 2 in \S+some.test.mjs: etcd is not installed$/)
 })
 
+test('the error of a failed test is reported once, with its name', () => {
+  const { errors } = runFile(`test('outer', (t) => t.test('inner', () => { throw new Error('broken') }))`)
+  assert.equal(errors.length, 1)
+  assert.match(errors[0], /^inner: Error: broken\n +at /)
+})
+
 test('the shards hold every file once, and take equally long', () => {
   const files = findTests({ slow: true })
   const times = Object.fromEntries(files.map((file, index) => [file, isSlow(file) ? 10 + (index % 7) * 30 : 2]))
@@ -167,7 +173,8 @@ function runFile(...contents: string[]) {
     const args = [join(root, 'tools/run-files.mjs'), join(folder, 'settings.json')]
     writeFileSync(args[1], JSON.stringify(settings))
     const result = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8', env })
-    return { ...result, skips: existsSync(totalsPath) ? JSON.parse(readFileSync(totalsPath, 'utf8')).skips : [] }
+    const { skips = [], errors = [] } = existsSync(totalsPath) ? JSON.parse(readFileSync(totalsPath, 'utf8')) : {}
+    return { ...result, skips, errors }
   } finally {
     rmSync(folder, { recursive: true })
   }
