@@ -10,6 +10,7 @@ import type { ActorsConfig } from './config.ts'
 import { inEmptyContext } from './empty-context.ts'
 import { ActorGateway } from './gateway.ts'
 import { Registry } from './registry.ts'
+import { currentChild } from './runtime/child-stays.ts'
 import { type ActorService, actorService } from './runtime/service.ts'
 
 export interface EmbedOptions extends Partial<ActorsConfig> {
@@ -74,7 +75,10 @@ export async function embedActors<OwnStore extends Store>(
     },
     async call(call) {
       endpoint.assertServing()
-      return inEmptyContext(() => host.call(call))
+      const child = currentChild.getStore()
+      return inEmptyContext(() =>
+        child === undefined ? host.call(call) : currentChild.run(child, () => host.call(call)),
+      )
     },
   }
   return Object.assign(gateway, { store, endpoint, service: running, close: () => (closing ??= shutDown()) })

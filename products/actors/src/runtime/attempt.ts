@@ -274,7 +274,7 @@ export class Attempt {
       throw actorErrors.overloaded({ max: mailboxBytesMax, what: 'bytes of waiting calls' })
     }
     this.#waitingSinceMs = shard.clock.monotonic()
-    if (job.origin === undefined) this.callingChild = currentChild.getStore()
+    this.callingChild = currentChild.getStore()
     const locked = activation.mailbox.wait(this, false)
     activation.mailbox.holder?.turn?.stays?.check()
     return locked
