@@ -168,6 +168,19 @@ for (const logout of ['before', 'during', 'after']) {
   })
 }
 
+test('a connection does not keep an invented caller once authenticate gives a steady one', async (t) => {
+  let isLoggedIn = true
+  const authenticate = (): string => (isLoggedIn ? `ann#${crypto.randomUUID()}` : 'anonymous')
+  const { actors, url, deliver } = await application(t, { authenticate })
+  const connection = actorsOf(clientOf(t, url)).connect('inbox', 'a')
+  await connection.ready
+  isLoggedIn = false
+  await actors.advance(15_000)
+  await deliver('mail')
+  await connection.next()
+  assert.equal(String(await actors.call('inbox', 'a', 'online', [])), 'anonymous')
+})
+
 test('a guest who takes over the connection of a user does not keep it', async (t) => {
   let user: string | undefined = 'ann'
   const { actors, server, url, deliver } = await application(t, { authenticate: () => user ?? crypto.randomUUID() })

@@ -51,12 +51,12 @@ export class Admission {
 
   /**
    * Rejects requests for internal methods, authenticates the sender, and then calls `admitted` with the caller as JSON
-   * text. It is synchronous if the type has no `authenticate`. Only a request that `opensConnection` learns of a guest.
+   * text. It is synchronous if the type has no `authenticate`. With `findsGuest`, it also tells whether that caller is invented.
    */
   admit<Reply>(
     request: Applicant & { readonly method?: string },
     admitted: (caller: string | undefined, isGuest?: boolean) => Reply | Promise<Reply>,
-    opensConnection = false,
+    findsGuest = false,
   ): Reply | Promise<Reply> {
     const type = this.#environment.registry.get(request.type)
     const { internal } = type
@@ -67,12 +67,12 @@ export class Admission {
     }
     const run = (): Reply | Promise<Reply> => {
       if (!type.hasHook('authenticate') || method === requestMethod) return admitted(undefined)
-      const { caller, guest } = this.#loginOf(type, request, opensConnection)
+      const { caller, guest } = this.#loginOf(type, request, findsGuest)
       const enter = (text: string, isGuest?: boolean): Reply | Promise<Reply> => {
         resume(this.#environment)
         return admitted(text, isGuest)
       }
-      return opensConnection ? caller.then(async (text) => enter(text, text === (await guest))) : caller.then(enter)
+      return findsGuest ? caller.then(async (text) => enter(text, text === (await guest))) : caller.then(enter)
     }
     if (type.manifest.errors === 'all') return run()
     return new Promise<Reply>((resolve) => resolve(run())).catch((error: unknown) => {
@@ -108,11 +108,7 @@ export class Admission {
     }
   }
 
-  #loginOf(
-    type: HostedType,
-    { id, credentials, user, headers, admittedAs }: Applicant,
-    opensConnection: boolean,
-  ): Login {
+  #loginOf(type: HostedType, { id, credentials, user, headers, admittedAs }: Applicant, findsGuest: boolean): Login {
     const { reauthenticate } = type.manifest
     if (admittedAs !== undefined && reauthenticate === false)
       return { caller: Promise.resolve(admittedAs), context: [] }
@@ -123,7 +119,7 @@ export class Admission {
     // Without credentials, the hook may find its user in an `AsyncLocalStorage`, so another context cannot share the result.
     const context = credentials || this.#environment.registry.isIsolated ? [] : contextValues()
     const login = this.#remember(key, context, () => this.#authenticate(type, id, input))
-    if (opensConnection && reauthenticate === undefined && !credentials && login.guest === undefined) {
+    if (findsGuest && reauthenticate === undefined && !credentials && login.guest === undefined) {
       const { caller } = login
       login.guest = caller.then((first) => this.#findGuest(type, id, input, first)).catch(() => undefined)
       login.caller = login.guest.then((guest) => guest ?? caller)

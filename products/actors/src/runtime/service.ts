@@ -223,8 +223,7 @@ export class ActorService implements Service<ActorRequest> {
         return inspect(this.#activations, request)
       case 'events':
         if (request.isAdmitted) return this.#polls.poll(request)
-        if (request.admittedAs !== undefined)
-          return this.#admission.admit(request, (caller) => this.#readmit(request, caller))
+        if (request.admittedAs !== undefined) return this.#recheck(request)
         return this.#admission.admit(
           request,
           (caller) => this.#firstPage(request, caller),
@@ -365,10 +364,19 @@ export class ActorService implements Service<ActorRequest> {
     return { ...page, caller }
   }
 
+  /** A guest's connection keeps its caller for as long as `authenticate` goes on inventing callers. */
+  #recheck(request: EventsRequest): EventsReply | Promise<EventsReply> {
+    const guest = request.connection && this.#connections.guestOf(request, request.connection)
+    return this.#admission.admit<EventsReply>(
+      request,
+      (caller, isGuest) =>
+        guest && isGuest ? { after: 0, events: [], caller: guest } : this.#readmit(request, caller),
+      Boolean(guest),
+    )
+  }
+
   /** If a subscriber has become another caller, such as a guest after a logout, `onConnect` has to accept that one. */
   async #readmit(request: EventsRequest, caller: string | undefined): Promise<EventsReply> {
-    const guest = request.connection && this.#connections.guestOf(request, request.connection)
-    if (guest) return { after: 0, events: [], caller: guest }
     const type = this.#environment.registry.get(request.type)
     const isSame = caller === undefined || type.identify(caller) === type.identify(request.admittedAs!)
     if (!isSame && type.hasHook('onConnect')) await this.#connections.admitSubscriber(request, caller)
