@@ -105,6 +105,17 @@ test('rocksdb: a MANIFEST record whose type is damaged is reported, and repair l
   assert.equal([...repaired.range()].length, keys.length)
 })
 
+test('rocksdb: damage to the name of an option for blocks is not taken for a held lock', async () => {
+  const { path, store } = await filled('rocksdb')
+  await store.close()
+  for (const file of globSync(`${path}/table/OPTIONS-*`)) {
+    writeFileSync(file, readFileSync(file, 'utf8').replace(' block_align', ' block_!lign'))
+  }
+  await assert.rejects(open(path, config), { code: 'engine.corrupt' })
+  assert.equal((await verifyStore(path)).faults.length, 1)
+  assert.deepEqual((await repairStore(path, { target: newDirectory(), config })).lost, [])
+})
+
 describe('btree pages', () => {
   const pageBytes = 4096
   const context = (directory: string) => ({ directory, disk: realDisk(), clock: realClock })
