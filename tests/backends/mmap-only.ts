@@ -3,12 +3,22 @@
 export const mmapOnlyFiles: readonly string[] = [
   // Readers beside a writer.
   'store.readers.',
+  'store.replaced.',
   // The files, checkpoints and recovery of the log engine.
   'store.opening.',
+  // It counts log segments, which a table deletes once it holds their records.
+  'store.rotation.',
   // Sorted segments on a full simulated disk. It runs its other cases on `lsm_tree` itself.
   'store.reserve.',
   // A simulated disk. It runs its cases on `lsm_tree` itself, and failed-sync.test.ts covers every backend.
   'store.failed-sync.',
+  // Simulated disks. They run on `lsm_tree` themselves, except the cases about the images and files of the log engine.
+  'store.bursts.',
+  'store.direct.',
+  'store.unreadable.',
+  // They run on every backend themselves, and let `open` find the backend of an existing store.
+  'store.directory.',
+  'store.surroundings.',
 ]
 
 /** Patterns of test names. */
@@ -16,6 +26,7 @@ export const mmapOnlyTests: readonly string[] = [
   // Asynchronous reads of cold pages.
   'when data is not in memory',
   'getAsync reads cold data from the disk',
+  'and a follower the records that a batch replaces',
   // Garbage in sorted segments, and the log engine's counters of it.
   'garbage that is not worth rewriting',
   'does not wait for paced compaction',
