@@ -5,7 +5,7 @@
  * flushed in the background, and a log segment is deleted once the flushed table holds it and no retained state needs it.
  */
 
-import { assert, KiB, MiB, OrbitError } from '@orbitkv/base'
+import { assert, KiB, MiB, OrbitError, unlessCode } from '@orbitkv/base'
 import {
   type Batch,
   type Capabilities,
@@ -98,8 +98,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   #refusal: Error | undefined
   /** A drain that waits for the disk. Never rejects. */
   #loading: Promise<void> | undefined
-  /** Whether replay has left its changes in the overlay, because the records that they replace are on the disk. */
-  #isReplayCold = false
+  /** Whether replay has left its changes in the overlay, because the records that they replace are on the disk, or the disk is full. */
+  #isReplayDeferred = false
   /** `overlayMax`, plus what replay has left until that is drained. */
   #overlayMax = overlayMax
   #commitMarkTime = 0
@@ -151,14 +151,14 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     if (head.position <= this.stored.meta.position) return undefined
     this.#maintenance.noteReplayed(head.batchBytes)
     if (!this.#isOverlayAt(drainAt)) return undefined
-    while (!this.#isReplayCold) {
-      const isDone = new Loads().attempt(() => this.#applier.drain())
-      if (isDone === missed) this.#isReplayCold = true
+    while (!this.#isReplayDeferred) {
+      const isDone = unlessCode('engine.full', () => new Loads().attempt(() => this.#applier.drain()))
+      if (isDone === missed || isDone === undefined) this.#isReplayDeferred = true
       else if (isDone) break
     }
     const bytes = Math.min(replayed.bytesMax, 2 * this.#options.config.segmentBytes)
     const limit = { bytes, changes: Math.max(replayed.changesMin, bytes / KiB) }
-    return this.#isReplayCold && this.#isOverlayAt(limit) ? this.#drainBelow(limit) : undefined
+    return this.#isReplayDeferred && this.#isOverlayAt(limit) ? this.#drainBelow(limit) : undefined
   }
 
   async #drainBelow(limit: typeof drainAt): Promise<void> {
@@ -175,7 +175,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     batches.epoch = Math.max(batches.epoch, this.#lastEpoch)
     this.retain(this.oldestRevision)
     this.#maintenance.start()
-    if (!this.#isReplayCold || !this.#isWritable) return
+    if (!this.#isReplayDeferred || !this.#isWritable) return
     const { queue, bytes } = this.overlay
     this.#overlayMax = { changes: overlayMax.changes + queue.length, bytes: overlayMax.bytes + bytes }
     this.#loading = this.#drainLater()
