@@ -26,6 +26,7 @@ export const mmapOnlyTests: readonly string[] = [
   // Asynchronous reads of cold pages.
   'when data is not in memory',
   'getAsync reads cold data from the disk',
+  'keys on disk expire in a few rounds',
   'and a follower the records that a batch replaces',
   // Garbage in sorted segments, and the log engine's counters of it.
   'garbage that is not worth rewriting',

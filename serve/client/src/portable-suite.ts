@@ -26,6 +26,8 @@ export const scenarios: Record<string, (db: Client) => Promise<void>> = {
   },
 
   async 'values start at a multiple of 8, and do not keep their reply in memory'(db) {
+    // On Node 26 the pool is a little larger than `Buffer.poolSize`.
+    const poolBytes = globalThis.Buffer?.from('a').buffer.byteLength ?? 0
     const sizes = [1, 3, 8, 100, 6144, 6145, 70_000]
     const keys = sizes.map((size) => `{a}${size}`)
     await Promise.all(keys.map((key, i) => db.put(key, new Uint8Array(sizes[i]).fill(255))))
@@ -33,7 +35,7 @@ export const scenarios: Record<string, (db: Client) => Promise<void>> = {
     for (const value of [...(await db.getMany(keys)), ...entries.map((entry) => entry?.value)]) {
       const { byteOffset, buffer, length } = value!
       equal([byteOffset % 8, value![length - 1]], [0, 255])
-      equal(buffer.byteLength <= Math.max(length, globalThis.Buffer?.poolSize ?? 0), true)
+      equal(buffer.byteLength <= Math.max(length, poolBytes), true)
     }
   },
 
