@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { deserialize, serialize } from 'node:v8'
-import type { OpenTable } from '@orbitkv/engine'
+import { Loads, type OpenTable } from '@orbitkv/engine'
 import { lmdbTable } from '@orbitkv/engine-lmdb'
 import { rocksdbTable } from '@orbitkv/engine-rocksdb'
 import { realClock, realDisk } from '@orbitkv/runtime'
@@ -52,6 +52,10 @@ function mirrored(openTable: OpenTable): OpenTable {
     }
     return {
       ...table,
+      // Simulated time does not wait for real reader threads, so reads block. tests/cold covers the loading.
+      mayMiss: false,
+      get: (key, start, end) => Loads.outside(() => table.get(key, start, end)),
+      cursor: (range) => Loads.outside(() => table.cursor(range)),
       async flush() {
         disk.rename((await save()).path, saved)
         await disk.syncDirectory(directory)
