@@ -444,7 +444,7 @@ storeTest('exactly the batches that match no watch are skipped', async ({ store,
 storeTest('a watch survives compaction of the batches that it skipped', async ({ store, clock }) => {
   const watch = store.watch({ key: 'w' })
   for (let i = 0; i < 20; i++) await store.put('quiet', 'x'.repeat(1000))
-  clock.advance(2 * 3_600_000)
+  await clock.advanceSettling(2 * 3_600_000)
   await store.compactTo(store.stats().revision)
   await store.compact()
   const revision = await store.put('w', 'v')
