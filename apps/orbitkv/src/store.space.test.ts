@@ -82,7 +82,8 @@ test('puts cannot use the space that a delete allocated beyond storedBytesMax', 
 
 test('history stays while there is space', async (t) => {
   const { store } = await smallStore(t)
-  await fill(store, () => 'doc', 60)
+  // RocksDB's memtable holds each version twice, and its flush needs that much space too.
+  await fill(store, () => 'doc', store.stats().backend === 'rocksdb' ? 40 : 60)
   assert.equal(store.stats().oldestRevision, 0)
 })
 
