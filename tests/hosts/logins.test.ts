@@ -336,3 +336,43 @@ test('a request that offers another protocol reaches the application with its bo
     assert.equal(await text(response), `${method} ${body}`)
   }
 })
+
+for (const [name, kind, spent, warning] of [
+  ['refused', 'connect', () => assert.fail('spent'), /refused an open stream; set reauthenticate/],
+  ['unwelcome', 'connect', () => 'guest', /another caller; set reauthenticate/],
+  ['changed', 'subscribe', () => 'anonymous', /another caller; set reauthenticate/],
+  ['invented', 'connect', () => crypto.randomUUID(), /second answer; set reauthenticate/],
+] as const) {
+  test(`a spent one-time login names the setting that authenticates once: ${name}`, async (t) => {
+    const warn = t.mock.method(process, 'emitWarning', () => {})
+    for (const reauthenticate of [false, undefined]) {
+      let calls = 0
+      const authenticate = ({ credentials }: { credentials?: string }) => credentials ?? (calls++ ? spent() : 'ann')
+      const { actors, deliver } = await application(t, { name, reauthenticate, authenticate })
+      const stream = actors[kind](name, 'a')
+      await stream.ready
+      const next = stream.next().then(({ value }) => value?.name, String)
+      await actors.advance(15_000)
+      await deliver('mail')
+      const received = await next
+      if (reauthenticate === false) assert.deepEqual([received, calls, warn.mock.callCount()], ['mail', 1, 0])
+      else assert.match(warn.mock.calls.map((call) => call.arguments[0]).join(), warning)
+    }
+  })
+}
+
+test('with reauthenticate false, a guest keeps a connection that it resumes under a new id', async (t) => {
+  const settings = { reauthenticate: false, authenticate: () => crypto.randomUUID() }
+  const { actors, server, url, deliver } = await application(t, settings)
+  const connection = actorsOf(clientOf(t, url, { transport: 'http' })).connect('inbox', 'a')
+  await connection.ready
+  const before = await actors.call('inbox', 'a', 'online', [])
+  server.prependListener('request', ({ headers }) => (headers.cookie = 'none'))
+  server.closeAllConnections()
+  for (const ms of [0, 15_000]) {
+    await actors.advance(ms)
+    await deliver('mail')
+    await connection.next()
+  }
+  assert.deepEqual(await actors.call('inbox', 'a', 'online', []), before)
+})

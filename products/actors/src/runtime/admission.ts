@@ -3,7 +3,7 @@
  * same version of the module as the method, whichever node received the request.
  */
 
-import { hasCode, OrbitError, second } from '@orbitkv/base'
+import { hasCode, OrbitError, second, warnOnce } from '@orbitkv/base'
 import { fromPlainError, toPlainError } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import { loadAndRun } from '@orbitkv/shard'
@@ -35,6 +35,14 @@ interface Login {
   readonly context: unknown[]
   /** Set once a connection has asked. It resolves to the caller if that is an invented guest. */
   guest?: Promise<string | undefined>
+}
+
+/** Reports an effect of authenticating a stream again, unless its type has chosen whether to do that. */
+export function warnOfRecheck({ name, manifest }: HostedType, code: string, what: string): void {
+  if (manifest.reauthenticate !== undefined) return
+  const remedy =
+    'set reauthenticate to false to keep the first answer even after a logout, or to true to follow each change'
+  warnOnce(code, `authenticate of actor type ${name} ${what}; ${remedy}`)
 }
 
 export class Admission {
@@ -119,6 +127,12 @@ export class Admission {
     // Without credentials, the hook may find its user in an `AsyncLocalStorage`, so another context cannot share the result.
     const context = credentials || this.#environment.registry.isIsolated ? [] : contextValues()
     const login = this.#remember(key, context, () => this.#authenticate(type, id, input))
+    if (admittedAs !== undefined) {
+      login.caller.catch((error: unknown) => {
+        if (hasCode(error, 'actors.unauthenticated'))
+          warnOfRecheck(type, 'actors.unauthenticated', 'refused an open stream')
+      })
+    }
     if (findsGuest && reauthenticate === undefined && !credentials && login.guest === undefined) {
       const { caller } = login
       login.guest = caller.then((first) => this.#findGuest(type, id, input, first)).catch(() => undefined)
@@ -138,7 +152,9 @@ export class Admission {
     const middle = await this.#authenticate(type, id, input)
     if (!hasId(middle) || type.identify(middle) === type.identify(first)) return undefined
     const last = await this.#authenticate(type, id, input)
-    return type.identify(middle) === type.identify(last) ? undefined : middle
+    if (type.identify(middle) === type.identify(last)) return undefined
+    warnOfRecheck(type, 'actors.unauthenticated', 'gave three callers for one connection, which uses the second answer')
+    return middle
   }
 
   #remember(key: string, context: unknown[], authenticate: () => Promise<string>): Login {

@@ -7,7 +7,7 @@
  * `onDisconnect`, so each hook takes effect once. Every record has a lease, and a new leader grants them all anew.
  */
 
-import { second, warnOnce } from '@orbitkv/base'
+import { second } from '@orbitkv/base'
 import { type LongPolls, loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
@@ -20,6 +20,7 @@ import { Batch } from '../storage/batch.ts'
 import { ActorAddress, dismissalTag, keyspaces } from '../storage/keys.ts'
 import type { Records, Stored } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
+import { warnOfRecheck } from './admission.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import { newestSequence } from './events.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
@@ -120,13 +121,11 @@ export class Connections {
   async assertCaller(actor: ActorName, id: string, caller = ''): Promise<void> {
     const { shard, records, registry } = this.#environment
     const type = registry.get(actor.type)
+    if (type.manifest.reauthenticate === false) return
     const stored = await loadAndRun(shard, () => records.get('connections', new ActorAddress(actor).key(id)))
     if (stored === undefined || type.identify(stored.text) === type.identify(caller)) return
     if (type.manifest.callerId === undefined && stored.text.startsWith('{') && caller.startsWith('{')) return
-    if (type.manifest.reauthenticate === undefined) {
-      const problem = `a connection of actor type ${type.name} has ended because authenticate gave another caller`
-      warnOnce('actors.not_connected', `${problem}; set reauthenticate to false to keep such connections, or to true`)
-    }
+    warnOfRecheck(type, 'actors.not_connected', 'gave an open stream another caller')
     this.dismiss(actor, id)
     throw actorErrors.not_connected({ actor: labelOf(actor) })
   }

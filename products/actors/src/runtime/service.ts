@@ -33,7 +33,7 @@ import { Records } from '../storage/records.ts'
 import { sweepIndexes } from '../storage/sweep.ts'
 import { Acknowledgements, acknowledge } from './acknowledgements.ts'
 import { Activations } from './activations.ts'
-import { Admission } from './admission.ts'
+import { Admission, warnOfRecheck } from './admission.ts'
 import { CallOrder } from './call-order.ts'
 import { Connections, listConnections } from './connections.ts'
 import { listDeadLetters, settleDeadLetter } from './dead-letters.ts'
@@ -379,6 +379,7 @@ export class ActorService implements Service<ActorRequest> {
   async #readmit(request: EventsRequest, caller: string | undefined): Promise<EventsReply> {
     const type = this.#environment.registry.get(request.type)
     const isSame = caller === undefined || type.identify(caller) === type.identify(request.admittedAs!)
+    if (!isSame) warnOfRecheck(type, 'actors.not_connected', 'gave an open stream another caller')
     if (!isSame && type.hasHook('onConnect')) await this.#connections.admitSubscriber(request, caller)
     if (request.connection !== undefined) await this.#connections.assertCaller(request, request.connection, caller)
     return { after: 0, events: [], caller }
