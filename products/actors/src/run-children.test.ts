@@ -183,3 +183,18 @@ for (const waiter of ['caller', 'method', 'message', 'step'] as const) {
     assert.deepEqual([await state(), world.errors], [waiter === 'caller' ? { n: 1 } : { n: 0, value: 1 }, []])
   })
 }
+
+test('an untraced call that waits behind a stay names the setting that lets it in', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  for (const reentrant of [true, false]) {
+    const { world, type, script, start, call } = await runWorld(t, { name: 'order', reentrant })
+    let answer: unknown
+    const ask = async () => (answer = await inEmptyContext(() => call((ctx) => ctx.state.n)))
+    const child = script((ctx) => ctx.step('ask', () => world.clock.sleep(10).then(ask), { timeout: 3000 }))
+    await start((ctx) => ++ctx.state.n && ctx.call(type, 'b').run(child))
+    await world.pass(1000)
+    const isReported = warn.mock.calls.some((call) => /order.*set reentrant/.test(String(call.arguments[0])))
+    assert.deepEqual([answer, isReported], reentrant ? [1, false] : [undefined, true])
+    await world.pass(2000)
+  }
+})

@@ -7,7 +7,7 @@
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { second } from '@orbitkv/base'
+import { second, warnOnce } from '@orbitkv/base'
 import { runMarker } from '../journal-types.ts'
 import { type ActorName, type CallRequest, labelOf, type WaitsReply } from '../protocol.ts'
 import type { Activation } from './activation.ts'
@@ -16,6 +16,7 @@ import { callActor, isFailure, sendCall } from './environment.ts'
 /** The part of its type's timeout for which a run may stay between two checkpoints, and of the timeout of a child's step. */
 const timeoutShare = 0.9
 const probedActorsMax = 1024
+const warnAfterMs = 500
 
 /** The actor whose child run has started the current code. It identifies the calls that an embedded child makes outside `ctx`. */
 export const currentChild: AsyncLocalStorage<string> = new AsyncLocalStorage()
@@ -68,12 +69,25 @@ export class ChildStays {
   check(): void {
     const { owner, mailbox } = this.#activation
     if (owner.isDraining) this.release()
+    this.#warnOfWaiter()
     if (this.#isProbing || !mailbox.waiters.some(({ who }) => who.job.origin ?? who.job.run ?? who.callingChild)) return
     this.#isProbing = true
     // The next tick repeats a probe that cannot reach a shard.
     this.#probe()
       .catch(() => {})
       .finally(() => (this.#isProbing = false))
+  }
+
+  /** A child's call over the network looks like a rival's, so only the application can say whether it may enter. */
+  #warnOfWaiter(): void {
+    const { address, environment, mailbox } = this.#activation
+    const [oldest] = mailbox.waiters
+    if (this.count === 0 || !oldest || oldest.who.waitedMs(environment.shard.clock.monotonic()) < warnAfterMs) return
+    const problem = `a call waits for an actor of type ${address.type}, which stays busy while its child run takes steps`
+    warnOnce(
+      'actors.busy',
+      `${problem}; if the child makes that call, use ctx.call, or set reentrant for the parent's method to let all calls in`,
+    )
   }
 
   /** Releases the actor if a child waits for it, directly or through others. */
