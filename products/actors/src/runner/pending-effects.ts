@@ -5,9 +5,11 @@
  * Invariant: of two changes to one key or reminder the later one stays, whichever commits first.
  */
 
+import { warnOnce } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { Effects } from '../code.ts'
+import { labelOf } from '../protocol.ts'
 import type { RunningStep } from './running-steps.ts'
 
 const { effectsMax, effectBytesMax } = actorLimits
@@ -70,9 +72,18 @@ export class PendingEffects {
   take(isSelected: Selection): Effects | undefined {
     const taken = new PendingEffects(this.#turn)
     const kept = new Map<unknown, Effect[]>()
+    const keptReceivers = new Set<string>()
     for (const effect of this.#effects) {
       const { list, item, step } = effect
       const subject = list === 'keys' || list === 'reminders' ? `${list} ${item[0]}` : effect
+      if (list === 'messages') {
+        const receiver = labelOf(item.target)
+        if (!isSelected(step)) keptReceivers.add(receiver)
+        else if (keptReceivers.has(receiver)) {
+          const problem = `a message to ${item.method} of ${item.target.type} overtakes an earlier one, because each step commits its own`
+          warnOnce('actors.message_order', `${problem}; if their order matters, send both outside the concurrent steps`)
+        }
+      }
       if (isSelected(step)) {
         taken.#push(effect)
         kept.delete(subject)
