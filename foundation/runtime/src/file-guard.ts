@@ -10,6 +10,7 @@
  */
 
 import fs from 'node:fs'
+import { promisify } from 'node:util'
 import { hasCode, messageOf, OrbitError } from '@orbitkv/base'
 import { realClock } from './clock.ts'
 import type { Disk } from './disk.ts'
@@ -170,7 +171,7 @@ export class FileGuard {
       const status = await fs.promises.stat(path, { bigint: true })
       const seen = this.#seen.get(path)
       if (typeof seen === 'object' && !isAlike(file, seen, status)) return false
-      const contents = typeof seen === 'object' ? seen.contents : isSmall ? await fs.promises.readFile(path) : undefined
+      const contents = typeof seen === 'object' ? seen.contents : isSmall ? await contentsOf(path) : undefined
       if (changes === this.#changes && !this.#changing.has(path)) this.#seen.set(path, { status, contents })
       return true
     } catch {
@@ -237,6 +238,16 @@ export class FileGuard {
         ? `${allPutBack}, so restart it, and keep other programs out of its directory`
         : `${missing} cannot be put back (${failure}), so ${exportRemedy}`
     this.#fileProblem = `${this.#cause().message}; ${remedy}`
+  }
+}
+
+/** Opens the file on the event loop, because Node leaks a descriptor that is being opened off it when a worker ends. */
+async function contentsOf(path: string): Promise<Buffer> {
+  const fd = fs.openSync(path, 'r')
+  try {
+    return await promisify(fs.readFile)(fd)
+  } finally {
+    fs.closeSync(fd)
   }
 }
 
