@@ -94,6 +94,7 @@ class RocksdbTable implements Table {
   readonly #key: KeyWindow = { bytes: new Uint8Array(0), start: 0, end: 0 }
   readonly #emptyRanges = new EmptyRanges()
   #checkpoints = 0
+  #entriesSinceFlush = 0
   #hadFiles = false
   #manifest: string | undefined
   #options: string | undefined
@@ -167,6 +168,7 @@ class RocksdbTable implements Table {
         { disableSnapshot: true },
       ),
     )
+    this.#entriesSinceFlush += count
     this.#emptyRanges.noteWritten(batch)
   }
 
@@ -177,8 +179,11 @@ class RocksdbTable implements Table {
   }
 
   /** After hitting a full disk, RocksDB refuses writes until a whole write buffer is free, so refuse them before that happens. */
-  async flush(): Promise<void> {
-    this.#assertMayFlush()
+  async flush(garbageBytes = 0): Promise<void> {
+    // A flush omits a value only if its delete is in the same memtable.
+    const isOneMemtable = this.#sum(['num-entries-active-mem-table']) >= this.#entriesSinceFlush
+    this.#assertMayFlush(isOneMemtable ? garbageBytes : 0)
+    this.#entriesSinceFlush = 0
     await this.#db.flush({ allowWriteStall: true }).catch((error) => Promise.reject(this.#error(error)))
     handOver(this.#context.disk, this.#context.directory)
   }
@@ -304,10 +309,10 @@ class RocksdbTable implements Table {
     return (store.db.getSync(end - start, ONLY_IF_IN_MEMORY_CACHE_FLAG) as unknown) !== NOT_IN_MEMORY_CACHE_FLAG
   }
 
-  #assertMayFlush(): void {
+  #assertMayFlush(garbageBytes = 0): void {
     this.#context.disk.assertInPlace?.()
-    const memtableBytes = this.#db.getDBIntProperty('rocksdb.cur-size-all-mem-tables') ?? 0
-    if (!hasRoomFor(this.#context, memtableBytes)) throw engineErrors.full({ path: this.#context.directory })
+    const outputBytes = this.#sum(['cur-size-all-mem-tables']) - garbageBytes
+    if (!hasRoomFor(this.#context, outputBytes)) throw engineErrors.full({ path: this.#context.directory })
   }
 
   #window(bytes: Uint8Array, start: number, end: number): never {

@@ -55,6 +55,8 @@ export function link({ stored, overlay }: Sources, changes: readonly Pending[]):
 export class Applier {
   /** The size of dropped old versions, whose space only the table's compaction reclaims. The reader of this field resets it. */
   droppedBytes = 0
+  /** The size of the undo entries that were dropped since the store was opened. */
+  retiredBytes = 0
   readonly #stored: StoredVersions
   readonly #overlay: Overlay
   readonly #marks: LogMarks
@@ -246,6 +248,7 @@ export class Applier {
     }
     this.#write(meta)
     this.droppedBytes += undoBytes
+    this.retiredBytes += undoBytes
     for (const { keyspace, bytes, keyStart, valueStart } of tombstones.values()) {
       this.#overlay.forgetTombstone(keyspace, idOf(bytes, keyStart, valueStart))
     }

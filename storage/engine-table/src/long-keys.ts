@@ -27,7 +27,7 @@ export function withLongKeys(table: Table): Table {
     cursor: (range) => new LongKeyCursor(table, wrapped, range),
     write: (batch) => table.write(hasLongKey(batch) ? storedBatch(batch) : batch),
     ready: () => table.ready?.(),
-    flush: () => table.flush(),
+    flush: (garbageBytes) => table.flush(garbageBytes),
     checkpoint: () => table.checkpoint(),
     compact: (garbageBytes) => table.compact(garbageBytes),
     ...(table.verify && { verify: table.verify.bind(table) }),

@@ -41,6 +41,8 @@ const sizeEveryBytes = 1 * MiB
 const headroomShareMax = 2 / 3
 /** A table is not compacted early for less garbage than this share of it. */
 const garbageShareMin = 1 / 16
+/** A compaction that lacked room is tried again once the room has grown by this share of the table's live bytes. */
+const retryShare = 1 / 8
 
 export interface MaintenanceOptions extends TableStateOptions {
   readonly disk: Disk
@@ -72,6 +74,8 @@ export class Maintenance {
   #isFlushQueued = false
   #isStopped = false
   #unflushedBytes = 0
+  /** The size of all undo entries up to the last flush, including retired ones. */
+  #flushedUndoBytes: number
   /** The position up to which the table has flushed by itself. */
   #selfFlushedPosition = 0
   /** The active segment when the sealed ones were last summarized. */
@@ -79,10 +83,13 @@ export class Maintenance {
   #tableBytes = 0
   #memtableBytes = 0
   #bytesSinceSize = sizeEveryBytes
+  /** The `roomBytes` at which the table is compacted again. Every failed attempt uses some of the last free space. */
+  #retryAtRoomBytes = 0
 
   constructor(options: MaintenanceOptions, parts: Parts) {
     this.#options = options
     this.#parts = parts
+    this.#flushedUndoBytes = options.stored.meta.undoBytes
     this.#held = new HeldFiles(options)
     this.#logScrub = new Scrub({
       ...options,
@@ -232,7 +239,13 @@ export class Maintenance {
   /** Garbage in the table that cannot wait for its routine compaction, because it exceeds the free space. */
   get #urgentGarbageBytes(): number {
     const { droppedBytes } = this.#parts.applier
-    return droppedBytes > garbageShareMin * this.tableBytes && droppedBytes > this.space().freeBytes ? droppedBytes : 0
+    const isUrgent = droppedBytes > garbageShareMin * this.tableBytes && droppedBytes > this.space().freeBytes
+    return isUrgent && this.#roomBytes >= Math.min(this.#retryAtRoomBytes, this.tableBytes) ? droppedBytes : 0
+  }
+
+  /** A table of this size could be rewritten now, with a margin. */
+  get #roomBytes(): number {
+    return this.#parts.applier.droppedBytes + this.#options.disk.freeBytes(this.#options.path) / 2
   }
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
@@ -248,7 +261,9 @@ export class Maintenance {
     const { engine, batches } = this.#parts
     const { log, stored } = this.#options
     await batches.keepSpaceForDeletes()
-    await this.#drainAll(pause)
+    // On a full disk, changes wait until their history is dropped, because undo entries would copy the deleted values.
+    const waits = log.space.lacksRoom && engine.overlay.queue[0]?.revision > engine.oldestRevision
+    if (scope === 'all' || !waits) await this.#drainAll(pause)
     while (!(await retryCold(() => engine.retain(engine.oldestRevision)))) await this.#pause(pause)
     if (scope === 'garbage' && this.#urgentGarbageBytes === 0) {
       return (await this.#reclaim(this.#selfFlushedPosition)) || this.#reclaim(stored.meta.position)
@@ -267,9 +282,13 @@ export class Maintenance {
     await this.#flushTable()
     const { diskBytes } = this.tableStats()
     const { droppedBytes } = applier
+    this.#retryAtRoomBytes = 0
     try {
       // The estimate omits what was dropped before the store was opened, so an explicit compaction ignores it.
-      if (!(await table.compact(droppedBytes)) && !(scope === 'all' && (await table.compact()))) return 0
+      if (!(await table.compact(droppedBytes)) && !(scope === 'all' && (await table.compact()))) {
+        this.#retryAtRoomBytes = this.#roomBytes + retryShare * (diskBytes - droppedBytes)
+        return 0
+      }
     } catch (error) {
       // The estimate was too high: it still counts what routine compaction has freed.
       if (hasCode(error, 'engine.full')) applier.droppedBytes = Math.floor(Math.min(droppedBytes, diskBytes) / 2)
@@ -386,7 +405,11 @@ export class Maintenance {
   async #flushTable(): Promise<number> {
     const position = await this.#summarize()
     this.#unflushedBytes = 0
-    await this.#options.stored.table.flush()
+    const { table, meta } = this.#options.stored
+    const { retiredBytes } = this.#parts.applier
+    // Undo entries retire oldest first, so those beyond the flushed ones were written since.
+    await table.flush(Math.max(0, retiredBytes - this.#flushedUndoBytes))
+    this.#flushedUndoBytes = retiredBytes + meta.undoBytes
     return position
   }
 

@@ -185,8 +185,11 @@ export interface Table {
   warm?(range: TableRange, entries: number): Promise<void> | undefined
   /** Whether a small batch costs little more for each entry than a large one. */
   readonly prefersSmallWrites?: boolean
-  /** Makes every batch written before the call durable. Reads and writes continue meanwhile. Only one may run at a time. */
-  flush(): Promise<void>
+  /**
+   * Makes every batch written before the call durable. Reads and writes continue meanwhile. Only one may run at a time.
+   * `garbageBytes` were both written and deleted since the last flush, so they need no room on the disk.
+   */
+  flush(garbageBytes?: number): Promise<void>
   /**
    * Registers a callback for the flushes that the table starts by itself. Such a flush holds every batch whose `write` has
    * returned, and the callback receives its outcome.
