@@ -137,12 +137,18 @@ test('indexes are refused until every node is upgraded', async (t) => {
   await assert.rejects(db.keyspace('names', definitionOf()).put('a', '1'), { code: 'kv.indexes_unavailable' })
 })
 
-test('a reader with a newer definition does not create the indexes that it does not use', async (t) => {
+test('an index that a reader has added stays dropped, and later readers warn of it', async (t) => {
   const { db, client } = await start(t)
   const names = db.keyspace('names', definitionOf())
   await names.put('a', '1')
-  const report = (await client()).keyspace('names', { ...definitionOf(), indexes: { all: { by }, added: { by } } })
+  const newer = { ...definitionOf(), indexes: { all: { by }, added: { by } } }
+  await (await client()).keyspace('names', newer).index('all').ready()
+  await assert.rejects(names.put('b', '2'), /added of names.*dropIndex/)
+  await names.dropIndex('added')
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  const report = (await client()).keyspace('names', newer)
   await report.index('all').ready()
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /added of names was dropped.*ready/)
   await names.put('b', '2')
   assert.equal(await report.index('all').count(), 2)
 })

@@ -41,6 +41,28 @@ for (const state of ['new', 'dropped']) {
   })
 }
 
+for (const client of ['a new client', 'the same client']) {
+  test(`a read by ${client} builds a second index for other clients, snapshots and uniqueness`, async (t) => {
+    const { owner, clients, clientWith } = await start(t)
+    const first = { by: (_: string, key: string): string => key }
+    const before = { key: utf8, value: utf8, indexes: { first } }
+    const after = { ...before, indexes: { first, second: { by, unique: true } } }
+    await clientWith()
+    await clients[0].keyspace('names', before).put('1', 'Ann')
+    await clients[0].keyspace('names', before).index('first').ready()
+    if (client === 'a new client') await clientWith()
+    const db = clients.at(-1)!
+    const names = db.keyspace('names', after)
+    await names.index('first').count()
+    await assert.rejects(async () => owner.keyspace('names', before).put('2', 'Bob'), /second/)
+    const reader = await open(owner.path, { readOnly: true })
+    await eventually(() => reader.keyspace('names', after).index('second').get('Ann')).finally(() => reader.close())
+    const snapshot = await db.snapshot()
+    assert.equal(await names.at(snapshot).index('second').count(), 1)
+    await assert.rejects(names.put('2', 'Ann'), { code: 'store.not_unique' })
+  })
+}
+
 test('a transaction uses a new index after another read', async (t) => {
   const { clients, clientWith } = await start(t)
   await (await clientWith('first')).put('1', 'Ann')

@@ -3,7 +3,7 @@
  * reads the records and sends their index keys. The shards keep the build's progress, so any client can resume it.
  */
 
-import { hasCode, MiB, raceAbort } from '@orbitkv/base'
+import { hasCode, MiB, raceAbort, warnOnce } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { argumentErrors } from '@orbitkv/store/typed-codec'
 import {
@@ -66,7 +66,7 @@ export class RemoteIndexes {
   readonly #found = new Set<string>()
   /** The preparations for writes, and for the reads of each index. */
   readonly #prepared = new Map<string, Promise<Description>>()
-  /** The ids of the indexes that this client left uncreated while it used others. */
+  /** The ids of the dropped indexes that this client left uncreated while it used others. */
   readonly #deferred = new Set<string>()
   #mayReadAll = false
 
@@ -80,19 +80,19 @@ export class RemoteIndexes {
   }
 
   named(name: string): DeclaredIndex {
-    const keyspace = this.#declaration.keyspace.name
     const definition = this.#declaration.indexes.get(name)
-    if (definition === undefined) throw argumentErrors.no_such_index({ keyspace, index: name })
+    if (definition === undefined)
+      throw argumentErrors.no_such_index({ keyspace: this.#declaration.keyspace.name, index: name })
     const known = this.#byName.get(name)
     if (known?.[0] === definition) return known[1]
-    const index = new DeclaredIndex(keyspace, definition, name, definition.indexes![name])
+    const index = new DeclaredIndex(this.#declaration.keyspace.name, definition, name, definition.indexes![name])
     this.#byName.set(name, [definition, index])
     return index
   }
 
   /**
-   * A new index stops the writers that lack it, so a read creates none if its own exists. A program may count on their
-   * builds having begun then, so the reads of a deferred index wait for its build, up to their timeout.
+   * An index stops the writers that lack it, so a read brings back no dropped index but its own. A program may count on
+   * that build having begun earlier, so the reads of a deferred index wait for it, up to their timeout.
    */
   async prepareRead(index: DeclaredIndex, options: ReadOptions): Promise<void> {
     await this.prepare([index], options)
@@ -104,9 +104,11 @@ export class RemoteIndexes {
   }
 
   async prepare(used: readonly DeclaredIndex[], { timeout, consistency, signal }: ReadOptions): Promise<void> {
-    const needed = used.filter(({ id }) => !this.#found.has(id))
-    if (needed.length === 0) return
-    const name = `${needed.map(({ id }) => id)}`
+    const [needed, unseen] = [used, this.all].map((indexes) =>
+      indexes.map(({ id }) => id).filter((id) => !this.#found.has(id)),
+    )
+    if (unseen.length === 0) return
+    const name = `${needed} ${unseen}`
     const done =
       this.#prepared.get(name) ??
       this.#create(needed, { timeout, consistency }).catch((error) => {
@@ -118,14 +120,18 @@ export class RemoteIndexes {
   }
 
   async ready(index: DeclaredIndex): Promise<void> {
-    await this.#resume(index, await this.#create([index], strong), true)
+    await this.#resume(index, await this.#create([index.id], strong), true)
   }
 
   /** The keys of the first two records with an index key, if the user may see them. */
   async holdersOf(index: DeclaredIndex, indexKey: Uint8Array): Promise<string[]> {
     if (!this.#mayReadAll) return []
-    const range = { ...strong, keysOnly: true, ...entriesWith(indexKey), limit: 2 }
-    const { entries } = await this.#entriesOf(index).page(range)
+    const { entries } = await this.#entriesOf(index).page({
+      ...strong,
+      keysOnly: true,
+      ...entriesWith(indexKey),
+      limit: 2,
+    })
     return entries.map(({ key }) => index.formatKey(key.subarray(indexKey.length + 1)))
   }
 
@@ -135,37 +141,42 @@ export class RemoteIndexes {
 
   async drop(name: string): Promise<void> {
     const { mayChange, shards } = await this.#send({ action: 'describe' })
-    const { keyspace, indexes } = this.#declaration
-    const isKnown = indexes.has(name) || shards.some((shard) => shard.indexes?.some((one) => one.name === name))
-    if (mayChange && !isKnown) throw argumentErrors.no_such_index({ keyspace: keyspace.name, index: name })
+    const isKnown =
+      this.#declaration.indexes.has(name) || shards.some(({ indexes }) => indexes?.some((one) => one.name === name))
+    if (mayChange && !isKnown)
+      throw argumentErrors.no_such_index({ keyspace: this.#declaration.keyspace.name, index: name })
     await this.#send({ action: 'drop', name })
-    indexes.delete(name)
+    this.#declaration.indexes.delete(name)
     this.#found.clear()
     this.#prepared.clear()
   }
 
-  /** Creates the needed indexes, and with them any other new ones. It starts the builds of all that exist. */
-  async #create(needed: readonly DeclaredIndex[], options: ReadOptions): Promise<Description> {
+  /** Creates the indexes whose ids are needed, and any other new ones. It starts the builds of all that exist. */
+  async #create(needed: readonly string[], options: ReadOptions): Promise<Description> {
     let description = await this.#send({ action: 'describe' }, options)
     const { mayChange, shards } = description
-    const isMissing = (index: DeclaredIndex): boolean => copiesOf(index, description).includes(undefined)
-    const isWanted = ({ id, identity }: DeclaredIndex): boolean =>
-      needed.some((one) => one.id === id) ||
-      (!this.#found.has(id) && !shards.some(({ dropped }) => dropped?.some((one) => matches(one, identity))))
     this.#mayReadAll = shards.length > 0
-    if (mayChange && needed.some(isMissing)) {
-      const indexes = this.all
-        .filter(isMissing)
-        .filter(isWanted)
-        .map(({ identity, source }) => ({ ...identity, source }))
-      description = await this.#send({ action: 'declare', indexes }, options)
-    }
+    const indexes = this.all
+      .filter((index) => copiesOf(index, description).includes(undefined))
+      .filter(
+        ({ id, identity }) =>
+          needed.includes(id) ||
+          (!this.#found.has(id) && !shards.some(({ dropped }) => dropped?.some((one) => matches(one, identity)))),
+      )
+      .map(({ identity, source }) => ({ ...identity, source }))
+    if (mayChange && indexes.length > 0) description = await this.#send({ action: 'declare', indexes }, options)
     for (const index of this.all) {
-      if (isMissing(index)) this.#deferred.add(index.id)
-      else if (!this.#found.has(index.id)) {
+      if (this.#found.has(index.id)) continue
+      if (!copiesOf(index, description).includes(undefined)) {
         this.#found.add(index.id)
         // `ready` reports a failure, and look-ups say that the index is not built.
         this.#resume(index, description, false).catch(() => {})
+      } else if (mayChange) {
+        this.#deferred.add(index.id)
+        warnOnce(
+          'ORBIT_INDEX_DROPPED',
+          `the index ${index.identity.name} of ${this.#declaration.keyspace.name} was dropped: await its ready()`,
+        )
       }
     }
     return description
@@ -173,18 +184,17 @@ export class RemoteIndexes {
 
   /** Builds an index, or else checks it: against every record if `ready` finds a new source text, or against a sample. */
   async #resume(index: DeclaredIndex, description: Description, isAwaited: boolean): Promise<void> {
-    const { mayChange } = description
     const copies = copiesOf(index, description)
     const isChanged = copies.some((copy) => (copy?.source ?? index.source) !== index.source)
     if (copies.length === 0 || copies.some((copy) => !copy?.isBuilt)) {
-      if (!mayChange && !isAwaited) return
+      if (!description.mayChange && !isAwaited) return
       const id = JSON.stringify(index.identity)
       const build = this.#builds.get(id) ?? this.#build(index, copies).finally(() => this.#builds.delete(id))
       this.#builds.set(id, build)
       await build
       if (!isChanged) return
     }
-    const isFull = isAwaited && mayChange && isChanged
+    const isFull = isAwaited && description.mayChange && isChanged
     try {
       for await (const [records] of this.#steps(index, isFull ? {} : { limit: sampledRecords })) {
         const { shards } = await this.#send({ action: 'check', index: referenceOf(index), records })
@@ -233,7 +243,6 @@ export class RemoteIndexes {
 
   /** Every entry exists by now, so later writes cannot add a duplicate. Those that are there already are neighbours. */
   async #assertUnique(index: DeclaredIndex): Promise<void> {
-    const { keyspace } = this.#declaration
     let previous: string | undefined
     for await (const entry of this.#entriesOf(index).range({ ...strong, keysOnly: true })) {
       const indexKey = entry.key.subarray(0, (entry as Entry as IndexEntry).keyOffset - 1)
@@ -242,17 +251,21 @@ export class RemoteIndexes {
         // The index key may have moved from one record to another during the scan.
         const [other, key] = await this.holdersOf(index, indexKey)
         if (key !== undefined)
-          throw indexErrors.not_unique({ keyspace: keyspace.name, index: index.identity.name, key, other })
+          throw indexErrors.not_unique({
+            keyspace: this.#declaration.keyspace.name,
+            index: index.identity.name,
+            key,
+            other,
+          })
       }
       previous = name
     }
   }
 
   async #send(request: object, options: ReadOptions = strong): Promise<Description> {
-    const { remote, keyspace } = this.#declaration
     try {
-      return await remote.transport.read(
-        { method: 'POST', path: '/v1/keyspace', body: { ...request, keyspace } },
+      return await this.#declaration.remote.transport.read(
+        { method: 'POST', path: '/v1/keyspace', body: { ...request, keyspace: this.#declaration.keyspace } },
         options,
       )
     } catch (error) {
