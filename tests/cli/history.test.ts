@@ -11,7 +11,7 @@ import { orbitOk, preferThisProcess } from '../support/orbit.ts'
 
 preferThisProcess()
 
-test('a command drops old history only if its configuration sets an age', async (t) => {
+test('a command keeps the history that is configured, and warns if the default drops some', async (t) => {
   const folder = temporaryFolder(t).path
   const options = { historyMs: 48 * hour, segmentBytes: MiB }
   const clock = { ...realClock, now: () => realClock.now() - 24 * hour }
@@ -29,6 +29,11 @@ test('a command drops old history only if its configuration sets an age', async 
     await reopened.close()
     return oldestRevision <= at
   }
-  for (const line of ['put a 1', 'del a', 'import rows.csv']) assert.equal(await isKeptBy(line), true, line)
-  assert.equal(await isKeptBy('put a 1', { ORBIT_STORE_HISTORY_MS: '1h' }), false)
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  for (const line of ['put a 1', 'del a', 'import rows.csv']) {
+    assert.equal(await isKeptBy(line, { ORBIT_STORE_HISTORY_MS: '48h' }), true, line)
+  }
+  assert.equal(warn.mock.callCount(), 0)
+  assert.equal(await isKeptBy('put a 1'), false)
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /set store.history_ms/)
 })

@@ -1,6 +1,6 @@
 /** Opens the target of a client command: the server at --url, or else the configured data directory. */
 
-import { hasCode, type OrbitError, urlWithoutSecrets } from '@orbitkv/base'
+import { hasCode, type OrbitError, urlWithoutSecrets, warnOnce } from '@orbitkv/base'
 import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { ShardedTarget } from '@orbitkv/transfer'
@@ -211,28 +211,48 @@ export async function openFolder(
   // Imported lazily: a command that talks to a server starts in half the time without the storage engines.
   const { open, openConfig } = await import('orbitkv')
   const mode = { createIfMissing: purpose === 'create', readOnly: purpose === 'read' }
-  const history = purpose !== 'read' && keptHistory(context, openConfig)
+  const history = purpose === 'read' ? {} : keptHistory(context, openConfig)
   // The limits on pins are meant for a server's clients, and must not end a long export.
   const pins = { pinMsMax: 0, pinBytesMax: 0 }
   try {
-    return await open(storePath(context.config, location), { ...options, ...mode, ...history, ...pins })
+    const store = await open(storePath(context.config, location), { ...options, ...mode, ...history, ...pins })
+    if (purpose !== 'read' && history.historyMs === undefined) reportDroppedHistory(context.config, store)
+    return store
   } catch (error) {
     throw purpose === 'create' && hasCode(error, 'disk.not_found') ? error : folderError(context, location, error)
   }
 }
 
 /**
- * Lifts the default limits on history, since the store's program may retain more. A backup adds no history, so it lifts
- * configured limits too. Bulk loads keep the limit on versions, which bounds their memory.
+ * Lifts the default limits on history, since the store's program may retain more. A backup lifts configured limits too.
+ * Commands that add history keep the limit on age, which bounds the store, and bulk loads also that on versions.
  */
 function keptHistory({ args, config }: Pick<Context, 'args' | 'config'>, { settings }: typeof openConfig): OpenOptions {
   const { name } = args.command
   const isLifted = (key: 'store.history_ms' | 'store.history_versions_max'): boolean =>
     name === 'backup' || config.effective(key).origin.kind === 'default'
   const isBulk = name === 'import' || name === 'orders'
+  const addsHistory = !['backup', 'restore', 'compact'].includes(name)
   return {
-    ...(isLifted('store.history_ms') && { historyMs: settings.historyMs.max! }),
+    ...(isLifted('store.history_ms') && !addsHistory && { historyMs: settings.historyMs.max! }),
     ...(isLifted('store.history_versions_max') && !isBulk && { historyVersionsMax: settings.historyVersionsMax.max! }),
+  }
+}
+
+/** A store does not record its program's retention, so closing warns if the default has dropped earlier history. */
+function reportDroppedHistory(config: Context['config'], store: Store): void {
+  if (store.publishedRevision === 0 || config.effective('store.history_ms').origin.kind !== 'default') return
+  const { oldestRevision } = store.stats()
+  const { close } = store
+  store.close = async () => {
+    store.close = close
+    try {
+      if (store.stats().oldestRevision === oldestRevision) return
+      const problem = `this command dropped old history of ${config.get('persistence.mmap.data_dir')}`
+      warnOnce('ORBIT_HISTORY_DROPPED', `${problem}; set store.history_ms to how long it should be kept (default: 1h)`)
+    } finally {
+      await store.close()
+    }
   }
 }
 
