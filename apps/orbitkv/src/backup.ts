@@ -7,7 +7,7 @@
 
 import { resolve } from 'node:path'
 import type { BackupKind, BackupRepository, Moment, RestoreReport } from '@orbitkv/backup'
-import { isBytes, isDate } from '@orbitkv/base'
+import { hasCode, isBytes, isDate, messageOf, warnOnce } from '@orbitkv/base'
 import type { S3Config } from '@orbitkv/objects'
 import {
   type Clock,
@@ -17,6 +17,7 @@ import {
   realDisk,
   realRandomUint32,
   resolvePath,
+  type Timer,
 } from '@orbitkv/runtime'
 import { EngineStore, type EngineStoreOptions, storeErrors } from '@orbitkv/store'
 import type { Store } from './store.ts'
@@ -101,6 +102,8 @@ export async function restore(source: string, path: string, options: RestoreOpti
   }
 }
 
+const replacementCheckMs = 1000
+
 export class EmbeddedStore extends EngineStore implements Store {
   readonly #directory: OwnedDirectory
   readonly #environment: Environment
@@ -110,6 +113,8 @@ export class EmbeddedStore extends EngineStore implements Store {
   readonly #running = new Set<Promise<unknown>>()
   #closed: Promise<void> | undefined
   #drain: (() => Promise<void>) | undefined
+  #replacementCheck: Timer | undefined
+  #detachedReason: string | undefined
 
   constructor(
     engine: ConstructorParameters<typeof EngineStore>[0],
@@ -163,8 +168,23 @@ export class EmbeddedStore extends EngineStore implements Store {
     }
   }
 
+  /** A reader's open files stay readable if its store is converted or replaced, but the next writer uses other files. */
+  reportReplacement(disk: Disk): void {
+    this.#replacementCheck = this.#environment.clock.after(replacementCheckMs, () => {
+      this.reportReplacement(disk)
+      try {
+        disk.assertInPlace?.()
+        this.#detachedReason = undefined
+      } catch (error) {
+        if (!hasCode(error, 'disk.not_found')) return
+        this.#detachedReason = messageOf(error)
+        warnOnce('ORBIT_READER_DETACHED', this.#detachedReason)
+      }
+    })
+  }
+
   override get health(): Store['health'] {
-    const reason = this.#directory.fileGuard?.problem
+    const reason = this.#directory.fileGuard?.problem ?? this.#detachedReason
     return reason === undefined ? super.health : { status: 'failed', reason }
   }
 
@@ -184,6 +204,7 @@ export class EmbeddedStore extends EngineStore implements Store {
 
   override close(): Promise<void> {
     this.#closing.abort()
+    this.#replacementCheck?.cancel()
     this.#closed ??= this.#closeAll(this.#drain?.().finally(() => this.#closeStore()) ?? this.#closeStore())
     return this.#closed
   }

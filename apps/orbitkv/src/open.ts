@@ -226,6 +226,12 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
           targetDisk: disk,
         }),
     )
+    if (readOnly) {
+      // A table's reader may write as it closes, which a guard on its own disk would turn into a failure.
+      const watched = new OwnedDirectory(base, location)
+      watched.guard(logDirectoryOf(location))
+      store.reportReplacement(watched.disk)
+    }
     const { guarded } = engine
     if (!readOnly && guarded !== undefined && store.health.status === 'ok') {
       const catalog = { path: `${location}/${tierCatalogName}`, isSmall: true }

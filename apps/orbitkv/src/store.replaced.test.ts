@@ -17,11 +17,17 @@ const changes: Record<string, (path: string) => unknown> = {
   },
 }
 
-for (const [name, change] of Object.entries(changes)) {
-  test(`a reader reports that its store was ${name}`, { skip: process.platform === 'win32' }, async (t) => {
+const cases = [
+  ['mmap', 'converted'],
+  ['mmap', 'replaced by a copy'],
+  ['lsm_tree', 'replaced by a copy'],
+] as const
+
+for (const [backend, name] of cases) {
+  test(`a reader reports that its ${backend} store was ${name}`, { skip: process.platform === 'win32' }, async (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'orbit-'))
     t.after(() => rmSync(folder, { recursive: true }))
-    const writer = await open(join(folder, 'data'), { reserveBytes: 0 })
+    const writer = await open(join(folder, 'data'), { backend, reserveBytes: 0 })
     await writer.put('a', '1')
     await writer.close()
     const clock = new SimulatedClock()
@@ -30,7 +36,7 @@ for (const [name, change] of Object.entries(changes)) {
     const warn = t.mock.method(process, 'emitWarning', () => {})
     clock.advance(1100)
     assert.deepEqual(reader.health, { status: 'ok', reason: '' })
-    await change(writer.path)
+    await changes[name](writer.path)
     // The directory is looked up at most every 10 ms of real time.
     await realClock.sleep(20)
     clock.advance(2200)

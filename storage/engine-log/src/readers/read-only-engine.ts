@@ -8,7 +8,7 @@
  * small.
  */
 
-import { hasCode, messageOf, OrbitError, warnOnce } from '@orbitkv/base'
+import { OrbitError } from '@orbitkv/base'
 import {
   type At,
   type Capabilities,
@@ -16,7 +16,6 @@ import {
   type Engine,
   type EngineStats,
   engineErrors,
-  type Health,
   type Keyspace,
   noTiering,
   type Range,
@@ -59,7 +58,6 @@ export class ReadOnlyEngine implements Engine {
     follows: true,
   }
   tiering: Tiering = noTiering
-  health: Health = { status: 'ok', reason: '' }
   /**
    * Forwards to `tiering` but ignores `stop`. Each loaded `ReaderState` gets this wrapper, so that closing an old state
    * after a reload does not stop tiering.
@@ -194,22 +192,9 @@ export class ReadOnlyEngine implements Engine {
     const now = this.#options.clock.monotonic()
     if (now < this.#checkedMs + livenessCheckMs) return
     this.#checkedMs = now
-    this.health = this.#checkInPlace()
     this.#drainIfWriterGone()
     this.#releaseDeletedFiles(now)
     this.#registration ??= registerReader(this.#options)
-  }
-
-  /** The open files of a converted or replaced store stay readable, but its next writer uses other files. */
-  #checkInPlace(): Health {
-    try {
-      this.#options.disk.assertInPlace?.()
-      return { status: 'ok', reason: '' }
-    } catch (error) {
-      if (!hasCode(error, 'disk.not_found')) throw error
-      warnOnce('ORBIT_READER_DETACHED', messageOf(error))
-      return { status: 'failed', reason: messageOf(error) }
-    }
   }
 
   /**
