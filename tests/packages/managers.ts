@@ -46,7 +46,7 @@ function newProject(name: string, dependencies: Record<string, string> = {}): st
   return folder
 }
 
-/** Loads every part that needs a third-party dependency. */
+/** Loads every part that needs a third-party dependency, or a part of `node:fs` that Yarn replaces. */
 const program = `
   for (const name of ['actors', 'client', 'level']) await import('orbitkv/' + name)
   const store = await (await import('orbitkv')).open('data', { backend: 'lsm_tree' })
@@ -54,6 +54,13 @@ const program = `
   await store.compact()
   await store.backup('backups')
   await store.close()
+  const fs = await import('node:fs')
+  const cleaned = await (await import('orbitkv')).open('cleaned')
+  await cleaned.put('greeting', 'hello')
+  for (const path of fs.globSync('cleaned/**/*.log')) fs.rmSync(path)
+  await cleaned.close().catch(() => {})
+  for (const [i, path] of fs.globSync('cleaned/**/*.log').entries()) fs.linkSync(path, 'link-' + i)
+  await (await (await import('orbitkv')).open('cleaned')).close()
   const refused = await (await import('orbitkv/orders')).connectOrders('not a URL').catch((error) => error)
   if (!refused.code?.includes('.')) throw refused`
 
@@ -81,8 +88,10 @@ for (const [name, { from, command, run, env }] of Object.entries(managers)) {
     if (name === 'Yarn') await manager('node', 'program.js')
     else await output(process.execPath, ['program.js'], folder, {})
     assert.equal((await manager(...run, 'orbit', 'get', 'greeting')).trim(), 'hello')
+    assert.equal((await manager(...run, 'orbit', 'get', 'greeting', '--data=cleaned')).trim(), 'hello')
     // The package must find the application's optional peers.
     await manager(...run, 'orbit', 'export', 'keys.parquet')
+    for (const action of ['export', 'import']) await manager(...run, 'orbit', action, 'keys.csv')
     assert.match(await manager(...run, 'orbit', 'plan', '--preset', 'orbit-1pb'), /nodes/)
   })
 }

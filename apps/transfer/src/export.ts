@@ -8,6 +8,7 @@
 
 import { type FileHandle, open } from 'node:fs/promises'
 import { exactText } from '@orbitkv/base/text'
+import { syncHandle } from '@orbitkv/runtime'
 import { cliErrors } from './errors.ts'
 import { csvLine, escapeCell, isFormula } from './formats/csv.ts'
 import { jsonFromBytes, textFromBytes } from './formats/encoding.ts'
@@ -141,7 +142,7 @@ export class ExportFile {
   /** Syncs the output if it is a regular file. */
   async finish(): Promise<void> {
     try {
-      if ((await this.#handle.stat()).isFile()) await this.#handle.datasync()
+      if ((await this.#handle.stat()).isFile()) await syncHandle(this.#handle)
     } catch (error) {
       throw fileFailed(this.#name, error)
     }

@@ -6,6 +6,7 @@
  */
 
 import { type FileHandle, open } from 'node:fs/promises'
+import { syncHandle } from '@orbitkv/runtime'
 import { fileFailed } from './export.ts'
 
 export class Rejects<Fault> {
@@ -54,7 +55,7 @@ export class Rejects<Fault> {
         const { bytesWritten } = await handle.write(block, written, block.length - written, this.#bytes + written)
         written += bytesWritten
       }
-      await handle.datasync()
+      await syncHandle(handle)
     } catch (error) {
       throw fileFailed(this.path, error)
     }

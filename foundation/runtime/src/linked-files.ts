@@ -5,6 +5,7 @@ import type { Disk } from './disk.ts'
 import { diskFailure, systemCall } from './disk-failure.ts'
 import { commitFile } from './durable-file.ts'
 import { inheritOwner } from './ownership.ts'
+import { syncHandle } from './sync-handle.ts'
 
 export function hasOtherNames(path: string): boolean {
   const status = systemCall('look-up', path, () => fs.lstatSync(path, { throwIfNoEntry: false }))
@@ -19,7 +20,7 @@ export async function replaceByCopy(disk: Disk, path: string): Promise<void> {
     await fs.promises.copyFile(path, staged, fs.constants.COPYFILE_EXCL | fs.constants.COPYFILE_FICLONE)
     inheritOwner(staged)
     const copy = await fs.promises.open(staged, 'r+')
-    await copy.sync().finally(() => copy.close())
+    await syncHandle(copy).finally(() => copy.close())
   } catch (error) {
     throw diskFailure(error, 'copying', path)
   }

@@ -13,6 +13,7 @@ import type { Disk } from './disk.ts'
 import { makeDurableDirectory } from './durable-directory.ts'
 import { commitFile } from './durable-file.ts'
 import { inheritOwner } from './ownership.ts'
+import { syncHandle } from './sync-handle.ts'
 
 /** What was last seen under a name. */
 export interface Sighting {
@@ -58,8 +59,13 @@ export class LostFile {
     const staged = `${path}.saved`
     try {
       await fs.promises.rm(staged, { force: true })
-      const input = typeof source === 'number' ? chunksOf(source) : source
-      await fs.promises.writeFile(staged, input, { flag: 'wx', mode: 0o600, flush: true })
+      const copy = await fs.promises.open(staged, 'wx', 0o600)
+      try {
+        for await (const chunk of typeof source === 'number' ? chunksOf(source) : [source]) await copy.writeFile(chunk)
+        await syncHandle(copy)
+      } finally {
+        await copy.close()
+      }
       inheritOwner(staged)
       assertInPlace()
       if (this.#isSuperseded) return

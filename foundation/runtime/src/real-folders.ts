@@ -145,7 +145,7 @@ async function syncWindowsDirectory(path: string): Promise<void> {
   if (!attempt('opening', path, () => fs.statSync(path)).isDirectory()) throw diskErrors.not_a_directory({ path })
   try {
     const directory = await fs.promises.open(path, 'r+')
-    await directory.sync().finally(() => directory.close())
+    await fsync(directory.fd).finally(() => directory.close())
   } catch (error) {
     const isRefused = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP'].some((code) => isErrno(error, code))
     if (!isRefused) throw diskFailure(error, 'sync', path)

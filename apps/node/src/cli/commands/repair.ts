@@ -5,7 +5,7 @@ import { basename, resolve } from 'node:path'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
 import { entriesOf } from '@orbitkv/log/layout'
-import { handOver, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { handOver, realDisk, realRandomUint32, syncHandle } from '@orbitkv/runtime'
 import { assertWarmMounted, createRepairedCatalog } from '@orbitkv/tiering'
 import { jsonFromBytes } from '@orbitkv/transfer/basics'
 import { type Lost, type RepairReport, repairStore } from 'orbitkv'
@@ -77,7 +77,7 @@ async function copyDurably(source: string, target: string, except: string): Prom
     for (const name of await readdir(source)) await copyDurably(`${source}/${name}`, `${target}/${name}`, except)
   } else await copyFile(source, target, constants.COPYFILE_FICLONE)
   const file = await open(target)
-  await file.sync().finally(() => file.close())
+  await syncHandle(file).finally(() => file.close())
 }
 
 async function run({ args }: Context, path: string, work: () => Promise<RepairReport>): Promise<RepairReport> {
