@@ -172,6 +172,8 @@ export class FileGuard {
       const seen = this.#seen.get(path)
       if (typeof seen === 'object' && !isAlike(file, seen, status)) return false
       const contents = typeof seen === 'object' ? seen.contents : isSmall ? await contentsOf(path) : undefined
+      // Node hides a failed read of a descriptor, and returns the bytes before it.
+      if (contents !== undefined && contents.length !== Number(status.size)) return false
       if (changes === this.#changes && !this.#changing.has(path)) this.#seen.set(path, { status, contents })
       return true
     } catch {
