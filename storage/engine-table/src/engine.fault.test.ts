@@ -18,6 +18,7 @@ import {
   putChange,
   retryCold,
 } from '@orbitkv/engine'
+import { diskErrors } from '@orbitkv/runtime'
 import { simulatedServerDisk } from '@orbitkv/runtime/simulated'
 import { fileTable } from './file-table-suite.ts'
 import { section, undoStart } from './keys.ts'
@@ -364,3 +365,17 @@ for (const seed of seedsFor('engine-table-power-cuts', { kept: [1, 2], fresh: 2 
     }
   })
 }
+
+test('a store at its quota still measures its garbage after its directory has gone', async (t) => {
+  const { disk, open } = setUp({ storedBytesMax: MiB })
+  const engine = await open()
+  for (let i = 0; i < 200; i++) commit(engine, [put('hot', 'v'.repeat(4000))])
+  while (!engine.retain(200));
+  const { reclaimableBytes } = engine
+  const freeBytes = t.mock.method(disk, 'freeBytes', (path: string) => {
+    throw diskErrors.not_found({ path })
+  })
+  assert.equal(engine.reclaimableBytes, reclaimableBytes)
+  freeBytes.mock.restore()
+  await engine.close()
+})

@@ -245,7 +245,7 @@ export class Maintenance {
 
   /** A table of this size could be rewritten now, with a margin. */
   get #roomBytes(): number {
-    return this.#parts.applier.droppedBytes + this.#options.disk.freeBytes(this.#options.path) / 2
+    return this.#parts.applier.droppedBytes + this.#options.log.space.freeBytes / 2
   }
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {

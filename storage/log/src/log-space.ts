@@ -63,12 +63,12 @@ export class LogSpace {
   /** How much of the active segment to keep allocated for deletes once the store's own reserve file is gone. */
   bytesForDeletes({ end, zeroedEnd }: Segment): number {
     if (this.reserveFile.isShared) return 0
-    return Math.min(this.#options.config.zeroAheadBytes, zeroedEnd - end + this.#freeBytes) >> 1
+    return Math.min(this.#options.config.zeroAheadBytes, zeroedEnd - end + this.freeBytes) >> 1
   }
 
   budget(): DiskBudget {
     const { segmentBytes, reserveBytes } = this.#options.config
-    let availableBytes = this.#freeBytes
+    let availableBytes = this.freeBytes
     // Puts may resume only after the reserve file has been recreated, so leave space for it.
     if (!this.reserveFile.isHeld) availableBytes = Math.max(0, availableBytes - 2 * reserveBytes)
     availableBytes = Math.max(0, availableBytes - this.stateHeadroomBytes(availableBytes))
@@ -140,7 +140,7 @@ export class LogSpace {
 
   /** Makes a change that needs space. A queued one would fail when its batch can no longer be refused, so that needs ample space. */
   readonly change = (file: DiskFile, change: () => void): void => {
-    if (this.reserveFile.isHeld && this.#freeBytes >= ampleSegments * this.#options.config.segmentBytes) change()
+    if (this.reserveFile.isHeld && this.freeBytes >= ampleSegments * this.#options.config.segmentBytes) change()
     else changeNow(file, change)
   }
 
@@ -150,11 +150,11 @@ export class LogSpace {
     // Stores that share a reserve are many, so each takes space in proportion to its size.
     if (isShared) return isHeld ? align8(Math.max(reservePieceBytes, this.#log.storedBytes)) : reservePieceBytes
     // Without the reserve file a whole step may not fit, and compaction needs its half of what is left.
-    return isHeld ? Number.POSITIVE_INFINITY : Math.floor(this.#freeBytes / 16) * 8
+    return isHeld ? Number.POSITIVE_INFINITY : Math.floor(this.freeBytes / 16) * 8
   }
 
   /** Infinite if unknown, in which case the allocation itself will report a full disk. */
-  get #freeBytes(): number {
+  get freeBytes(): number {
     try {
       return this.#options.disk.freeBytes(this.#options.directory)
     } catch (error) {
