@@ -58,7 +58,7 @@ for (const client of ['a new client', 'the same client']) {
     const reader = await open(owner.path, { readOnly: true })
     await eventually(() => reader.keyspace('names', after).index('second').get('Ann')).finally(() => reader.close())
     const snapshot = await db.snapshot()
-    assert.equal(await names.at(snapshot).index('second').count(), 1)
+    assert.equal((await names.at(snapshot).index('second').get('Ann'))?.key, '1')
     await assert.rejects(names.put('2', 'Ann'), { code: 'store.not_unique' })
   })
 }
