@@ -41,8 +41,10 @@ const groups = new Set(files.filter((file) => programs[file].length > 1))
 const grouped = new Set([...groups].flatMap((group) => programs[group]))
 const unfinished = new Set([...files, ...grouped].map((file) => resolve(file)))
 const execArgv = [...testFlags, `--import=${new URL('whole-report.mjs', import.meta.url)}`]
+// Node 22 applies the timeout to a whole process, which may run a group of many files.
+const timeout = process.version.startsWith('v22.') ? 3 * timeoutMs : timeoutMs
 // Without the forced exit, a file would wait forever on the handles that a timed-out test left open.
-const events = run({ files, concurrency: filesAtOnce, timeout: timeoutMs, forceExit: true, execArgv })
+const events = run({ files, concurrency: filesAtOnce, timeout, forceExit: true, execArgv })
 events.on('test:summary', ({ file, success, counts, duration_ms: durationMs }) => {
   // Each file has its own summary. The summary without a file covers the whole run.
   if (file !== undefined) {
