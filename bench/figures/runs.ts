@@ -54,10 +54,10 @@ const table = {
   },
   steady: { args: 'steady --part mmap,valkey', peers: ['Valkey'], seconds: 780 },
   tails: {
-    args: 'steady --part backup,expiry,lsm_tree,orders --keys 300000 --seconds 20',
+    args: 'steady --part backup,expiry,lsm_tree,sizes,cluster,orders --keys 300000 --seconds 20',
     trialArgs: '--keys 20000 --seconds 2',
     peers: [],
-    seconds: 300,
+    seconds: 450,
   },
   bullmq: {
     args: 'aged --part bullmq --keys 300000 --rounds 3',

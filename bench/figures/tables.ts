@@ -239,6 +239,9 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
         row('During a full backup', 'backup'),
         row('While a third of the keys expires', 'expiry'),
         row(`\`lsm_tree\` at ${rate('lsm_tree')}`, 'lsm_tree'),
+        row('Values of mixed sizes, on a tenth of the keys', 'sizes'),
+        row('Three nodes, on half of the keys', 'cluster'),
+        row('The same during a rebuild', 'rebuild'),
         row(`Orders at ${rate('orders')}, half their peak; reads go to the archive`, 'orders'),
       ],
     }
