@@ -101,6 +101,7 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       wrongResult: /nothing names the setting/,
     },
   ],
+  b07fa102: [],
 }
 
 export interface Growth {
@@ -149,8 +150,4 @@ function withoutPriority(value: unknown): unknown {
 }
 
 /** Declarations that changed since the last release, by the start of their line in the report, each with the reason why no program breaks. */
-export const changedDeclarations: Readonly<Record<string, string>> = {
-  'required HashTable.size': 'The class has private fields, so no program can supply an object of its own.',
-  'required Index.parts': 'The member is protected, and a subclass inherits it.',
-  'required UniqueIndex.parts': 'The member is protected, and a subclass inherits it.',
-}
+export const changedDeclarations: Readonly<Record<string, string>> = {}
