@@ -14,6 +14,8 @@ export class Bucket {
   isFailing = false
   /** Uploads of the keys that match fail. */
   refused: RegExp | undefined
+  /** Listings leave out the keys that match, as those of some services do while an object is new. */
+  unlisted: RegExp | undefined
   requestCount = 0
   readonly objects = new Map<string, Uint8Array>()
   readonly #random: Random
@@ -36,6 +38,7 @@ export class Bucket {
       if (!objects.has(key)) throw objectsErrors.not_found({ key, where })
       return objects.get(key)!
     }
+    const isListed = (key: string, prefix: string): boolean => key.startsWith(prefix) && !this.unlisted?.test(key)
     return {
       where,
       put: (key, body, options) =>
@@ -49,7 +52,7 @@ export class Bucket {
       head: (key) => request(key, () => (objects.has(key) ? { key, bytes: read(key).length } : undefined)),
       delete: (key) => request(key, () => void objects.delete(key)),
       async *list(prefix, options) {
-        const keys = await request(prefix, () => [...objects.keys()].filter((key) => key.startsWith(prefix)))
+        const keys = await request(prefix, () => [...objects.keys()].filter((key) => isListed(key, prefix)))
         const entryOf = (key: string): string => key.slice(0, key.indexOf('/', prefix.length) + 1) || key
         yield* new Set((options?.shallow ? keys.map(entryOf) : keys).sort())
       },

@@ -142,3 +142,38 @@ test('a follower with another key ends the promise', (t) =>
     },
     { nodes: 3, replicas: 3, shards: 1 },
   ))
+
+test('objects that the bucket does not list yet are not lost', () =>
+  withLife(
+    async ({ primary: site, bucket, clock, clients }) => {
+      const fulls = (): string[] => [...bucket.objects.keys()].filter((key) => /manifests\/\d+0000$/.test(key))
+      const before = fulls()
+      bucket.unlisted = /./
+      for (let interval = 0; interval < 5; interval++) {
+        await clients.write(2)
+        await clock.sleep(backupSettings.archiveEvery)
+        assert.ok((await clusterStatus(site.connect())).restorableUpTo! > 0)
+      }
+      bucket.unlisted = undefined
+      assert.deepEqual(fulls(), before)
+    },
+    { nodes: 3, replicas: 3, shards: 1 },
+  ))
+
+test('the checks of an idle shard with three replicas make at most 216 requests a day, and resume with a write', (t) =>
+  withLife(
+    async (life) => {
+      const { bucket, clock, clients } = life
+      await clock.sleep(20 * backupSettings.archiveEvery)
+      const before = bucket.requestCount
+      await clock.sleep(60 * backupSettings.archiveEvery)
+      const requestsPerDay = 24 * (bucket.requestCount - before)
+      t.diagnostic(`${requestsPerDay} requests in 1,440 intervals`)
+      assert.ok(requestsPerDay > 0 && requestsPerDay <= 216, `${requestsPerDay} requests`)
+      remove(bucket, /\/data\//)
+      bucket.refused = /manifests\/\d+0000$/
+      await clients.write(2)
+      await assertNoticed(life, /is no longer in/)
+    },
+    { nodes: 3, replicas: 3, shards: 1 },
+  ))

@@ -18,9 +18,7 @@ export async function findUnshared(target: BackupTarget, written: Written): Prom
   const remedy = 'give every node the same backup.target, on shared storage, and the same key'
   try {
     const isSeen =
-      sequence > 0
-        ? await target.at(directory).hasReached(storeId, sequence)
-        : (await target.top.storesOf(written)).includes(storeId)
+      sequence > 0 ? await target.at(directory).hasReached(storeId, sequence) : await target.top.hasMember(written)
     return isSeen ? undefined : `${target.where} lacks what the leader of shard ${shard} has backed up; ${remedy}`
   } catch (error) {
     if (!isKeyError(error)) throw error

@@ -149,8 +149,10 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     const { signal } = this.#recording
     try {
       if (router.clusterVersion >= clusterVersions.fifth) {
+        // The target may not list this cycle's log yet.
+        const { revision, time } = ArchiveProgress.of(this.shard)
         await archive.catchUp(signal)
-        if (cycle % cyclesPerCheck === 0) await this.#checkPath(archive)
+        if (cycle % cyclesPerCheck === 0 && time > 0) await this.#checkPath(archive, revision)
       }
     } catch (error) {
       if (signal.aborted) return
@@ -164,10 +166,9 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     )
   }
 
-  async #checkPath(archive: ShardArchive): Promise<void> {
+  async #checkPath(archive: ShardArchive, revision: number): Promise<void> {
     const { target } = this.#options
-    const { revision, time } = ArchiveProgress.of(this.shard)
-    if (target === undefined || this.#member === undefined || time === 0) return
+    if (target === undefined || this.#member === undefined) return
     const lost = await findBrokenPath(target, this.#member, revision)
     if (archive === this.#archive) this.#setLoss(lost)
   }
@@ -176,8 +177,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     const member = this.#member
     this.#setLoss(lost)
     this.#setWritten(sequence)
-    if (member !== undefined && !(await this.#options.top.storesOf(member)).includes(member.storeId))
-      this.#recordDueAt = 0
+    if (member !== undefined && !(await this.#options.top.hasMember(member))) this.#recordDueAt = 0
   }
 
   #setLoss(object: string | undefined): void {

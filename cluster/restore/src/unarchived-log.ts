@@ -5,7 +5,7 @@
  * Each follower also looks in its own target for what its leader has written, and each leader for what the next shard's has.
  */
 
-import { type BackupConfig, historyOf } from '@orbitkv/backup'
+import { type BackupConfig, CheckPace, historyOf } from '@orbitkv/backup'
 import { hasCode, minute, OrbitError, second } from '@orbitkv/base'
 import { clusterVersions, serviceShardMin } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
@@ -132,6 +132,7 @@ export class UnarchivedLog implements Service<RetentionRequest | undefined> {
   isNeglected = false
   readonly #config: BackupConfig
   readonly #target: BackupTarget | undefined
+  readonly #looks: CheckPace | undefined
   #isLooking = false
   #dueAtMs = 0
   #askAtMs = 0
@@ -144,6 +145,7 @@ export class UnarchivedLog implements Service<RetentionRequest | undefined> {
     this.startedAt = shard.clock.now()
     this.#config = config
     this.#target = target
+    this.#looks = target && new CheckPace(target.top, 1)
   }
 
   get backupProblem(): string | undefined {
@@ -194,8 +196,11 @@ export class UnarchivedLog implements Service<RetentionRequest | undefined> {
     if (this.#target === undefined || this.#isLooking) return
     this.#isLooking = true
     try {
-      const { written } = await ask()
+      const { written, revision } = await ask()
+      // Both revisions only rise, so their sum changes with a write to either shard.
+      if (!this.#looks?.isDue(revision + this.shard.store.publishedRevision)) return
       this.progress.unshared = written && (await findUnshared(this.#target, written))
+      this.#looks.note(written !== undefined && this.progress.unshared === undefined)
     } catch (error) {
       // The last finding stands. A leader that is down, or cannot reach the target, stops its own shard's time.
       if (!(error instanceof OrbitError)) this.shard.reportError(error)

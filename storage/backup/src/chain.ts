@@ -49,7 +49,7 @@ export class Chain {
     return new Chain(storeId, isWhole ? manifests : [], sequenceOf(keys.at(-1) ?? '/0'))
   }
 
-  /** The key of a lost object, if any: an unreadable manifest, or a piece that is missing from the listing. */
+  /** The key of a lost object, if any: an unreadable manifest, or a missing piece. */
   async findLoss(repository: BackupRepository): Promise<string | undefined> {
     const { storeId } = this
     const manifests = [...this.manifests]
@@ -67,17 +67,18 @@ export class Chain {
     )
   }
 
-  /** Like `findLoss`, but from listings alone. The chain must not change meanwhile. */
+  /** Like `findLoss`, but it reads no manifest. The chain must not change meanwhile. */
   async findUnlisted(repository: BackupRepository): Promise<string | undefined> {
     const { storeId, manifests, pieces } = this
     const keys = new Set(await repository.manifestKeys(storeId))
     // A backup by another process may have replaced some manifests.
     const isOvertaken = [...keys].some((key) => sequenceOf(key) > this.sequence)
     const expected = isOvertaken ? manifests.filter(isComplete) : manifests
+    const unlisted = expected.map(({ sequence }) => manifestKey(storeId, sequence)).filter((key) => !keys.has(key))
     // Only a file without its pieces shows that a manifest was lost before the chain was read.
     const uncovered = this.newestComplete?.files.find((file) => pieces.cover(file).end < file.bytes)
     return (
-      expected.map(({ sequence }) => manifestKey(storeId, sequence)).find((key) => !keys.has(key)) ??
+      (await repository.findAbsent(unlisted)) ??
       (uncovered && fileName(uncovered)) ??
       findLostPiece(
         repository,
@@ -124,7 +125,7 @@ export class Chain {
   }
 }
 
-/** Resolves to the key of one of these pieces that the target does not list, if there is one. */
+/** Resolves to the key of one of these pieces that the target lacks, if there is one. */
 export async function findLostPiece(
   repository: BackupRepository,
   storeId: string,
@@ -136,7 +137,7 @@ export async function findLostPiece(
   for (const prefix of rangePrefixes(storeId, sequences[0], sequences[sequences.length - 1])) {
     for await (const key of repository.objects.list(prefix)) unseen.delete(key)
   }
-  return unseen.values().next().value
+  return repository.findAbsent(unseen)
 }
 
 export function continuation(disk: Disk, before: LogEnd, hold: FilesHold): Continuation {

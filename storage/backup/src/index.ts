@@ -2,6 +2,7 @@
 
 export { type BackupOptions, type BackupReport, type BackupSource, backUp } from './backup.ts'
 export { Chain, findLostPiece } from './chain.ts'
+export { CheckPace } from './check-pace.ts'
 export { parseKey } from './cipher.ts'
 export { type BackupConfig, backupConfig } from './config.ts'
 export { backupErrors } from './errors.ts'

@@ -18,6 +18,7 @@ import {
   type Manifest,
   manifestKey,
   manifestPrefix,
+  nextSequence,
   type Piece,
   pieceKey,
   problemOf,
@@ -101,7 +102,28 @@ export class BackupRepository {
   /** Whether a store has the manifest with this number, or a later one that may have replaced it. Throws if the key is wrong. */
   async hasReached(storeId: string, sequence: number): Promise<boolean> {
     if ((await this.history(storeId, [manifestKey(storeId, sequence)])).manifests.length > 0) return true
-    return (await this.manifestKeys(storeId)).some((key) => sequenceOf(key) >= sequence)
+    if ((await this.manifestKeys(storeId)).some((key) => sequenceOf(key) >= sequence)) return true
+    return this.has(manifestKey(storeId, nextSequence('incremental', sequence)))
+  }
+
+  /** Asks for the object itself, because some services list a new object only after a while. */
+  async has(key: string): Promise<boolean> {
+    try {
+      return (await this.objects.head(key)) !== undefined
+    } catch (error) {
+      if (isLoss(error)) return false
+      throw error
+    }
+  }
+
+  /** The first of these unlisted objects that does not exist. */
+  async findAbsent(keys: Iterable<string>): Promise<string | undefined> {
+    for (const key of keys) if (!(await this.has(key))) return key
+    return undefined
+  }
+
+  async hasMember(member: SetMember): Promise<boolean> {
+    return this.has(memberKey(member))
   }
 
   async parts(storeId: string): Promise<LogPart[]> {

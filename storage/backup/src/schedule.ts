@@ -12,6 +12,7 @@ import { Mutex, OrbitError } from '@orbitkv/base'
 import type { Clock, Disk, Timer } from '@orbitkv/runtime'
 import { type BackupOptions, type BackupReport, type BackupSource, backUp } from './backup.ts'
 import type { Chain } from './chain.ts'
+import { CheckPace } from './check-pace.ts'
 import type { BackupConfig } from './config.ts'
 import { backupErrors } from './errors.ts'
 import type { BackupKind } from './manifest.ts'
@@ -20,7 +21,7 @@ import type { BackupRepository } from './repository.ts'
 
 /** The fraction of the archive interval that one archive may take. */
 const archiveShare = 0.5
-/** The newest chain is compared with the target's listing once in this many archive intervals. */
+/** The newest chain is compared with the target's listing once in this many archive intervals, unless the store is idle. */
 export const cyclesPerCheck = 3
 /** If the target loses this many replacements in a row, the next one waits for the schedule. */
 const replacementsMax = 2
@@ -74,7 +75,7 @@ export class BackupSchedule {
   /** When the last full or incremental backup started. `#copiedAt` is when the log was last copied. */
   #copyBegunAt = 0
   #copiedAt: number
-  #cyclesUntilCheck = 0
+  readonly #checks: CheckPace
   /** The full backups whose chains have lost an object, since the last check that passed. */
   readonly #brokenChains = new Set<number | undefined>()
   /** The error message of the last attempt, or empty if it succeeded. */
@@ -88,6 +89,7 @@ export class BackupSchedule {
   constructor(options: ScheduleOptions) {
     this.#options = options
     this.#copiedAt = options.clock.now()
+    this.#checks = new CheckPace(options.vault, cyclesPerCheck)
   }
 
   /** Starts the schedule. The first cycle runs immediately. */
@@ -185,7 +187,7 @@ export class BackupSchedule {
         if (clock.now() - this.#copiedAt > config.archiveLag) this.#release()
         throw error
       }
-      if (--this.#cyclesUntilCheck <= 0) await this.#mutex.run(() => this.#check())
+      if (this.#checks.isDue(this.#chain?.newest?.end.revision ?? 0)) await this.#mutex.run(() => this.#check())
     })
   }
 
@@ -193,10 +195,9 @@ export class BackupSchedule {
     const chain = this.#chain
     if (chain === undefined) return
     const lost = await chain.findUnlisted(this.#options.vault)
-    if (lost === undefined) {
-      this.#brokenChains.clear()
-      this.#cyclesUntilCheck = cyclesPerCheck
-    } else if (this.#brokenChains.size < replacementsMax) this.#brokenChains.add(chain.newestFull?.sequence)
+    this.#checks.note(lost === undefined)
+    if (lost === undefined) this.#brokenChains.clear()
+    else if (this.#brokenChains.size < replacementsMax) this.#brokenChains.add(chain.newestFull?.sequence)
     await this.#options.onChecked?.(chain, lost)
   }
 
