@@ -5,6 +5,7 @@ import { spawnSync } from 'node:child_process'
 import fs from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { makeAuthority } from '@orbitkv/runtime/certificates'
 import { Redis } from 'ioredis'
 import { root, temporaryFolder } from '../support/files.ts'
 import { orbitOk, preferThisProcess, type RunOptions, startServer } from '../support/orbit.ts'
@@ -72,6 +73,27 @@ test('a server names each lost file, and its remedy keeps the data', { skip: noP
   assert.match((await orbitOk(['export', '-', '--format', 'ndjson', '--url', second.url])).stdout, /invoice.*sent/)
   await orbitOk(['import', unsharded.url, '--data', 'rescued'], { folder })
   assert.match((await orbitOk(['get', 'invoice', '--data', 'rescued'], { folder })).stdout, /sent/)
+})
+
+test('a restart is judged by the configuration that it would read', async (t) => {
+  const folder = temporaryFolder(t).path
+  const { certificateFile, keyFile } = makeAuthority(folder, 'ours').issue('localhost')
+  const configure = (name: string): void => {
+    const etcd = `port = 0\ntls_cert_file = "${name}.pem"\ntls_key_file = ${JSON.stringify(keyFile)}`
+    fs.writeFileSync(join(folder, 'orbit.toml'), `[redis]\nacl_file = "${name}.acl"\n[etcd]\n${etcd}\n`)
+  }
+  const move = (from: string, to: string): void => {
+    for (const type of ['acl', 'pem']) fs.renameSync(join(folder, `${from}.${type}`), join(folder, `${to}.${type}`))
+  }
+  fs.writeFileSync(join(folder, 'old.acl'), 'user ada on\n')
+  fs.copyFileSync(certificateFile, join(folder, 'old.pem'))
+  configure('old')
+  const { run } = await serve(t, { folder })
+  configure('new')
+  await run.says(/cannot-restart.*new\.acl.*new\.pem/, 'stderr')
+  move('old', 'new')
+  await run.says(/cannot reload the/, 'stderr')
+  await run.says(/has ended kind=cannot-restart/, 'stderr')
 })
 
 test('backups do not count as restorable while their key file holds another key', async (t) => {

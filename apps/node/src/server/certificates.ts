@@ -33,7 +33,7 @@ export function certificatesInUse(): Map<string, number> {
 }
 
 /** What a restart would find wrong with a worker's certificates, by name. Get it with `worker.shared(certificateProblems)`. */
-export function certificateProblems(): Map<string, string> {
+export function certificateProblems(): Map<string, { readonly text: string; readonly paths: readonly string[] }> {
   return new Map()
 }
 
@@ -88,10 +88,12 @@ export class CertificateRenewal {
     const { clock, logger } = this.#worker
     const { name, isNeededToJoin } = this.#source
     const problems = this.#worker.shared(certificateProblems)
-    if (isNeededToJoin && this.#hasExpired(this.#current)) problems.set(name, `renew the ${name}, which have expired`)
+    const paths = this.#source.paths()
+    if (isNeededToJoin && this.#hasExpired(this.#current))
+      problems.set(name, { text: `renew the ${name}, which have expired`, paths })
     else problems.delete(name)
     this.#timer = clock.after(pollMs, () => this.#poll())
-    const fingerprint = fingerprintOf(this.#source.paths())
+    const fingerprint = fingerprintOf(paths)
     if (fingerprint === this.#fingerprint) return
     try {
       const next = this.#source.read()
@@ -99,7 +101,7 @@ export class CertificateRenewal {
       this.use(next, fingerprint)
       logger.tell('info', `reloaded the ${name}`)
     } catch (error) {
-      problems.set(name, `restore the ${name}: ${messageOf(error)}`)
+      problems.set(name, { text: `restore the ${name}: ${messageOf(error)}`, paths })
       const failure = `${fingerprint} ${messageOf(error)}`
       if (failure === this.#loggedFailure) return
       this.#loggedFailure = failure

@@ -1,71 +1,89 @@
 /**
- * Finds what would keep a running server from starting again. It looks at the files that a start reads, off the event
- * loop, and reads one only after it has changed. Manual: docs/operating/surroundings.md
+ * Finds what would keep a running server from starting again. It judges the configuration that a restart would read: the
+ * present contents of the file, with the variables and flags of this run. It looks at the files that this configuration
+ * names, off the event loop, and reads one only after it has changed. Manual: docs/operating/surroundings.md
  */
 
-import { accessSync, constants } from 'node:fs'
+import { accessSync, constants, existsSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { messageOf, second } from '@orbitkv/base'
 import { createAccessRegistry } from '@orbitkv/redis'
 import { everyAsync } from '@orbitkv/runtime'
-import { type Configuration, faultsLine, loadConfig } from '../../config/load.ts'
+import { type Configuration, type Env, faultsLine, loadConfig } from '../../config/load.ts'
 import { whyUnreadable } from '../../config/operator-file.ts'
+import { readPem } from '../../config/pem.ts'
 import { accessOf } from '../access.ts'
 import { certificateProblems } from '../certificates.ts'
 import type { WorkerContext } from '../component.ts'
 
 const testMs = 2 * second
+const dataKey = 'persistence.mmap.data_dir'
 
 /** `check` throws if a start would fail. An empty path is not in use. */
 type Need = readonly [name: string, path: string, check: (path: string) => unknown]
 
 /** Returns a function that gives the cause and the remedy, if there is a problem. Get it with `worker.shared(restartTest)`. */
 export function restartTest(worker: WorkerContext): () => string | undefined {
-  const needs = needsOf(worker).filter(([, path]) => path !== '')
+  const { config, env } = worker
+  let next = config
   const states = new Map<string, string>()
   const problems = new Map<string, string>()
-  const test = async (): Promise<void> => {
-    for (const [name, path, check] of needs) {
-      const state = await stateOf(path)
-      const hasChanged = state !== (states.get(name) ?? state)
-      states.set(name, state)
-      if (!hasChanged && !(problems.has(name) && state === 'ENOENT')) continue
-      try {
-        await check(path)
-        problems.delete(name)
-      } catch (error) {
-        problems.set(name, `restore ${name}: ${messageOf(error)}`)
-      }
+  /** A file is not read as long as it is the one with which the server started. */
+  const test = async ([name, path, check]: Need): Promise<void> => {
+    const state = path && `${path} ${await stateOf(path)}`
+    const hasChanged = state !== (states.get(name) ?? (next === config ? state : ''))
+    states.set(name, state)
+    if (!hasChanged && !(problems.has(name) && state.endsWith('ENOENT'))) return
+    try {
+      if (path !== '') await check(path)
+      problems.delete(name)
+    } catch (error) {
+      problems.set(name, `restore ${name}: ${messageOf(error)}`)
     }
   }
-  const timer = everyAsync(worker.clock, testMs, test)
+  const testAll = async (): Promise<void> => {
+    await test(['the configuration file', config.file ?? '', () => (next = configAfterRestart(config, env))])
+    for (const need of needsOf(next, worker)) await test(need)
+  }
+  const timer = everyAsync(worker.clock, testMs, testAll)
   worker.onStop(() => timer.cancel())
   return () => {
-    const all = [...problems.values(), ...worker.shared(certificateProblems).values()]
+    const isReplaced = (path: string): boolean =>
+      path !== '' && certificateKeys(config).some((key) => config.get(key) === path && next.get(key) !== path)
+    const certificates = [...worker.shared(certificateProblems).values()].filter(({ paths }) => !paths.some(isReplaced))
+    const all = [...problems.values(), ...certificates.map(({ text }) => text)]
     return all.length === 0 ? undefined : `it would fail after a restart; ${all.join('; ')}`
   }
 }
 
-function needsOf({ config, env }: WorkerContext): Need[] {
-  const isStored = config.get('persistence.backend') !== 'memory'
+function needsOf(next: Configuration, { config, env }: WorkerContext): Need[] {
+  const isStored = next.get('persistence.backend') !== 'memory'
   const checkOrders = async (path: string): Promise<void> => {
     const [problem] = (await import('../../config/orders-file.ts')).checkOrdersFile(path)
     if (problem !== undefined) throw new Error(problem)
   }
   const checkKey = async (): Promise<unknown> =>
-    (await import('../../directory/backup/repository.ts')).readKey(config, env)
+    (await import('../../directory/backup/repository.ts')).readKey(next, env)
+  const checkDirectory = (path: string): void => {
+    // A start creates a directory that is new.
+    if (path === config.get(dataKey) || existsSync(path))
+      accessSync(path, constants.R_OK | constants.W_OK | constants.X_OK)
+  }
+  // The renewal of the certificates watches the files that are in use.
+  const isNew = (key: string): boolean =>
+    next.get(key) !== config.get(key) && !next.notes.some((note) => note.key === key)
   return [
-    ['the configuration file', config.file ?? '', () => checkConfigFile(config)],
-    ['redis.acl_file', config.get('redis.acl_file'), () => createAccessRegistry(accessOf(config))],
-    ['backup.key_file', config.get('backup.target') && config.get('backup.key_file'), checkKey],
-    ['orders.file', config.get('orders.file'), checkOrders],
-    ['actors.module', config.get('actors.module'), (path) => accessSync(path, constants.R_OK)],
-    [
-      'the data directory, its owner and its mode',
-      isStored ? config.get('persistence.mmap.data_dir') : '',
-      (path) => accessSync(path, constants.R_OK | constants.W_OK | constants.X_OK),
-    ],
+    ['redis.acl_file', next.get('redis.acl_file'), () => createAccessRegistry(accessOf(next))],
+    ['backup.key_file', next.get('backup.target') && next.get('backup.key_file'), checkKey],
+    ['orders.file', next.get('orders.file'), checkOrders],
+    ['actors.module', next.get('actors.module'), (path) => accessSync(path, constants.R_OK)],
+    ['the data directory, its owner and its mode', isStored ? next.get(dataKey) : '', checkDirectory],
+    ...certificateKeys(next).map((key): Need => [key, isNew(key) ? next.text(key) : '', readPem]),
   ]
+}
+
+function certificateKeys({ values }: Configuration): string[] {
+  return [...values.keys()].filter((key) => /\.(tls|coordinator)_\w+_file$/.test(key))
 }
 
 /** A pipe can be read only once, so it never counts as changed. */
@@ -73,12 +91,12 @@ export function stateOf(path: string): Promise<string> {
   return stat(path).then((status) => (status.isFIFO() ? 'pipe' : `${status.ino} ${status.ctimeMs}`), whyUnreadable)
 }
 
-/** Checks the file together with the variables and flags that the server was started with. */
-function checkConfigFile({ file, values }: Configuration): void {
+/** Loads the file again, together with the variables and flags that the server was started with. Throws if it has errors. */
+function configAfterRestart({ file, values }: Configuration, env: Env): Configuration {
   const overrides = [...values.values()]
-    .filter(({ origin }) => origin.kind === 'environment' || origin.kind === 'flag')
-    .map(({ key, value }) => ({ flag: { name: key.path, configKey: key.path }, raw: value }))
-  const { faults } = loadConfig({ env: {}, folder: '.', args: { text: () => file, overrides: () => overrides } })
-  const ofFile = faults.filter(({ origin }) => origin.kind === 'file')
-  if (ofFile.length > 0) throw new Error(faultsLine(ofFile))
+    .filter(({ origin }) => origin.kind === 'flag')
+    .map(({ key, value, origin }) => ({ flag: { name: origin.label.slice(2), configKey: key.path }, raw: value }))
+  const next = loadConfig({ env, folder: '.', args: { text: () => file, overrides: () => overrides } })
+  if (next.faults.length > 0) throw new Error(faultsLine(next.faults))
+  return next
 }
