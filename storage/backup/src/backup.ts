@@ -118,6 +118,14 @@ class Backup {
       return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : because)
     }
     const how = continuation(disk, newest.end, this.#hold)
+    const isIdle = kind === 'archive' && how === 'follows' && !this.#hasNewLog(newest)
+    if (isIdle) return { manifest: undefined, because: '', chain }
+    // The target may have been emptied since the chain was read. What is added to it then could never be restored.
+    const lostStart = chain === given ? await chain.findLostStart(vault) : undefined
+    if (lostStart !== undefined) {
+      if (kind === 'archive') throw backupErrors.lost({ object: lostStart, where: vault.where })
+      return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : `${lostStart} is missing or damaged`)
+    }
     const lost = kind === 'incremental' ? await chain.findLoss(vault) : undefined
     if (kind === 'full' || lost !== undefined) {
       this.#kind = 'full'
@@ -133,7 +141,6 @@ class Backup {
     if (how === 'gap') {
       return this.#make(chain, 'incremental', how, 'compaction removed log that had not been archived')
     }
-    if (!this.#hasNewLog(newest)) return { manifest: undefined, because: '', chain }
     return this.#make(chain, 'archive', how, '')
   }
 

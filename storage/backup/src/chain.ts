@@ -88,6 +88,11 @@ export class Chain {
     )
   }
 
+  /** The key of the full backup's manifest, if the target no longer has it. The rest of the chain is then of no use. */
+  findLostStart(repository: BackupRepository): Promise<string | undefined> {
+    return repository.findAbsent(this.manifests.slice(0, 1).map(({ sequence }) => manifestKey(this.storeId, sequence)))
+  }
+
   get newest(): Manifest | undefined {
     return this.manifests.at(-1)
   }

@@ -193,7 +193,13 @@ function logFor(
   // If nothing extends past the restore point, the whole log gives the newest state, which also serves for a time after
   // the last known write. A later revision cannot be restored.
   const isNewest = outcome === 'ended' && (moment === undefined || 'time' in moment)
-  return rest.isCovered || isNewest ? { taken, ...rest } : undefined
+  return rest.isCovered || isNewest || isOwnTime(furthest(taken), moment) ? { taken, ...rest } : undefined
+}
+
+/** A backup holds the state from its last write until it started. A list names it by the time at which it finished. */
+function isOwnTime({ end, startedAt, finishedAt }: Manifest, moment: Moment): boolean {
+  if (moment === undefined || !('time' in moment)) return false
+  return moment.time <= Math.max(end.time, startedAt) || moment.time === finishedAt
 }
 
 function partsFor(

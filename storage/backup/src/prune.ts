@@ -11,7 +11,15 @@ import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock } from '@orbitkv/runtime'
 import { findLostPiece } from './chain.ts'
 import { StoreListing } from './listing.ts'
-import { dataPrefix, type Manifest, manifestKey, manifestPrefix, type StoreBackups, sequenceOf } from './manifest.ts'
+import {
+  dataPrefix,
+  isComplete,
+  type Manifest,
+  manifestKey,
+  manifestPrefix,
+  type StoreBackups,
+  sequenceOf,
+} from './manifest.ts'
 import { retryMisses } from './miss.ts'
 import { endOf, planRestore } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
@@ -99,6 +107,29 @@ export async function pruneBackups(options: PruneOptions): Promise<PruneReport> 
   if (damaged !== undefined) throw damaged.error
   const retained = backupsRetained + piecesRetained > 0 ? { backupsRetained, piecesRetained } : {}
   return { backupsRemoved: removed.size, piecesRemoved, backupsKept: all.length - removed.size, ...retained }
+}
+
+/** Expired backups that pruning has to keep. */
+export interface Overdue {
+  readonly backupCount: number
+  /** The full backup that they belong to. */
+  readonly first: Manifest
+  /** The state of the next full backup: there is none, it is too young to replace them, or it is old enough but cannot. */
+  readonly successor: 'none' | 'young' | 'unfit'
+}
+
+/** Call it after pruning. One expired backup is always kept, since the retention period starts from it. */
+export async function findOverdue(
+  vault: BackupRepository,
+  storeId: string,
+  keepFrom: number,
+): Promise<Overdue | undefined> {
+  const { manifests } = await readEnds(vault, storeId, keepFrom, 1)
+  const expired = manifests.filter((one) => isComplete(one) && one.finishedAt <= keepFrom)
+  if (expired.length < 2) return undefined
+  const next = manifests.find(({ kind, sequence }) => kind === 'full' && sequence > expired[0].sequence)
+  const successor = next === undefined ? 'none' : next.finishedAt > keepFrom ? 'young' : 'unfit'
+  return { backupCount: expired.length, first: expired[0], successor }
 }
 
 /**

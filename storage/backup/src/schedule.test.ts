@@ -1,6 +1,7 @@
 /** Scheduled backups over days of simulated time: when each kind is made, what is pruned, and what a disaster loses. */
 
 import assert from 'node:assert/strict'
+import { Readable } from 'node:stream'
 import { test } from 'node:test'
 import { hour, minute, Random, second } from '@orbitkv/base'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
@@ -200,3 +201,17 @@ for (const archiveLag of [5 * hour, 10 * minute]) {
     await fixture.store.close()
   })
 }
+
+test('after the target was emptied, nothing is added to the lost chain, and the new backups verify', async () => {
+  const { fixture, events, schedule, pass } = await start(new Random(6), {})
+  const { vault } = fixture
+  await pass(4 * minute, minute)
+  for (const key of await Readable.from(vault.objects.list('')).toArray()) await vault.objects.delete(key)
+  await pass(4 * minute, minute)
+  assert.equal(kindsOf(events).full, 2)
+  const storeId = await pickStore(vault, undefined)
+  assert.deepEqual((await verifyBackups(vault, storeId)).faults, [])
+  assert.ok((await vault.manifests(storeId)).length > 1, 'the log is archived again')
+  await schedule.stop()
+  await fixture.store.close()
+})

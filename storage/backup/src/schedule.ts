@@ -8,7 +8,7 @@
  * in the archives made alongside it.
  */
 
-import { Mutex, OrbitError } from '@orbitkv/base'
+import { hasCode, Mutex, OrbitError } from '@orbitkv/base'
 import type { Clock, Disk, Timer } from '@orbitkv/runtime'
 import { type BackupOptions, type BackupReport, type BackupSource, backUp } from './backup.ts'
 import type { Chain } from './chain.ts'
@@ -185,7 +185,8 @@ export class BackupSchedule {
       } catch (error) {
         pin.close()
         if (clock.now() - this.#copiedAt > config.archiveLag) this.#release()
-        throw error
+        if (!hasCode(error, 'backup.lost')) throw error
+        this.#checks.note(false)
       }
       if (this.#checks.isDue(this.#chain?.newest?.end.revision ?? 0)) await this.#mutex.run(() => this.#check())
     })

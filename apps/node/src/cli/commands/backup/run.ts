@@ -1,8 +1,8 @@
 /** `orbit backup`: makes, lists, verifies and prunes backups. */
 
-import { isComplete, type LogPart, type Manifest } from '@orbitkv/backup'
+import { findOverdue, isComplete, type LogPart, type Manifest, type Overdue } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
-import { listSets, pickSet, pruneSet } from '@orbitkv/restore'
+import { type BackupSet, listSets, pickSet, pruneSet } from '@orbitkv/restore'
 import { Repository } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -98,6 +98,8 @@ async function prune(context: Context, repository: Repository): Promise<number> 
   const backupsRetained = total(reports, 'backupsRetained')
   const piecesRetained = total(reports, 'piecesRetained')
   const retained = backupsRetained + piecesRetained > 0 ? { backupsRetained, piecesRetained } : undefined
+  const reasons = backupsRetained > 0 || interrupts.signal.aborted ? [] : await reasonsToKeep(context, repository, set)
+  for (const reason of reasons) context.notes.line(reason)
   if (json)
     await output.json({
       target: repository.where,
@@ -106,6 +108,7 @@ async function prune(context: Context, repository: Repository): Promise<number> 
       piecesRemoved,
       backupsKept,
       ...retained,
+      ...(reasons.length > 0 && { note: reasons.join('\n') }),
     })
   else {
     await output.lines([
@@ -118,4 +121,27 @@ async function prune(context: Context, repository: Repository): Promise<number> 
     ])
   }
   return exitCodes.ok.code
+}
+
+const overdueReasons: Readonly<Record<Overdue['successor'], string>> = {
+  none: "all later backups build on them; run `orbit backup --full` regularly, or pass kind: 'full' to store.backup",
+  young: 'later backups build on them; a prune removes them once the next full backup is older than --keep',
+  unfit: 'a restore still needs them; run `orbit backup verify`, and `orbit backup --full` if it finds damage',
+}
+
+async function reasonsToKeep({ clock, config }: Context, repository: Repository, set: BackupSet): Promise<string[]> {
+  const keepFrom = clock.now() - config.get('backup.keep')
+  const overdue: Overdue[] = []
+  for (const { directory, storeId } of set.members) {
+    const found = await findOverdue(repository.at(directory), storeId, keepFrom)
+    if (found !== undefined) overdue.push(found)
+  }
+  return Array.from(
+    Map.groupBy(overdue, ({ successor }) => successor),
+    ([successor, group]) => {
+      const since = timeText(Math.min(...group.map(({ first }) => first.finishedAt)))
+      const count = counted(total(group, 'backupCount'), 'expired backup')
+      return `kept ${count}, the oldest of ${since}: ${overdueReasons[successor]}`
+    },
+  )
 }
