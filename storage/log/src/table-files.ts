@@ -38,10 +38,10 @@ export function holdTableFiles(
   const files = [...tableFiles, ...log.files]
   const left = new Set(tableFiles)
   const release = async (some: readonly HeldFile[] = files): Promise<void> => {
-    const wasHeld = left.size > 0
-    for (const file of some) left.delete(file)
+    // Calls overlap, and only the one that gives up the last file may release the checkpoint.
+    const isLast = some.filter((file) => left.delete(file)).length > 0 && left.size === 0
     await log.release(some)
-    if (wasHeld && left.size === 0) await checkpoint.release()
+    if (isLast) await checkpoint.release()
   }
   const verify = async (some: readonly HeldFile[], pace: Pace): Promise<void> => {
     const wanted = some.filter(({ kind }) => kind === 'table').map(({ number }) => names[number]!)
