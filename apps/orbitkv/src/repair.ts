@@ -2,11 +2,12 @@
 
 import { engineErrors, type OpenTable } from '@orbitkv/engine'
 import { type RepairOptions as LogRepairOptions, repairStore as repairLogStore } from '@orbitkv/engine-log'
-import type { RepairReport } from '@orbitkv/log'
-import { entriesOf, lockPath } from '@orbitkv/log/layout'
-import { handOver, lockOffLoop, realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
+import { lockSource, type RepairReport } from '@orbitkv/log'
+import { entriesOf } from '@orbitkv/log/layout'
+import { type Disk, handOver, realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
+import { type DerivedReport, resetDerivedRecords } from '@orbitkv/store'
 import { openConfig } from './config.ts'
-import { tableOf } from './engines.ts'
+import { backendIn, openEngine, tableOf } from './engines.ts'
 import { identifyStore, verifyStore } from './verify.ts'
 
 export interface RepairOptions extends LogRepairOptions {
@@ -26,9 +27,17 @@ export async function repairStore(path: string, options: RepairOptions): Promise
   const report = await salvage(source, { ...options, target })
   const { createRepairedCatalog } = await import('@orbitkv/tiering')
   if (report.isWritten) await createRepairedCatalog(disk, { source, target }, realRandomUint32)
+  const derived = report.isWritten && report.lost.length > 0 && (await resetDerived(disk, target, options))
   // The copy will replace the store, so it needs the store's owner.
   if (report.isWritten) handOver(disk, target, source)
-  return report
+  return { ...report, ...derived }
+}
+
+async function resetDerived(disk: Disk, path: string, options: RepairOptions): Promise<DerivedReport> {
+  const { clock = realClock, config, table } = options
+  const values = openConfig.parse({ ...config, backend: backendIn(disk, path) })
+  const engine = await openEngine(path, values, { disk, clock, table, createIfMissing: false })
+  return resetDerivedRecords(engine).finally(() => engine.close())
 }
 
 async function salvage(path: string, options: RepairOptions): Promise<RepairReport> {
@@ -39,7 +48,7 @@ async function salvage(path: string, options: RepairOptions): Promise<RepairRepo
   const [found] = entriesOf(disk, target)
   if (found !== undefined) throw engineErrors.not_a_store({ path: target, found })
   // Fail with `disk.locked` on every backend if the store is in use.
-  const lock = await lockOffLoop(disk, lockPath(path))
+  const { lock } = await lockSource(disk, path)
   lock.release()
   const openTable = options.table ?? ((await tableOf(openConfig.parse({ backend }))) as OpenTable)
   // No tiering options are passed, so this checks the list of objects in cold storage but not their contents. A repair

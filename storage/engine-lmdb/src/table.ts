@@ -101,7 +101,8 @@ class LmdbTable implements OffLoopTable {
   readonly #reader: TreeReader
   /** A read transaction that keeps the pages of the last flushed tree from being reused. */
   #flushed: Transaction
-  readonly #held = new Set<Transaction>()
+  /** The reader of each checkpoint, and the bytes that were reusable at its start. */
+  readonly #held = new Map<Transaction, number>()
   #flushing: Promise<void> | undefined
   /** The last commit that has ended. */
   #meta: Meta
@@ -299,7 +300,7 @@ class LmdbTable implements OffLoopTable {
       file.close()
     }
     const reader = this.#db.useReadTransaction()
-    this.#held.add(reader)
+    this.#held.set(reader, this.stats().reusableBytes ?? 0)
     const meta = this.#meta
     // After a rollback, the same transaction number can have different contents.
     const identity = { immutable: true, version: `${meta.transaction}/${disk.modifiedAt?.(this.#data.path)}` }
@@ -347,6 +348,8 @@ class LmdbTable implements OffLoopTable {
     const copiedBytes = Math.min(treeBytes, unflushedOperations.max * pageBytes)
     return {
       diskBytes,
+      // A checkpoint keeps the pages that are freed after it from being reused.
+      reusableBytes: Math.min(diskBytes - treeBytes, ...this.#held.values()),
       headroomBytes: Math.max(0, treeBytes + copiedBytes - diskBytes),
       memoryBytes: this.#scratch.length,
       details: { btreeDepth: depth },
@@ -355,7 +358,7 @@ class LmdbTable implements OffLoopTable {
 
   async close(): Promise<void> {
     await Promise.allSettled([this.flush()])
-    for (const reader of [this.#flushed, ...this.#held]) reader.done()
+    for (const reader of [this.#flushed, ...this.#held.keys()]) reader.done()
     this.#held.clear()
     this.#reader.close()
     await this.#db.close()

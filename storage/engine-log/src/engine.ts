@@ -61,6 +61,8 @@ export interface LogEngineOptions extends LogStateOptions {
   readonly directory: BatchDirectory
   /** Why the store is read-only, if that is known before recovery. */
   readonly readOnly?: string | undefined
+  /** Set for an engine that only reads the files. */
+  readonly reader?: object | undefined
   readonly replica?: boolean | undefined
   readonly memory?: MemoryShare | undefined
   readonly indexBudgetBytes?: number | undefined
@@ -317,8 +319,9 @@ export class LogEngine extends LogState implements Engine {
   }
 
   async holdFiles(): Promise<FilesHold> {
-    const { disk, path, clock } = this.#options
-    await this.sync()
+    const { disk, path, clock, reader } = this.#options
+    if (reader === undefined) await this.sync()
+    else if (this.#faults[0] !== undefined) throw engineErrors.corrupt({ ...this.#faults[0] })
     const position = Math.min(this.#batches.durablePosition, this.publishedPosition)
     const [newest] = this.#batches.walk(position - 1)
     const hold = this.#maintenance.held.hold(position, newest, this.timeAt(this.oldestRevision))

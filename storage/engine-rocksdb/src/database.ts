@@ -99,7 +99,10 @@ export function rocksdbError(directory: string, error: unknown): Error {
   const coded = tableError('rocksdb', directory, error)
   if (!hasCode(coded, 'engine.table_failed') || coded === error) return coded
   const problem = messageOf(error)
-  if (/permission|too many open|\blocks?\b/i.test(problem.replaceAll(directory, ''))) return coded
+  if (
+    /permission|not permitted|read-only file system|too many open|\blocks?\b/i.test(problem.replaceAll(directory, ''))
+  )
+    return coded
   if (/does not exist/.test(problem)) {
     const file = `${directory}/CURRENT`
     return engineErrors.corrupt({ file, offset: 0, problem: 'the MANIFEST that it names is missing' }, error)

@@ -21,6 +21,7 @@ import {
 import { withLongKeys } from '@orbitkv/engine-table'
 import { fileBytes, handOver, type NeededFile, ownerToInherit, withFile } from '@orbitkv/runtime'
 import { type RocksdbConfig, rocksdbConfig } from './config.ts'
+import { copyDatabase } from './copied-checkpoint.ts'
 import { type Entries, SkippingCursor } from './cursor.ts'
 import {
   assertManifestReadable,
@@ -192,7 +193,12 @@ class RocksdbTable implements Table {
     const { disk, directory } = this.#context
     const path = `${directory}/${checkpointPrefix}${++this.#checkpoints}`
     this.#assertMayFlush()
-    await this.#db.createCheckpoint(path).catch((error) => Promise.reject(this.#error(error)))
+    await this.#db
+      .createCheckpoint(path)
+      .catch((error) =>
+        /link file/i.test(messageOf(error)) ? copyDatabase(this.#binding, this.#context, path) : Promise.reject(error),
+      )
+      .catch((error) => Promise.reject(this.#error(error)))
     const files = disk.list(path).map((name) => {
       const file = `${path}/${name}`
       const bytes = fileBytes(disk, file)

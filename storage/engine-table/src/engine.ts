@@ -451,10 +451,12 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   }
 
   async holdFiles(): Promise<FilesHold> {
-    this.assertWritable()
-    const { disk, path, clock } = this.#options
+    const { disk, path, clock, mayWrite } = this.#options
+    if (mayWrite === false) this.assertOpen()
+    else this.assertWritable()
     // A backup of a damaged store would displace valid backups.
-    if (this.stored.damage !== undefined) throw engineErrors.corrupt({ ...this.stored.damage })
+    const damage = this.stored.damage ?? (mayWrite === false ? this.#faults[0] : undefined)
+    if (damage !== undefined) throw engineErrors.corrupt({ ...damage })
     return markCopied(await this.#maintenance.holdFiles(this.name), { disk, path, time: clock.now() })
   }
 
@@ -484,7 +486,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
         syncs: this.#log.syncs,
         compactions: this.#maintenance.reclaims + Number(table.details.compactions ?? 0),
         reclaimableBytes: this.reclaimableBytes,
-        ...this.#log.space.stats(table.diskBytes),
+        ...this.#log.space.stats(this.#maintenance.tableBytes),
         tableBytes: table.diskBytes,
         tablePosition: stored.meta.position,
         overlayChanges: overlay.queue.length,

@@ -51,6 +51,8 @@ export interface MaintenanceOptions extends TableStateOptions {
   readonly log: Log
   readonly directory: BatchDirectory
   readonly summaries: SegmentSummaries
+  /** False for a reader of a disk that it may not write to. */
+  readonly mayWrite?: boolean
 }
 
 interface Parts {
@@ -202,7 +204,7 @@ export class Maintenance {
 
   tableStats(): TableStats {
     const stats = this.#options.stored.table.stats()
-    this.#tableBytes = stats.diskBytes
+    this.#tableBytes = stats.diskBytes - (stats.reusableBytes ?? 0)
     this.#memtableBytes = stats.unflushedBytes ?? 0
     this.#bytesSinceSize = 0
     return stats
@@ -216,9 +218,10 @@ export class Maintenance {
     }
   }
 
-  /** The table's size, cached. */
+  /** What the table takes of the quota, cached. */
   get tableBytes(): number {
-    return this.#bytesSinceSize < sizeEveryBytes ? this.#tableBytes : this.tableStats().diskBytes
+    if (this.#bytesSinceSize >= sizeEveryBytes) this.tableStats()
+    return this.#tableBytes
   }
 
   get reclaimableBytes(): number {
@@ -304,11 +307,11 @@ export class Maintenance {
   holdFiles(backend: string): Promise<FilesHold> {
     return this.#exclusive(async () => {
       const { engine, batches } = this.#parts
-      const { log, stored } = this.#options
+      const { log, stored, mayWrite } = this.#options
       const checkpoint = await stored.table.checkpoint()
       try {
         const oldest = { revision: engine.publishedRevision, time: engine.publishedTime }
-        await batches.sync()
+        if (mayWrite !== false) await batches.sync()
         const position = Math.min(batches.durablePosition, engine.publishedPosition)
         const [newest] = batches.walk(position - 1)
         const hold = this.#held.hold(position, newest, oldest.time)

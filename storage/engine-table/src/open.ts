@@ -12,6 +12,7 @@ import {
   Log,
   type LogSettings,
   lockPath,
+  lockSource,
   logDirectoryOf,
   logSettings,
   openManifest,
@@ -82,7 +83,7 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     // Opening a table for writing discards files that its metadata does not list. Unless the log is complete, check it
     // read-only first.
     if (!mayWrite || base.position > 0) table = await openReadOnly(options.openTable, context, base.position)
-    if (table !== undefined && !mayWrite && !inspect) table = unwrittenTable(table)
+    if (table !== undefined && !mayWrite && !inspect) table = unwrittenTable(table, context)
     if (mayWrite) {
       await table?.close()
       table = undefined
@@ -151,13 +152,7 @@ async function takeLock(
   { backend, isReader }: { backend: string; isReader: boolean },
 ): Promise<{ lock: DiskLock; isWritable: boolean }> {
   try {
-    try {
-      return { lock: await lockOffLoop(disk, lockPath(path)), isWritable: true }
-    } catch (error) {
-      // A snapshot may be mounted read-only, or belong to another user.
-      if (!isReader || !hasCode(error, 'disk.read_only')) throw error
-      return { lock: disk.lock(lockPath(path), 'read'), isWritable: false }
-    }
+    return isReader ? await lockSource(disk, path) : { lock: await lockOffLoop(disk, lockPath(path)), isWritable: true }
   } catch (error) {
     if (!isReader || !hasCode(error, 'disk.locked')) throw error
     const what = `read ${path} while it is open elsewhere; read through its server or an owner with the option share, or close it there`

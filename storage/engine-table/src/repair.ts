@@ -16,7 +16,7 @@ import {
   findSegmentManifest,
   Log,
   type Lost,
-  lockPath,
+  lockSource,
   logDirectoryOf,
   type Manifest,
   type RepairReport,
@@ -27,7 +27,7 @@ import {
   tableDirectoryOf,
   writeManifest,
 } from '@orbitkv/log'
-import { type Clock, lockOffLoop, makeDurableDirectory, realRandomUint32 } from '@orbitkv/runtime'
+import { type Clock, makeDurableDirectory, realRandomUint32 } from '@orbitkv/runtime'
 import { keyPrefixBytes, section } from './keys.ts'
 import { type OpenTableOptions, openTableEngine, tableLogSettings } from './open.ts'
 import { copyMeta, type Meta, StoredVersions } from './stored.ts'
@@ -53,7 +53,7 @@ const batchBytesMax = 1 * MiB
 
 export async function salvageTableStore(path: string, options: SalvageTableOptions): Promise<Salvaged> {
   const { disk, clock, target, openTable, manifest } = options
-  const lock = await lockOffLoop(disk, lockPath(path))
+  const { lock } = await lockSource(disk, path)
   let table: Table | undefined
   let salvaged: Salvaged
   try {

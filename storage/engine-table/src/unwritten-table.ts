@@ -2,7 +2,16 @@
 
 import { countWhile } from '@orbitkv/base'
 import { compareKeys, ownBytes } from '@orbitkv/bytes'
-import { type Table, TableBatch, type TableCursor, type TableRange } from '@orbitkv/engine'
+import {
+  type Table,
+  TableBatch,
+  type TableContext,
+  type TableCursor,
+  type TableFile,
+  type TableRange,
+} from '@orbitkv/engine'
+import { entriesOf } from '@orbitkv/log/layout'
+import { fileBytes } from '@orbitkv/runtime'
 import { readOnlyTable } from './read-only.ts'
 
 interface Written {
@@ -17,7 +26,7 @@ const idOf = (key: Uint8Array): string => Buffer.from(key.buffer, key.byteOffset
  * A table for a reader that may not write to the store's directory. It keeps the batches that recovery replays from the log.
  * Those are the batches since the table's last flush, so their size is bounded.
  */
-export function unwrittenTable(files: Table): Table {
+export function unwrittenTable(files: Table, context: TableContext): Table {
   const changes = new UnwrittenChanges(files)
   const reads = {
     get: changes.get.bind(changes),
@@ -25,7 +34,25 @@ export function unwrittenTable(files: Table): Table {
     ...(files.verify !== undefined && { verify: files.verify.bind(files) }),
     close: (): Promise<void> => files.close(),
   }
-  return { ...readOnlyTable(reads, files.stats().diskBytes), write: (batch) => changes.add(batch), async flush() {} }
+  return {
+    ...readOnlyTable(reads, files.stats().diskBytes),
+    write: (batch) => changes.add(batch),
+    async flush() {},
+    checkpoint: async () => ({
+      files: filesIn(context),
+      verify: async (_names, pace) => (await files.verify?.(pace))?.faults ?? [],
+      async release() {},
+    }),
+  }
+}
+
+/** The reader's lock keeps writers out, so the files as they lie are a checkpoint. A copy recovers as the original would. */
+function filesIn({ disk, directory }: TableContext): TableFile[] {
+  return entriesOf(disk, directory)
+    .filter((name) => !/^(checkpoint-|LOG|LOCK|lock\.)|-lock$/.test(name))
+    .map((name) => ({ name, path: `${directory}/${name}` }))
+    .map((file) => ({ ...file, bytes: fileBytes(disk, file.path), immutable: false }))
+    .filter(({ bytes }) => bytes > 0)
 }
 
 export class UnwrittenChanges {

@@ -139,6 +139,8 @@ export interface TableReport extends VerifyReport {
 
 export interface TableStats {
   readonly diskBytes: number
+  /** The part of `diskBytes` that is free for later writes, and so does not count towards a quota. */
+  readonly reusableBytes?: number
   /** Free disk space that the next flush and compaction may need. Puts must leave it free, so that deletes can reclaim space. */
   readonly headroomBytes: number
   /** About how much the next flush adds to `diskBytes`. */

@@ -80,4 +80,5 @@ export {
   SortedWriter,
 } from './segments/sorted-segment.ts'
 export { loadKnownHead, walkBatches } from './segments/walk.ts'
+export { lockSource } from './source-lock.ts'
 export { holdTableFiles } from './table-files.ts'

@@ -241,7 +241,7 @@ function hasExpiryOrLease(changes: readonly Change[]): boolean {
   return false
 }
 
-function expiryKey(at: number, keyspace: Keyspace, key: Uint8Array): Uint8Array {
+export function expiryKey(at: number, keyspace: Keyspace, key: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(headBytes + key.length)
   headView.setUint32(0, Math.floor(at / 2 ** 32))
   headView.setUint32(4, at >>> 0)

@@ -4,6 +4,7 @@ export { type CacheKeys, type CachePolicy, type CacheSettings, type CacheStats, 
 export { inlineSyncMsMax } from './committer.ts'
 export { type StoreConfig, storeConfig } from './config.ts'
 export { dataBytesOf } from './data-bytes.ts'
+export { type DerivedReport, resetDerivedRecords } from './derived-records.ts'
 export { storeErrors } from './errors.ts'
 export type { Holder, PinStats } from './history.ts'
 export {

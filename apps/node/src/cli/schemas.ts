@@ -305,6 +305,15 @@ export const schemas = {
         keyAfter: optional(bytes('For a sorted segment or table: no lost key is less than this one.')),
         keyBefore: optional(bytes('For a sorted segment or table: the lost keys are less than this one.')),
       }),
+      indexesToRebuild: optional(
+        list('Indexes that are built again when a program next declares them.', {
+          keyspace: text('The keyspace.'),
+          index: text('The index.'),
+        }),
+      ),
+      keyspacesRenamed: optional(
+        list('Keyspaces whose names were lost.', { name: text('The new name, by which it can be exported.') }),
+      ),
       batchesKept: number('Intact batches in the log.'),
       recordsKept: number('Records kept from the log and from the sorted segments or table.'),
     },
@@ -376,6 +385,7 @@ export const schemas = {
       backupsKept: number('Remaining backups.'),
       backupsRetained: optional(number('Expired backups that the bucket does not allow to be deleted yet.')),
       piecesRetained: optional(number('Unused objects that the bucket does not allow to be deleted yet.')),
+      note: optional(text('Why expired backups were kept, and what to run.')),
     },
   },
   restore: {

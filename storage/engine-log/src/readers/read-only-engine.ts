@@ -8,7 +8,7 @@
  * small.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import {
   type At,
   type Capabilities,
@@ -16,6 +16,7 @@ import {
   type Engine,
   type EngineStats,
   engineErrors,
+  type FilesHold,
   type Keyspace,
   noTiering,
   type Range,
@@ -24,7 +25,7 @@ import {
   type Tiering,
   type VerifyReport,
 } from '@orbitkv/engine'
-import { type Registration, registerReader } from '@orbitkv/log'
+import { lockSource, type Registration, registerReader } from '@orbitkv/log'
 import type { Timer } from '@orbitkv/runtime'
 import type { LogEngine } from '../engine.ts'
 import { isWriterAlive, loadInSlices, loadState, type ReaderOptions, type ReaderState } from './reader-state.ts'
@@ -47,6 +48,9 @@ export interface ReadOnlyEngineOptions extends ReaderOptions {
   /** Undefined if the reader could not register with the writer yet. */
   readonly registration: Registration | undefined
 }
+
+const refuseBackup = (cause?: unknown): Error =>
+  engineErrors.not_supported({ engine: 'mmap', what: 'be backed up with readOnly; use its writer' }, cause)
 
 export class ReadOnlyEngine implements Engine {
   readonly name = 'mmap'
@@ -98,6 +102,28 @@ export class ReadOnlyEngine implements Engine {
     this.#loadMs = loadMs
     this.#loadedMs = this.#checkedMs = options.clock.monotonic()
     this.#schedule()
+  }
+
+  /** A reader cannot pin a writer's files. On a disk that it may not write to, its lock keeps all writers out instead. */
+  async holdFiles(): Promise<FilesHold> {
+    if (this.#registration !== undefined) throw refuseBackup()
+    const { lock, isWritable } = await lockSource(this.#options.disk, this.#options.path).catch((error: unknown) => {
+      throw hasCode(error, 'disk.locked') ? refuseBackup(error) : error
+    })
+    try {
+      if (isWritable) throw refuseBackup()
+      const hold = await this.#current.holdFiles()
+      const left = new Set(hold.files)
+      if (left.size === 0) lock.release()
+      const release = async (files = hold.files): Promise<void> => {
+        if (files.filter((file) => left.delete(file)).length > 0 && left.size === 0) lock.release()
+        await hold.release(files)
+      }
+      return { ...hold, release }
+    } catch (error) {
+      lock.release()
+      throw error
+    }
   }
 
   // ---- following the writer

@@ -17,7 +17,8 @@ type Source = Pick<LoadOptions, 'disk' | 'clock' | 'path' | 'config' | 'storeId'
 export async function recoverDeletes(repaired: Engine, source: Source): Promise<void> {
   const log = new Log({ ...source, directory: logDirectoryOf(source.path), randomUint32: realRandomUint32 })
   try {
-    const damaged = unlessCorrupt(() => runAtOnce(loadEngine({ ...source, log, usesOldCheckpoint: true })))
+    const reader = { reason: 'it is being repaired', positionMax: Number.POSITIVE_INFINITY }
+    const damaged = unlessCorrupt(() => runAtOnce(loadEngine({ ...source, log, reader, usesOldCheckpoint: true })))
     // A replay knows no more than the salvaged files.
     if (damaged?.checkpointFile === undefined) return
     damaged.engine.refuseDamaged(damaged.faults, damaged.gaps)

@@ -24,7 +24,7 @@ import {
   findSegmentManifest,
   Log,
   type Lost,
-  lockPath,
+  lockSource,
   logDirectoryOf,
   type RepairReport,
   type Salvage,
@@ -34,15 +34,7 @@ import {
   stageSegmentManifest,
   writeManifest,
 } from '@orbitkv/log'
-import {
-  type Clock,
-  type Disk,
-  lockOffLoop,
-  makeDurableDirectory,
-  realClock,
-  realDisk,
-  realRandomUint32,
-} from '@orbitkv/runtime'
+import { type Clock, type Disk, makeDurableDirectory, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type LogConfig, logConfig } from '../config.ts'
 import { openLogEngine } from '../open.ts'
 import { recoverDeletes } from './repair-deletes.ts'
@@ -74,7 +66,7 @@ export async function repairStore(
   const { manifest, faults: manifestFaults } = findManifest(disk, path)
   const [found] = entriesOf(disk, options.target)
   if (found !== undefined) throw engineErrors.not_a_store({ path: options.target, found })
-  const lock = await lockOffLoop(disk, lockPath(path))
+  const { lock } = await lockSource(disk, path)
   const { storeId } = manifest
   const logDirectory = logDirectoryOf(path)
   const log = new Log({ disk, clock, directory: logDirectory, config, storeId, randomUint32: realRandomUint32 })

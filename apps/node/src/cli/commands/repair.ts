@@ -4,6 +4,7 @@ import { constants, copyFile, mkdir, open, readdir, stat } from 'node:fs/promise
 import { basename, resolve } from 'node:path'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
+import { lockSource } from '@orbitkv/log'
 import { entriesOf } from '@orbitkv/log/layout'
 import { handOver, realDisk, realRandomUint32, syncHandle } from '@orbitkv/runtime'
 import { assertWarmMounted, createRepairedCatalog } from '@orbitkv/tiering'
@@ -14,14 +15,14 @@ import { cliErrors } from '../../errors.ts'
 import { counted, shortText } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { folderInUse, lockDirectory } from '../open-target.ts'
+import { folderInUse } from '../open-target.ts'
 
 export async function repair(context: Context): Promise<number> {
   const { args, config, output, json } = context
   const directory = await readDirectory(config, { isDamaged: true })
   const { path } = directory
   const target = args.text('to') ?? `${path.replace(/\/+$/, '')}.repaired`
-  const lock = directory.sharded && lockDirectory(context, path)
+  const lock = directory.sharded && (await run(context, path, () => lockSource(realDisk(), path))).lock
   const report = await repairDirectory(context, directory, target).finally(() => lock?.release())
   const isValid = report.faults.length === 0
   if (json) await output.json(document(path, target, report))
@@ -57,12 +58,15 @@ async function repairDirectory(context: Context, directory: DataDirectory, targe
     handOver(disk, target, path)
     await disk.syncDirectory(target)
   }
+  const indexes = reports.flatMap(({ indexesToRebuild = [] }) => indexesToRebuild)
   return {
     faults: reports.flatMap(({ faults }) => faults),
     lost: reports.flatMap(({ lost }) => lost),
     batchesKept: total(reports, 'batchesKept'),
     recordsKept: total(reports, 'recordsKept'),
     isWritten: repaired.length > 0,
+    indexesToRebuild: [...new Map(indexes.map((index) => [JSON.stringify(index), index])).values()],
+    keyspacesRenamed: [...new Set(reports.flatMap(({ keyspacesRenamed = [] }) => keyspacesRenamed))],
   }
 }
 
@@ -80,7 +84,7 @@ async function copyDurably(source: string, target: string, except: string): Prom
   await syncHandle(file).finally(() => file.close())
 }
 
-async function run({ args }: Context, path: string, work: () => Promise<RepairReport>): Promise<RepairReport> {
+async function run<Result>({ args }: Context, path: string, work: () => Promise<Result>): Promise<Result> {
   try {
     return await work()
   } catch (error) {
@@ -91,7 +95,7 @@ async function run({ args }: Context, path: string, work: () => Promise<RepairRe
 }
 
 function document(path: string, target: string, report: RepairReport): object {
-  const { faults, lost, batchesKept, recordsKept, isWritten } = report
+  const { faults, lost, batchesKept, recordsKept, isWritten, indexesToRebuild = [], keyspacesRenamed = [] } = report
   return {
     path,
     ok: faults.length === 0,
@@ -107,6 +111,8 @@ function document(path: string, target: string, report: RepairReport): object {
       ...(range.keys?.after === undefined ? {} : { keyAfter: jsonFromBytes(range.keys.after) }),
       ...(range.keys?.before === undefined ? {} : { keyBefore: jsonFromBytes(range.keys.before) }),
     })),
+    ...(indexesToRebuild.length > 0 && { indexesToRebuild }),
+    ...(keyspacesRenamed.length > 0 && { keyspacesRenamed: keyspacesRenamed.map((name) => ({ name })) }),
     batchesKept,
     recordsKept,
   }
@@ -127,6 +133,10 @@ async function printReport(
   }
   const lines = faults.map(({ file, offset, problem }) => `${file}: damaged at byte ${offset}: ${problem}`)
   lines.push(...lost.map((range) => `lost: ${describe(range)}`))
+  for (const name of report.keyspacesRenamed ?? [])
+    lines.push(`lost: the name of a keyspace or index; its records are in the keyspace ${name}`)
+  for (const { keyspace, index } of report.indexesToRebuild ?? [])
+    lines.push(`to rebuild: the index ${index} of ${keyspace}; its program should await ready() before it writes`)
   const kept = `${counted(recordsKept, 'record')} kept`
   if (isWritten) {
     lines.push(`repaired: ${target}, ${kept}; ${path} is unchanged: move it away, then rename ${target} to replace it`)

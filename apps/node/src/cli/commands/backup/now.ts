@@ -1,5 +1,6 @@
 /** `orbit backup now`: backs up a data directory, or asks a running server to back itself up. */
 
+import { access, constants } from 'node:fs/promises'
 import { backUp, backupErrors } from '@orbitkv/backup'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { describeBackup, holdShard, type StoreBackup } from '@orbitkv/restore'
@@ -24,7 +25,8 @@ export async function backUpDirectory(context: Context, repository: Repository):
   const directory = await readDirectory(config)
   const { path, sharded } = directory
   let set = sharded?.nodeId
-  const stores = await eachStore(context, directory, 'change', async (store, location) => {
+  const purpose = (await isWritable(path)) ? 'change' : 'read'
+  const stores = await eachStore(context, directory, purpose, async (store, location) => {
     const hold = await store.holdFiles()
     await hold.release()
     const { storeId } = hold
@@ -51,6 +53,14 @@ export async function backUpDirectory(context: Context, repository: Repository):
     return describeBackup(location.directory, report)
   })
   return { path, target: repository.where, stores }
+}
+
+/** Opening the store reports any other failure. */
+function isWritable(path: string): Promise<boolean> {
+  return access(path, constants.W_OK).then(
+    () => true,
+    ({ code }) => code !== 'EROFS',
+  )
 }
 
 export async function backUpServer(context: Context, url: string): Promise<BackupResult> {
