@@ -282,6 +282,49 @@ for (const [place, prepare] of Object.entries(places)) {
       assert.equal((await rebuilt.get('upper'))?.key, 'z')
     })
 
+    check(
+      'count agrees with its range, or warns, after a function has begun to leave records out',
+      async (db, restart) => {
+        const hidden = new Set<string>()
+        const by = (text: string) => (hidden.has(text) ? undefined : text)
+        const indexOf = (db: Database, name: string, narrow: typeof by) =>
+          db.keyspace(place, { ...texts, indexes: { edited: { by }, called: { by }, [name]: { by: narrow } } })
+        const batch = indexOf(db, 'edited', by).batch()
+        for (let key = 100; key < 150; key++) batch.put(`${key}`, `${key}`)
+        await batch.commit()
+        await indexOf(db, 'edited', by).index('edited').ready()
+        await indexOf(db, 'edited', by).index('called').ready()
+
+        const next = await restart()
+        hidden.add('101')
+        // The sample of an unchanged source text would not reach this record.
+        const names = indexOf(next, 'edited', (text) => (text === '149' ? undefined : text))
+        assert.equal(await names.index('edited').count(), 49)
+        await names.index('edited').ready()
+        assert.equal(await names.index('edited').count(), 49)
+        await names.index('called').ready()
+        for (const name of ['edited', 'called']) await warned(`${name} of ${place} was built with another function`)
+      },
+    )
+
+    check('a loop in a transaction meets a record once, although it moves the record back', async (db) => {
+      const cards = db.keyspace('cards', {
+        key: utf8,
+        value: jsonOf<number>(),
+        indexes: { all: { by: (rank) => rank } },
+      })
+      for (const reverse of [false, true]) {
+        await Promise.all([...'abcd'].map((key, at) => cards.put(key, at + 1)))
+        const met: string[] = []
+        await db.transact(async (tx) => {
+          cards.in(tx).put(reverse ? 'b' : 'c', 2.5)
+          for await (const { key } of cards.in(tx).index('all').range({ reverse }))
+            cards.in(tx).put(key, reverse ? 5 - met.push(key) : met.push(key))
+        })
+        assert.equal(met.join(''), reverse ? 'dcba' : 'abcd')
+      }
+    })
+
     check('a changed function is noticed if it fails on the stored records', async (db, restart) => {
       await db.keyspace(place, { ...texts, indexes: { domain: { by } } }).put('a', 'ada')
       const indexes = { domain: { by: (text: string) => text.split('@')[1].toLowerCase() } }

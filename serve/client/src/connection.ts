@@ -19,7 +19,7 @@ import {
   frameTypes,
   initialCreditBytes,
   type ReplyHead,
-  readFrame,
+  readServerFrame,
   socketPath,
   subprotocolV2,
   writeFrame,
@@ -215,7 +215,7 @@ export class Connection implements Channel {
   #receive(message: Uint8Array): void {
     this.#noteAlive()
     try {
-      for (const reader = new ByteReader(message); !reader.isAtEnd; ) this.#assemble(readFrame(reader))
+      for (const reader = new ByteReader(message); !reader.isAtEnd; ) this.#assemble(readServerFrame(reader))
     } catch (error) {
       this.close(messageOf(error))
     }

@@ -73,17 +73,25 @@ export function writeFrame(
 }
 
 export function readFrame(reader: ByteReader, limitBytes: number = Number.POSITIVE_INFINITY): Frame {
+  return readFrameWith(reader, (type, head) => {
+    if (head.length > limitBytes) throw wireErrors.malformed({ problem: `a head has more than ${limitBytes} bytes` })
+    return type === frameTypes.operations ? readOperationsHead(head) : decodeHead(type, head)
+  })
+}
+
+/** Reads a frame that a server sends. A browser's bundle then needs no code for the frames of clients. */
+export function readServerFrame(reader: ByteReader): Frame {
+  return readFrameWith(reader, decodeHead)
+}
+
+function readFrameWith(reader: ByteReader, decode: typeof decodeHead): Frame {
   const type = reader.u8() as FrameType
   if (type < frameTypes.request || type > frameTypes.results)
     throw wireErrors.malformed({ problem: `frame type ${type}` })
-  const id = reader.u32()
-  const head = reader.blob()
-  if (head.length > limitBytes) throw wireErrors.malformed({ problem: `a head has more than ${limitBytes} bytes` })
-  return { type, id, head: decodeHead(type, head), body: reader.blob() }
+  return { type, id: reader.u32(), head: decode(type, reader.blob()), body: reader.blob() }
 }
 
 function decodeHead(type: FrameType, head: Uint8Array): unknown {
-  if (type === frameTypes.operations) return readOperationsHead(head)
   if (type === frameTypes.results) return decodeShortText(head)
   return head.length === 0 ? undefined : decodeJson(head)
 }

@@ -59,10 +59,11 @@ export class IndexReader<Key, Value> {
 
   async count(options: IndexKeyRange & ReadOptions = {}): Promise<number> {
     checkListing(options, readOptionNames)
-    if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
+    await this.#indexes.prepareRead(this.#index, options)
+    if (this.#reader.raw instanceof RemoteTransaction || this.#indexes.unconfirmed.has(this.#index.id))
+      return countOf(this.range(options))
     const { limit = Number.MAX_SAFE_INTEGER } = options
     const range = { ...readOptionsOf(options), ...entryRange(options), limit, keysOnly: true }
-    await this.#indexes.prepareRead(this.#index, options)
     return countOf(this.#entries.range(range))
   }
 
@@ -82,14 +83,14 @@ export class IndexReader<Key, Value> {
     const rest = tx && orderOf(tx, index).starts.restOf(range)
     const storedRange = { ...readOptionsOf(options), ...(rest?.range ?? range) }
     const stored = this.#entries.scan(storedRange, limit) as AsyncIterable<Entry<ReadBytes>>
-    const check = new EntryCheck(index, !tx)
+    const check = new EntryCheck(index, tx ? 'transaction' : 'live')
     let count = 0
     for await (const found of tx ? withOwnWrites(tx, interval, stored, index) : stored) {
       const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
       const isOwn = tx?.writes.has(toLatin1(key)) === true
       if (found.revision > 0) rest?.note(found.key, isOwn)
       const record = isOwn ? tx?.ownEntry(toLatin1(key)) : { ...found, key }
-      if (record && check.admits(found.key, key, record.value)) {
+      if (record && check.admits(found.key, key, isOwn, record.value)) {
         yield [found.key, this.#reader.decodeEntry(record)]
         if (++count === limit) return
       } else if (!isOwn) index.warnOfChange()

@@ -8,6 +8,7 @@ import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { argumentErrors } from '@orbitkv/store/typed-codec'
 import {
   DeclaredIndex,
+  EntryCheck,
   entriesWith,
   type IndexIdentity,
   indexErrors,
@@ -58,6 +59,8 @@ export function indexesOf(declaration: Declaration): RemoteIndexes {
 
 export class RemoteIndexes {
   readonly records: RemoteReader
+  /** The ids of the indexes that the server has recorded with another source text. Their entries may be stale. */
+  readonly unconfirmed: Set<string> = new Set()
   readonly #declaration: Declaration
   readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
   /** The running builds, by index name and version. */
@@ -186,6 +189,7 @@ export class RemoteIndexes {
   async #resume(index: DeclaredIndex, description: Description, isAwaited: boolean): Promise<void> {
     const copies = copiesOf(index, description)
     const isChanged = copies.some((copy) => (copy?.source ?? index.source) !== index.source)
+    if (isChanged) this.unconfirmed.add(index.id)
     if (copies.length === 0 || copies.some((copy) => !copy?.isBuilt)) {
       if (!description.mayChange && !isAwaited) return
       const id = JSON.stringify(index.identity)
@@ -195,16 +199,24 @@ export class RemoteIndexes {
       if (!isChanged) return
     }
     const isFull = isAwaited && description.mayChange && isChanged
+    const range = isFull ? {} : { limit: sampledRecords }
     try {
-      for await (const [records] of this.#steps(index, isFull ? {} : { limit: sampledRecords })) {
+      for await (const [records] of this.#steps(index, range)) {
         const { shards } = await this.#send({ action: 'check', index: referenceOf(index), records })
         if (shards.some(({ lacksEntries }) => lacksEntries)) return index.warnOfChange()
+      }
+      const check = new EntryCheck(index, 'fixed')
+      for await (const found of this.#entriesOf(index).range({ ...range, ...strong })) {
+        const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
+        if (!check.admits(found.key, key, false, found.value)) return index.warnOfChange()
       }
     } catch (error) {
       if (hasCode(error, 'store.index_failed')) return index.warnOfChange()
       throw error
     }
-    if (isFull) await this.#send({ action: 'finish', index: referenceOf(index), source: index.source })
+    if (!isFull) return
+    await this.#send({ action: 'finish', index: referenceOf(index), source: index.source })
+    this.unconfirmed.delete(index.id)
   }
 
   async #build(index: DeclaredIndex, copies: readonly (StoredIndex | undefined)[]): Promise<void> {

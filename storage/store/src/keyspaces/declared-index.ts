@@ -96,7 +96,7 @@ export class DeclaredIndex {
 
   warnOfChange(): void {
     const { name, version } = this.identity
-    const problem = `the index ${name} of ${this.#keyspace} was built with another function, and misses records`
+    const problem = `the index ${name} of ${this.#keyspace} was built with another function`
     warnOnce('ORBIT_INDEX_CHANGED', `${problem}; declare it with version: ${version + 1} to rebuild it`)
   }
 }

@@ -9,14 +9,25 @@
  */
 
 import { hasCode, isError, OrbitError, warnOnce } from '@orbitkv/base'
-import { type At, attempts, copyKey, gather, latest, published, retryCold } from '@orbitkv/engine'
+import { equalBytes } from '@orbitkv/bytes'
+import {
+  type At,
+  attempts,
+  copyKey,
+  gather,
+  latest,
+  published,
+  type Range,
+  type RecordView,
+  retryCold,
+} from '@orbitkv/engine'
 import { pause } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import { type DeclaredIndex, indexEntry, sampledRecords } from './declared-index.ts'
 import { type IndexRecord, indexChange } from './directory.ts'
 import { IndexWriter } from './index-writer.ts'
 import type { KeyspaceHost, NamedKeyspace } from './keyspaces.ts'
-import type { StoreIndex } from './store-index.ts'
+import { type StoreIndex, storedEntryOf } from './store-index.ts'
 
 /** Keys per slice, which takes about a millisecond. */
 const keysPerSlice = 256
@@ -24,6 +35,9 @@ const keysPerSlice = 256
 const entriesPerSlice = 1024
 /** The retry interval after a transient failure, such as a full disk. */
 const retryMs = 1000
+
+/** Compares one range of records or of entries, and returns its last key. */
+type Slice = (range: Range) => { last: Uint8Array | undefined; agrees: boolean }
 
 export class IndexBuilder {
   readonly #host: KeyspaceHost
@@ -63,7 +77,7 @@ export class IndexBuilder {
   }
 
   /**
-   * Warns if the index lacks entries that its declared function produces. The writer compares every record if the
+   * Warns if the index has other entries than its declared function produces. The writer compares all of them if the
    * function's source has changed. Otherwise a sample is compared, because a function that it calls may have changed.
    */
   async check(keyspace: NamedKeyspace, index: StoreIndex, isWriter: boolean, refresh?: () => void): Promise<void> {
@@ -103,35 +117,47 @@ export class IndexBuilder {
     }
   }
 
-  /** Yields what to wait for between slices, and returns whether every compared record has its entries. */
-  *#compare(
-    { record }: StoreIndex,
-    declared: DeclaredIndex,
-    at: At,
-    isFull: boolean,
-  ): Generator<Promise<void>, boolean> {
+  /** Yields what to wait for between slices, and returns whether the compared records and entries agree. */
+  *#compare(index: StoreIndex, declared: DeclaredIndex, at: At, isFull: boolean): Generator<Promise<void>, boolean> {
     const { engine, clock } = this.#host
+    const { record } = index
     const limit = isFull ? keysPerSlice : sampledRecords
-    const slice = (after: Uint8Array | undefined): { last: Uint8Array | undefined; isComplete: boolean } => {
+    // A client's build leaves out the records that have expired.
+    const isLive = ({ expiresAt }: RecordView): boolean => expiresAt === 0 || expiresAt > this.#host.now()
+    const entriesOf = (key: Uint8Array, { bytes, valueStart, valueBytes }: RecordView): Uint8Array[] =>
+      declared.keysOf(key, bytes, valueStart, valueBytes).map((indexKey) => indexEntry(indexKey, key))
+    const all = <Item>(items: readonly Item[], holds: (item: Item) => boolean): boolean => {
+      if (engine.mayMiss) gather(items.length, (i) => holds(items[i]))
+      return items.every(holds)
+    }
+    const ofRecords: Slice = (range) => {
       const entries: Uint8Array[] = []
       let last: Uint8Array | undefined
-      for (const found of engine.range(record.of, { ...(after && { gt: after }), limit, at })) {
+      for (const found of engine.range(record.of, range)) {
         last = copyKey(found)
-        // A client's build leaves out the records that have expired.
-        if (found.expiresAt !== 0 && found.expiresAt <= this.#host.now()) continue
-        for (const indexKey of declared.keysOf(last, found.bytes, found.valueStart, found.valueBytes)) {
-          entries.push(indexEntry(indexKey, last))
-        }
+        if (isLive(found)) entries.push(...entriesOf(last, found))
       }
-      const exists = (entry: Uint8Array): boolean => engine.get(record.id, entry, 0, entry.length, at) !== undefined
-      if (engine.mayMiss) gather(entries.length, (i) => exists(entries[i]))
-      return { last, isComplete: entries.every(exists) }
+      return { last, agrees: all(entries, (entry) => engine.get(record.id, entry, 0, entry.length, at) !== undefined) }
     }
-    for (let after: Uint8Array | undefined; ; yield clock.turn()) {
-      const { last, isComplete } = yield* attempts(() => slice(after))
-      if (!isComplete || !isFull || last === undefined) return isComplete
-      after = last
+    const ofEntries: Slice = (range) => {
+      const entries = Array.from(engine.range(record.id, range), storedEntryOf)
+      const agrees = all(entries, ({ entry, key, revision }) => {
+        const found = engine.get(record.of, key, 0, key.length, at)
+        // The entries of deleted and expired records stay until they are swept.
+        if (found === undefined || !isLive(found) || found.createRevision > revision) return true
+        return entriesOf(key, found).some((produced) => equalBytes(produced, entry))
+      })
+      return { last: entries.at(-1)?.entry, agrees }
     }
+    for (const slice of [ofRecords, ofEntries]) {
+      for (let after: Uint8Array | undefined; ; yield clock.turn()) {
+        const { last, agrees } = yield* attempts(() => slice({ ...(after && { gt: after }), limit, at }))
+        if (!agrees) return false
+        if (!isFull || last === undefined) break
+        after = last
+      }
+    }
+    return true
   }
 
   async #build(keyspace: NamedKeyspace, index: StoreIndex): Promise<void> {

@@ -14,7 +14,7 @@ import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-
 import { entryRange, exactly } from './declared-index.ts'
 import { EntryCheck } from './entry-check.ts'
 import { noKeyspace } from './keyspaces.ts'
-import { checkListing, pageOf } from './listing.ts'
+import { checkListing, countOf, pageOf } from './listing.ts'
 import { decodedKey, decodedValue, isExpired, type Reading } from './reading.ts'
 import { keyOfEntry, type StoreIndex, storedEntryOf } from './store-index.ts'
 import type { IndexReader, IndexReads, TypedEntry } from './types.ts'
@@ -86,6 +86,13 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return undefined
   }
 
+  protected newCheck(limit: number): EntryCheck {
+    return new EntryCheck(
+      this.storeIndex.functions,
+      limit > 1 && this.reading.state.at === published ? 'live' : 'fixed',
+    )
+  }
+
   async getAsync(by: IndexKey): Promise<TypedEntry<Key, Value> | undefined> {
     for await (const entry of this.entriesAsync(exactly(by), 1, (found) => found)) return entry
     return undefined
@@ -101,7 +108,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     let left = limit
     this.assertReadable()
     if (left === 0) return
-    const check = new EntryCheck(this.storeIndex.functions, limit > 1 && state.at === published)
+    const check = this.newCheck(limit)
     const { id } = this.storeIndex.record
     let startedMs = meter.begin()
     for (const { entry, key } of this.#found(range)) {
@@ -134,7 +141,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     let left = limit
     this.assertReadable()
     if (left === 0) return
-    const check = new EntryCheck(this.storeIndex.functions, limit > 1 && state.at === published)
+    const check = this.newCheck(limit)
     for await (const { entry, key } of this.#foundAsync(range)) {
       const record = await engine.getAsync(keyspace.record.id, key, state.at)
       this.assertReadable()
@@ -163,7 +170,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   ): TypedEntry<Key, Value> | undefined {
     if (!this.isLive(record)) return undefined
     const { bytes, valueStart, valueBytes, revision } = record
-    if (!check.admits(entry, key, bytes, valueStart, valueBytes)) return undefined
+    if (!check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes)) return undefined
     const decoded = decodedKey(this.reading, key, 0, key.length)
     return { key: decoded, value: decodedValue(this.reading, decoded, { bytes, valueStart, valueBytes }), revision }
   }
@@ -205,6 +212,8 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
     checkListing(options)
     const { engine, state, keyspace } = this.reading
     const index = this.storeIndex
+    // Entries can be counted without their values only if the declared function is known to have made them.
+    if (!index.isOfDeclaredFunction) return countOf(this.rangeAsync(options))
     const range = { ...entryRange(options), at: state.at }
     let count = 0
     this.assertReadable()

@@ -53,6 +53,12 @@ export class StoreIndex {
     return record.createRevision <= revision || (this.declared !== undefined && this.yields(key, record, entry))
   }
 
+  /** False while the source text of the declared function differs from the one that is recorded. */
+  get isOfDeclaredFunction(): boolean {
+    const { declared, record } = this
+    return declared === undefined || (record.source ?? declared.source) === declared.source
+  }
+
   /** Throws `store.index_undeclared`. */
   get functions(): DeclaredIndex {
     if (this.declared !== undefined) return this.declared

@@ -2,6 +2,7 @@
 
 import { fromLatin1 } from '@orbitkv/bytes/portable'
 import type { Change, Keyspace, Range } from '@orbitkv/engine'
+import { EntryCheck } from '../keyspaces/entry-check.ts'
 import { EntryReader, type Found, type OwnWrites } from '../keyspaces/index-reader.ts'
 import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
@@ -26,6 +27,10 @@ class TransactionIndex<Key, Value> extends EntryReader<Key, Value> {
     super(reading, index)
     this.#tx = tx
     this.#keyspace = reading.keyspace.record.id
+  }
+
+  protected override newCheck(): EntryCheck {
+    return new EntryCheck(this.storeIndex.functions, 'transaction')
   }
 
   protected override ownWrites(range: Range): OwnWrites | undefined {
