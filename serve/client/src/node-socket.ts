@@ -4,7 +4,8 @@
  */
 
 import type { Socket as NetSocket } from 'node:net'
-import { subprotocol, subprotocolV2 } from '@orbitkv/wire'
+import { realRandomUint32 } from '@orbitkv/runtime/portable'
+import { maskedFrame, subprotocol, subprotocolV2 } from '@orbitkv/wire'
 import { type ClientOptions, WebSocket } from 'ws'
 import type { Dialer, Socket, SocketEvents, SocketOptions } from './platform.ts'
 
@@ -37,7 +38,10 @@ export function openNodeSocket(
   socket.on('close', (code, reason) => events.onClose(code, failure || reason.toString()))
   return {
     send(message) {
-      socket.send(message)
+      // `ws` writes each of its own frames at once, so this one cannot land inside another.
+      if (dialer === undefined && socket.readyState === socket.OPEN)
+        stream?.write(maskedFrame(message, realRandomUint32(), Buffer.allocUnsafe))
+      else socket.send(message)
       return socket.bufferedAmount === 0
     },
     hold: (isHeld) => void (isHeld ? stream?.ref() : stream?.unref()),

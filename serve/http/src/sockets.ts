@@ -7,7 +7,7 @@
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type { Timer } from '@orbitkv/runtime'
-import { authorizationPrefix, messageBytesMax, subprotocol, subprotocolV2 } from '@orbitkv/wire'
+import { authorizationPrefix, messageBytesMax, subprotocol, subprotocolV2, Unmasker } from '@orbitkv/wire'
 import { WebSocketServer } from 'ws'
 import type { Sender } from './access.ts'
 import type { ConnectionSocket } from './connection-socket.ts'
@@ -70,7 +70,10 @@ export class Sockets {
         heldBytes = Math.min(heldBytes, partialBytes)
       }
       const forgetControlFrame = ({ length }: Buffer): void => forget(controlHeaderBytes + length)
-      socket.prependListener('data', ({ length }: Buffer) => {
+      const unmasker = new Unmasker()
+      socket.prependListener('data', (chunk: Buffer) => {
+        unmasker.unmask(chunk)
+        const { length } = chunk
         partialBytes += length
         if (partialBytes === length) return
         if (!client.holdInput(partialBytes - heldBytes)) return webSocket.terminate()
