@@ -329,6 +329,25 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     }
   })
 
+  await t.test("only an operator reaches another user's order by both of its ids", async () => {
+    const ways = {
+      submit: (user: string, both: object) => grpc(user, 'submit', { ...both, type: 'COMMAND_TYPE_CANCEL' }),
+      execute: (user: string, both: object) =>
+        grpc(user, 'execute', { commands: [{ ...both, type: 'COMMAND_TYPE_CANCEL' }] }),
+      http: (user: string, both: object) => http(user, 'orders/batch', { commands: [{ ...both, type: 'cancel' }] }),
+    }
+    for (const [clientOrderId, cancel] of Object.entries(ways)) {
+      const { id } = (await http('ann', 'orders', { ...order, instrument: 'BOTH', clientOrderId })).json
+      const both = { instrument: 'BOTH', id, clientOrderId }
+      await assert.rejects(grpc('bob', 'getOrder', both), { code: status.NOT_FOUND })
+      await cancel('bob', both).catch(() => {})
+      await cancel('matcher', { ...both, clientOrderId: 'other' }).catch(() => {})
+      assert.match((await grpc('matcher', 'getOrder', both)).state, /OPEN/, clientOrderId)
+      await cancel('matcher', both)
+      assert.match((await grpc('matcher', 'getOrder', both)).state, /CANCELLED/, clientOrderId)
+    }
+  })
+
   await t.test('a filter from a newer .proto is refused', async () => {
     const newer = join(folder, 'newer.proto')
     writeFileSync(

@@ -4,6 +4,7 @@
  * Invariant: every call of a user who is not an operator names that user, so the orders of others are never found.
  */
 
+import { OrbitError } from '@orbitkv/base'
 import type { Caller } from '@orbitkv/http'
 import {
   type Ack,
@@ -70,13 +71,13 @@ export class Session {
   }
 
   submit(command: CommandInput): Promise<Ack> {
-    return this.#orders.executeOne(this.#admit([command])[0]!)
+    return this.#run([command], ([admitted]) => this.#orders.executeOne(admitted))
   }
 
   /** One forbidden command refuses the whole batch. */
   execute(commands: readonly CommandInput[], options: ExecuteOptions): Promise<Result[]> {
     const onError = this.#caller.noteBatch(commands.length)
-    return this.#orders.execute(this.#admit(commands), options).then((results) => {
+    return this.#run(commands, (admitted) => this.#orders.execute(admitted, options)).then((results) => {
       for (const result of results) if (result.error !== undefined) onError(result.error)
       return results
     })
@@ -107,7 +108,8 @@ export class Session {
 
   async get(ref: OrderRef, options: ReadOptions): Promise<Order> {
     this.#authorize('read', ref.instrument)
-    const order = await this.#orders.get({ ...ref, user: this.#userFor(ref.user, isByIdAlone(ref)) }, options)
+    const user = this.#needsOwner(ref) ? await this.#ownerOf(ref, options) : this.#userFor(ref.user, isByIdAlone(ref))
+    const order = await this.#orders.get({ ...ref, user }, options)
     if (order === undefined) throw ordersErrors.not_found({ instrument: ref.instrument })
     return order
   }
@@ -142,7 +144,10 @@ export class Session {
 
   executions(query: ExecutionQuery, options: ReadOptions): Promise<Execution[]> {
     this.#authorize('read', query.instrument)
-    return this.#orders.executions({ ...query, user: this.#userFor(query.user, isByIdAlone(query)) }, options)
+    const read = (user: string | undefined): Promise<Execution[]> =>
+      this.#orders.executions({ ...query, user }, options)
+    if (this.#needsOwner(query)) return this.#ownerOf(query, options).then(read)
+    return read(this.#userFor(query.user, isByIdAlone(query)))
   }
 
   snapshot(query: SnapshotQuery, options: ReadOptions): Promise<SnapshotPage> {
@@ -224,6 +229,14 @@ export class Session {
     }
   }
 
+  #run<Value>(commands: readonly CommandInput[], run: (admitted: Command[]) => Promise<Value>): Promise<Value> {
+    const unowned = commands.filter((command) => command.type !== 'place' && this.#needsOwner(command))
+    const admitted = this.#admit(commands)
+    if (unowned.length === 0) return run(admitted)
+    const findings = unowned.map(async (command) => Object.assign(command, { user: await this.#ownerOf(command) }))
+    return Promise.all(findings).then(() => run(admitted))
+  }
+
   #admit(commands: readonly CommandInput[]): Command[] {
     const instruments = new Set<string>()
     for (const command of commands) {
@@ -246,6 +259,20 @@ export class Session {
     return named
   }
 
+  /** An operator's id names anybody's order, but the store wants a user beside a client order id. */
+  #needsOwner({ id, clientOrderId, user }: Named): boolean {
+    return this.#isOperator && user === undefined && id !== undefined && clientOrderId !== undefined
+  }
+
+  async #ownerOf({ instrument, id }: Named, options?: ReadOptions): Promise<string> {
+    const order = await this.#orders.get({ instrument, id } as OrderRef, options).catch((error: unknown) => {
+      // The call itself reports a bad argument, and in a batch it fails only its own command.
+      if (error instanceof OrbitError && error.retry === 'no') return undefined
+      throw error
+    })
+    return order?.user ?? this.#user
+  }
+
   /** The ACL treats an instrument as the key `orders:NAME`, and a call on all instruments as `orders:*`. */
   #authorize(use: 'read' | 'write', instrument: string | undefined): void {
     const command = use === 'read' ? 'get' : 'set'
@@ -258,7 +285,14 @@ export class Session {
   }
 }
 
+interface Named {
+  readonly instrument: string
+  readonly id?: unknown
+  readonly clientOrderId?: unknown
+  readonly user?: unknown
+}
+
 /** A client order id belongs to a user, who is the caller by default. */
-function isByIdAlone({ id, clientOrderId }: { readonly id?: unknown; readonly clientOrderId?: unknown }): boolean {
+function isByIdAlone({ id, clientOrderId }: Named): boolean {
   return id !== undefined && clientOrderId === undefined
 }

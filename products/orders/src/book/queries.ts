@@ -38,9 +38,10 @@ export type Found = number | KeptEvent | undefined
 const draft = new CommandDraft()
 
 /** Finds the order that a command refers to. If the command specifies a user, only that user's orders match. */
-export function findOrder(book: Book, instrument: Instrument, { id, user, clientOrderId }: CommandDraft): Found {
+export function findOrder(book: Book, instrument: Instrument, command: CommandDraft): Found {
+  const { id, user, clientOrderId } = command
   if (id === undefined && !clientOrderId.isGiven) throw badRequest('an order', 'named by either id or clientOrderId')
-  if (user.isGiven || clientOrderId.isGiven) assertText(user)
+  if (user.isGiven || (clientOrderId.isGiven && !command.isForAnyUser)) assertText(user)
   if (clientOrderId.isGiven) assertText(clientOrderId)
   if (id === undefined) {
     const key = hashText(
@@ -52,12 +53,11 @@ export function findOrder(book: Book, instrument: Instrument, { id, user, client
     return findByClientId(book, instrument, key, user, clientOrderId)
   }
   const found = findById(book, instrument, integerIn('id', id, 1, u48Max))
-  if (found === undefined || !user.isGiven) return found
+  if (found === undefined || (!user.isGiven && !clientOrderId.isGiven)) return found
   const view = viewOfFound(found, instrument)
   const order = orderOfFound(found)
-  return hasUser(view, order, user) && (!clientOrderId.isGiven || hasClientOrderId(view, order, clientOrderId))
-    ? found
-    : undefined
+  if (user.isGiven && !hasUser(view, order, user)) return undefined
+  return !clientOrderId.isGiven || hasClientOrderId(view, order, clientOrderId) ? found : undefined
 }
 
 export const findById = (book: Book, instrument: Instrument, id: number): Found =>

@@ -48,6 +48,8 @@ export class CommandDraft {
   sellVersion: number | undefined = undefined
   side: Side | undefined = undefined
   expiresAt: number | undefined = undefined
+  /** An operator has named an order by its id and no user, so the order may be anybody's. */
+  isForAnyUser = false
   readonly user = new TextInput('user', limits.userBytesMax)
   readonly clientOrderId = new TextInput('clientOrderId', limits.clientOrderIdBytesMax)
   readonly tradeId = new TextInput('tradeId', limits.tradeIdBytesMax)
@@ -59,6 +61,7 @@ export class CommandDraft {
     this.type = this.side = undefined
     this.id = this.version = this.sellId = this.sellVersion = this.expiresAt = undefined
     this.instrument = ''
+    this.isForAnyUser = false
     this.user.length = this.clientOrderId.length = this.tradeId.length = this.data.length = absent
     this.price.scale = this.quantity.scale = absent
   }

@@ -77,10 +77,9 @@ class EncodedBatch extends ResultWriter implements CommandBatch {
     reader.copy(fields.tradeId, command.tradeId)
     reader.copy(fields.user, command.user)
     const { user, isOperator } = this.#sender
-    const isForAnyUser =
-      command.type === 'trade' ||
-      (isOperator && command.type !== 'place' && command.id !== undefined && !command.clientOrderId.isGiven)
-    if (!command.user.isGiven && !isForAnyUser) command.user.setBytes(user, 0, user.length)
+    if (command.user.isGiven || command.type === 'trade') return true
+    command.isForAnyUser = isOperator && command.type !== 'place' && command.id !== undefined
+    if (!command.isForAnyUser) command.user.setBytes(user, 0, user.length)
     return true
   }
 
