@@ -43,6 +43,7 @@ export {
 export { MemoryShare, memoryBytesPerStore, shareOfBudget } from './memory-share.ts'
 export type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
 export { openFilesLeft } from './open-files.ts'
+export { startOwnThread } from './own-thread.ts'
 export { isRealDisk, OwnedDirectory, resolvePath } from './owned-directory.ts'
 export { handOver, ownerToInherit } from './ownership.ts'
 export { pause } from './pause.ts'

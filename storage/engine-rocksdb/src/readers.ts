@@ -5,11 +5,11 @@
  * All tables of one thread share the readers. Another reader starts only while all are busy with the disk, and they end with the last table.
  */
 
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import type { RocksDatabaseOptions } from '@harperfast/rocksdb-js'
 import { MiB } from '@orbitkv/base'
 import type { TableRange } from '@orbitkv/engine'
-import { memoryBytes } from '@orbitkv/runtime'
+import { memoryBytes, startOwnThread } from '@orbitkv/runtime'
 
 /** A reader takes about 15 MiB, so a small container gets few. */
 const memoryBytesPerReader = 128 * MiB
@@ -45,21 +45,16 @@ class Reader {
   readonly #worker: Worker
 
   constructor() {
-    this.#worker = new Worker(
+    this.#worker = startOwnThread(
       new URL(import.meta.url.endsWith('.ts') ? './reader-thread.ts' : './reader-thread.js', import.meta.url),
-      {
-        // Do not inherit the program's options, such as --input-type or --import.
-        execArgv: process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option)),
-        resourceLimits: { maxYoungGenerationSizeMb: 2 },
+      { resourceLimits: { maxYoungGenerationSizeMb: 2 } },
+      // If a reader fails, the reads that waited for it run on the event loop, and report their own errors.
+      () => {
+        readers.delete(this)
+        while (this.waiting.length > 0) this.#answer({ hasReadDisk: false })
       },
     )
     this.#worker.on('message', (answer: Answer) => this.#answer(answer))
-    // If a reader fails, the reads that waited for it run on the event loop, and report their own errors.
-    this.#worker.on('error', () => {})
-    this.#worker.on('exit', () => {
-      readers.delete(this)
-      while (this.waiting.length > 0) this.#answer({ hasReadDisk: false })
-    })
   }
 
   run(task: Task): Promise<Answer> {

@@ -4,10 +4,10 @@
  */
 
 import { resolve } from 'node:path'
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import { MiB, OrbitError, second } from '@orbitkv/base'
 import { discardPages } from '@orbitkv/bytes'
-import { realClock, type Timer, UpkeepJob, upkeepPieceBytes } from '@orbitkv/runtime'
+import { realClock, startOwnThread, type Timer, UpkeepJob, upkeepPieceBytes } from '@orbitkv/runtime'
 import type { Call, Place, Reply } from './folder-thread.ts'
 import type { ListOptions, ObjectInfo, ObjectStore, PutOptions } from './types.ts'
 
@@ -122,19 +122,19 @@ async function call<Result>(place: Place, request: Call, signal?: AbortSignal): 
 
 function startThread(): Worker {
   const file = import.meta.url.endsWith('.ts') ? './folder-thread.ts' : './folder-thread.js'
-  // Do not inherit the program's options, such as --input-type or --import.
-  const execArgv = process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option))
-  return new Worker(new URL(file, import.meta.url), { execArgv, resourceLimits: { maxYoungGenerationSizeMb: 2 } })
-    .on('message', ({ id, result, error }: Reply) => {
-      if (error === undefined) return pending.get(id)?.resolve(result)
-      const { code, retry, message, details } = error
-      const coded = retry && Object.assign(new OrbitError(code, { retry, text: message }, details), { message })
-      pending.get(id)?.reject(coded || new Error(message))
-    })
-    .on('error', (error) => {
-      endThread()
-      for (const { reject } of pending.values()) reject(error)
-    })
+  const options = { resourceLimits: { maxYoungGenerationSizeMb: 2 } }
+  const started: Worker = startOwnThread(new URL(file, import.meta.url), options, (cause) => {
+    // An idle thread that was ended may already have a successor.
+    if (thread !== started) return
+    endThread()
+    for (const { reject } of pending.values()) reject(cause)
+  })
+  return started.on('message', ({ id, result, error }: Reply) => {
+    if (error === undefined) return pending.get(id)?.resolve(result)
+    const { code, retry, message, details } = error
+    const coded = retry && Object.assign(new OrbitError(code, { retry, text: message }, details), { message })
+    pending.get(id)?.reject(coded || new Error(message))
+  })
 }
 
 function endThread(): void {

@@ -7,8 +7,8 @@
  */
 
 import { appendFileSync } from 'node:fs'
-import { Worker } from 'node:worker_threads'
 import type { AuditEntry } from '@orbitkv/access'
+import { startOwnThread } from '@orbitkv/runtime'
 import { whyUnreadable } from '../config/operator-file.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
@@ -40,10 +40,14 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): (ent
   // The start of the thread counts as an entry. Otherwise the first actions would run before they are on record.
   pending[0] = 1
   const file = new URL(import.meta.url.endsWith('.ts') ? './audit-thread.ts' : './audit-thread.js', import.meta.url)
-  const thread = new Worker(file, { workerData: { path, pending, ...ownerOnly } })
-  thread.on('message', report).on('error', report).unref()
+  let isRunning = true
+  const thread = startOwnThread(file, { workerData: { path, pending, ...ownerOnly } }, (cause) => {
+    if (isRunning) report(cause)
+    isRunning = false
+  })
+  thread.on('message', report).unref()
   const catchUp = (patienceMs: number): void => {
-    for (let count = Atomics.load(pending, 0); count > 0; count = Atomics.load(pending, 0)) {
+    for (let count = Atomics.load(pending, 0); count > 0 && isRunning; count = Atomics.load(pending, 0)) {
       if (Atomics.wait(pending, 0, count, patienceMs) === 'timed-out') return
     }
   }
@@ -53,6 +57,7 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): (ent
   onStop(() => {
     process.off('exit', finish)
     finish()
+    isRunning = false
     void thread.terminate()
   })
   let dropped = 0

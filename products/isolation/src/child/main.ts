@@ -6,9 +6,9 @@
 import { createHook } from 'node:async_hooks'
 import { writeFile } from 'node:fs'
 import { createServer, Socket } from 'node:net'
-import { Worker } from 'node:worker_threads'
 import { actorErrors, Registry, reasonOf, traceOf } from '@orbitkv/actors/runner'
 import { hasCode } from '@orbitkv/base'
+import { startOwnThread } from '@orbitkv/runtime'
 import { type CodeLocation, type Command, cells, closed, locatorName, pipes, readLines, watchMs } from '../messages.ts'
 import { toRemoteError } from '../remote-error.ts'
 import { Link } from './link.ts'
@@ -98,7 +98,7 @@ function startWatchdog(): void {
   }
   Object.defineProperty(globalThis, Symbol.for(locatorName), { value: locate })
   const file = new URL(import.meta.url.endsWith('.ts') ? './watchdog.ts' : './watchdog.js', import.meta.url)
-  new Worker(file, { workerData: shared }).unref()
+  startOwnThread(file, { workerData: shared }, (cause) => onStray(cause, 'the watchdog has ended')).unref()
 }
 
 /** After a crash with no known cause, reports each task switch to the server before the task's code runs. */

@@ -5,10 +5,10 @@
  * next call starts a new one.
  */
 
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import type { S3Config } from '@orbitkv/objects'
 import { Channel, type ChannelMessage } from '@orbitkv/routing'
-import { realClock, realDisk, resolvePath } from '@orbitkv/runtime'
+import { realClock, realDisk, resolvePath, startOwnThread } from '@orbitkv/runtime'
 import { ordersErrors } from '../errors.ts'
 import type { Archive, ArchiveBatch, ArchiveLocation, ArchiveRange } from './archive.ts'
 import type { ClickHouseOptions } from './clickhouse.ts'
@@ -113,14 +113,13 @@ class ArchiveThread {
   }
 
   #start(): { worker: Worker; channel: Channel<NumberedRequest, unknown> } {
-    const worker = new Worker(
+    const worker = startOwnThread(
       new URL(import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js', import.meta.url),
-      {
-        workerData: this.#target,
-        // The program's own options, such as --input-type or --import, do not suit this thread.
-        execArgv: process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option)),
-        // The native addon opens and closes file descriptors without going through Node.
-        trackUnmanagedFds: false,
+      // The native addon opens and closes file descriptors without going through Node.
+      { workerData: this.#target, trackUnmanagedFds: false },
+      (cause) => {
+        this.#running = undefined
+        channel.close(this.#isClosed ? 'its thread has ended' : `its thread failed: ${cause.message}`)
       },
     )
     const channel = new Channel<NumberedRequest, unknown>({
@@ -129,11 +128,6 @@ class ArchiveThread {
       serve: () => undefined,
     })
     worker.on('message', (batch: ChannelMessage[]) => channel.receive(batch))
-    worker.on('error', (error) => channel.close(`its thread failed: ${error.message}`))
-    worker.on('exit', () => {
-      this.#running = undefined
-      channel.close('its thread has ended')
-    })
     return { worker, channel }
   }
 }

@@ -4,11 +4,10 @@
  */
 
 import { scrypt, timingSafeEqual } from 'node:crypto'
-import { once } from 'node:events'
 import { promisify } from 'node:util'
-import { Worker } from 'node:worker_threads'
 import { Mutex } from '@orbitkv/base'
 import type { RandomUint32 } from '@orbitkv/runtime'
+import { startOwnThread } from '@orbitkv/runtime'
 import { randomHex } from '../shard/state.ts'
 import type { Credentials } from './accounts.ts'
 
@@ -54,10 +53,9 @@ export async function scryptHash(password: string, salt: string): Promise<string
 function bcryptHash(password: string, setting: string): Promise<string> {
   return threads.run(async () => {
     const file = new URL(import.meta.url.endsWith('.ts') ? './bcrypt-thread.ts' : './bcrypt-thread.js', import.meta.url)
-    // Do not inherit the main program's options, such as --input-type or --import, which do not apply to this thread.
-    const execArgv = process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option))
-    const [hash] = await once(new Worker(file, { workerData: { password, setting }, execArgv }), 'message')
-    return hash
+    return new Promise<string>((resolve, reject) => {
+      startOwnThread(file, { workerData: { password, setting } }, reject).once('message', resolve)
+    })
   })
 }
 

@@ -1,7 +1,8 @@
 /** Starts a compactor and connects a tree to it. It runs in a worker thread on a real disk, and on this thread otherwise. */
 
-import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'node:worker_threads'
+import { MessageChannel, type MessagePort, receiveMessageOnPort } from 'node:worker_threads'
 import type { TableContext } from '@orbitkv/engine'
+import { startOwnThread } from '@orbitkv/runtime'
 import { lsmErrors } from '../errors.ts'
 import { Compactor } from './compactor.ts'
 import type { CompactorSetup, Report, Request } from './protocol.ts'
@@ -39,14 +40,19 @@ export function openChannel({ disk, clock }: TableContext, setup: CompactorSetup
 function workerChannel(setup: CompactorSetup, isNative: boolean, listener: Listener): Channel {
   const { port1: port, port2 } = new MessageChannel()
   const signal = new Int32Array(new SharedArrayBuffer(4))
-  const worker = new Worker(new URL(import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js', import.meta.url), {
-    workerData: { ...setup, isNative, port: port2, signal } satisfies WorkerSetup,
-    transferList: [port2],
-    // Do not inherit the program's options, such as --input-type or --import.
-    execArgv: process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option)),
-    // Each block allocates a buffer that only garbage collection frees, so make collections frequent.
-    resourceLimits: { maxYoungGenerationSizeMb: 2 },
-  })
+  let isClosed = false
+  const worker = startOwnThread(
+    new URL(import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js', import.meta.url),
+    {
+      workerData: { ...setup, isNative, port: port2, signal } satisfies WorkerSetup,
+      transferList: [port2],
+      // Each block allocates a buffer that only garbage collection frees, so make collections frequent.
+      resourceLimits: { maxYoungGenerationSizeMb: 2 },
+    },
+    (cause) => {
+      if (!isClosed) listener.died(lsmErrors.worker_failed({ path: setup.directory, reason: cause.message }, cause))
+    },
+  )
   let received = 0
   const deliver = (report: Report): void => {
     received++
@@ -56,9 +62,6 @@ function workerChannel(setup: CompactorSetup, isNative: boolean, listener: Liste
     while (Atomics.load(signal, 0) > received) deliver(receiveMessageOnPort(port)?.message)
   }
   port.on('message', deliver).unref()
-  worker.on('error', (error) => {
-    listener.died(lsmErrors.worker_failed({ path: setup.directory, reason: error.message }, error))
-  })
   worker.unref()
   return {
     send: (request) => port.postMessage(request),
@@ -71,6 +74,7 @@ function workerChannel(setup: CompactorSetup, isNative: boolean, listener: Liste
     },
     keepAlive: (isAwaited) => (isAwaited ? worker.ref() : worker.unref()),
     async close() {
+      isClosed = true
       port.close()
       // Node closes the files that the thread has open.
       await worker.terminate()
