@@ -7,15 +7,18 @@
  * 2. A look-up off the loop may race with the store's own changes. So a file counts as lost only if, within one turn, it is
  *    gone, the store still needs it, and the store is not changing it.
  * 3. The loss of the whole directory is only reported. The store's own writes fail then, including those of `close`.
+ * 4. Writes stop only if they could be lost. They go on if a file still means the same, if its volume is away, or if the
+ *    guard has its contents and can put them back at once.
+ * 5. A refused write may end the program. So the files are copied in the turn that stops the writes, up to a limit, and
+ *    the rest is copied at the latest when the process exits.
  */
 
 import fs from 'node:fs'
-import { promisify } from 'node:util'
-import { hasCode, messageOf, OrbitError } from '@orbitkv/base'
+import { isDeepStrictEqual, promisify } from 'node:util'
+import { hasCode, MiB, messageOf, OrbitError, warnOnce } from '@orbitkv/base'
 import { realClock } from './clock.ts'
-import type { Disk } from './disk.ts'
 import { isErrno } from './disk-failure.ts'
-import { isEmptied, LostFile, type Sighting } from './lost-file.ts'
+import { isEmptied, LostFile, linksToMissingDirectory, type Sighting } from './lost-file.ts'
 
 /** A file without which the store would not open whole. */
 export interface NeededFile {
@@ -41,6 +44,8 @@ export const allPutBack = 'the store has put everything back'
 const roundMsMin = 1000
 /** Limits a thread to 500 look-ups a second. */
 const pauseMsPerFile = 2
+/** The event loop is held for this much copying. More could make a supervisor end the process. */
+const copiedAtOnceBytesMax = 256 * MiB
 const exportRemedy = 'copy the data out before closing the store, or else run orbit repair or restore a backup'
 
 const guards = new Set<FileGuard>()
@@ -58,7 +63,6 @@ async function runRound(): Promise<void> {
 }
 
 export class FileGuard {
-  readonly #disk: Disk
   readonly #store: GuardedStore
   readonly #assertInPlace: () => void
   /** `absent` is a file that has never been seen to exist, such as one whose creation is queued. */
@@ -69,11 +73,11 @@ export class FileGuard {
   #lastNeeded: ReadonlySet<string> | undefined
   #fileProblem: string | undefined
   #directoryProblem: string | undefined
+  #saveFailure = 'the store has no copy of it'
   #changes = 0
   #saving: Promise<void> = Promise.resolve()
 
-  constructor(disk: Disk, store: GuardedStore, assertInPlace: () => void) {
-    this.#disk = disk
+  constructor(store: GuardedStore, assertInPlace: () => void) {
     this.#store = store
     this.#assertInPlace = assertInPlace
     for (const { path } of store.neededFiles()) this.#seen.set(path, 'absent')
@@ -143,6 +147,8 @@ export class FileGuard {
       this.#fileProblem = cause.message
       // If the last writes fail, the earlier ones are still worth saving.
       this.#saving = this.#store.stopWrites(cause).catch(() => {})
+      process.on('exit', this.#saveAtExit)
+      this.#saveNow(copiedAtOnceBytesMax)
     }
     this.#saving = this.#saving.then(() => this.#save())
     return this.#saving
@@ -157,6 +163,7 @@ export class FileGuard {
   async close(): Promise<void> {
     this.stop()
     if (this.#lost.size > 0) await this.#saving.then(() => this.#save())
+    process.off('exit', this.#saveAtExit)
     for (const file of this.#lost.values()) file.close()
   }
 
@@ -203,7 +210,10 @@ export class FileGuard {
       const contents = isSmall ? fs.readFileSync(path) : undefined
       if (known !== undefined) {
         if (isOwn?.() === false || isEmptied(path, known, status)) return new LostFile(path)
-        if (contents !== undefined && !known.contents?.equals(contents)) return new LostFile(path, known.contents)
+        // A program that rewrites a file in place empties it first.
+        if (contents?.length === 0) return this.#restore(new LostFile(path, known.contents))
+        if (contents !== undefined && !meansTheSame(path, known.contents, contents))
+          return new LostFile(path, known.contents)
         if (!isSmall && isOwn === undefined && status.ino !== known.status.ino) {
           // Some file systems renumber a file that nobody has open.
           const lost = LostFile.find(path, known)
@@ -215,8 +225,27 @@ export class FileGuard {
     } catch (error) {
       // The store's own calls report any other failure.
       const isGone = seen !== 'absent' && (isErrno(error, 'ENOENT') || isErrno(error, 'ENOTDIR'))
-      return isGone && !file.mayVanish ? LostFile.find(path, known) : undefined
+      if (!isGone || file.mayVanish) return undefined
+      const lost = LostFile.find(path, known)
+      if (known?.contents !== undefined) return this.#restore(lost)
+      if (!linksToMissingDirectory(path) || !lost.existsElsewhere) return lost
+      lost.close()
+      return undefined
     }
+  }
+
+  /** Puts a small file back at once. Returns it if that fails. */
+  #restore(file: LostFile): LostFile | undefined {
+    try {
+      Array.from(file.putBack(this.#assertInPlace))
+    } catch {
+      // The next attempt reports why.
+      return file
+    }
+    if (!file.isSaved) return file
+    const problem = `${file.path} was removed or emptied, and its store has written it again`
+    warnOnce('ORBIT_FILE_RESTORED', `${problem}; keep other programs out of the store's directory`)
+    return undefined
   }
 
   #cause(): Error {
@@ -226,19 +255,34 @@ export class FileGuard {
     return new OrbitError('disk.not_found', { retry: 'no', text }, { path })
   }
 
-  async #save(): Promise<void> {
-    let failure = 'the store has no copy of it'
-    for (const file of this.#lost.values()) {
-      await file.putBack(this.#disk, this.#assertInPlace).catch((error: unknown) => {
-        failure = messageOf(error).split(';')[0]
-      })
+  readonly #saveAtExit = (): void => this.#saveNow(Number.POSITIVE_INFINITY)
+
+  #saveNow(bytesMax: number): void {
+    let bytes = 0
+    for (const piece of this.#putAllBack()) {
+      bytes += piece
+      if (bytes > bytesMax) return
     }
+  }
+
+  *#putAllBack(): Generator<number, void> {
+    for (const file of this.#lost.values()) {
+      try {
+        yield* file.putBack(this.#assertInPlace)
+      } catch (error) {
+        this.#saveFailure = messageOf(error).split(';')[0]
+      }
+    }
+  }
+
+  async #save(): Promise<void> {
+    for (const _ of this.#putAllBack()) await realClock.turn()
     if (guards.has(this)) this.#lastNeeded = new Set(this.#store.neededFiles().map(({ path }) => path))
     const [missing] = this.missing
     const remedy =
       missing === undefined
         ? `${allPutBack}, so restart it, and keep other programs out of its directory`
-        : `${missing} cannot be put back (${failure}), so ${exportRemedy}`
+        : `${missing} cannot be put back (${this.#saveFailure}), so ${exportRemedy}`
     this.#fileProblem = `${this.#cause().message}; ${remedy}`
   }
 }
@@ -250,6 +294,16 @@ async function contentsOf(path: string): Promise<Buffer> {
     return await promisify(fs.readFile)(fd)
   } finally {
     fs.closeSync(fd)
+  }
+}
+
+/** A code formatter changes the bytes of a JSON file, but not what its reader gets. */
+function meansTheSame(path: string, before: Buffer | undefined, now: Buffer): boolean {
+  if (before?.equals(now)) return true
+  try {
+    return path.endsWith('.json') && isDeepStrictEqual(JSON.parse(String(before)), JSON.parse(String(now)))
+  } catch {
+    return false
   }
 }
 

@@ -6,14 +6,15 @@
  */
 
 import fs from 'node:fs'
-import { dirname } from 'node:path'
-import { promisify } from 'node:util'
-import { MiB } from '@orbitkv/base'
-import type { Disk } from './disk.ts'
-import { makeDurableDirectory } from './durable-directory.ts'
-import { commitFile } from './durable-file.ts'
+import { dirname, resolve } from 'node:path'
+import { MiB, OrbitError } from '@orbitkv/base'
+import { diskFailure } from './disk-failure.ts'
 import { inheritOwner } from './ownership.ts'
-import { syncHandle } from './sync-handle.ts'
+
+/** A copy is written and synced in pieces of this size. */
+const pieceBytes = 4 * MiB
+/** A write may leave the modification time as it is, if that is younger than the file system's coarsest tick. */
+const tickMsMax = 2000
 
 /** What was last seen under a name. */
 export interface Sighting {
@@ -25,8 +26,8 @@ export class LostFile {
   readonly path: string
   /** A descriptor of the file, or its contents. */
   #source: number | Buffer | undefined
-  /** The source's modification time when it was last copied. */
-  #savedNs: bigint | undefined
+  /** The source's modification time when it was last copied, and whether any later write must have changed it. */
+  #saved: { readonly modifiedNs: bigint; readonly isSettled: boolean } | undefined
   #isSuperseded = false
 
   constructor(path: string, source?: number | Buffer) {
@@ -43,37 +44,42 @@ export class LostFile {
   }
 
   get isSaved(): boolean {
-    return this.#savedNs !== undefined || this.#isSuperseded
+    return this.#saved !== undefined || this.#isSuperseded
   }
 
-  /** Copies the file back, unless its copy is in place and up to date. Calls must not overlap. */
-  async putBack(disk: Disk, assertInPlace: () => void): Promise<void> {
+  /** Whether the file still has a name somewhere, as on a volume that is not mounted at the moment. */
+  get existsElsewhere(): boolean {
+    return typeof this.#source !== 'number' || fs.fstatSync(this.#source).nlink > 0
+  }
+
+  /**
+   * Copies the file back, unless its copy is in place and up to date. It blocks, so that it can also run while the process
+   * exits, and yields the size of each piece. A new call takes the place of an unfinished one.
+   */
+  *putBack(assertInPlace: () => void): Generator<number, void> {
     const { path } = this
     const source = this.#source
     if (source === undefined || this.#isSuperseded) return
-    if (!disk.exists(path)) this.#savedNs = undefined
+    if (!fs.existsSync(path)) this.#saved = undefined
     const modifiedNs = typeof source === 'number' ? fs.fstatSync(source, { bigint: true }).mtimeNs : 0n
-    if (modifiedNs === this.#savedNs) return
+    if (this.#saved?.isSettled === true && modifiedNs === this.#saved.modifiedNs) return
+    const isSettled = Math.abs(Date.now() - Number(modifiedNs / 1_000_000n)) > tickMsMax
     assertInPlace()
-    await makeDurableDirectory(disk, dirname(path))
     const staged = `${path}.saved`
     try {
-      await fs.promises.rm(staged, { force: true })
-      const copy = await fs.promises.open(staged, 'wx', 0o600)
-      try {
-        for await (const chunk of typeof source === 'number' ? chunksOf(source) : [source]) await copy.writeFile(chunk)
-        await syncHandle(copy)
-      } finally {
-        await copy.close()
-      }
+      makeDirectory(dirname(path))
+      yield* copy(source, staged)
       inheritOwner(staged)
       assertInPlace()
       if (this.#isSuperseded) return
-      if (!this.isSaved && disk.exists(path)) await disk.replace(path, `${path}.replaced`)
-      await commitFile(disk, path, staged)
-      this.#savedNs = modifiedNs
+      if (!this.isSaved && fs.existsSync(path)) fs.renameSync(path, `${path}.replaced`)
+      fs.renameSync(staged, path)
+      syncDirectory(dirname(path))
+      this.#saved = { modifiedNs, isSettled }
+    } catch (error) {
+      throw error instanceof OrbitError ? error : diskFailure(error, 'write', path)
     } finally {
-      await fs.promises.rm(staged, { force: true })
+      fs.rmSync(staged, { force: true })
     }
   }
 
@@ -101,13 +107,53 @@ export function isEmptied(path: string, seen: Sighting, status: fs.BigIntStats):
   }
 }
 
-/** A stream would close the descriptor after a failed copy, and with it the last way to the file. */
-async function* chunksOf(fd: number): AsyncGenerator<Buffer> {
+/** Whether a path is a link into a directory that is missing, as those of the warm tier are while it is not mounted. */
+export function linksToMissingDirectory(path: string): boolean {
+  try {
+    return !fs.existsSync(dirname(resolve(dirname(path), fs.readlinkSync(path))))
+  } catch {
+    return false
+  }
+}
+
+function* copy(source: number | Buffer, target: string): Generator<number, void> {
+  fs.rmSync(target, { force: true })
+  const fd = fs.openSync(target, 'wx', 0o600)
+  try {
+    for (const piece of typeof source === 'number' ? piecesOf(source) : [source]) {
+      fs.writeFileSync(fd, piece)
+      fs.fsyncSync(fd)
+      yield piece.length
+    }
+  } finally {
+    fs.closeSync(fd)
+  }
+}
+
+function* piecesOf(fd: number): Generator<Buffer> {
+  const buffer = Buffer.allocUnsafe(pieceBytes)
   for (let offset = 0; ; ) {
-    const { buffer, bytesRead } = await promisify(fs.read)(fd, Buffer.allocUnsafe(MiB), 0, MiB, offset)
-    if (bytesRead === 0) return
-    offset += bytesRead
-    yield buffer.subarray(0, bytesRead)
+    const bytes = fs.readSync(fd, buffer, 0, pieceBytes, offset)
+    if (bytes === 0) return
+    offset += bytes
+    yield buffer.subarray(0, bytes)
+  }
+}
+
+function makeDirectory(path: string): void {
+  if (fs.existsSync(path)) return
+  makeDirectory(dirname(path))
+  fs.mkdirSync(path)
+  inheritOwner(path)
+  syncDirectory(dirname(path))
+}
+
+function syncDirectory(path: string): void {
+  const fd = fs.openSync(path, 'r')
+  try {
+    fs.fsyncSync(fd)
+  } finally {
+    fs.closeSync(fd)
   }
 }
 

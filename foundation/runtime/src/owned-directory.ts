@@ -53,7 +53,6 @@ export class OwnedDirectory {
   readonly disk: Disk
   /** Set by `guardFiles`. */
   fileGuard: FileGuard | undefined
-  readonly #base: Disk
   readonly #path: string
   readonly #files = new Set<Closable>()
   readonly #locks = new Set<DiskLock>()
@@ -64,7 +63,6 @@ export class OwnedDirectory {
 
   /** `path` must be resolved. A disk that is not real is used as it is. */
   constructor(disk: Disk, path: string) {
-    this.#base = disk
     this.#path = path
     this.disk = isRealDisk(disk) ? overrideDisk(disk, this.#overridesOf(disk)) : disk
   }
@@ -77,7 +75,7 @@ export class OwnedDirectory {
   /** From now on, the store stops writing once a file that it needs is lost. Windows hides links from a plain look-up. */
   guardFiles(store: GuardedStore): void {
     if (!isRealDisk(this.disk) || process.platform === 'win32') return
-    this.fileGuard = new FileGuard(this.#base, store, () => this.#assertInPlace())
+    this.fileGuard = new FileGuard(store, () => this.#assertInPlace())
   }
 
   /** Closes what the store has left open, and waits for the reads and syncs that still use a descriptor. */
