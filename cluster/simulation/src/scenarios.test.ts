@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MiB } from '@orbitkv/base'
-import { clusterStatus, drainNode, recoverCluster, removeNode, shardsOn } from '@orbitkv/cluster'
+import { clusterStatus, drainNode, raiseReplicas, recoverCluster, removeNode, shardsOn } from '@orbitkv/cluster'
 import type { CallOptions } from '@orbitkv/routing'
 import { type Machine, peerPort, registerService, SimulatedCluster, type SimulationOptions } from './index.ts'
 
@@ -260,6 +260,20 @@ scenario(
     assert.equal(await get(a), 'second')
   },
 )
+
+scenario('a coordinator restored from a backup keeps a raised number of replicas', async (cluster, leader) => {
+  const { revision } = cluster.coordinator
+  cluster.addMachine()
+  await cluster.clock.sleep(1000)
+  await raiseReplicas(cluster.admin, 4)
+  await cluster.verify()
+  cluster.coordinator.restore(revision)
+  await cluster.clock.sleep(5000)
+  await recoverCluster(cluster.admin, { peers: [], acceptDataLoss: false })
+  await cluster.verify()
+  assert.equal((await clusterStatus(cluster.admin)).replicas, 4)
+  assert.equal(await get(leader), 'first')
+})
 
 scenario(
   'a lost majority restarts only on request, and its return does not undo that',

@@ -34,6 +34,7 @@ export function newestConfig(stored: ClusterRecord | undefined, nodes: Nodes): C
   return {
     // A standby takes its splits from the primary.
     ...(isStandby(config) ? config : withUnrecordedSplits(config, nodes)),
+    replicas: Math.max(...copies.map(({ replicas }) => replicas)),
     clusterVersion: Math.max(...copies.map(versionOfCluster)),
     recoveries: Math.max(...copies.map(({ recoveries = 0 }) => recoveries)) + 1,
   }
@@ -55,6 +56,7 @@ export async function restoreNodeRecords({ metadata }: ClusterClient, nodes: Nod
 export async function restoreConfig({ metadata }: ClusterClient, config: ClusterRecord): Promise<void> {
   await metadata.update('cluster', 'config', (stored) => ({
     ...(stored !== undefined && bySplitProgress(stored, config) > 0 ? stored : config),
+    replicas: Math.max(stored?.replicas ?? 0, config.replicas),
     clusterVersion: Math.max(versionOfCluster(stored), versionOfCluster(config)),
     recoveries: config.recoveries,
   }))
