@@ -17,10 +17,10 @@ const changes: Record<string, (path: string) => unknown> = {
   },
 }
 
+// A reader of a table holds the store's lock, so nothing can convert that store.
 const cases = [
   ['mmap', 'converted'],
-  ['mmap', 'replaced by a copy'],
-  ['lsm_tree', 'replaced by a copy'],
+  ...(['mmap', 'lsm_tree', 'btree', 'rocksdb'] as const).map((backend) => [backend, 'replaced by a copy'] as const),
 ] as const
 
 for (const [backend, name] of cases) {
@@ -43,5 +43,6 @@ for (const [backend, name] of cases) {
     assert.equal(reader.health.status, 'failed')
     assert.deepEqual(warn.mock.calls.at(-1)?.arguments, [reader.health.reason, { code: 'ORBIT_READER_DETACHED' }])
     assert.ok(reader.has('a'))
+    await reader.close()
   })
 }

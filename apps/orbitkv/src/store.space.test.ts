@@ -81,9 +81,9 @@ test('puts cannot use the space that a delete allocated beyond storedBytesMax', 
 })
 
 test('history stays while there is space', async (t) => {
-  const { store } = await smallStore(t)
-  // RocksDB's memtable holds each version twice, and its flush needs that much space too.
-  await fill(store, () => 'doc', store.stats().backend === 'rocksdb' ? 40 : 60)
+  // The manual asks for a disk of four times the history, plus a margin that is mostly for data that awaits its flush, scaled down here.
+  const { store } = await smallStore(t, { checkpointBytes: MiB, segmentBytes: MiB })
+  assert.equal(await fill(store, () => 'doc', 60), 60)
   assert.equal(store.stats().oldestRevision, 0)
 })
 

@@ -26,6 +26,8 @@ export class Scenario {
   /** The operation and key of each request so far. */
   readonly requests: string[] = []
   readonly #starts: { revision: number; time: number; parent: LogBase }[] = []
+  /** The revision at which a shard gave slots to the next. */
+  readonly #splits = new Map<number, number>()
   readonly #newest = new Map<string, Manifest>()
 
   constructor() {
@@ -88,6 +90,7 @@ export class Scenario {
       fork: '-fork',
       branch: `-branch-${first.revision}-${start?.parent.revision}-${start?.time}`,
     }[kind]
+    if (kind === 'fork') this.#splits.set(shard - 1, first.revision)
     if (suffix !== undefined) {
       const name = [
         start?.revision ?? 0,
@@ -102,6 +105,8 @@ export class Scenario {
     }
     const sequence = (before?.sequence ?? 0) + 1
     const log = { kind: 'log', number: sequence, seed: 0 }
+    const splitAt = this.#splits.get(shard) ?? Number.POSITIVE_INFINITY
+    const kept = { first: 0, last: SlotMap.even(shard + 2).lastSlotOf(shard) }
     const manifest = {
       format: 1,
       storeId,
@@ -113,6 +118,7 @@ export class Scenario {
       finishedAt: end.time,
       end,
       oldest: kind === 'archive' ? before?.oldest : first,
+      shardState: splitAt <= first.revision ? { revision: splitAt, needs: [], slots: kept } : undefined,
       histories: start ? [start] : [],
       contents: kind === 'archive' ? undefined : { base: first, logStart: sequence, sorted: [] },
       files: [{ ...log, bytes: 1 }],
