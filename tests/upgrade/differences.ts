@@ -93,13 +93,6 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       program: 'dependent-script.test.ts',
       wrongResult: /limited to 128 rounds/,
     },
-    {
-      tests: [
-        'serve/redis/src/workers/cross-shard.test.ts: a transaction divides its commands among shards and keeps the order of replies',
-      ],
-      program: 'crossslot-advice.test.ts',
-      wrongResult: /nothing names the setting/,
-    },
   ],
   b07fa102: [],
 }
@@ -128,6 +121,15 @@ export const growth: readonly Growth[] = [
       test.startsWith('tests/orders/') &&
       operator === 'deepStrictEqual' &&
       isDeepStrictEqual(withoutPriority(actual), withoutPriority(expected)),
+  },
+  {
+    what: 'the log has one added line, which names the setting that avoids CROSSSLOT',
+    explains: (test, { actual, expected }) =>
+      test.startsWith('serve/redis/src/workers/cross-shard.test.ts') &&
+      isDeepStrictEqual(expected, []) &&
+      Array.isArray(actual) &&
+      actual.length === 1 &&
+      /CROSSSLOT.*redis\.compatible/.test(actual[0]),
   },
   {
     what: 'the format number that the test took for unknown now exists',

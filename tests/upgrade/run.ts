@@ -2,5 +2,5 @@
 
 // One after the other: a test that is declared while behaviour.ts runs the release's tests would join that inner run.
 await import('./stored-data.ts')
-await import('./runs.ts')
+await import('./compare.ts')
 await import('./behaviour.ts')
