@@ -148,14 +148,14 @@ test('records that expired after the export are skipped and counted', async (con
 test('an invalid record stops the import with its position; earlier records are stored, and it resumes after a correction', async (context) => {
   const folder = temporaryFolder(context)
   const file = join(folder.path, 'people.csv')
-  writeFileSync(file, 'id,name\n1,"Ada\nLovelace"\n2,Grace"\n3,Edith\n')
+  writeFileSync(file, 'id,name\n1,"Ada\nLovelace"\n2, "Grace"\n3,Edith\n')
   const failed = await orbit(['import', 'people.csv', '--key', 'id', '--value', 'name', '--data', 'store'], {
     folder: folder.path,
   })
   assert.equal(failed.code, 7)
   assert.match(
     failed.stderr,
-    /^orbit: people\.csv:4:8: there is a quote inside an unquoted field[^\n]*--on-error skip \(cli\.bad_record\)\n$/,
+    /^orbit: people\.csv:4:4: there is a quote inside an unquoted field[^\n]*--no-quoting[^\n]*--on-error skip \(cli\.bad_record\)\n$/,
   )
   writeFileSync(file, 'id,name\n1,"Ada\nLovelace"\n2,Grace\n3,Edith\n')
   const summary = await importJson(['people.csv', '--key', 'id', '--value', 'name', '--data', 'store'], folder.path)

@@ -10,9 +10,12 @@ import { Notes, Output } from './cli/terminal/output.ts'
 import { onStopRequest } from './server/stop-request.ts'
 
 const parentCheckMs = 250
+const undoMsMax = 1000
 
 const interrupts = new Interrupts()
-interrupts.attach(process, () => process.exit(interrupts.exitCode))
+const { npm_lifecycle_event: npmEvent, npm_lifecycle_script: npmScript = '' } = process.env
+const isNpmChild = npmEvent === 'npx' || /\borbit\b/.test(npmScript)
+interrupts.attach(process, stopNow, isNpmChild ? () => realClock.monotonic() : undefined)
 onStopRequest(() => interrupts.abandon())
 // A signal sent only to npx kills just the intermediate shell, so watch for the parent's exit. bin/orbit.js does the
 // same, but may have been replaced by this process.
@@ -42,6 +45,12 @@ const code = await runOrbit(process.argv.slice(2), {
 })
 // Exit explicitly, so that handles left open by a command (such as a half-read pipe) cannot keep the process alive.
 process.exit(code)
+
+function stopNow(): void {
+  const exit = (): never => process.exit(interrupts.exitCode)
+  const undoing = interrupts.beforeStoppingNow?.() ?? exit()
+  void Promise.race([undoing, realClock.sleep(undoMsMax)]).finally(exit)
+}
 
 /** Yields standard input, opening it only when a command starts to read. */
 async function* standardInput(): AsyncGenerator<Uint8Array> {

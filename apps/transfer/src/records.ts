@@ -122,8 +122,12 @@ export class RecordReader {
 
   /** Notes for the user about the detected dialect and omitted columns. */
   get notes(): string[] {
-    const { notes, unused } = this.#lines
-    return unused.size === 0 ? [...notes] : [...notes, `--value leaves out ${[...unused].join(', ').slice(0, 1000)}`]
+    const { unused, doubtfulLine } = this.#lines
+    const notes = [...this.#lines.notes]
+    if (doubtfulLine !== undefined)
+      notes.push(`line ${doubtfulLine} suggests that the file has no quoting; if so, import it again with --no-quoting`)
+    if (unused.size > 0) notes.push(`--value leaves out ${[...unused].join(', ').slice(0, 1000)}`)
+    return notes
   }
 
   /** Where the next record begins. */
@@ -205,6 +209,7 @@ interface Findings {
 /** A parser with its mapping. */
 interface BoundParser extends Findings {
   readonly line: number
+  readonly doubtfulLine: number | undefined
   next(window: Window, number: number): Mapped | undefined
   /** Returns a parser with the same settings that resumes at `line`. Its input must start at a record boundary. */
   at(line: number): BoundParser
@@ -220,6 +225,9 @@ function bind<Record>(
     ...findings,
     get line() {
       return parser.line
+    },
+    get doubtfulLine() {
+      return parser.doubtfulLine
     },
     next(window, number) {
       for (;;) {
@@ -280,7 +288,8 @@ async function openCsv(
     if (isFound) line++
     else if (!window.final) await fill(window, blocks)
   }
-  const parser = new CsvParser(delimiter, headerLine, newline)
+  const parserAt = (line: number) => new CsvParser(delimiter, line, newline, options.hasNoQuoting ? 'none' : 'usual')
+  const parser = parserAt(headerLine)
   let header = parser.next(window)
   while (header === undefined && !window.final) {
     await fill(window, blocks)
@@ -298,7 +307,7 @@ async function openCsv(
     seen.add(name)
   }
   const unused = new Set<string>()
-  const mapRow = csvMapping(file, header.record, mapping, unused)
+  const mapRow = csvMapping(file, header.record, mapping, unused, options.valueBytesMax)
   const extra = extraColumn(header.record, mapping)
   if (extra !== undefined)
     throw refuse(`the column ${JSON.stringify(extra.slice(0, 60))} would be lost`, 'keep whole records with --key key')
@@ -309,5 +318,5 @@ async function openCsv(
     notes.push(`the delimiter is ${JSON.stringify(delimiter)}; --delimiter overrides this`)
   const hasEncodedKeys =
     (mapping.key ?? mapping.keyTemplate) === undefined && findColumn(header.record, 'encoding') >= 0
-  return bind(parser, (line) => new CsvParser(delimiter, line, newline), mapRow, { notes, unused, hasEncodedKeys })
+  return bind(parser, parserAt, mapRow, { notes, unused, hasEncodedKeys })
 }

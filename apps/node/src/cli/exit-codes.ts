@@ -163,6 +163,7 @@ export const exitCodes = {
       'cli.source_emptied',
       'cli.source_still_written',
       'cli.target_not_empty',
+      'cli.target_written',
       'cli.file_missing',
       'cli.file_exists',
       'cli.bundle_exists',

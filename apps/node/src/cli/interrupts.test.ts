@@ -65,3 +65,22 @@ test("the launcher's exit counts as SIGTERM, unless there was an earlier signal"
   assert.equal(second.state.atOnce, 0)
   assert.equal(second.interrupts.first, 'SIGINT')
 })
+
+test("under npm one repetition of the first signal is npm's own, unless it comes much later", () => {
+  for (const [times, stops] of [
+    [[1, 5], 0],
+    [[1, 5, 9], 1],
+    [[1, 5000], 1],
+  ] as const) {
+    const source = new EventEmitter()
+    let nowMs = 0
+    let count = 0
+    new Interrupts().attach(
+      source,
+      () => count++,
+      () => nowMs,
+    )
+    for (nowMs of times) source.emit('SIGINT')
+    assert.equal(count, stops)
+  }
+})

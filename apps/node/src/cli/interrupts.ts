@@ -14,6 +14,7 @@ import { exitCodes } from './exit-codes.ts'
 
 export type InterruptKind = 'SIGINT' | 'SIGTERM'
 const kinds: readonly InterruptKind[] = ['SIGINT', 'SIGTERM']
+const echoMs = 1000
 
 /** The subset of `process` that this class uses. */
 export interface SignalSource {
@@ -27,6 +28,8 @@ export class Interrupts {
   readonly #forwarded: Record<InterruptKind, number> = { SIGINT: 0, SIGTERM: 0 }
   #first: InterruptKind | undefined
   #source: SignalSource | undefined
+  /** What a command must undo outside this process even at the second interrupt. It gets a second for that. */
+  beforeStoppingNow: (() => Promise<void>) | undefined
 
   /** Aborts at the first interrupt. */
   get signal(): AbortSignal {
@@ -42,11 +45,18 @@ export class Interrupts {
     return this.#first === 'SIGTERM' ? exitCodes.terminated.code : exitCodes.interrupted.code
   }
 
-  /** Listens for the lifetime of the process. `stopNow` is called for every interrupt after the first. */
-  attach(source: SignalSource, stopNow: () => void): void {
+  /**
+   * Listens for the lifetime of the process. `stopNow` is called for every interrupt after the first. Pass `nowMs` under
+   * npm, which passes on a signal that the terminal has also sent here. One repetition within `echoMs` is then ignored.
+   */
+  attach(source: SignalSource, stopNow: () => void, nowMs?: () => number): void {
     this.#source = source
     for (const kind of kinds) {
+      let echoUntilMs: number | undefined
       source.on(kind, () => {
+        const isEcho = nowMs !== undefined && nowMs() < (echoUntilMs ?? 0)
+        echoUntilMs = echoUntilMs === undefined && nowMs !== undefined ? nowMs() + echoMs : 0
+        if (isEcho) return
         this.#direct[kind]++
         this.#settle(kind, stopNow)
       })

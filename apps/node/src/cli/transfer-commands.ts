@@ -73,6 +73,7 @@ export const importCommand: Command = {
       help: "Key template with {COLUMN} and {row}, such as 'order:{id}:{row}'.",
     },
     { name: 'exact-keys', kind: 'switch', help: 'Keep the spaces around a key, and accept an empty key.' },
+    { name: 'no-quoting', kind: 'switch', help: 'Read every quote in a CSV or TSV file as text.' },
     { name: 'separator', kind: 'text', value: 'TEXT', default: ':', help: 'Separator of the --key columns.' },
     {
       name: 'value',

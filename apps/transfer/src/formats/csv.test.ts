@@ -62,12 +62,18 @@ test('text after a closing quote is reported with line and column, and parsing c
   ])
 })
 
-test('a quote inside an unquoted field is reported, and the adjacent records are read', () => {
-  assert.deepEqual(parse('ok\n5" pipe\nok\n'), [
-    ['ok'],
-    '2:2 there is a quote inside an unquoted field; quote the field and double the quote [5" pipe]',
+test('a quote inside an unquoted field is text, unless only spaces precede it', () => {
+  assert.deepEqual(parse('5" pipe,"a,b"\n1, "Ada"\nok\n'), [
+    ['5" pipe', 'a,b'],
+    '2:4 there is a quote inside an unquoted field; quote the field and double the quote [1, "Ada"]',
     ['ok'],
   ])
+})
+
+test('a field of TSV may begin with a quoted word, with any block size', () => {
+  for (const blockBytes of [1, 2, 100]) {
+    assert.deepEqual(parse('1\t"Hello" again\t"a ""b"" c"\r\n', blockBytes, '\t'), [['1', '"Hello" again', 'a "b" c']])
+  }
 })
 
 test('error columns count characters, and line numbers include line breaks inside a record', () => {
@@ -96,7 +102,7 @@ test('invalid UTF-8 is reported and never replaced', () => {
 })
 
 test('text inside the quotes of a malformed record never becomes a record', () => {
-  for (const bad of ['\xff,"a\n9,x\n"', '"a\xff\n9,x\n"', '5" pipe,"a\n9,x\n"', '"a"b,"a\n9,x\n"']) {
+  for (const bad of ['\xff,"a\n9,x\n"', '"a\xff\n9,x\n"', ' "pipe,"a\n9,x\n"', '"a"b,"a\n9,x\n"']) {
     const [problem, ...rest] = parse(Buffer.from(`${bad}\n2,b\n`, 'latin1'))
     assert.equal(typeof problem, 'string')
     assert.deepEqual(rest, [['2', 'b']])

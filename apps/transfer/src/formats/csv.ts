@@ -1,5 +1,5 @@
 /**
- * Reads and writes CSV (RFC 4180).
+ * Reads and writes CSV (RFC 4180). By default, a quote inside an unquoted field is text.
  *
  * A malformed record is read to its end and reported as one problem, so that text inside its quotes never becomes a
  * record. A record over the size limit has no known end, which is fatal. Empty lines are skipped.
@@ -21,26 +21,45 @@ import {
 const carriageReturn = 0x0d
 const quote = 0x22
 const tab = 0x09
+const space = 0x20
 const fieldsMax = 65_536
 const tooManyFields = { problem: `has more than ${fieldsMax} fields` }
 
 type Fields = readonly string[]
 type Cause = Pick<Problem, 'problem' | 'advice'>
 
+/** `strict` refuses any quote in an unquoted field of CSV, which helps to find the delimiter. With `none`, all quotes are text. */
+export type Quoting = 'usual' | 'strict' | 'none'
+
+const quotingAdvice = 'pass --no-quoting if all quotes are text, correct it, or skip such records with --on-error skip'
+const unclosedQuote = { problem: 'a quote is opened and never closed', advice: quotingAdvice }
+const textAfterQuote = {
+  problem: 'there is text after a closing quote; double a quote inside a field',
+  advice: quotingAdvice,
+}
+const strayQuote = {
+  problem: 'there is a quote inside an unquoted field; quote the field and double the quote',
+  advice: quotingAdvice,
+}
+
 export class CsvParser implements Parser<Fields> {
   readonly #delimiter: string
   readonly #delimiterByte: number
   readonly #newline: number
+  readonly #quoting: Quoting
   #line: number
   /** The unread input has no quote character before this file offset. Caching it saves a search on every line. */
   #noQuoteBefore = 0
+  /** The first line of a TSV file that suggests that its quotes are all text. Many programs write TSV without quoting. */
+  doubtfulLine: number | undefined
 
   /** `line` is the line number at the start of the window. `newline` is LF, which also covers CRLF, or CR. */
-  constructor(delimiter = ',', line = 1, newline = lineFeed) {
+  constructor(delimiter = ',', line = 1, newline = lineFeed, quoting: Quoting = 'usual') {
     assert(delimiter.length === 1 && delimiter.charCodeAt(0) < 0x80, 'the delimiter is one ASCII character')
     this.#delimiter = delimiter
     this.#delimiterByte = delimiter.charCodeAt(0)
     this.#newline = newline
+    this.#quoting = quoting
     this.#line = line
   }
 
@@ -52,7 +71,7 @@ export class CsvParser implements Parser<Fields> {
     while (window.start < window.end) {
       const lineEnd = window.find(this.#newline, window.start)
       if (lineEnd === window.end && !window.final) return this.#needMore(window)
-      if (this.#quoteBefore(window, lineEnd)) return this.#quoted(window)
+      if (this.#quoting !== 'none' && this.#quoteBefore(window, lineEnd)) return this.#quoted(window)
       const line = this.#line++
       const raw = take(window, lineEnd)
       if (raw.length === 0) continue
@@ -66,35 +85,40 @@ export class CsvParser implements Parser<Fields> {
   /** Reads a record with a quote in its first line, field by field. */
   #quoted(window: Window): Parsed<Fields> | undefined {
     const { bytes, start, end } = window
+    const isTsv = this.#delimiterByte === tab
     const record: string[] = []
     let failure: (Cause & { at: number }) | undefined
     let at = start
     for (; ; at++) {
       const fieldStart = at
-      const isQuoted = bytes[at] === quote
+      const isQuoted = bytes[at] === quote && !this.#startsWithQuotation(window, at)
       if (isQuoted) {
         at = closingQuote(window, at) + 1
-        if (at > end) failure ??= { at: fieldStart, problem: 'a quote is opened and never closed' }
+        if (at > end) failure ??= { at: fieldStart, ...unclosedQuote }
         at = Math.min(at, end)
       }
       const bareStart = at
-      for (; at < end && bytes[at] !== this.#delimiterByte && bytes[at] !== this.#newline; at++) {
-        // Allow a quote inside an unquoted field in TSV, since programs that write TSV often do no quoting at all.
-        if (bytes[at] === quote && !isQuoted && this.#delimiterByte !== tab)
-          failure ??= { at, problem: 'there is a quote inside an unquoted field; quote the field and double the quote' }
+      for (let isBlank = true; at < end && bytes[at] !== this.#delimiterByte && bytes[at] !== this.#newline; at++) {
+        // A quote after nothing but spaces may be meant to open a quoted field.
+        if (bytes[at] === quote && !isQuoted && !isTsv && (isBlank || this.#quoting === 'strict'))
+          failure ??= { at, ...strayQuote }
+        isBlank &&= bytes[at] === space || bytes[at] === tab
       }
       if (at === end && !window.final) return this.#needMore(window)
       const isLast = bytes[at] !== this.#delimiterByte
       const bareEnd = isLast && at > bareStart && bytes[at - 1] === carriageReturn ? at - 1 : at
-      if (isQuoted && bareEnd > bareStart)
-        failure ??= { at: bareStart, problem: 'there is text after a closing quote; double a quote inside a field' }
+      if (isQuoted && bareEnd > bareStart) failure ??= { at: bareStart, ...textAfterQuote }
       if (record.length === fieldsMax) failure ??= { at: start, ...tooManyFields }
       if (failure === undefined) {
-        const text = exactText(
-          isQuoted ? bytes.subarray(fieldStart + 1, bareStart - 1) : bytes.subarray(fieldStart, bareEnd),
-        )
+        const field = isQuoted
+          ? undoubled(bytes.subarray(fieldStart + 1, bareStart - 1))
+          : bytes.subarray(fieldStart, bareEnd)
+        const isDoubtful =
+          isTsv && (isQuoted ? field.includes(tab) && field.includes(this.#newline) : field[0] === quote)
+        if (isDoubtful) this.doubtfulLine ??= this.#line
+        const text = exactText(field)
         if (text === undefined) failure = { at: fieldStart, ...notUtf8 }
-        else record.push(isQuoted ? text.replaceAll('""', '"') : text)
+        else record.push(text)
       }
       if (isLast) break
     }
@@ -108,11 +132,20 @@ export class CsvParser implements Parser<Fields> {
     return { ...cause, line: line + countBytes(before, this.#newline), column, raw }
   }
 
+  /** Whether a field of TSV is text like `"Hello" again`. As a quoted field it would be malformed. */
+  #startsWithQuotation(window: Window, at: number): boolean {
+    if (this.#delimiterByte !== tab || this.#quoting === 'strict') return false
+    const { bytes, end } = window
+    const after = closingQuote(window, at) + 1
+    const endsField = (byte: number): boolean => byte === tab || byte === lineFeed || byte === carriageReturn
+    return after < end && !endsField(bytes[after]) && !bytes.subarray(at, after).some(endsField)
+  }
+
   #needMore(window: Window): Problem | undefined {
     if (window.end - window.start <= recordBytesMax) return undefined
     return {
       problem: `the record is larger than ${formatBytes(recordBytesMax)}`,
-      advice: 'look for a missing quote, or remove the record',
+      advice: 'look for a missing quote, pass --no-quoting if all quotes are text, or remove the record',
       isFatal: true,
       line: this.#line,
       column: 1,
@@ -141,6 +174,15 @@ function closingQuote(window: Window, open: number): number {
   let at = window.find(quote, open + 1)
   while (window.bytes[at + 1] === quote) at = window.find(quote, at + 2)
   return at
+}
+
+/** Replaces each pair of quotes with one. `replaceAll` on the text would take dozens of bytes for each pair. */
+function undoubled(field: Buffer): Buffer {
+  if (!field.includes(quote)) return field
+  const copy = Buffer.allocUnsafe(field.length)
+  let length = 0
+  for (let at = 0; at < field.length; at += field[at] === quote ? 2 : 1) copy[length++] = field[at]
+  return copy.subarray(0, length)
 }
 
 /** Formats one record as a line that ends with CRLF. */

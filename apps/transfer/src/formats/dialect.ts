@@ -3,7 +3,7 @@
  * override detection. The default is RFC 4180 with the header on the first line.
  */
 
-import { CsvParser } from './csv.ts'
+import { CsvParser, type Quoting } from './csv.ts'
 import { isProblem, lineFeed, Window } from './window.ts'
 
 /** The delimiters to try, in order of preference. */
@@ -13,6 +13,8 @@ const rowsMax = 50
 export interface DialectFlags {
   readonly delimiter: string | undefined
   readonly headerLine: number | undefined
+  /** Whether every quote is text. */
+  readonly hasNoQuoting?: boolean
 }
 
 export interface CsvDialect {
@@ -75,6 +77,7 @@ export function csvDialect(
   isWhole: boolean,
   wanted: readonly string[],
   flags: DialectFlags,
+  quoting: Quoting = flags.hasNoQuoting ? 'none' : 'strict',
 ): CsvDialect {
   const newline = newlineOf(sample)
   // Excel declares the delimiter in a first line such as `sep=;`.
@@ -83,7 +86,9 @@ export function csvDialect(
   const firstLine = flags.headerLine ?? (declared === undefined ? 1 : 2)
   const tables = (given === undefined ? delimiters : [given]).map((delimiter) => ({
     delimiter,
-    rows: rowsOf(sample, isWhole, new CsvParser(delimiter, 1, newline)).filter(({ line }) => line >= firstLine),
+    rows: rowsOf(sample, isWhole, new CsvParser(delimiter, 1, newline, quoting)).filter(
+      ({ line }) => line >= firstLine,
+    ),
   }))
   const byName = (rows: readonly Row[]) => (wanted.length === 0 ? -1 : headerByName(rows, wanted))
   for (const find of [byName, headerByShape]) {
@@ -99,6 +104,7 @@ export function csvDialect(
     const [best] = candidates.sort((a, b) => a.misfits - b.misfits || a.headerLine - b.headerLine)
     if (best !== undefined) return { delimiter: best.delimiter, newline, headerLine: best.headerLine }
   }
+  if (quoting === 'strict') return csvDialect(sample, isWhole, wanted, flags, 'usual')
   return { delimiter: given ?? ',', newline, headerLine: flags.headerLine ?? tables[0]?.rows[0]?.line ?? firstLine }
 }
 

@@ -5,6 +5,7 @@
  * mapped is reported with the offending column.
  */
 
+import { MiB } from '@orbitkv/base'
 import { counted } from '@orbitkv/base/text'
 import { encodeText } from '@orbitkv/bytes'
 import { cliErrors } from '../errors.ts'
@@ -69,6 +70,7 @@ export function csvMapping(
   header: readonly string[],
   flags: MappingFlags,
   unused = new Set<string>(),
+  valueBytesMax?: number,
 ): Mapping<readonly string[]> {
   const listed = header.slice(0, 100).join(', ').slice(0, 1000)
   const indexOf = (column: string): number => {
@@ -89,6 +91,8 @@ export function csvMapping(
     if (unused.size < unusedNamesMax) unused.add(name.trim() || `column_${index + 1}`)
   }
   const rowJson = rowWriter(header)
+  const limit = valueBytesMax ?? Number.POSITIVE_INFINITY
+  const cellCharsMax = Math.max(limit, 4 * MiB)
   return checkingWidth(header, (fields, number) => {
     let key = ''
     let isEmpty = true
@@ -99,6 +103,10 @@ export function csvMapping(
     }
     if (isEmpty && !flags.hasExactKeys)
       return { fault: emptyKey, field: keyFields.find((part) => typeof part === 'number') ?? 0 }
+    // JSON takes up to six times the space of a cell. A smaller cell is refused later, with the exact size of its value.
+    const large = valueIndex === undefined ? fields.findIndex(({ length }) => length > cellCharsMax) : -1
+    if (large >= 0)
+      return { fault: `a cell has ${fields[large].length} characters, the limit is ${limit} bytes`, field: large }
     return entry(key, encodeText(valueIndex === undefined ? rowJson(fields) : (fields[valueIndex] ?? '')), 0)
   })
 }

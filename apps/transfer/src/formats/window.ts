@@ -103,6 +103,8 @@ export function isProblem<Record>(parsed: Parsed<Record>): parsed is Problem {
 export interface Parser<Record> {
   /** The line that the next record begins on. */
   readonly line: number
+  /** The first line whose quotes may have been misread. */
+  readonly doubtfulLine?: number | undefined
   /** The next record or problem. Undefined if the window needs more bytes, or is final and empty. */
   next(window: Window): Parsed<Record> | undefined
 }

@@ -1,7 +1,7 @@
 /**
  * Reports changed keys from Redis keyspace notifications, on a dedicated connection.
  *
- * `open` enables `notify-keyspace-events` on the source, and the caller restores the previous setting. There are no
+ * The caller enables `notify-keyspace-events` on the source, and restores the previous setting. There are no
  * notifications for FLUSHALL, FLUSHDB or SWAPDB, or while disconnected. Events therefore only reduce the lag;
  * correctness depends on the final comparison.
  */
@@ -17,8 +17,6 @@ const setting = 'notify-keyspace-events'
 export interface KeyEventsOptions {
   readonly address: SourceAddress
   readonly clock: Clock
-  /** The command connection, used to read and change the setting. */
-  readonly source: RedisConnection
   readonly changed: (key: Uint8Array) => void
   readonly lost: () => void
 }
@@ -31,12 +29,8 @@ export class KeyEvents {
     this.#connection = connection
   }
 
-  /**
-   * Subscribes to the notifications, or resolves to undefined if they cannot be enabled. Every change made after this
-   * resolves is reported.
-   */
-  static async open({ address, clock, source, changed, lost }: KeyEventsOptions): Promise<KeyEvents | undefined> {
-    if (!(await enable(source))) return undefined
+  /** Subscribes to the notifications. Every change made after this resolves is reported. */
+  static async open({ address, clock, changed, lost }: KeyEventsOptions): Promise<KeyEvents> {
     const connection = await openConnection(address, clock)
     const events = new KeyEvents(connection)
     const prefixChars = `__keyspace@${address.database}__:`.length
@@ -47,7 +41,10 @@ export class KeyEvents {
     connection.client.onLost = () => {
       if (!events.#isClosing) lost()
     }
-    await connection.list('PSUBSCRIBE', `__keyspace@${address.database}__:*`)
+    await connection.list('PSUBSCRIBE', `__keyspace@${address.database}__:*`).catch(async (error: unknown) => {
+      await events.close()
+      throw error
+    })
     return events
   }
 
@@ -92,11 +89,7 @@ export async function writeSetting(source: RedisConnection, value: string): Prom
   }
 }
 
-/** Enables notifications for all event types. Returns whether they are now on. */
-async function enable(source: RedisConnection): Promise<boolean> {
-  const value = await readSetting(source)
-  if (value === undefined) return false
-  // K: publish on the key's channel. A: all event types.
-  if (value.includes('K') && value.includes('A')) return true
-  return writeSetting(source, `${value}KA`)
+/** The setting with notifications for all keys. K publishes on the key's channel, and A selects all event types. */
+export function withAllEvents(value: string): string {
+  return value.includes('K') && value.includes('A') ? value : `${value}KA`
 }

@@ -13,9 +13,9 @@ import { collectionTypes } from './collections.ts'
 import { type RedisConnection, ReplyError } from './connection.ts'
 import type { RedisSource } from './source.ts'
 
-/** The result for one key. A refused key is absent from the target. */
+/** The result for one key. A refused key is absent from the target. A foreign one differs, but another client has written it. */
 export type Outcome =
-  | { readonly is: 'equal' | 'stored' | 'changed' | 'deleted' | 'expired' | 'absent' }
+  | { readonly is: 'equal' | 'stored' | 'changed' | 'deleted' | 'expired' | 'absent' | 'foreign' }
   | { readonly is: 'refused'; readonly problem: string }
 
 /** Tolerance for expiry times derived from a TTL. It covers a round trip and the source's rounding. */

@@ -8,7 +8,7 @@
  * Invariant: after the last notification, every source key is checked in the target and vice versa. This is what
  * repairs missed changes (a lost connection, FLUSHALL).
  *
- * Memory is bounded by one SCAN page, `keysAtOnce` keys in flight and `dirtyMax` queued key names. If the queue
+ * Apart from the ledger, memory is bounded by one SCAN page, `keysAtOnce` keys in flight and `dirtyMax` queued key names. If the queue
  * overflows, a full comparison replaces it. Rationale: docs/decisions/redis.md.
  */
 
@@ -20,10 +20,12 @@ import { otherDatabases } from '../not-exported.ts'
 import { isOwnKey } from '../targets/target.ts'
 import type { SourceAddress } from './address.ts'
 import type { RedisConnection } from './connection.ts'
-import { KeyEvents, readSetting, writeSetting } from './key-events.ts'
+import { GuardedSync } from './guarded-sync.ts'
+import { KeyEvents, readSetting, withAllEvents, writeSetting } from './key-events.ts'
 import { KeySync, type Outcome } from './key-sync.ts'
+import type { Ledger } from './ledger.ts'
 import { type DeferredKey, PageSync, type SyncedKey } from './page-sync.ts'
-import { type RedisSource, sourceError } from './source.ts'
+import { openConnection, type RedisSource, sourceError } from './source.ts'
 import { SourceLink } from './source-link.ts'
 
 const keysAtOnce = 128
@@ -52,6 +54,8 @@ export interface MirrorProgress {
   readonly runId: string
   readonly isCopied: boolean
   readonly records: number
+  /** The source's own `notify-keyspace-events`, while the import may have changed it. */
+  readonly settingBefore?: string | undefined
 }
 
 export interface MirrorOptions {
@@ -62,6 +66,8 @@ export interface MirrorOptions {
   readonly signal: AbortSignal
   readonly follows: boolean
   readonly from: MirrorProgress | undefined
+  /** With it, keys that others have written to the target are left alone. */
+  readonly ledger?: Ledger | undefined
   readonly view: MirrorView
   readonly save: (progress: MirrorProgress) => Promise<void>
   /** Called for each key that cannot be imported, once per stage. Throws to stop the import. */
@@ -80,6 +86,8 @@ export interface Comparison {
   readonly repaired: number
   readonly refused: number
   readonly expired: number
+  /** One of the keys that differ and were left alone, if there are any. */
+  readonly foreignKey?: Uint8Array | undefined
 }
 
 export interface MirrorResult {
@@ -100,7 +108,7 @@ export class Mirror {
   readonly #options: MirrorOptions
   readonly #link: SourceLink
   readonly #dirty = new Set<string>()
-  #syncs: KeySync | undefined
+  #syncs: Pick<KeySync, 'sync'> | undefined
   #pages: PageSync | undefined
   #cursor: string
   #runId: string
@@ -121,6 +129,7 @@ export class Mirror {
     this.#runId = from?.runId ?? ''
     this.#isCopied = from?.isCopied ?? false
     this.#records = from?.records ?? 0
+    this.#settingBefore = from?.settingBefore
     this.#link = new SourceLink({
       address,
       clock,
@@ -162,7 +171,7 @@ export class Mirror {
   }
 
   async #connected(source: RedisSource): Promise<void> {
-    const { address, target, clock, valueBytesMax } = this.#options
+    const { address, target, clock, valueBytesMax, ledger } = this.#options
     if (this.#runId !== '' && source.runId !== this.#runId) {
       // A SCAN cursor is not valid across a server restart.
       this.#cursor = '0'
@@ -171,8 +180,9 @@ export class Mirror {
     }
     this.#runId = source.runId
     this.#otherDatabases = otherDatabases(await source.connection.text('INFO', 'keyspace'), address.database)
-    this.#syncs = new KeySync(source, target, clock, valueBytesMax)
-    this.#pages = new PageSync(source, target, clock, valueBytesMax)
+    const syncTo = (connection: RedisConnection): KeySync => new KeySync(source, connection, clock, valueBytesMax)
+    this.#syncs = ledger === undefined ? syncTo(target) : new GuardedSync(target, ledger, syncTo)
+    this.#pages = new PageSync(source, target, clock, valueBytesMax, ledger)
   }
 
   // ---- copy
@@ -212,6 +222,7 @@ export class Mirror {
       runId: this.#runId,
       isCopied: this.#isCopied,
       records: this.#records,
+      settingBefore: this.#settingBefore,
     })
   }
 
@@ -222,7 +233,7 @@ export class Mirror {
 
   /** Synchronizes keys concurrently. After a failure, waits for all workers to stop before throwing. */
   async #syncAll(all: readonly Uint8Array[]): Promise<SyncedKey[]> {
-    const sync = this.#syncs as KeySync
+    const sync = this.#syncs as Pick<KeySync, 'sync'>
     const outcomes: SyncedKey[] = []
     const keys = await this.#syncTogether(all, outcomes)
     await forEachConcurrently(keys, keysAtOnce, async ({ key, metadata }) => {
@@ -274,12 +285,11 @@ export class Mirror {
   async #openEvents(): Promise<void> {
     const { address, clock, view } = this.#options
     await this.#link.use(async ({ connection }) => {
-      const before = await readSetting(connection)
+      if (!(await this.#enableEvents(connection))) return
       try {
         this.#events = await KeyEvents.open({
           address,
           clock,
-          source: connection,
           changed: (key) => this.#changed(key),
           lost: () => {
             this.#events = undefined
@@ -293,8 +303,19 @@ export class Mirror {
         await connection.call('PING')
         throw error
       }
-      if (this.#events !== undefined && before !== undefined) this.#settingBefore ??= before
     })
+  }
+
+  async #enableEvents(source: RedisConnection): Promise<boolean> {
+    const before = await readSetting(source)
+    if (before === undefined || withAllEvents(before) === before) return before !== undefined
+    // The record comes first, so that the run after a killed one can restore the setting.
+    this.#settingBefore = before
+    await this.#save()
+    if (await writeSetting(source, withAllEvents(before))) return true
+    this.#settingBefore = undefined
+    await this.#save()
+    return false
   }
 
   #changed(key: Uint8Array): void {
@@ -397,10 +418,12 @@ export class Mirror {
     const total = await this.#link.use(({ connection }) => connection.number('DBSIZE'))
     const stage = view.stage(`comparing ${address.url}`, 'keys', 2 * total)
     const counts = { repaired: 0, refused: 0, expired: 0 }
+    let foreignKey: Uint8Array | undefined
     let seen = 0
     const tally = (outcomes: readonly SyncedKey[]) => {
       this.#reportRefused(outcomes)
-      for (const { outcome } of outcomes) {
+      for (const { key, outcome } of outcomes) {
+        if (outcome.is === 'foreign') foreignKey ??= Buffer.from(key)
         if (isRepaired(outcome)) counts.repaired++
         if (outcome.is === 'refused' || outcome.is === 'expired') counts[outcome.is]++
       }
@@ -434,7 +457,7 @@ export class Mirror {
         seen += keys.length
         stage.update(seen)
       }
-      return { verified, ...counts }
+      return { verified, ...counts, foreignKey }
     } finally {
       stage.finish()
     }
@@ -452,16 +475,25 @@ export class Mirror {
 
   async #close(): Promise<void> {
     await this.#events?.close()
-    const before = this.#settingBefore
-    if (before !== undefined) await this.#restoreSetting(before)
+    await this.restoreSource()
     await this.#link.close()
   }
 
-  /** Restores the source's setting. A failure is reported as a note, so that it does not mask another error. */
-  async #restoreSetting(before: string): Promise<void> {
-    const { address, view } = this.#options
+  /**
+   * Restores the source's setting, on a new connection because the others may be lost or busy. A failure is reported as
+   * a note, so that it does not mask another error.
+   */
+  async restoreSource(): Promise<void> {
+    const { address, clock, view } = this.#options
+    const before = this.#settingBefore
+    if (before === undefined) return
     try {
-      if (await this.#link.use(({ connection }) => writeSetting(connection, before))) return
+      const connection = await openConnection(address, clock)
+      if (await writeSetting(connection, before).finally(() => connection.close())) {
+        this.#settingBefore = undefined
+        // If the target has failed, the next run merely restores the setting again.
+        return await this.#save().catch(() => undefined)
+      }
       view.note(`${address.url} did not restore notify-keyspace-events; set it back to ${JSON.stringify(before)}`)
     } catch (error) {
       view.note(

@@ -12,6 +12,7 @@ import { keyProblem, valueProblem } from '../limits.ts'
 import type { Argument, Reply } from '../targets/resp.ts'
 import type { RedisConnection } from './connection.ts'
 import type { KeyMetadata, Outcome } from './key-sync.ts'
+import { absentState, type Ledger, stateOf } from './ledger.ts'
 import type { RedisSource } from './source.ts'
 
 /** Larger values are left to `KeySync`. */
@@ -44,8 +45,16 @@ export class PageSync {
   readonly #target: RedisConnection
   readonly #clock: Clock
   readonly #valueBytesMax: number | undefined
+  readonly #ledger: Ledger | undefined
 
-  constructor(source: RedisSource, target: RedisConnection, clock: Clock, valueBytesMax: number | undefined) {
+  constructor(
+    source: RedisSource,
+    target: RedisConnection,
+    clock: Clock,
+    valueBytesMax: number | undefined,
+    ledger?: Ledger,
+  ) {
+    this.#ledger = ledger
     this.#source = source
     this.#target = target
     this.#clock = clock
@@ -134,8 +143,9 @@ export class PageSync {
       left.push(...keys)
       return
     }
-    const persistent: Small[] = []
-    const expiring: Small[] = []
+    const ledger = this.#ledger
+    const persistent: [Small, Uint8Array][] = []
+    const expiring: [Small, Uint8Array][] = []
     const written: Argument[] = []
     const commands: Argument[][] = []
     let ownIndex = 0
@@ -145,13 +155,17 @@ export class PageSync {
       const own = ownExpiresAt === absent ? undefined : (ownValues as readonly Reply[])[ownIndex++]
       if (!(value instanceof Uint8Array) || own === null) left.push(key)
       else if (own instanceof Uint8Array && Buffer.compare(own, value) === 0) {
-        if (expiresAt === ownExpiresAt) outcomes.push({ key, outcome: { is: 'equal' } })
-        else left.push(key)
+        if (expiresAt === ownExpiresAt) {
+          outcomes.push({ key, outcome: { is: 'equal' } })
+          ledger?.set(key, stateOf(value, expiresAt))
+        } else left.push(key)
+      } else if (ledger?.owns(key, own instanceof Uint8Array ? stateOf(own, ownExpiresAt) : absentState) === false) {
+        left.push(key)
       } else if (expiresAt < 0) {
-        persistent.push(small)
+        persistent.push([small, value])
         written.push(key, value)
       } else {
-        expiring.push(small)
+        expiring.push([small, value])
         commands.push(['SET', key, value, 'PXAT', String(expiresAt)])
       }
     }
@@ -159,9 +173,10 @@ export class PageSync {
       written.length === 0 ? [] : this.#target.try(['MSET', ...written]),
       this.#target.tryAll(commands),
     ])
-    const note = ({ key, ownExpiresAt }: Small, reply: Reply | undefined): void => {
-      if (reply !== 'OK') left.push(key)
-      else outcomes.push({ key, outcome: { is: ownExpiresAt === absent ? 'stored' : 'changed' } })
+    const note = ([{ key, expiresAt, ownExpiresAt }, value]: [Small, Uint8Array], reply: Reply | undefined): void => {
+      if (reply !== 'OK') return void left.push(key)
+      ledger?.set(key, stateOf(value, expiresAt))
+      outcomes.push({ key, outcome: { is: ownExpiresAt === absent ? 'stored' : 'changed' } })
     }
     for (const small of persistent) note(small, all as Reply)
     for (const [i, small] of expiring.entries()) note(small, each[i])

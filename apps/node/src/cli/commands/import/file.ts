@@ -98,6 +98,7 @@ async function importInto(context: Context, plan: Plan, source: Source, target: 
       format: plan.format,
       delimiter: plan.delimiter,
       headerLine: context.args.number('header-line'),
+      hasNoQuoting: context.args.on('no-quoting'),
       mapping: plan.mapping,
       valueBytesMax: target.valueBytesMax,
       fitKey: keyspace && ((key, isEncoded) => fitKey(keyspace.keyCodec, key, isEncoded)),
@@ -232,6 +233,7 @@ function planOf(context: Context, format: FileFormat): Plan {
     ...deciding.flatMap((name) => (args.text(name) === undefined ? [] : [`--${name} ${args.text(name)}`])),
     ...(headerLine === undefined ? [] : [`--header-line ${headerLine}`]),
     ...(mapping.hasExactKeys ? ['--exact-keys'] : []),
+    ...(args.on('no-quoting') ? ['--no-quoting'] : []),
   ].join(' ')
   return {
     file,

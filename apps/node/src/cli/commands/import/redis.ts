@@ -4,6 +4,7 @@ import {
   decodeProgress,
   encodeProgress,
   type KeyFault,
+  Ledger,
   Mirror,
   type MirrorProgress,
   type MirrorResult,
@@ -52,7 +53,7 @@ export async function importRedis(context: Context): Promise<number> {
   }
   if (mended === 0) return exitCodes.ok.code
   if (args.on('follow')) throw cliErrors.source_still_written({ source: file, mended })
-  if (!json) notes.line(`${file} changed during the import; --follow keeps copying until nothing differs`)
+  if (!json) notes.line(`${file} changed during the import; --follow --replace keeps copying until nothing differs`)
   return exitCodes.ok.code
 }
 
@@ -62,7 +63,10 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
   const key = progressKey(address.url)
   const options = `--format redis --on-error ${args.text('on-error') ?? 'stop'}`
   const from = await earlierProgress(context, address, target, key, options)
+  const ledgerKey = Buffer.concat([key, Buffer.from('\0ledger')])
+  const ledger = args.on('replace') ? undefined : await Ledger.load(target.connection, ledgerKey)
   const rejects = rejectsOf(context, address)
+  let isOver = false
   let refused = 0
   let result: MirrorResult
   const mirror = new Mirror({
@@ -73,6 +77,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     signal: interrupts.signal,
     follows: args.on('follow'),
     from,
+    ledger,
     view: viewOf(context),
     async save(progress) {
       const record: RedisProgress = { version: 1, source: address.url, options, ...noCounts, ...progress }
@@ -90,12 +95,22 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
       await rejects?.begin()
     },
   })
+  interrupts.beforeStoppingNow = () => mirror.restoreSource()
+  // The end of the terminal must not end the process before the source is restored.
+  if (args.on('follow')) interrupts.onHangup(() => interrupts.abandon())
   try {
     result = await mirror.run()
     await rejects?.current.flush()
     const { finished, comparison } = result
-    if (finished && comparison?.repaired === 0) await target.connection.call('DEL', key)
+    if (comparison?.foreignKey !== undefined) {
+      const details = { target: target.label, source: address.url, key: shortText(comparison.foreignKey) }
+      throw cliErrors.target_written(details)
+    }
+    isOver = finished && (comparison?.repaired === 0 || !args.on('follow'))
+    if (isOver) for (const own of [ledgerKey, key]) await target.connection.call('DEL', own)
   } finally {
+    // Without its ledger, the next run leaves more keys alone and says so. The first error matters more.
+    if (!isOver) await ledger?.save(target.connection, ledgerKey).catch(() => undefined)
     await rejects?.current.close()
   }
   const { finished, comparison } = result

@@ -18,6 +18,7 @@ const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
   delimiter: files,
   encoding: files,
   'header-line': ['csv', 'tsv'],
+  'no-quoting': ['csv', 'tsv'],
   database: ['lmdb'],
   follow: redisOnly,
   replace: redisOnly,

@@ -1,0 +1,117 @@
+/** However an import from Redis ends, it leaves its source as it was, and what others have written to its target. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { runInProcess, startInProcess } from '@orbitkv/node/in-process'
+import type { RawClient } from '../redis/resp.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { Run } from '../support/orbit.ts'
+import { assertEqual, type Command, textOf, textsOf } from './redis-contents.ts'
+import { skip, startProxy, startSource, startTarget } from './redis-servers.ts'
+
+const largeHash: Command = ['HSET', 'large', ...Array.from({ length: 2000 }, (_, i) => [`field${i}`, i]).flat()]
+
+async function prepare(t: TestContext) {
+  const folder = temporaryFolder(t).path
+  const source = await startSource(t)
+  const target = await startTarget(t)
+  const proxy = await startProxy(t, source.port)
+  await source.client.pipeline([
+    ['MSET', 'balance', 10, 'token', 'x', 'session', 'x'],
+    ['RPUSH', 'list', 'a'],
+    largeHash,
+  ])
+  /** Each comparison then finds a difference. */
+  const keepWriting = (): void => {
+    proxy.before = async (commands) => {
+      if (commands.includes('\r\nSCAN\r\n'))
+        await source.client.pipeline([
+          ['INCR', 'visits'],
+          ['RPUSH', 'log', 'x'],
+        ])
+    }
+  }
+  return { folder, source, target, proxy, keepWriting, args: ['import', proxy.url, '--url', target.url] }
+}
+
+const settingOf = async (client: RawClient) => textsOf(await client.call('CONFIG', 'GET', 'notify-keyspace-events'))[1]
+
+test('a finished import of a busy source is not repeated over new data', { skip }, async (t) => {
+  const { folder, args, keepWriting } = await prepare(t)
+  keepWriting()
+  assert.match((await runInProcess(args, { folder })).stderr, /changed during the import/)
+  assert.match((await runInProcess(args, { folder })).stderr, /cli\.target_not_empty/)
+})
+
+for (const when of ['while it follows', 'before it is resumed']) {
+  test(`what others write to the target ${when} stays, until --replace is given`, { skip }, async (t) => {
+    const { folder, source, target, proxy, args, keepWriting } = await prepare(t)
+    const run = startInProcess([...args, '--follow'], { folder })
+    await run.says(/following/)
+    if (when === 'before it is resumed') {
+      keepWriting()
+      run.interrupt()
+      assert.match((await run.finished).stderr, /cli\.source_still_written/)
+      proxy.before = async () => {}
+    }
+    await target.client.pipeline([
+      ['MSET', 'order', 'paid', 'balance', 25],
+      ['DEL', 'token'],
+      ['EXPIRE', 'session', 1000],
+      ['RPUSH', 'list', 'b'],
+      ['HSET', 'large', 'field7', 'changed'],
+    ])
+    await source.client.pipeline([
+      ['SET', 'balance', 11],
+      ['SET', 'visits', 100],
+      ['RPUSH', 'log', 'last'],
+    ])
+    run.interrupt()
+    const { code, stderr } = await (when === 'while it follows' ? run.finished : runInProcess(args, { folder }))
+    assert.equal(code, 7)
+    assert.match(stderr, /--replace \(cli\.target_written\)/)
+    const replies = await target.client.pipeline([
+      ['GET', 'order'],
+      ['GET', 'balance'],
+      ['EXISTS', 'token'],
+      ['PERSIST', 'session'],
+      ['LLEN', 'list'],
+      ['HGET', 'large', 'field7'],
+      ['GET', 'visits'],
+      ['LINDEX', 'log', -1],
+    ])
+    assert.deepEqual(replies.map(textOf), ['paid', '25', '0', '1', '2', 'changed', '100', 'last'])
+    assert.equal((await runInProcess([...args, '--replace'], { folder })).code, 0)
+    await assertEqual(target.client, source.client)
+  })
+}
+
+test("the source's setting is restored after a refused subscription, and after a lost connection", {
+  skip,
+}, async (t) => {
+  const { folder, source, target, proxy, args } = await prepare(t)
+  await source.client.call('ACL', 'SETUSER', 'mover', 'on', '>secret', '~*', '+@all', '-psubscribe')
+  const url = source.url.replace('//', '//mover:secret@')
+  assert.notEqual((await runInProcess(['import', url, '--url', target.url, '--follow'], { folder })).code, 0)
+  assert.equal(await settingOf(source.client), '')
+  const run = startInProcess([...args, '--follow'], { folder })
+  await run.says(/following/)
+  proxy.cut()
+  run.interrupt()
+  await run.finished
+  assert.equal(await settingOf(source.client), '')
+})
+
+test('two signals restore the setting too, and after a kill the next run does', { skip }, async (t) => {
+  const { folder, source, proxy, args } = await prepare(t)
+  for (const signals of [['SIGINT', 'SIGTERM'], ['SIGKILL']] as const) {
+    const run = new Run([...args, '--follow'], { folder })
+    await run.says(/following/, 'stderr')
+    for (const signal of signals) run.child.kill(signal)
+    await run.finished
+    assert.equal(await settingOf(source.client), signals[0] === 'SIGKILL' ? 'AK' : '')
+  }
+  proxy.cut()
+  assert.equal((await runInProcess(args, { folder })).code, 0)
+  assert.equal(await settingOf(source.client), '')
+})
