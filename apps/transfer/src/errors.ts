@@ -22,10 +22,13 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: 'cannot detect the format of {file} from its name; set --format to one of {formats}',
   },
-  peer_missing: { retry: 'no', text: '{what} needs the package {name}; install it: npm install {name}' },
+  peer_missing: {
+    retry: 'no',
+    text: '{what} needs the package {name}; install it: npm install {name} (add --global if OrbitKV is installed globally)',
+  },
   peer_failed: {
     retry: 'no',
-    text: 'the package {name} cannot be loaded ({reason}); reinstall it: npm install {name}',
+    text: 'the package {name} cannot be loaded ({reason}); reinstall it: npm install {name} (add --global if OrbitKV is installed globally)',
   },
   collection: {
     retry: 'no',
