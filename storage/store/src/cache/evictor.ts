@@ -57,6 +57,8 @@ export class Evictor {
   /** Whether expired keys remained after the last call. */
   #hasMoreExpired = false
   #waiting: Promise<void> | undefined
+  /** Whether the limit was lowered, or found exceeded after opening, and eviction has not caught up since. */
+  #isShrinking = false
   #isSettling = false
   #mustSettle = false
   #failure: OrbitError | undefined
@@ -79,6 +81,11 @@ export class Evictor {
     return this.#cache.hasEvictable || this.#hasMoreExpired
   }
 
+  /** A server's wait holds up all of its clients, so it waits only for what writes have added. */
+  get mustServerWait(): boolean {
+    return this.#isCounted && !this.#isShrinking && this.mustWait
+  }
+
   /**
    * Resolves once eviction has caught up. All writers share one promise, so the work per turn does not grow with their
    * number.
@@ -99,6 +106,7 @@ export class Evictor {
 
   /** Called after the size limit has changed. */
   resized(): void {
+    this.#isShrinking = this.#cache.isOver
     this.#runAndCommit()
   }
 
@@ -118,6 +126,7 @@ export class Evictor {
       if (!this.#hasMoreExpired) this.#evict(now)
       this.#failure = undefined
       const isBehind = this.#cache.isOver && (this.#hasMoreExpired || this.#cache.hasEvictable)
+      this.#isShrinking &&= isBehind
       if (isBehind && this.#waiting === undefined) this.#schedule(sliceGapMs)
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
@@ -272,6 +281,7 @@ export class Evictor {
         }
       }
       this.#isCounted = true
+      this.#isShrinking = this.#cache.isOver
     } catch (error) {
       // A record is corrupt or the store was closed. The limit still applies to the keys counted so far.
       if (!(error instanceof OrbitError)) throw error
