@@ -38,3 +38,31 @@ test('waiting calls share one probe, and keep their connection until it answers 
   t.mock.timers.tick(5000)
   await assert.rejects(calls[2]!, { code: 'routing.outcome_unknown' })
 })
+
+test('calls that wait for a server are sent in the order made, whatever their delays', async (t) => {
+  const paths: unknown[] = []
+  let isUp = true
+  const server = createServer().listen(0, '127.0.0.1')
+  server.on('stream', (stream: ServerHttp2Stream, headers) => {
+    if (!isUp) return stream.on('error', () => {}).respond({ ':status': 200, 'grpc-status': '14' }, { endStream: true })
+    if (headers[':path'] !== healthCheck.path) paths.push(headers[':path'])
+    answer(stream)
+  })
+  await once(server, 'listening')
+  const channel = new Channel(`http://127.0.0.1:${(server.address() as AddressInfo).port}`, {})
+  t.after(() => {
+    channel.close()
+    server.close()
+  })
+  await channel.open()
+  isUp = false
+  const made = Array.from({ length: 8 }, (_, index) => `/call/${index}`)
+  const calls: Promise<unknown>[] = []
+  for (const path of made) {
+    calls.push(channel.call({ ...healthCheck, path }, {}, { effect: path === made.at(-1) ? 'none' : 'idempotent' }))
+    await once(server, 'stream')
+  }
+  isUp = true
+  await Promise.all(calls)
+  assert.deepEqual(paths, made)
+})

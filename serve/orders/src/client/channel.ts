@@ -1,7 +1,8 @@
 /**
  * The remote client's connection. It uses one node at a time, and moves to the next when that one fails.
  *
- * Invariant: a request that may have run is sent again only if running it twice does no harm.
+ * Invariants: a request that may have run is sent again only if running it twice does no harm, and no call is sent before
+ * an earlier write that is waiting to be sent.
  */
 
 import { backoffMs, hasCode, messageOf, type Retry, second } from '@orbitkv/base'
@@ -10,6 +11,7 @@ import { assertFields, type ConnectOrdersOptions, ordersErrors } from '@orbitkv/
 import { fromPlainError, routingErrors } from '@orbitkv/routing'
 import { awaited, realClock as clock, type Timer } from '@orbitkv/runtime'
 import { zeroExpiryHeader } from '../messages.ts'
+import { CallTurn } from './call-order.ts'
 
 /** A node that has sent a call nothing for this long is probed, and has as long again to answer. */
 const silenceMs = 5 * second
@@ -31,6 +33,7 @@ export class Channel {
   #current: GrpcClient | undefined
   /** The number of calls on each connection. One that is no longer current is closed after its last call. */
   readonly #callCounts = new Map<GrpcClient, number>()
+  #lastWrite: CallTurn | undefined
   #connectCount = 0
   #isClosed = false
 
@@ -69,9 +72,15 @@ export class Channel {
     request: Init<Request>,
     options: SendOptions = {},
   ): Promise<Response> {
-    let reply: Response | undefined
-    for await (const response of this.stream(method, () => request, options)) reply = response
-    return reply!
+    const turn = new CallTurn(this.#lastWrite)
+    if ((options.effect ?? 'none') !== 'none') this.#lastWrite = turn
+    try {
+      let reply: Response | undefined
+      for await (const response of this.stream(method, () => request, options, turn)) reply = response
+      return reply!
+    } finally {
+      turn.end()
+    }
   }
 
   /** Yields the responses of a call. After a failure it sends `request()` again, which may resume where it stopped. */
@@ -79,13 +88,20 @@ export class Channel {
     method: Method<Request, Response>,
     request: () => Init<Request>,
     { effect = 'none', onDoubt, signal }: SendOptions,
+    turn?: CallTurn,
   ): AsyncGenerator<Response> {
     let [deadlineMs, failures, isInDoubt] = [clock.monotonic() + this.#timeoutMs, 0, false]
     while (!signal?.aborted) {
       let connection: GrpcClient | undefined
       let stream: ClientStream<Request, Response> | undefined
       try {
-        connection = await this.#connection()
+        let next = await this.#connection()
+        for (let ahead = turn?.wait(next); ahead !== undefined; ahead = turn?.wait(next)) {
+          await ahead
+          next = await this.#connection()
+        }
+        connection = next
+        turn?.setConnection(connection)
         this.#count(connection, 1)
         stream = connection.stream(method, signal)
         for await (const response of responsesOf(connection, stream, request())) {
@@ -111,6 +127,7 @@ export class Channel {
         }
       } finally {
         stream?.cancel()
+        turn?.setConnection(undefined)
         if (connection !== undefined) this.#count(connection, -1)
       }
       await clock.sleep(backoffMs(failures++, 5, backoffMsMax))
