@@ -1,10 +1,11 @@
 /** A reload on one node does not undo the users that another has saved. */
 
 import assert from 'node:assert/strict'
-import { writeFileSync } from 'node:fs'
+import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { Redis } from 'ioredis'
+import { orbitOk } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
 import { missingEtcd, TestCluster } from './harness.ts'
 
@@ -28,8 +29,15 @@ test('a reload skips an ACL file from before the last save', { skip: missingEtcd
   const { metadata } = await cluster.admin()
   await eventually(() => metadata.refresh().then(() => metadata.get('shared', 'users-saved-1') !== undefined))
   await second.acl('SETUSER', 'ada')
+  chmodSync(files[1], 0o600)
   assert.deepEqual(await reload(), ['ada', 'default'])
   assert.match(node.output, /older than the last ACL SAVE/)
+  const warning = /^node \S+: warning: the ACL file \S+b\.acl differs from the users in force/m
+  await eventually(async () => warning.test((await cluster.command('status', '--wait', '1m')).stdout))
+  const check = await orbitOk(['config', 'check'], {
+    env: { ORBIT_DATA_DIR: node.data, ORBIT_REDIS_ACL_FILE: files[1], ORBIT_CLUSTER_COORDINATOR: cluster.etcd.urls[0] },
+  })
+  assert.match(check.stdout, /^note .*acl_file: has no effect at a start/m)
 
   await second.acl('SAVE')
   await second.acl('SETUSER', 'unsaved')

@@ -29,6 +29,8 @@ export interface ReplicaCondition {
 
 export interface NodeCondition {
   readonly problems: readonly NodeProblem[]
+  /** These do not change the cluster's health. Older nodes leave them out. */
+  readonly warnings?: readonly string[] | undefined
   readonly replicas: ReadonlyMap<number, ReplicaCondition>
   /** Whether the node has a backup target. Cluster version 5. */
   readonly hasBackups?: boolean
@@ -64,6 +66,7 @@ export function mergeConditions(workers: readonly NodeCondition[]): NodeConditio
     kind === 'damaged' || all.findIndex((other) => other.kind === kind) === index
   return {
     problems: workers.flatMap(({ problems }) => problems).filter(isFirst),
+    warnings: [...new Set(workers.flatMap(({ warnings = [] }) => warnings))],
     replicas: new Map(workers.flatMap(({ replicas }) => [...replicas])),
     replicasWanted: workers[0]?.replicasWanted,
     hasBackups: workers.some(({ hasBackups }) => hasBackups),

@@ -440,8 +440,10 @@ export class ClusterNode implements Locator {
   #conditionWith(found: readonly NodeProblem[]): NodeCondition {
     const problems = found.filter(({ kind }) => kind !== 'quota')
     const replicas = replicaConditions(this.#supervisors.values(), this.#options.host, this.storeClock)
+    const quota = found.filter(({ kind }) => kind === 'quota').map(({ text }) => text)
     return {
       problems,
+      warnings: [...quota, ...(this.#options.warnings?.() ?? [])],
       replicas,
       hasBackups: this.#options.backups !== undefined,
       replicasWanted: this.#options.replicasWanted,

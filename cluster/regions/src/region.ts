@@ -69,6 +69,11 @@ export class Region {
     this.#source.configuredUsers = digest
   }
 
+  /** Whether this standby's users differ from the primary's. Only the node that follows the primary knows. */
+  get hasOtherUsers(): boolean {
+    return this.record.role === 'standby' && this.#isFirstNode && this.#standby.hasOtherUsers
+  }
+
   /** Throws `region.read_only` if the primary answers, and its copy of a shared document would replace this text. */
   async assertKeeps(document: string, text: string): Promise<void> {
     if (this.record.role !== 'standby') return

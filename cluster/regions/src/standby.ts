@@ -29,10 +29,10 @@ type StandbyMethod = 'region.report' | 'region.pending' | 'region.publish' | 're
 
 /** While nothing waits to be published, rounds only follow splits and moves, and run this seldom. */
 const idleRoundMs = 1 * second
-const usersDiffer =
-  "the primary's configured users differ from this standby's; to copy them, run ACL SETUSER default on the primary"
 
 export class Standby implements Locator {
+  /** Whether the primary stores no users, and its configured ones differ from those in force here. */
+  hasOtherUsers = false
   readonly #node: ClusterNode
   readonly #options: Pick<NodeOptions, 'host' | 'clock' | 'report'>
   readonly #link: PrimaryLink
@@ -45,7 +45,6 @@ export class Standby implements Locator {
   readonly #opening = new Mutex()
   #idleUntilMs = 0
   #rotation = 0
-  #hasWarnedOfUsers = false
 
   constructor(
     node: ClusterNode,
@@ -163,9 +162,8 @@ export class Standby implements Locator {
       const own = this.#node.shared.read(name)
       if (own?.text !== text) await this.#node.shared.swap(name, text, own?.version ?? 0)
     }
-    if (this.#hasWarnedOfUsers || this.#node.shared.read('users') !== undefined) return
-    this.#hasWarnedOfUsers = (primary.configuredUsers ?? configuredUsers) !== configuredUsers
-    if (this.#hasWarnedOfUsers) this.#options.report('warn', usersDiffer, {})
+    const isCopied = primary.shared.some(([name]) => name === 'users')
+    this.hasOtherUsers = !isCopied && (primary.configuredUsers ?? configuredUsers) !== configuredUsers
   }
 
   async stop(): Promise<void> {

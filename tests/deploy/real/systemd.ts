@@ -68,7 +68,12 @@ export async function systemd(t: TestContext, lab: Lab): Promise<void> {
   assert.equal(await property('NRestarts'), '0')
   await writer.check()
 
+  await machine.run(`sed -i '/^user late /d' /etc/orbitkv/users.acl; systemctl reload orbitkv`)
+  const assertRevoked = () => eventually(async () => /error: 401/.test(await machine.run(`${call} 2>&1 || true`)))
+  await assertRevoked()
+
   await powerOff()
   await boot()
   await writer.check()
+  await assertRevoked()
 }

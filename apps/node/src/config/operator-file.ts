@@ -1,6 +1,7 @@
 /** Reads the files that operators write: configurations, users, certificates, keys and passwords. */
 
 import { closeSync, openSync, readSync } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import { formatBytes, KiB, MiB, messageOf } from '@orbitkv/base'
 import { binaryKind, isGzip, utf16Of } from '@orbitkv/transfer/basics'
 
@@ -39,4 +40,9 @@ function readBounded(path: string, bytesMax: number): Buffer {
   } finally {
     closeSync(fd)
   }
+}
+
+/** A text that changes whenever the file may have. A pipe can be read only once, so it never counts as changed. */
+export function stateOf(path: string): Promise<string> {
+  return stat(path).then((status) => (status.isFIFO() ? 'pipe' : `${status.ino} ${status.ctimeMs}`), whyUnreadable)
 }

@@ -1,23 +1,23 @@
 /** Builds the access control settings and the user registry from the configuration. */
 
 import { existsSync } from 'node:fs'
-import { type AccessRegistry, accessConfig, type ClientTableOptions, rulesByUser, userChanges } from '@orbitkv/access'
+import { type AccessRegistry, accessConfig, type ClientTableOptions } from '@orbitkv/access'
 import { GiB, MiB, minute } from '@orbitkv/base'
 import { type AccessSettings, createAccessRegistry } from '@orbitkv/redis'
 import { memoryBytes } from '@orbitkv/runtime'
 import { accessSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
-import { cliErrors } from '../errors.ts'
 import { auditFile } from './audit-file.ts'
 import type { WorkerContext } from './component.ts'
+import { nodeWarnings } from './monitoring/warnings.ts'
 import { onReload } from './reload.ts'
 import { usersFile } from './users-file.ts'
+import { UsersWatch } from './users-watch.ts'
 
 /** The protocols need room for their largest requests. */
 const buffersBytesMin = 128 * MiB
 /** What the default budget allows the other protocols, beside all that Redis's own limit allows. */
 const otherBuffersBytes = 1 * GiB
-const outdated = 'it is older than the last ACL SAVE of the cluster; run ACL SAVE on this node, or ACL LOAD to use it'
 
 /**
  * Creates the registry of users and their permissions. Get it with `worker.shared(accessRegistry)`, so that all
@@ -28,43 +28,15 @@ export function accessRegistry(worker: WorkerContext): AccessRegistry {
   const registry = createAccessRegistry({ ...accessOf(config, { marks: true }), clients: clientTableOptions(worker) })
   const auditPath = config.get('access.audit_file')
   if (auditPath !== '') registry.audit.write = auditFile(auditPath, worker)
-  const warn = (): void => {
-    const warning = passwordWarning(config, registry)
-    if (warning !== undefined) logger.log('warn', warning)
-  }
   if (index === 0) {
     const path = registry.file?.path
     if (path !== undefined && !existsSync(path))
       logger.log('warn', `the ACL file ${path} does not exist, so there is only the default user; ACL SAVE creates it`)
-    warn()
-    onReload(worker, () => reloadUsers(registry, worker))
-    registry.users.subscribe((user) => user === registry.users.default && warn())
+    const watch = new UsersWatch(registry, worker)
+    worker.shared(nodeWarnings).sources.push(() => watch.warnings())
+    onReload(worker, () => void watch.reload())
   }
   return registry
-}
-
-/** Does what ACL LOAD does, unless that would undo another node's ACL SAVE. */
-function reloadUsers(registry: AccessRegistry, { clock, logger }: WorkerContext): void {
-  const { file } = registry
-  if (file === undefined) return
-  registry
-    .update((users) => {
-      const before = rulesByUser(users)
-      const text = file.read()
-      if (registry.shared?.saves?.isOutdated(file.path, text))
-        throw cliErrors.users_file({ path: file.path, reason: outdated })
-      users.load(text, file.path)
-      return userChanges(before, rulesByUser(users))
-    })
-    .then(
-      (changes) => {
-        const subject = { protocol: 'signal', user: '', address: '' }
-        for (const change of changes)
-          registry.audit.record({ event: 'user', ...subject, ...change, outcome: 'ok' }, clock.now())
-        logger.tell('info', 'reloaded the users', { file: file.path, changed: changes.length })
-      },
-      (error: unknown) => logger.log('warn', 'cannot reload the users; the previous ones stay in use', error),
-    )
 }
 
 export function clientTableOptions(worker: WorkerContext): ClientTableOptions {
@@ -86,11 +58,6 @@ export function clientTableOptions(worker: WorkerContext): ClientTableOptions {
       logger.tell('warn', `closing connections: ${reason.message}`, fields)
     },
   }
-}
-
-export function passwordWarning(config: Configuration, { isOpenToAll }: AccessRegistry): string | undefined {
-  if (!isOpenToAll || config.get('redis.requirepass') === '') return undefined
-  return 'redis.requirepass has no effect: the ACL file or a command gave the default user nopass, so clients need no password'
 }
 
 export function accessOf(config: Configuration, { marks = false } = {}): AccessSettings {

@@ -5,7 +5,7 @@
  * the file has held some, so that a server does not start open when the file's volume is not mounted.
  */
 
-import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { threadId } from 'node:worker_threads'
@@ -79,7 +79,16 @@ export function usersFile(path: string, { directory, marks }: UsersFileOptions):
   }
 }
 
-async function replaceOffLoop(path: string, text: string): Promise<void> {
+/** The file's contents, unless it is unusable or a pipe, which can be read only once. */
+export function peek(file: UsersFile): string | undefined {
+  try {
+    return statSync(file.path).isFile() ? file.read() : undefined
+  } catch {
+    return undefined
+  }
+}
+
+export async function replaceOffLoop(path: string, text: string): Promise<void> {
   const temporary = `${path}.${threadId}.tmp`
   await rm(temporary, { force: true })
   await writeFile(temporary, text, { encoding, flag: 'wx', mode: ownerOnly, flush: true })

@@ -59,6 +59,8 @@ export interface ClusterStatus {
     /** The newest cluster version that this node knows. Undefined while the node is down. */
     readonly version: number | undefined
     readonly problems: readonly NodeProblem[]
+    /** Absent if the node has none. */
+    readonly warnings?: readonly string[] | undefined
   })[]
   readonly shards: readonly ShardStatus[]
   /** The slots that no shard serves now. */
@@ -94,6 +96,7 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
       workers: workerCountOf(endpoints),
       version: versionOfNode(client.metadata, id),
       problems: conditions.get(id)?.problems ?? (client.isLive(id) ? silence(endpoints) : problemsWhileDown(run)),
+      ...(conditions.get(id)?.warnings?.length && { warnings: conditions.get(id)!.warnings }),
     }))
   const replicasWanted = Math.max(...Array.from(conditions.values(), (condition) => condition.replicasWanted ?? 0))
   const version = versionOfCluster(client.config)

@@ -17,7 +17,9 @@ import { type ConfigFault, type ConfigNote, Configuration } from '../../config/l
 import { readOperatorFile } from '../../config/operator-file.ts'
 import { checkOrdersFile } from '../../config/orders-file.ts'
 import { readPem } from '../../config/pem.ts'
-import { accessOf, passwordWarning } from '../../server/access.ts'
+import { accessOf } from '../../server/access.ts'
+import { digestOf, readUsersSeen } from '../../server/cluster/saved-users.ts'
+import { passwordWarning } from '../../server/users-watch.ts'
 
 type FileKey = ConfigPath & `${string}${'_file' | '.file' | '.module' | '.target'}`
 
@@ -59,14 +61,20 @@ export async function checkFiles(config: Configuration, clock: Clock): Promise<C
     for (const fault of peerFaults(config)) addNote('cluster.tls_cert_file', `other nodes may refuse it: ${fault}`)
   })
   let isOpenToAll = config.get('redis.requirepass') === '' && config.get('redis.acl_file') === ''
+  let configuredUsers: string | undefined
   await check('redis.acl_file', (path) => {
     if (config.faults.length > 0) return
     const registry = createAccessRegistry(accessOf(config))
     if (!existsSync(path)) addNote('redis.acl_file', 'the file does not exist, so there is only the default user')
     isOpenToAll = registry.isOpenToAll
+    configuredUsers = registry.current.text
     const warning = passwordWarning(config, registry)
     if (warning !== undefined) addNote('redis.acl_file', warning)
   })
+  const stored = config.get('cluster.coordinator') !== '' && faults.length === 0 && readUsersSeen(config)?.stored
+  const source = (['redis.acl_file', 'redis.requirepass'] as const).find((key) => config.get(key) !== '')
+  if (stored && source && stored !== digestOf(configuredUsers ?? createAccessRegistry(accessOf(config)).current.text))
+    addNote(source, 'has no effect at a start: the cluster stores other users; use ACL LOAD or CONFIG SET requirepass')
   for (const key of isOpenToAll && config.faults.length === 0 ? hostsNeedingPassword(config) : [])
     addFault(key, 'must be a loopback address while the default user has no password; set redis.requirepass')
   await check('access.audit_file', checkAppendable)

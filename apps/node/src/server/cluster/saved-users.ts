@@ -1,32 +1,122 @@
-/** The last `ACL SAVE` in a cluster, which wrote only one node's file. Spec: docs/formats/users-saved-v1.md */
+/**
+ * The last `ACL SAVE` in a cluster, which wrote only one node's file, and what this node knows of its own file.
+ * Specs: docs/formats/users-saved-v1.md and users-seen-v1.md
+ *
+ * A node notes which save was the last when its file got its present contents. The file is outdated once there is a later
+ * save of other contents. Only digests are compared, so a file that is touched, copied or mounted again stays outdated.
+ */
 
 import { createHash } from 'node:crypto'
-import { statSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
-import type { UserSaves } from '@orbitkv/access'
+import type { UserSaves, UsersFile } from '@orbitkv/access'
+import { Mutex } from '@orbitkv/base'
+import { decodeText } from '@orbitkv/bytes'
 import type { ClusterNode } from '@orbitkv/cluster'
+import { decodeCheckedJson, encodeCheckedJson } from '@orbitkv/engine'
+import type { Configuration } from '../../config/load.ts'
+import { clusterPath } from '../../directory/cluster.ts'
 import type { WorkerContext } from '../component.ts'
+import { peek, replaceOffLoop } from '../users-file.ts'
 
 const document = 'users-saved-1'
+const formatVersion = 1
 
-export function savesInCluster({ shared }: ClusterNode, { logger }: WorkerContext): UserSaves {
-  return {
-    async record(path, text) {
-      try {
-        const save = JSON.stringify({ time: (await stat(path)).ctimeMs, sha256: digestOf(text) })
-        // The swap loses only to another save of the same moment.
-        await shared.swap(document, save, shared.read(document)?.version ?? 0)
-      } catch (error) {
-        logger.log('warn', 'cannot tell the other nodes of ACL SAVE; run it on each', error)
-      }
-    },
-    isOutdated(path, text) {
-      const last = shared.read(document)
-      if (last === undefined) return false
-      const { time, sha256 } = JSON.parse(last.text) as { time: number; sha256: string }
-      // A tool that installs a file can keep its modification time, but not its change time.
-      return sha256 !== digestOf(text) && statSync(path).ctimeMs < time
-    },
+export interface UsersSeen {
+  /** The digest of the node's ACL file. */
+  readonly file: string
+  /** The digest of the last save's document at the time when the file got these contents. */
+  readonly save: string
+  /** The digest of the coordinator's users. It is empty while the coordinator has none. */
+  readonly stored: string
+}
+
+function seenPath(config: Configuration): string {
+  return `${clusterPath(config.get('persistence.mmap.data_dir'))}/users-seen`
+}
+
+/** Undefined if the record is missing, damaged or of another format. */
+export function readUsersSeen(config: Configuration): UsersSeen | undefined {
+  try {
+    const { format, ...seen } = decodeCheckedJson(readFileSync(seenPath(config))) as UsersSeen & { format: number }
+    return format === formatVersion ? seen : undefined
+  } catch {
+    return undefined
+  }
+}
+
+export class SavedUsers implements UserSaves {
+  readonly #shared: ClusterNode['shared']
+  readonly #worker: WorkerContext
+  readonly #file: UsersFile | undefined
+  readonly #writes = new Mutex()
+  #seen: UsersSeen
+  /** The text of the last save's document that this node has noticed. */
+  #save: string
+
+  /** Only worker 0 reloads, so the other workers use nothing but `record`. */
+  constructor({ shared }: ClusterNode, worker: WorkerContext, file: UsersFile | undefined) {
+    this.#shared = shared
+    this.#worker = worker
+    this.#file = file
+    this.#save = shared.read(document)?.text ?? ''
+    const seen = readUsersSeen(worker.config)
+    const text = file && peek(file)
+    // Without a record, nothing shows that the file is newer than the last save.
+    this.#seen = seen ?? { file: text === undefined ? '' : digestOf(text), save: digestOf(''), stored: '' }
+    if (worker.index !== 0) return
+    if (seen === undefined && text !== undefined) this.#write(this.#seen)
+    this.#noteFile(text)
+    worker.onStop(() => this.#writes.run(async () => {}))
+  }
+
+  async record(path: string, text: string): Promise<void> {
+    try {
+      // Nodes of release 0.7.0 compare this time with that of their own file.
+      const save = JSON.stringify({ time: (await stat(path)).ctimeMs, sha256: digestOf(text) })
+      // The swap loses only to another save of the same moment.
+      await this.#shared.swap(document, save, this.#shared.read(document)?.version ?? 0)
+    } catch (error) {
+      this.#worker.logger.log('warn', 'cannot tell the other nodes of ACL SAVE; run it on each', error)
+    }
+  }
+
+  isOutdated(_path: string, text: string): boolean {
+    this.noticeSave()
+    this.#noteFile(text)
+    if (this.#save === '' || this.#seen.save === digestOf(this.#save)) return false
+    return (JSON.parse(this.#save) as { sha256: string }).sha256 !== this.#seen.file
+  }
+
+  /** Call it when the coordinator's records change. What the file holds now is from before any save that is new. */
+  noticeSave(): void {
+    const save = this.#shared.read(document)?.text ?? ''
+    if (save === this.#save) return
+    this.#noteFile(this.#file && peek(this.#file))
+    this.#save = save
+  }
+
+  /** `orbit config check` does not ask the coordinator, and compares the configured users with this digest instead. */
+  noteStored(stored: string): void {
+    if (stored !== this.#seen.stored) this.#write({ ...this.#seen, stored })
+  }
+
+  #noteFile(text: string | undefined): void {
+    const file = text === undefined ? this.#seen.file : digestOf(text)
+    if (file !== this.#seen.file) this.#write({ ...this.#seen, file, save: digestOf(this.#save) })
+  }
+
+  #write(seen: UsersSeen): void {
+    const { config, logger } = this.#worker
+    this.#seen = seen
+    void this.#writes.run(async () => {
+      // A later change has its own write.
+      if (seen !== this.#seen) return
+      const text = decodeText(encodeCheckedJson({ format: formatVersion, ...seen }))
+      await replaceOffLoop(seenPath(config), text).catch((error: unknown) =>
+        logger.log('warn', 'cannot record the digest of the ACL file', error),
+      )
+    })
   }
 }
 

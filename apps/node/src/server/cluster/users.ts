@@ -1,11 +1,12 @@
 /** Connects the user registry to a cluster node. */
 
 import type { AccessRegistry, SharedUsers } from '@orbitkv/access'
-import { hasCode, KiB, OrbitError } from '@orbitkv/base'
+import { hasCode, KiB, OrbitError, second } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
 import type { WorkerContext } from '../component.ts'
+import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
 import { clusterHandle } from './handle.ts'
-import { digestOf, savesInCluster } from './saved-users.ts'
+import { digestOf, SavedUsers } from './saved-users.ts'
 
 const usersDocument = 'users'
 /** Grants must leave this much of etcd's limit on a request, since a revocation such as `-get` lengthens the text too. */
@@ -13,6 +14,10 @@ const revocationBytes = 128 * KiB
 /** Shorter texts are far below that limit. */
 const testedLengthMin = 64 * KiB
 const fileTooLarge = 'the ACL file is too large to share; to change a user, edit it and restart each node'
+const regionsDiffer =
+  "the primary's configured users differ from this standby's; to copy them, run ACL SETUSER default on the primary"
+const digestMethod = 'users-digest'
+const compareMs = 10 * second
 
 /**
  * Shares the ACL users across the cluster through the coordinator. Each node uses its configured users until a user is
@@ -20,17 +25,28 @@ const fileTooLarge = 'the ACL file is too large to share; to change a user, edit
  */
 export function shareInCluster(registry: AccessRegistry, node: ClusterNode, worker: WorkerContext): SharedUsers {
   const { region } = worker.shared(clusterHandle)
-  region?.setConfiguredUsers(digestOf(registry.current.text))
-  const configured = registry.users.default.hashes.join()
+  const saves = new SavedUsers(node, worker, registry.file)
+  let digest = ''
+  let digestedVersion = -1
   const receive = (): void => {
     const users = node.shared.read(usersDocument)
     if (users !== undefined) registry.receive(users)
+    if (worker.index === 0) saves.noticeSave()
+    const version = users?.version ?? 0
+    if (version === digestedVersion) return
+    digestedVersion = version
+    digest = digestOf(registry.current.text)
+    region?.setConfiguredUsers(digest)
+    if (worker.index === 0) saves.noteStored(users === undefined ? '' : digest)
   }
   receive()
-  if (configured !== '' && configured !== registry.users.default.hashes.join()) {
-    worker.logger.log(
-      'warn',
-      'the configured password is ignored because the cluster stores its users; use CONFIG SET requirepass or ACL LOAD',
+  node.handle(digestMethod, async () => digest)
+  if (worker.index === 0) {
+    const ofRegion = async (): Promise<Warning[]> =>
+      region?.hasOtherUsers ? [{ kind: 'users', text: regionsDiffer }] : []
+    worker.shared(nodeWarnings).sources.push(
+      compareWithNeighbour(node, worker, () => digest),
+      ofRegion,
     )
   }
   const unsubscribe = node.onChange(() => {
@@ -53,7 +69,7 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
   }
   const refreshWorkers = node.workers.gather<void, void>('users', () => node.client.metadata.refresh())
   return {
-    saves: savesInCluster(node, worker),
+    saves,
     read: async () => node.shared.read(usersDocument),
     async swap(text, version) {
       await region?.assertKeeps(usersDocument, text)
@@ -70,6 +86,32 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
       if (isSwapped && node.workers.count > 1) await refreshWorkers().catch(() => {})
       return isSwapped
     },
+  }
+}
+
+/**
+ * Until the coordinator has users, each node has its own. If any two differ, so do two neighbours in the ring of the live
+ * nodes, and it is enough that each asks the next.
+ */
+function compareWithNeighbour(
+  node: ClusterNode,
+  { clock }: WorkerContext,
+  digest: () => string,
+): () => Promise<Warning[]> {
+  let warnings: Warning[] = []
+  let dueMs = 0
+  return async () => {
+    if (node.shared.read(usersDocument) !== undefined) return []
+    const live = [...node.client.metadata.all('live').keys()].sort()
+    const other = live[(live.indexOf(node.nodeId) + 1) % live.length]
+    if (other === undefined || other === node.nodeId) return []
+    if (clock.monotonic() < dueMs) return warnings
+    dueMs = clock.monotonic() + compareMs
+    // A node that is starting, or has not been upgraded yet, gives no answer.
+    const theirs = await node.callNode<string>(other, digestMethod).catch(digest)
+    const text = `its configured users differ from those of node ${other}; give all nodes the same redis.requirepass and ACL file, or run ACL SETUSER default on the node whose users are right`
+    warnings = theirs === digest() ? [] : [{ kind: 'users', text }]
+    return warnings
   }
 }
 

@@ -20,12 +20,12 @@ import {
 import { everyAsync, realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
+import { stateOf } from '../../config/operator-file.ts'
 import { Repository, readKey, scheduleConfig } from '../../directory/backup/repository.ts'
 import { shardName } from '../../directory/sharded.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { jobs } from '../jobs.ts'
-import { stateOf } from '../monitoring/restart-test.ts'
 
 const lastArchiveMsMin = 5000
 const keyReplaced =

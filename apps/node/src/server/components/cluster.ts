@@ -30,6 +30,7 @@ import { findSeed } from '../cluster/seed.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { restartTest } from '../monitoring/restart-test.ts'
+import { nodeWarnings } from '../monitoring/warnings.ts'
 import { regionMetrics } from '../region/metrics.ts'
 import { shareOfMachine } from './shards.ts'
 
@@ -95,6 +96,7 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
   return {
     ...connections,
     restartProblem: worker.shared(restartTest),
+    warnings: () => worker.shared(nodeWarnings).texts,
     replicasWanted: config.get('cluster.replicas'),
     nodeId: config.get('node.id') || hostname(),
     zone: config.get('node.zone'),

@@ -9,6 +9,7 @@ import { unusedKeyWarnings } from '../../config/unused-keys.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
 import { healthOf } from '../monitoring/problems.ts'
+import { nodeWarnings } from '../monitoring/warnings.ts'
 import { type Activity, activityOf, activitySchema, latencyBounds } from './activity.ts'
 import { onEveryNode, sortedNodes } from './every-node.ts'
 
@@ -48,7 +49,9 @@ const statusSchema = v.object({
       url: v.optional(v.string()),
       activity: v.optional(activitySchema),
       problems: v.optional(v.array(v.object({ kind: v.string(), text: v.string() }))),
-      warnings: v.optional(v.pipe(v.array(v.string()), v.description('Settings that have no effect'))),
+      warnings: v.optional(
+        v.pipe(v.array(v.string()), v.description('Settings that have no effect, and other warnings')),
+      ),
     }),
   ),
   shards: v.array(
@@ -72,7 +75,7 @@ export function statusRoutes(worker: WorkerContext, info: NodeInfo): Route[] {
 
 function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
   const node = clusterOf(worker)
-  const warnings = unusedKeyWarnings(worker.config.values, worker.env)
+  const unused = unusedKeyWarnings(worker.config.values, worker.env)
   const askAll = onEveryNode(worker, 'status-report', async (): Promise<Report> => {
     const families = await info.metrics()
     const condition = await node?.nodeCondition()
@@ -84,7 +87,7 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
       ),
       shards: node === undefined ? [] : await ledShards(node),
       condition,
-      warnings,
+      warnings: [...unused, ...worker.shared(nodeWarnings).texts],
       problems:
         condition === undefined ? [...own] : [...condition.problems, ...own.filter(({ kind }) => kind === 'quota')],
     }

@@ -5,12 +5,11 @@
  */
 
 import { accessSync, constants, existsSync } from 'node:fs'
-import { stat } from 'node:fs/promises'
 import { messageOf, second } from '@orbitkv/base'
 import { createAccessRegistry } from '@orbitkv/redis'
 import { everyAsync } from '@orbitkv/runtime'
 import { type Configuration, type Env, faultsLine, loadConfig } from '../../config/load.ts'
-import { whyUnreadable } from '../../config/operator-file.ts'
+import { stateOf } from '../../config/operator-file.ts'
 import { readPem } from '../../config/pem.ts'
 import { accessOf } from '../access.ts'
 import { certificateProblems } from '../certificates.ts'
@@ -84,11 +83,6 @@ function needsOf(next: Configuration, { config, env }: WorkerContext): Need[] {
 
 function certificateKeys({ values }: Configuration): string[] {
   return [...values.keys()].filter((key) => /\.(tls|coordinator)_\w+_file$/.test(key))
-}
-
-/** A pipe can be read only once, so it never counts as changed. */
-export function stateOf(path: string): Promise<string> {
-  return stat(path).then((status) => (status.isFIFO() ? 'pipe' : `${status.ino} ${status.ctimeMs}`), whyUnreadable)
 }
 
 /** Loads the file again, together with the variables and flags that the server was started with. Throws if it has errors. */

@@ -60,6 +60,7 @@ export const clusterSchemas = {
           ),
           text: field('text', 'A human-readable description.'),
         }),
+        warnings: optional('any', 'What the node reports without a change of the health, as a list of strings.'),
       }),
       shards: list('The shards.', {
         id: shard,

@@ -41,6 +41,7 @@ export function statusLines(status: ClusterStatus): string[] {
     ...(splitting === undefined ? [] : [`shard ${splitting} is being split`]),
     ...(status.replicasWanted === undefined ? [] : [fewerReplicasText(replicas, status.replicasWanted)]),
     ...problemLines(status),
+    ...nodes.flatMap(({ id, warnings = [] }) => warnings.map((text) => `node ${id}: warning: ${text}`)),
   ]
 }
 

@@ -1,0 +1,70 @@
+/**
+ * The component that reports a node's warnings: in the log when each begins, in the status, and as `orbit_node_warning`.
+ * Unlike a problem, a warning never changes the node's health or readiness. Manual: docs/operating/monitoring.md
+ */
+
+import { second } from '@orbitkv/base'
+import { nodeGauge } from '@orbitkv/metrics'
+import { everyAsync } from '@orbitkv/runtime'
+import type { Component, WorkerContext } from '../component.ts'
+import { channelOver, type PeerPorts } from '../workers/ports.ts'
+
+export { sharePortMesh as share } from '../workers/ports.ts'
+
+const warningKinds = ['users', 'settings', 'other-directory', 'backups-lost', 'writes-refused', 'disk-high'] as const
+
+export interface Warning {
+  readonly kind: (typeof warningKinds)[number]
+  /** It stays the same while the condition lasts. */
+  readonly text: string
+  /** Further fields for the log. The status leaves them out, because any user who may run INFO can read it. */
+  readonly fields?: Readonly<Record<string, string>>
+}
+
+const checkMs = 2 * second
+
+export class NodeWarnings {
+  /** Each is asked regularly once the node serves. It must not reject. */
+  readonly sources: (() => Promise<readonly Warning[]>)[] = []
+  /** The last findings of each source of every worker. */
+  readonly found: Map<string, readonly Warning[]> = new Map()
+
+  get texts(): string[] {
+    return [...new Set([...this.found.values()].flat().map(({ text }) => text))]
+  }
+}
+
+/** Get it with `worker.shared(nodeWarnings)`. */
+export function nodeWarnings(): NodeWarnings {
+  return new NodeWarnings()
+}
+
+export function start(worker: WorkerContext, ports: PeerPorts): Component {
+  const { clock, logger, index } = worker
+  const warnings = worker.shared(nodeWarnings)
+  const { sources, found } = warnings
+  const others = ports
+    .filter((port) => port !== undefined)
+    .map((port) => channelOver<[string, readonly Warning[]], void>(port, (entry) => void found.set(...entry)))
+  const publish = (id: string, now: readonly Warning[]): void => {
+    if (JSON.stringify(now) === JSON.stringify(found.get(id) ?? [])) return
+    const known = warnings.texts
+    for (const { kind, text, fields } of now) if (!known.includes(text)) logger.tell('warn', text, { kind, ...fields })
+    found.set(id, now)
+    // A worker that has stopped needs no news.
+    for (const other of others) other.call([id, now]).catch(() => {})
+  }
+  return {
+    joined() {
+      for (const [position, source] of sources.entries()) {
+        const timer = everyAsync(clock, checkMs, async () => publish(`${index} ${position}`, await source()))
+        worker.onStop(() => timer.cancel())
+      }
+    },
+    metrics() {
+      const kinds = [...found.values()].flat().map(({ kind }) => kind)
+      const samples = warningKinds.map((kind) => ({ labels: { kind }, value: Number(kinds.includes(kind)) }))
+      return [nodeGauge('orbit_node_warning', 'Whether this node has a warning of this kind.', samples)]
+    },
+  }
+}
