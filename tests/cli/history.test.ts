@@ -1,7 +1,7 @@
 /** What becomes of a program's history when a command writes to its closed store. */
 
 import assert from 'node:assert/strict'
-import { writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { hour, MiB } from '@orbitkv/base'
 import { realClock } from '@orbitkv/runtime'
@@ -11,7 +11,7 @@ import { orbitOk, preferThisProcess } from '../support/orbit.ts'
 
 preferThisProcess()
 
-test('a command keeps the history that is configured, and warns if the default drops some', async (t) => {
+test('a command keeps the history that is configured, and warns if the default drops some of a store without a record', async (t) => {
   const folder = temporaryFolder(t).path
   const options = { historyMs: 48 * hour, segmentBytes: MiB }
   const clock = { ...realClock, now: () => realClock.now() - 24 * hour }
@@ -34,6 +34,7 @@ test('a command keeps the history that is configured, and warns if the default d
     assert.equal(await isKeptBy(line, { ORBIT_STORE_HISTORY_MS: '48h' }), true, line)
   }
   assert.equal(warn.mock.callCount(), 0)
+  rmSync(`${folder}/data/settings.json`)
   assert.equal(await isKeptBy('put a 1'), false)
   assert.match(String(warn.mock.calls[0]?.arguments[0]), /set store.history_ms/)
 })

@@ -9,6 +9,7 @@ import type { OpenOptions, openConfig, Store } from 'orbitkv'
 import type { Client } from 'orbitkv/client'
 import { etcdDirectory } from '../config/etcd-keys.ts'
 import { isInImage } from '../config/image.ts'
+import { optionsFromRecord, storeRecord } from '../config/recorded.ts'
 import { storeOptions } from '../config/store-options.ts'
 import { isClusterNode, nodeDirectoryError } from '../directory/cluster.ts'
 import type { DataDirectory, StoreLocation } from '../directory/stores.ts'
@@ -136,7 +137,7 @@ async function openDirectory(context: Context, purpose: Purpose): Promise<Target
 
 async function openStores(context: Context, purpose: Purpose): Promise<FolderTarget | ShardedTarget> {
   const { config } = context
-  const valueBytesMax = config.get('store.value_bytes_max')
+  const { valueBytesMax = config.get('store.value_bytes_max') } = optionsFromRecord(config)
   const { path, stores, sharded } = await (await import('../directory/stores.ts')).readDirectory(config)
   if (sharded === undefined) return new FolderTarget(await openFolder(context, purpose), valueBytesMax)
   const { ShardedTarget } = await import('@orbitkv/transfer')
@@ -211,12 +212,16 @@ export async function openFolder(
   // Imported lazily: a command that talks to a server starts in half the time without the storage engines.
   const { open, openConfig } = await import('orbitkv')
   const mode = { createIfMissing: purpose === 'create', readOnly: purpose === 'read' }
-  const history = purpose === 'read' ? {} : keptHistory(context, openConfig)
+  const isGuessed = purpose !== 'read' && (context.args.command.name === 'backup' || !storeRecord(context.config))
+  const history = isGuessed ? keptHistory(context, openConfig) : {}
+  // `orbit compact` decompresses unless it is told otherwise, and must then not fail for the program's quota.
+  const { compression, storedBytesMax } = storeOptions(context.config) as Required<OpenOptions>
+  const own = context.args.command.name === 'compact' && { compression, storedBytesMax }
   // The limits on pins are meant for a server's clients, and must not end a long export.
   const pins = { pinMsMax: 0, pinBytesMax: 0 }
   try {
-    const store = await open(storePath(context.config, location), { ...options, ...mode, ...history, ...pins })
-    if (purpose !== 'read' && history.historyMs === undefined) reportDroppedHistory(context.config, store)
+    const store = await open(storePath(context.config, location), { ...options, ...mode, ...history, ...own, ...pins })
+    if (isGuessed && history.historyMs === undefined) reportDroppedHistory(context.config, store)
     return store
   } catch (error) {
     throw purpose === 'create' && hasCode(error, 'disk.not_found') ? error : folderError(context, location, error)
@@ -224,7 +229,8 @@ export async function openFolder(
 }
 
 /**
- * Lifts the default limits on history, since the store's program may retain more. A backup lifts configured limits too.
+ * For a store that records no settings, as those of releases before 0.8.0 do: lifts the default limits on history, since
+ * the store's program may retain more. A backup lifts every limit of any store.
  * Commands that add history keep the limit on age, which bounds the store, and bulk loads also that on versions.
  */
 function keptHistory({ args, config }: Pick<Context, 'args' | 'config'>, { settings }: typeof openConfig): OpenOptions {
@@ -239,7 +245,7 @@ function keptHistory({ args, config }: Pick<Context, 'args' | 'config'>, { setti
   }
 }
 
-/** A store does not record its program's retention, so closing warns if the default has dropped earlier history. */
+/** Without a record, the program's retention is unknown, so closing warns if the default has dropped earlier history. */
 function reportDroppedHistory(config: Context['config'], store: Store): void {
   if (store.publishedRevision === 0 || config.effective('store.history_ms').origin.kind !== 'default') return
   const { oldestRevision } = store.stats()
@@ -266,6 +272,7 @@ export async function folderOptions(
   const isChosen = config.effective('persistence.backend').origin.kind !== 'default'
   return {
     ...options,
+    ...optionsFromRecord(config),
     ...(isChosen && { backend }),
     ...(location.directory === etcdDirectory ? (await import('@orbitkv/etcd')).etcdStoreOptions : {}),
   }

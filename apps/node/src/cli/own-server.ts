@@ -6,8 +6,9 @@ import { checkServerIdentity, rootCertificates } from 'node:tls'
 import { hasCode } from '@orbitkv/base'
 import { isInImage } from '../config/image.ts'
 import { readPem } from '../config/pem.ts'
+import { serverRecord } from '../config/recorded.ts'
 import { isClusterNode } from '../directory/cluster.ts'
-import { listenerAt } from '../server/listener.ts'
+import { localUrl } from '../server/listener.ts'
 import type { Context } from './context.ts'
 
 type Settings = Pick<Context, 'config' | 'env'>
@@ -22,17 +23,20 @@ export interface OwnLogin {
   }
 }
 
-/** Undefined outside the image, and if the server has no fixed port for this protocol. */
+/**
+ * The URL that the server has recorded. The settings give it only where there is no record, as on the memory backend.
+ * Undefined outside the image, and if the server has no known port for this protocol.
+ */
 export function ownUrl({ config, env }: Settings, protocol: 'redis' | 'http'): string | undefined {
   // The nodes of `orbit cluster dev` choose their own ports.
   if (!isInImage(env) || existsSync(`${config.get('persistence.mmap.data_dir')}/coordinator`)) return undefined
   const isHttp = protocol === 'http'
+  const record = config.get('persistence.backend') === 'memory' ? undefined : serverRecord(config)
+  if (record?.redisUrl !== undefined) return isHttp ? record.httpUrl : record.redisUrl
   const isTls = config.get('redis.tls_only') || (isHttp && config.get('http.tls'))
   const port = config.get(isHttp ? 'http.port' : isTls ? 'redis.tls_port' : 'redis.port')
-  const bound = (isHttp && config.get('http.host')) || config.get('redis.host')
-  const local = isTls ? config.get('cluster.advertise') || 'localhost' : '127.0.0.1'
-  const host = bound === '0.0.0.0' || bound === '::' ? local : bound
-  return port > 0 ? listenerAt(isTls ? `${protocol}s` : protocol, { host, port }).url : undefined
+  const host = (isHttp && config.get('http.host')) || config.get('redis.host')
+  return port > 0 ? localUrl(config, isTls ? `${protocol}s` : protocol, { host, port }) : undefined
 }
 
 /** The URL of the container's cluster node. A store in its directory is only what the cluster was created from. */
@@ -57,7 +61,7 @@ export function ownLogin(settings: Settings, url: string): OwnLogin {
   const { config, env } = settings
   const password = config.get('redis.requirepass')
   const login = password === '' ? {} : { password }
-  if (!/^(rediss|https):/.test(url)) return login
+  if (!/^(rediss|https):/.test(url) || config.get('redis.tls_cert_file') === '') return login
   const [cert, key] = [readPem(config.get('redis.tls_cert_file')), readPem(config.get('redis.tls_key_file'))]
   const authorities = [config.get('redis.tls_ca_cert_file'), env.NODE_EXTRA_CA_CERTS].flatMap((path) =>
     path ? readPem(path) : [],

@@ -71,5 +71,5 @@ export function applyBackendDirectory<
   const own = values.get(`persistence.${values.get('persistence.backend')?.value}.data_dir`)
   if (own === undefined || own.origin.kind === 'default' || own.value === '') return
   if (originRanks.indexOf(own.origin.kind) < originRanks.indexOf(general.origin.kind)) return
-  values.set('persistence.mmap.data_dir', { ...general, value: own.value, origin: own.origin })
+  values.set('persistence.mmap.data_dir', { ...general, value: own.value, origin: own.origin, replaced: general })
 }

@@ -12,6 +12,7 @@ import { cliErrors } from '../errors.ts'
 import { escapeText } from '../text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
 import { readDocument } from './document.ts'
+import { generatedNotes } from './generated.ts'
 import { isInImage, missingVolumeFault, settleImageDefaults, withoutPortLinks } from './image.ts'
 import type { ConfigKey } from './key.ts'
 import { type ComputedPath, type ConfigPath, configKeys, otherVariables, relationFaults, type ValueOf } from './keys.ts'
@@ -19,12 +20,17 @@ import { unusedKeys } from './unused-keys.ts'
 
 export const defaultConfigFile = 'orbit.toml'
 
+/** Ends the comment above a line that sets nothing as long as it has the default value. */
+export const unsetMark = '(unset while it has this value)'
+
 export interface Origin {
   readonly kind: 'default' | 'file' | 'environment' | 'flag'
   /** For messages: `orbit.toml:12`, `ORBIT_DATA_DIR`, `--data` or `default`. */
   readonly label: string
-  /** `orbit config show` wrote this line as a default, so it asks for nothing while it has that value. */
+  /** `orbit config show` of a release up to 0.7.0 wrote this line as a default. It counts as set all the same. */
   readonly isShownDefault?: boolean
+  /** The line has `unsetMark` above it. */
+  readonly isUnsetIfDefault?: boolean
 }
 
 export interface ConfigFault {
@@ -46,6 +52,8 @@ export interface EffectiveValue {
   readonly key: ConfigKey
   readonly value: unknown
   readonly origin: Origin
+  /** The value from a source of lower precedence. */
+  readonly replaced?: EffectiveValue | undefined
   /** Set if the file has another value, which loses to that of the container image. */
   readonly overruled?: { readonly origin: Origin; readonly reason: string; readonly remedy: string }
 }
@@ -121,8 +129,13 @@ export function loadConfig({ env: given, folder, args }: ConfigInput): Configura
     const labelOf = (path: string) => (lines.has(path) ? `${file.path}:${lines.get(path)}` : file.path)
     const texts = file.text.split('\n')
     readTable(reading, file.table, '', (path) => {
-      const isShownDefault = /^#.* \(default\)\s*$/.test(texts[(lines.get(path) ?? 0) - 2] ?? '')
-      return { kind: 'file', label: labelOf(path), ...(isShownDefault && { isShownDefault }) }
+      const comment = /^\s*#.*/.exec(texts[(lines.get(path) ?? 0) - 2] ?? '')?.[0].trimEnd() ?? ''
+      return {
+        kind: 'file',
+        label: labelOf(path),
+        ...(comment.endsWith(' (default)') && { isShownDefault: true }),
+        ...(comment.endsWith(unsetMark) && { isUnsetIfDefault: true }),
+      }
     })
   }
   const ofFile = new Map(reading.values)
@@ -170,7 +183,8 @@ class Reading {
     assert(key !== undefined, `${path} is a known configuration key`)
     const parsed = key.setting.parse(raw)
     if ('fault' in parsed) this.fault({ key: path, value: raw, origin, fault: parsed.fault })
-    else this.values.set(path, { key, value: parsed.value, origin })
+    else if (!origin.isUnsetIfDefault || parsed.value !== key.setting.default)
+      this.values.set(path, { key, value: parsed.value, origin, replaced: this.values.get(path) })
   }
 
   finish(file: string | undefined, env: Env): Configuration {
@@ -189,7 +203,7 @@ class Reading {
       note: `has no effect: ${reason}`,
       remedy,
     }))
-    return new Configuration(file, this.#faults, notes, this.values)
+    return new Configuration(file, this.#faults, [...notes, ...generatedNotes(this.values)], this.values)
   }
 
   /** Only `orbit backup` has --keep. It runs no schedule, so the schedule's intervals must not limit the flag. */

@@ -21,6 +21,8 @@ export function storeOptions(config: Configuration): OpenOptions & { backend: Ba
     ...(isIndexLimitSet && { indexBytesMax: indexBytesMax as number }),
     backend,
     memoryBytesMax: Math.max(Math.ceil(budgetBytes / 4), budgetBytes - config.get('server.workers') * workerBytes),
+    // A server records its configuration for the whole directory, and a command records nothing.
+    recordSettings: false,
     // A sync on the event loop would block the server's other clients.
     syncOnLoop: false,
     directCommits: config.get('store.direct_commits') === 'off' ? 'off' : 'on',

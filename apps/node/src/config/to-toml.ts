@@ -3,9 +3,14 @@
 import { valueWithoutSecrets } from '@orbitkv/base'
 import { stringify } from 'smol-toml'
 import type { ConfigKey } from './key.ts'
-import type { Configuration, EffectiveValue } from './load.ts'
+import { type Configuration, type EffectiveValue, unsetMark } from './load.ts'
 
-/** The supported keys as commented TOML, which loads as the same configuration. */
+const header = [
+  `# A line below a comment that ends with "${unsetMark}" sets nothing until you change its value.`,
+  '# To set that very value, delete the comment.',
+].join('\n')
+
+/** The supported keys as commented TOML, which loads as the same configuration, with the same keys unset. */
 export function configToml(config: Configuration): string {
   const sections = new Map<string, EffectiveValue[]>()
   for (const value of config.values.values()) {
@@ -14,10 +19,15 @@ export function configToml(config: Configuration): string {
     sections.set(section, [...(sections.get(section) ?? []), value])
   }
   const blocks = [...sections].map(([section, values]) => {
-    const lines = values.flatMap((value) => [`# ${value.key.setting.why} (${value.origin.label})`, tomlLine(value)])
+    const lines = values.flatMap((value) => [`# ${value.key.setting.why} ${originText(value)}`, tomlLine(value)])
     return [`[${section}]`, ...lines].join('\n')
   })
-  return `${blocks.join('\n\n')}\n`
+  return `${[header, ...blocks].join('\n\n')}\n`
+}
+
+function originText({ key, value, origin }: EffectiveValue): string {
+  if (origin.kind === 'default') return unsetMark
+  return origin.isShownDefault && value === key.setting.default ? '(default)' : `(${origin.label})`
 }
 
 function sectionOf(key: ConfigKey): string {

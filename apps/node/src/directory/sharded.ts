@@ -67,22 +67,30 @@ export async function openShardFolder(
   path: string,
   options: OpenShardFolderOptions,
 ): Promise<ShardFolder & { readonly lock: DiskLock }> {
-  const { workers, shards: asked } = options
   if (!hasShards(disk, path)) refuseOthers(disk, path)
   await makeDurableDirectory(disk, path)
   const lock = disk.lock(lockPath(path))
   try {
     const folder = hasShards(disk, path) ? readShardsFile(disk, path) : await createShardsFile(disk, path, options)
-    const { shards, slots } = folder
-    if (slots !== undefined) throw cliErrors.seed_only({ path })
-    if (asked !== 0 && asked !== shards) throw cliErrors.shards_fixed({ path, shards, asked })
-    if (workers > shards) throw cliErrors.too_few_shards({ path, shards })
-    await assertNoShardLost(disk, path, SlotMap.even(shards).shards)
+    const refusal = shardsRefusal(path, folder, options)
+    if (refusal !== undefined) throw refusal
+    await assertNoShardLost(disk, path, SlotMap.even(folder.shards).shards)
     return { ...folder, lock }
   } catch (error) {
     lock.release()
     throw error
   }
+}
+
+/** Why a server with these settings cannot serve a sharded directory. */
+export function shardsRefusal(
+  path: string,
+  { shards, slots }: ShardFolder,
+  { workers, shards: asked }: Pick<OpenShardFolderOptions, 'workers' | 'shards'>,
+): Error | undefined {
+  if (slots !== undefined) return cliErrors.seed_only({ path })
+  if (asked !== 0 && asked !== shards) return cliErrors.shards_fixed({ path, shards, asked })
+  return workers > shards ? cliErrors.too_few_shards({ path, shards }) : undefined
 }
 
 /**

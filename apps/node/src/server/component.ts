@@ -14,6 +14,7 @@ import type { ShardHost } from '@orbitkv/shard'
 import type { OpenOptions } from 'orbitkv'
 import type { Configuration, Env } from '../config/load.ts'
 import type { Logger } from './log.ts'
+import type { Warning } from './monitoring/warnings.ts'
 
 export interface NodeOptions {
   readonly config: Configuration
@@ -21,6 +22,8 @@ export interface NodeOptions {
   readonly clock: Clock
   readonly logger: Logger
   readonly env: Env
+  /** What was found before the start. It has been logged, and stays in the status until the server stops. */
+  readonly startWarnings?: readonly Warning[] | undefined
   /**
    * Aborts a startup that is waiting, for example for the coordinator. A worker's signal also aborts if another worker
    * fails to start.

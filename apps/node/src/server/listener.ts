@@ -1,6 +1,7 @@
 /** The port and the URL of a listening socket. */
 
 import type { Address, Network } from '@orbitkv/runtime'
+import type { Configuration } from '../config/load.ts'
 import type { Listener, WorkerContext } from './component.ts'
 
 export function listenerAt(scheme: string, { host, port }: Address): Listener & { readonly url: string } {
@@ -27,4 +28,10 @@ export function withPortCheck(network: Network, { index }: WorkerContext): Netwo
       return network.listen(address, onConnection, options)
     },
   }
+}
+
+/** The URL at which a command on the same machine reaches a listener. With TLS, its host must be one that a certificate names. */
+export function localUrl(config: Configuration, scheme: string, { host, port }: Address): string | undefined {
+  const local = scheme === 'rediss' || scheme === 'https' ? config.get('cluster.advertise') || 'localhost' : '127.0.0.1'
+  return listenerAt(scheme, { host: host === '0.0.0.0' || host === '::' ? local : host, port }).url
 }

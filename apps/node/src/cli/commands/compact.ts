@@ -3,6 +3,7 @@
 import { formatBytes } from '@orbitkv/base'
 import { etcdShard } from '@orbitkv/routing'
 import { dataBytesOf } from '@orbitkv/store'
+import { historyWarning, optionsFromRecord } from '../../config/recorded.ts'
 import { readDirectory, total } from '../../directory/stores.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
@@ -16,6 +17,7 @@ export async function compact(context: Context): Promise<number> {
   const directory = await readDirectory(context.config)
   const { path } = directory
   const sizes = await eachStore(context, directory, 'change', async (store, { shard }) => {
+    if (shard === directory.stores[0].shard) warnOfLosses(context)
     const before = dataBytesOf(store.stats())
     // Keep the history of the etcd shard. Only a Compact request from an etcd client may discard it.
     await store.compact({ keepHistory: shard === etcdShard })
@@ -25,4 +27,11 @@ export async function compact(context: Context): Promise<number> {
   if (json) await output.json({ path, bytesBefore, bytesAfter })
   else await output.lines([`${path}: ${formatBytes(bytesBefore)} before, ${formatBytes(bytesAfter)} after`])
   return exitCodes.ok.code
+}
+
+function warnOfLosses({ config, notes }: Context): void {
+  const isCompressed = optionsFromRecord(config).compression === 'zstd'
+  const ofCompression = 'the store uses compression, and compact decompresses it; to keep it, add --compression zstd'
+  for (const warning of [historyWarning(config, 'compact'), isCompressed && ofCompression])
+    if (warning) notes.line(`${notes.styles.bold('warning')}: ${warning}`)
 }

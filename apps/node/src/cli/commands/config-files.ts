@@ -13,12 +13,13 @@ import { openObjects, s3Config } from '@orbitkv/objects'
 import { createAccessRegistry } from '@orbitkv/redis'
 import { type Clock, createTlsNetwork, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type ConfigPath, s3Settings } from '../../config/keys.ts'
-import { type ConfigFault, type ConfigNote, Configuration } from '../../config/load.ts'
+import { type ConfigFault, type ConfigNote, Configuration, type Env } from '../../config/load.ts'
 import { readOperatorFile } from '../../config/operator-file.ts'
 import { checkOrdersFile } from '../../config/orders-file.ts'
 import { readPem } from '../../config/pem.ts'
 import { accessOf } from '../../server/access.ts'
 import { digestOf, readUsersSeen } from '../../server/cluster/saved-users.ts'
+import { compareWithStored } from '../../server/start-check.ts'
 import { passwordWarning } from '../../server/users-watch.ts'
 
 type FileKey = ConfigPath & `${string}${'_file' | '.file' | '.module' | '.target'}`
@@ -27,7 +28,7 @@ type FileKey = ConfigPath & `${string}${'_file' | '.file' | '.module' | '.target
 const tlsPrefixes = ['redis.tls', 'etcd.tls', 'cluster.tls', 'cluster.coordinator'] as const
 
 /** Returns the configuration with the errors and notes from its files added. */
-export async function checkFiles(config: Configuration, clock: Clock): Promise<Configuration> {
+export async function checkFiles(config: Configuration, clock: Clock, env: Env = {}): Promise<Configuration> {
   const faults: ConfigFault[] = [...config.faults]
   const notes: ConfigNote[] = [...config.notes]
   const addNote = (key: ConfigPath, note: string): void =>
@@ -89,6 +90,11 @@ export async function checkFiles(config: Configuration, clock: Clock): Promise<C
     if (problems.length > 0) throw new Error(problems.join('; '))
   })
   await check('actors.module', async (path) => (await import('../../server/actors/module.ts')).checkActorModule(path))
+  if (faults.length === 0) {
+    const { refusal, warnings } = await compareWithStored(config, env, clock)
+    if (refusal !== undefined) addNote(refusal.key, `a server will not start: ${refusal.error.message}`)
+    for (const { key, text } of warnings) addNote(key, text)
+  }
   return new Configuration(config.file, faults, notes, config.values)
 }
 

@@ -12,7 +12,7 @@ const hidden = '***'
 export async function config(given: Context): Promise<number> {
   const checksFiles = given.args.operand(0) !== 'show' && !given.args.on('skip-files')
   const context = checksFiles
-    ? { ...given, config: await (await import('./config-files.ts')).checkFiles(given.config, given.clock) }
+    ? { ...given, config: await (await import('./config-files.ts')).checkFiles(given.config, given.clock, given.env) }
     : given
   const { args, config, output, json } = context
   const failed = config.faults.length > 0

@@ -14,6 +14,7 @@ import { readPem } from '../../config/pem.ts'
 import { accessOf } from '../access.ts'
 import { certificateProblems } from '../certificates.ts'
 import type { WorkerContext } from '../component.ts'
+import { compareWithDirectory } from '../start-check.ts'
 
 const testMs = 2 * second
 const dataKey = 'persistence.mmap.data_dir'
@@ -40,8 +41,13 @@ export function restartTest(worker: WorkerContext): () => string | undefined {
       problems.set(name, `restore ${name}: ${messageOf(error)}`)
     }
   }
+  const checkConfig = (): void => {
+    next = configAfterRestart(config, env)
+    const { refusal } = compareWithDirectory(next)
+    if (refusal !== undefined) throw new Error(`${refusal.key}: ${refusal.error.message}`)
+  }
   const testAll = async (): Promise<void> => {
-    await test(['the configuration file', config.file ?? '', () => (next = configAfterRestart(config, env))])
+    await test(['the configuration file', config.file ?? '', checkConfig])
     for (const need of needsOf(next, worker)) await test(need)
   }
   const timer = everyAsync(worker.clock, testMs, testAll)

@@ -43,6 +43,7 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
   const { clock, logger, index } = worker
   const warnings = worker.shared(nodeWarnings)
   const { sources, found } = warnings
+  found.set('start', worker.startWarnings ?? [])
   const others = ports
     .filter((port) => port !== undefined)
     .map((port) => channelOver<[string, readonly Warning[]], void>(port, (entry) => void found.set(...entry)))

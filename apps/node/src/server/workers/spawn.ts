@@ -22,6 +22,7 @@ export interface ThreadSetup extends WorkerSetup {
   readonly values: readonly (readonly [path: string, value: unknown, origin: Origin])[]
   readonly configFile: string | undefined
   readonly env: Env
+  readonly startWarnings: WorkerOptions['startWarnings']
   readonly control: MessagePort
 }
 
@@ -44,11 +45,11 @@ export function spawnWorker(
   setup: WorkerSetup,
   transfer: readonly Transferable[],
 ): WorkerControl {
-  const { config, clock, env, signal } = options
+  const { config, clock, env, signal, startWarnings } = options
   const { port1, port2: control } = new MessageChannel()
   const channel = channelOver<ControlRequest, unknown>(port1, options.nodeMetrics)
   const values = [...config.values].map(([path, { value, origin }]) => [path, value, origin] as const)
-  const workerData: ThreadSetup = { ...setup, values, configFile: config.file, env, control }
+  const workerData: ThreadSetup = { ...setup, values, configFile: config.file, env, startWarnings, control }
   const file = new URL(import.meta.url.endsWith('.ts') ? './thread.ts' : './thread.js', import.meta.url)
   // Turn off descriptor tracking. Otherwise Node would warn about every descriptor that the native addon opens, and
   // close them a second time when the thread ends.

@@ -18,6 +18,7 @@ const starting = new AbortController()
 const options: WorkerOptions = {
   config: configurationOf(setup),
   env: setup.env,
+  startWarnings: setup.startWarnings,
   clock: realClock,
   network: realNetwork,
   logger: makeRemoteLogger(

@@ -68,7 +68,7 @@ export async function bench(context: Context): Promise<number> {
 async function measure(context: Context, path: string, settings: Settings, options: OpenOptions): Promise<Result[]> {
   const { clock, interrupts, progress } = context
   const results: Result[] = []
-  const store = await open(path, options)
+  const store = await open(path, { ...options, recordSettings: false })
   try {
     for (const { name, does, run } of workloads) {
       if (interrupts.signal.aborted) break

@@ -1,9 +1,11 @@
 /** `orbit convert --shards`: copies a single store into a new directory that several workers can serve. */
 
+import { updateSettingsRecord } from '@orbitkv/engine'
 import { entriesOf } from '@orbitkv/log/layout'
 import { makeDurableDirectory, realDisk } from '@orbitkv/runtime'
 import { type Backend, divideStore } from 'orbitkv'
 import { storeSettings } from '../../../config/keys.ts'
+import { optionsFromRecord, storeRecord } from '../../../config/recorded.ts'
 import { storeOptions } from '../../../config/store-options.ts'
 import { assertNotClusterNode } from '../../../directory/cluster.ts'
 import { createShardsFile, markShardsCreated, shardPath } from '../../../directory/sharded.ts'
@@ -31,13 +33,14 @@ export async function divide(context: Context): Promise<number> {
   await makeDurableDirectory(disk, into)
   const targets = Array.from({ length: shards }, (_, shard) => shardPath(into, shard))
   const backend = args.text('to') as Backend | undefined
-  const options = { ...storeSettings(config.get), ...(backend && { backend }), tiering: storeOptions(config).tiering }
+  const options = { ...storeSettings(config.get), ...optionsFromRecord(config), ...(backend && { backend }), tiering: storeOptions(config).tiering }
   const reports = await divideStore(path, targets, options).catch((error) =>
     Promise.reject(folderError(context, stores[0], error)),
   )
   // `shards.json` comes last, so no server accepts the directory of an interrupted copy.
   await markShardsCreated(disk, into)
   await createShardsFile(disk, into, { workers: 1, shards, now: clock.now() })
+  await updateSettingsRecord(disk, into, { options: storeRecord(config)?.options ?? {} })
   if (context.json) {
     await output.json({
       path: into,

@@ -6,6 +6,7 @@ import { hasCode } from '@orbitkv/base'
 import { manifestName } from '@orbitkv/log/layout'
 import { type Backend, type ConvertReport, convert as convertStore } from 'orbitkv'
 import { storeSettings } from '../../../config/keys.ts'
+import { historyWarning, optionsFromRecord } from '../../../config/recorded.ts'
 import { storeOptions } from '../../../config/store-options.ts'
 import { hasTiers } from '../../../config/tier-keys.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -21,6 +22,8 @@ const depthMax = 4
 
 export async function convert(context: Context): Promise<number> {
   const { args, config, output, notes, json } = context
+  const warning = historyWarning(config, 'convert')
+  if (warning !== undefined && !args.typed('into')) notes.line(`${notes.styles.bold('warning')}: ${warning}`)
   if (args.typed('shards') || args.typed('into')) return divide(context)
   const backend = args.text('to') as Backend | undefined
   if (backend === undefined) throw cliErrors.missing_argument({ argument: '--to BACKEND', command: 'convert' })
@@ -57,7 +60,7 @@ async function convertOne(context: Context, path: string, backend: Backend): Pro
   }
   try {
     const { tiering } = storeOptions(config)
-    return await convertStore(path, { ...storeSettings(config.get), backend, tiering, progress })
+    return await convertStore(path, { ...storeSettings(config.get), ...optionsFromRecord(config), backend, tiering, progress })
   } catch (error) {
     throw hasCode(error, 'disk.locked') ? folderInUse(path, args, error) : error
   } finally {

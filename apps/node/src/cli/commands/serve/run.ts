@@ -2,6 +2,7 @@
 
 import { formatDuration } from '@orbitkv/base'
 import { DiskMonitor, keepAllocatorTrimmed, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
+import { generatedWarnings } from '../../../config/generated.ts'
 import { recordDataDirectory } from '../../../config/image.ts'
 import { unusedKeyWarnings } from '../../../config/unused-keys.ts'
 import { privateTmpWarnings, unwritableSettings } from '../../../config/written-paths.ts'
@@ -12,6 +13,7 @@ import { makeLogger } from '../../../server/log.ts'
 import { prioritizeEventLoops } from '../../../server/loop-priority.ts'
 import { requestReload } from '../../../server/reload.ts'
 import { startServer } from '../../../server/server.ts'
+import { compareWithStored } from '../../../server/start-check.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { byteProgress } from '../../terminal/progress.ts'
@@ -31,6 +33,11 @@ export async function serve(given: Context): Promise<number> {
   for (const warning of unusedKeyWarnings(config.values, env)) logger.log('warn', warning)
   if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
   interrupts.markConfigured()
+  const startWarnings = [
+    ...generatedWarnings(config.values).map((text) => ({ kind: 'settings' as const, text })),
+    ...(await compareWithStored(config, env, clock)).warnings,
+  ]
+  for (const { kind, text } of startWarnings) logger.tell('warn', text, { kind })
   await prioritizeEventLoops()
   fitHeapsToBudget(config, clock, interrupts.signal)
   const options = {
@@ -39,6 +46,7 @@ export async function serve(given: Context): Promise<number> {
     clock,
     logger,
     env,
+    startWarnings,
     signal: interrupts.signal,
     recovering: recoveryProgress(context),
   }

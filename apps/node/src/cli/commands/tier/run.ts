@@ -6,6 +6,7 @@ import { isCollectionKeyspace } from '@orbitkv/store'
 import { readTierStatus, requestRelease, type Tier, type TierStatus } from '@orbitkv/tiering'
 import { jsonFromBytes } from '@orbitkv/transfer/basics'
 import { open, type StoreTiers, tiersOf } from 'orbitkv'
+import { optionsFromRecord } from '../../../config/recorded.ts'
 import { storeOptions } from '../../../config/store-options.ts'
 import { cliErrors } from '../../../errors.ts'
 import { counted, shortText } from '../../../text.ts'
@@ -92,7 +93,7 @@ async function runOn(
   path: string,
   action: (tiers: StoreTiers) => Promise<Result>,
 ): Promise<Result> {
-  const { backend: _, tiering, ...options } = storeOptions(config)
+  const { backend: _, tiering, ...options } = { ...storeOptions(config), ...optionsFromRecord(config) }
   try {
     const store = await open(path, { ...options, tiering: { ...tiering, enabled: false }, createIfMissing: false })
     return await action(tiersOf(store)).finally(() => store.close())

@@ -1,0 +1,69 @@
+/**
+ * Connects the configuration to the settings that a data directory records. A server applies only its configuration, and
+ * records it. A command applies the record wherever the operator has set nothing, and never writes it.
+ */
+
+import { type RecordedOption, readSettingsRecord, recordedOptions, type SettingsRecord } from '@orbitkv/engine'
+import { realDisk } from '@orbitkv/runtime'
+import type { OpenOptions } from 'orbitkv'
+import { openConfig } from 'orbitkv/config'
+import { clusterPath, isClusterNode } from '../directory/cluster.ts'
+import { type ConfigPath, storeSettings } from './keys.ts'
+import type { Configuration } from './load.ts'
+
+export const recordedKeys: Readonly<Record<RecordedOption, ConfigPath>> = {
+  historyMs: 'store.history_ms',
+  historyVersionsMax: 'store.history_versions_max',
+  historyRevisionsMax: 'store.history_revisions_max',
+  historyBytesMax: 'store.history_bytes_max',
+  historyYields: 'store.history_yields',
+  compression: 'store.compression',
+  lsmCompression: 'persistence.lsm_tree.compression',
+  rocksdbCompression: 'persistence.rocksdb.compression_type',
+  storedBytesMax: 'persistence.mmap.file_size_gb',
+  valueBytesMax: 'store.value_bytes_max',
+}
+
+type Options = Pick<OpenOptions, RecordedOption>
+
+function isSet(config: Configuration, option: RecordedOption): boolean {
+  return config.effective(recordedKeys[option]).origin.kind !== 'default'
+}
+
+/** The options that a server with this configuration records. */
+export function configuredOptions(config: Configuration): Options {
+  const settings = storeSettings(config.get)
+  return Object.fromEntries(recordedOptions.filter((name) => isSet(config, name)).map((name) => [name, settings[name]]))
+}
+
+export function validOptions(record: SettingsRecord | undefined): Options {
+  const entries = recordedOptions.flatMap((name) => {
+    const parsed = record?.options[name] === undefined ? undefined : openConfig.settings[name].parse(record.options[name])
+    return parsed === undefined || 'fault' in parsed ? [] : [[name, parsed.value]]
+  })
+  return Object.fromEntries(entries)
+}
+
+/** The recorded options that the configuration leaves unset. */
+export function optionsFromRecord(config: Configuration): Options {
+  const recorded = Object.entries(validOptions(storeRecord(config)))
+  return Object.fromEntries(recorded.filter(([name]) => !isSet(config, name as RecordedOption)))
+}
+
+/** The record of the standalone stores in the data directory. */
+export function storeRecord(config: Configuration): SettingsRecord | undefined {
+  return readSettingsRecord(realDisk(), config.get('persistence.mmap.data_dir'))
+}
+
+/** The record of the server that uses the data directory. A cluster node keeps it with its other files. */
+export function serverRecord(config: Configuration): SettingsRecord | undefined {
+  const path = config.get('persistence.mmap.data_dir')
+  return readSettingsRecord(realDisk(), isClusterNode(path) ? clusterPath(path) : path)
+}
+
+/** What to say before a command drops all history, if the store's program has asked to keep some. */
+export function historyWarning(config: Configuration, command: string): string | undefined {
+  const names = Object.keys(storeRecord(config)?.options ?? {}).filter((name) => name.startsWith('history'))
+  if (names.length === 0) return undefined
+  return `${command} drops all history of ${config.get('persistence.mmap.data_dir')}, whatever its ${names.join(' and ')}`
+}

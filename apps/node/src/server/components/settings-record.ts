@@ -1,0 +1,42 @@
+/** Keeps the data directory's record of settings current. Spec: docs/formats/settings-v1.md */
+
+import { second } from '@orbitkv/base'
+import { type SettingsRecord, updateSettingsRecord } from '@orbitkv/engine'
+import { everyAsync } from '@orbitkv/runtime'
+import { restorableUpTo } from '@orbitkv/shard'
+import { isInImage } from '../../config/image.ts'
+import { configuredOptions } from '../../config/recorded.ts'
+import { clusterPath } from '../../directory/cluster.ts'
+import type { Component, WorkerContext } from '../component.ts'
+import { localUrl } from '../listener.ts'
+import { backupTargetOf } from '../start-check.ts'
+
+export function start({ config, env, disk, clock, host, logger, layout, index, onStop }: WorkerContext): Component {
+  if (index !== 0 || config.get('persistence.backend') === 'memory') return {}
+  const root = config.get('persistence.mmap.data_dir')
+  const record = async (fields: Partial<SettingsRecord>): Promise<void> => {
+    const error = await updateSettingsRecord(disk, layout.kind === 'cluster' ? clusterPath(root) : root, fields)
+    if (error !== undefined) logger.log('warn', 'cannot record the settings, so commands will not know them', error)
+  }
+  let recordedBackups: Promise<void> | undefined
+  const recordBackups = async (): Promise<void> => {
+    if (host.shards.some((shard) => restorableUpTo(shard)))
+      recordedBackups ??= record({ backupTarget: backupTargetOf(config) })
+    await recordedBackups
+  }
+  return {
+    async joined([{ redis, http }]) {
+      const [redisUrl, httpUrl] = [redis, http].map((one) =>
+        one?.url && isInImage(env) ? localUrl(config, one.url.split(':')[0], one) : undefined,
+      )
+      await record({ options: configuredOptions(config), redisUrl, httpUrl })
+      if (config.get('backup.target') === '') return
+      const timer = everyAsync(clock, 1 * second, async () => {
+        await recordBackups()
+        if (recordedBackups !== undefined) timer.cancel()
+      })
+      onStop(() => timer.cancel())
+    },
+    leave: recordBackups,
+  }
+}

@@ -1,0 +1,160 @@
+/**
+ * Compares a configuration with what is stored. The start, `orbit config check` and the test for `cannot-restart` share it.
+ * It only reports, and writes nothing. Manual: docs/operating/surroundings.md
+ */
+
+import { resolve } from 'node:path'
+import { OrbitError, second, valueWithoutSecrets } from '@orbitkv/base'
+import { nodeErrors } from '@orbitkv/cluster/directory'
+import { engineErrors, type RecordedOption, type SettingsRecord, unlessCorrupt } from '@orbitkv/engine'
+import { backendOf } from '@orbitkv/log'
+import { hasStore } from '@orbitkv/log/layout'
+import { type Clock, type Disk, realDisk } from '@orbitkv/runtime'
+import { type ConfigPath, storeSettings } from '../config/keys.ts'
+import type { Configuration, EffectiveValue, Env } from '../config/load.ts'
+import { recordedKeys, serverRecord, validOptions } from '../config/recorded.ts'
+import { isClusterNode } from '../directory/cluster.ts'
+import { hasShards, readShardsFile, type ShardFolder, shardPath, shardsRefusal } from '../directory/sharded.ts'
+import { cliErrors } from '../errors.ts'
+import type { Warning } from './monitoring/warnings.ts'
+
+const dataKey = 'persistence.mmap.data_dir'
+const directoryKeys = [dataKey, 'persistence.lsm_tree.data_dir', 'persistence.rocksdb.data_dir'] as const
+const listingMsMax = 10 * second
+
+/** What a directory holds. */
+interface Stored {
+  readonly isNode: boolean
+  /** The backend of its standalone stores, if it has any. */
+  readonly backend: string | undefined
+  readonly sharded: ShardFolder | undefined
+}
+
+interface Facts extends Stored {
+  readonly record: SettingsRecord | undefined
+  /** A setting that has lost to another, and names a directory with a store. */
+  readonly elsewhere: EffectiveValue | undefined
+  readonly isBackupTargetEmpty: boolean
+}
+
+export interface Comparison {
+  /** The error with which a start fails, and the setting that causes it. */
+  readonly refusal: { readonly key: ConfigPath; readonly error: Error } | undefined
+  readonly warnings: readonly (Warning & { readonly key: ConfigPath })[]
+}
+
+/** Leaves the backup target out, and so makes only a few calls on the data directory. */
+export function compareWithDirectory(config: Configuration): Comparison {
+  return compare(config, factsOf(config))
+}
+
+export async function compareWithStored(config: Configuration, env: Env, clock: Clock): Promise<Comparison> {
+  const facts = factsOf(config)
+  const hadBackups = facts?.record?.backupTarget === backupTargetOf(config)
+  return compare(config, facts && { ...facts, isBackupTargetEmpty: hadBackups && (await isEmpty(config, env, clock)) })
+}
+
+function compare(config: Configuration, facts: Facts | undefined): Comparison {
+  if (facts === undefined) return { refusal: undefined, warnings: [] }
+  const path = config.get(dataKey)
+  const warnings: Comparison['warnings'][number][] = []
+  if (facts.elsewhere !== undefined && !holdsStore(facts)) {
+    const { value, origin } = facts.elsewhere
+    const text = `${path} has no store, so the server starts empty, but ${value} has one, and ${origin.label} names it; to serve that, set the data directory to it`
+    warnings.push({ kind: 'other-directory', key: dataKey, text })
+  }
+  if (facts.isBackupTargetEmpty) {
+    const text = `${backupTargetOf(config)} held backups of this store, and was empty at the start; if its volume is not mounted, mount it and restart`
+    warnings.push({ kind: 'backups-lost', key: 'backup.target', text })
+  }
+  const settings = storeSettings(config.get)
+  for (const [name, value] of Object.entries(validOptions(facts.record))) {
+    const key = recordedKeys[name as RecordedOption]
+    const { kind, isShownDefault } = config.effective(key).origin
+    const isChosen = kind !== 'default' && !(isShownDefault && config.get(key) === config.effective(key).key.setting.default)
+    if (isChosen || value === settings[name] || (name === 'storedBytesMax' && value === 0)) continue
+    const text = `the store was last written with ${name} = ${value}, but a server uses the default, ${settings[name]}; to keep the recorded value, set ${key}`
+    warnings.push({ kind: 'settings', key, text })
+  }
+  return { refusal: refusalOf(config, facts), warnings }
+}
+
+function refusalOf(config: Configuration, { isNode, backend, sharded }: Stored): Comparison['refusal'] {
+  // A replica keeps the backend that it has, and the cluster decides on the shards.
+  if (config.get('cluster.coordinator') !== '') return undefined
+  const path = config.get(dataKey)
+  if (isNode) return { key: 'cluster.coordinator', error: nodeErrors.needs_coordinator({ path }) }
+  const asked = { workers: config.get('server.workers'), shards: config.get('server.shards') }
+  const isDivided = asked.workers > 1 || asked.shards > 1
+  const ofSingle = backend !== undefined && isDivided ? cliErrors.not_sharded({ path }) : undefined
+  const error = sharded === undefined ? ofSingle : shardsRefusal(path, sharded, asked)
+  if (error !== undefined) return { key: asked.shards > 0 ? 'server.shards' : 'server.workers', error }
+  const { value: wanted, origin } = config.effective('persistence.backend')
+  if (backend === undefined || backend === wanted || origin.kind === 'default') return undefined
+  return { key: 'persistence.backend', error: engineErrors.wrong_backend({ path, found: backend, wanted: String(wanted) }) }
+}
+
+/** Undefined if nothing is stored, or if the directory cannot be read, which the start itself reports. */
+function factsOf(config: Configuration): Facts | undefined {
+  if (config.get('persistence.backend') === 'memory') return undefined
+  const disk = realDisk()
+  const stored = storedIn(disk, config.get(dataKey))
+  if (stored === undefined) return undefined
+  const withReplaced = (value: EffectiveValue | undefined): EffectiveValue[] =>
+    value === undefined || value.origin.kind === 'default' ? [] : [value, ...withReplaced(value.replaced)]
+  const elsewhere = directoryKeys
+    .flatMap((key) => withReplaced(config.effective(key)))
+    .find(({ value }) => !holdsStore(stored) && value !== '' && holdsStore(storedIn(disk, String(value))))
+  return { ...stored, elsewhere, record: serverRecord(config), isBackupTargetEmpty: false }
+}
+
+function storedIn(disk: Disk, path: string): Stored | undefined {
+  try {
+    const store = [path, shardPath(path, 0)].find((one) => hasStore(disk, one))
+    return {
+      isNode: isClusterNode(path),
+      backend: store === undefined ? undefined : unlessCorrupt(() => backendOf(disk, store)),
+      sharded: hasShards(disk, path) ? readShardsFile(disk, path) : undefined,
+    }
+  } catch (error) {
+    if (error instanceof OrbitError) return undefined
+    throw error
+  }
+}
+
+function holdsStore(stored: Stored | undefined): boolean {
+  return stored !== undefined && (stored.isNode || stored.backend !== undefined || stored.sharded !== undefined)
+}
+
+/** The backup target as the record names it. */
+export function backupTargetOf(config: Configuration): string {
+  const target = config.get('backup.target')
+  if (target === 's3://') return target + config.get('persistence.s3.bucket')
+  return target === '' || target.includes('://') ? valueWithoutSecrets(target) : resolve(target)
+}
+
+/** A target that fails or is slow does not count as empty. The backups themselves report it. */
+function isEmpty(config: Configuration, env: Env, clock: Clock): Promise<boolean> {
+  const stop = new AbortController()
+  const list = async (): Promise<boolean> => {
+    const { Repository } = await import('../directory/backup/repository.ts')
+    // `workerCount` keeps the calls off this thread, which a hung volume would block.
+    const repository = await Repository.open({ config, env, clock, workerCount: 1 }, '--to')
+    try {
+      for await (const key of repository.top.objects.list('', { shallow: true, signal: stop.signal }))
+        if (key !== 'lost+found/') return false
+      return true
+    } finally {
+      repository.close()
+    }
+  }
+  return new Promise((settle) => {
+    const timer = clock.after(listingMsMax, () => {
+      stop.abort()
+      settle(false)
+    })
+    void list()
+      .then(settle, () => settle(false))
+      .finally(() => timer.cancel())
+  })
+}

@@ -1,0 +1,163 @@
+/** Commands against the settings that a store records, and a start against what is stored. */
+
+import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import { type TestContext, test } from 'node:test'
+import { hour, KiB, MiB } from '@orbitkv/base'
+import { realClock } from '@orbitkv/runtime'
+import { type OpenOptions, open } from 'orbitkv'
+import { folderOptions } from '../../apps/node/src/cli/open-target.ts'
+import { loadConfig } from '../../apps/node/src/config/load.ts'
+import { runInProcess } from '../../apps/node/src/in-process.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { orbitOk, startServer } from '../support/orbit.ts'
+import { eventually } from '../support/wait.ts'
+
+/** Each differs from its default. */
+const recorded = {
+  historyMs: 48 * hour,
+  historyVersionsMax: 2_000_000,
+  historyRevisionsMax: 5_000_000,
+  historyBytesMax: 900 * MiB,
+  historyYields: false,
+  compression: 'zstd',
+  lsmCompression: 'none',
+  rocksdbCompression: 'none',
+  storedBytesMax: 800 * MiB,
+  valueBytesMax: 12 * MiB,
+} as const
+const garbage = { ORBIT_STORE_GARBAGE_BYTES_MIN: '1MiB' }
+
+/** A store whose program wrote its versions a day ago. */
+async function programStore(t: TestContext, options: OpenOptions) {
+  const folder = temporaryFolder(t).path
+  const clock = { ...realClock, now: () => realClock.now() - 24 * hour }
+  const store = await open(`${folder}/data`, { ...options, segmentBytes: MiB, clock })
+  const first = await store.put('key', 'first')
+  for (let i = 0; i < 8; i++) await store.put('key', new Uint8Array(MiB / 2))
+  await store.close()
+  fs.writeFileSync(`${folder}/rows.csv`, 'key,value\nb,2\n')
+  const run = (line: string, env = {}) =>
+    runInProcess([...line.replaceAll('@', `${folder}/`).split(' '), '--data', 'data'], { folder, env: { ...garbage, ...env } })
+  const hasHistory = async (): Promise<boolean> => {
+    const reopened = await open(store.path, options)
+    const { oldestRevision } = reopened.stats()
+    await reopened.close()
+    return oldestRevision <= first
+  }
+  return { folder, run, hasHistory, record: `${folder}/data/settings.json` }
+}
+
+test('commands open a store with every recorded setting, unless the operator has set it', async (t) => {
+  const { folder, record } = await programStore(t, recorded)
+  const optionsWith = async (env: object) => {
+    const args = { text: () => undefined, overrides: () => [] }
+    return folderOptions(loadConfig({ env: { ORBIT_DATA_DIR: `${folder}/data`, ...env }, folder, args }), { directory: '' })
+  }
+  assert.partialDeepStrictEqual(await optionsWith({}), recorded)
+  assert.partialDeepStrictEqual(await optionsWith({ ORBIT_STORE_HISTORY_MS: '1h' }), { ...recorded, historyMs: hour })
+  fs.writeFileSync(record, '{"format":1,"options":{"historyMs":"long","compression":"zstd","later":1}}')
+  assert.partialDeepStrictEqual(await optionsWith({}), { historyMs: hour, compression: 'zstd' })
+})
+
+test('every writing command keeps the record, and the history unless it says otherwise', async (t) => {
+  const { folder, run, hasHistory, record } = await programStore(t, recorded)
+  const { ino, mtimeMs } = fs.statSync(record)
+  const env = { ORBIT_DATA_TIERING_WARM_DIRECTORY: `${folder}/warm` }
+  const lines = ['put a 1', 'del a', 'import @rows.csv', 'backup --to @backups', 'convert --shards 2 --into @two', 'tier status']
+  for (const line of lines) {
+    const { code, stderr } = await run(line, line.startsWith('tier') ? env : {})
+    assert.deepEqual([code, /warning/.test(stderr), await hasHistory()], [0, false, true], `${line}: ${stderr}`)
+  }
+  assert.deepEqual(JSON.parse(fs.readFileSync(`${folder}/two/settings.json`, 'utf8')).options, recorded)
+  assert.doesNotMatch((await run('compact --compression zstd', env)).stderr, /decompresses/)
+  assert.equal(await hasHistory(), false)
+  assert.match((await run('compact --json', env)).stderr, /drops all history.*decompresses it/s)
+  assert.match((await run('convert --to lsm_tree', env)).stderr, /convert drops all history/)
+  assert.partialDeepStrictEqual(fs.statSync(record), { ino, mtimeMs }, 'nor does its program write it again')
+})
+
+test('commands obey the recorded limits, and still free space beyond them', async (t) => {
+  const { run, record } = await programStore(t, { valueBytesMax: MiB / 2 })
+  const put = async (bytes: number) => (await run(`put a ${'x'.repeat(bytes)}`)).stderr
+  assert.match(await put(513 * KiB), /value_too_large/)
+  fs.writeFileSync(record, `{"format":1,"options":{"storedBytesMax":${64 * KiB},"valueBytesMax":${12 * MiB}}}`)
+  assert.match(await put(MiB), /store_full/)
+  for (const line of ['compact', 'convert --to lsm_tree', 'del key']) assert.equal((await run(line)).code, 0, line)
+  fs.writeFileSync(record, `{"format":1,"options":{"valueBytesMax":${12 * MiB}}}`)
+  assert.equal(await put(9 * MiB), '')
+})
+
+test('a store without chosen settings has no record, and one that drops them records that', async (t) => {
+  const path = `${temporaryFolder(t).path}/data`
+  const recordAfter = async (options: OpenOptions) => {
+    await (await open(path, options)).close()
+    return fs.existsSync(`${path}/settings.json`) && JSON.parse(fs.readFileSync(`${path}/settings.json`, 'utf8')).options
+  }
+  assert.equal(await recordAfter({ durability: 'none' }), false)
+  assert.deepEqual(await recordAfter({ historyMs: 5 }), { historyMs: 5 })
+  for (const options of [{ readOnly: true }, { recordSettings: false }])
+    assert.deepEqual(await recordAfter(options), { historyMs: 5 })
+  assert.deepEqual(await recordAfter({}), {})
+})
+
+test('the check foretells each start that the directory would refuse', async (t) => {
+  const { folder, run } = await programStore(t, { historyMs: 48 * hour })
+  await run('convert --shards 2 --into @two')
+  fs.mkdirSync(`${folder}/node/cluster`, { recursive: true })
+  fs.writeFileSync(`${folder}/node/cluster/node.json`, '')
+  const refused = [
+    ['data', { ORBIT_SERVER_WORKERS: '2' }],
+    ['data', { ORBIT_SERVER_SHARDS: '2' }],
+    ['data', { ORBIT_PERSISTENCE_BACKEND: 'lsm_tree' }],
+    ['two', { ORBIT_SERVER_WORKERS: '3' }],
+    ['two', { ORBIT_SERVER_SHARDS: '3' }],
+    ['node', {}],
+  ] as const
+  for (const [data, settings] of refused) {
+    const ports = { ORBIT_REDIS_PORT: '0', ORBIT_MONITORING_ENABLED: 'false' }
+    const options = { folder, env: { ...ports, ...settings, ORBIT_DATA_DIR: `${folder}/${data}` } }
+    const check = await runInProcess(['config', 'check'], options)
+    const [, cause] = /a server will not start: (.*)/.exec(check.stdout) ?? assert.fail(check.stdout)
+    assert.equal(check.code, 0)
+    assert.ok((await runInProcess(['serve'], options)).stderr.includes(cause), cause)
+  }
+  const notes = async (toml: string, env = {}) => {
+    fs.writeFileSync(`${folder}/orbit.toml`, toml)
+    return (await runInProcess(['config', 'check'], { folder, env })).stdout.match(/^note .*/gm)?.join('\n') ?? ''
+  }
+  const inFile = `persistence.mmap.data_dir = "${folder}/two"\n`
+  assert.equal(await notes(`${inFile}server.workers = 2\nstore.history_ms = "1h"`), '')
+  assert.match(await notes(inFile), /last written with historyMs = 172800000/)
+  assert.match(await notes(inFile, { ORBIT_DATA_DIR: `${folder}/new` }), /new has no store.*two has one/)
+  const ofBackend = `persistence.backend = "lsm_tree"\npersistence.lsm_tree.data_dir = "${folder}/new"`
+  assert.match(await notes(inFile + ofBackend), /new has no store.*two has one/)
+})
+
+test('a server records its settings, its address in a container and its backups', async (t) => {
+  const folder = temporaryFolder(t).path
+  const image = { ORBIT_IMAGE_DATA_DIR: `${folder}/data`, ORBIT_DATA_DIR: `${folder}/data` }
+  const env = { ...image, ORBIT_BACKUP_TARGET: 'backups', ORBIT_STORE_COMPRESSION: 'zstd' }
+  fs.writeFileSync(`${folder}/orbit.toml`, '')
+  const first = await startServer([], { folder, env })
+  t.after(() => first.stop('SIGKILL'))
+  await orbitOk(['put', 'a', '1'], { folder, env: image })
+  await orbitOk(['backup', '--url', first.url])
+  fs.writeFileSync(`${folder}/orbit.toml`, 'server.workers = 2')
+  await first.run.says(/cannot-restart.*server\.workers: .*single store/, 'stderr')
+  assert.doesNotMatch((await first.stop()).stderr, /backups-lost/)
+  const { options, redisUrl } = JSON.parse(fs.readFileSync(`${folder}/data/settings.json`, 'utf8'))
+  assert.deepEqual([options, redisUrl], [{ compression: 'zstd' }, first.url])
+
+  fs.rmSync(`${folder}/orbit.toml`)
+  const check = async () => (await orbitOk(['config', 'check'], { folder, env })).stdout
+  assert.doesNotMatch(await check(), /^note/m)
+  fs.renameSync(`${folder}/backups`, `${folder}/elsewhere`)
+  fs.mkdirSync(`${folder}/backups/lost+found`, { recursive: true })
+  assert.match(await check(), /^note .*held backups of this store/m)
+  const second = await startServer([], { folder, env })
+  t.after(() => second.stop('SIGKILL'))
+  await second.run.says(/warn .*held backups of this store/, 'stderr')
+  const metrics = async () => (await fetch(second.listeners.metrics)).text()
+  await eventually(async () => (await metrics()).includes('orbit_node_warning{kind="backups-lost"} 1'))
+})
