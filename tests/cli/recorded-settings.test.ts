@@ -38,7 +38,10 @@ async function programStore(t: TestContext, options: OpenOptions) {
   await store.close()
   fs.writeFileSync(`${folder}/rows.csv`, 'key,value\nb,2\n')
   const run = (line: string, env = {}) =>
-    runInProcess([...line.replaceAll('@', `${folder}/`).split(' '), '--data', 'data'], { folder, env: { ...garbage, ...env } })
+    runInProcess([...line.replaceAll('@', `${folder}/`).split(' '), '--data', 'data'], {
+      folder,
+      env: { ...garbage, ...env },
+    })
   const hasHistory = async (): Promise<boolean> => {
     const reopened = await open(store.path, options)
     const { oldestRevision } = reopened.stats()
@@ -52,7 +55,9 @@ test('commands open a store with every recorded setting, unless the operator has
   const { folder, record } = await programStore(t, recorded)
   const optionsWith = async (env: object) => {
     const args = { text: () => undefined, overrides: () => [] }
-    return folderOptions(loadConfig({ env: { ORBIT_DATA_DIR: `${folder}/data`, ...env }, folder, args }), { directory: '' })
+    return folderOptions(loadConfig({ env: { ORBIT_DATA_DIR: `${folder}/data`, ...env }, folder, args }), {
+      directory: '',
+    })
   }
   assert.partialDeepStrictEqual(await optionsWith({}), recorded)
   assert.partialDeepStrictEqual(await optionsWith({ ORBIT_STORE_HISTORY_MS: '1h' }), { ...recorded, historyMs: hour })
@@ -64,7 +69,14 @@ test('every writing command keeps the record, and the history unless it says oth
   const { folder, run, hasHistory, record } = await programStore(t, recorded)
   const { ino, mtimeMs } = fs.statSync(record)
   const env = { ORBIT_DATA_TIERING_WARM_DIRECTORY: `${folder}/warm` }
-  const lines = ['put a 1', 'del a', 'import @rows.csv', 'backup --to @backups', 'convert --shards 2 --into @two', 'tier status']
+  const lines = [
+    'put a 1',
+    'del a',
+    'import @rows.csv',
+    'backup --to @backups',
+    'convert --shards 2 --into @two',
+    'tier status',
+  ]
   for (const line of lines) {
     const { code, stderr } = await run(line, line.startsWith('tier') ? env : {})
     assert.deepEqual([code, /warning/.test(stderr), await hasHistory()], [0, false, true], `${line}: ${stderr}`)
@@ -92,7 +104,9 @@ test('a store without chosen settings has no record, and one that drops them rec
   const path = `${temporaryFolder(t).path}/data`
   const recordAfter = async (options: OpenOptions) => {
     await (await open(path, options)).close()
-    return fs.existsSync(`${path}/settings.json`) && JSON.parse(fs.readFileSync(`${path}/settings.json`, 'utf8')).options
+    return (
+      fs.existsSync(`${path}/settings.json`) && JSON.parse(fs.readFileSync(`${path}/settings.json`, 'utf8')).options
+    )
   }
   assert.equal(await recordAfter({ durability: 'none' }), false)
   assert.deepEqual(await recordAfter({ historyMs: 5 }), { historyMs: 5 })

@@ -86,6 +86,27 @@ test('ports, mounts, labels and the user reach the pods', { skip: noHelm }, asyn
   )
 })
 
+test('the policy admits the ports of the workers, and the nodes take variables and an affinity', {
+  skip: noHelm,
+}, async (t) => {
+  const { helm } = tools(temporaryFolder(t).path)
+  const extra = 'extraEnv: [{ name: TZ, value: UTC }], affinity: { nodeAffinity: {} }'
+  const cases = {
+    'config: { redis: { compatible: true } }': { port: 7391 },
+    'workers: 2': { port: 7700, endPort: 7701 },
+  }
+  for (const [values, ports] of Object.entries(cases)) {
+    const resources = resourcesOf(await helm('template orbit', `{ ${values}, ${extra} }`))
+    const [policy, nodes] = ['NetworkPolicy', 'StatefulSet'].map((name) =>
+      resources.find(({ kind, metadata }) => kind === name && metadata.name === 'orbit'),
+    )
+    assert.deepEqual(policy.spec.ingress[0].ports.at(-1), ports)
+    const { affinity, containers } = nodes.spec.template.spec
+    assert.deepEqual(Object.keys(affinity), ['nodeAffinity', 'podAntiAffinity'])
+    assert.deepEqual(containers[0].env.at(-1), { name: 'TZ', value: 'UTC' })
+  }
+})
+
 test("a parent chart's condition, a fraction and empty annotations are accepted", { skip: noHelm }, async (t) => {
   const values = '{ enabled: true, podAnnotations: null, etcd: { resources: { limits: { memory: 0.5Gi } } } }'
   assert.match(await tools(temporaryFolder(t).path).helm('template orbit', values), /"memory":"0.5Gi"/)

@@ -7,6 +7,9 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { hour } from '@orbitkv/base'
 import { missingEtcd, TestCluster, type TestNode } from '../cluster/harness.ts'
+import { startRegions } from '../cluster/region-drill.ts'
+import { orbitOk } from '../support/orbit.ts'
+import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
 import { assertFires, firingAlerts, highest, noPromtool, type Scrape, scrape } from './prometheus.ts'
 import { noSickDisk, type SickDisk, sickDisk } from './sick-disk.ts'
@@ -118,4 +121,44 @@ test('the alerts of a cluster', { skip: missingEtcd || noPromtool || noSickDisk 
       above(/^orbit_cluster_leaderless_shards/)(series) && highest(series, /^orbit_cluster_coordinator_up/) === 0
     assertFires(['OrbitQuorumLost', 'OrbitCoordinatorDown'], await until(isLost))
   })
+})
+
+const metricsOf = ({ id, ports }: TestNode) => scrape({ [id]: `http://127.0.0.1:${ports.metrics}/metrics` })
+
+test('a standby that follows nothing', { skip: missingEtcd || noPromtool }, async (t) => {
+  const { primary, standby } = await startRegions(t, 1, 0)
+  const [node] = standby.nodes
+  const status = async () => (await standby.command('status')).stdout
+  await eventually(async () => /^cluster .* is a read-only standby(?!.*the primary)/s.test(await status()))
+  assert.ok(!firingAlerts(await metricsOf(node)).includes('OrbitStandbyBehind'))
+  await primary.nodes[0].kill()
+  await eventually(async () => /is a read-only standby.*^shard \d: on .* behind the primary/ms.test(await status()))
+  assertFires(['OrbitStandbyBehind'], await metricsOf(node))
+})
+
+test('a closed etcd port and a shard that did not exist yet are no trouble', {
+  skip: missingEtcd || noPromtool,
+}, async (t) => {
+  const cluster = new TestCluster(t, { size: 1, env: { ORBIT_CLUSTER_SHARDS: '1', ORBIT_CLUSTER_REPLICAS: '1' } })
+  const backups = join(cluster.directory, 'backups')
+  const env = {
+    ORBIT_BACKUP_TARGET: backups,
+    ORBIT_BACKUP_ARCHIVE_EVERY: '1s',
+    ORBIT_ETCD_PORT: String(await freePort()),
+  }
+  await cluster.start(() => ({ env }))
+  const [node] = cluster.nodes
+  await node.kill('SIGTERM')
+  delete node.env.ORBIT_ETCD_PORT
+  await node.start()
+  await eventually(async () => (await fetch(`${node.url}/v1/kv/key`, { method: 'PUT', body: 'v' })).ok)
+  await eventually(async () => /^restorable up to.*^etcd /ms.test((await cluster.command('status')).stdout))
+  assert.ok(!firingAlerts(await metricsOf(node)).includes('OrbitBackupStale'))
+
+  const beforeSplit = new Date().toISOString()
+  assert.equal((await cluster.command('split', '0')).code, 0)
+  await orbitOk(['backup', '--url', `redis://127.0.0.1:${node.ports.redis}`])
+  const restored = await orbitOk(['restore', '--from', backups, '--at', beforeSplit, '--data', `${backups}-restored`])
+  assert.doesNotMatch(restored.stderr + restored.stdout, /without its writes/)
+  assert.equal((await orbitOk(['get', 'key', '--data', `${backups}-restored`])).stdout.trim(), 'v')
 })

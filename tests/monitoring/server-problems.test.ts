@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { existsSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, globSync, readFileSync, renameSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { MiB } from '@orbitkv/base'
@@ -176,11 +176,34 @@ test('a full disk is reported until it has room again', { skip: noPromtool }, as
   t.after(() => spawnSync('umount', ['--lazy', folder]))
   const server = await serve(t, [], { folder })
   assert.deepEqual(await server.status(), ['healthy', ''])
+  writeFileSync(join(folder, 'other'), Buffer.alloc(statfsSync(folder).bavail * statfsSync(folder).bsize - 7 * MiB))
+  await server.logs(/warn .* is more than 85% full/)
+  assertFires(['OrbitDiskHigh'], await server.metrics())
   assert.throws(() => writeFileSync(join(folder, 'other'), Buffer.alloc(64 * MiB)), { code: 'ENOSPC' })
   await server.logs(/warn .* kind=disk-full/)
   assertFires(['OrbitDiskHigh', 'OrbitNodeProblem/disk-full'], await server.metrics())
   rmSync(join(folder, 'other'))
   await server.logs(/the problem has ended kind=disk-full/)
+})
+
+test('handshakes raise no alert, but a start on the wrong directory and refused writes do', {
+  skip: noPromtool,
+}, async (t) => {
+  const folder = temporaryFolder(t).path
+  await orbitOk(['put', 'key', 'v', '--data', 'intended'], { folder })
+  const env = { ORBIT_DATA_DIR: 'intended', ORBIT_STORE_INDEX_BYTES_MAX: '1MiB' }
+  const server = await serve(t, [], { folder, env })
+  const before = await server.metrics()
+  await assert.rejects(server.redis.call('CLIENT', 'MAINT_NOTIFICATIONS', 'ON'))
+  const alerts = firingAlerts(await server.metrics(), before).filter((alert) => !/DiskHigh|Latency/.test(alert))
+  assert.deepEqual(alerts, ['OrbitNodeWarning/other-directory'])
+
+  await assert.rejects(async () => {
+    for (let round = 0; ; round++) await server.redis.mset(Array.from({ length: 4000 }, (_, key) => `${round}:${key}`))
+  }, /index_bytes_max/)
+  await server.logs(/warn .*refused writes with engine\.index_full.*index_bytes_max/)
+  assert.match(await (await fetch(`${server.http}/v1/status`)).text(), /"healthy".*refused writes/)
+  assertFires(['OrbitWritesRefused/writes-refused'], await server.metrics())
 })
 
 test('load beyond the thresholds, and copies that fail', { skip: longRunOnly }, async (t) => {

@@ -241,7 +241,9 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
     }
     if (recordSettings && !readOnly && !replica && isRealDisk(own) && store.health.status === 'ok') {
       const chosen = recordedOptions.filter((name) => raw[name] !== undefined)
-      await updateSettingsRecord(own, location, { options: Object.fromEntries(chosen.map((name) => [name, given[name]])) })
+      await updateSettingsRecord(own, location, {
+        options: Object.fromEntries(chosen.map((name) => [name, given[name]])),
+      })
     }
     const { guarded } = engine
     if (!readOnly && guarded !== undefined && store.health.status === 'ok') {

@@ -1,16 +1,10 @@
 /** What a node tells `orbit cluster status`, the console and its own metrics about itself. Spec: docs/formats/peer-v1.md */
 
 import type { Replica } from '@orbitkv/replication'
-import {
-  backupProblem,
-  type Ownership,
-  restorableUpTo,
-  type Shard,
-  type ShardHost,
-  type ShardRole,
-} from '@orbitkv/shard'
+import { backupProblem, type Ownership, restorableUpTo, type Shard, type ShardRole } from '@orbitkv/shard'
 import type { GuardedClock } from './guarded-clock.ts'
 import type { NodeProblem } from './health/problems.ts'
+import type { NodeOptions } from './options.ts'
 
 export const conditionMethod = 'condition'
 
@@ -25,6 +19,8 @@ export interface ReplicaCondition {
   readonly restorableUpTo?: number | undefined
   /** Set if the node's backup target lacks something that was written. */
   readonly backupProblem?: string | undefined
+  /** Set if it belongs to a standby, and gets no writes from the primary. */
+  readonly standbyProblem?: string | undefined
 }
 
 export interface NodeCondition {
@@ -40,7 +36,7 @@ export interface NodeCondition {
 
 export function replicaConditions(
   replicas: Iterable<{ readonly shard: number; readonly replica: Replica }>,
-  host: ShardHost,
+  { host, standbyProblem }: Pick<NodeOptions, 'host' | 'standbyProblem'>,
   clock: GuardedClock,
 ): Map<number, ReplicaCondition> {
   const conditions = new Map<number, ReplicaCondition>()
@@ -55,6 +51,7 @@ export function replicaConditions(
       timeAheadMs: aheadMs,
       restorableUpTo: shard && restorableUpTo(shard),
       backupProblem: shard && backupProblem(shard),
+      standbyProblem: standbyProblem?.(id),
     })
   }
   return conditions

@@ -439,7 +439,7 @@ export class ClusterNode implements Locator {
   /** A quota is left out: all replicas reach it together, and it must not hold up a transfer, a split or an upgrade. */
   #conditionWith(found: readonly NodeProblem[]): NodeCondition {
     const problems = found.filter(({ kind }) => kind !== 'quota')
-    const replicas = replicaConditions(this.#supervisors.values(), this.#options.host, this.storeClock)
+    const replicas = replicaConditions(this.#supervisors.values(), this.#options, this.storeClock)
     const quota = found.filter(({ kind }) => kind === 'quota').map(({ text }) => text)
     return {
       problems,

@@ -76,6 +76,8 @@ export interface NodeOptions extends ClientOptions {
   readonly replicasWanted?: number | undefined
   /** Why the node would fail after a restart. */
   readonly restartProblem?: (() => string | undefined) | undefined
+  /** Why this worker's replica of a standby's shard gets no writes from the primary. */
+  readonly standbyProblem?: ((shard: number) => string | undefined) | undefined
   /** What the status reports of the node without changing the cluster's health. */
   readonly warnings?: (() => readonly string[]) | undefined
   /** Default: unlimited. */

@@ -1,6 +1,6 @@
 /** The region logic of one worker of a cluster node, in any role. Create it before the node joins, and start it once the node serves. */
 
-import { AssertionError, hasCode, messageOf } from '@orbitkv/base'
+import { AssertionError, formatDuration, hasCode, messageOf } from '@orbitkv/base'
 import { type ClientOptions, type ClusterNode, firstVersionFor, type NodeOptions } from '@orbitkv/cluster'
 import type { Address } from '@orbitkv/runtime'
 import { regionErrors } from './errors.ts'
@@ -27,6 +27,8 @@ export interface RegionOptions extends Omit<ClientOptions, 'coordinator'>, Pick<
 const roundMs = 50
 const describeMs = 500
 const warningMs = 30_000
+/** The alert OrbitStandbyBehind has the same limit. */
+const lagMsMax = 15_000
 
 export class Region {
   readonly #node: ClusterNode
@@ -62,6 +64,14 @@ export class Region {
   /** This worker's replicas while this region is a standby. */
   reports(): ReplicaReport[] {
     return this.#standby.reports()
+  }
+
+  /** Why this worker's replica of a shard is not following the primary. */
+  standbyProblem(shard: number): string | undefined {
+    const report = this.record.role === 'standby' ? this.#standby.reportOf(shard) : undefined
+    if (report === undefined || (report.lagMs ?? Number.POSITIVE_INFINITY) <= lagMsMax) return undefined
+    const state = report.lagMs === undefined ? 'has not caught up with' : `is ${formatDuration(report.lagMs)} behind`
+    return `it ${state} the primary; check that the primary runs, and can be reached at region.primary`
   }
 
   /** Users that come from the nodes' configuration are not copied, so a standby compares their digests. */

@@ -108,6 +108,10 @@ export class Standby implements Locator {
     return [...this.#pullers.values()].flatMap((puller) => puller.report() ?? [])
   }
 
+  reportOf(shard: number): ReplicaReport | undefined {
+    return this.#pullers.get(shard)?.report()
+  }
+
   /** Starts a puller for each replica that this node has or should have, and stops those of promoted shards. */
   reconcile(): void {
     const { client, nodeId, replicas, workers } = this.#node

@@ -130,7 +130,11 @@ async function step(options: CutOptions, proposals: Proposals): Promise<FinalCut
   const contents = Array.from(proposals, ([shard, proposal]) => ({ shard, ...proposal.contents! }))
   const claims = contents.flatMap((one) => one.claims)
   const unsplit = [...proposals.keys()].filter((shard) => isBeforeItsSplit(shard, claims, options.base))
-  for (const one of own.filter(({ shard }) => unsplit.includes(shard))) await drop(options, one)
+  for (const one of own.filter(({ shard }) => unsplit.includes(shard))) {
+    // Its writes are its parent's, and none is lost if the parent is restored as far.
+    const parent = one.ancestors().find((shard) => revisions.has(shard))
+    await drop(options, one, parent !== undefined && revisions.get(parent)! >= revisions.get(one.shard)!)
+  }
   if (unsplit.length > 0) return unsplit
   const slots = slotsOf(claims, where)
   // A shard is dropped if its parent's backup lacks the split. Others may have depended on it, so the rounds start again.
@@ -258,9 +262,9 @@ async function timeOfRevision({ vault, plan }: PlannedStore, revision: number): 
   return undefined
 }
 
-async function drop(options: CutOptions, one: PlannedShard): Promise<void> {
+async function drop(options: CutOptions, one: PlannedShard, isInParent = false): Promise<void> {
   const since = (await one.tail()).firstWriteTime(options.records.get(one.shard)!.revision!)
-  await fallTo(options, one, null, since)
+  await fallTo(options, one, null, isInParent ? undefined : since)
   await one.discard()
 }
 

@@ -24,7 +24,7 @@ import { findInheritance } from './inheritance.ts'
 import { Lineage } from './lineage.ts'
 import type { PlannedStore } from './path.ts'
 import { findPathBefore, planStore, type RestoreSource } from './plan.ts'
-import { childrenOf, claimsOf, slotMapOf } from './slots.ts'
+import { childrenOf, claimsOf, parentOf, slotMapOf } from './slots.ts'
 import { BackupTail } from './tail.ts'
 
 /** The machine that restores. */
@@ -91,6 +91,12 @@ export class PlannedShard {
   async forkTime(): Promise<number | undefined> {
     const end = await retryMisses(() => this.#lineage.forkOf(this.shard)?.first.end)
     return end && holds(end, this.#source.moment) ? end.time : undefined
+  }
+
+  /** The shards from which this one descends, nearest first. */
+  ancestors(shard: number = this.shard): number[] {
+    const parent = this.#lineage.slots && parentOf(shard, this.#lineage.slots)
+    return parent === undefined ? [] : [parent, ...this.ancestors(parent)]
   }
 
   /** What the planned log needs of other shards. */

@@ -35,6 +35,8 @@ auth:
   existingSecret: ""
 # A Secret whose keys become variables (S3 credentials, ORBIT_BACKUP_KEY, ORBIT_CLUSTER_COORDINATOR_PASSWORD).
 envSecret: ""
+# Further variables of the nodes, in Kubernetes' own form.
+extraEnv: []
 # A Secret whose keys become files in /etc/orbit/secrets (certificates).
 filesSecret: ""
 # A ConfigMap whose keys become files in /etc/orbit/files (actor modules, orders.toml).
@@ -126,4 +128,6 @@ podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
+# For the nodes' pods. It is merged over the chart's preference for one node on each machine.
+affinity: {}
 priorityClassName: ""

@@ -16,6 +16,12 @@ export { blockedReads, MappingGate, MissGate } from './miss-gate.ts'
 export { randomKey, steppedKeysMax } from './random-key.ts'
 export { copyKey, copyRecord, copyValue, type RecordView } from './record.ts'
 export * from './replication.ts'
+export {
+  type RecordedOption,
+  readSettingsRecord,
+  recordedOptions,
+  type SettingsRecord,
+  updateSettingsRecord,
+} from './settings-record.ts'
 export * from './table.ts'
 export * from './tiers.ts'
-export { type RecordedOption, readSettingsRecord, recordedOptions, type SettingsRecord, updateSettingsRecord } from './settings-record.ts'

@@ -20,7 +20,15 @@ test('the golden record is read', () => {
 test('a damaged record is no record, and neither is one that could not be replaced', async () => {
   const disk = new MemoryDisk()
   disk.makeDirectory('/data')
-  for (const text of ['', 'null', '[]', '{"format":1}', '{"format":1,"options":null}', '{"format":2,"options":{}}', '{']) {
+  for (const text of [
+    '',
+    'null',
+    '[]',
+    '{"format":1}',
+    '{"format":1,"options":null}',
+    '{"format":2,"options":{}}',
+    '{',
+  ]) {
     await replaceFile(disk, '/data/settings.json', encodeText(text))
     assert.equal(readSettingsRecord(disk, '/data'), undefined, text)
   }

@@ -1,5 +1,6 @@
 /** Implements `Owner` (types.ts), the low-level interface through which servers read and write a store. */
 
+import type { OrbitError } from '@orbitkv/base'
 import {
   type At,
   type Change,
@@ -187,6 +188,10 @@ export class StoreOwner implements ShardOwner {
 
   get #newestRevision(): number {
     return this.#writes.gate.role === 'leader' ? this.#engine.appendedRevision : this.#engine.publishedRevision
+  }
+
+  get lastRefusal(): OrbitError | undefined {
+    return this.#writes.lastRefusal
   }
 
   endBatch(): void {

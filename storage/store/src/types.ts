@@ -3,6 +3,7 @@
  * store.ts and owner.ts implement them.
  */
 
+import type { OrbitError } from '@orbitkv/base'
 import type {
   At,
   Change,
@@ -446,6 +447,8 @@ export interface Loader {
  * retained revision, or the current value of `revision`.
  */
 export interface ShardOwner extends Owner, CommittedReads, Loader {
+  /** The error with which the store last refused a write for lack of memory, space or another resource. */
+  readonly lastRefusal?: OrbitError | undefined
   /**
    * Resets the store's time to the wall clock and drops all history. Expired keys must be deleted first, a limited
    * number per call: if it returns false, some remain and it must be called again.

@@ -80,6 +80,7 @@ export class WritePath {
   cache: Cache | undefined
   evictor: Evictor | undefined
   keysExpired = 0
+  lastRefusal: OrbitError | undefined
   readonly #options: WritePathOptions
   readonly #expiries: ExpiryIndex
   readonly #skew: ClockSkew
@@ -255,7 +256,11 @@ export class WritePath {
   append(changes: readonly Change[], now: number = this.now(), joining?: Joining): number {
     this.assertWritable()
     const firstExpiry = this.#validate(changes, now, joining !== undefined)
-    this.evictor?.assertCapacityFor(changes)
+    try {
+      this.evictor?.assertCapacityFor(changes)
+    } catch (error) {
+      throw this.#noteRefusal(error)
+    }
     const completed = this.#complete(changes, now)
     const cacheChanges = this.evictor?.expandRangeDeletes(completed)
     this.#appendBatch(completed, now, this.#isBatchOver ? 'alone' : (joining ?? 'alone'), cacheChanges)
@@ -309,19 +314,24 @@ export class WritePath {
     if (committer.failure !== undefined) throw committer.failure
     if (Loads.mayMiss && engine.mayMiss) this.#readForWrite(changes)
     Loads.forbidRestart()
-    const hasJoined =
-      how === 'join'
-        ? engine.join(changes, time)
-        : how === 'extend' && changes.length === 1 && engine.extend(changes[0], time)
-    if (!hasJoined) {
-      try {
+    let hasJoined: boolean
+    try {
+      hasJoined =
+        how === 'join'
+          ? engine.join(changes, time)
+          : how === 'extend' && changes.length === 1 && engine.extend(changes[0], time)
+      if (!hasJoined)
         engine.append({ changes, revision: engine.appendedRevision + (how === 'housekeeping' ? 0 : 1), time })
-      } catch (error) {
-        if (hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full')) compactor.markFull()
-        throw error
-      }
+    } catch (error) {
+      if (hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full')) compactor.markFull()
+      throw this.#noteRefusal(error)
     }
     this.#appended(changes, !hasJoined, cacheChanges, how === 'housekeeping')
+  }
+
+  #noteRefusal(error: unknown): unknown {
+    if (error instanceof OrbitError && error.retry === 'later') this.lastRefusal = error
+    return error
   }
 
   #appended(changes: readonly Change[], isWholeBatch: boolean, cacheChanges = changes, isHousekeeping = false): void {

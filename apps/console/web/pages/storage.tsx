@@ -25,7 +25,7 @@ const tiers = [
 
 export function Storage({ params }: { params: Params }) {
   const stats = useQuery(() => api<ShardStats>('v1/stats'), [], pollMs)
-  const metrics = useMetrics('orbit_index_bytes', 'orbit_storage_')
+  const metrics = useMetrics('orbit_index_bytes', 'orbit_storage_', 'orbit_disk_')
   const keys =
     stats.data?.unavailableShards.length === 0 ? sum(stats.data.shards.map((shard) => shard.keys)) : undefined
   return (
@@ -75,8 +75,9 @@ function Tiers({ samples }: { samples: readonly MetricSample[] }) {
   const sizesOf = (node: string) => tiers.map(({ tier }) => tierBytes(samples, { node, tier }))
   const largest = Math.max(...nodes.map((node) => sum(sizesOf(node))))
   const rows = nodes.map((node) => {
-    const [used = 0, capacity = 0] = ['used', 'total'].map((name) =>
-      total(samples, `orbit_storage_${name}_bytes`, { node }),
+    const [used = 0, capacity = 0] = ['used', 'total'].map(
+      (name) =>
+        total(samples, `orbit_disk_${name}_bytes`, { node }) ?? total(samples, `orbit_storage_${name}_bytes`, { node }),
     )
     const parts = sizesOf(node).map((size = 0, i) => ({ ratio: size / largest, color: tiers[i].color }))
     return [

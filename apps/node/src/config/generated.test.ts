@@ -22,14 +22,18 @@ function load(text: string): Configuration {
 /** All that a server can learn from a configuration, apart from line numbers. */
 function effectOf({ values, faults, notes }: Configuration): string {
   const settings = [...values].map(([path, { value, origin }]) => [path, value, origin.kind])
-  return JSON.stringify([settings, faults.map(({ key, fault }) => [key, fault]), notes.map(({ key, note }) => [key, note])])
+  return JSON.stringify([
+    settings,
+    faults.map(({ key, fault }) => [key, fault]),
+    notes.map(({ key, note }) => [key, note]),
+  ])
 }
 
 function otherValue({ setting }: ConfigKey): unknown {
   const numbers = [Number(setting.default) + 1, setting.min, setting.max].map((number) =>
     setting.kind === 'duration' ? `${number}ms` : number,
   )
-  const texts = ['other', '127.0.0.1', '127.0.0.1:1', 'http://127.0.0.1:1', '1%', 'KEA', 'Universal']
+  const texts = ['other', '127.0.0.1', '127.0.0.1:1', 'http://127.0.0.1:1', '1%', '0.5', 'KEA', 'Universal']
   return [...(setting.choices ?? []), !setting.default, ...numbers, ...texts].find((raw) => {
     const parsed = setting.parse(raw)
     return 'value' in parsed && parsed.value !== setting.default
@@ -57,9 +61,14 @@ test('the generated file has no effect, and with one edited line that of this li
 test('a file of an earlier release keeps its effect, and gets a note where that differs', () => {
   const earlier = generated.replaceAll(unsetMark, '(default)')
   const noted = (text: string): string[] => load(text).notes.map(({ key }) => key)
-  assert.deepEqual([generated, earlier].map((text) => storeOptions(load(text)).indexBytesMax), [undefined, 0])
+  assert.deepEqual(
+    [generated, earlier].map((text) => storeOptions(load(text)).indexBytesMax),
+    [undefined, 0],
+  )
   assert.deepEqual(noted(earlier).sort(), ['monitoring.metrics_endpoint', 'store.index_bytes_max'])
   assert.deepEqual(noted(configToml(load(earlier))), noted(earlier))
-  assert.ok(noted(earlier.replace('backend = "mmap"', 'backend = "lsm_tree"')).includes('persistence.lsm_tree.data_dir'))
+  assert.ok(
+    noted(earlier.replace('backend = "mmap"', 'backend = "lsm_tree"')).includes('persistence.lsm_tree.data_dir'),
+  )
   assert.deepEqual(noted(earlier.replace(/^#.*\n(index_bytes_max|metrics_endpoint)/gm, '$1')), [])
 })

@@ -28,7 +28,11 @@ const differences: readonly (readonly [RegExp, (valueOf: ValueOf, path: string) 
     (valueOf) => valueOf('etcd.port') >= 0,
     'gives the etcd shard larger segments, which take more memory',
   ],
-  [/^backup\.bytes_per_second$/, (valueOf) => valueOf('backup.target') !== '', 'also slows `orbit backup` of a directory'],
+  [
+    /^backup\.bytes_per_second$/,
+    (valueOf) => valueOf('backup.target') !== '',
+    'also slows `orbit backup` of a directory',
+  ],
 ]
 
 export function generatedNotes(values: ReadonlyMap<string, EffectiveValue>): ConfigNote[] {

@@ -38,7 +38,8 @@ export function configuredOptions(config: Configuration): Options {
 
 export function validOptions(record: SettingsRecord | undefined): Options {
   const entries = recordedOptions.flatMap((name) => {
-    const parsed = record?.options[name] === undefined ? undefined : openConfig.settings[name].parse(record.options[name])
+    const parsed =
+      record?.options[name] === undefined ? undefined : openConfig.settings[name].parse(record.options[name])
     return parsed === undefined || 'fault' in parsed ? [] : [[name, parsed.value]]
   })
   return Object.fromEntries(entries)

@@ -71,7 +71,8 @@ function compare(config: Configuration, facts: Facts | undefined): Comparison {
   for (const [name, value] of Object.entries(validOptions(facts.record))) {
     const key = recordedKeys[name as RecordedOption]
     const { kind, isShownDefault } = config.effective(key).origin
-    const isChosen = kind !== 'default' && !(isShownDefault && config.get(key) === config.effective(key).key.setting.default)
+    const isChosen =
+      kind !== 'default' && !(isShownDefault && config.get(key) === config.effective(key).key.setting.default)
     if (isChosen || value === settings[name] || (name === 'storedBytesMax' && value === 0)) continue
     const text = `the store was last written with ${name} = ${value}, but a server uses the default, ${settings[name]}; to keep the recorded value, set ${key}`
     warnings.push({ kind: 'settings', key, text })
@@ -91,7 +92,10 @@ function refusalOf(config: Configuration, { isNode, backend, sharded }: Stored):
   if (error !== undefined) return { key: asked.shards > 0 ? 'server.shards' : 'server.workers', error }
   const { value: wanted, origin } = config.effective('persistence.backend')
   if (backend === undefined || backend === wanted || origin.kind === 'default') return undefined
-  return { key: 'persistence.backend', error: engineErrors.wrong_backend({ path, found: backend, wanted: String(wanted) }) }
+  return {
+    key: 'persistence.backend',
+    error: engineErrors.wrong_backend({ path, found: backend, wanted: String(wanted) }),
+  }
 }
 
 /** Undefined if nothing is stored, or if the directory cannot be read, which the start itself reports. */

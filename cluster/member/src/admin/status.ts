@@ -202,8 +202,14 @@ function asStandby(
 ): ShardStatus {
   const nodes = [...conditions].filter(([, { replicas }]) => replicas.get(shard.id)?.role === 'follower')
   if (nodes.length === 0) return shard
+  // The health stays, because a failover and a restart of the standby must work while the primary is down.
+  const [problem] = nodes.flatMap(([node, { replicas }]) => {
+    const text = replicas.get(shard.id)!.standbyProblem
+    return text === undefined ? [] : `on ${node}, ${text}`
+  })
   return {
     ...shard,
+    ...(problem !== undefined && { problem }),
     health: nodes.length < client.config.replicas ? 'under-replicated' : 'standby',
     replicas: nodes.map(([node]) => ({ node, role: 'follower', state: 'standby' })),
   }

@@ -24,11 +24,12 @@ groups:
             rate(orbit_operations_total[5m])
             or rate(orbit_http_requests_total{route!~"live|ready"}[5m])
               unless on (namespace, job, instance) orbit_read_duration_seconds_count)
-      # Redirects and script cache misses are part of normal operation.
+      # Redirects, script cache misses and the optional requests of a client's handshake are part of normal operation.
       - record: instance:orbit_errors:rate5m
         expr: |
           sum without (command, error, route, status) (
             rate(orbit_errors_total{error!~"MOVED|ASK|NOSCRIPT"}[5m])
+            or label_replace(-rate(orbit_handshake_errors_total[5m]), "error", "handshake", "", "")
             or rate(orbit_operation_faults_total[5m])
             or rate(orbit_http_requests_total{route!~"live|ready", status=~"5.."}[5m])
               unless on (namespace, job, instance) orbit_read_duration_seconds_count)
@@ -76,6 +77,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.kind }}"
+      - alert: OrbitNodeWarning
+        expr: orbit_node_warning{kind=~"other-directory|backups-lost"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}"
+      - alert: OrbitWritesRefused
+        expr: orbit_node_warning{kind="writes-refused"} > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing writes"
       # The percentile covers only writes that have completed, and is NaN if none has. The other terms cover those that wait.
       - alert: OrbitWriteLatencyHigh
         expr: |
@@ -107,8 +120,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ humanizePercentage $value }} of its memory"
+      # The second term covers nodes that have not been upgraded yet, which report only their own files.
       - alert: OrbitDiskHigh
-        expr: orbit_storage_used_bytes / orbit_storage_total_bytes > ignoring (signal) orbit_alert_threshold{signal="disk_usage"}
+        expr: |
+          orbit_disk_used_bytes / orbit_disk_total_bytes > ignoring (signal) orbit_alert_threshold{signal="disk_usage"}
+          or orbit_storage_used_bytes / orbit_storage_total_bytes > ignoring (signal) orbit_alert_threshold{signal="disk_usage"}
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -177,6 +193,15 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The newest backup of {{ $labels.job }} is {{ humanizeDuration $value }} old"
+      # The second term covers a standby that has no copy of any shard yet.
+      - alert: OrbitStandbyBehind
+        expr: |
+          max by (namespace, job) (orbit_region_lag_seconds) > 15
+          or (max by (namespace, job) (orbit_region_standby == 1) * Inf unless on (namespace, job) orbit_region_lag_seconds)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby {{ $labels.job }} is {{ humanizeDuration $value }} behind its primary"
       - alert: OrbitTierFailing
         expr: max by (namespace, job, instance) (orbit_tier_failing) > 0
         for: 15m

@@ -115,15 +115,10 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{/* Takes a list of the root context and a component. */}}
 {{- define "orbitkv.spread" -}}
 {{- $zones := (first .).Values.zones -}}
-affinity:
-  podAntiAffinity:
-    preferredDuringSchedulingIgnoredDuringExecution:
-      - weight: 100
-        podAffinityTerm:
-          topologyKey: kubernetes.io/hostname
-          labelSelector:
-            matchLabels:
-              {{- include "orbitkv.selector" . | nindent 14 }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "orbitkv.selector" . | fromYaml)) -}}
+{{- $affinity := dict "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term))) -}}
+{{- if eq (last .) "node" }}{{ $affinity = mergeOverwrite $affinity (deepCopy ((first .).Values.affinity | default dict)) }}{{ end -}}
+affinity: {{ toJson $affinity }}
 {{- if $zones.label }}
 topologySpreadConstraints:
   - maxSkew: 1

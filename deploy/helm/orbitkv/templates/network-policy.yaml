@@ -16,9 +16,11 @@ spec:
         {{- range include "orbitkv.clientPorts" . | fromYaml }}
         - port: {{ . }}
         {{- end }}
+        # Redis Cluster clients are sent to each worker's own port. With redis.compatible, a single worker has one too.
         {{- if gt (int .Values.workers) 1 }}
-        # Redis Cluster clients connect to each worker.
         - { port: 7700, endPort: {{ add 7699 .Values.workers }} }
+        {{- else }}
+        - port: 7391
         {{- end }}
     - from: {{ toJson .Values.networkPolicy.scrapers }}
       ports: [{ port: 9090 }]

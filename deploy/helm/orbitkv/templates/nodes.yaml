@@ -24,6 +24,9 @@ env:
   - { name: {{ $name }}, value: {{ quote . }} }
   {{- end }}
   {{- end }}
+  {{- range .Values.extraEnv }}
+  - {{ toJson . }}
+  {{- end }}
 volumeMounts:
   - { name: data, mountPath: /data }
   - { name: tmp, mountPath: /tmp }

@@ -11,6 +11,7 @@ export function newStats(): RedisStats {
     commandsProcessed: 0,
     writes: 0,
     errorReplies: 0,
+    handshakeErrors: 0,
     errors: new Map(),
     keyspaceHits: 0,
     keyspaceMisses: 0,

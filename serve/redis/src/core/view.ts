@@ -41,6 +41,8 @@ export interface RedisStats {
   /** Commands that may change keys. */
   writes: number
   errorReplies: number
+  /** The error replies to optional requests that a client library makes when it connects. */
+  handshakeErrors: number
   /** Error counts by prefix. Only the first 128 distinct prefixes are tracked. */
   readonly errors: Map<string, number>
   keyspaceHits: number

@@ -308,7 +308,8 @@ export class Executor implements CommandRunner {
   }
 
   /** Replies with an error. A rejected command aborts the open transaction at EXEC; a rejected EXEC discards it now. */
-  #refuse({ session, reply }: Call, text: string, command?: Command): void {
+  #refuse({ session, reply, arguments: args, server }: Call, text: string, command?: Command): void {
+    if (isHandshake(args)) server.stats.handshakeErrors++
     if (session.transaction === undefined) reply.error(text)
     else if (command?.name !== 'exec') {
       session.transaction.isBroken = true
@@ -467,6 +468,12 @@ function unknownCommand({ arguments: args }: Call): string {
     shown += `'${args.text(index).slice(0, shownCharsMax - shown.length)}' `
   }
   return `ERR unknown command '${args.text(0).slice(0, shownCharsMax)}', with args beginning with: ${shown}`
+}
+
+/** Libraries send these when they connect, and ignore an error. */
+function isHandshake(args: Arguments): boolean {
+  if (args.count < 2 || args.ends[0] - args.starts[0] !== 'client'.length) return false
+  return /^client$/i.test(args.text(0)) && /^(setinfo|maint_notifications)$/i.test(args.text(1))
 }
 
 function unknownSubcommand({ arguments: args }: Call, { name }: Command): string {

@@ -99,6 +99,11 @@ function commandFamilies(server: ServerView): Family[] {
       'Error replies, by prefix. Prefixes that scripts invent count as OTHER.',
       errorSamples(server),
     ),
+    counter(
+      'orbit_handshake_errors_total',
+      'Those error replies that refuse CLIENT SETINFO or CLIENT MAINT_NOTIFICATIONS, which client libraries ignore.',
+      server.stats.handshakeErrors,
+    ),
   ]
 }
 

@@ -17,6 +17,7 @@ import {
   unarchivedLogName,
   unarchivedLogService,
 } from '@orbitkv/restore'
+import { etcdShard } from '@orbitkv/routing'
 import { everyAsync, realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
@@ -58,7 +59,10 @@ export async function start(worker: WorkerContext): Promise<Component> {
     services.set(shard.id, service)
     return service
   }
-  const serviceShards = worker.serviceShards.map(({ id }) => id)
+  // A cluster keeps the etcd shard after its port has been turned off, and a restore needs every shard.
+  const node = clusterOf(worker)
+  const serviceShards = node === undefined ? worker.serviceShards.map(({ id }) => id) : [etcdShard]
+  const existing = (): number[] => serviceShards.filter((id) => node?.client.plan.has(id) ?? true)
   let lastArchiveMs: number | undefined
   worker.onStop(() => Promise.all(Array.from(services.values(), (one) => stopService(worker, one, lastArchiveMs))))
   host.register({ name: backupServiceName(0), start: startService })
@@ -70,11 +74,12 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.shared(jobs).backUp = async (kind) => ({
     path: config.get('persistence.mmap.data_dir'),
     target: repository.where,
-    stores: await backUpAll(worker.router, serviceShards, { id: randomUUID(), kind }),
+    stores: await backUpAll(worker.router, existing(), { id: randomUUID(), kind }),
   })
   if (worker.index === 0) {
     logger.tell('info', 'backups', { to: repository.where })
-    if (hasUnservedEtcdData(worker)) logger.tell('warn', 'the etcd data is not backed up while etcd.port is off')
+    if (node === undefined && hasUnservedEtcdData(worker))
+      logger.tell('warn', 'the etcd data is not backed up while etcd.port is off')
   }
   return {
     async drain(deadlineMs) {
@@ -111,8 +116,9 @@ function hasUnservedEtcdData({ config }: WorkerContext): boolean {
   return config.get('etcd.port') < 0 && existsSync(join(config.get('persistence.mmap.data_dir'), etcdDirectory))
 }
 
-function directoryOf({ layout, serviceShards }: WorkerContext, shard: number): string {
-  return serviceShards.find(({ id }) => id === shard)?.directory ?? (layout.kind === 'single' ? '' : shardName(shard))
+function directoryOf({ layout }: WorkerContext, shard: number): string {
+  if (shard === etcdShard) return etcdDirectory
+  return layout.kind === 'single' ? '' : shardName(shard)
 }
 
 async function memberOf(worker: WorkerContext, store: Omit<SetMember, 'set'>): Promise<SetMember> {

@@ -14,6 +14,7 @@ export function loadComponents(config: Configuration, env: Env): Promise<Compone
     import('./verify.ts'),
     import('../monitoring/problems.ts'),
     import('../monitoring/warnings.ts'),
+    import('../monitoring/write-warnings.ts'),
     import('../monitoring/thresholds.ts'),
     config.get('backup.target') !== '' && import('./backup.ts'),
     (config.get('data_tiering.cold_bucket') || config.get('data_tiering.warm_directory')) !== '' &&

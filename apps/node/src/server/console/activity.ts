@@ -40,10 +40,11 @@ export function activityOf(families: readonly Family[], time: number): Activity 
   return {
     time,
     requests: total(samples('operations_total')),
-    errors: total(
-      samples('errors_total', ({ error }) => !routineErrors.test(error)),
-      samples('operation_faults_total'),
-    ),
+    errors:
+      total(
+        samples('errors_total', ({ error }) => !routineErrors.test(error)),
+        samples('operation_faults_total'),
+      ) - total(samples('handshake_errors_total')),
     readLatency: buckets(
       samples('command_duration_seconds', ({ command }) => readCommands.test(command)),
       samples('read_duration_seconds'),

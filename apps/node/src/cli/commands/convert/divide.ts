@@ -33,7 +33,12 @@ export async function divide(context: Context): Promise<number> {
   await makeDurableDirectory(disk, into)
   const targets = Array.from({ length: shards }, (_, shard) => shardPath(into, shard))
   const backend = args.text('to') as Backend | undefined
-  const options = { ...storeSettings(config.get), ...optionsFromRecord(config), ...(backend && { backend }), tiering: storeOptions(config).tiering }
+  const options = {
+    ...storeSettings(config.get),
+    ...optionsFromRecord(config),
+    ...(backend && { backend }),
+    tiering: storeOptions(config).tiering,
+  }
   const reports = await divideStore(path, targets, options).catch((error) =>
     Promise.reject(folderError(context, stores[0], error)),
   )

@@ -60,7 +60,13 @@ async function convertOne(context: Context, path: string, backend: Backend): Pro
   }
   try {
     const { tiering } = storeOptions(config)
-    return await convertStore(path, { ...storeSettings(config.get), ...optionsFromRecord(config), backend, tiering, progress })
+    return await convertStore(path, {
+      ...storeSettings(config.get),
+      ...optionsFromRecord(config),
+      backend,
+      tiering,
+      progress,
+    })
   } catch (error) {
     throw hasCode(error, 'disk.locked') ? folderInUse(path, args, error) : error
   } finally {
