@@ -33,7 +33,7 @@ function otherValue({ setting }: ConfigKey): unknown {
   const numbers = [Number(setting.default) + 1, setting.min, setting.max].map((number) =>
     setting.kind === 'duration' ? `${number}ms` : number,
   )
-  const texts = ['other', '127.0.0.1', '127.0.0.1:1', 'http://127.0.0.1:1', '1%', '0.5', 'KEA', 'Universal']
+  const texts = ['other', '127.0.0.1', '127.0.0.1:1', 'http://127.0.0.1:1', '1%', '2%', 'KEA', 'Universal']
   return [...(setting.choices ?? []), !setting.default, ...numbers, ...texts].find((raw) => {
     const parsed = setting.parse(raw)
     return 'value' in parsed && parsed.value !== setting.default
