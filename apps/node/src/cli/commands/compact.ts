@@ -3,7 +3,7 @@
 import { formatBytes } from '@orbitkv/base'
 import { etcdShard } from '@orbitkv/routing'
 import { dataBytesOf } from '@orbitkv/store'
-import { historyWarning, optionsFromRecord } from '../../config/recorded.ts'
+import { historyWarning, optionsFromRecord } from '../../directory/recorded.ts'
 import { readDirectory, total } from '../../directory/stores.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
