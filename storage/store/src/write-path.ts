@@ -515,10 +515,11 @@ export class WritePath {
     addDelay(delays, this.engine.backlog)
     addDelay(delays, this.expirer.backlog)
     if (isServer ? compactor.mustServerWait : compactor.mustWait) delays.push(compactor.wait(isServer))
+    if (this.evictor && (isServer ? this.evictor.mustServerWait : this.evictor.mustWait))
+      delays.push(this.evictor.wait())
     if (isServer) return delays
     if (committer.mustWait) delays.push(committer.wait())
     if (watches.mustWait) delays.push(watches.wait())
-    if (this.evictor?.mustWait) delays.push(this.evictor.wait())
     return delays
   }
 }
