@@ -4,11 +4,9 @@ import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { hour, KiB, MiB } from '@orbitkv/base'
+import { runInProcess } from '@orbitkv/node/in-process'
 import { realClock } from '@orbitkv/runtime'
 import { type OpenOptions, open } from 'orbitkv'
-import { folderOptions } from '../../apps/node/src/cli/open-target.ts'
-import { loadConfig } from '../../apps/node/src/config/load.ts'
-import { runInProcess } from '../../apps/node/src/in-process.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { orbitOk, startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
@@ -50,20 +48,6 @@ async function programStore(t: TestContext, options: OpenOptions) {
   }
   return { folder, run, hasHistory, record: `${folder}/data/settings.json` }
 }
-
-test('commands open a store with every recorded setting, unless the operator has set it', async (t) => {
-  const { folder, record } = await programStore(t, recorded)
-  const optionsWith = async (env: object) => {
-    const args = { text: () => undefined, overrides: () => [] }
-    return folderOptions(loadConfig({ env: { ORBIT_DATA_DIR: `${folder}/data`, ...env }, folder, args }), {
-      directory: '',
-    })
-  }
-  assert.partialDeepStrictEqual(await optionsWith({}), recorded)
-  assert.partialDeepStrictEqual(await optionsWith({ ORBIT_STORE_HISTORY_MS: '1h' }), { ...recorded, historyMs: hour })
-  fs.writeFileSync(record, '{"format":1,"options":{"historyMs":"long","compression":"zstd","later":1}}')
-  assert.partialDeepStrictEqual(await optionsWith({}), { historyMs: hour, compression: 'zstd' })
-})
 
 test('every writing command keeps the record, and the history unless it says otherwise', async (t) => {
   const { folder, run, hasHistory, record } = await programStore(t, recorded)

@@ -9,17 +9,19 @@ import { dirname } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { isDeepStrictEqual } from 'node:util'
 import { Random, second, seedsFor } from '@orbitkv/base'
+import { loadConfig } from '@orbitkv/node'
+import {
+  accessOf,
+  clusterHandle,
+  nodeWarnings,
+  shareInCluster,
+  UsersWatch,
+  type WorkerContext,
+} from '@orbitkv/node/user-parts'
 import { createAccessRegistry } from '@orbitkv/redis'
 import { Region } from '@orbitkv/regions'
 import { realClock } from '@orbitkv/runtime'
 import { type Machine, peerPort, SimulatedCluster } from '@orbitkv/simulation'
-import { loadConfig } from '../../apps/node/src/config/load.ts'
-import { accessOf } from '../../apps/node/src/server/access.ts'
-import { clusterHandle } from '../../apps/node/src/server/cluster/handle.ts'
-import { shareInCluster } from '../../apps/node/src/server/cluster/users.ts'
-import type { WorkerContext } from '../../apps/node/src/server/component.ts'
-import { nodeWarnings } from '../../apps/node/src/server/monitoring/warnings.ts'
-import { UsersWatch } from '../../apps/node/src/server/users-watch.ts'
 import { temporaryFolder } from '../support/files.ts'
 
 /** The password of each user. */

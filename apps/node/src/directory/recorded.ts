@@ -7,9 +7,9 @@ import { type RecordedOption, readSettingsRecord, recordedOptions, type Settings
 import { realDisk } from '@orbitkv/runtime'
 import type { OpenOptions } from 'orbitkv'
 import { openConfig } from 'orbitkv/config'
-import { clusterPath, isClusterNode } from './cluster.ts'
 import { type ConfigPath, storeSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
+import { clusterPath, isClusterNode } from './cluster.ts'
 
 export const recordedKeys: Readonly<Record<RecordedOption, ConfigPath>> = {
   historyMs: 'store.history_ms',
