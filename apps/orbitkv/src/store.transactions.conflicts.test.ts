@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import { encodeText } from '@orbitkv/bytes'
 import { putChange } from '@orbitkv/engine'
-import { type Store, type Transaction, transactionLimits } from './index.ts'
+import { type Store, type Transaction, transactionLimits, u64, utf8 } from './index.ts'
 import { keysOf, read, stateOf, storeTest, turn } from './store-suite.ts'
 import { add, gate, text, withoutDisk } from './transactions-suite.ts'
 
@@ -245,4 +245,58 @@ describe('conflicts', () => {
     },
     withoutDisk,
   )
+})
+
+describe('retries', () => {
+  storeTest('workers that claim the first job of a queue take turns', async ({ store }) => {
+    const jobs = store.keyspace('jobs', { key: u64, value: utf8, indexes: { state: { by: (state) => state } } })
+    await Promise.all(Array.from({ length: 200 }, (_, id) => jobs.put(id, 'waiting')))
+    let runs = 0
+    const claim = async (tx: Transaction): Promise<number | undefined> => {
+      runs++
+      const job = await jobs.in(tx).index('state').getAsync('waiting')
+      if (job) jobs.in(tx).put(job.key, 'running')
+      return job?.key
+    }
+    const claimed: number[] = []
+    const work = async (): Promise<void> => {
+      for (let id = await store.transact(claim); id !== undefined; id = await store.transact(claim)) {
+        claimed.push(id)
+        await jobs.put(id, 'done')
+      }
+    }
+    await Promise.all(Array.from({ length: 16 }, work))
+    assert.deepEqual([claimed.length, new Set(claimed).size], [200, 200])
+    assert.ok(runs < 3 * 200, `${runs} runs`)
+  })
+
+  for (const [how, write] of Object.entries({
+    put: (store: Store) => store.put('balance', 'charged'),
+    'nested transaction': (store: Store) => store.transact(async (tx) => tx.put('balance', 'charged')),
+  })) {
+    storeTest(`a conflict with the function's own ${how} is named`, async ({ store }) => {
+      const checkout = store.transact(async (tx) => {
+        tx.put('order', text(tx, 'balance') ?? '')
+        await write(store)
+      })
+      await assert.rejects(checkout, { code: 'store.transaction_conflict', message: /writes to the store outside tx/ })
+    })
+  }
+
+  storeTest("another caller's writes are not taken for the function's own", async ({ store }) => {
+    let [asked, written] = [gate(), gate()]
+    const conflicting = store.transact(async (tx) => {
+      tx.put('order', text(tx, 'balance') ?? '')
+      asked.open()
+      await written.opened
+    })
+    const refusal = assert.rejects(conflicting, { message: /10 times and did not commit; retry/ })
+    for (let attempt = 0; attempt < 10; attempt++) {
+      await asked.opened
+      await store.put('balance', `${attempt}`)
+      written.open()
+      ;[asked, written] = [gate(), gate()]
+    }
+    await refusal
+  })
 })

@@ -82,7 +82,7 @@ export async function transact<Result>(
 }
 
 export function conflictAfter(attempts: number): ServerError {
-  const message = `the transaction conflicted ${attempts} times and wrote nothing`
+  const message = `the transaction conflicted ${attempts} times and did not commit`
   return new ServerError({
     status: 412,
     code: 'store.transaction_conflict',

@@ -24,7 +24,7 @@ export const storeErrors = defineErrors('store', {
   committed: { retry: 'no', text: 'this batch is already committed; create another with store.batch()' },
   transaction_conflict: {
     retry: 'later',
-    text: 'the transaction conflicted {attempts} times and wrote nothing; retry, or raise attempts',
+    text: 'the transaction conflicted {attempts} times and did not commit; retry, or raise attempts',
   },
   transaction_ended: {
     retry: 'no',

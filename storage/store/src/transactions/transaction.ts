@@ -370,6 +370,11 @@ export class StoreTransaction implements Transaction {
     return this.#ranges?.some(({ isOpen }) => isOpen) === true
   }
 
+  /** The ids of the retry queues of the ranges that it has read. */
+  get rangeLanes(): number[] {
+    return this.#ranges?.map(({ lane }) => lane) ?? []
+  }
+
   /** The id of the retry queue (transactions.ts) for this attempt's conflict, or -1 if it has none. */
   get conflictLane(): number {
     return this.#conflictLane
@@ -395,18 +400,15 @@ export class StoreTransaction implements Transaction {
     const { accessed, base } = this
     const { engine } = this.#source
     if (engine.appendedRevision === base && !this.#sawExpiry) return -1
+    // Ranges come first, because transactions that take the first record of one range conflict on another key each time.
+    const changed = unsound === 'ranges' ? undefined : this.#ranges?.find((read) => read.hasChanged(engine, base, now))
+    if (changed !== undefined) return changed.lane
     const entry = accessed.findInvalidRead((keyspace, bytes, start, end, wasPresent) => {
       const record = engine.get(keyspace, bytes, start, end, latest)
       if (record === undefined || (record.expiresAt !== 0 && record.expiresAt <= now)) return !wasPresent
       return wasPresent && record.revision <= base
     })
-    if (entry >= 0 && unsound !== 'keys') return accessed.laneOf(entry)
-    if (this.#ranges === undefined || unsound === 'ranges') return -1
-    for (const read of this.#ranges) {
-      const lane = read.conflict(engine, base, now)
-      if (lane >= 0) return lane
-    }
-    return -1
+    return entry >= 0 && unsound !== 'keys' ? accessed.laneOf(entry) : -1
   }
 }
 

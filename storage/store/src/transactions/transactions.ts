@@ -10,7 +10,7 @@
  * otherwise it runs again. A transaction that wrote nothing needs no validation.
  */
 
-import { assert } from '@orbitkv/base'
+import { assert, OrbitError, warnOnce } from '@orbitkv/base'
 import { type Change, Loads, latest, missed, noTiering } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkFunction, checkKnownOptions, checkSignal, optionNames } from '../options.ts'
@@ -18,6 +18,7 @@ import type { Durability } from '../types.ts'
 import type { WritePath } from '../write-path.ts'
 import { hashOf, ReadWriteSet } from './read-write-set.ts'
 import { RetryQueues } from './retry-queues.ts'
+import { SeparateWrites } from './separate-writes.ts'
 import { StoreTransaction, type TransactionSource } from './transaction.ts'
 import { type Transaction, type TransactOptions, transactionLimits } from './types.ts'
 
@@ -25,6 +26,11 @@ const defaultAttempts = 10
 /** The maximum number of `ReadWriteSet` objects pooled for reuse. */
 const spareMax = 64
 const backoffTurnsMax = 64
+/** Most conflicts end with the second attempt, which therefore need not pay for being watched. */
+const firstWatchedAttempt = 3
+const separateWritesText =
+  'its function writes to the store outside tx; each attempt repeats those writes, they stay, and they conflict with ' +
+  'it if it has read their keys; write through tx instead'
 
 /** The part of the store that transactions use. */
 export type TransactionsOptions = TransactionSource &
@@ -50,6 +56,7 @@ const AsyncFunction = (async () => {}).constructor
 export class Transactions {
   readonly #options: TransactionsOptions
   readonly #retries: RetryQueues<number>
+  readonly #separateWrites = new SeparateWrites()
   readonly #spare: ReadWriteSet[] = []
   /** Skips some conflict checks, for tests that must detect the anomalies. */
   readonly #unsound: 'keys' | 'ranges' | undefined
@@ -80,6 +87,7 @@ export class Transactions {
   /** Refuses a direct write to the store from inside a synchronous transaction, which should have used `tx`. */
   assertOutside(): void {
     if (this.#runsAlone) throw storeErrors.inside_transaction()
+    this.#separateWrites.note()
   }
 
   transact<Result>(run: Run<Result>, options: TransactOptions = {}): Promise<Result> {
@@ -154,7 +162,7 @@ export class Transactions {
 
   #check<Result>(run: Run<Result>, options: TransactOptions): Call<Result> {
     this.#options.assertOpen()
-    this.assertOutside()
+    if (this.#runsAlone) throw storeErrors.inside_transaction()
     checkKnownOptions(options, optionNames.transact, 'transact')
     const durability = this.#options.durabilityOf(options)
     const { attempts = defaultAttempts, readOnly = false, signal } = options
@@ -249,10 +257,13 @@ export class Transactions {
   /** Drives an asynchronous transaction to completion, retrying after conflicts. */
   async #runAsync<Result>(call: Call<Result>, first: StoreTransaction, running: PromiseLike<Result>): Promise<Result> {
     let outcome = await this.#outcomeOf(call, first, running, call.attempts > 1)
+    const watched = { hasWrittenSeparately: false }
     try {
       for (let attempt = 2; 'conflictLane' in outcome; attempt++) {
         this.#conflicts++
-        if (attempt > call.attempts) throw storeErrors.transaction_conflict({ attempts: call.attempts })
+        if (watched.hasWrittenSeparately)
+          warnOnce('ORBIT_SEPARATE_WRITE', `a transaction keeps conflicting, and ${separateWritesText}`)
+        if (attempt > call.attempts) throw conflictAfter(call.attempts, watched.hasWrittenSeparately)
         // Wait for the conflicting write to commit. Until then, the next attempt would not see it.
         await this.#settled('none', undefined)
         await this.#retries.enter(call, outcome.conflictLane)
@@ -260,7 +271,9 @@ export class Transactions {
         this.#options.assertOpen()
         call.signal?.throwIfAborted()
         const tx = this.#begin(call, false)
-        outcome = await this.#outcomeOf(call, tx, new Promise((resolve) => resolve(call.run(tx))))
+        const run = async (): Promise<Result> => call.run(tx)
+        const running = attempt < firstWatchedAttempt ? run() : this.#separateWrites.watch(watched, run)
+        outcome = await this.#outcomeOf(call, tx, running)
       }
       return outcome.result
     } finally {
@@ -275,9 +288,11 @@ export class Transactions {
     for (let turn = 0; turn < turns; turn++) await this.#options.clock.turn()
   }
 
-  /** The retry queue that a first attempt must join because of a key that it read, or -1. */
-  #queueAhead({ accessed }: StoreTransaction): number {
+  /** The retry queue that a first attempt must join because of a range or key that it read, or -1. */
+  #queueAhead({ accessed, rangeLanes }: StoreTransaction): number {
     if (this.#retries.isEmpty) return -1
+    const lane = rangeLanes.find((one) => this.#retries.mustJoin(one))
+    if (lane !== undefined) return lane
     const entry = accessed.findInvalidRead(
       (keyspace, key, start, end) => !this.#retries.mustJoin(hashOf(keyspace, key, start, end)),
     )
@@ -310,6 +325,12 @@ export class Transactions {
     this.#end(tx)
     return { conflictLane: tx.conflictLane }
   }
+}
+
+function conflictAfter(attempts: number, hasWrittenSeparately: boolean): Error {
+  if (!hasWrittenSeparately) return storeErrors.transaction_conflict({ attempts })
+  const text = `the transaction conflicted {attempts} times and did not commit, but ${separateWritesText}`
+  return new OrbitError('store.transaction_conflict', { retry: 'later', text }, { attempts })
 }
 
 function isThenable<Result>(result: Result | PromiseLike<Result>): result is PromiseLike<Result> {
