@@ -57,11 +57,13 @@ test('the console on a server with users', { skip: noChromium }, async (t) => {
     await page.getByRole('button', { name: 'Next' }).press('Enter')
     await page.getByRole('link', { name: 'app:1100' }).press('ArrowDown')
     await shows('value 101')
+    const expiresAt = await redis.pexpiretime('app:1101')
     await value.fill('edited')
     await value.press('Control+Enter')
     await page.getByRole('cell', { name: 'edited' }).waitFor()
     assert.equal(await redis.get('app:1101'), 'edited')
-    assert.ok((await redis.ttl('app:1101')) > 0)
+    // The browser's clock has no part in it, so not even a millisecond differs.
+    assert.equal(await redis.pexpiretime('app:1101'), expiresAt)
     await assertAccessible(page)
   })
 

@@ -269,8 +269,8 @@ function History({
 }
 
 function putOf({ text, isEscaped, ifRevision, expiresAt }: Draft): object {
-  const ttl = expiresAt && Math.max(1, expiresAt - Date.now())
-  return { op: 'put', value: toJson(isEscaped ? unescapeBytes(text) : utf8(text)), ifRevision, ttl }
+  const kept = expiresAt === undefined ? {} : { keepExpiry: true, lease: 0 }
+  return { op: 'put', value: toJson(isEscaped ? unescapeBytes(text) : utf8(text)), ifRevision, ...kept }
 }
 
 /** A batch carries the key in its body, where any bytes survive. */
