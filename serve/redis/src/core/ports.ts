@@ -4,8 +4,13 @@ import { isOn } from '../config.ts'
 import type { Call } from './command.ts'
 
 /** Whether the client has come to the port that cluster clients are given, and must see only this worker there. */
-export function isOnWorkerPort({ limits, server, session }: Call): boolean {
-  return isOn(limits, 'scopeByPort') && server.sharedAddress !== undefined && session.local.port === server.address.port
+export function isOnWorkerPort(call: Call): boolean {
+  return isOn(call.limits, 'scopeByPort') && isOnAnnouncedPort(call)
+}
+
+/** Whether the client has come to this worker's own port, which cluster clients take for a node. */
+export function isOnAnnouncedPort({ server, session }: Call): boolean {
+  return server.sharedAddress !== undefined && session.local.port === server.address.port
 }
 
 /** Whether any command works on this port as it does on one Redis. */

@@ -5,10 +5,9 @@
 
 import type { TlsListener } from '@orbitkv/access'
 import { AccessRegistry } from '@orbitkv/access'
-import { Random } from '@orbitkv/base'
 import type { Family, MachineResources } from '@orbitkv/metrics'
 import { SlotMap } from '@orbitkv/routing'
-import type { Address, Clock, Connection, Log, Timer } from '@orbitkv/runtime'
+import { type Address, type Clock, type Connection, type Log, realRandomUint32, type Timer } from '@orbitkv/runtime'
 import { countUserKeys } from '@orbitkv/store'
 import { Access, catalogueOf } from '../access/access.ts'
 import { systemUser } from '../access/built-in-users.ts'
@@ -112,7 +111,7 @@ export class Server implements RedisServer, ServerView {
     this.services = options.services ?? []
     this.shutdown = options.shutdown
     this.startedMs = clock.now()
-    this.runId = options.runId ?? runIdOf(this.startedMs)
+    this.runId = options.runId ?? newRunId()
     this.isCluster = placement?.isCluster === true
     this.#version = version
     this.#placement = placement
@@ -445,8 +444,7 @@ export class Server implements RedisServer, ServerView {
   }
 }
 
-/** Returns the run ID that INFO reports. It only has to differ between restarts, so it need not be unpredictable. */
-function runIdOf(startedMs: number): string {
-  const random = new Random(startedMs)
-  return Buffer.from(random.bytes(20)).toString('hex')
+/** Returns the run ID that INFO reports. Clients tell restarts and nodes apart by it. */
+function newRunId(): string {
+  return Buffer.from(Uint32Array.from({ length: 5 }, realRandomUint32).buffer).toString('hex')
 }

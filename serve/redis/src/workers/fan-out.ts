@@ -11,7 +11,7 @@ import { isOn } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import type { Command } from '../core/command.ts'
-import { isOnPlainPort, isOnWorkerPort } from '../core/ports.ts'
+import { isOnAnnouncedPort, isOnPlainPort, isOnWorkerPort } from '../core/ports.ts'
 import type { MergeKind } from '../core/spread.ts'
 import { isRefusal, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
@@ -21,7 +21,7 @@ import { Gather } from './gather.ts'
 import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
-import { asStandalone, inKeyOrder, integer, list, mergeReplies } from './merge.ts'
+import { asStandalone, inKeyOrder, integer, list, mergeReplies, withRunId } from './merge.ts'
 import type { Placement } from './placement.ts'
 import { type Words, wordsOf } from './shard-messages.ts'
 import { isOfAllKeys } from './spread.ts'
@@ -232,6 +232,7 @@ function mergerOf(kind: MergeKind, call: ClientCall): Merge {
   const entriesMax =
     kind === 'newest' ? requestedSlowLogCount(call) : kind === 'youngest' ? requestedDenialCount(call) : undefined
   const merge: Merge = (replies) => mergeReplies(kind, replies, (below) => random.below(below), entriesMax)
+  if (kind === 'info' && isOnAnnouncedPort(call)) return (replies) => withRunId(merge(replies), call.server.runId)
   if (kind === 'info' && isOnPlainPort(call)) return (replies) => asStandalone(merge(replies))
   // The other workers answer without knowing who asks.
   const hidesArguments = kind === 'newest' && !call.server.access.mayReadAll(call.session.user)

@@ -59,6 +59,11 @@ export function asStandalone(info: Uint8Array): Uint8Array {
   return isError(info) ? info : joined(info, textOf(info).replace('redis_mode:cluster', 'redis_mode:standalone'))
 }
 
+/** Cluster clients drop a node whose run ID is that of another, so each worker's port reports that worker's. */
+export function withRunId(info: Uint8Array, runId: string): Uint8Array {
+  return isError(info) ? info : joined(info, textOf(info).replace(/^run_id:\w+/m, `run_id:${runId}`))
+}
+
 const numbers = [0x3a]
 const lists = [0x2a, 0x7e]
 const texts = [0x24, 0x3d]
