@@ -18,6 +18,7 @@ import { delimiter, dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { after, before, test } from 'node:test'
 import { MiB } from '@orbitkv/base'
+import { build } from 'esbuild'
 import { importsOf } from '../../tools/tidy/repository.ts'
 import { pinnedNode, readJson, root, toolEnvironment } from '../../tools/toolchain.mjs'
 import { manualSuite } from './manual-suite.ts'
@@ -169,6 +170,31 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
       const db = new OrbitLevel('./level'); await db.put('a', '1'); console.log(await db.get('a')); await db.close()
       const store = await (await import('orbitkv')).open('./level'); console.log(store.has('a')); await store.close()`
     assert.equal(await evaluate(program), '1\ntrue\n')
+  })
+
+  test('the client bundles for Node, and loses its WebSocket only to a copy of ws in an ES module', async () => {
+    const stdin = { contents: "export { connect } from 'orbitkv/client'", resolveDir: folder }
+    const bundles = { 'whole.mjs': [], 'without-ws.mjs': ['ws'], 'whole.cjs': [] }
+    for (const [name, external] of Object.entries(bundles)) {
+      const format = name.endsWith('.mjs') ? 'esm' : 'cjs'
+      await build({
+        stdin,
+        outfile: join(folder, name),
+        bundle: true,
+        platform: 'node',
+        format,
+        external,
+        logLevel: 'error',
+      })
+    }
+    const program = `const store = await (await import('orbitkv')).open('./bundled', { share: true })
+      process.emitWarning = (_, { code }) => console.log(code)
+      for (const name of ${JSON.stringify(Object.keys(bundles))}) {
+        const client = await (await import('./' + name)).connect('./bundled')
+        await client.put('by', name); console.log(String(Buffer.from(store.get('by')))); await client.close()
+      }
+      await store.close()`
+    assert.equal(await evaluate(program), 'ORBIT_NO_WEBSOCKET\nwhole.mjs\nwithout-ws.mjs\nwhole.cjs\n')
   })
 
   test('the command has two names and finds its assets', async () => {

@@ -4,12 +4,43 @@
  */
 
 import type { Socket as NetSocket } from 'node:net'
+import { messageOf, warnOnce } from '@orbitkv/base'
 import { realRandomUint32 } from '@orbitkv/runtime/portable'
 import { maskedFrame, subprotocol, subprotocolV2 } from '@orbitkv/wire'
-import { type ClientOptions, WebSocket } from 'ws'
+import type { ClientOptions, WebSocket as WsSocket } from 'ws'
 import type { Dialer, Socket, SocketEvents, SocketOptions } from './platform.ts'
 
-export function openNodeSocket(
+let loading: Promise<typeof WsSocket> | undefined
+
+/** Loads `ws` at its first use. It cannot load inside an ES module bundle that has no `require`, and the client then uses HTTP. */
+export function openNodeSocket(url: string, options: SocketOptions, events: SocketEvents, dialer?: Dialer): Socket {
+  let socket: Socket | undefined
+  let isDestroyed = false
+  loading ??= import('ws').then(
+    (ws) => ws.WebSocket,
+    (error: unknown) => {
+      const problem = `the client uses HTTP, which is slower, because the package ws did not load (${messageOf(error)})`
+      warnOnce('ORBIT_NO_WEBSOCKET', `${problem}; if the client is in a bundle, leave ws out of it`)
+      throw error
+    },
+  )
+  loading
+    .then((WebSocket) => {
+      if (!isDestroyed) socket = openWith(WebSocket, url, options, events, dialer)
+    })
+    .catch((error: unknown) => events.onClose(0, messageOf(error)))
+  return {
+    send: (message) => socket?.send(message) === true,
+    hold: (isHeld) => socket?.hold(isHeld),
+    destroy() {
+      isDestroyed = true
+      socket?.destroy()
+    },
+  }
+}
+
+function openWith(
+  WebSocket: typeof WsSocket,
   url: string,
   { authorization, tls }: SocketOptions,
   events: SocketEvents,
