@@ -21,7 +21,7 @@ export const cliErrors = defineErrors('cli', {
   flag_not_here: { retry: 'no', text: '{flag} does not apply to {what}; omit it' },
   tracing_missing: {
     retry: 'no',
-    text: 'tracing cannot load the OpenTelemetry packages ({reason}); install them: npm install {names}',
+    text: 'tracing cannot load the OpenTelemetry packages ({reason}); install them: npm install {names} (add --global if OrbitKV is installed globally)',
   },
   resume_needs_file: { retry: 'no', text: '{flag} needs a file; standard input and output cannot be resumed' },
   // The configuration

@@ -21,7 +21,7 @@ export const diskErrors = defineErrors('disk', {
 export const packageErrors = defineErrors('package', {
   unsupported: {
     retry: 'no',
-    text: '{name} {found} is installed, but this feature needs {range}; run: npm install "{name}@{newest}"',
+    text: '{name} {found} is installed, but this feature needs {range}; run: npm install "{name}@{newest}" (add --global if OrbitKV is installed globally)',
   },
 })
 

@@ -51,7 +51,10 @@ export const ordersErrors = defineErrors('orders', {
   fill_price: { retry: 'no', text: 'fill price {value} is worse than the limit of order {id}, {limit}' },
   events_trimmed: { retry: 'no', text: '{instrument} no longer has its events up to {trimmed}' },
   too_many_streams: { retry: 'later', text: 'the shard already has {max} waiting event streams' },
-  package_missing: { retry: 'no', text: 'the archive needs the package {name}; install it: npm install {name}' },
+  package_missing: {
+    retry: 'no',
+    text: 'the archive needs the package {name}; install it: npm install {name} (add --global if OrbitKV is installed globally)',
+  },
   archive_unavailable: { retry: 'later', text: 'the order archive is unavailable: {reason}' },
   archive_damaged: { retry: 'no', text: 'the order archive is damaged: {problem}; run `orbit orders repair-archive`' },
   archive_too_narrow: {

@@ -71,7 +71,7 @@ export const engineErrors = defineErrors('engine', {
   },
   package_missing: {
     retry: 'no',
-    text: 'the backend {backend} cannot load {name} ({reason}); run `npm install {name}`',
+    text: 'the backend {backend} cannot load {name} ({reason}); run `npm install {name}` (add --global if OrbitKV is installed globally)',
   },
   table_failed: { retry: 'no', text: 'the backend {backend} failed in {path}: {reason}' },
   stale_epoch: { retry: 'no', text: 'epoch {epoch} is stale: the log has reached epoch {current}' },

@@ -42,14 +42,17 @@ export const objectsErrors = defineErrors('objects', {
     retry: 'later',
     text: '{operation} {key}: the response from {where} was truncated in {attempts} attempts ({reason})',
   },
-  sdk_missing: { retry: 'no', text: 'S3 needs the package @aws-sdk/client-s3: npm install @aws-sdk/client-s3' },
+  sdk_missing: {
+    retry: 'no',
+    text: 'S3 needs the package @aws-sdk/client-s3: npm install @aws-sdk/client-s3 (add --global if OrbitKV is installed globally)',
+  },
   azure_sdk_missing: {
     retry: 'no',
-    text: 'objects in Azure need the package @azure/storage-blob: npm install @azure/storage-blob',
+    text: 'objects in Azure need the package @azure/storage-blob: npm install @azure/storage-blob (add --global if OrbitKV is installed globally)',
   },
   azure_identity_missing: {
     retry: 'no',
-    text: 'a managed identity in Azure needs the package @azure/identity: npm install @azure/identity',
+    text: 'a managed identity in Azure needs the package @azure/identity: npm install @azure/identity (add --global if OrbitKV is installed globally)',
   },
   no_identity: {
     retry: 'later',
