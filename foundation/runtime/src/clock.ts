@@ -39,6 +39,19 @@ export interface TimerOptions {
  */
 export const awaited: TimerOptions = { keepsAlive: true }
 
+const settled = Promise.resolve()
+
+/** Like `queueMicrotask`, which Jest's fake timers replace. */
+export function inMicrotask(run: () => void): void {
+  void settled.then(run)
+}
+
+/** Runs after the pending promise callbacks. Fake timers mark the functions that they replace with their `clock`. */
+export function afterMicrotasks(run: () => void): void {
+  if ('clock' in process.nextTick) setImmediate(run)
+  else process.nextTick(run)
+}
+
 export const realClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),

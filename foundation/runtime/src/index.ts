@@ -2,7 +2,7 @@
 
 export { AcceptGate } from './accept-gate.ts'
 export { noteLoadedStore } from './addon-warning.ts'
-export { awaited, type Clock, realClock, type Timer, type TimerOptions } from './clock.ts'
+export { afterMicrotasks, awaited, type Clock, inMicrotask, realClock, type Timer, type TimerOptions } from './clock.ts'
 export { blocking, removeOffLoop, renameOffLoop } from './deprecated.ts'
 export {
   changeNow,

@@ -10,6 +10,7 @@ import type { Duplex } from 'node:stream'
 import { ClientTable } from '@orbitkv/access'
 import { hasCode, type OrbitError, second } from '@orbitkv/base'
 import type { Address, Clock, Connection, ListenOptions, Network } from '@orbitkv/runtime'
+import { inMicrotask } from '@orbitkv/runtime'
 import { ConnectionSocket } from './connection-socket.ts'
 import { errorBody, httpErrors } from './errors.ts'
 
@@ -146,7 +147,7 @@ class Peer {
     response.once('socket', () => {
       this.#queued--
       // Deferred, because Node is still assigning the socket and would finish a synchronous reply twice.
-      queueMicrotask(run)
+      inMicrotask(run)
     })
   }
 

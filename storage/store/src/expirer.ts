@@ -1,7 +1,7 @@
 /** Deletes expired keys in the background, in bounded pieces and without waiting for the disk on the event loop. */
 
 import { retryCold } from '@orbitkv/engine'
-import { type Clock, type Timer, UpkeepJob } from '@orbitkv/runtime'
+import { type Clock, inMicrotask, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import type { ExpiryIndex } from './expiry-index.ts'
 
 /**
@@ -120,7 +120,7 @@ export class Expirer {
     this.#restedFromMs = this.#clock.monotonic()
     if (this.#writers === undefined) this.#timer = this.#upkeep.afterRest(this.#deleteSome)
     // A microtask runs before the writers get another turn, and keeps the stack flat.
-    else if (this.#owedKeyCount > owedKeys.max) queueMicrotask(this.#deleteSome)
+    else if (this.#owedKeyCount > owedKeys.max) inMicrotask(this.#deleteSome)
     else void this.#clock.turn().then(this.#deleteSome)
   }
 

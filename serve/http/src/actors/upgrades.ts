@@ -10,7 +10,7 @@ import type { IncomingHttpHeaders, IncomingMessage, RequestListener, Server } fr
 import type { Socket } from 'node:net'
 import { type Duplex, PassThrough } from 'node:stream'
 import { second } from '@orbitkv/base'
-import { type Clock, realRandomUint32 } from '@orbitkv/runtime'
+import { type Clock, inMicrotask, realRandomUint32 } from '@orbitkv/runtime'
 import { socketPath } from '@orbitkv/wire'
 import { isCrossOrigin } from '../origins.ts'
 
@@ -85,7 +85,7 @@ export function routeUpgrade(
     else refuse(status < 400 ? 404 : status)
   })
   // Deferred until the other handlers' listeners have run.
-  queueMicrotask(() => server?.emit('request', request, response) || listener(request, response))
+  inMicrotask(() => server?.emit('request', request, response) || listener(request, response))
 }
 
 /**
