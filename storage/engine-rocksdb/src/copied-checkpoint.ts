@@ -1,7 +1,8 @@
 /** A checkpoint for a file system without hard links, where RocksDB cannot make its own. */
 
-import { constants, copyFile, mkdir } from 'node:fs/promises'
+import { hasCode, MiB } from '@orbitkv/base'
 import { faultOf } from '@orbitkv/engine'
+import { type Disk, type DiskFile, makeDirectoryOffLoop, readOrZerosAsync, WriteBack } from '@orbitkv/runtime'
 import { type Binding, type DatabaseFiles, removeDatabase } from './database.ts'
 import { openFiles } from './read-only-table.ts'
 
@@ -12,17 +13,37 @@ const attemptsMax = 5
 export async function copyDatabase(binding: Binding, { disk, directory }: DatabaseFiles, path: string): Promise<void> {
   const copy = { disk, directory: path }
   for (let attempt = 1; ; attempt++) {
-    await mkdir(path)
+    await makeDirectoryOffLoop(disk, path)
     try {
       for (const pattern of [/^(CURRENT|MANIFEST-\d+|OPTIONS-\d+)$/, /\.(sst|blob)$/]) {
         for (const name of disk.list(directory).filter((name) => pattern.test(name)))
-          await copyFile(`${directory}/${name}`, `${path}/${name}`, constants.COPYFILE_FICLONE)
+          await copyFile(disk, `${directory}/${name}`, `${path}/${name}`)
       }
       return openFiles(binding, copy).close()
     } catch (error) {
       await removeDatabase(binding, copy)
-      const isRemoved = (error as NodeJS.ErrnoException).code === 'ENOENT'
-      if (attempt === attemptsMax || !(isRemoved || faultOf(error))) throw error
+      if (attempt === attemptsMax || !(hasCode(error, 'disk.not_found') || faultOf(error))) throw error
     }
+  }
+}
+
+async function copyFile(disk: Disk, from: string, to: string): Promise<void> {
+  const source = disk.open(from, 'read')
+  let target: DiskFile | undefined
+  try {
+    target = disk.open(to, 'create')
+    const output = new WriteBack(target)
+    const piece = new Uint8Array(1 * MiB)
+    for (let at = 0; ; ) {
+      const read = await readOrZerosAsync(source, piece, 0, piece.length, at)
+      if (read > 0) output.write(piece, 0, read, at)
+      await target.written?.()
+      await output.backlog
+      if (read === 0) return
+      at += read
+    }
+  } finally {
+    source.close()
+    target?.close()
   }
 }

@@ -38,7 +38,9 @@ export class CallTurn {
 
   /** It also unlinks the finished calls, which could otherwise never be collected. */
   #ahead(): CallTurn | undefined {
-    while (this.#previous !== undefined && this.#previous.#isOver) this.#previous = this.#previous.#previous
+    for (; this.#previous !== undefined; this.#previous = this.#previous.#previous) {
+      if (!this.#previous.#isOver) break
+    }
     return this.#previous
   }
 }
