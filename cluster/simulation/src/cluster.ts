@@ -45,6 +45,8 @@ export interface SimulationOptions {
   readonly extend?: World['extend']
   /** Another cluster whose clock, network, randomness and trace this one shares. Its `run` checks both. */
   readonly beside?: SimulatedCluster | undefined
+  /** How long every packet takes. Default: from 0.1 to 2 ms at random. */
+  readonly linkMs?: number
   /** The start of the machines' names. Default: `n`. */
   readonly name?: string
   /** Whether the initial machines are held, so that they do not start. Default: false. */
@@ -101,6 +103,7 @@ export class SimulatedCluster implements World {
     optionsOf,
     extend,
     beside,
+    linkMs,
     name = 'n',
     isHeld = false,
   }: SimulationOptions) {
@@ -113,7 +116,9 @@ export class SimulatedCluster implements World {
     this.streams = beside?.streams ?? randomStreams(seed)
     this.random = this.streams.workload
     this.flips = new BitFlips(this.streams.faults)
-    this.network = beside?.network ?? new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048, cutsOneIn: 16 })
+    const delays = linkMs === undefined ? {} : { delayMsMin: linkMs, delayMsMax: linkMs }
+    this.network =
+      beside?.network ?? new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048, cutsOneIn: 16, ...delays })
     this.coordinator = new SimulatedCoordinator(clock, this.streams.coordinator)
     this.services = services
     this.split = split

@@ -9,6 +9,7 @@ export {
   type Extension,
   type Machine,
   openLogStore,
+  openLogStoreWith,
   peerPort,
   type RunningWorker,
   removeDirectory,
