@@ -19,7 +19,9 @@ export const clusterVersions = {
   fourth: 4,
   /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 5. */
   fifth: 5,
+  /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 6. */
+  sixth: 6,
 } as const
 
 /** The newest version that this release knows. A standalone server is always at it. */
-export const clusterVersionMax: number = clusterVersions.fifth
+export const clusterVersionMax: number = clusterVersions.sixth

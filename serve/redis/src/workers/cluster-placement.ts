@@ -4,11 +4,13 @@
  *
  * Invariant: no command is sent before the other node has confirmed that it leads the shard with the slots that the opener
  * expects, so a lane that fails to open has run nothing. A split closes the shard's lanes.
+ *
+ * From cluster version 6, all lanes that a worker opens to another share one connection.
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import { type Router, type SlotMap, shardCountMax, workerOfShard } from '@orbitkv/routing'
-import { loopback } from '@orbitkv/routing/streams'
+import { clusterVersions, type Router, type SlotMap, shardCountMax, workerOfShard } from '@orbitkv/routing'
+import { loopback, Multiplexer } from '@orbitkv/routing/streams'
 import type { Clock, Connection } from '@orbitkv/runtime'
 import type { Client } from '../connection/client.ts'
 import type { ClientCount } from '../connection/client-count.ts'
@@ -60,7 +62,7 @@ const wholeServer = -1
  */
 const replicaTargetMin = shardCountMax
 /** The prefixes of a lane's handshake line. */
-const openings = { node: 'lane 1', worker: 'worker 1', replica: 'read 1' }
+const openings = { node: 'lane 1', worker: 'worker 1', replica: 'read 1', shared: 'shared 1' }
 const retryMs = 25
 const handshakeMsMax = 2000
 const lineCharsMax = 64
@@ -84,6 +86,8 @@ export class ClusterPlacement implements Placement {
   readonly #siblings: readonly string[]
   readonly #nodeIds: string[] = []
   readonly #targets = new Map<string, number>()
+  /** By server: the connection for new lanes, or undefined if it could not be opened. */
+  readonly #multiplexers = new Map<string, Promise<Multiplexer | undefined>>()
 
   constructor(cluster: RedisCluster, router: Router, clock: Clock, server: () => LaneServer) {
     this.router = router
@@ -204,7 +208,7 @@ export class ClusterPlacement implements Placement {
   ): Promise<void> {
     const isWorker = this.#siblings.includes(node) || this.map().nodes.some((one) => one.id === node && one.isWorker)
     const opening = target >= replicaTargetMin ? openings.replica : isWorker ? openings.worker : openings.node
-    const stream = await this.#cluster.openStream(node).catch(() => undefined)
+    const stream = await this.#openStream(node).catch(() => undefined)
     if (stream === undefined) return
     await new Promise<void>((resolve) => {
       this.#readLine(stream, (epoch) => {
@@ -213,6 +217,30 @@ export class ClusterPlacement implements Placement {
         resolve()
       })
       sendLine(stream, `${opening} ${shardOf(target)} ${lastSlot}`)
+    })
+  }
+
+  async #openStream(node: string): Promise<Connection | undefined> {
+    if (this.router.clusterVersion < clusterVersions.sixth) return this.#cluster.openStream(node)
+    if (!this.#multiplexers.has(node)) {
+      const retire = (): undefined => {
+        if (this.#multiplexers.get(node) === opening) this.#multiplexers.delete(node)
+      }
+      const opening = this.#openMultiplexer(node, retire).catch(retire)
+      this.#multiplexers.set(node, opening)
+    }
+    return (await this.#multiplexers.get(node))?.open()
+  }
+
+  async #openMultiplexer(node: string, onRetire: () => void): Promise<Multiplexer> {
+    const connection = await this.#cluster.openStream(node)
+    return new Promise((resolve, reject) => {
+      this.#readLine(connection, (line) => {
+        if (line === openings.shared) return resolve(Object.assign(new Multiplexer(connection), { onRetire }))
+        connection.destroy()
+        reject(new NotRun())
+      })
+      sendLine(connection, openings.shared)
     })
   }
 
@@ -241,6 +269,10 @@ export class ClusterPlacement implements Placement {
 
   #accept(stream: Connection): void {
     this.#readLine(stream, (line) => {
+      if (line === openings.shared) {
+        new Multiplexer(stream).onStream = (lane) => this.#accept(lane)
+        return sendLine(stream, line)
+      }
       const [, opening, ...numbers] = /^(lane 1|worker 1|read 1) (-1|\d+) (-1|\d+)$/.exec(line) ?? []
       const [target, lastSlot] = numbers.map(Number)
       const others = opening === openings.node ? this.#siblingsFor(target) : []

@@ -167,7 +167,9 @@ test('a session read fails once if the shard never reached its token, but not fo
   const sessions = [await cluster.connect('a'), await cluster.connect('c')]
   await cluster.ship(0, 'a', 'b')
   cluster.shards[0].hasQuorum = false
-  for (const client of sessions) await ask(client, 'ORBIT.CONSISTENCY READ SESSION; INCR s; INCR s')
+  // A connection is closed if a command that sets it up fails together with a write.
+  for (const client of sessions) await ask(client, 'ORBIT.CONSISTENCY READ SESSION')
+  for (const client of sessions) await ask(client, 'INCR s; INCR s')
   cluster.depose(0)
   cluster.elect(0, 'b')
   await cluster.pass(200)

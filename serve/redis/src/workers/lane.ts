@@ -43,7 +43,8 @@ export interface LaneHost {
   drained(): void
 }
 
-const initialBufferBytes = 16 * 1024
+/** A worker may have a lane to each of thousands of shards. */
+const initialBufferBytes = 1024
 const bufferBytesKept = 256 * 1024
 /** The unsent bytes beyond which clients must stop submitting commands. */
 export const laneBytesMax = 4 * 1024 * 1024

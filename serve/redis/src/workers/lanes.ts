@@ -51,7 +51,7 @@ const openMsMax = 1000
 const stallCheckMs = 1000
 /** How long clients stay on separate lanes after a target has last waited for its disk. */
 const separateMs = 60_000
-/** A target gets an equal share of `total` lanes, but at least `min` and at most `max`. Each is a socket in a cluster. */
+/** A target gets an equal share of `total` lanes, but at least `min` and at most `max`. */
 const separateLanes = { total: 512, min: 8, max: 128 }
 
 export class Lanes implements LaneHost {
