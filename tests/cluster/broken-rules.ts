@@ -46,11 +46,24 @@ export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
 /** Breaks of docs/decisions/shards.md. */
 export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> = {
   'participant-takes-no-lock': [
-    ['transactions/src/participant.ts', 'locks.acquire(message.slots)', 'locks.acquire([])'],
-    ['transactions/src/participant.ts', 'locks.take(part.slots)', 'locks.take([])'],
+    ['transactions/src/participant.ts', 'locks.acquire(message)', 'locks.acquire([])'],
+    ['transactions/src/participant.ts', 'locks.inherit(part.slots)', 'locks.inherit([])'],
   ],
-  'new-leader-forgets-locks': [['transactions/src/participant.ts', 'locks.take(part.slots)', 'locks.take([])']],
-  'coordinator-takes-no-lock': [['transactions/src/coordinator.ts', 'locks.acquire(part.slots)', 'locks.acquire([])']],
+  'new-leader-forgets-locks': [['transactions/src/participant.ts', 'locks.inherit(part.slots)', 'locks.inherit([])']],
+  'coordinator-takes-no-lock': [['transactions/src/transaction.ts', 'locks.acquire(lock)', 'locks.acquire([])']],
+}
+
+/** Breaks of key locks, rounds and checks, each with what the checks of a `--wide` history must then find. */
+export const brokenWideRules: Readonly<Record<string, readonly [found: RegExp, ...Edit]>> = {
+  'late-release-ends-any-round': [/not serializable/, 'src/participant.ts', '(held.part.round ?? 0) > round', 'false'],
+  'writes-ignore-readers': [/not serializable/, 'src/locks.ts', 'this.#sharers.get(resource) ?? []', '[]'],
+  'ranges-are-not-locked': [
+    /range empty|not serializable/,
+    'src/locks.ts',
+    'ranges.length > 0 ? spans',
+    'true ? undefined',
+  ],
+  'check-ignores-locks': [/one unique value/, 'src/participant.ts', '!this.#shard.locks.isFree(message)', 'false'],
 }
 
 /** Breaks of the Redis server's part in those rules. */
@@ -205,7 +218,8 @@ export function prepareGuards(
 
 /** Call before the cluster's code is imported. */
 export function breakRule(name: string): void {
-  const rules = { ...brokenRules, ...brokenTransactionRules, ...brokenRedisRules }
+  const wide = Object.entries(brokenWideRules).map(([rule, [, ...edit]]): [string, Edit[]] => [rule, [edit]])
+  const rules = { ...brokenRules, ...brokenTransactionRules, ...brokenRedisRules, ...Object.fromEntries(wide) }
   const edits = rules[name]
   assert.ok(edits, `--break must be one of ${Object.keys(rules).join(', ')}`)
   applyOnLoad(edits)

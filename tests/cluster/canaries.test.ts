@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { brokenRedisRules, brokenRules, brokenTransactionRules } from './broken-rules.ts'
+import { brokenRedisRules, brokenRules, brokenTransactionRules, brokenWideRules } from './broken-rules.ts'
 import { simulate } from './simulate-process.ts'
 
 const lostCommit = /the leader of epoch \d+ lacks committed position/
@@ -32,5 +32,11 @@ for (const rule of Object.keys({ ...brokenRules, ...brokenTransactionRules, ...b
     const [drill, violated] = canaries[rule]
     const output = simulate(`--drills=${drill}`, '--seeds=0', '--break', rule)
     assert.match(/^drill .* failed: .*/m.exec(output)?.[0] ?? output, violated)
+  })
+}
+
+for (const [rule, [found]] of Object.entries(brokenWideRules)) {
+  test(`canary: ${rule} is caught in a wide history`, () => {
+    assert.match(simulate('--wide', '--seeds=30', '--break', rule), found)
   })
 }

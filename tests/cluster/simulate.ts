@@ -1,11 +1,12 @@
 /**
  * Runs the drills and simulated seeds, and stops at the first failure.
  *
- *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed | --redis] [--workers] [--keep-going]
+ *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed | --redis | --wide] [--workers] [--keep-going]
  *
  * With --transactions the seeds run transactions across shards while shards split, and no drills. With --mixed every
  * second seed does. With --sickness some nodes stay sick, and the seeds assert progress; there are no drills either.
  * With --redis the seeds run Redis commands and transactions on several workers, without drills.
+ * With --wide they run wide transactions and races for unique values, with late and repeated messages, without drills.
  * With --drills TEXT only the drills run whose name contains that text.
  * With --workers there are two shards, and each start of a node has one to three workers.
  */
@@ -22,6 +23,7 @@ const { values } = parseArgs({
     transactions: { type: 'boolean' },
     sickness: { type: 'boolean' },
     redis: { type: 'boolean' },
+    wide: { type: 'boolean' },
     workers: { type: 'boolean' },
     mixed: { type: 'boolean' },
     'keep-going': { type: 'boolean' },
@@ -32,6 +34,7 @@ const { values } = parseArgs({
 if (values.break !== undefined) breakRule(values.break)
 const { randomRun, sicknessRun, transactionRun } = await import('@orbitkv/simulation')
 const redis = values.redis ? await import('./redis-run.ts') : undefined
+const wide = values.wide ? await import('./wide-run.ts') : undefined
 const { drills, runDrill } = await import('./drills.ts')
 const { lockDrills, runLockDrill } = await import('./lock-drills.ts')
 
@@ -50,7 +53,7 @@ async function runDrills<Drill>(
   }
 }
 
-if (!values.transactions && !values.sickness && !values.redis) {
+if (!values.transactions && !values.sickness && !values.redis && !values.wide) {
   await runDrills(drills, runDrill)
   await runDrills(lockDrills, runLockDrill)
 }
@@ -80,7 +83,7 @@ const totals: Record<string, number> = { operations: 0 }
 for (let seed = first; seed <= last; seed++) {
   const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)
   const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : randomRun
-  const { trace, answered, failure } = await (redis?.redisRun ?? run)(seed, options)
+  const { trace, answered, failure } = await (redis?.redisRun ?? wide?.wideRun ?? run)(seed, options)
   if (values.trace) console.log(trace.join('\n'))
   if (failure !== undefined) {
     console.log(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)

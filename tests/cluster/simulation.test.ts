@@ -15,6 +15,10 @@ test('a leader is not blamed when its appends stall the link to a node that lose
 
 test('Redis is strictly serializable', () => assert.match(simulate('--redis', '--seeds=5'), /^seeds 1 to 5 passed/m))
 
+test('wide transactions are strictly serializable, and unique values stay unique', () => {
+  assert.match(simulate('--wide', '--seeds=3'), /^seeds 1 to 3 passed/m)
+})
+
 test('a seed replays exactly', async () => assert.deepEqual(await randomRun(2), await randomRun(2)))
 
 test('a seed draws the same faults when the nodes draw more ids', async () => {

@@ -7,6 +7,7 @@ import { storeErrors } from '@orbitkv/store'
 import { checkSize, coordinate, type Decision, type Part, type Vote } from '@orbitkv/transactions'
 import { kvErrors } from './errors.ts'
 import { checkWritable } from './indexes/updates.ts'
+import { lockedKeysOf } from './locked-keys.ts'
 import { type Condition, type KvRequest, type Mutation, serviceName, type Write, type WriteResult } from './messages.ts'
 import { revisionOfShard } from './position.ts'
 import { slotOfKey, slotOfRead } from './ranges.ts'
@@ -37,7 +38,7 @@ export async function writeAcrossShards(
   apply: (work: Work, records: readonly Change[]) => void,
 ): Promise<WriteResult> {
   const { owner } = shard.store
-  const parts = partsOf(shard, write)
+  const { parts, checks } = partsOf(shard, write)
   const receipt = receiptOf(write)
   const decide = (votes: readonly Vote<Findings>[], records?: readonly Change[]): Decision<WriteResult> => {
     // Another copy of the request may have been decided while this one waited.
@@ -53,7 +54,7 @@ export async function writeAcrossShards(
   const recorded = receipt?.find(owner)
   const outcome = recorded
     ? undefined
-    : await coordinate(shard, { service: serviceName, parts, acknowledgement, decide })
+    : await coordinate(shard, { service: serviceName, parts, checks, acknowledgement, decide })
   const { revision, deleted, failedCondition } = recorded ?? outcome!.value
   if (failedCondition >= 0) return { revision, deleted, failedCondition }
   const revisions = outcome?.isCommitted
@@ -103,7 +104,11 @@ export function changesOf({ store }: Shard, { mutations }: Work): Change[] {
   )
 }
 
-function partsOf(shard: Shard, { conditions, mutations }: Write): Map<number, Part<Work>> {
+/**
+ * A shard on which the write has only claims gets a check. Two writes that claim one value each lock it on their record's
+ * shard before they check the others, so one of them meets the other's lock or entry.
+ */
+function partsOf(shard: Shard, { conditions, mutations }: Write): Record<'parts' | 'checks', Map<number, Part<Work>>> {
   const map = shard.router.slots
   const parts = new Map<number, { slots: number[] | 'all'; lastSlot: number; work: Work }>()
   const workOn = (id: number, slot: number | undefined): Work => {
@@ -116,7 +121,8 @@ function partsOf(shard: Shard, { conditions, mutations }: Write): Map<number, Pa
     parts.set(id, part)
     return part.work
   }
-  // On each shard, one slot stands for a key of a unique index. Writes of that key take turns, and others run beside them.
+  // On each shard, one slot stands for a key of a unique index. A coordinator before cluster version 6 and a new leader
+  // lock that whole slot, which excludes the writes that lock only the key in it.
   const lockUnique = (id: number, indexKey: Uint8Array): Work => {
     const { first, last } = map.rangesOf(id).at(-1)!
     return Object.assign(workOn(id, first + (slotOfKey(indexKey) % (last - first + 1))), { lastSlot: last })
@@ -137,10 +143,23 @@ function partsOf(shard: Shard, { conditions, mutations }: Write): Map<number, Pa
     const slot = slotOfRead(condition)
     if (slot === undefined) checkComparable(map, condition)
     for (const id of slot === undefined ? map.shards : [map.shardOfSlot(slot)]) {
-      workOn(id, slot).conditions.push([index, condition])
+      workOn(id, slot).conditions.push([index, slot === undefined ? narrowed(condition, map, id) : condition])
     }
   }
-  return parts
+  const plan = { parts: new Map<number, Part<Work>>(), checks: new Map<number, Part<Work>>() }
+  for (const [id, part] of parts) {
+    const own = { mutations: part.work.mutations, conditions: part.work.conditions.map(([, condition]) => condition) }
+    const isCheck = own.mutations.length === 0 && own.conditions.every((one) => 'claimed' in one) && id !== shard.id
+    plan[isCheck ? 'checks' : 'parts'].set(id, { ...part, keys: lockedKeysOf(own.mutations, own.conditions) })
+  }
+  return plan
+}
+
+/** Without this, each of the parts would carry the revisions of all shards. */
+function narrowed(condition: Condition, map: SlotMap, id: number): Condition {
+  if (!('snapshot' in condition)) return condition
+  const revision = revisionOfShard(condition.snapshot, map, id)!
+  return { ...condition, snapshot: map.rangesOf(id).map(({ first, last }) => ({ first, last, revision })) }
 }
 
 /** Each shard counts its own revisions, so a range over several shards needs a snapshot that covers them all. */

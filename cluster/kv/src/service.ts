@@ -4,6 +4,7 @@ import { type At, type Change, gather, Loads, latest, published } from '@orbitkv
 import { type Call, routingErrors, slotCount } from '@orbitkv/routing'
 import { TimeSlice } from '@orbitkv/runtime'
 import {
+  type Lock,
   type LockedSlots,
   loadAndRun,
   type Service,
@@ -19,6 +20,7 @@ import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
 import { accessKeyOf } from './keyspaces.ts'
+import { lockedKeysOfRequest } from './locked-keys.ts'
 import {
   dataKeyspace,
   type Get,
@@ -145,15 +147,18 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     }
     if (locks.isEmpty || call.consistency !== 'strong') return this.#run(request, call)
     if (request.kind === 'keyspace' && changesIndexes(request)) return this.#runLocked(request, call, 'all')
-    if (spansSlots(request)) return locks.barrier().then(() => loadAndRun(shard, () => this.#run(request, call)))
-    if (!readsNewestKeys(request) || locks.isFree(slots)) return this.#run(request, call)
-    return this.#runLocked(request, call, slots)
+    if (!readsNewestKeys(request)) return this.#run(request, call)
+    const isOfAllSlots = spansSlots(request)
+    const lock: Lock = { slots: isOfAllSlots ? 'all' : slots, keys: lockedKeysOfRequest(request) }
+    if (locks.isFree(lock)) return this.#run(request, call)
+    if (isOfAllSlots) return locks.barrier(lock).then(() => loadAndRun(shard, () => this.#run(request, call)))
+    return this.#runLocked(request, call, lock)
   }
 
   /** Holds the locks while the request loads. A long scan releases them once it has chosen its revision. */
-  async #runLocked(request: KvRequest, call: Call, slots: LockedSlots): Promise<unknown> {
+  async #runLocked(request: KvRequest, call: Call, lock: Lock): Promise<unknown> {
     const shard = this.#shard
-    const unlock = await shard.locks.acquire(slots)
+    const unlock = await shard.locks.acquire(lock)
     try {
       return await loadAndRun(shard, () => {
         if (shard.store.owner.mayMiss) this.load(request)

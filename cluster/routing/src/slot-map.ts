@@ -28,6 +28,7 @@ export class SlotMap implements SlotMapData {
   /** The shards that own slots, ascending. */
   readonly shards: readonly number[]
   readonly #shardBySlot = new Uint16Array(slotCount)
+  readonly #rangesByShard = new Map<number, SlotAssignment[]>()
 
   /** Equal runs of slots, as docs/formats/shards-v1.md defines them. */
   static even(shardCount: number): SlotMap {
@@ -38,7 +39,8 @@ export class SlotMap implements SlotMapData {
   /** Throws `routing.bad_slot_map`. */
   constructor({ version, ranges }: SlotMapData) {
     let next = 0
-    for (const { first, last, shard } of ranges) {
+    for (const range of ranges) {
+      const { first, last, shard } = range
       if (first !== next || !Number.isInteger(last) || last < first) {
         throw routingErrors.bad_slot_map({ problem: `expected a range from slot ${next}, found ${first}-${last}` })
       }
@@ -46,12 +48,13 @@ export class SlotMap implements SlotMapData {
         throw routingErrors.bad_slot_map({ problem: `shard ${shard} cannot own slots` })
       }
       this.#shardBySlot.fill(shard, first, last + 1)
+      this.#rangesByShard.set(shard, [...this.rangesOf(shard), range])
       next = last + 1
     }
     if (next !== slotCount) throw routingErrors.bad_slot_map({ problem: `it has ${next} slots, not ${slotCount}` })
     this.version = version
     this.ranges = ranges
-    this.shards = [...new Set(ranges.map(({ shard }) => shard))].sort((a, b) => a - b)
+    this.shards = [...this.#rangesByShard.keys()].sort((a, b) => a - b)
   }
 
   shardOfSlot(slot: number): number {
@@ -63,7 +66,7 @@ export class SlotMap implements SlotMapData {
   }
 
   rangesOf(shard: number): SlotAssignment[] {
-    return this.ranges.filter((range) => range.shard === shard)
+    return this.#rangesByShard.get(shard)?.slice() ?? []
   }
 
   /** The next version, in which the slots from `first` to the end of its range belong to `child`. */
@@ -81,7 +84,7 @@ export class SlotMap implements SlotMapData {
 
   /** The highest slot of a shard, which is the first to leave it in a split; -1 if it has none. */
   lastSlotOf(shard: number): number {
-    return this.ranges.findLast((range) => range.shard === shard)?.last ?? -1
+    return this.#rangesByShard.get(shard)?.at(-1)?.last ?? -1
   }
 
   toJSON(): SlotMapData {

@@ -1,9 +1,11 @@
 /**
- * Exclusive locks on the slots of one shard, held by transactions that span shards and by a split.
+ * The locks of one shard, held by transactions that span shards and by a split.
  *
- * A request joins the queues of all its slots at once, so requests on one shard cannot deadlock, and each slot is
- * granted in arrival order. Work that takes no lock must check `isFree` and run in the same synchronous step, or else
- * acquire the lock.
+ * A request takes either whole slots, or keys within slots. Whole slots conflict with every other request for those slots.
+ * Two requests for keys conflict only if one of them writes a key that the other writes or reads.
+ *
+ * A request joins all its queues at once, so requests on one shard cannot deadlock, and conflicting requests are granted in
+ * arrival order. Work that takes no lock must check `isFree` and run in the same synchronous step, or else acquire the lock.
  */
 
 import { assert } from '@orbitkv/base'
@@ -13,6 +15,17 @@ import type { Clock, Timer } from '@orbitkv/runtime'
 
 export type LockedSlots = readonly number[] | 'all'
 
+/** A raw key is named by its bytes as a Latin-1 string. Every other name starts with a higher character. */
+export interface LockedKeys {
+  readonly writes: readonly string[]
+  readonly reads: readonly string[]
+  /** Half-open intervals of names that are read, whether such keys exist or not. */
+  readonly ranges?: readonly (readonly [gte: string, lt: string])[]
+}
+
+/** Whole slots, or the `keys` that lie in them. */
+export type Lock = LockedSlots | { readonly slots: LockedSlots; readonly keys?: LockedKeys | undefined }
+
 /** Releases the lock, unless the running attempt misses. Calling it again does nothing. */
 export type Unlock = () => void
 
@@ -20,8 +33,18 @@ export type Unlock = () => void
 export const lockWaitMsMax = 5000
 const waitersMax = 65_536
 
-interface Request {
-  readonly slots: LockedSlots
+/** The name of a key, a slot, or `wholeShard`. A request shares the slots and the shard that contain what it takes. */
+type Resource = string | number
+const wholeShard = -1
+
+interface Needs {
+  readonly exclusive: readonly Resource[]
+  readonly shared: readonly Resource[]
+  /** Tests for the shared resources that cannot be listed. */
+  readonly spans?: ((resource: Resource) => boolean) | undefined
+}
+
+interface Request extends Needs {
   readonly successors: Request[]
   predecessors: number
   /** When the request began to wait or, once granted, to hold the lock. */
@@ -32,9 +55,11 @@ interface Request {
 export class SlotLocks {
   readonly #shard: number
   readonly #clock: Clock
-  readonly #lastBySlot = new Map<number, Request>()
+  readonly #lastExclusive = new Map<Resource, Request>()
+  /** The requests that have shared a resource since its last exclusive request. */
+  readonly #sharers = new Map<Resource, Set<Request>>()
+  readonly #spanning = new Set<Request>()
   readonly #waiting = new Set<Request>()
-  #lastOfAll: Request | undefined
   #isClosed = false
 
   constructor(shard: number, clock: Clock) {
@@ -43,27 +68,42 @@ export class SlotLocks {
   }
 
   get isEmpty(): boolean {
-    return this.#lastBySlot.size === 0 && this.#lastOfAll === undefined
+    return this.#lastExclusive.size === 0 && this.#sharers.size === 0
   }
 
-  isFree(slots: LockedSlots): boolean {
-    return this.isEmpty || this.#predecessorsOf(slots).size === 0
+  isFree(lock: Lock): boolean {
+    return this.isEmpty || this.#predecessorsOf(needsOf(lock)).size === 0
   }
 
   /** Fails with `routing.locked`, or with `routing.not_leader` once the table is closed. */
-  acquire(slots: LockedSlots): Promise<Unlock> {
-    return this.#request(slots, this.#predecessorsOf(slots))
+  acquire(lock: Lock): Promise<Unlock> {
+    const needs = needsOf(lock)
+    return this.#request(needs, this.#predecessorsOf(needs))
   }
 
-  /** Resolves once all current holders and waiters have released. It blocks no request, and fails as `acquire` does. */
-  async barrier(): Promise<undefined> {
-    await this.#request([], this.#predecessorsOf('all'))
+  /**
+   * Resolves once the current holders and waiters that conflict with `lock` have released. It blocks no request, and fails as
+   * `acquire` does.
+   */
+  async barrier(lock: Lock = 'all'): Promise<undefined> {
+    await this.#request({ exclusive: [], shared: [] }, this.#predecessorsOf(needsOf(lock)))
   }
 
-  /** Locks slots that are free. */
-  take(slots: LockedSlots): Unlock {
-    assert(this.isFree(slots), 'a slot has one holder')
-    return this.#unlockOf(this.#enqueue(slots, new Set()))
+  /** Takes a lock that is free. */
+  take(lock: Lock): Unlock {
+    assert(this.isFree(lock), 'a slot has one holder')
+    return this.#unlockOf(this.#enqueue(needsOf(lock), new Set()))
+  }
+
+  /** Takes the slots of a part that an earlier leader prepared. Several such parts may have had different keys in one slot. */
+  inherit(slots: LockedSlots): Unlock {
+    const needs = needsOf(slots)
+    const request = this.#enqueue(needs, this.#predecessorsOf(needs))
+    // It leaves the queues once it is unlocked and the parts before it have left.
+    const holder = this.#enqueue({ exclusive: [], shared: [] }, new Set())
+    holder.successors.push(request)
+    request.predecessors++
+    return this.#unlockOf(holder)
   }
 
   /** Rejects waiting and later requests. Locks that are held stay held. */
@@ -73,14 +113,14 @@ export class SlotLocks {
       this.#endWait(request)?.reject(routingErrors.not_leader({ shard: this.#shard }))
   }
 
-  #request(slots: LockedSlots, predecessors: ReadonlySet<Request>): Promise<Unlock> {
+  #request(needs: Needs, predecessors: ReadonlySet<Request>): Promise<Unlock> {
     return new Promise((resolve, reject) => {
       if (this.#isClosed) throw routingErrors.not_leader({ shard: this.#shard })
       if (this.#waiting.size >= waitersMax) throw routingErrors.overloaded({ max: waitersMax })
       // Fail at once if a holder is stuck. Waiting would be futile, and would delay the requests pipelined behind.
       const stuckSinceMs = this.#clock.monotonic() - lockWaitMsMax
       for (const earlier of predecessors) if (earlier.sinceMs <= stuckSinceMs) throw this.#locked()
-      const request = this.#enqueue(slots, predecessors)
+      const request = this.#enqueue(needs, predecessors)
       if (predecessors.size === 0) return resolve(this.#unlockOf(request))
       const timer = this.#clock.after(lockWaitMsMax, () => this.#endWait(request)?.reject(this.#locked()))
       request.waiter = { resolve, reject, timer }
@@ -88,22 +128,29 @@ export class SlotLocks {
     })
   }
 
-  #enqueue(slots: LockedSlots, predecessors: ReadonlySet<Request>): Request {
-    const request: Request = {
-      slots,
-      successors: [],
-      predecessors: predecessors.size,
-      sinceMs: this.#clock.monotonic(),
-    }
+  #enqueue({ exclusive, shared, spans }: Needs, predecessors: ReadonlySet<Request>): Request {
+    const sinceMs = this.#clock.monotonic()
+    const request: Request = { exclusive, shared, spans, successors: [], predecessors: predecessors.size, sinceMs }
     for (const earlier of predecessors) earlier.successors.push(request)
-    if (slots === 'all') this.#lastOfAll = request
-    else for (const slot of slots) this.#lastBySlot.set(slot, request)
+    for (const resource of shared) this.#sharers.set(resource, (this.#sharers.get(resource) ?? new Set()).add(request))
+    for (const resource of exclusive) {
+      this.#lastExclusive.set(resource, request)
+      this.#sharers.delete(resource)
+    }
+    if (spans !== undefined) this.#spanning.add(request)
     return request
   }
 
-  #predecessorsOf(slots: LockedSlots): Set<Request> {
-    const found = new Set(slots === 'all' ? this.#lastBySlot.values() : slots.map((slot) => this.#lastBySlot.get(slot)))
-    found.add(this.#lastOfAll).delete(undefined)
+  #predecessorsOf({ exclusive, shared, spans }: Needs): Set<Request> {
+    const found = new Set<Request | undefined>()
+    for (const resource of shared) found.add(this.#lastExclusive.get(resource))
+    for (const resource of exclusive) {
+      found.add(this.#lastExclusive.get(resource))
+      for (const sharer of this.#sharers.get(resource) ?? []) found.add(sharer)
+    }
+    for (const earlier of this.#spanning) if (exclusive.some(earlier.spans!)) found.add(earlier)
+    if (spans !== undefined) for (const [resource, last] of this.#lastExclusive) if (spans(resource)) found.add(last)
+    found.delete(undefined)
     return found as Set<Request>
   }
 
@@ -126,10 +173,7 @@ export class SlotLocks {
   #release(held: Request): void {
     const released = [held]
     for (const request of released) {
-      if (this.#lastOfAll === request) this.#lastOfAll = undefined
-      for (const slot of request.slots === 'all' ? [] : request.slots) {
-        if (this.#lastBySlot.get(slot) === request) this.#lastBySlot.delete(slot)
-      }
+      this.#dequeue(request)
       for (const next of request.successors) {
         if (--next.predecessors > 0) continue
         next.sinceMs = this.#clock.monotonic()
@@ -140,7 +184,33 @@ export class SlotLocks {
     }
   }
 
+  #dequeue(request: Request): void {
+    this.#spanning.delete(request)
+    for (const resource of request.exclusive) {
+      if (this.#lastExclusive.get(resource) === request) this.#lastExclusive.delete(resource)
+    }
+    for (const resource of request.shared) {
+      const sharers = this.#sharers.get(resource)
+      if (sharers?.delete(request) && sharers.size === 0) this.#sharers.delete(resource)
+    }
+  }
+
   #locked(): Error {
     return routingErrors.locked({ shard: this.#shard, waitMs: lockWaitMsMax })
+  }
+}
+
+function needsOf(lock: Lock): Needs {
+  const { slots, keys } = lock !== 'all' && 'slots' in lock ? lock : { slots: lock, keys: undefined }
+  if (keys === undefined)
+    return slots === 'all' ? { exclusive: [wholeShard], shared: [] } : { exclusive: slots, shared: [wholeShard] }
+  const { writes, reads, ranges = [] } = keys
+  const isOfAll = slots === 'all'
+  const spans = (resource: Resource): boolean =>
+    typeof resource === 'number' ? isOfAll : ranges.some(([gte, lt]) => gte <= resource && resource < lt)
+  return {
+    exclusive: writes,
+    shared: [wholeShard, ...(isOfAll ? [] : slots), ...reads],
+    spans: isOfAll || ranges.length > 0 ? spans : undefined,
   }
 }

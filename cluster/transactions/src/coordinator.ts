@@ -1,33 +1,18 @@
 /**
  * The coordinating side of two-phase commit, on the leader of one of a transaction's shards.
  *
- * 1. Parts are locked in the order of their shards, so transactions cannot deadlock.
- * 2. The coordinator's own work and the decision are one batch. Its part needs no prepare record: if it loses its locks
- *    with its role, it can no longer decide either.
- * 3. A transaction that is neither running here nor has a decision never commits (presumed abort).
+ * 1. A transaction collects its votes (transaction.ts). The coordinator's own work and the decision are then one batch.
+ * 2. A transaction that is neither running here nor has a decision never commits (presumed abort).
  *    One that has a decision in the store always does, whatever `decide` throws.
- * 4. `prepare` is sent once. A repetition could arrive after the part was applied, and be applied again.
- * 5. A transaction that explores holds all of its reservations at one moment, after it has taken the last.
  */
 
-import { assert, hasCode } from '@orbitkv/base'
+import { assert } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
-import { loadAndRun, runInBackground, type Shard, type Unlock } from '@orbitkv/shard'
+import { loadAndRun, runInBackground, type Shard } from '@orbitkv/shard'
 import { Admission } from './admission.ts'
-import { type PreparedParts, participantOf } from './participant.ts'
-import {
-  type Decision,
-  type Message,
-  type Outcome,
-  type Part,
-  type Plan,
-  type Prepare,
-  type Reserve,
-  type Step,
-  serviceName,
-  type Vote,
-} from './protocol.ts'
+import type { PreparedParts } from './participant.ts'
+import { type Decision, type Message, type Outcome, type Plan, type Step, serviceName, type Vote } from './protocol.ts'
 import {
   append,
   type Decided,
@@ -37,9 +22,9 @@ import {
   isDecided,
   readDecisions,
 } from './records.ts'
+import { Transaction } from './transaction.ts'
 
 const retryMs = 500
-const lostReplyCodes = ['routing.outcome_unknown', 'routing.timeout', 'store.leadership_lost']
 
 export class Coordinator {
   readonly #shard: Shard
@@ -82,48 +67,25 @@ export class Coordinator {
     plan: Plan<Work, VoteValue, Value>,
   ): Promise<Outcome<Value, Result>> {
     const { owner } = this.#shard.store
-    const votes: Vote<VoteValue>[] = []
-    /** The other shards that may have prepared, with the revision of their record. */
-    const prepared = new Map<number, number>()
-    const reserved = new Set<number>()
-    let unlock: Unlock | undefined
+    const transaction = new Transaction(id, plan, this.#shard, this.#parts)
     let decided: Decided | undefined
     /** Undefined if `decide` failed after it had committed. */
     let decision: Decision<Value> | undefined
     assert(!this.#known.has(id), 'a transaction id is used once')
     this.#known.add(id)
     try {
-      const parts = plan.explore === undefined ? inLockOrder(plan.parts) : await this.#explore(id, plan, reserved)
-      for (const [shard, part] of parts) {
-        if (shard === this.#shard.id) {
-          unlock = await this.#shard.locks.acquire(part.slots)
-          const vote = () => participantOf(this.#shard, plan.service).vote(part.work) as Vote<VoteValue>
-          votes.push(await loadAndRun(this.#shard, vote))
-        } else {
-          prepared.set(shard, 0)
-          const message: Prepare = {
-            kind: 'prepare',
-            id,
-            coordinator: this.#shard.id,
-            service: plan.service,
-            slots: part.slots,
-            work: part.work,
-            ...(reserved.delete(shard) && { isReserved: true }),
-          }
-          const { value: vote, revision } = await this.#send<Step<Vote<VoteValue>>>(shard, message, part)
-          prepared.set(shard, revision)
-          votes.push(vote)
-        }
-        if (!votes.at(-1)?.canCommit) break
-      }
+      const votes = (await transaction.collectVotes()) as Vote<VoteValue>[]
+      const { prepared, checked } = transaction
       const participants = [...prepared.keys()]
       await loadAndRun(this.#shard, () => {
         assert(this.#known.has(id), 'a transaction that was reported as aborted is not decided')
         const canCommit = votes.every((vote) => vote.canCommit)
-        assert(!canCommit || votes.length === parts.length, 'a transaction commits only once every part has voted')
-        const records = [decisionChange(id, participants), ...dependencyChanges(owner, prepared)]
+        // A restore must not show this write without the deletions that let its checks pass.
+        const records = canCommit
+          ? [decisionChange(id, participants), ...dependencyChanges(owner, new Map([...checked, ...prepared]))]
+          : undefined
         try {
-          decision = plan.decide(votes, canCommit ? records : undefined)
+          decision = plan.decide(votes, records)
           if (!decision.isCommitted) return
         } catch (error) {
           if (!isDecided(owner, id)) throw error
@@ -133,9 +95,8 @@ export class Coordinator {
         decided = { id, participants, revision: owner.revision }
       })
     } finally {
-      unlock?.()
       if (decided === undefined) this.#known.delete(id)
-      this.#abort(id, decided === undefined ? [...reserved, ...prepared.keys()] : reserved)
+      transaction.end(decided === undefined ? 'aborted' : 'decided')
     }
     if (decision?.announced !== undefined) await decision.announced
     const results = decided && (await this.#commit<Result>(decided, plan.acknowledgement))
@@ -157,55 +118,6 @@ export class Coordinator {
     this.#retryAtMs = clock.monotonic() + retryMs
     // `#commit` queues a decision again if sending it fails.
     for (const decided of this.#unsent.splice(0)) this.#commit(decided, 'quorum').catch(() => {})
-  }
-
-  /** Locks the plan's slots and lets it explore. Returns the parts to prepare, and adds the locked shards to `reserved`. */
-  async #explore<Work, VoteValue>(
-    id: string,
-    plan: Plan<Work, VoteValue, unknown>,
-    reserved: Set<number>,
-  ): Promise<[number, Part][]> {
-    const { id: coordinator } = this.#shard
-    const reserve = async (shard: number, part: Part, mayWait = false): Promise<Vote | undefined> => {
-      const isReserved = reserved.has(shard)
-      const message: Reserve = { ...part, kind: 'reserve', id, coordinator, service: plan.service, isReserved, mayWait }
-      reserved.add(shard)
-      if (shard !== coordinator) return this.#send(shard, message, part)
-      for (const slot of ownedSlotsOf(part))
-        if (!this.#shard.owns(slot)) throw routingErrors.wrong_shard({ shard, slot })
-      return this.#parts.reserve(message)
-    }
-    for (const [shard, part] of inLockOrder(plan.parts)) await reserve(shard, { ...part, work: undefined }, true)
-    let hasGrown = false
-    const works = await plan.explore!((shard, part) => {
-      hasGrown ||= part.slots.length > 0
-      return reserve(shard, part) as Promise<Vote<VoteValue> | undefined>
-    })
-    assert(!works.has(coordinator), "the coordinator's own work is left to `decide`")
-    // A shard that was only read may have lost its locks before the last ones were taken elsewhere.
-    const unconfirmed = hasGrown ? [...reserved].filter((shard) => !works.has(shard)) : []
-    await Promise.all(unconfirmed.map((shard) => reserve(shard, { slots: [], work: undefined })))
-    return Array.from(works, ([shard, work]) => [shard, { slots: [], work }])
-  }
-
-  async #send<Value>(shard: number, message: Prepare | Reserve, part: Part): Promise<Value> {
-    try {
-      return (await this.#shard.router.call<Value>(shard, serviceName, message, { slots: ownedSlotsOf(part) })).value
-    } catch (error) {
-      // Whether or not the part was prepared, the transaction aborts, so its outcome is known.
-      throw lostReplyCodes.some((code) => hasCode(error, code)) ? routingErrors.unavailable({ shard }) : error
-    }
-  }
-
-  #abort(id: string, shards: Iterable<number>): void {
-    const { router, signal } = this.#shard
-    if (signal.aborted) return
-    // A participant that misses this will inquire.
-    for (const shard of shards) {
-      const message: Message = { kind: 'abort', id }
-      const aborted = shard === this.#shard.id ? this.#parts.abort(id) : router.call(shard, serviceName, message)
-      aborted?.catch(() => {})
-    }
   }
 
   async #commit<Result>(decided: Decided, level: Acknowledgement): Promise<Map<number, Reply<Result | undefined>>> {
@@ -240,13 +152,4 @@ export class Coordinator {
     append(owner, changes)
     for (const id of ids) this.#known.delete(id)
   }
-}
-
-function inLockOrder(parts: ReadonlyMap<number, Part>): [number, Part][] {
-  return [...parts].sort(([a], [b]) => a - b)
-}
-
-/** The slots that a shard must still own to take the part. */
-function ownedSlotsOf({ slots, lastSlot }: Part): readonly number[] {
-  return slots === 'all' ? [lastSlot!] : slots
 }

@@ -1,16 +1,20 @@
 /**
  * The participating side of two-phase commit: the parts that a shard has prepared for other shards' transactions.
  *
- * A prepared part holds its locks, on every later leader too, until the batch that applies or aborts it. A reservation
- * is a part without a record, whose locks end with this leader.
+ * A part is `reserved` or `prepared`. `reserve` and `prepare` take its locks, and it holds them until it ends:
+ *
+ *   state      `prepare`   `commit`   `abort`, `release` or a later round   a new leader
+ *   reserved   prepared    -          ends                                  has lost it
+ *   prepared   -           applied    ends, and its record is deleted       locks its slots again
  */
 
 /// <reference lib="es2024.collection" />
 
-import { assert } from '@orbitkv/base'
+import { assert, type Eventually } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
 import { loadAndRun, type Shard, type Unlock } from '@orbitkv/shard'
 import {
+  type Check,
   type Message,
   type Participant,
   type Prepare,
@@ -32,7 +36,14 @@ import {
 /** A part that is this old is probably left over from a coordinator that stopped. */
 const inquireAfterMs = 500
 
+type PartState =
+  /** It has no record, so its locks end with this leader. */
+  | 'reserved'
+  /** It has voted to commit and is in the log. Only its coordinator can end it. */
+  | 'prepared'
+
 interface Held {
+  readonly state: PartState
   readonly part: Prepared
   readonly unlock: Unlock
   readonly sinceMs: number
@@ -56,27 +67,30 @@ export class PreparedParts {
     this.#shard = shard
     this.#chunkBytes = chunkBytes
     for (const part of readPrepared(shard.store.owner)) {
-      this.#held.set(part.id, { part, unlock: shard.locks.take(part.slots), sinceMs: Number.NEGATIVE_INFINITY })
+      const unlock = shard.locks.inherit(part.slots)
+      this.#held.set(part.id, { state: 'prepared', part, unlock, sinceMs: Number.NEGATIVE_INFINITY })
     }
   }
 
   /** Resolves to undefined if the slots are taken and the message may not wait. */
   async reserve(message: Reserve): Promise<Vote | undefined> {
     const { locks, clock } = this.#shard
-    const { id, slots, service, work } = message
+    const { id, slots, keys, service, work } = message
+    if (!message.isReserved && this.#held.has(id)) await this.#endEarlierRound(message)
     const earlier = message.isReserved ? this.#reserved(id) : undefined
     const had = earlier?.part.slots ?? []
     const known = new Set(had === 'all' ? [] : had)
     const added = slots === 'all' ? slots : [...new Set(slots)].filter((slot) => !known.has(slot))
     if (earlier === undefined || (had !== 'all' && added.length > 0)) {
-      if (!message.mayWait && !locks.isFree(added)) return undefined
-      const unlockAdded = message.mayWait ? await locks.acquire(added) : locks.take(added)
+      const lock = { slots: added, keys }
+      if (!message.mayWait && !locks.isFree(lock)) return undefined
+      const unlockAdded = message.mayWait ? await locks.acquire(lock) : locks.take(lock)
       const part: Prepared = { ...message, slots: added === 'all' ? added : [...known, ...added], chunks: 0 }
       const unlock = (): void => {
         earlier?.unlock()
         unlockAdded()
       }
-      this.#held.set(id, { part, unlock, sinceMs: earlier?.sinceMs ?? clock.monotonic() })
+      this.#held.set(id, { state: 'reserved', part, unlock, sinceMs: earlier?.sinceMs ?? clock.monotonic() })
     }
     if (work === undefined) return { canCommit: true, value: undefined }
     return loadAndRun(this.#shard, () => participantOf(this.#shard, service).vote(work))
@@ -84,18 +98,28 @@ export class PreparedParts {
 
   #reserved(id: string): Held {
     const held = this.#held.get(id)
-    if (held === undefined) throw routingErrors.unavailable({ shard: this.#shard.id })
+    if (held?.state !== 'reserved') throw routingErrors.unavailable({ shard: this.#shard.id })
     return held
   }
 
-  async prepare(message: Prepare): Promise<Step<Vote>> {
+  /** The `release` of the earlier round is late, or an earlier leader had it and lost it. */
+  async #endEarlierRound({ id, round = 0 }: Prepare | Reserve): Promise<void> {
+    await this.abort({ id, round: round - 1 })
+    if (this.#held.has(id)) throw routingErrors.unavailable({ shard: this.#shard.id })
+  }
+
+  /** Resolves to undefined if a lock is taken and the message may not wait. */
+  async prepare(message: Prepare): Promise<Step<Vote> | undefined> {
     if (message.isReserved) {
       return loadAndRun(this.#shard, () => {
         const { part, unlock } = this.#reserved(message.id)
         return this.#vote({ ...message, slots: part.slots }, unlock)
       })
     }
-    const unlock = await this.#shard.locks.acquire(message.slots)
+    const { locks } = this.#shard
+    if (this.#held.has(message.id)) await this.#endEarlierRound(message)
+    if (message.mayWait === false && !locks.isFree(message)) return undefined
+    const unlock = await locks.acquire(message)
     try {
       return await loadAndRun(this.#shard, () => this.#vote(message, unlock))
     } catch (error) {
@@ -104,9 +128,9 @@ export class PreparedParts {
     }
   }
 
-  #vote(message: Prepare, unlock: Unlock): Step<Vote> | Promise<Step<Vote>> {
+  #vote(message: Prepare, unlock: Unlock): Eventually<Step<Vote>> {
     const { store, clock } = this.#shard
-    assert(!this.#held.get(message.id)?.part.chunks, 'a part is prepared once')
+    assert(this.#held.get(message.id)?.state !== 'prepared', 'a part is prepared once in a round')
     const vote = participantOf(this.#shard, message.service).vote(message.work)
     if (!vote.canCommit) {
       unlock()
@@ -115,8 +139,16 @@ export class PreparedParts {
     const changes = preparedChanges(message, this.#chunkBytes)
     append(store.owner, changes)
     this.#held.delete(message.id)
-    this.#held.set(message.id, { part: { ...message, chunks: changes.length }, unlock, sinceMs: clock.monotonic() })
+    const part: Prepared = { ...message, chunks: changes.length }
+    this.#held.set(message.id, { state: 'prepared', part, unlock, sinceMs: clock.monotonic() })
     return this.#durable(vote)
+  }
+
+  check(message: Check): Eventually<Step<Vote> | undefined> {
+    return loadAndRun(this.#shard, () => {
+      if (!this.#shard.locks.isFree(message)) return undefined
+      return this.#durable(participantOf(this.#shard, message.service).vote(message.work))
+    })
   }
 
   /** Idempotent, but only the first call returns the result. */
@@ -124,9 +156,10 @@ export class PreparedParts {
     return loadAndRun(this.#shard, () => this.#apply(id, decisionRevision))
   }
 
-  #apply(id: string, decisionRevision: number): Promise<Step<unknown>> {
+  #apply(id: string, decisionRevision: number): Eventually<Step<unknown>> {
     const held = this.#held.get(id)
     if (held === undefined) return this.#durable(undefined)
+    assert(held.state === 'prepared', 'only a prepared part is committed')
     const { service, work, coordinator } = held.part
     const { owner } = this.#shard.store
     const records = [...preparedDeletes(held.part), ...dependencyChanges(owner, [[coordinator, decisionRevision]])]
@@ -142,11 +175,12 @@ export class PreparedParts {
     return this.#durable(result)
   }
 
-  abort(id: string): void | Promise<void> {
+  /** Ends a part, unless it is of a round after `round`. */
+  abort({ id, round = Number.POSITIVE_INFINITY }: { id: string; round?: number }): void | Promise<void> {
     return loadAndRun(this.#shard, () => {
       const held = this.#held.get(id)
-      if (held === undefined) return
-      if (held.part.chunks > 0) append(this.#shard.store.owner, preparedDeletes(held.part))
+      if (held === undefined || (held.part.round ?? 0) > round) return
+      if (held.state === 'prepared') append(this.#shard.store.owner, preparedDeletes(held.part))
       this.#release(held)
     })
   }
@@ -173,7 +207,7 @@ export class PreparedParts {
     // Without an answer, the next tick asks again.
     const reply = await router.call<string[]>(coordinator, serviceName, message, { idempotent: true }).catch(() => {})
     if (signal.aborted || !reply?.value.length) return
-    for (const id of reply.value) await this.abort(id)
+    for (const id of reply.value) await this.abort({ id })
     await this.#shard.commit()
   }
 
@@ -184,9 +218,8 @@ export class PreparedParts {
   }
 
   /** In a cluster, the host holds the reply until a quorum has synced. A standalone store must be synced here. */
-  async #durable<Value>(value: Value): Promise<Step<Value>> {
-    const { revision } = this.#shard.store.owner
-    if (this.#shard.epoch === 0) await this.#shard.sync()
-    return { value, revision }
+  #durable<Value>(value: Value): Eventually<Step<Value>> {
+    const step = { value, revision: this.#shard.store.owner.revision }
+    return this.#shard.epoch === 0 ? this.#shard.sync().then(() => step) : step
   }
 }

@@ -2,13 +2,15 @@
 
 import type { Change } from '@orbitkv/engine'
 import type { Acknowledgement, Reply } from '@orbitkv/routing'
-import type { LockedSlots } from '@orbitkv/shard'
+import type { LockedKeys, LockedSlots } from '@orbitkv/shard'
 
 export const serviceName = 'transactions'
 
 /** What one shard does in a transaction. `work` is plain data, which is stored until the transaction ends. */
 export interface Part<Work = unknown> {
   readonly slots: LockedSlots
+  /** If given, the part locks only these keys in its slots. Cluster version 6. */
+  readonly keys?: LockedKeys | undefined
   /** With `all`: the shard's last slot in the coordinator's slot map. The shard must still own that slot. */
   readonly lastSlot?: number
   readonly work: Work
@@ -48,6 +50,13 @@ export interface Plan<Work, VoteValue, Value> {
   readonly service: string
   /** By shard, the coordinator's included. */
   readonly parts: ReadonlyMap<number, Part<Work>>
+  /**
+   * Work that only reads, on shards without a part. It votes once all parts are held, and neither keeps a lock nor logs
+   * anything. That suffices if every transaction that could change the vote checks for one of this one's locks in the same
+   * way: of two such transactions, at least one meets the other. A check that meets a lock becomes a part, and so does
+   * every check before cluster version 6.
+   */
+  readonly checks?: ReadonlyMap<number, Part<Work>>
   readonly acknowledgement: Acknowledgement
   /**
    * For work that depends on what other shards hold; cluster version 5. It runs once the slots of `parts` are locked, and
@@ -73,6 +82,10 @@ export interface Prepare extends Part {
   readonly service: string
   /** Whether the transaction has reserved slots here. The message fails if a change of leader has dropped them. */
   readonly isReserved?: boolean
+  /** If false, the reply is undefined when a lock is taken. Default: true. Cluster version 6. */
+  readonly mayWait?: boolean
+  /** How often the transaction has given up parts. This part replaces that of an earlier round. Cluster version 6. */
+  readonly round?: number
 }
 
 /** Locks slots in memory only, and returns a vote if `work` is defined. Cluster version 5. */
@@ -81,16 +94,25 @@ export interface Reserve extends Omit<Prepare, 'kind'> {
   readonly mayWait: boolean
 }
 
+/** Returns a vote, or undefined if the part's locks are taken. Cluster version 6. */
+export interface Check extends Part {
+  readonly kind: 'check'
+  readonly service: string
+}
+
 export type Message =
   | Prepare
   | Reserve
+  | Check
   /** `revision` is that of the decision. */
   | { readonly kind: 'commit'; readonly id: string; readonly revision: number }
   | { readonly kind: 'abort'; readonly id: string }
+  /** Gives up a part of this round or an earlier one. The transaction goes on. Cluster version 6. */
+  | { readonly kind: 'release'; readonly id: string; readonly round: number }
   /** To a coordinator, which returns the ids that will never commit. */
   | { readonly kind: 'inquire'; readonly ids: readonly string[] }
 
-/** The reply to `prepare` and to `commit`. `revision` includes what the step wrote. */
+/** The reply to `prepare`, `check` and `commit`. `revision` includes what the step wrote. */
 export interface Step<Value> {
   readonly value: Value
   readonly revision: number

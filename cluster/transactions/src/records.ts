@@ -29,8 +29,9 @@ export interface Decided {
 }
 
 /** A part may be larger than one value, so it is stored in chunks. */
-export function preparedChanges({ id, coordinator, service, slots, work }: Prepare, chunkBytes: number): Change[] {
-  const bytes = encodeValue({ coordinator, service, slots, work })
+export function preparedChanges(part: Prepare, chunkBytes: number): Change[] {
+  const { id, coordinator, service, slots, work, round = 0 } = part
+  const bytes = encodeValue({ coordinator, service, slots, work, ...(round > 0 && { round }) })
   return Array.from({ length: Math.ceil(bytes.length / chunkBytes) }, (_, i) =>
     putChange(preparedKeyspace, chunkKey(id, i), bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes)),
   )

@@ -70,11 +70,18 @@ class TransactionService implements Service<Message> {
         return this.#parts.reserve(message)
       case 'commit':
         return this.#parts.commit(message.id, message.revision)
+      case 'check':
+        return this.#parts.check(message)
       case 'abort':
-        return this.#parts.abort(message.id)
+      case 'release':
+        return this.#parts.abort(message)
       case 'inquire':
         return this.coordinator.aborted(message.ids)
     }
+  }
+
+  isRead({ kind }: Message): boolean {
+    return kind === 'check'
   }
 
   tick(): void {

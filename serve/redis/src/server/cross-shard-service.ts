@@ -7,13 +7,14 @@ import { Random } from '@orbitkv/base'
 import type { Change } from '@orbitkv/engine'
 import { type Acknowledgement, type Call, routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
-import { loadAndRun, type Shard, sweepKeys } from '@orbitkv/shard'
-import { checkSize, coordinate, type Participant, type Vote } from '@orbitkv/transactions'
+import { type Lock, loadAndRun, type Shard, sweepKeys } from '@orbitkv/shard'
+import { checkSize, coordinate, type Part, type Participant, type Vote } from '@orbitkv/transactions'
 import { collectionEviction } from '../collections/eviction.ts'
 import { databaseCount, keyspaceAt, redisKeyspace, stringTag } from '../collections/keyspaces.ts'
 import { typeName } from '../core/command.ts'
 import { hasChanged, nameOf, revisionOfName } from '../core/transaction.ts'
 import { Division } from '../workers/division.ts'
+import { lockedKeysOfWork } from '../workers/locked-keys.ts'
 import { indexesOfKeys } from '../workers/routed-keys.ts'
 import {
   type Await,
@@ -147,11 +148,13 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
     const hosted = this.#hosted
     const { id } = hosted
     const division = new Division(whole, hosted.router.slots, id, this.#runner.find)
-    const { parts } = division
-    const { slots, work } = parts.get(id)!
+    const parts = new Map<number, Part<Work>>()
+    for (const [shard, part] of division.parts)
+      parts.set(shard, { ...part, keys: lockedKeysOfWork(part.work, this.#runner.find) })
+    const { slots, work } = division.parts.get(id)!
     const slot = slots.find((one) => !hosted.owns(one))
     if (slot !== undefined) throw routingErrors.wrong_shard({ shard: id, slot })
-    if (parts.size === 1) return this.#execAlone(slots, whole)
+    if (parts.size === 1) return this.#execAlone(parts.get(id)!, whole)
     let own: Uint8Array[] = []
     const outcome = await coordinate<Work, Refusal, Refusal, Uint8Array[]>(hosted, {
       service: serviceName,
@@ -173,8 +176,8 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
     }
   }
 
-  async #execAlone(slots: readonly number[], work: Work): Promise<ExecResult> {
-    const unlock = await this.#hosted.locks.acquire(slots)
+  async #execAlone(lock: Lock, work: Work): Promise<ExecResult> {
+    const unlock = await this.#hosted.locks.acquire(lock)
     try {
       return await loadAndRun(this.#hosted, () => {
         const { canCommit, value: refusal } = this.#check(work)

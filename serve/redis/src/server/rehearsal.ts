@@ -6,14 +6,15 @@
  * 2. Each shard whose pieces have changed tries them, also without effect (trials.ts).
  * 3. This repeats until a round lists exactly what was tried. Two-phase commit then applies the pieces that write.
  *
- * Invariant: the last round has used only true replies, from slots that were locked before they were read.
+ * Invariant: the last round has used only true replies, from keys that were locked before they were read.
  */
 
 import type { Change } from '@orbitkv/engine'
 import type { Acknowledgement, SlotMap } from '@orbitkv/routing'
-import { loadAndRun, unknownRevision } from '@orbitkv/shard'
+import { type LockedKeys, loadAndRun, unknownRevision } from '@orbitkv/shard'
 import { type Ask, coordinate, type Decision, type Part } from '@orbitkv/transactions'
 import { rehearsalMsMax } from '../config.ts'
+import { lockedKeysOfWork } from '../workers/locked-keys.ts'
 import { slotOfText, slotsOfKeys } from '../workers/routed-keys.ts'
 import { argumentsOf, type ExecResult, type PieceWork, serviceName, type Work } from '../workers/shard-messages.ts'
 import { oneShardRemedy } from '../workers/spread.ts'
@@ -33,6 +34,8 @@ export class Rehearsal {
   readonly #map: SlotMap
   readonly #seed: number
   readonly #slots: Set<number>
+  /** Undefined if the transaction locks whole slots. */
+  readonly #keys: LockedKeys | undefined
   readonly #deadlineMs: number
   #locksAll = false
   #nowMs = 0
@@ -45,6 +48,7 @@ export class Rehearsal {
     this.#work = work
     this.#map = trials.hosted.router.slots
     this.#seed = seed
+    this.#keys = lockedKeysOfWork(work, trials.runner.find)
     this.#deadlineMs = trials.hosted.clock.monotonic() + rehearsalMsMax(trials.runner)
     this.#slots = new Set([...declared, ...work.watched.map(([name]) => slotOfText(name.slice(1)))])
   }
@@ -75,7 +79,12 @@ export class Rehearsal {
         map.shards.map((shard) => [shard, { slots: 'all', lastSlot: map.lastSlotOf(shard), work: undefined }]),
       )
     const groups = Map.groupBy(slots, (slot) => map.shardOfSlot(slot))
-    return new Map(Array.from(groups, ([shard, slots]) => [shard, { slots, work: undefined }]))
+    const [writes, reads] = [this.#keys?.writes ?? [], this.#keys?.reads ?? []].map((keys) =>
+      Map.groupBy(keys, (key) => map.shardOfSlot(slotOfText(key))),
+    )
+    const keysOf = (shard: number): LockedKeys | undefined =>
+      this.#keys && { writes: writes.get(shard) ?? [], reads: reads.get(shard) ?? [] }
+    return new Map(Array.from(groups, ([shard, slots]) => [shard, { slots, keys: keysOf(shard), work: undefined }]))
   }
 
   async #explore(ask: Ask<PieceWork | undefined, Trial>): Promise<Map<number, PieceWork>> {

@@ -1,4 +1,4 @@
-/** Makes a command wait while a cross-shard transaction has locked the hash slots that it uses. */
+/** Makes a command wait while a cross-shard transaction has locked the keys that it uses. */
 
 import { hasCode } from '@orbitkv/base'
 import type { Shard, Unlock } from '@orbitkv/shard'
@@ -8,6 +8,7 @@ import type { Command } from '../core/command.ts'
 import { lockedText } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { loadingByte } from './lane.ts'
+import { lockedKeysOf } from './locked-keys.ts'
 import { slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
 
 /** A client that cannot resume immediately, because it is not reading its replies, loses the granted lock after this long. */
@@ -34,7 +35,12 @@ export function waitsForLocks(
   if (locks.isEmpty) return false
   const slots = command.name === 'exec' ? slotsOfTransaction(client) : slotsOfKeys(command, call.arguments)
   const isOfAllKeys = slots.length === 0 && (command.isWrite || command.flags.includes('readonly'))
-  if (!isOfAllKeys && (slots.length === 0 || locks.isFree(slots))) return false
+  if (!isOfAllKeys && slots.length === 0) return false
+  const keys =
+    command.name === 'exec'
+      ? lockedKeysOf(client.transaction?.commands ?? [], client.watched)
+      : lockedKeysOf([{ command, arguments: call.arguments }])
+  if (!isOfAllKeys && locks.isFree({ slots, keys })) return false
   const wait: LockWait = { locks, slots, state: 'missed', release: () => {} }
   const granted = (unlock: Unlock | undefined): void => {
     const timer = clock.after(turnMsMax, () => {
@@ -51,7 +57,7 @@ export function waitsForLocks(
   const refused = (error: unknown): void => {
     if (!hasCode(error, 'routing.not_leader')) wait.state = 'refused'
   }
-  const request: Promise<Unlock | undefined> = isOfAllKeys ? locks.barrier() : locks.acquire(slots)
+  const request: Promise<Unlock | undefined> = isOfAllKeys ? locks.barrier() : locks.acquire({ slots, keys })
   client.lockWait = wait
   // A script may hold these slots for long, and the commands behind this one on its lane may be for others.
   if (client.reportsLoads && isOn(call.limits, 'crossSlot')) call.reply.raw(Uint8Array.of(loadingByte))

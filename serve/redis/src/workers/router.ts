@@ -31,6 +31,7 @@ import { Forwarder, type ForwarderOptions } from './forwarder.ts'
 import type { Lane } from './lane.ts'
 import { Lanes, type LanesOptions } from './lanes.ts'
 import { waitsForLocks } from './lock-waits.ts'
+import { lockedKeysOf } from './locked-keys.ts'
 import { integer, mergeReplies } from './merge.ts'
 import { MessageOrder } from './message-order.ts'
 import { cursorStepOf, type Placement } from './placement.ts'
@@ -224,7 +225,9 @@ export class Router implements CommandRouter {
       const isOwned = shard.hosted?.owns(slot) ?? slots.shardOfSlot(slot) === shard.id
       if (!isOwned || !isAdmitted(shard, true)) return nonLocalKey
       // The command has waited for the locks of its declared keys only.
-      if (mayLeave && !shard.hosted!.locks.isFree([slot]) && !this.#granted.includes(slot)) return lockedText
+      if (!mayLeave || shard.hosted!.locks.isEmpty || this.#granted.includes(slot)) continue
+      const keys = lockedKeysOf([{ command, arguments: args, indexes: [index] }])
+      if (!shard.hosted!.locks.isFree({ slots: [slot], keys })) return lockedText
     }
     return undefined
   }

@@ -1,0 +1,64 @@
+/**
+ * The names that a request locks. Raw keys, each keyspace, the entries of each index and its unique values are separate
+ * spaces of names. A space's prefix is a hash, so two spaces may share one; that only makes a request wait needlessly.
+ */
+
+import { crc32 } from 'node:zlib'
+import { toLatin1 } from '@orbitkv/bytes/portable'
+import type { LockedKeys } from '@orbitkv/shard'
+import type { Condition, Get, KvRequest, Mutation, NamedKeyspace, Scan } from './messages.ts'
+
+/** It sorts after every byte. */
+const beyondBytes = '\u0100'
+
+/** Undefined for a snapshot, which takes its whole slot: a client reads any keys of one slot from it without validation. */
+export function lockedKeysOfRequest(request: KvRequest): LockedKeys | undefined {
+  switch (request.kind) {
+    case 'get':
+      return lockedKeysOf([], [request])
+    case 'scan':
+      return lockedKeysOf([], [request.scan])
+    case 'write':
+      return lockedKeysOf(request.mutations, request.conditions)
+    case 'writes':
+      return lockedKeysOf(request.writes, [])
+    case 'batch':
+      return lockedKeysOf(
+        request.requests.flatMap((one) => (one.kind === 'write' ? one.mutations : [])),
+        request.requests.flatMap<Condition | Get>((one) => (one.kind === 'write' ? one.conditions : one)),
+      )
+    default:
+      return undefined
+  }
+}
+
+/** A write locks the index entries that its record keeps too, because a look-up returns the record. */
+export function lockedKeysOf(mutations: readonly Mutation[], read: readonly (Condition | Get | Scan)[]): LockedKeys {
+  const writes: string[] = []
+  const reads: string[] = []
+  const ranges: [string, string][] = []
+  for (const { keyspace, key, indexed } of mutations) {
+    const name = toLatin1(key)
+    writes.push(spaceOf(keyspace) + name)
+    for (const { name: index, unique, before, after } of indexed?.updates ?? []) {
+      for (const indexKey of [...before, ...after].map((bytes) => toLatin1(bytes))) {
+        writes.push(`${spaceOf(keyspace, 'entries', index)}${indexKey}\0${name}`)
+        if (unique) writes.push(spaceOf(keyspace, 'values', index) + indexKey)
+      }
+    }
+  }
+  for (const one of read) {
+    if ('key' in one) reads.push(spaceOf(one.keyspace) + toLatin1(one.key))
+    else if ('claimed' in one) reads.push(spaceOf(one.keyspace, 'values', one.index.name) + toLatin1(one.claimed))
+    else {
+      const { gte, lt } = one.range
+      const space = one.index === undefined ? spaceOf(one.keyspace) : spaceOf(one.keyspace, 'entries', one.index.name)
+      ranges.push([space + toLatin1(gte), space + (lt === undefined ? beyondBytes : toLatin1(lt))])
+    }
+  }
+  return { writes, reads, ranges }
+}
+
+function spaceOf(keyspace: NamedKeyspace | undefined, kind: 'keys' | 'entries' | 'values' = 'keys', index = ''): string {
+  return keyspace === undefined ? '' : `${beyondBytes}${crc32(`${kind} ${index} ${keyspace.name}`).toString(36)}:`
+}

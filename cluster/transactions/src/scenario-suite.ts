@@ -1,0 +1,126 @@
+/**
+ * Runs the scenarios of ../scenarios on four shards with real stores. Each line is a command, and the lines that start with
+ * `>` after it are everything that must then happen, in order.
+ *
+ *   start A on 1: 0=x 1=y 2?z   Shard 1 coordinates A, which writes x on shard 0 and y on shard 1, and checks z on shard 2.
+ *   lock 2 x, unlock 2 x        Something else takes or releases the key x on shard 2. All keys of a shard share one slot.
+ *   delay KIND, deliver         Keeps the messages of a kind back, and sends those that were kept.
+ *   repeat KIND                 Sends the last message of a kind again.
+ *   restart 2                   Shard 2 gets a new leader.
+ *   version 5, wait 600         Sets the cluster version, or lets milliseconds pass.
+ *   parts                       Lists the parts in the shards' logs.
+ */
+
+import assert from 'node:assert/strict'
+import { type Change, putChange } from '@orbitkv/engine'
+import { openLogEngine } from '@orbitkv/engine-log'
+import { type Call, type Reply, Router, SlotMap } from '@orbitkv/routing'
+import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type Shard, ShardHost, type Unlock } from '@orbitkv/shard'
+import { EngineStore, storeConfig } from '@orbitkv/store'
+import { coordinate, type Part, readPrepared, transactionService } from './index.ts'
+import type { Message } from './protocol.ts'
+
+const slots = SlotMap.even(4)
+const config = { segmentBytes: 65_536, zeroAheadBytes: 8192, reserveBytes: 0 }
+const stepMs = 5
+
+export class Scenario {
+  readonly #clock = new SimulatedClock()
+  readonly #router = new Router({ slots, locate: () => ({ call: (call) => this.#send(call) }) }, this.#clock)
+  readonly #host = new ShardHost({ clock: this.#clock, router: this.#router, onError: assert.ifError })
+  readonly #stores: EngineStore[] = []
+  readonly #names = new Map<string, string>()
+  readonly #unlocks = new Map<string, Unlock>()
+  readonly #last = new Map<string, Call>()
+  readonly #delayed: (() => void)[] = []
+  #delayedKind: string | undefined
+  #events: { text: string }[] = []
+
+  async open(): Promise<void> {
+    const clock = this.#clock
+    let ids = 0
+    this.#host.register(transactionService({ randomUint32: () => ++ids }))
+    const start = (shard: Shard) => ({
+      vote: () => ({ canCommit: true, value: 0 }),
+      apply: (name: string, records: readonly Change[]) =>
+        shard.store.owner.write([putChange(0, Buffer.from(name), Buffer.alloc(0)), ...records]),
+      tick() {},
+    })
+    this.#host.register({ name: 'marks', start })
+    for (const id of slots.shards) {
+      const engine = await openLogEngine('/data', { disk: new SimulatedDisk(), clock, config })
+      this.#stores.push(new EngineStore(engine, { path: '/data', clock, config: storeConfig.parse({}) }))
+      this.#host.attach(id, this.#stores[id])
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#host.stop()
+    await Promise.all(this.#stores.map((store) => store.close()))
+  }
+
+  /** Returns what has happened. */
+  async run(line: string): Promise<string[]> {
+    const [command, first, ...rest] = line.split(' ')
+    const shard = Number(first)
+    if (command === 'start') this.#start(first, Number.parseInt(rest[1], 10), rest.slice(2))
+    else if (command === 'lock')
+      this.#unlocks.set(line, this.#host.shard(shard)!.locks.take(partOf(shard, rest[0], '')))
+    else if (command === 'unlock') this.#unlocks.get(line.slice(2))!()
+    else if (command === 'delay') this.#delayedKind = first
+    else if (command === 'deliver') for (const send of this.#delayed.splice(0)) send()
+    else if (command === 'repeat') void this.#send(this.#last.get(first)!)
+    else if (command === 'restart') this.#host.attach(shard, this.#stores[shard])
+    else if (command === 'version') this.#router.clusterVersion = Number(first)
+    else if (command === 'parts') this.#events.push({ text: this.#parts() })
+    else assert.equal(command, 'wait')
+    for (let ms = 0; ms < (command === 'wait' ? Number(first) : stepMs); ms++) await this.#clock.advanceAwaiting(1)
+    return this.#events.splice(0).map(({ text }) => text)
+  }
+
+  #start(name: string, coordinator: number, words: readonly string[]): void {
+    const shard = this.#host.shard(coordinator)!
+    const partsWith = (sign: string): Map<number, Part> =>
+      new Map(words.filter((word) => word[1] === sign).map(([id, , key]) => [+id, partOf(+id, key, name)]))
+    coordinate(shard, {
+      service: 'marks',
+      parts: partsWith('='),
+      checks: partsWith('?'),
+      acknowledgement: 'quorum',
+      decide: (_, records) => {
+        shard.store.owner.write(records!)
+        this.#events.push({ text: `${name} is decided` })
+        return { isCommitted: true, value: undefined }
+      },
+    }).catch(({ code }) => this.#events.push({ text: `${name} fails with ${code}` }))
+  }
+
+  /** A message is listed when it is sent, and again if its reply comes after a later command. */
+  async #send(call: Call): Promise<Reply> {
+    const { kind, id, work, round } = call.request as Partial<Record<string, string>> & Pick<Message, 'kind'>
+    if (kind === 'inquire') return this.#host.call(call)
+    if (kind === 'prepare') this.#names.set(id!, work!)
+    const subject = `${work ?? this.#names.get(id!)} ${kind} ${call.shard}${round ? `, round ${round}` : ''}`
+    const event = { text: `${subject}: ${kind === this.#delayedKind ? 'delayed' : 'waits'}` }
+    this.#events.push(event)
+    this.#last.set(kind, call)
+    if (kind === this.#delayedKind) await new Promise<void>((send) => this.#delayed.push(send))
+    const reply = await this.#host.call(call)
+    const isVote = kind === 'prepare' || kind === 'check'
+    event.text = isVote ? `${subject}: ${reply.value === undefined ? 'busy' : 'votes'}` : subject
+    if (!this.#events.includes(event)) this.#events.push(event)
+    return reply
+  }
+
+  #parts(): string {
+    const parts = this.#stores.flatMap(({ owner }, shard) =>
+      readPrepared(owner).map(({ work }) => `${work} on ${shard}`),
+    )
+    return parts.sort().join(', ') || 'none'
+  }
+}
+
+function partOf(shard: number, key: string, work: string): Part {
+  return { slots: [slots.lastSlotOf(shard)], keys: { writes: [key], reads: [] }, work }
+}
