@@ -79,7 +79,8 @@ function disturbMessages({ host: { router }, process }: RunningWorker, random: R
       sendLater()
       throw routingErrors.timeout({ shard, timeoutMs: 0 })
     }
-    if (kind !== 'prepare' && random.chance(kind === 'release' ? 1 : 10)) sendLater()
+    if (kind === 'release') for (let copies = 0; copies < 6; copies++) sendLater()
+    else if (kind !== 'prepare' && random.chance(10)) sendLater()
     if (random.chance(6)) await process.sleep(random.below(30))
     return call(shard, service, request, options)
   }
@@ -164,6 +165,8 @@ class WideWorkload {
       operations.push({ kind: 'append', key, value })
       return put(key, [...listOf(entries[i]), value].join(' '))
     })
+    // Transactions that meet on a hot key give up parts and wait, and can still commit afterwards.
+    if (random.chance(2)) mutations.push(put('{b}hot', ''))
     const conditions = keys.map((key, i) => ({ key: Buffer.from(key), revisionIn: [entries[i]?.revision ?? 0] }))
     const outcome = await this.#write(mutations, conditions)
     const endedAt = outcome === 'unknown' ? Number.POSITIVE_INFINITY : clock.monotonic()
