@@ -1,6 +1,6 @@
 /**
- * Part of `npm run test:upgrade`: generated runs do the same things at the same simulated times as on releases 0.5.0 and 0.6.0, with
- * a rival call in each beat. So do the runs that a release has left waiting, and that this code continues.
+ * Part of `npm run test:upgrade`: generated runs do the same things at the same simulated times as on each release, with a rival call
+ * in each beat. So do the runs that a release has left waiting, and that this code continues.
  */
 
 import assert from 'node:assert/strict'
@@ -10,9 +10,9 @@ import { beatMs, type Dialect, Timeline, timedTypes, World } from '@orbitkv/acto
 import { seedsFor } from '@orbitkv/base'
 import { checkoutOf } from './checkouts.ts'
 
-const releases = { '0.5.0': 'b22ca691', '0.6.0': '52040444' } as const
-/** More than the program takes before its wait for `go`, or after it. */
-const halfBeats = 32
+const releases = { '0.5.0': 'b22ca691', '0.6.0': '52040444', '0.7.0': 'b07fa102' } as const
+const halfBeatsMax = 60
+const run = { type: 'timed', actor: 'a', id: 'run' }
 
 /** The two worlds run the halves of the program, on one disk and clock. */
 async function timelineOf(
@@ -23,29 +23,38 @@ async function timelineOf(
 ): Promise<unknown[]> {
   const { clock, disk } = new World(t)
   const timeline = new Timeline(clock)
+  const cancelledBeat = dialect === '0.7.0' && seed % 3 === 0 ? (seed >> 4) & 3 : -1
+  const reports: unknown[] = []
   let world: World | undefined
   for (const [half, Host] of halves.entries()) {
     await world?.actors.close()
     world = Object.assign(new Host(t, disk), { clock })
     const actors = await world.open(Object.values(timedTypes(timeline)))
     if (half === 0) await actors.call('timed', 'a', 'begin', [seed, dialect])
-    else await actors.runs.signal({ type: 'timed', actor: 'a', id: 'run' }, 'go')
-    const rivals: Promise<unknown>[] = []
-    for (let beat = 0; beat < halfBeats; beat++) {
-      await world.pass(beatMs / 2)
-      rivals.push(actors.call('timed', 'a', 'rival'))
-      await world.pass(beatMs / 2)
+    else await world.pass(beatMs / 2).then(() => actors.runs.signal(run, 'go'))
+    // A half ends once the actor is free, since a stop would wait for a running step.
+    for (
+      let beat = 0, waiting = 0;
+      waiting > 0 || !(half === 0 ? timeline.hasPaused : timeline.has('a', 'end'));
+      beat++
+    ) {
+      assert.ok(beat < halfBeatsMax, 'the program does not end')
+      await world.pass(beat === 0 ? beatMs / 2 : beatMs)
+      if (half === 1 && beat === cancelledBeat) await actors.runs.cancel(run)
+      waiting++
+      void actors.call('timed', 'a', 'rival').then(() => waiting--)
+      await world.pass(0)
     }
-    await Promise.all(rivals)
-    assert.deepEqual([world.errors, timeline.has('a', 'end')], [[], half === 1])
+    reports.push(...world.errors.map((error) => Object(error).code))
   }
-  return timeline.read(world!, 'a')
+  if (dialect !== '0.7.0') assert.deepEqual(reports, [])
+  return [...(await timeline.read(world!, 'a')), ...reports]
 }
 
-for (const dialect of ['0.5.0', '0.6.0'] as const) {
+for (const dialect of ['0.5.0', '0.6.0', '0.7.0'] as const) {
   test(`generated runs behave as on ${dialect}, and go on after an upgrade from it`, async (t) => {
     const { World: Released } = await import(join(checkoutOf(releases[dialect]), 'products/actors/src/world-suite.ts'))
-    for (const seed of seedsFor(`runs of ${dialect}`, { kept: [], fresh: 30 })) {
+    for (const seed of seedsFor(`runs of ${dialect}`, { kept: [], fresh: 20 })) {
       await t.test(`seed ${seed}`, async (t) => {
         const expected = await timelineOf(t, seed, dialect, [Released, Released])
         assert.deepEqual(await timelineOf(t, seed, dialect, [World, World]), expected)

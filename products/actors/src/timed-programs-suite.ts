@@ -16,6 +16,8 @@ export interface Surroundings {
   /** Records that something happens now, and returns whether it is the first time. */
   note(actor: string, what: string): boolean
   delay(ms: number): Promise<void>
+  /** Set once a program has reached its wait for `go`. */
+  hasPaused: boolean
   /** Gets each branch that is not awaited at once. Only plain JavaScript has to handle its rejection. */
   detach(branch: Promise<unknown>): void
 }
@@ -34,13 +36,16 @@ type Operation = (scope: Scope) => unknown
 
 const peer = timedTypes(undefined as never).peer
 
-function step({ ctx, outside, random, name }: Scope, hasEffects: boolean, beats = random.below(3)): Promise<string> {
+function step(scope: Scope, hasEffects: boolean, beats = scope.random.below(3)): Promise<string> {
+  const { ctx, outside, random, name, dialect } = scope
+  // Release 0.7.0 reorders the messages of concurrent steps to one receiver.
+  const receiver = dialect === '0.7.0' ? name : 'mail'
   const kind = random.pick(['plain', 'once', 'flaky'])
   async function work(): Promise<string> {
     const isFirst = outside.note(ctx.id, `start of ${name}`)
     if (hasEffects) {
       ctx.emit(`in ${name}`)
-      ctx.send(peer, `${ctx.id}:mail`).note(name)
+      ctx.send(peer, `${ctx.id}:${receiver}`).note(name)
       ctx.keys.set(`${name} ${isFirst}`, 1)
       ctx.remind(`${name} ${isFirst}`, { method: 'rival', after: day })
     }
@@ -79,8 +84,8 @@ const operations = {
     late.push(() => typeof line.n)
   },
   all: (scope) => Promise.all([0, 1, 2].map((index) => branch(scope, index))),
-  inTime: (scope) => Promise.race([step(scope, scope.dialect === 'present'), scope.ctx.sleep(day)]),
-  tooLate: (scope) => Promise.race([step(scope, true, 200), scope.ctx.sleep(beatMs)]),
+  inTime: (scope) => Promise.race([step(scope, scope.dialect !== '0.6.0'), scope.ctx.sleep(day)]),
+  tooLate: (scope) => Promise.race([step(scope, true, scope.dialect === 'present' ? 200 : 4), scope.ctx.sleep(beatMs)]),
   outlasting(scope) {
     const slow = step(scope, true, 2)
     scope.late.push(() => slow)
@@ -99,28 +104,19 @@ const operations = {
 
 type Kinds = readonly (keyof typeof operations)[]
 
-export type Dialect = '0.5.0' | '0.6.0' | 'present'
+export type Dialect = '0.5.0' | '0.6.0' | '0.7.0' | 'present'
 
 const basic: Kinds = ['sleep', 'timeout', 'step']
+
+const concurrent: Kinds = ['all', 'inTime', 'tooLate', 'outlasting', 'awaitedLate', 'neverAwaited']
+const branches: Kinds = [...basic, 'effects', 'effects', 'child', 'inTime', 'tooLate']
 
 /** A release's dialect has what that release did right. */
 const dialects: Record<Dialect, { readonly method: Kinds; readonly branches: Kinds }> = {
   '0.5.0': { method: [...basic, 'effects', 'count', 'hold', 'aroundSteps'], branches: [] },
   '0.6.0': { method: [...basic, 'effects', 'count', 'hold', 'aroundSleep', 'all', 'inTime'], branches: basic },
-  present: {
-    method: [
-      'effects',
-      'count',
-      'aroundSteps',
-      'all',
-      'inTime',
-      'tooLate',
-      'outlasting',
-      'awaitedLate',
-      'neverAwaited',
-    ],
-    branches: [...basic, 'effects', 'effects', 'child', 'inTime', 'tooLate'],
-  },
+  '0.7.0': { method: ['effects', 'count', 'hold', 'aroundSteps', 'aroundSleep', ...concurrent], branches },
+  present: { method: ['effects', 'count', 'aroundSteps', ...concurrent], branches },
 }
 
 async function perform(scope: Scope, kinds: Kinds, count: number): Promise<unknown[]> {
@@ -141,7 +137,8 @@ export function timedTypes(outside: Surroundings) {
       const values = await perform(scope, dialects[dialect].method, 3)
       if (dialect !== 'present') {
         ctx.emit('paused')
-        await Promise.race([ctx.waitFor('go'), ...(dialect === '0.6.0' ? [ctx.sleep(day)] : [])])
+        outside.hasPaused = true
+        await Promise.race([ctx.waitFor('go'), ...(dialect !== '0.5.0' ? [ctx.sleep(day)] : [])])
         values.push(await perform({ ...scope, name: 'then' }, dialects[dialect].method, 2))
       }
       for (const late of scope.late) values.push(await late())

@@ -8,6 +8,7 @@ import type { World } from './world-suite.ts'
 export * from './timed-programs-suite.ts'
 
 export class Timeline implements Surroundings {
+  hasPaused = false
   readonly #clock: SimulatedClock
   readonly #start: number
   readonly #notes: { actor: string; what: string; time: number }[] = []
