@@ -10,6 +10,7 @@ import type { ActorsConfig } from './config.ts'
 import { inEmptyContext } from './empty-context.ts'
 import { ActorGateway } from './gateway.ts'
 import { Registry } from './registry.ts'
+import { openRejections } from './runner/rejections.ts'
 import { currentChild } from './runtime/child-stays.ts'
 import { type ActorService, actorService } from './runtime/service.ts'
 
@@ -52,6 +53,7 @@ export async function embedActors<OwnStore extends Store>(
   })
   const store = await openStore()
   const host = hostStore(store, clock, onError)
+  const closeRejections = openRejections(registry)
   host.register(service)
   const gateway = new ActorGateway(host.router, registry, host)
 
@@ -61,7 +63,7 @@ export async function embedActors<OwnStore extends Store>(
     await host.service(0, service)?.drain()
     await host.drain(0)
     host.stop()
-    await store.close()
+    await store.close().finally(closeRejections)
   }
   function running(): ActorService {
     const found = host.service(0, service)

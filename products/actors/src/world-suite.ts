@@ -19,6 +19,7 @@ import type { ActorsConfig } from './config.ts'
 import { type Embedded, embedActors } from './embedded.ts'
 import { ActorGateway } from './gateway.ts'
 import { Registry } from './registry.ts'
+import { openRejections } from './runner/rejections.ts'
 import { actorService } from './runtime/service.ts'
 
 export const Counter = defineActor({
@@ -75,9 +76,11 @@ export class World {
     const code = new Registry(types)
     const onFailure = (_: unknown, method: string, error: Error) => method === 'onDisconnect' && this.errors.push(error)
     host.register(actorService({ registry: code, onFailure }))
+    const closeRejections = openRejections(code)
     const close = async () => {
       host.stop()
       await store.close()
+      closeRejections()
     }
     const actors = Object.assign(new ActorGateway(host.router, code), { store, close })
     this.actors = actors

@@ -191,7 +191,8 @@ export class Journal {
     if (this.steps.current !== undefined) return loading
     loading.catch(ignore)
     this.#wake()
-    return new Promise((resolve, reject) => this.#loads.push(() => loading.then(resolve, reject)))
+    const loaded = (): Promise<void> => loading.finally(() => this.#turn.rejections.watchStretch())
+    return new Promise((resolve, reject) => this.#loads.push(() => loaded().then(resolve, reject)))
   }
 
   /** Call it when the method of a stored run has returned or thrown. It resolves once the turn may end. */
@@ -429,6 +430,7 @@ export class Journal {
     this.#isInStretch = true
     this.#news = 'stretch'
     this.#state?.beforeMethod()
+    this.#turn.rejections.watchStretch()
   }
 
   /** A reentrant run releases the lock if all of its code waits through `ctx`. */

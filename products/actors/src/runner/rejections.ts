@@ -5,19 +5,27 @@
  * awaits it, only Node's event `unhandledRejection` shows that. A listener would not do: it would turn off Node's default for the
  * application's own rejections, and the application's listeners would still get ours. So `process.emit` is wrapped.
  *
- * Invariant: every other event, and every other rejection, passes unchanged.
+ * Invariants:
+ * 1. A rejection is claimed only if its reason came from `ctx`, or if a run whose `ctx` has thrown causes it in one of its stretches.
+ *    Every other event passes unchanged, such as the rejection of a timer that the method has started.
+ * 2. `process.emit` is restored once the actors that have needed the filter are closed.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import process from 'node:process'
+import { promiseHooks } from 'node:v8'
 import { hasCode, warnOnce } from '@orbitkv/base'
+import type { ActorCode } from '../code.ts'
 import { reasonOf } from '../failure.ts'
 
-/** By the errors that `ctx` has thrown, and by the promises that they have left unhandled. */
+/** By the errors that `ctx` has thrown, and by the promises that may reject because of them. */
 const owners = new WeakMap<object, Rejections>()
 /** Before Node 24, a context would slow every promise of the process. */
 const currentRun = Number.parseInt(process.versions.node, 10) >= 24 ? new AsyncLocalStorage<Rejections>() : undefined
-let filter: unknown
+/** How `process.emit` was defined before each filter. There are several if a library has wrapped or replaced one. */
+const replaced = new WeakMap<object, PropertyDescriptor | undefined>()
+const filtered = new Set<ActorCode>()
+const closed = new WeakSet<ActorCode>()
 
 export class Rejections {
   /** The reason of each rejected promise that has no handler yet. */
@@ -26,17 +34,43 @@ export class Rejections {
   hasOwn = false
   /** Whether the method is over for good, so that no turn will report a further rejection. */
   isClosed = false
+  readonly #code: ActorCode
+  #isFollowing = false
+  #isWatching = false
+
+  constructor(code: ActorCode) {
+    this.#code = code
+  }
 
   /** Runs a method so that its branches are also recognized if they replace an error of `ctx` with their own. */
   follow(method: () => unknown): unknown {
+    this.#isFollowing = currentRun !== undefined
     return currentRun === undefined ? method() : currentRun.run(this, method)
+  }
+
+  /** Call it before the method goes on. The promises that it settles until none can go on are those of its branches. */
+  watchStretch(): void {
+    if (!this.hasOwn || !this.#isFollowing || this.#isWatching) return
+    this.#isWatching = true
+    const stop = promiseHooks.onSettled((promise) => {
+      if (currentRun?.getStore() === this) owners.set(promise, this)
+    })
+    void Promise.resolve().then(() =>
+      process.nextTick(() => {
+        this.#isWatching = false
+        stop()
+      }),
+    )
   }
 
   /** Call it with each error that `ctx` gives the method. */
   own<Reason>(error: Reason): Reason {
-    if (process.emit !== filter) installFilter()
+    if (closed.has(this.#code)) return error
+    filtered.add(this.#code)
+    if (!replaced.has(process.emit)) installFilter()
     this.hasOwn = true
     owners.set(Object(error), this)
+    this.watchStretch()
     return error
   }
 
@@ -46,19 +80,35 @@ export class Rejections {
   }
 }
 
+/** Call it when actors begin to run this code, and call the result once they have closed. */
+export function openRejections(code: ActorCode): () => void {
+  closed.delete(code)
+  return () => {
+    closed.add(code)
+    filtered.delete(code)
+    // A filter that a library has wrapped since cannot be removed, but claims nothing.
+    while (filtered.size === 0 && replaced.has(process.emit)) {
+      const original = replaced.get(process.emit)
+      if (original === undefined) Reflect.deleteProperty(process, 'emit')
+      else Object.defineProperty(process, 'emit', original)
+    }
+  }
+}
+
 function installFilter(): void {
   const { emit } = process
-  filter = function (this: unknown, ...args: [event: string, first: object, second: object]): boolean {
-    return isOwned(...args) || Reflect.apply(emit, this, args)
+  function filter(this: unknown, ...args: [event: string, first: object, second: object]): boolean {
+    return (filtered.size > 0 && isOwned(...args)) || Reflect.apply(emit, this, args)
   }
-  Object.assign(process, { emit: filter })
+  replaced.set(filter, Object.getOwnPropertyDescriptor(process, 'emit'))
+  Object.defineProperty(process, 'emit', { value: filter, writable: true, enumerable: true, configurable: true })
 }
 
 function isOwned(event: string, first: object, promise: object): boolean {
   if (event === 'rejectionHandled') return owners.get(first)?.unhandled.delete(first) === true
   if (event !== 'unhandledRejection') return false
-  const owner = owners.get(first) ?? currentRun?.getStore()
-  if (!owner?.hasOwn) return false
+  const owner = owners.get(first) ?? owners.get(promise)
+  if (owner === undefined) return false
   owner.unhandled.set(promise, first)
   owners.set(promise, owner)
   if (owner.isClosed && !hasCode(first, 'actors.run_cancelled'))

@@ -98,7 +98,7 @@ export class RunnerTurn implements KeySource {
   }
 
   get rejections(): Rejections {
-    this.#rejections ??= new Rejections()
+    this.#rejections ??= new Rejections(this.instance.code)
     return this.#rejections
   }
 

@@ -1,0 +1,74 @@
+/** The application's own unhandled rejections reach it, whatever its runs do. This file needs its own process. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { setImmediate as turn } from 'node:timers/promises'
+import { TerminalError } from './api/index.ts'
+import { runWorld } from './run-suite.ts'
+import type { Script } from './world-suite.ts'
+
+const catchRefusal: Script = (ctx) => ctx.step('pay', () => Promise.reject(new TerminalError('no'))).catch(String)
+
+function listen(t: TestContext): unknown[] {
+  const listeners = process.listeners('unhandledRejection')
+  const heard: unknown[] = []
+  process.removeAllListeners('unhandledRejection').on('unhandledRejection', (error) => heard.push(error))
+  t.after(() => {
+    process.removeAllListeners('unhandledRejection')
+    for (const listener of listeners) process.on('unhandledRejection', listener)
+  })
+  return heard
+}
+
+test('a run whose ctx has never thrown hides no rejection, although another run has needed the filter', async (t) => {
+  const { world, start, outcome } = await runWorld(t)
+  const heard = listen(t)
+  await start(catchRefusal, 'other')
+  await start(async (ctx) => {
+    await ctx.step('work', () => {})
+    void Promise.reject('own')
+    return ctx.step('more', () => 'done')
+  })
+  assert.deepEqual([await outcome(), heard, world.errors], ['done', ['own'], []])
+})
+
+test('a task that a run starts after an error of ctx reports its failures during the run and after it', async (t) => {
+  const { world, start, outcome } = await runWorld(t)
+  const heard = listen(t)
+  await start(async (ctx) => {
+    await catchRefusal(ctx)
+    void turn().then(() => Promise.reject('at once'))
+    for (const ms of [100, 200, 400]) void world.clock.sleep(ms).then(() => Promise.reject(ms))
+    return ctx.step('work', () => world.clock.sleep(200).then(() => 'done'))
+  })
+  assert.deepEqual([await outcome(), heard, world.errors], ['done', ['at once', 100, 200, 400], []])
+})
+
+test('process.emit is restored when the last actors close, and a late use of ctx does not wrap it again', async (t) => {
+  const before = Object.getOwnPropertyDescriptor(process, 'emit')
+  const { emit } = process
+  const worlds = [await runWorld(t), await runWorld(t)]
+  let late = (): void => {}
+  for (const { start } of worlds) {
+    await start((ctx) => {
+      late = () => ctx.emit('late')
+      return catchRefusal(ctx)
+    })
+  }
+  for (const { world } of worlds) {
+    assert.notEqual(process.emit, emit)
+    await world.actors.close()
+  }
+  assert.throws(late, { code: 'actors.call_ended' })
+  assert.deepEqual([process.emit, Object.getOwnPropertyDescriptor(process, 'emit')], [emit, before])
+})
+
+test("closing the actors keeps a library's wrapper of process.emit", async (t) => {
+  const { world, start } = await runWorld(t)
+  await start(catchRefusal)
+  const { emit } = process
+  const wrapper = (...args: unknown[]) => Reflect.apply(emit, process, args)
+  Object.assign(process, { emit: wrapper })
+  await world.actors.close()
+  assert.equal(process.emit, wrapper)
+})
