@@ -32,14 +32,13 @@ async function timelineOf(
     const actors = await world.open(Object.values(timedTypes(timeline)))
     if (half === 0) await actors.call('timed', 'a', 'begin', [seed, dialect])
     else await world.pass(beatMs / 2).then(() => actors.runs.signal(run, 'go'))
+    let waiting = 0
     // A half ends once the actor is free, since a stop would wait for a running step.
-    for (
-      let beat = 0, waiting = 0;
-      waiting > 0 || !(half === 0 ? timeline.hasPaused : timeline.has('a', 'end'));
-      beat++
-    ) {
+    const isOver = (): boolean => waiting === 0 && (half === 0 ? timeline.hasPaused : timeline.has('a', 'end'))
+    for (let beat = 0; !isOver(); beat++) {
       assert.ok(beat < halfBeatsMax, 'the program does not end')
-      await world.pass(beat === 0 ? beatMs / 2 : beatMs)
+      if (beat > 0) await world.pass(beatMs / 2)
+      await world.pass(beatMs / 2)
       if (half === 1 && beat === cancelledBeat) await actors.runs.cancel(run)
       waiting++
       void actors.call('timed', 'a', 'rival').then(() => waiting--)

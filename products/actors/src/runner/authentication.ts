@@ -1,40 +1,20 @@
 /** Runs `authenticate` on the JSON text that the shard sends. */
 
 import querystring from 'node:querystring'
-import { hasCode, warnOnce } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { encodeJson } from '../api/json.ts'
 import type { AuthenticationRequest } from '../api/types.ts'
 import { failureOf, isOutage } from '../failure.ts'
 import { labelOf } from '../protocol.ts'
 import type { LoadedType } from './loaded-type.ts'
+import { keepTicketHolder } from './ticket-guess.ts'
 
-/** Resolves to the caller. An open stream keeps its `ticketHolder` if the hook judges it by its credentials. */
+/** Resolves to the caller. */
 export async function runAuthenticate(type: LoadedType, input: string): Promise<string> {
   const { headers, ticketHolder, ...sender } = JSON.parse(input)
   const request = withHeaders(sender, headers)
-  if (ticketHolder === undefined) return callerOf(type, request)
-  // Credentials that the hook ignores must not let a stream outlast its cookie.
-  const { credentials } = request
-  let isTicket = false
-  Object.defineProperty(request, 'credentials', {
-    get() {
-      isTicket = true
-      return credentials
-    },
-  })
-  const checked = callerOf(type, request)
-  // An outage says nothing about the credentials.
-  const caller = await checked.catch((error) => (hasCode(error, 'actors.auth_unavailable') ? ticketHolder : undefined))
-  if (!isTicket) return checked
-  if (type.identify(caller) !== type.identify(ticketHolder)) {
-    const problem = `a stream of actor type ${type.name} stays open although its credentials no longer give its caller`
-    warnOnce(
-      'actors.unauthenticated',
-      `${problem}; set reauthenticate to true to end such streams, or to false to keep them`,
-    )
-  }
-  return ticketHolder
+  const authenticate = (): Promise<string> => callerOf(type, request)
+  return ticketHolder === undefined ? authenticate() : keepTicketHolder(type, request, ticketHolder, authenticate)
 }
 
 async function callerOf({ name, definition }: LoadedType, request: AuthenticationRequest): Promise<string> {

@@ -1,5 +1,6 @@
 /**
- * Drives a method that awaits entries (steps, sleeps and waits) or nested calls. runtime/stored-run.ts is the shard's side.
+ * Drives a method that awaits entries (steps, sleeps and waits) or nested calls. runtime/stored-run.ts is the shard's side,
+ * and turn-states.ts decides what happens next.
  *
  * The method sees one outcome at a time, and runs until none of its promises can go on. That is a stretch. The order of the outcomes
  * is recorded, with all that each stretch reads. A run continues by replay: its method starts again, and is shown the same things in
@@ -29,23 +30,15 @@ import {
   runMarker,
 } from '../journal-types.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
+import { BegunEntries } from './begun-entries.ts'
 import { describe, misuse } from './entry-requests.ts'
 import { calleeOf, NestedCalls, type PendingCall, placed, settle } from './nested-calls.ts'
 import { Replay } from './replay.ts'
 import { RunState } from './run-state.ts'
 import { type EndedStep, RunningSteps, type Work } from './running-steps.ts'
 import type { RunnerTurn } from './turn.ts'
+import { type TurnFacts, turnStateOf } from './turn-states.ts'
 import { WatchedPromise } from './watched-promise.ts'
-
-/** An entry whose outcome the method has not seen. */
-interface OpenEntry extends PromiseWithResolvers<unknown> {
-  readonly index: number
-  readonly request: EntryRequest
-  readonly work: Work | undefined
-  readonly promise: WatchedPromise<unknown>
-  /** The number of the stretch that began it. */
-  readonly stretch: number
-}
 
 interface Ending {
   readonly isFailure: boolean
@@ -54,6 +47,7 @@ interface Ending {
 }
 
 export class Journal {
+  readonly entries = new BegunEntries()
   readonly steps: RunningSteps
   readonly calls: NestedCalls
   /** That of the last checkpoint. */
@@ -61,10 +55,6 @@ export class Journal {
   readonly #turn: RunnerTurn
   #state: RunState | undefined
   #replay: Replay | undefined
-  readonly #open = new Map<number, OpenEntry>()
-  /** The number of entries that the method has reached, and that of those in the stored journal up to this point. */
-  #reached = 0
-  #stored = 0
   readonly #outcomes: (readonly [index: number, outcome: Outcome])[] = []
   /** The unsettled uses of `ctx.wait` in a reentrant method, and the settled ones of the method and of its steps. */
   #waits = 0
@@ -81,9 +71,6 @@ export class Journal {
   #alarmAt: number | undefined
   #isCancelled = false
   #isAtCheckpoint = false
-  /** The promises of the entries and calls that have failed, and those of the calls that wait for a child, by its signal. */
-  readonly #failed: (readonly [WatchedPromise<unknown>, unknown])[] = []
-  #children: Map<string, WatchedPromise<unknown>> | undefined
   /** Set once the method of a stored run has returned or thrown. */
   #ending: Ending | undefined
   #wake = (): void => {}
@@ -107,30 +94,20 @@ export class Journal {
     return this.#state
   }
 
-  get hasEntries(): boolean {
-    return this.#reached > 0
-  }
-
   get replay(): Replay | undefined {
     return this.#replay
   }
 
   /** A run stays for a child if it awaits nothing else. A reentrant one has to let other calls run, so it never does. */
   get mayStay(): boolean {
-    return !this.#turn.isReentrant && !this.#isAwaitingEntry && this.steps.running.size === 0
-  }
-
-  /** The errors of the entries and calls whose promises the method has never used. */
-  get unseenErrors(): unknown[] {
-    return this.#failed.flatMap(([promise, error]) => (promise.isUsed ? [] : [error]))
+    return !this.#turn.isReentrant && !this.entries.isAwaited && this.steps.running.size === 0
   }
 
   /** Describes what the method's end cuts off: the entries that a branch awaits, and the steps that cannot be dropped without a trace. */
   get unfinished(): string[] {
     const hasEffects = (step: unknown): boolean => this.#turn.effects.has((owner) => owner === step)
     const steps = [...this.steps.running].filter((step) => step.isOnce || hasEffects(step))
-    const awaited = this.#awaited.filter(({ request }) => this.#children?.get(request.name)?.isAwaited ?? true)
-    return [...steps.map(({ name }) => `step ${name}`), ...awaited.map(({ request }) => describe(request))]
+    return [...steps.map(({ name }) => `step ${name}`), ...this.entries.unfinished]
   }
 
   /** An error of `requestOf` rejects the promise. */
@@ -143,10 +120,7 @@ export class Journal {
     }
     const refusal = this.#refusalOf(request)
     if (refusal !== undefined) return this.#abandon(refusal)
-    const index = this.#reached++
-    const pending = Promise.withResolvers<unknown>()
-    const promise = new WatchedPromise(pending.promise, () => this.#onDue()).handled()
-    this.#open.set(index, { ...pending, promise, index, request, work, stretch: this.#stretch })
+    const { index, promise } = this.entries.begin(request, work, this.#stretch, () => this.#onDue())
     const isRecorded = this.#replay !== undefined && index < this.#turn.start.run!.entries.length
     if (!isRecorded) this.#turn.recording.add({ kind: 'entry' })
     this.#isInStretch = true
@@ -206,38 +180,20 @@ export class Journal {
     })
   }
 
-  /** Throws unless the method may end here. */
-  assertComplete(): void {
-    for (const { index, request, promise } of this.#open.values()) {
-      const isNew = index >= this.#stored
-      const isDropped = request.kind === 'step' ? isNew || !promise.isUsed : isNew && !promise.isUsed
-      if (isDropped) throw misuse('awaited before the method returns')
-    }
-  }
-
-  get #awaited(): OpenEntry[] {
-    return [...this.#open.values()].filter(({ promise }) => promise.isAwaited)
-  }
-
-  get #isAwaitingEntry(): boolean {
-    if (this.#open.size === 0) return false
-    return [...this.#open.values()].findLast(({ promise }) => promise.isAwaited) !== undefined
-  }
-
   #refusalOf(request: EntryRequest): Error | undefined {
     const { isHook, isFormat4, run } = this.#turn.start
     if (isHook) return misuse('taken in a method, not in a hook')
     if (this.steps.current !== undefined)
       return misuse('begun outside any step, and not after an outside promise beside one')
-    if (isFormat4 && this.#open.size > 0) return actorErrors.not_upgraded({ what: 'a run with concurrent steps' })
+    if (isFormat4 && this.entries.size > 0) return actorErrors.not_upgraded({ what: 'a run with concurrent steps' })
     // The journal does not have the moment at which an outside promise settled, so a replay could swap the entries.
-    if (!this.#isInStretch && this.#isAwaitingEntry) {
+    if (!this.#isInStretch && this.entries.isAwaited) {
       return misuse(
         'begun without an outside promise before it, while others are pending; await that promise in a step',
       )
     }
     if (this.#replay === undefined) return undefined
-    const recorded = run!.entries.at(this.#reached)
+    const recorded = run!.entries.at(this.entries.reached)
     // Changed code may add entries after the last recorded one.
     if (recorded === undefined && this.#replay.isInLastStretch) return undefined
     const expected = recorded === undefined ? 'no further step there' : describe(recorded)
@@ -246,7 +202,8 @@ export class Journal {
 
   /** If the callee becomes a run, this run waits for the signal of its end, and then asks again for the stored reply. */
   async #call(given: OutgoingMessage, promiseOf: () => WatchedPromise<unknown>): Promise<unknown> {
-    let message: NestedCall = this.#turn.start.run === undefined ? given : this.calls.identify(given, this.#reached)
+    let message: NestedCall =
+      this.#turn.start.run === undefined ? given : this.calls.identify(given, this.entries.reached)
     for (;;) {
       const call = this.#addCall(message)
       if (call instanceof Error) return this.#abandon(call)
@@ -254,7 +211,7 @@ export class Journal {
       try {
         reply = await call.promise
       } catch (error) {
-        this.#failed.push([promiseOf(), error])
+        this.entries.onFailed(promiseOf(), error)
         throw this.#turn.rejections.own(error)
       }
       if (reply !== runMarker) {
@@ -263,8 +220,7 @@ export class Journal {
         return value
       }
       message = call.message
-      this.#children ??= new Map()
-      this.#children.set(message.signal!, promiseOf())
+      this.entries.onChild(message.signal!, promiseOf())
       await this.enter(() => ({ kind: 'signal', name: message.signal! }))
     }
   }
@@ -297,11 +253,11 @@ export class Journal {
       if (stretch !== this.#stretch) return undefined
       if (this.#repeat(replay.next)) continue
       if (this.#resume()) return undefined
-      if (this.#waits > 0 || (this.#ending === undefined && !this.#isAwaitingEntry)) return this.#untilWoken()
+      if (this.#waits > 0 || (this.#ending === undefined && !this.entries.isAwaited)) return this.#untilWoken()
       throw this.#diverged(this.#nextRecorded, this.#ending ? 'its end' : 'a wait for an earlier one')
     }
     const { run, stored } = this.#turn.start
-    assert(this.#stored === run?.entries.length, 'a replay reaches every recorded entry')
+    assert(this.entries.stored === run?.entries.length, 'a replay reaches every recorded entry')
     assert(this.steps.running.size + this.calls.inFlight === 0, 'a replay starts no step and sends no call')
     this.#replay = undefined
     this.calls.count = this.#turn.recording.callCount = replay.callCount
@@ -318,49 +274,73 @@ export class Journal {
     else if (kind === 'given') this.#state!.replayGiven(observation)
     else if (kind === 'links') this.#state!.link(observation.index, observation.links)
     else if (kind === 'commit') this.#turn.discardEffects(() => true)
-    else if (kind === 'await') return this.#isAwaitingEntry
+    else if (kind === 'await') return this.entries.isAwaited
     else if (kind === 'resume') return this.#resume() || this.#waits === 0
     else if (kind === 'outcome') {
       this.#show(observation.index, this.#turn.start.run!.entries[observation.index].outcome)
     } else if (kind === 'reply') {
-      if (!this.calls.replay(observation.call, observation.outcome)) return this.#isAwaitingEntry
+      if (!this.calls.replay(observation.call, observation.outcome)) return this.entries.isAwaited
       this.#beginStretch()
     } else if (kind === 'entry') {
-      if (this.#reached === this.#stored) return false
-      this.#stored++
+      if (this.entries.reached === this.entries.stored) return false
+      this.entries.stored++
     }
     return true
   }
 
   /** Does the next thing that the turn can do, or waits for one. */
   #act(): Promise<void> | undefined {
-    const { steps, calls } = this
-    const { run, isFormat4 } = this.#turn.start
+    const { steps } = this
     const { failure } = steps
     // Right after a stretch, the changes are the method's.
     const areTied = steps.alone === undefined && steps.areTied(this.#news !== 'stretch')
     const unstored = steps.unstored(areTied || failure !== undefined)
-    if (unstored.length > 0) return this.#storeResults(unstored)
-    if (failure !== undefined) throw failure
-    if (this.#ending !== undefined && this.#isOver(this.#ending.isFailure, areTied)) {
-      return this.#end(this.#ending)
+    switch (turnStateOf(this.#facts(areTied, unstored.length > 0, failure !== undefined)).action) {
+      case 'storeResults':
+        return this.#storeResults(unstored)
+      case 'fail':
+        throw failure
+      case 'end':
+        return this.#end(this.#ending!)
+      case 'deferStretch':
+        return this.#deferStretch()
+      case 'checkpoint':
+        return this.#checkpoint()
+      case 'resumeSteps':
+        for (const resume of this.#stepResumptions.splice(0)) resume()
+        return undefined
+      case 'show':
+        return this.#showNext()
+      case 'waitForStep':
+        return this.#untilWoken()
+      case 'waitLocked':
+        return this.#idle(false)
+      case 'wait':
+        return this.#idle(true)
     }
-    if (steps.running.size > 0) {
-      if (this.#news === 'stretch' && !areTied) return steps.areRead ? this.#deferStretch() : this.#checkpoint()
-      const resumptions = this.#stepResumptions.splice(0)
-      for (const resume of resumptions) resume()
-      if (resumptions.length > 0) return undefined
-      if (steps.alone !== undefined) return this.#untilWoken()
-      if (areTied) return this.#idle(false)
-    }
-    if (steps.ended.length > 0) return this.#checkpoint()
-    if (this.#ending?.isFailure) return this.#idle(true)
+  }
+
+  #facts(areTied: boolean, hasEarlyResults: boolean, isSpoiled: boolean): TurnFacts {
+    const { steps, calls } = this
+    const { run, isFormat4 } = this.#turn.start
+    const areRunning = steps.running.size > 0
+    const canShow = this.#canShow
     // A later turn could not ask again for the reply to a call of a job that was no run yet. Format 4 has no pending calls.
     const awaitsReplies = isFormat4 ? calls.isBusy : run === undefined && calls.inFlight + calls.replies.length > 0
-    if (this.#reached > this.#stored && !awaitsReplies) return this.#checkpoint()
-    if (this.#showNext()) return undefined
-    if (this.#news !== 'none' && !awaitsReplies && this.#isAwaitingEntry) return this.#checkpoint()
-    return this.#idle(true)
+    return {
+      hasEarlyResults,
+      isSpoiled,
+      isOver: this.#ending !== undefined && this.#isOver(this.#ending.isFailure, areTied),
+      hasThrown: this.#ending?.isFailure === true,
+      steps: !areRunning ? 'none' : steps.alone !== undefined ? 'alone' : areTied ? 'tied' : 'independent',
+      hasStretch: areRunning && this.#news === 'stretch' && !areTied,
+      areStepsRead: areRunning && steps.areRead,
+      canResumeSteps: areRunning && this.#stepResumptions.length > 0,
+      hasEndedSteps: steps.ended.length > 0,
+      hasNewEntries: this.entries.reached > this.entries.stored && !awaitsReplies,
+      canShow,
+      mayBeDue: !canShow && this.#news !== 'none' && !awaitsReplies && this.entries.isAwaited,
+    }
   }
 
   /** Node tells which rejections are unhandled only before the next turn of the event loop, so the method's end waits for that. */
@@ -379,36 +359,39 @@ export class Journal {
     if (isFailure) return steps.running.size + steps.ended.length === 0
     if (this.#turn.deletesActor) return true
     if (areTied) return false
-    if (this.#isCancelled) return !this.#isAwaitingEntry && !this.calls.isBusy
-    return !this.#awaited.some(({ request }) => request.kind === 'step')
+    if (this.#isCancelled) return !this.entries.isAwaited && !this.calls.isBusy
+    return !this.entries.awaited.some(({ request }) => request.kind === 'step')
   }
 
-  #showNext(): boolean {
+  get #canShow(): boolean {
     const { calls } = this
+    if (this.#outcomes.length > 0) return true
+    if (calls.replies.length + this.#resumptions.length === 0) return false
     const { isReentrant, start } = this.#turn
     // A reentrant method that went on with changes could not release the lock again for its other waits.
     const isWaiting = isReentrant && start.run !== undefined && calls.inFlight + this.#waits > 0
+    return !isWaiting || this.entries.isAwaited
+  }
+
+  #showNext(): undefined {
+    const { replies } = this.calls
     if (this.#outcomes.length > 0) this.#show(...this.#outcomes.shift()!)
-    else if (isWaiting && !this.#isAwaitingEntry) return false
-    else if (calls.replies.length === 0) return this.#resume()
+    else if (replies.length === 0) this.#resume()
     else {
       this.#beginStretch()
-      calls.replies.shift()!()
+      replies.shift()!()
     }
-    return true
   }
 
   #show(index: number, outcome: Outcome | undefined): void {
-    const entry = this.#open.get(index)
-    assert(entry !== undefined, 'the method sees an outcome once, after it has reached the entry')
+    const entry = this.entries.take(index)
     assert(outcome !== undefined, 'the method sees only stored outcomes')
     this.#state!.shownCount++
-    this.#open.delete(index)
     this.#beginStretch()
     if (this.#replay === undefined) this.#turn.recording.add({ kind: 'outcome', index })
     if ('error' in outcome && outcome.error.code === 'actors.run_cancelled') this.#isCancelled = true
     const reject = (error: unknown): void => {
-      this.#failed.push([entry.promise, error])
+      this.entries.onFailed(entry.promise, error)
       entry.reject(this.#turn.rejections.own(error))
     }
     settle({ resolve: entry.resolve, reject }, () => this.#state!.resultOf(index, resultOf(outcome)))
@@ -426,7 +409,7 @@ export class Journal {
 
   #beginStretch(): void {
     this.#stretch++
-    this.#hasOtherBranches = this.#isAwaitingEntry
+    this.#hasOtherBranches = this.entries.isAwaited
     this.#isInStretch = true
     this.#news = 'stretch'
     this.#state?.beforeMethod()
@@ -439,7 +422,7 @@ export class Journal {
     const turn = this.#turn
     calls.send()
     if (turn.start.run === undefined) return this.#untilWoken()
-    if (this.#open.size > 0) this.#setAlarm(Math.min(this.#dueAt, steps.deadline))
+    if (this.entries.size > 0) this.#setAlarm(Math.min(this.#dueAt, steps.deadline))
     const isWaiting =
       steps.running.size > 0 ? [...steps.running].every(({ waits }) => waits > 0) : calls.inFlight + this.#waits > 0
     // Another call's change would conflict with uncommitted keys.
@@ -472,7 +455,7 @@ export class Journal {
 
   /** A stretch that has read the key of a running step commits with that step, which may still fail or run again. */
   #deferStretch(): undefined {
-    if (this.#isAwaitingEntry) this.#turn.recording.add({ kind: 'await' })
+    if (this.entries.isAwaited) this.#turn.recording.add({ kind: 'await' })
     this.#state!.recordEarly()
     this.#news = 'due'
   }
@@ -491,7 +474,7 @@ export class Journal {
     this.#outcomes.push(...outcomes)
     if (starts.length > 0 && steps.running.size + steps.ended.length === 0) this.#state!.beforeSteps()
     for (const start of starts) {
-      const { request, work } = this.#open.get(start.index)!
+      const { request, work } = this.entries.get(start.index)
       steps.start(start, request, work!, isAlone)
     }
   }
@@ -522,7 +505,7 @@ export class Journal {
     const ended = this.steps.takeEnded()
     const changes = this.#takeChanges(ended.length > 0)
     // A method may await an outside promise between beginning an entry and awaiting it. A replay must not run ahead of that.
-    if (this.#isAwaitingEntry) recording.add({ kind: 'await' })
+    if (this.entries.isAwaited) recording.add({ kind: 'await' })
     this.#state ??= new RunState(turn)
     this.#state.record(changes.state !== undefined, ended)
     if (this.steps.running.size > 0) this.#state.beforeSteps()
@@ -532,13 +515,14 @@ export class Journal {
         'reads more between its steps than a journal keeps, so a replay gets the present values of the rest'
       warnOnce('actors.unrecorded_reads', `${turn.label} ${problem}; read large keys inside a step`)
     }
-    const requests = [...this.#open.values()].filter(({ index }) => index >= this.#stored).map(({ request }) => request)
+    const requests = this.entries.takeRequests()
     // An older wait for the same signal may have lost a race within an async function, where that cannot be seen.
-    const awaited = this.#awaited.sort((a, b) => b.stretch - a.stretch).map(({ index }) => index)
+    const awaited = this.entries.awaited.sort((a, b) => b.stretch - a.stretch).map(({ index }) => index)
     const activity = this.#activity
     this.mayStall =
-      activity === 'idle' && this.#hasOtherBranches && this.#awaited.every(({ stretch }) => stretch < this.#stretch)
-    this.#stored = this.#reached
+      activity === 'idle' &&
+      this.#hasOtherBranches &&
+      this.entries.awaited.every(({ stretch }) => stretch < this.#stretch)
     this.#news = 'none'
     this.calls.onCheckpoint()
     return {
@@ -568,11 +552,11 @@ export class Journal {
   get #activity(): Checkpoint['activity'] {
     if (this.#ending?.isFailure) return 'failing'
     if (this.#outcomes.length + this.calls.replies.length + this.#resumptions.length > 0) return 'ready'
-    return this.calls.isBusy || this.steps.running.size + this.#waits > 0 || !this.#isAwaitingEntry ? 'busy' : 'idle'
+    return this.calls.isBusy || this.steps.running.size + this.#waits > 0 || !this.entries.isAwaited ? 'busy' : 'idle'
   }
 
   get #nextRecorded(): string {
-    const entry = this.#turn.start.run!.entries.at(this.#reached)
+    const entry = this.#turn.start.run!.entries.at(this.entries.reached)
     return entry === undefined ? 'other calls' : describe(entry)
   }
 

@@ -384,7 +384,7 @@ export class RunnerTurn implements KeySource {
   }
 
   #finish(value: unknown, cancellation?: unknown): TurnResult {
-    this.#journal?.assertComplete()
+    this.#journal?.entries.assertComplete()
     const result = this.start.isHook ? '' : encodeValue(value, 'the result')
     const dropped = this.#journal && this.#describeDropped(this.#journal)
     const changes = this.#changes(
@@ -396,12 +396,12 @@ export class RunnerTurn implements KeySource {
   }
 
   #describeDropped(journal: Journal): string {
-    if (this.#rejections === undefined && !journal.hasEntries) return ''
+    if (this.#rejections === undefined && journal.entries.reached === 0) return ''
     const errors = [...this.rejections.unhandled.values()]
     this.rejections.isClosed = true
     // A plain call has committed nothing yet, so it can still fail.
     if (this.start.run === undefined && errors.length > 0) throw errors[0]
-    if (this.start.run !== undefined) errors.push(...journal.unseenErrors)
+    if (this.start.run !== undefined) errors.push(...journal.entries.unseenErrors)
     const failures = errors
       .filter((error) => !this.#isOwnCancellation(error))
       .map((error) => `a failure (${reasonOf(error)})`)

@@ -3,7 +3,7 @@
  * same version of the module as the method, whichever node received the request.
  */
 
-import { hasCode, OrbitError, second, warnOnce } from '@orbitkv/base'
+import { hasCode, OrbitError, second } from '@orbitkv/base'
 import { fromPlainError, toPlainError } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import { loadAndRun } from '@orbitkv/shard'
@@ -19,6 +19,7 @@ import { ActorAddress } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
 import { getKey, listKeys } from './actor-keys.ts'
 import { type Environment, resume } from './environment.ts'
+import { findGuest, warnOfRecheck } from './login-guesses.ts'
 
 /** How long an accepted caller is cached. Tokens are rechecked at the same interval. */
 const rememberedMs = 5 * second
@@ -35,14 +36,6 @@ interface Login {
   readonly context: unknown[]
   /** Set once a connection has asked. It resolves to the caller if that is an invented guest. */
   guest?: Promise<string | undefined>
-}
-
-/** Reports an effect of authenticating a stream again, unless its type has chosen whether to do that. */
-export function warnOfRecheck({ name, manifest }: HostedType, code: string, what: string): void {
-  if (manifest.reauthenticate !== undefined) return
-  const remedy =
-    'set reauthenticate to false to keep the first answer even after a logout, or to true to follow each change'
-  warnOnce(code, `authenticate of actor type ${name} ${what}; ${remedy}`)
 }
 
 export class Admission {
@@ -135,26 +128,12 @@ export class Admission {
     }
     if (findsGuest && reauthenticate === undefined && !credentials && login.guest === undefined) {
       const { caller } = login
-      login.guest = caller.then((first) => this.#findGuest(type, id, input, first)).catch(() => undefined)
+      login.guest = caller
+        .then((first) => findGuest(type, first, () => this.#authenticate(type, id, input)))
+        .catch(() => undefined)
       login.caller = login.guest.then((guest) => guest ?? caller)
     }
     return login
-  }
-
-  /**
-   * Returns a caller that `authenticate` has invented, and which therefore has no login to lose. Such an answer differs from both the
-   * one before and the one after it. The first may be a user who has just logged out, and the last one who has just logged in.
-   */
-  async #findGuest(type: HostedType, id: string, input: string, first: string): Promise<string | undefined> {
-    // The object of a user who is logged in may differ each time too, in something like an expiry time.
-    const hasId = (caller: string): boolean => type.manifest.callerId !== undefined || !caller.startsWith('{')
-    if (!hasId(first)) return undefined
-    const middle = await this.#authenticate(type, id, input)
-    if (!hasId(middle) || type.identify(middle) === type.identify(first)) return undefined
-    const last = await this.#authenticate(type, id, input)
-    if (type.identify(middle) === type.identify(last)) return undefined
-    warnOfRecheck(type, 'actors.unauthenticated', 'gave three callers for one connection, which uses the second answer')
-    return middle
   }
 
   #remember(key: string, context: unknown[], authenticate: () => Promise<string>): Login {

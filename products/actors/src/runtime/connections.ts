@@ -20,10 +20,10 @@ import { Batch } from '../storage/batch.ts'
 import { ActorAddress, dismissalTag, keyspaces } from '../storage/keys.ts'
 import type { Records, Stored } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
-import { warnOfRecheck } from './admission.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import { newestSequence } from './events.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
+import { mayBeOneCaller, warnOfRecheck } from './login-guesses.ts'
 import { newWaiters } from './waiters.ts'
 
 /** A lease is long enough for a failover, and for a client to move from an unresponsive node to another. */
@@ -114,17 +114,14 @@ export class Connections {
     resume(this.#environment)
   }
 
-  /**
-   * Ends a connection whose client has become another caller, since the actor would go on sending it the first one's events. Without
-   * `callerId`, two objects may differ only in something like an expiry time, so they count as one caller.
-   */
+  /** Ends a connection whose client has become another caller, since the actor would go on sending it the first one's events. */
   async assertCaller(actor: ActorName, id: string, caller = ''): Promise<void> {
     const { shard, records, registry } = this.#environment
     const type = registry.get(actor.type)
     if (type.manifest.reauthenticate === false) return
     const stored = await loadAndRun(shard, () => records.get('connections', new ActorAddress(actor).key(id)))
     if (stored === undefined || type.identify(stored.text) === type.identify(caller)) return
-    if (type.manifest.callerId === undefined && stored.text.startsWith('{') && caller.startsWith('{')) return
+    if (mayBeOneCaller(type, stored.text, caller)) return
     warnOfRecheck(type, 'actors.not_connected', 'gave an open stream another caller')
     this.dismiss(actor, id)
     throw actorErrors.not_connected({ actor: labelOf(actor) })

@@ -17,6 +17,7 @@ import { openOf, outcomeOf, stepKey } from '../storage/journal.ts'
 import { keyspaces, sequenceOf } from '../storage/keys.ts'
 import type { Step, Stored } from '../storage/records.ts'
 import { isFailure } from './environment.ts'
+import { type EntryEvent, statusAfter } from './run-states.ts'
 import type { StoredRun } from './stored-run.ts'
 import { wideEntriesMin } from './wide-runs.ts'
 
@@ -122,11 +123,8 @@ export class OpenEntries {
 
   /** A tied step stays running, since its changes may still be lost. Its result is kept for a retry of the run. */
   keepResult({ index, result, isTied }: EarlyResult): void {
-    this.#set(
-      index,
-      isTied ? { isSpent: true } : { status: 'done', error: undefined, endedAt: this.#run.batch.now },
-      result,
-    )
+    if (isTied) this.#set(index, { isSpent: true }, result)
+    else this.#move(index, 'succeed', { error: undefined, endedAt: this.#run.batch.now }, result)
   }
 
   /** Marks the steps that are due as running, and returns them. */
@@ -134,7 +132,7 @@ export class OpenEntries {
     const due = this.with('waiting').filter(
       ([, { kind, until = 0 }]) => kind === 'step' && until <= this.#run.batch.now,
     )
-    for (const [index] of due) this.#set(index, { status: 'running', until: undefined })
+    for (const [index] of due) this.#move(index, 'start', { until: undefined })
     return due
   }
 
@@ -148,19 +146,18 @@ export class OpenEntries {
       Object.assign(cancellation, { message, details: { ...cancellation.details, isInDoubt: true } })
       this.#run.report(cancellation)
     }
-    for (const [index] of pending) this.#end(index, { error: toPlainError(cancellation) })
+    for (const [index] of pending) this.#end(index, 'cancel', { error: toPlainError(cancellation) })
   }
 
   /** Lets the running steps start again without counting an attempt. One that runs at most once cannot be taken back. */
   postpone(): void {
-    for (const [index, { isOnce }] of this.with('running')) if (!isOnce) this.#set(index, { status: 'waiting' })
+    for (const [index, { isOnce }] of this.with('running')) if (!isOnce) this.#move(index, 'backOff')
   }
 
   retry(): void {
     for (const [index, { error, isSpent }] of this.with('failed')) {
-      if (isSpent) this.#end(index, { result: this.#entries.get(index)!.text })
-      else if (error?.code === 'actors.step_failed')
-        this.#set(index, { status: 'waiting', attempts: 0, endedAt: undefined })
+      if (isSpent) this.#end(index, 'adopt', { result: this.#entries.get(index)!.text })
+      else if (error?.code === 'actors.step_failed') this.#move(index, 'repeat', { attempts: 0, endedAt: undefined })
     }
   }
 
@@ -186,21 +183,20 @@ export class OpenEntries {
     const error = toPlainError(failure)
     const attempts = earlier + 1
     const allowed = attemptsMax ?? environment.registry.find(address.type)?.attemptsOf(header.method)
-    if (this.#run.isCancelling) this.#set(index, { status: 'waiting', isInDoubt: isOnce })
-    else if (isFinal || attempts >= (allowed ?? Infinity)) this.#end(index, { error }, { attempts })
+    if (this.#run.isCancelling) this.#move(index, 'backOff', { isInDoubt: isOnce })
+    else if (isFinal || attempts >= (allowed ?? Infinity)) this.#end(index, 'giveUp', { error }, { attempts })
     else {
       const ownMs = retryDelayMs && backoffMs(earlier, retryDelayMs, Math.max(retryDelayMs, minute))
       const until = ownMs === undefined ? this.#run.retryAt(attempts, cause) : batch.now + ownMs
-      this.#set(index, { status: 'waiting', attempts, error, until })
+      this.#move(index, 'backOff', { attempts, error, until })
     }
   }
 
   #endStep({ index, outcome, isSpent }: StepEnd): void {
     const { environment, address, header, batch } = this.#run
-    const { status, isOnce } = this.#entries.get(index)!.header
-    assert(status === 'running' || status === 'done', 'a step ends while it runs, or after its early result')
+    const { isOnce } = this.#entries.get(index)!.header
     if ('result' in outcome) {
-      this.#end(index, outcome, { isSpent: undefined })
+      this.#end(index, 'succeed', outcome, { isSpent: undefined })
       return
     }
     const error = fromPlainError(outcome.error)
@@ -210,7 +206,7 @@ export class OpenEntries {
       this.failStep(index, error, undefined, isSpent)
       batch.afterWrite(() => environment.onFailure(address, header.method, error))
     } else if (isOnce) this.failStep(index, actorErrors.interrupted(details))
-    else this.#set(index, { status: 'waiting', until: batch.now + postponedMs })
+    else this.#move(index, 'backOff', { until: batch.now + postponedMs })
   }
 
   /** The sleeps and awaited waits that may end now. A wide run lists its signals once, instead of looking for each. */
@@ -236,24 +232,28 @@ export class OpenEntries {
     const [signal] = kind === 'signal' ? environment.records.range('signals', first) : []
     // A signal that came after the timeout is left for a later wait, even if the run was late to notice.
     if (signal === undefined || signal.header.time > until) {
-      return until <= batch.now ? { time: until, apply: () => this.#end(index, { result: '' }) } : undefined
+      return until <= batch.now ? { time: until, apply: () => this.#end(index, 'elapse', { result: '' }) } : undefined
     }
     const apply = (): void => {
       batch.delete('signals', signal.key)
-      this.#end(index, { result: signal.text })
+      this.#end(index, 'elapse', { result: signal.text })
     }
     return { time: signal.header.time, signal: signal.key, isChildEnd: signal.text === '', apply }
   }
 
-  #end(index: number, outcome: Outcome, change: Partial<Step> = {}): void {
+  #end(index: number, event: EntryEvent, outcome: Outcome, change: Partial<Step> = {}): void {
     const ended = { ...change, endedAt: this.#run.batch.now }
-    if ('error' in outcome) this.#set(index, { ...ended, status: 'failed', error: outcome.error })
-    else this.#set(index, { ...ended, status: 'done', error: undefined }, outcome.result)
+    if ('error' in outcome) this.#move(index, event, { ...ended, error: outcome.error })
+    else this.#move(index, event, { ...ended, error: undefined }, outcome.result)
     const entry = this.#entries.get(index)!
     this.#entries.delete(index)
     this.#entries.set(index, entry)
     this.outcomes.push([index, outcome])
     this.#run.update({ journalBytes: this.#run.header.journalBytes + entry.text.length })
+  }
+
+  #move(index: number, event: EntryEvent, change: Partial<Step> = {}, text?: string): void {
+    this.#set(index, { ...change, status: statusAfter(this.#entries.get(index)!.header, event) }, text)
   }
 
   #set(index: number, change: Partial<Step>, text = this.#entries.get(index)?.text ?? ''): void {

@@ -25,6 +25,7 @@ import { addDeadLetter, retryDelayMs } from './dead-letters.ts'
 import type { Environment } from './environment.ts'
 import { interruptions, OpenEntries } from './open-entries.ts'
 import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
+import { phaseOf, runAfter } from './run-states.ts'
 
 type NewRun = Pick<Run, 'method' | 'version' | 'caller' | 'connection' | 'receipt' | 'seed'>
 type Signal = Stored<'signals'> & { readonly key: Buffer }
@@ -137,7 +138,7 @@ export class StoredRun {
 
   /** Whether the method is to learn of a cancellation now. A step that is not cancellable delays that. */
   get isCancelling(): boolean {
-    return this.header.isCancelled === true && !this.entries.isShielded
+    return phaseOf(this.header) === 'cancelling' && !this.entries.isShielded
   }
 
   /** Whether no turn has continued the run since it had this header, and none is due. */
@@ -176,7 +177,7 @@ export class StoredRun {
     if (requests.length + ends.length > 0) this.update({ interruptions: 0 })
     // A loop that has come back to what was cancelled is no longer compensating.
     if (requests.some(({ kind, name }) => name !== '' && cancelled?.includes(`${kind} ${name}`))) {
-      this.update({ cancelled: undefined })
+      this.update(runAfter(this.header, 'comeBack'))
     }
   }
 
@@ -194,7 +195,7 @@ export class StoredRun {
     // Every branch of the method must be at an entry, or one would go on without learning of the cancellation.
     if (this.isCancelling && activity === 'idle' && outcomes.length === 0) {
       const cancelled = new Set(entries.with('waiting').map(([, { kind, name }]) => `${kind} ${name}`))
-      this.update({ isCancelled: undefined, cancelled: [...cancelled] })
+      this.update(runAfter(this.header, 'tell', [...cancelled]))
       entries.cancel()
     }
     const starts = (isOn && tenure === 'stays' ? entries.start() : []).map(([index, step]) => ({
@@ -280,18 +281,18 @@ export class StoredRun {
    */
   cancel(): void {
     const { registry, runs } = this.environment
-    const { failure, method, stepCount, cancelled } = this.header
+    const { failure, method, stepCount } = this.header
     const { cancellation } = this
     const hasBegun = stepCount > 0 || runs.isStaying(this.address, this.id)
     const isOver = failure !== undefined || !hasBegun || !registry.find(this.address.type)?.hasMethod(method)
     if (isOver) {
       this.#dropLetter()
       this.end({ error: toPlainError(cancellation) })
-    } else if (cancelled === undefined) {
-      this.update({ isCancelled: true })
+    } else {
+      this.update(runAfter(this.header, 'cancel'))
       if (!this.isCancelling) return
       this.#rouse()
-    } else return
+    }
     const isUrgent = isOver || this.entries.with('running').length > 0
     this.batch.afterWrite(() => runs.interrupt(this.address, this.id, cancellation, isUrgent))
   }

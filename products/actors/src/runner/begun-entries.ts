@@ -1,0 +1,97 @@
+/** The steps, sleeps and waits that a method has begun and whose outcomes it has not seen, and the work that its end would drop. */
+
+import { assert } from '@orbitkv/base'
+import type { EntryRequest } from '../journal-types.ts'
+import { describe, misuse } from './entry-requests.ts'
+import type { Work } from './running-steps.ts'
+import { WatchedPromise } from './watched-promise.ts'
+
+export interface BegunEntry extends PromiseWithResolvers<unknown> {
+  readonly index: number
+  readonly request: EntryRequest
+  readonly work: Work | undefined
+  readonly promise: WatchedPromise<unknown>
+  /** The number of the stretch that began it. */
+  readonly stretch: number
+}
+
+export class BegunEntries {
+  /** The number of entries that the method has reached, and that of those in the stored journal up to this point. */
+  reached = 0
+  stored = 0
+  readonly #open = new Map<number, BegunEntry>()
+  /** The promises of the entries and calls that have failed, and those of the calls that wait for a child, by its signal. */
+  readonly #failed: (readonly [WatchedPromise<unknown>, unknown])[] = []
+  #children: Map<string, WatchedPromise<unknown>> | undefined
+
+  get size(): number {
+    return this.#open.size
+  }
+
+  get awaited(): BegunEntry[] {
+    return [...this.#open.values()].filter(({ promise }) => promise.isAwaited)
+  }
+
+  get isAwaited(): boolean {
+    if (this.#open.size === 0) return false
+    return [...this.#open.values()].findLast(({ promise }) => promise.isAwaited) !== undefined
+  }
+
+  /** The errors of the entries and calls whose promises the method has never used. */
+  get unseenErrors(): unknown[] {
+    return this.#failed.flatMap(([promise, error]) => (promise.isUsed ? [] : [error]))
+  }
+
+  /** Describes the entries that a branch awaits. */
+  get unfinished(): string[] {
+    const awaited = this.awaited.filter(({ request }) => this.#children?.get(request.name)?.isAwaited ?? true)
+    return awaited.map(({ request }) => describe(request))
+  }
+
+  begin(request: EntryRequest, work: Work | undefined, stretch: number, onUse: () => void): BegunEntry {
+    const pending = Promise.withResolvers<unknown>()
+    const promise = new WatchedPromise(pending.promise, onUse).handled()
+    const entry = { ...pending, promise, index: this.reached++, request, work, stretch }
+    this.#open.set(entry.index, entry)
+    return entry
+  }
+
+  get(index: number): BegunEntry {
+    const entry = this.#open.get(index)
+    assert(entry !== undefined, 'an entry starts or ends after the method has reached it, and ends once')
+    return entry
+  }
+
+  /** Removes an entry whose outcome the method sees now. */
+  take(index: number): BegunEntry {
+    const entry = this.get(index)
+    this.#open.delete(index)
+    return entry
+  }
+
+  /** Returns the entries that the journal lacks, and counts them as stored. */
+  takeRequests(): EntryRequest[] {
+    const fresh = [...this.#open.values()].filter(({ index }) => index >= this.stored)
+    this.stored = this.reached
+    return fresh.map(({ request }) => request)
+  }
+
+  onFailed(promise: WatchedPromise<unknown>, error: unknown): void {
+    this.#failed.push([promise, error])
+  }
+
+  /** The wait for a child's signal counts as awaited only while the promise of its call is. */
+  onChild(signal: string, call: WatchedPromise<unknown>): void {
+    this.#children ??= new Map()
+    this.#children.set(signal, call)
+  }
+
+  /** Throws unless the method may end here. */
+  assertComplete(): void {
+    for (const { index, request, promise } of this.#open.values()) {
+      const isNew = index >= this.stored
+      const isDropped = request.kind === 'step' ? isNew || !promise.isUsed : isNew && !promise.isUsed
+      if (isDropped) throw misuse('awaited before the method returns')
+    }
+  }
+}
