@@ -35,7 +35,7 @@ async function timelineOf(
     let waiting = 0
     // A half ends once the actor is free, since a stop would wait for a running step.
     const isOver = (): boolean => waiting === 0 && (half === 0 ? timeline.hasPaused : timeline.has('a', 'end'))
-    for (let beat = 0; !isOver(); beat++) {
+    for (let beat = 0; beat === 0 || !isOver(); beat++) {
       assert.ok(beat < halfBeatsMax, 'the program does not end')
       if (beat > 0) await world.pass(beatMs / 2)
       await world.pass(beatMs / 2)
