@@ -3,25 +3,34 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
-import { compareProgram, type Subject } from '@orbitkv/actors/suite'
+import { compareProgram, type RuleSet, type Subject } from '@orbitkv/actors/suite'
 import { seedsFor } from '@orbitkv/base'
 import { actorsOf, createClient, runsOf } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
 
-test('served runs do what their code does as plain JavaScript', async (t) => {
+for (const [rules, fresh] of [
+  ['default', 30],
+  ['wait', 10],
+  ['strict', 10],
+] as const) {
+  test(`served runs do what their code does as plain JavaScript, ${rules} rules`, (t) => compareServed(t, rules, fresh))
+}
+
+async function compareServed(t: TestContext, rules: RuleSet, fresh: number): Promise<void> {
   const { path } = temporaryFolder(t)
   const module = join(import.meta.dirname, 'generated-module.ts')
   const args = ['--data', join(path, 'data'), '--http-port', '0', '--actors', module]
-  const seeds = new Set(seedsFor('served runs', { kept: [], fresh: 30 }))
+  const seeds = new Set(seedsFor('served runs', { kept: [], fresh }))
   const server = await startServer(args, {
-    env: { ORBIT_SERVER_WORKERS: '1', EFFECTS_FOLDER: path, EFFECTS_PER_PROCESS: `${100 + seeds.size}` },
+    env: { RULES: rules, ORBIT_SERVER_WORKERS: '1', EFFECTS_FOLDER: path, EFFECTS_PER_PROCESS: `${100 + seeds.size}` },
   })
   const client = createClient(server.listeners.http.url, { timeout: 120_000 })
   const actors = actorsOf(client)
   const subject: Subject = {
+    rules,
     ask: (request) => request(actors),
     delay: (ms) => setTimeout(ms),
     effectsOf(actor) {
@@ -41,4 +50,4 @@ test('served runs do what their code does as plain JavaScript', async (t) => {
     await client.close()
     await server.stop()
   }
-})
+}

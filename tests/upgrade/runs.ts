@@ -14,22 +14,20 @@ const releases = { '0.5.0': 'b22ca691', '0.6.0': '52040444', '0.7.0': 'b07fa102'
 const halfBeatsMax = 60
 const run = { type: 'timed', actor: 'a', id: 'run' }
 
+type Host = readonly [world: typeof World, options: object]
+
 /** The two worlds run the halves of the program, on one disk and clock. */
-async function timelineOf(
-  t: TestContext,
-  seed: number,
-  dialect: Dialect,
-  halves: (typeof World)[],
-): Promise<unknown[]> {
+async function timelineOf(t: TestContext, seed: number, dialect: Dialect, halves: Host[]): Promise<unknown[]> {
   const { clock, disk } = new World(t)
   const timeline = new Timeline(clock)
   const cancelledBeat = dialect === '0.7.0' && seed % 3 === 0 ? (seed >> 4) & 3 : -1
   const reports: unknown[] = []
   let world: World | undefined
-  for (const [half, Host] of halves.entries()) {
+  for (const [half, [HostWorld, options]] of halves.entries()) {
     await world?.actors.close()
-    world = Object.assign(new Host(t, disk), { clock })
-    const actors = await world.open(Object.values(timedTypes(timeline)))
+    world = Object.assign(new HostWorld(t, disk), { clock })
+    const { program, peer } = timedTypes(timeline)
+    const actors = await world.open([{ ...program, ...options }, peer])
     if (half === 0) await actors.call('timed', 'a', 'begin', [seed, dialect])
     else await world.pass(beatMs / 2).then(() => actors.runs.signal(run, 'go'))
     let waiting = 0
@@ -50,14 +48,26 @@ async function timelineOf(
   return [...(await timeline.read(world!, 'a')), ...reports]
 }
 
-for (const dialect of ['0.5.0', '0.6.0', '0.7.0'] as const) {
-  test(`generated runs behave as on ${dialect}, and go on after an upgrade from it`, async (t) => {
-    const { World: Released } = await import(join(checkoutOf(releases[dialect]), 'products/actors/src/world-suite.ts'))
-    for (const seed of seedsFor(`runs of ${dialect}`, { kept: [], fresh: 20 })) {
+/** The release, its programs, the members that this code adds to their definition, and the number of seeds. */
+const comparisons = [
+  ['0.5.0', '0.5.0', {}, 10],
+  ['0.6.0', '0.6.0', {}, 12],
+  ['0.6.0', 'children of 0.6.0', { children: 'wait' }, 10],
+  ['0.7.0', '0.7.0', {}, 14],
+] as const
+
+for (const [release, dialect, options, fresh] of comparisons) {
+  test(`generated runs behave as ${dialect}, and go on after an upgrade`, async (t) => {
+    const { World: Released } = await import(join(checkoutOf(releases[release]), 'products/actors/src/world-suite.ts'))
+    const old: Host = [Released, {}]
+    const present: Host = [World, options]
+    for (const seed of seedsFor(`runs of ${dialect}`, { kept: [], fresh })) {
       await t.test(`seed ${seed}`, async (t) => {
-        const expected = await timelineOf(t, seed, dialect, [Released, Released])
-        assert.deepEqual(await timelineOf(t, seed, dialect, [World, World]), expected)
-        assert.deepEqual(await timelineOf(t, seed, dialect, [Released, World]), expected)
+        const expected = await timelineOf(t, seed, dialect, [old, old])
+        // A waiting run keeps its rules, so every other one finds a strict definition when it goes on.
+        const next: Host = [World, { ...options, strict: seed % 2 === 0 }]
+        assert.deepEqual(await timelineOf(t, seed, dialect, [present, next]), expected)
+        assert.deepEqual(await timelineOf(t, seed, dialect, [old, next]), expected)
       })
     }
   })

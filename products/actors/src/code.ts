@@ -128,7 +128,7 @@ export interface Effects {
   readonly keys: readonly KeyEntry[]
   /** Changed reminders. Null is a cancellation, which interrupts the reminder's method unless that `mayFinish`. */
   readonly reminders: readonly (readonly [name: string, change: ReminderChange | null, mayFinish?: boolean])[]
-  readonly messages: readonly OutgoingMessage[]
+  readonly messages: readonly SentMessage[]
   readonly events: readonly EmittedEvent[]
   readonly runs: readonly RunChange[]
 }
@@ -155,6 +155,13 @@ export interface OutgoingMessage {
   readonly target: ActorName
   readonly method: string
   readonly args: string
+}
+
+export interface SentMessage extends OutgoingMessage {
+  /** Present if a later message to its receiver commits first. The number is unique in the turn. */
+  readonly reservation?: number
+  /** The message does not commit yet, and only keeps its reservation. Each checkpoint lists all such messages. */
+  readonly isPending?: boolean
 }
 
 /** The name of the event that ends the connection to which it is sent. No user's event has NUL in its name. */

@@ -4,6 +4,7 @@ import { backoffMs, day, minute, second } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
 import { actorLimits } from './api/limits.ts'
 import type { ActorDefinition, TypeInfo } from './api/types.ts'
+import { type RuleOptions, type Rules, type RulesName, type RunRules, rulesOf, runRules } from './rules.ts'
 
 const hookNames = [
   'authenticate',
@@ -31,7 +32,7 @@ interface RetryPolicy {
 }
 
 /** An actor type's settings and method names as plain data, so that they can be sent between processes. */
-export interface TypeManifest extends TypeInfo, RetryPolicy {
+export interface TypeManifest extends TypeInfo, RetryPolicy, RuleOptions {
   readonly hooks: readonly string[]
   /** The oldest version of the state that the migrations can convert. */
   readonly oldestVersion: number
@@ -42,7 +43,6 @@ export interface TypeManifest extends TypeInfo, RetryPolicy {
   readonly errors: 'all' | 'public'
   readonly concurrency: number
   readonly callerId?: string | undefined
-  readonly reauthenticate?: boolean | undefined
   readonly retry: Readonly<Record<string, Partial<RetryPolicy> | undefined>>
 }
 
@@ -61,6 +61,8 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
     errors: definition.errors ?? 'all',
     concurrency: definition.concurrency ?? 10_000,
     callerId: definition.callerId,
+    strict: definition.strict,
+    children: definition.children,
     reauthenticate: definition.reauthenticate,
     attempts: definition.attempts ?? 10,
     retryDelay: definition.retryDelay ?? 100,
@@ -74,6 +76,7 @@ export class HostedType {
   readonly version: number
   readonly timeoutMs: number
   readonly internal: boolean | readonly string[]
+  readonly rules: Rules
   readonly #methods: ReadonlySet<string>
 
   constructor(manifest: TypeManifest) {
@@ -82,6 +85,7 @@ export class HostedType {
     this.version = manifest.version
     this.timeoutMs = manifest.timeoutMs
     this.internal = manifest.internal
+    this.rules = rulesOf(manifest)
     this.#methods = new Set(manifest.methods)
   }
 
@@ -111,6 +115,11 @@ export class HostedType {
   isReentrant(method: string): boolean {
     const { reentrant } = this.manifest
     return typeof reentrant === 'boolean' ? reentrant : reentrant.includes(method)
+  }
+
+  /** The rules of a run that has recorded this name. */
+  rulesOfRun(name: RulesName | undefined): RunRules {
+    return name === undefined ? this.rules.unrecorded : runRules[name]
   }
 
   /** How many times a message or reminder for this method is tried. */

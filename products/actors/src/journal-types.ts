@@ -3,6 +3,7 @@
 import type { StepInfo } from './api/types.ts'
 import type { OutgoingMessage, StoredState, TurnResult } from './code.ts'
 import type { Outcome } from './protocol.ts'
+import type { RulesName } from './rules.ts'
 
 /** Starts the result of a job that has become a stored run, and is followed by the run's id. No value starts with it. */
 export const runMarker = '\0'
@@ -14,6 +15,7 @@ export const childSignal = 'end of '
 export interface RunStart extends Progress {
   readonly id: string
   readonly version: number
+  readonly rules?: RulesName | undefined
   readonly seed: string
   readonly entries: readonly JournalEntry[]
   readonly observations: readonly Observation[]

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { day } from '@orbitkv/base'
 import type { Actors } from './api/index.ts'
-import { type Context, initialState, type Outside, programTypes } from './programs-suite.ts'
+import { type Context, initialState, type Outside, programTypes, type RuleSet } from './programs-suite.ts'
 
 export * from './programs-suite.ts'
 export { beatMs, type Dialect, Timeline, timedTypes } from './timeline-suite.ts'
@@ -17,6 +17,7 @@ export class RecordedOutside implements Outside {
   onNewPoint = (): void => {}
   readonly #effects = new Map<string, Map<string, string>>()
   readonly #points = new Set<string>()
+  #stamps = 0
 
   constructor(delay: Outside['delay']) {
     this.delay = delay
@@ -33,12 +34,17 @@ export class RecordedOutside implements Outside {
     return true
   }
 
+  stamp(): number {
+    return ++this.#stamps
+  }
+
   effectsOf(actor: string): string[] {
     return [...(this.#effects.get(actor)?.values() ?? [])].sort()
   }
 }
 
 export interface Subject {
+  readonly rules?: RuleSet
   /** Repeats a request until it has an answer. */
   ask<Value>(request: (actors: Actors) => Promise<Value>): Promise<Value>
   effectsOf(actor: string): string[] | Promise<string[]>
@@ -46,20 +52,28 @@ export interface Subject {
 }
 
 /** Runs the program of a seed on the actor `id`, and throws unless it does what it does as plain JavaScript. */
-export async function compareProgram(seed: number, id: string, { ask, effectsOf, delay }: Subject): Promise<void> {
+export async function compareProgram(
+  seed: number,
+  id: string,
+  { rules = 'default', ask, effectsOf, delay }: Subject,
+): Promise<void> {
   const method = seed % 3 === 0 ? 'reentrant' : 'exclusive'
   const result = await ask((actors) => resultOf(actors.call('program', id, method, [seed], { idempotencyKey: 'k' })))
   while ((await ask((actors) => actors.inspect('program', id))).outbox > 0) await delay(20)
   const stored = await ask((actors) => actors.call('program', id, 'stored'))
   const notes = await ask((actors) => actors.call('peer', id, 'notes'))
-  assert.deepEqual({ seed, result, stored, notes, effects: await effectsOf(id) }, { seed, ...(await runPlainly(seed)) })
+  assert.deepEqual(
+    { seed, result, stored, notes, effects: await effectsOf(id) },
+    { seed, ...(await runPlainly(seed, rules)) },
+  )
 }
 
 function resultOf(call: Promise<unknown>): Promise<unknown> {
   return call.catch((error) => (error.code === 'actors.run_cancelled' ? 'cancelled' : Promise.reject(error)))
 }
 
-async function runPlainly(seed: number): Promise<object> {
+/** Messages arrive in the order in which they were sent, and only a step that fails takes its own back. */
+async function runPlainly(seed: number, rules: RuleSet): Promise<object> {
   const outside = new RecordedOutside(async () => {})
   const { Program, Peer } = programTypes(outside)
   const keys = new Map<string, unknown>()
@@ -70,6 +84,14 @@ async function runPlainly(seed: number): Promise<object> {
   /** The effects that the running step has made before its first wait. They apply when it succeeds. */
   let held: (() => unknown)[] | undefined
   const effect = (apply: () => unknown): unknown => held?.push(apply) ?? apply()
+  /** It has an entry for each message, which is empty until its step has succeeded. */
+  const outbox: (() => unknown)[] = []
+  const send = (deliver: () => unknown): void => {
+    const index = outbox.push(() => {}) - 1
+    effect(() => (outbox[index] = deliver))
+  }
+  /** After the cancellation of a strict run, only steps that are not cancellable begin. */
+  let isRefusing = false
   let time = 0
   let steps = 0
   const reference = ({ name }: { name: string }, make = (call: () => unknown) => call()): object => {
@@ -78,7 +100,9 @@ async function runPlainly(seed: number): Promise<object> {
     const bind =
       (method: string) =>
       (...args: unknown[]) =>
-        make(() => call(method, args).catch(() => fail('actors.method_failed')))
+        isRefusing && method === 'take'
+          ? fail('actors.run_cancelled')
+          : make(() => call(method, args).catch(() => fail('actors.method_failed')))
     return Object.fromEntries(Object.keys(methods).map((method) => [method, bind(method)]))
   }
   const ctx = {
@@ -101,20 +125,23 @@ async function runPlainly(seed: number): Promise<object> {
     cancelReminder: () => {},
     emit: () => {},
     call: (type: { name: string }) => reference(type),
-    send: (type: { name: string }) => reference(type, effect),
+    send: (type: { name: string }) => reference(type, type.name === 'peer' ? send : effect),
     wait: (promise: unknown) => promise,
     notify: (_run: string, _name: string, value: unknown) => signals.push(value),
     cancelRun: () => {},
     async sleep(ms: number) {
+      if (isRefusing) await fail('actors.run_cancelled')
       if (ms >= day) await never
       time += ms
     },
     async waitFor(name: string, options?: object) {
+      isRefusing = name === 'the end' && rules === 'strict'
       if (name === 'the end') return fail('actors.run_cancelled')
       if (name === 'edited') return signals.shift()
       return options === undefined ? never : undefined
     },
-    step(_name: string, work: (step: { key: string }) => Promise<unknown>) {
+    step(_name: string, work: (step: { key: string }) => Promise<unknown>, { cancellable = true } = {}) {
+      if (isRefusing && cancellable) return fail('actors.run_cancelled')
       const key = String(steps++)
       async function attempt(): Promise<unknown> {
         const effects: typeof held = []
@@ -132,6 +159,7 @@ async function runPlainly(seed: number): Promise<object> {
   }
   const peer = { ...ctx, state: Peer.state('') }
   const result = await resultOf(Program.methods.exclusive(ctx as unknown as Context, seed))
+  for (const deliver of outbox) await deliver()
   const stored = Program.methods.stored(ctx as unknown as Context)
   return { result, stored, notes: peer.state.notes.sort(), effects: outside.effectsOf('') }
 }

@@ -30,7 +30,13 @@ export interface Outside {
   /** Whether the program is at this point for the first time. A test may restart the actors here. */
   reach(actor: string, point: string): boolean
   delay(ms: number): Promise<void>
+  /** Returns a number greater than the last one, also after a restart. */
+  stamp(): number
 }
+
+/** The members of a definition that select each set of rules. */
+export const ruleSets = { default: {}, wait: { children: 'wait' }, strict: { strict: true } } as const
+export type RuleSet = keyof typeof ruleSets
 
 /** A branch of a program, with its variables. */
 interface Scope {
@@ -68,20 +74,24 @@ const program = {
   methods: { edit(_ctx: never, _run: string, _edit: number) {}, stop(_ctx: never, _run: string) {} },
 }
 
-function step<Value>(scope: Scope, work: () => Value, label = ''): Promise<Awaited<Value>> {
+function step<Value>(scope: Scope, work: () => Value, label = '', options = {}): Promise<Awaited<Value>> {
   const { ctx, outside, random, name } = scope
   const text = `${name}${label} ${JSON.stringify(scope.values)}`
   const ms = random.below(4)
   const worksFirst = random.chance(2)
   const isFlaky = random.chance(8)
-  return ctx.step('work', async ({ key }): Promise<Awaited<Value>> => {
-    if (isFlaky && outside.reach(ctx.id, `${name}${label} fails`)) throw new Error('try again')
-    const early = worksFirst ? await work() : undefined
-    outside.effect(ctx.id, key, text)
-    await (worksFirst ? outside.delay(ms) : ctx.wait(outside.delay(ms)))
-    outside.reach(ctx.id, `${name}${label} in its step`)
-    return worksFirst ? early! : await work()
-  })
+  return ctx.step(
+    'work',
+    async ({ key }): Promise<Awaited<Value>> => {
+      if (isFlaky && outside.reach(ctx.id, `${name}${label} fails`)) throw new Error('try again')
+      const early = worksFirst ? await work() : undefined
+      outside.effect(ctx.id, key, text)
+      await (worksFirst ? outside.delay(ms) : ctx.wait(outside.delay(ms)))
+      outside.reach(ctx.id, `${name}${label} in its step`)
+      return worksFirst ? early! : await work()
+    },
+    options,
+  )
 }
 
 function observe({ ctx, name, checks }: Scope, value: unknown): void {
@@ -102,7 +112,7 @@ const independent: Record<string, Operation> = {
   richResult: async (scope) => String(await step(scope, () => [undefined, new Set([1]), 2n])),
   random: (scope) => observe(scope, `${scope.ctx.random()} ${scope.ctx.uuid()} ${scope.ctx.now()}`),
   surroundings: (scope) => observe(scope, JSON.stringify([scope.ctx.runs(), scope.ctx.lease, scope.ctx.connections()])),
-  send: ({ ctx, name }) => ctx.send(peer, ctx.id).note(name),
+  send: ({ ctx, outside, name }) => ctx.send(peer, ctx.id).note(name, outside.stamp()),
   emit: ({ ctx, name }) => ctx.emit(name),
   call: ({ ctx, name, random }) => ctx.call(peer, ctx.id).echo(name, random.below(4)),
   callInStep: (scope) => step(scope, () => scope.ctx.call(peer, scope.ctx.id).echo(scope.name, 0)),
@@ -116,7 +126,7 @@ const independent: Record<string, Operation> = {
     return ctx.step('effects', async () => {
       const fails = isFlaky && outside.reach(ctx.id, `${name} fails`)
       ctx.emit(name)
-      ctx.send(peer, ctx.id).note(name)
+      ctx.send(peer, ctx.id).note(name, outside.stamp())
       ctx.keys.set(`${name} ${fails}`, 1)
       await outside.delay(ms)
       if (fails) throw new Error('try again')
@@ -258,12 +268,14 @@ async function main(ctx: Context, outside: Outside, seed: number): Promise<strin
     }
     return JSON.stringify(scope.values)
   } finally {
-    await pause(scope)
     scope.values.push(
+      await codeOf(pause(scope)),
+      await codeOf(step(scope, () => 0, 'tidy')),
+      await codeOf(ctx.call(peer, ctx.id).take('tidy')),
       sequential.write(scope),
       scope.checks.map((check) => check()),
     )
-    await step(scope, () => 0, 'end')
+    await step(scope, () => 0, 'end', { cancellable: false })
     for (const { name } of ctx.reminders()) ctx.cancelReminder(name)
     ctx.state.seen = {}
   }
@@ -272,10 +284,13 @@ async function main(ctx: Context, outside: Outside, seed: number): Promise<strin
 function peerOf(outside: Outside) {
   return defineActor({
     name: 'peer',
-    state: () => ({ notes: [] as string[] }),
+    state: () => ({ notes: [] as string[], stamp: 0 }),
     reentrant: true,
     methods: {
-      note: (ctx, text: string) => void ctx.state.notes.push(text),
+      note({ state }, text: string, stamp: number) {
+        state.notes.push(stamp > state.stamp ? text : `${text} was overtaken`)
+        state.stamp = stamp
+      },
       notes: (ctx) => ctx.state.notes.toSorted(),
       refuse: (): Promise<void> => Promise.reject(new Error('no')),
       async echo(ctx, text: string, ms: number, _stamp?: string) {
@@ -298,9 +313,10 @@ function peerOf(outside: Outside) {
   })
 }
 
-export function programTypes(outside: Outside) {
+export function programTypes(outside: Outside, rules: RuleSet = 'default') {
   const run = (ctx: Context, seed: number): Promise<string> => main(ctx, outside, seed)
   const Program = defineActor({
+    ...ruleSets[rules],
     name: 'program',
     codec: 'superjson',
     state: initialState,

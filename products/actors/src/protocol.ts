@@ -39,6 +39,8 @@ export interface Sender {
   readonly connection?: string | undefined
   /** The headers of its HTTP request or WebSocket handshake, as JSON text. Only at cluster version 5. */
   readonly headers?: string | undefined
+  /** The caller of the stream that this one resumes. An older node ignores it. */
+  readonly resumedAs?: string | undefined
 }
 
 /** Calls a method. The reply is its result as JSON text. */
@@ -69,6 +71,8 @@ export interface Origin {
   readonly parent?: Parent | undefined
   /** How long the reply `runMarker` is held back while the run only takes steps. An older node replies at once. */
   readonly stayMs?: number | undefined
+  /** The parent is strict and cancelled, so the call fails instead of becoming a run. An older node ignores it. */
+  readonly isCancelled?: boolean | undefined
 }
 
 /** A run that waits without memory if its call becomes a run. The reply is then `runMarker`, and `signal` follows at the end. */

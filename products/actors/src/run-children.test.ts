@@ -198,3 +198,65 @@ test('an untraced call that waits behind a stay names the setting that lets it i
     await world.pass(2000)
   }
 })
+
+test('a stay allows as many effects after each child as a wait does, also in a replay', async (t) => {
+  const { world, type, script, start, runs, outcome, restart } = await runWorld(t)
+  const received: number[] = []
+  const notes = Array.from({ length: 1500 }, (_, row) => script(() => received.push(row)))
+  const page = script((ctx) => ctx.step('download', () => world.clock.sleep(100)))
+  await start(async (ctx) => {
+    for (const rows of Map.groupBy(notes, (_, row) => Math.floor(row / 300)).values()) {
+      await ctx.call(type, 'source').run(page)
+      for (const row of rows) {
+        ctx.keys.set(`${row}`, true)
+        ctx.send(type, 'b').run(row)
+      }
+    }
+    await ctx.waitFor('go')
+    return ctx.keys.list().length
+  })
+  await world.pass(1000)
+  await restart()
+  await runs().signal(job, 'go')
+  assert.deepEqual([await outcome(), received], [1500, Array.from(notes.keys())])
+})
+
+test('more messages than one revision can number keep their order before the next one', async (t) => {
+  const { world, type, script, start, outcome } = await runWorld(t)
+  const received: number[] = []
+  const notes = Array.from({ length: 1201 }, (_, row) => script(() => received.push(row)))
+  const child = script((ctx) => ctx.step('work', () => world.clock.sleep(100)))
+  await start(async (ctx) => {
+    const send = (from: number, to: number) => notes.slice(from, to).map((note) => ctx.send(type, 'b').run(note)).length
+    send(0, 600)
+    await ctx.call(type, 'source').run(child)
+    send(600, 1200)
+    return ctx.step('last', () => send(1200, 1201))
+  })
+  assert.deepEqual([await outcome(), received], [1, Array.from(notes.keys())])
+})
+
+test('a stay ends before a call that has waited since an earlier step is refused, or the mailbox is full', async (t) => {
+  const { world, type, script, start, call } = await runWorld(t, { timeout: 2000 }, { mailboxMax: 10 })
+  const child = script((ctx) => ctx.step('work', () => world.clock.sleep(1500)))
+  await start((ctx) => ctx.step('first', () => world.clock.sleep(1000)).then(() => ctx.call(type, 'b').run(child)))
+  const calls = [outcomeOf(call(() => 'served'))]
+  await world.pass(3000)
+  await start((ctx) => ctx.call(type, 'b').run(child))
+  for (let count = 0; count < 12; count++) await world.pass(calls.push(outcomeOf(call(() => 'served'))) && 0)
+  await world.pass(2000)
+  assert.deepEqual(await Promise.all(calls), Array(13).fill('served'))
+})
+
+test('the nested calls before and after a stay do not share one timeout', async (t) => {
+  const { world, type, script, start, outcome } = await runWorld(t, { timeout: 1000 })
+  const child = script((ctx) => ctx.step('work', () => world.clock.sleep(100)))
+  const slow = script(() => world.clock.sleep(700))
+  let passes = 0
+  await start(async (ctx) => {
+    passes++
+    for (const callee of [slow, child, slow]) await ctx.call(type, 'b').run(callee)
+    return passes
+  })
+  assert.equal(await outcome(2000), 1)
+})

@@ -235,27 +235,3 @@ test('a run may read more keys than a journal keeps, and is warned', async (t) =
   assert.equal(await outcome(), 36_000_000)
   assert.match(String(warnings.mock.calls[0].arguments[0]), /read large keys inside a step/)
 })
-
-test("a message that overtakes a running step's message to the same receiver is reported", async (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => {})
-  const { world, type, script, start, outcome } = await runWorld(t)
-  for (const [receiver, isInStep, expected] of [
-    ['b', false, ['slow,fast', 0]],
-    ['c', true, ['fast,slow', 0]],
-    ['b', true, ['fast,slow', 1]],
-  ] as const) {
-    const received: string[] = []
-    const [slow, fast] = ['slow', 'fast'].map((name) => script(() => received.push(name)))
-    await start(async (ctx) => {
-      if (!isInStep) ctx.send(type, 'b').run(slow)
-      const first = ctx.step('slow', () => {
-        if (isInStep) ctx.send(type, 'b').run(slow)
-        return world.clock.sleep(200)
-      })
-      await Promise.all([first, ctx.step('fast', () => ctx.send(type, receiver).run(fast))])
-    })
-    await outcome()
-    const reports = warn.mock.calls.filter((call) => /overtakes/.test(String(call.arguments[0])))
-    assert.deepEqual([String(received), reports.length], expected)
-  }
-})

@@ -24,23 +24,21 @@ test('a run whose ctx has never thrown hides no rejection, although another run 
   const { world, start, outcome } = await runWorld(t)
   const heard = listen(t)
   await start(catchRefusal, 'other')
-  await start(async (ctx) => {
-    await ctx.step('work', () => {})
-    void Promise.reject('own')
-    return ctx.step('more', () => 'done')
-  })
+  const branch: Script = (ctx) => ctx.step('work', () => {}).then(() => void Promise.reject('own'))
+  await start((ctx) => Promise.all([branch(ctx), ctx.step('other', () => world.clock.sleep(100))]).then(() => 'done'))
   assert.deepEqual([await outcome(), heard, world.errors], ['done', ['own'], []])
 })
 
 test('a task that a run starts after an error of ctx reports its failures during the run and after it', async (t) => {
   const { world, start, outcome } = await runWorld(t)
   const heard = listen(t)
-  await start(async (ctx) => {
+  const branch: Script = async (ctx) => {
     await catchRefusal(ctx)
     void turn().then(() => Promise.reject('at once'))
     for (const ms of [100, 200, 400]) void world.clock.sleep(ms).then(() => Promise.reject(ms))
     return ctx.step('work', () => world.clock.sleep(200).then(() => 'done'))
-  })
+  }
+  await start((ctx) => Promise.all([branch(ctx), ctx.step('other', () => world.clock.sleep(300))]).then(([result]) => result))
   assert.deepEqual([await outcome(), heard, world.errors], ['done', ['at once', 100, 200, 400], []])
 })
 

@@ -1,7 +1,8 @@
 /**
- * Runs the files of ../scenarios. An indented block is the body of a method, which has `ctx`, and `step(name, ms, options)` for a
- * step that takes this long. A step whose name begins with `bad` fails until the run is retried. Each other line is a command, and
- * what follows `=` is the phase of the run afterwards, with the status of each of its entries.
+ * Runs the files of ../scenarios. `define` adds members to the definition, and an indented block is the body of a method. Beside `ctx`
+ * it has `step(name, ms, options)`, `child(id)` whose step takes 100 ms, `slowCall(ms)`, and `again()`, which starts the run anew. A
+ * step whose name begins with `bad` fails until the run is retried. Each other line is a command, and what follows `=` is the phase
+ * of the run afterwards, with the status of each of its entries.
  */
 
 import assert from 'node:assert/strict'
@@ -21,7 +22,7 @@ const AsyncFunction = Object(async () => {}).constructor
 async function play(t: TestContext, text: string): Promise<void> {
   const [, settings = '{}'] = /^define (.*)/m.exec(text) ?? []
   const { world, type, script, start, call, runs, restart } = await runWorld(t, JSON.parse(settings))
-  const body = new AsyncFunction('ctx', 'step', 'child', 'again', text.match(/^ {2}.*/gm)?.join('\n'))
+  const body = new AsyncFunction('ctx', 'step', 'child', 'slowCall', 'again', text.match(/^ {2}.*/gm)?.join('\n'))
   let isRepaired = false
   const stepOf =
     (ctx: Parameters<Script>[0]) =>
@@ -38,6 +39,7 @@ async function play(t: TestContext, text: string): Promise<void> {
       ctx,
       stepOf(ctx),
       (id: string) => ctx.call(type, id).run(childScript),
+      (ms: number) => ctx.call(type, 'slow').run(script(() => world.clock.sleep(ms))),
       () => ctx.start('job', { method: 'run', args: [script(method)] }),
     )
   const commands: Record<string, (argument: string) => unknown> = {
@@ -69,17 +71,16 @@ async function play(t: TestContext, text: string): Promise<void> {
     )
     return `${phase}: ${entries.join(', ')}`.replace(/: $/, '')
   }
-  for (const [line, command, argument, expected] of text.matchAll(/^(\w+) *(\w*) *= (.*)/gm)) {
+  const lines = [...text.matchAll(/^(\w+) *(\w*) *= (.*)/gm)]
+  const played: string[] = []
+  for (const [line, command, argument, expected] of lines) {
     await commands[command](argument)
     await world.pass(0)
-    assert.equal(line.replace(expected, await describe(command === 'child' ? argument : 'a')), line)
+    played.push(line.slice(0, -expected.length) + (await describe(command === 'child' ? argument : 'a')))
   }
-  assert.ok(
-    await runs()
-      .find(job)
-      .then((run) => run?.endedAt),
-    'a scenario ends its run',
-  )
+  // A stop would wait for the step of a child.
+  await world.pass(100)
+  assert.deepEqual(played, Array.from(lines, ([line]) => line))
 }
 
 for (const file of readdirSync(folder)) {

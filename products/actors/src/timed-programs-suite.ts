@@ -36,7 +36,7 @@ type Operation = (scope: Scope) => unknown
 
 const peer = timedTypes(undefined as never).peer
 
-function step(scope: Scope, hasEffects: boolean, beats = scope.random.below(3)): Promise<string> {
+function step(scope: Scope, hasEffects: boolean, beats = scope.random.below(3), options = {}): Promise<string> {
   const { ctx, outside, random, name, dialect } = scope
   // Release 0.7.0 reorders the messages of concurrent steps to one receiver.
   const receiver = dialect === '0.7.0' ? name : 'mail'
@@ -53,13 +53,19 @@ function step(scope: Scope, hasEffects: boolean, beats = scope.random.below(3)):
     if (kind === 'flaky' && isFirst) throw new Error('try again')
     return name
   }
-  return ctx.step(name, work, { once: kind === 'once', retryDelay: beatMs })
+  return ctx.step(name, work, { once: kind === 'once', retryDelay: beatMs, ...options })
+}
+
+function scopeOf(scope: Scope, index: number): Scope {
+  return { ...scope, name: `${scope.name}/${index}`, random: new Random(scope.random.below(2 ** 30)) }
 }
 
 function branch(scope: Scope, index: number): Promise<unknown> {
-  const own = { ...scope, name: `${scope.name}/${index}`, random: new Random(scope.random.below(2 ** 30)) }
+  const own = scopeOf(scope, index)
   return perform(own, dialects[scope.dialect].branches, 1 + own.random.below(2))
 }
+
+function ignore(): void {}
 
 /** Reads the state before a nested call and writes it afterwards, which loses the changes of any call in between. */
 async function around({ ctx, name }: Scope, method: 'work' | 'rest'): Promise<number> {
@@ -84,7 +90,7 @@ const operations = {
     late.push(() => typeof line.n)
   },
   all: (scope) => Promise.all([0, 1, 2].map((index) => branch(scope, index))),
-  inTime: (scope) => Promise.race([step(scope, scope.dialect !== '0.6.0'), scope.ctx.sleep(day)]),
+  inTime: (scope) => Promise.race([step(scope, !scope.dialect.endsWith('0.6.0')), scope.ctx.sleep(day)]),
   tooLate: (scope) => Promise.race([step(scope, true, scope.dialect === 'present' ? 200 : 4), scope.ctx.sleep(beatMs)]),
   outlasting(scope) {
     const slow = step(scope, true, 2)
@@ -96,6 +102,26 @@ const operations = {
     scope.outside.detach(late)
     scope.late.push(() => late)
   },
+  /** Two of five jobs run at once, as behind p-limit. A job starts when another ends, whether or not that has failed. */
+  queue(scope) {
+    const lanes = [Promise.resolve(), Promise.resolve()]
+    const jobs = [0, 1, 2, 3, 4].map((index) => {
+      const own = scopeOf(scope, index)
+      const job = lanes[index % 2].then(() => perform(own, dialects[scope.dialect].branches, 1))
+      lanes[index % 2] = job.then(ignore, ignore)
+      return job
+    })
+    return Promise.all(jobs)
+  },
+  async saga(scope) {
+    const undo = scopeOf(scope, 1)
+    try {
+      return await branch(scope, 0)
+    } catch (error) {
+      await step(undo, true, 1, { cancellable: false })
+      throw error
+    }
+  },
   neverAwaited({ ctx, outside, name }) {
     const remind = async () => ctx.emit(name, await ctx.sleep(day))
     outside.detach(remind())
@@ -104,7 +130,7 @@ const operations = {
 
 type Kinds = readonly (keyof typeof operations)[]
 
-export type Dialect = '0.5.0' | '0.6.0' | '0.7.0' | 'present'
+export type Dialect = '0.5.0' | '0.6.0' | 'children of 0.6.0' | '0.7.0' | 'present' | 'strict'
 
 const basic: Kinds = ['sleep', 'timeout', 'step']
 
@@ -115,8 +141,16 @@ const branches: Kinds = [...basic, 'effects', 'effects', 'child', 'inTime', 'too
 const dialects: Record<Dialect, { readonly method: Kinds; readonly branches: Kinds }> = {
   '0.5.0': { method: [...basic, 'effects', 'count', 'hold', 'aroundSteps'], branches: [] },
   '0.6.0': { method: [...basic, 'effects', 'count', 'hold', 'aroundSleep', 'all', 'inTime'], branches: basic },
+  'children of 0.6.0': {
+    method: ['effects', 'count', 'hold', 'child', 'aroundSteps', 'aroundSleep', 'all'],
+    branches: ['sleep', 'child'],
+  },
   '0.7.0': { method: ['effects', 'count', 'hold', 'aroundSteps', 'aroundSleep', ...concurrent], branches },
   present: { method: ['effects', 'count', 'aroundSteps', ...concurrent], branches },
+  strict: {
+    method: ['effects', 'child', 'all', 'all', 'queue', 'saga', 'outlasting', 'awaitedLate'],
+    branches: [...basic, 'effects', 'effects', 'child', 'inTime'],
+  },
 }
 
 async function perform(scope: Scope, kinds: Kinds, count: number): Promise<unknown[]> {
@@ -135,7 +169,7 @@ export function timedTypes(outside: Surroundings) {
     const scope: Scope = { ctx, outside, random: new Random(seed), name: '', dialect, late: [] }
     try {
       const values = await perform(scope, dialects[dialect].method, 3)
-      if (dialect !== 'present') {
+      if (dialect !== 'present' && dialect !== 'strict') {
         ctx.emit('paused')
         outside.hasPaused = true
         await Promise.race([ctx.waitFor('go'), ...(dialect !== '0.5.0' ? [ctx.sleep(day)] : [])])
@@ -144,7 +178,7 @@ export function timedTypes(outside: Surroundings) {
       for (const late of scope.late) values.push(await late())
       ctx.emit('result', JSON.stringify(values))
     } finally {
-      await ctx.step('end', () => outside.note(ctx.id, 'end'))
+      await ctx.step('end', () => outside.note(ctx.id, 'end'), dialect === 'strict' ? { cancellable: false } : {})
     }
   }
   const methods = {
@@ -155,6 +189,7 @@ export function timedTypes(outside: Surroundings) {
       ctx.state.total += 100
       ctx.emit(`rival ${ctx.state.total}`)
     },
+    visit: (ctx: Context): void => ctx.emit('visit'),
     stored: (ctx: Context): string =>
       JSON.stringify([
         ctx.state,
@@ -170,7 +205,12 @@ export function timedTypes(outside: Surroundings) {
   }
   const peerMethods = {
     note: (ctx: Context, name: string): boolean => outside.note(ctx.id.split(':')[0], `message of ${name}`),
-    work: (ctx: Context): Promise<void> => ctx.step('work', () => outside.delay(beatMs)),
+    work: (ctx: Context): Promise<void> =>
+      ctx.step('work', () => {
+        const [actor, name] = ctx.id.split(':')
+        outside.note(actor, `child ${name}`)
+        return outside.delay(beatMs)
+      }),
     rest: (ctx: Context): Promise<void> => ctx.sleep(beatMs),
   }
   return {

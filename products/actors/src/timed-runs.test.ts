@@ -10,30 +10,46 @@ import { defineActor, runsOf } from './api/index.ts'
 import { beatMs, runPlainly, Timeline, timedTypes } from './timeline-suite.ts'
 import { World } from './world-suite.ts'
 
-for (const seed of seedsFor('timed runs', { kept: [3172680567], fresh: 24 })) {
-  test(`a run keeps the times of plain JavaScript, wherever it is cancelled, seed ${seed}`, async (t) => {
-    const world = new World(t)
-    const timeline = new Timeline(world.clock)
-    const { program, peer } = timedTypes(timeline)
-    const actors = await world.open([defineActor({ ...program, reentrant: seed % 3 === 0 }), defineActor(peer)])
-    const { beats, lines } = await runPlainly(seed, Infinity)
-    // Each actor is cancelled in the beat that is its id, by when the last one has ended.
-    const ids = Array.from({ length: beats + 1 }, (_, beat) => `${beat}`)
-    await Promise.all(ids.map((id) => actors.call('timed', id, 'begin', [seed, 'present'])))
-    for (const actor of ids) {
-      await world.pass(beatMs / 2)
-      await actors.runs.cancel({ type: 'timed', actor, id: 'run' })
-      await world.pass(beatMs / 2)
-    }
-    for (const id of ids) {
-      assert.deepEqual([id, await timeline.read(world, id)], [id, (await runPlainly(seed, Number(id))).lines])
-    }
-    const { done, cancelled } = await runsOf(actors).count({ type: 'timed' })
-    assert.deepEqual([done, cancelled], [1, beats])
-    const reports = world.errors.map(Object).filter(({ details }) => !details?.isInDoubt)
-    assert.deepEqual(
-      reports.map(({ code, details }) => `${code} ${details.actor}`),
-      /tooLate|neverAwaited/.test(String(lines)) ? [`actors.work_dropped timed/${beats}`] : [],
-    )
-  })
+const series = [
+  ['present', seedsFor('timed runs', { kept: [3172680567], fresh: 24 })],
+  ['strict', seedsFor('timed strict runs', { kept: [], fresh: 10 })],
+] as const
+
+for (const [dialect, seeds] of series) {
+  for (const seed of seeds) {
+    const strict = dialect === 'strict'
+    test(`a ${strict ? 'strict ' : ''}run keeps the times of plain JavaScript, wherever it is cancelled, seed ${seed}`, async (t) => {
+      const world = new World(t)
+      const timeline = new Timeline(world.clock)
+      const { program, peer } = timedTypes(timeline)
+      const actors = await world.open([
+        defineActor({ ...program, strict, reentrant: seed % 3 === 0 }),
+        defineActor(peer),
+      ])
+      const isVisited = (beat: number): boolean => strict && ((seed >>> (beat % 32)) & 1) === 1
+      const expected = (cancelledBeat: number) => runPlainly(seed, { dialect, cancelledBeat, isVisited })
+      const { beats, lines } = await expected(Infinity)
+      // Each actor is cancelled in the beat that is its id, by when the last one has ended.
+      const ids = Array.from({ length: beats + 1 }, (_, beat) => `${beat}`)
+      const isUnfinished = (id: string): boolean => !timeline.has(id, 'end')
+      await Promise.all(ids.map((id) => actors.call('timed', id, 'begin', [seed, dialect])))
+      for (let beat = 0; beat <= beats || ids.some(isUnfinished); beat++) {
+        assert.ok(beat < beats + 10, 'a cancelled run ends')
+        await world.pass(beatMs / 2)
+        if (isVisited(beat)) for (const id of ids.filter(isUnfinished)) void actors.call('timed', id, 'visit')
+        await actors.runs.cancel({ type: 'timed', actor: `${beat}`, id: 'run' })
+        await world.pass(beatMs / 2)
+      }
+      for (const id of ids) {
+        assert.deepEqual([id, await timeline.read(world, id)], [id, (await expected(Number(id))).lines])
+      }
+      const { done, cancelled } = await runsOf(actors).count({ type: 'timed' })
+      assert.deepEqual([done, cancelled], [1, beats])
+      const reports = world.errors.map(Object).filter(({ details }) => !details?.isInDoubt)
+      assert.deepEqual(
+        reports.map(({ code, details }) => `${code} ${details.actor}`),
+        /tooLate|neverAwaited/.test(String(lines)) ? [`actors.work_dropped timed/${beats}`] : [],
+      )
+    })
+  }
 }

@@ -57,56 +57,113 @@ export class Timeline implements Surroundings {
   }
 }
 
-/** Runs a program without the runtime, and cancels it in the middle of a beat. A step's effects wait for its success. */
-export async function runPlainly(seed: number, cancelledBeat: number): Promise<{ beats: number; lines: unknown[] }> {
+export interface Disturbances {
+  readonly dialect: 'present' | 'strict'
+  /** The cancellation comes in the middle of this beat, and after the visit of that beat. */
+  readonly cancelledBeat: number
+  /** Whether `visit` is called in the middle of a beat. Only a strict program may have visits. */
+  readonly isVisited: (beat: number) => boolean
+}
+
+/**
+ * Runs a program without the runtime, by the sentences of the manual:
+ *
+ * - A step's effects wait for its success, and messages to one receiver keep the order in which they were sent.
+ * - A call waits while a step is running. In a strict run a child is a wait, and a waiting call runs before any further step begins.
+ * - After the cancellation of a strict run, only steps with `cancellable: false` begin.
+ */
+export async function runPlainly(
+  seed: number,
+  { dialect, cancelledBeat, isVisited }: Disturbances,
+): Promise<{ beats: number; lines: unknown[] }> {
   const clock = new SimulatedClock()
   const timeline = new Timeline(clock)
   timeline.detach = (branch) => void branch.catch(() => {})
   const { program, peer } = timedTypes(timeline)
-  const attempt = new AsyncLocalStorage<(() => void)[]>()
-  const effect = (apply: () => void) => attempt.getStore()?.push(apply) ?? apply()
+  const attempt = new AsyncLocalStorage<Attempt>()
+  const effect = (apply: () => void) => attempt.getStore()?.effects.push(apply) ?? apply()
   const keys: object[] = []
   const reminders: object[] = []
+  const outbox: { readonly name: string; readonly sender: Attempt | undefined }[] = []
+  const running = new Set<Attempt>()
+  let visits: PromiseWithResolvers<void>[] = []
   let pending: ((error: Error) => void)[] = []
-  const entry = (promise: Promise<unknown>) => Promise.race([promise, new Promise((_, reject) => pending.push(reject))])
-  const sleep = (ms: number) => entry(clock.sleep(ms))
+  let isRefusing = false
+  const entry = (begin: () => Promise<unknown>, isShielded = false) =>
+    isRefusing && !isShielded
+      ? Promise.reject(new Error('cancelled'))
+      : Promise.race([begin(), new Promise((_, reject) => pending.push(reject))])
+  const sleep = (ms: number) => entry(() => clock.sleep(ms))
+  function onAttemptsEnded(): void {
+    while (outbox.length > 0 && !running.has(outbox[0].sender!)) {
+      const { name, sender } = outbox.shift()!
+      if (sender?.hasSucceeded !== false) peer.methods.note(ctx, name)
+    }
+    if (running.size > 0) return
+    for (const visit of visits) visit.resolve(void timeline.note('', 'visit'))
+    visits = []
+  }
   async function tryStep(work: () => unknown, begun = pending): Promise<unknown> {
-    while (begun === pending) {
-      const effects: (() => void)[] = []
+    for (;;) {
+      await visits[0]?.promise
+      if (begun !== pending) return undefined
+      const own: Attempt = { effects: [], hasSucceeded: false }
+      running.add(own)
       try {
-        const result = await attempt.run(effects, work)
-        if (begun === pending) for (const apply of effects) apply()
+        const result = await attempt.run(own, work)
+        own.hasSucceeded = running.has(own)
+        if (own.hasSucceeded) for (const apply of own.effects) apply()
         return result
       } catch {
-        await clock.sleep(beatMs)
+      } finally {
+        running.delete(own)
+        onAttemptsEnded()
       }
+      await clock.sleep(beatMs)
     }
-    return undefined
   }
+  const childContext = (id: string) =>
+    ({ id, sleep: (ms: number) => clock.sleep(ms), step: (_: string, work: () => unknown) => work() }) as Context
   const ctx = {
     id: '',
     state: program.state(),
     now: () => clock.now(),
     emit: (name: string, data: unknown) => effect(() => timeline.noteEvent('', name, data)),
-    send: () => ({ note: (name: string) => effect(() => peer.methods.note(ctx, name)) }),
+    send: () => ({ note: (name: string) => outbox.push({ name, sender: attempt.getStore() }) }),
     keys: { set: (key: string) => effect(() => keys.push({ key })), list: () => keys },
     remind: (name: string) => effect(() => reminders.push({ name })),
     reminders: () => reminders,
-    call: () => ({ work: () => peer.methods.work(ctx), rest: () => peer.methods.rest(ctx) }),
+    call: (_: unknown, id: string) => ({
+      work: () => entry(() => peer.methods.work(childContext(id))),
+      rest: () => entry(() => peer.methods.rest(childContext(id))),
+    }),
     sleep,
     waitFor: (_: string, { timeout }: { timeout: number }) => sleep(timeout),
-    step: (_: string, work: () => unknown) => entry(tryStep(work)),
+    step: (_: string, work: () => unknown, { cancellable = true } = {}) => entry(() => tryStep(work), !cancellable),
   } as unknown as Context
-  timeline.detach(program.methods.run(ctx, seed, 'present'))
+  function abortSteps(): void {
+    running.clear()
+    onAttemptsEnded()
+  }
+  timeline.detach(program.methods.run(ctx, seed, dialect).finally(abortSteps))
   let beats = 0
   for (await clock.advanceSettling(0); !timeline.has('', 'end'); beats++) {
     await clock.advanceSettling(beatMs / 2)
+    if (isVisited(beats) && !timeline.has('', 'end')) visits.push(Promise.withResolvers())
+    onAttemptsEnded()
     if (beats === cancelledBeat) {
+      isRefusing = dialect === 'strict'
       for (const reject of pending) reject(new Error('cancelled'))
       pending = []
+      abortSteps()
     }
     await clock.advanceSettling(beatMs / 2)
   }
   attempt.disable()
   return { beats, lines: [...timeline.of(''), program.methods.stored(ctx)] }
+}
+
+interface Attempt {
+  readonly effects: (() => void)[]
+  hasSucceeded: boolean
 }

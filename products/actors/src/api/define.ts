@@ -39,6 +39,8 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   state: checkFunction,
   methods: checkFunctions,
   views: checkFunctions,
+  strict: checkBoolean,
+  children: (value) => unless(value === 'wait', 'must be wait'),
   version: checkInteger(1, 2 ** 31),
   migrations: checkMigrations,
   schema: (value) => unless(isSchema(value), 'must be a Standard Schema'),
@@ -64,7 +66,9 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   onError: checkFunction,
   authenticate: checkFunction,
   callerId: (value) => unless(typeof value === 'string', 'must name a property of the caller'),
-  reauthenticate: (value) => unless(typeof value === 'boolean', 'must be true or false'),
+  reauthenticate: (value, { strict }) =>
+    checkBoolean(value) ??
+    unless(value === true || !strict, 'cannot be false with strict; let authenticate return repetition.caller instead'),
   authorize: checkFunction,
   onConnect: checkFunction,
   onDisconnect: checkFunction,
@@ -116,6 +120,10 @@ function problemOf(definition: unknown): string | undefined {
     if (problem !== undefined) return `${field} ${problem}`
   }
   return undefined
+}
+
+function checkBoolean(value: unknown): string | undefined {
+  return unless(typeof value === 'boolean', 'must be true or false')
 }
 
 function checkFunction(value: unknown): string | undefined {

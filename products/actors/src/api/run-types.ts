@@ -8,7 +8,10 @@ export interface StepOptions {
    * service that has no idempotency keys.
    */
   readonly once?: boolean
-  /** With false, a cancellation of the run waits until this step has ended. Use it to compensate. Default: true. */
+  /**
+   * With false, a cancellation of the run waits until this step has ended. Use it to compensate, since a cancelled run of a
+   * `strict` type begins no other step. Default: true.
+   */
   readonly cancellable?: boolean
   /** How many times the function is tried. Default: the method's `attempts`. */
   readonly attempts?: number
@@ -33,7 +36,7 @@ export interface StartOptions {
   readonly args?: readonly unknown[]
   /**
    * Whether to replace a failed run with this id, whose steps are then forgotten and run again with new keys. With false, the call
-   * fails with `actors.run_failed`. Default: true.
+   * fails with `actors.run_failed`. Default: false for a `strict` type, and otherwise true.
    */
   readonly replace?: boolean
 }

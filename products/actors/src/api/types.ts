@@ -221,6 +221,11 @@ export interface AuthenticationRequest {
   readonly request?: Request | undefined
   /** The decoded cookies of `request`, by name. */
   readonly cookies?: Readonly<Record<string, string | undefined>> | undefined
+  /**
+   * Present if the request has been admitted before, as when an open stream is checked again. `caller` is the hook's last answer. The
+   * hook may return it to keep a guest or the holder of a ticket, and need not count the call as activity of a session.
+   */
+  readonly repetition?: { readonly caller: unknown } | undefined
 }
 
 export interface RetryPolicy {
@@ -258,6 +263,14 @@ export interface ActorDefinition<
    * Synchronous read-only functions for `query`. If a view returns undefined, that actor is omitted from the results.
    */
   readonly views?: V
+  /**
+   * Selects the rules that the guide teaches, none of which depends on timing. A child is a wait. A waiting call runs before any
+   * further step begins. After a cancellation, only steps with `cancellable: false` begin. `ctx.start` refuses a failed run. Every
+   * stream is authenticated again. A run keeps the rules with which it began. Default: false.
+   */
+  readonly strict?: boolean
+  /** With `wait`, a run commits and lets other calls run while it awaits a child. `strict` includes this. */
+  readonly children?: 'wait'
   /** The version of the state's schema. Default: 1. */
   readonly version?: number
   /** `migrations[n]` turns a state of version n - 1 into one of version n. */
@@ -303,7 +316,7 @@ export interface ActorDefinition<
   readonly callerId?: string
   /**
    * Whether open subscriptions and connections end with their login. By default they do, unless `authenticate` reads
-   * the `credentials` that they passed, which may be a ticket that is valid only once.
+   * the `credentials` that they passed, which may be a ticket that is valid only once. With `strict` they always do.
    */
   readonly reauthenticate?: boolean
   /**

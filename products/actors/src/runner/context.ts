@@ -113,7 +113,7 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     return this.#turn.journal.enter(() => waitRequest('signal', name, options.timeout)) as Promise<Value>
   }
 
-  start(id: string, { method = id, args = [], replace = true }: StartOptions = {}): void {
+  start(id: string, { method = id, args = [], replace = !this.#turn.rules.keepsFailedRuns }: StartOptions = {}): void {
     const { instance } = this.#turn
     const run = checkId(id, 'the id of a run')
     if (!this.#turn.isReplaying) instance.type.assertMethod(method)

@@ -98,11 +98,6 @@ export class Journal {
     return this.#replay
   }
 
-  /** A run stays for a child if it awaits nothing else. A reentrant one has to let other calls run, so it never does. */
-  get mayStay(): boolean {
-    return !this.#turn.isReentrant && !this.entries.isAwaited && this.steps.running.size === 0
-  }
-
   /** Describes what the method's end cuts off: the entries that a branch awaits, and the steps that cannot be dropped without a trace. */
   get unfinished(): string[] {
     const hasEffects = (step: unknown): boolean => this.#turn.effects.has((owner) => owner === step)
@@ -165,7 +160,7 @@ export class Journal {
     if (this.steps.current !== undefined) return loading
     loading.catch(ignore)
     this.#wake()
-    const loaded = (): Promise<void> => loading.finally(() => this.#turn.rejections.watchStretch())
+    const loaded = (): Promise<void> => loading.finally(() => this.#watchRejections())
     return new Promise((resolve, reject) => this.#loads.push(() => loaded().then(resolve, reject)))
   }
 
@@ -212,6 +207,7 @@ export class Journal {
         reply = await call.promise
       } catch (error) {
         this.entries.onFailed(promiseOf(), error)
+        this.#isCancelled ||= this.#turn.isOwnCancellation(error)
         throw this.#turn.rejections.own(error)
       }
       if (reply !== runMarker) {
@@ -290,6 +286,8 @@ export class Journal {
 
   /** Does the next thing that the turn can do, or waits for one. */
   #act(): Promise<void> | undefined {
+    // A plain call can only be ready or idle.
+    if (this.#state === undefined && this.entries.reached === 0) return this.#canShow ? this.#showNext() : this.#idle(true)
     const { steps } = this
     const { failure } = steps
     // Right after a stretch, the changes are the method's.
@@ -378,8 +376,9 @@ export class Journal {
     if (this.#outcomes.length > 0) this.#show(...this.#outcomes.shift()!)
     else if (replies.length === 0) this.#resume()
     else {
+      const show = replies.shift()!
       this.#beginStretch()
-      replies.shift()!()
+      show()
     }
   }
 
@@ -413,7 +412,13 @@ export class Journal {
     this.#isInStretch = true
     this.#news = 'stretch'
     this.#state?.beforeMethod()
-    this.#turn.rejections.watchStretch()
+    this.#watchRejections()
+  }
+
+  #watchRejections(): void {
+    if (this.#turn.start.run === undefined) return
+    const awaitsMore = this.#hasOtherBranches || this.calls.isBusy || this.#waits + this.#resumptions.length > 0
+    this.#turn.rejections.onStretch(awaitsMore || this.#ending !== undefined)
   }
 
   /** A reentrant run releases the lock if all of its code waits through `ctx`. */

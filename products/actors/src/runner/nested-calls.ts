@@ -8,6 +8,7 @@ import { childSignal, type NestedCall, runMarker } from '../journal-types.ts'
 import { labelOf, type Outcome, resultOf } from '../protocol.ts'
 import type { RecordedCall } from './replay.ts'
 import { SentCalls } from './sent-calls.ts'
+import { stayFor } from './stays.ts'
 import type { RunnerTurn } from './turn.ts'
 
 export interface PendingCall extends PromiseWithResolvers<string> {
@@ -81,7 +82,9 @@ export class NestedCalls {
   /** Shows the method a recorded reply. Returns false if it has not made that call. */
   replay(id: number, outcome: Outcome): boolean {
     const call = this.unsent.get(id)
-    if (call !== undefined) settle(call, () => resultOf(outcome))
+    if (call === undefined) return false
+    this.#turn.effects.renewLimits()
+    settle(call, () => resultOf(outcome))
     return this.unsent.delete(id)
   }
 
@@ -95,6 +98,7 @@ export class NestedCalls {
         if (turn.isEnded && turn.start.run === undefined) show()
         this.replies.push(() => {
           turn.recording.add({ kind: 'reply', call: id, outcome }, bytes)
+          if (turn.start.run !== undefined) turn.effects.renewLimits()
           show()
         })
         this.#onReply()
@@ -105,18 +109,13 @@ export class NestedCalls {
       const reply =
         turn.start.run === undefined
           ? turn.unlockFor(sent)
-          : sent.then((text) => (text === runMarker ? this.#stay(message) : text))
+          : sent.then((text) => (text === runMarker ? stayFor(turn, message) : text))
       reply.then(
         (result) => arrive({ result }, result.length, () => resolve(result)),
         (error: unknown) => arrive({ error: toPlainError(error) }, 0, () => reject(error)),
       )
     }
     this.unsent.clear()
-  }
-
-  async #stay(message: NestedCall): Promise<string> {
-    if (this.#turn.isEnded || !this.#turn.journal.mayStay) return runMarker
-    return this.#turn.host.call({ ...message, stays: true })
   }
 
   /** Fails the turn and returns false if a call could take effect a second time. A call in the journal keeps its arguments. */

@@ -2,10 +2,11 @@
  * Collects a call's side effects other than its new state, and enforces the limits on those that are not committed. Each effect
  * belongs to the step that made it, or else to the method.
  *
- * Invariant: of two changes to one key or reminder the later one stays, whichever commits first.
+ * Invariants:
+ * 1. Of two changes to one key or reminder the later one stays, whichever commits first.
+ * 2. A message that commits before an earlier one to its receiver reserves that one's position. See runtime/reservations.ts.
  */
 
-import { warnOnce } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { Effects } from '../code.ts'
@@ -18,7 +19,7 @@ const { effectsMax, effectBytesMax } = actorLimits
 export type Selection = (step: RunningStep | undefined) => boolean
 
 type Change = { [List in keyof Effects]: { readonly list: List; readonly item: Effects[List][number] } }[keyof Effects]
-type Effect = Change & { readonly bytes: number; readonly step: RunningStep | undefined }
+type Effect = Change & { readonly bytes: number; readonly step: RunningStep | undefined; reservation?: number }
 
 export class PendingEffects {
   /** The latest change to each key and reminder. */
@@ -27,17 +28,37 @@ export class PendingEffects {
   readonly #turn: { readonly step: RunningStep | undefined }
   #effects: Effect[] = []
   #bytes = 0
+  /** The effects from before the last `renewLimits`. */
+  #earlierCount = 0
+  #earlierBytes = 0
+  #reservations = 0
 
   constructor(turn: { readonly step: RunningStep | undefined }) {
     this.#turn = turn
   }
 
+  get isOverLimit(): boolean {
+    return this.#effects.length > effectsMax || this.#bytes > effectBytesMax
+  }
+
+  /**
+   * Call it when a run gets a reply, which may be that of a child. A wait for that child would have committed, so the limits start
+   * anew. A run over them stays for no further child, but after a crash it may get one more reply at once.
+   */
+  renewLimits(): void {
+    if (this.#effects.length > 2 * effectsMax || this.#bytes > 2 * effectBytesMax) return
+    this.#earlierCount = this.#effects.length
+    this.#earlierBytes = this.#bytes
+  }
+
   /** `text` is the part of the item that counts against the limit. */
   add<List extends keyof Effects>(list: List, item: Effects[List][number], text: string): void {
     const what = 'the sum of keys, messages, reminders and events of one call'
-    if (this.#effects.length === effectsMax) throw actorErrors.too_large({ what, max: effectsMax, unit: 'items' })
+    if (this.#effects.length - this.#earlierCount >= effectsMax)
+      throw actorErrors.too_large({ what, max: effectsMax, unit: 'items' })
     const bytes = Buffer.byteLength(text)
-    if (this.#bytes + bytes > effectBytesMax) throw actorErrors.too_large({ what, max: effectBytesMax, unit: 'bytes' })
+    if (this.#bytes - this.#earlierBytes + bytes > effectBytesMax)
+      throw actorErrors.too_large({ what, max: effectBytesMax, unit: 'bytes' })
     this.#push({ list, item, bytes, step: this.#turn.step } as Effect)
   }
 
@@ -72,22 +93,16 @@ export class PendingEffects {
   take(isSelected: Selection): Effects | undefined {
     const taken = new PendingEffects(this.#turn)
     const kept = new Map<unknown, Effect[]>()
-    const keptReceivers = new Set<string>()
+    this.#reserveOvertaken(isSelected)
     for (const effect of this.#effects) {
-      const { list, item, step } = effect
+      const { list, item, step, reservation } = effect
       const subject = list === 'keys' || list === 'reminders' ? `${list} ${item[0]}` : effect
-      if (list === 'messages') {
-        const receiver = labelOf(item.target)
-        if (!isSelected(step)) keptReceivers.add(receiver)
-        else if (keptReceivers.has(receiver)) {
-          const problem = `a message to ${item.method} of ${item.target.type} overtakes an earlier one, because each step commits its own`
-          warnOnce('actors.message_order', `${problem}; if their order matters, send both outside the concurrent steps`)
-        }
-      }
-      if (isSelected(step)) {
-        taken.#push(effect)
-        kept.delete(subject)
-      } else kept.set(subject, [...(kept.get(subject) ?? []), effect])
+      if (list === 'messages' && reservation !== undefined) {
+        const pending = isSelected(step) ? undefined : { args: '', isPending: true }
+        taken.#push({ ...effect, list, item: { ...item, reservation, ...pending } })
+      } else if (isSelected(step)) taken.#push(effect)
+      if (isSelected(step)) kept.delete(subject)
+      else kept.set(subject, [...(kept.get(subject) ?? []), effect])
     }
     this.#keep([...kept.values()].flat())
     return taken.finish()
@@ -102,9 +117,19 @@ export class PendingEffects {
     return all
   }
 
+  #reserveOvertaken(isSelected: Selection): void {
+    const receivers = new Set<string>()
+    for (const effect of this.#effects.toReversed()) {
+      if (effect.list !== 'messages') continue
+      const receiver = labelOf(effect.item.target)
+      if (isSelected(effect.step)) receivers.add(receiver)
+      else if (receivers.has(receiver)) effect.reservation ??= this.#reservations++
+    }
+  }
+
   #keep(effects: readonly Effect[]): void {
     this.#effects = []
-    this.#bytes = 0
+    this.#bytes = this.#earlierCount = this.#earlierBytes = 0
     this.keys.clear()
     this.reminders.clear()
     for (const effect of effects) this.#push(effect)

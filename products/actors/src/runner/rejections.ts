@@ -6,14 +6,13 @@
  * application's own rejections, and the application's listeners would still get ours. So `process.emit` is wrapped.
  *
  * Invariants:
- * 1. A rejection is claimed only if its reason came from `ctx`, or if a run whose `ctx` has thrown causes it in one of its stretches.
- *    Every other event passes unchanged, such as the rejection of a timer that the method has started.
+ * 1. A rejection is claimed only if its reason came from `ctx`, or if a run whose `ctx` has thrown causes it in a stretch beside
+ *    other branches. Every other event passes unchanged, such as the rejection of a timer that the method has started.
  * 2. `process.emit` is restored once the actors that have needed the filter are closed.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import process from 'node:process'
-import { promiseHooks } from 'node:v8'
+import process, { nextTick } from 'node:process'
 import { hasCode, warnOnce } from '@orbitkv/base'
 import type { ActorCode } from '../code.ts'
 import { reasonOf } from '../failure.ts'
@@ -36,6 +35,7 @@ export class Rejections {
   isClosed = false
   readonly #code: ActorCode
   #isFollowing = false
+  #hasOtherBranches = false
   #isWatching = false
 
   constructor(code: ActorCode) {
@@ -48,19 +48,10 @@ export class Rejections {
     return currentRun === undefined ? method() : currentRun.run(this, method)
   }
 
-  /** Call it before the method goes on. The promises that it settles until none can go on are those of its branches. */
-  watchStretch(): void {
-    if (!this.hasOwn || !this.#isFollowing || this.#isWatching) return
-    this.#isWatching = true
-    const stop = promiseHooks.onSettled((promise) => {
-      if (currentRun?.getStore() === this) owners.set(promise, this)
-    })
-    void Promise.resolve().then(() =>
-      process.nextTick(() => {
-        this.#isWatching = false
-        stop()
-      }),
-    )
+  /** Call it before the method goes on. Unless it awaits something else too, or has ended, a rejection reaches the method itself. */
+  onStretch(hasOtherBranches: boolean): void {
+    this.#hasOtherBranches = hasOtherBranches
+    this.#watchStretch()
   }
 
   /** Call it with each error that `ctx` gives the method. */
@@ -70,13 +61,27 @@ export class Rejections {
     if (!replaced.has(process.emit)) installFilter()
     this.hasOwn = true
     owners.set(Object(error), this)
-    this.watchStretch()
+    this.#watchStretch()
     return error
   }
 
   /** Call it with the error that goes to the method's caller, who has to handle it. */
   disown(error: object): void {
     owners.delete(error)
+  }
+
+  /** Notes the promises that the run settles until none can go on. V8 awaits more slowly once it has had a hook, so this is rare. */
+  #watchStretch(): void {
+    if (!this.hasOwn || !this.#isFollowing || !this.#hasOtherBranches || this.#isWatching) return
+    this.#isWatching = true
+    const stop = process.getBuiltinModule('node:v8').promiseHooks.onSettled((promise) => {
+      if (currentRun?.getStore() === this) owners.set(promise, this)
+    })
+    const end = (): void => {
+      this.#isWatching = false
+      stop()
+    }
+    void Promise.resolve().then(() => nextTick(end))
   }
 }
 

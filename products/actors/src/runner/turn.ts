@@ -31,24 +31,17 @@ import { randomKey } from '../digest.ts'
 import { failureOf, migrationFailureOf, reasonOf, shownCharsMax } from '../failure.ts'
 import { cancelledMarker } from '../journal-types.ts'
 import { labelOf } from '../protocol.ts'
+import type { RunRules } from '../rules.ts'
 import { assertAuthorized } from './authorize.ts'
 import { Context } from './context.ts'
 import { Journal } from './journal.ts'
 import { Keys, listChanged } from './keys.ts'
 import type { LocalInstance } from './local-instance.ts'
+import { Pauses } from './pauses.ts'
 import { createsActor, PendingEffects, type Selection } from './pending-effects.ts'
 import { Recording } from './recording.ts'
 import { Rejections } from './rejections.ts'
 import type { RunningStep } from './running-steps.ts'
-
-/** The period from a reentrant turn's first wait until it holds the actor's lock again. */
-interface Pause {
-  /** The number of waits that have not settled. */
-  waits: number
-  phase: 'starting' | 'suspended' | 'resuming'
-  readonly ended: Promise<void>
-  readonly end: () => void
-}
 
 export class RunnerTurn implements KeySource {
   readonly instance: LocalInstance
@@ -72,7 +65,7 @@ export class RunnerTurn implements KeySource {
   #seed: string | undefined
   #draws = 0
   #lifetime: AbortController | undefined
-  #pause: Pause | undefined
+  #pauses: Pauses | undefined
   #reject: ((error: unknown) => void) | undefined
 
   constructor(instance: LocalInstance, start: TurnStart, host: TurnHost) {
@@ -102,6 +95,11 @@ export class RunnerTurn implements KeySource {
     return this.#rejections
   }
 
+  get rules(): RunRules {
+    const { type } = this.instance
+    return this.start.run === undefined ? type.rules : type.rulesOfRun(this.start.run.rules)
+  }
+
   get isReplaying(): boolean {
     return this.#journal?.replay !== undefined
   }
@@ -115,7 +113,7 @@ export class RunnerTurn implements KeySource {
   }
 
   get isUnlocked(): boolean {
-    return this.#pause !== undefined
+    return this.#pauses?.isPaused === true
   }
 
   get isStateChanged(): boolean {
@@ -195,7 +193,7 @@ export class RunnerTurn implements KeySource {
       if (hasSchemas && isThenable(value) && !isAsyncFunction(code)) this.#recordArguments(values)
       if (isThenable(value) || run !== undefined) return this.#finishLater(value)
       this.#journal?.calls.send()
-      return this.#pause === undefined ? this.#finish(value) : this.#finishLater(value)
+      return this.#pauses?.isPaused ? this.#finishLater(value) : this.#finish(value)
     } catch (error) {
       throw this.#failMethod(error)
     }
@@ -299,7 +297,7 @@ export class RunnerTurn implements KeySource {
 
   /** The method may go on without awaiting a `ctx.wait` or `ctx.call`. The lock must be reacquired before it writes. */
   async untilLocked(): Promise<void> {
-    while (this.#pause !== undefined) await this.#pause.ended
+    while (this.#pauses?.isPaused) await this.#pauses.ended
   }
 
   assertRunning(): void {
@@ -319,7 +317,8 @@ export class RunnerTurn implements KeySource {
   /** In a reentrant method, lets other calls run until the promise settles. */
   unlockFor<Value>(promise: PromiseLike<Value>): Promise<Value> {
     const suspends = !this.#isEnded && this.isReentrant
-    const result = suspends ? this.#suspendFor(promise) : Promise.resolve(promise)
+    if (suspends) this.#pauses ??= new Pauses(this, (stored) => this.#refresh(stored))
+    const result = suspends ? this.#pauses!.suspendFor(promise) : Promise.resolve(promise)
     // Avoid an unhandled rejection, which would end the process, if the method does not await a nested call that fails.
     result.catch(() => {})
     return result
@@ -355,12 +354,12 @@ export class RunnerTurn implements KeySource {
         // Node tells that a rejection was handled late only before the next turn of the event loop.
         else if (this.#rejections?.unhandled.size) await this.host.untilDue(0)
         if (!this.#isEnded) this.#journal?.calls.send()
-        if (this.#pause !== undefined) await this.untilLocked()
+        if (this.#pauses?.isPaused) await this.untilLocked()
         if (!this.#isEnded) resolve(this.#finish(value, cancellation))
       }
       const onError = async (error: unknown): Promise<void> => {
         // A run that lets its cancellation pass has not failed, so the changes of its `finally` commit.
-        if (this.#isOwnCancellation(error)) return finish(undefined, error)
+        if (this.isOwnCancellation(error)) return finish(undefined, error)
         if (this.start.run !== undefined && !this.#isEnded) await this.#journal!.untilOver(true)
         this.#failMethod(error)
       }
@@ -403,7 +402,7 @@ export class RunnerTurn implements KeySource {
     if (this.start.run === undefined && errors.length > 0) throw errors[0]
     if (this.start.run !== undefined) errors.push(...journal.entries.unseenErrors)
     const failures = errors
-      .filter((error) => !this.#isOwnCancellation(error))
+      .filter((error) => !this.isOwnCancellation(error))
       .map((error) => `a failure (${reasonOf(error)})`)
     return [...new Set([...journal.unfinished, ...failures])].join(', ').slice(0, shownCharsMax)
   }
@@ -419,7 +418,7 @@ export class RunnerTurn implements KeySource {
     return { result, state, effects, deletesActor }
   }
 
-  #isOwnCancellation(error: unknown): boolean {
+  isOwnCancellation(error: unknown): boolean {
     if (!hasCode(error, 'actors.run_cancelled')) return false
     const { actor, run } = Object(Object(error).details)
     return run === this.start.run?.id && actor === this.details.actor
@@ -451,41 +450,10 @@ export class RunnerTurn implements KeySource {
   #end(reason: unknown): void {
     this.#isEnded = true
     this.#endReason ??= reason
-    this.#pause?.end()
-    this.#pause = undefined
+    this.#pauses?.end()
     this.#lifetime?.abort(reason)
     this.#journal?.steps.abort(reason)
     this.#journal?.state?.held.release()
-  }
-
-  async #suspendFor<Value>(promise: PromiseLike<Value>): Promise<Value> {
-    this.#pause ??= newPause()
-    const pause = this.#pause
-    pause.waits++
-    const settled = Promise.allSettled([promise])
-    // Keep the lock until the method's synchronous code has finished.
-    await undefined
-    if (pause.phase === 'starting') this.#suspend(pause)
-    await settled
-    if (--pause.waits === 0 && pause.phase === 'suspended') this.#resume(pause).catch((error) => this.fail(error))
-    await pause.ended
-    this.assertRunning()
-    return promise
-  }
-
-  #suspend(pause: Pause): void {
-    pause.phase = 'suspended'
-    if (!this.#isEnded) this.host.suspend()
-  }
-
-  async #resume(pause: Pause): Promise<void> {
-    pause.phase = 'resuming'
-    const changed = this.#isEnded ? undefined : await this.host.resume()
-    if (this.#isEnded) return
-    if (changed !== undefined) this.#refresh(changed.stored)
-    if (pause.waits > 0) return this.#suspend(pause)
-    this.#pause = undefined
-    pause.end()
   }
 
   /**
@@ -576,11 +544,6 @@ export class RunnerTurn implements KeySource {
   get details(): { actor: string; method: string } {
     return { actor: labelOf(this.instance.actor), method: this.start.method }
   }
-}
-
-function newPause(): Pause {
-  const { promise: ended, resolve: end } = Promise.withResolvers<void>()
-  return { waits: 0, phase: 'starting', ended, end }
 }
 
 function isThenable(value: unknown): boolean {

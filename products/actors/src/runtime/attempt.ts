@@ -140,6 +140,7 @@ export class Attempt {
     if (turn !== undefined) {
       const { timeoutMs } = turn
       turn.stays?.check()
+      if (turn.holdsSteps && activation.mailbox.waiters.length === 0) turn.ring(true)
       const runningMs = turn.runningMs(nowMs)
       // The step may be waiting for its parent through a client or HTTP, where its call looks like anyone else's.
       if (turn.isChild && runningMs >= stayMsForStep(turn.stepTimeoutMsMin))
@@ -170,12 +171,12 @@ export class Attempt {
     this.#permits?.leave(this)
   }
 
-  /** Takes the actor's lock again after a suspension. */
-  retakeLock(): Promise<void> | undefined {
+  /** Takes the actor's lock again after a suspension. If it `yields`, the calls that wait for the lock run first. */
+  retakeLock(yields = false): Promise<void> | undefined {
     const { mailbox } = this.activation
     if (mailbox.tryLock(this, true)) return undefined
     this.releasePermit()
-    return mailbox.wait(this, true)
+    return mailbox.wait(this, true, yields)
   }
 
   async #drive(steps: Steps<string>, first: IteratorResult<Promise<unknown>, string>): Promise<string> {
@@ -455,6 +456,7 @@ export class Attempt {
       throw error
     } finally {
       this.turn = undefined
+      if (job.run !== undefined) this.#environment.runs.reservations.onTurnEnded(turn)
     }
   }
 

@@ -1,6 +1,6 @@
 /**
- * A run *stays* for a child that only takes steps: it keeps its actor busy and its changes uncommitted, as for any other nested call.
- * The stay ends with the child's reply, or with `runMarker`, after which the run commits and waits without memory.
+ * Unless its rules say otherwise, a run *stays* for a child that only takes steps: it keeps its actor busy and its changes uncommitted,
+ * as for any other nested call. The stay ends with the child's reply, or with `runMarker`, after which the run commits and waits.
  *
  * Invariant: a stay fails nothing that waiting would have let succeed. It ends before the calls behind it are refused as busy, when
  * the child needs this actor or its step is about to time out, and when the run is cancelled or its shard stops.
@@ -13,8 +13,8 @@ import { type ActorName, type CallRequest, labelOf, type WaitsReply } from '../p
 import type { Activation } from './activation.ts'
 import { callActor, isFailure, sendCall } from './environment.ts'
 
-/** The part of its type's timeout for which a run may stay between two checkpoints, and of the timeout of a child's step. */
-const timeoutShare = 0.9
+/** The part of a limit that a stay may use: of its type's timeout, of the timeout of a child's step, and of the mailbox. */
+const limitShare = 0.9
 const probedActorsMax = 1024
 const warnAfterMs = 500
 
@@ -23,7 +23,7 @@ export const currentChild: AsyncLocalStorage<string> = new AsyncLocalStorage()
 
 /** How long a parent stays during one step of its child. It leaves the step at least a second, or half of a short timeout. */
 export function stayMsForStep(timeoutMs: number): number {
-  return Math.min(timeoutShare * timeoutMs, Math.max(timeoutMs - second, timeoutMs / 2))
+  return Math.min(limitShare * timeoutMs, Math.max(timeoutMs - second, timeoutMs / 2))
 }
 
 export class ChildStays {
@@ -37,7 +37,7 @@ export class ChildStays {
   constructor(activation: Activation, timeoutMs: number) {
     this.#activation = activation
     this.#timeoutMs = timeoutMs
-    this.#untilMs = activation.environment.shard.clock.monotonic() + timeoutShare * timeoutMs
+    this.#untilMs = activation.environment.shard.clock.monotonic() + limitShare * timeoutMs
   }
 
   get count(): number {
@@ -68,7 +68,7 @@ export class ChildStays {
   /** Call it when a job has begun to wait for the actor, and at each tick. */
   check(): void {
     const { owner, mailbox } = this.#activation
-    if (owner.isDraining) this.release()
+    if (owner.isDraining || this.#isCrowded) this.release()
     this.#warnOfWaiter()
     if (this.#isProbing || !mailbox.waiters.some(({ who }) => who.job.origin ?? who.job.run ?? who.callingChild)) return
     this.#isProbing = true
@@ -76,6 +76,15 @@ export class ChildStays {
     this.#probe()
       .catch(() => {})
       .finally(() => (this.#isProbing = false))
+  }
+
+  /** Whether the mailbox is about to refuse a call. One may have waited since before the stay. */
+  get #isCrowded(): boolean {
+    const { environment, mailbox } = this.#activation
+    const waitedMs = mailbox.waiters.at(0)?.who.waitedMs(environment.shard.clock.monotonic()) ?? 0
+    return (
+      waitedMs >= limitShare * this.#timeoutMs || mailbox.waiters.length >= limitShare * environment.config.mailboxMax
+    )
   }
 
   /** A child's call over the network looks like a rival's, so only the application can say whether it may enter. */

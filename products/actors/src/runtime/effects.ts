@@ -31,16 +31,18 @@ export function addChanges(
   batch: Batch,
   environment: Environment,
   address: ActorAddress,
-  { type, isStored }: { readonly type: HostedType; readonly isStored: boolean },
+  turn: { readonly type: HostedType; readonly isStored: boolean; readonly isRun: boolean },
   { state, effects, deletesActor }: TurnResult,
 ): void {
   const { records } = environment
+  const { type, isStored, isRun } = turn
   if (effects !== undefined && effects.messages.length > 0) {
     if (records.count('outbox', address.range()) + effects.messages.length > outboxMax) {
       throw actorErrors.outbox_full({ actor: labelOf(address), max: outboxMax })
     }
-    for (const message of effects.messages) addMessage(batch, records, address, message)
+    if (!isRun) for (const message of effects.messages) addMessage(batch, records, address, message)
   }
+  if (isRun) environment.runs.reservations.addMessages(batch, records, address, turn, effects?.messages ?? [])
   for (const { name, to, data } of effects?.events ?? []) {
     const stored = name === disconnectEvent ? records.get('connections', address.key(to!)) : undefined
     if (stored === undefined) continue
@@ -58,7 +60,7 @@ export function addChanges(
       else if (records.has('keys', key)) batch.delete('keys', key)
     }
     addReminders(batch, records, address, effects.reminders)
-    changeRuns(environment, batch, address, type.version, effects.runs)
+    changeRuns(environment, batch, address, type, effects.runs)
     addEvents(batch, environment, address, effects.events, type.manifest.eventsMax)
   }
   if (state === undefined) return
@@ -134,6 +136,8 @@ function addEvents(
   const { records, eventSequenceMin } = environment
   const events = numbered(batch, environment, address, emitted)
   if (events.length === 0) return
+  // The events of several stays commit together, and must reach the subscribers as they would have after each child.
+  if (events.length > effectsMax) eventsMax = Math.max(eventsMax, events.length)
   const oldestKept = Math.max(0, events[0].sequence + events.length - eventsMax)
   for (const { sequence, header, data } of events) {
     if (sequence >= oldestKept) batch.put('events', address.key('', sequence), header, data)

@@ -40,12 +40,12 @@ export class Mailbox<Who extends Entrant> {
 
   /**
    * Queues for the lock. Resolves once `who` holds it, or when `leave` removes `who` from the queue. A resuming
-   * reentrant call goes ahead of new calls, since its deadline is already running.
+   * reentrant call goes ahead of new calls, since its deadline is already running, unless it `yields` to them.
    */
-  wait(who: Who, isResuming: boolean): Promise<void> {
+  wait(who: Who, isResuming: boolean, yields = false): Promise<void> {
     return new Promise((wake) => {
       const waiter = { who, isResuming, wake }
-      const firstCall = isResuming ? this.waiters.findIndex((other) => !other.isResuming) : -1
+      const firstCall = isResuming && !yields ? this.waiters.findIndex((other) => !other.isResuming) : -1
       if (firstCall < 0) this.waiters.push(waiter)
       else this.waiters.splice(firstCall, 0, waiter)
       this.#count(waiter, 1)
@@ -57,7 +57,8 @@ export class Mailbox<Who extends Entrant> {
     this.#isPaused = true
     const woken = this.wait(who, false)
     const waiter = this.waiters.pop()!
-    this.waiters.splice(this.waiters.findLastIndex((other) => other.isResuming) + 1, 0, waiter)
+    const firstCall = this.waiters.findIndex((other) => !other.isResuming)
+    this.waiters.splice(firstCall < 0 ? this.waiters.length : firstCall, 0, waiter)
     this.leave(who)
     return woken
   }
@@ -73,7 +74,8 @@ export class Mailbox<Who extends Entrant> {
 
   /** Releases the lock or leaves the queue, whichever applies. */
   leave(who: Who): void {
-    if (this.holder === who) this.holder = this.#isPaused && !this.waiters[0]?.isResuming ? undefined : this.#wake(0)
+    if (this.holder === who)
+      this.holder = this.#wake(this.#isPaused ? this.waiters.findIndex(({ isResuming }) => isResuming) : 0)
     else this.#wake(this.waiters.findIndex((waiter) => waiter.who === who))
   }
 

@@ -22,7 +22,7 @@ import {
   type PendingRequest,
 } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
-import { ActorAddress, channelTag, parsePeer, peerSuffix, sequenceOf } from '../storage/keys.ts'
+import { ActorAddress, channelTag, dueKeyOf, parsePeer, peerSuffix, sequenceOf } from '../storage/keys.ts'
 import type { Headers, Timer } from '../storage/records.ts'
 import { rememberedMs } from './acknowledgements.ts'
 import type { Activations } from './activations.ts'
@@ -51,7 +51,7 @@ const inboxMs = messageMs + day
 
 /**
  * Delivers the oldest messages of one channel (a pair of sender and receiver), and reschedules the channel's timer if
- * more remain. Returns `parked` if the receiving method is not deployed.
+ * more remain. Returns `parked` if the receiving method is not deployed, or if a running step has reserved the next position.
  */
 export async function deliverChannel(
   environment: Environment,
@@ -62,7 +62,13 @@ export async function deliverChannel(
   const { address, suffix } = ActorAddress.parse(timerKey)
   const peer = suffix.slice(channelTag.length)
   const target = parsePeer(peer)
-  const { messages, areExpired } = await loadAndRun(shard, () => oldestMessages(environment, address, peer))
+  const { reservations } = environment.runs
+  const { messages, areExpired, isHeld } = await loadAndRun(shard, () => {
+    const oldest = oldestMessages(environment, address, peer)
+    if (oldest.isHeld) reservations.watch(address, peer, () => environment.onScheduled(dueKeyOf(timer.dueAt, timerKey)))
+    return oldest
+  })
+  if (isHeld) return 'parked'
   const method = areExpired ? undefined : messages.at(0)?.method
   const type = environment.registry.find(target.type)
   // If this node's module lacks the method, wait for a reload. The receiver's node may already have the method, but
@@ -105,10 +111,11 @@ export function isPending({ records }: Environment, request: PendingRequest): bo
 
 /** The oldest messages from one sender to one receiver. Either all of those returned have expired, or none has. */
 function oldestMessages(
-  { records, owner }: Environment,
+  { records, owner, runs }: Environment,
   address: ActorAddress,
   peer: string,
-): { messages: Message[]; areExpired: boolean } {
+): { messages: Message[]; areExpired: boolean; isHeld: boolean } {
+  const reserved = runs.reservations.limitOf(address, peer)
   const messages: Message[] = []
   let areExpired: boolean | undefined
   let bytes = 0
@@ -116,13 +123,14 @@ function oldestMessages(
     ...address.range(peer),
     limit: messagesPerDeliveryMax,
   })) {
+    const sequence = sequenceOf(key)
     const isExpired = owner.now() - header.time > messageMs
     areExpired ??= isExpired
-    if (isExpired !== areExpired || bytes >= pageBytesMax) break
-    messages.push({ ...header, sequence: sequenceOf(key), args: text })
+    if (isExpired !== areExpired || bytes >= pageBytesMax || sequence > reserved) break
+    messages.push({ ...header, sequence, args: text })
     bytes += text.length
   }
-  return { messages, areExpired: areExpired ?? false }
+  return { messages, areExpired: areExpired ?? false, isHeld: messages.length === 0 && reserved < Infinity }
 }
 
 /** Sends messages to their receiver. Returns undefined if it was unreachable or could not accept the first message. */

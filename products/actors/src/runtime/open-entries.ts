@@ -25,6 +25,8 @@ export const interruptions = ['actors.interrupted', 'actors.crashed', 'actors.de
 /** The delay of a step that an outage has stopped, which uses none of its attempts. */
 const postponedMs = second
 
+export type StepFilter = (step: Step) => boolean
+
 /** Something that ends an entry. */
 interface Ending {
   readonly time: number
@@ -83,10 +85,11 @@ export class OpenEntries {
     return found
   }
 
-  /** When the first entry is due, or Infinity. A wait that is not awaited is never due. */
-  dueAt(awaited: readonly number[], withSteps: boolean): number {
-    const times = this.with('waiting').map(([index, { kind, until }]) => {
-      if (kind === 'step') return withSteps ? (until ?? this.#run.batch.now) : Infinity
+  /** When the first entry is due, or Infinity. A wait that is not awaited is never due, nor is a step that may not begin. */
+  dueAt(awaited: readonly number[], mayBegin: StepFilter): number {
+    const times = this.with('waiting').map(([index, step]) => {
+      const { kind, until } = step
+      if (kind === 'step') return mayBegin(step) ? (until ?? this.#run.batch.now) : Infinity
       return until !== undefined && (kind === 'sleep' || awaited.includes(index)) ? until : Infinity
     })
     return Math.min(...times)
@@ -127,19 +130,19 @@ export class OpenEntries {
     else this.#move(index, 'succeed', { error: undefined, endedAt: this.#run.batch.now }, result)
   }
 
-  /** Marks the steps that are due as running, and returns them. */
-  start(): [index: number, step: Step][] {
-    const due = this.with('waiting').filter(
-      ([, { kind, until = 0 }]) => kind === 'step' && until <= this.#run.batch.now,
-    )
-    for (const [index] of due) this.#move(index, 'start', { until: undefined })
-    return due
+  dueSteps(mayBegin: StepFilter): [index: number, step: Step][] {
+    const { now } = this.#run.batch
+    return this.with('waiting').filter(([, step]) => step.kind === 'step' && (step.until ?? 0) <= now && mayBegin(step))
   }
 
-  /** Fails every pending entry with the run's cancellation. */
+  start(index: number): void {
+    this.#move(index, 'start', { until: undefined })
+  }
+
+  /** Fails the pending entries with the run's cancellation, except for the steps that are not cancellable. */
   cancel(): void {
     const { cancellation } = this.#run
-    const pending = this.with('waiting')
+    const pending = this.with('waiting').filter(([, { isShielded }]) => !isShielded)
     const doubted = pending.flatMap(([, { name, isInDoubt }]) => (isInDoubt ? name : []))
     if (doubted.length > 0) {
       const message = `${cancellation.message}; step ${doubted.join(', ')} was interrupted, and may have taken effect`

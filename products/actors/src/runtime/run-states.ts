@@ -11,10 +11,11 @@ import type { Run, Step } from '../storage/records.ts'
  * - `active`: the run has no cancellation.
  * - `cancelling`: a cancellation has been accepted, and the method has not been told.
  * - `compensating`: the method has been told, and is left to undo its work.
+ * - `cancelledAgain`: a further cancellation waits for the end of that compensation.
  */
-export type RunPhase = 'active' | 'cancelling' | 'compensating'
+export type RunPhase = 'active' | 'cancelling' | 'compensating' | 'cancelledAgain'
 
-/** `tell` fails the pending entries. With `comeBack`, the method begins an entry that has the name of a cancelled one. */
+/** `tell` fails the pending entries. With `comeBack`, the method begins an entry that has the name of a cancelled one. A strict run has no such event. */
 export type RunEvent = 'cancel' | 'tell' | 'comeBack'
 
 /**
@@ -29,7 +30,8 @@ const transitions: { readonly run: Table<RunPhase, RunEvent>; readonly entry: Ta
   run: {
     active: { cancel: 'cancelling' },
     cancelling: { cancel: 'cancelling', tell: 'compensating' },
-    compensating: { cancel: 'compensating', comeBack: 'active' },
+    compensating: { cancel: 'cancelledAgain', comeBack: 'active' },
+    cancelledAgain: { cancel: 'cancelledAgain', comeBack: 'cancelling' },
   },
   entry: {
     waiting: { start: 'running', elapse: 'done', cancel: 'failed' },
@@ -40,15 +42,19 @@ const transitions: { readonly run: Table<RunPhase, RunEvent>; readonly entry: Ta
   },
 }
 
-export function phaseOf({ isCancelled, cancelled }: Run): RunPhase {
-  if (cancelled !== undefined) return 'compensating'
+export function phaseOf({ isCancelled, cancelled, isCancelledAgain }: Run): RunPhase {
+  if (cancelled !== undefined) return isCancelledAgain ? 'cancelledAgain' : 'compensating'
   return isCancelled ? 'cancelling' : 'active'
 }
 
 /** Returns the members of a run's header that store its next phase. `told` names the entries that `tell` fails. */
 export function runAfter(run: Run, event: RunEvent, told = run.cancelled): Partial<Run> {
   const phase = next(transitions.run, phaseOf(run), event)
-  return { isCancelled: phase === 'cancelling' || undefined, cancelled: phase === 'compensating' ? told : undefined }
+  return {
+    isCancelled: phase === 'cancelling' || undefined,
+    cancelled: phase === 'compensating' || phase === 'cancelledAgain' ? told : undefined,
+    isCancelledAgain: phase === 'cancelledAgain' || undefined,
+  }
 }
 
 export function statusAfter({ status }: Step, event: EntryEvent): Step['status'] {

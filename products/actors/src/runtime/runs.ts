@@ -22,7 +22,9 @@ import type { AttemptMark, Guard, Job } from './job.ts'
 import { LastCalls } from './last-calls.ts'
 import { interruptions } from './open-entries.ts'
 import { Receipt } from './receipt.ts'
+import { Reservations } from './reservations.ts'
 import { describeRun, findRun } from './run-reads.ts'
+import type { RunPhase } from './run-states.ts'
 import { postponementMs } from './scheduler.ts'
 import { runSource, StoredRun } from './stored-run.ts'
 import { WideRuns } from './wide-runs.ts'
@@ -46,6 +48,7 @@ interface Caller {
 
 export class Runs {
   readonly wide = new WideRuns()
+  readonly reservations = new Reservations()
   readonly #activations: Activations
   readonly #environment: Environment
   /** By actor and run. */
@@ -119,8 +122,14 @@ export class Runs {
       if (caller.isParent) caller.answer(waitForSignal)
   }
 
-  isStaying(actor: ActorName, id: string): boolean {
-    return this.#attemptOf(actor, id)?.turn?.isStaying === true
+  /** Whether the run has stayed for a child since its last checkpoint. */
+  hasStayed(actor: ActorName, id: string): boolean {
+    return this.#attemptOf(actor, id)?.turn?.stays !== undefined
+  }
+
+  onPhase(actor: ActorName, id: string, phase: RunPhase): void {
+    const turn = this.#attemptOf(actor, id)?.turn
+    if (turn !== undefined) turn.phase = phase
   }
 
   /** Retries the failed run that a nested call has become, once for each retry of its parent. */
@@ -148,7 +157,7 @@ export class Runs {
       turn.stays?.release()
       this.#environment.shard.clock.after(cancelGraceMs, () => {
         if (attempt?.turn !== turn || turn.checkpoints !== checkpoints) return
-        if (turn.callees.length > 0 || turn.isStaying) this.interrupt(actor, id, reason, false)
+        if (turn.callees.length > 0 || turn.isStaying || turn.isAtCheckpoint) this.interrupt(actor, id, reason, false)
         else attempt.abort(reason)
       })
     }
@@ -216,8 +225,9 @@ export class Runs {
   /** A message or reminder that is cancelled becomes a dead letter, since nobody waits for its outcome. */
   #cancelMethod(address: ActorAddress, id: string): boolean {
     const attempt = this.#attemptOf(address, id)
-    attempt?.abort(asTerminal(actorErrors.cancelled({ actor: labelOf(address), method: attempt.job.method })))
-    return attempt !== undefined
+    if (attempt === undefined || attempt.isFailing) return false
+    attempt.abort(asTerminal(actorErrors.cancelled({ actor: labelOf(address), method: attempt.job.method })))
+    return true
   }
 
   #attemptOf(actor: ActorName, id: string): Attempt | undefined {

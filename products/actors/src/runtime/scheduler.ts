@@ -21,7 +21,7 @@ import type { Environment } from './environment.ts'
 
 /**
  * Runs a due timer. It resolves to `done` after rescheduling or deleting the timer, or to `parked` if the method is not
- * deployed. A parked timer is left alone until the next module reload or daily rescan.
+ * deployed or its message must wait. A parked timer is left alone until `onScheduled`, the next module reload or the daily rescan.
  */
 export type RunTimer = (key: Buffer, timer: Stored<'timers'>) => Promise<'done' | 'parked'>
 

@@ -14,8 +14,10 @@ import { actorLimits } from '../api/limits.ts'
 import type { RunChange } from '../code.ts'
 import { digest, randomKey } from '../digest.ts'
 import { shownCharsMax } from '../failure.ts'
+import type { HostedType } from '../hosted-type.ts'
 import { type Checkpoint, type Continuation, childSignal, isBulkRead } from '../journal-types.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
+import { type RunRules, runRules } from '../rules.ts'
 import type { Batch } from '../storage/batch.ts'
 import { addFormat4, pagesOf, stepKey } from '../storage/journal.ts'
 import { type ActorAddress, keyspaces, runTag } from '../storage/keys.ts'
@@ -23,15 +25,23 @@ import { addMessage } from '../storage/outbox.ts'
 import type { Run, Stored } from '../storage/records.ts'
 import { addDeadLetter, retryDelayMs } from './dead-letters.ts'
 import type { Environment } from './environment.ts'
-import { interruptions, OpenEntries } from './open-entries.ts'
+import { interruptions, OpenEntries, type StepFilter } from './open-entries.ts'
 import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
-import { phaseOf, runAfter } from './run-states.ts'
+import { phaseOf, type RunPhase, runAfter } from './run-states.ts'
 
-type NewRun = Pick<Run, 'method' | 'version' | 'caller' | 'connection' | 'receipt' | 'seed'>
+type NewRun = Pick<Run, 'method' | 'version' | 'rules' | 'caller' | 'connection' | 'receipt' | 'seed'>
 type Signal = Stored<'signals'> & { readonly key: Buffer }
 
-/** Whether a turn `stays` after its checkpoint, `finishes` what it has begun and starts no step, or `leaves` at once. */
-export type Tenure = 'stays' | 'finishes' | 'leaves'
+/**
+ * Whether a turn `stays` after its checkpoint, `yields` to waiting calls before it starts a step, `finishes` what it has begun and
+ * starts no step, or `leaves` at once.
+ */
+export type Tenure = 'stays' | 'yields' | 'finishes' | 'leaves'
+
+export interface Advance extends Omit<Continuation, 'stored'> {
+  /** Whether a step is due, and has not started only because the turn yields. */
+  readonly isHeld?: boolean
+}
 
 export const runSource = 'run '
 /** The reserved method name of the message by which a run tells its parent of its end. Its arguments are a run and a signal. */
@@ -100,6 +110,18 @@ export class StoredRun {
     return created
   }
 
+  /**
+   * Whether the run has ended in this batch with a cancellation of which its method knows nothing. It then counts as cancelled, and
+   * must not start anew under its id.
+   */
+  static cancelsRestart(batch: Batch, address: ActorAddress, id: string): boolean {
+    const ended = runsOfBatch.get(batch)?.get(`${labelOf(address)}\0${id}`)
+    if (ended === undefined || !('result' in (ended.#outcome ?? {}))) return false
+    if (ended.phase !== 'cancelling' && ended.phase !== 'cancelledAgain') return false
+    ended.#outcome = { error: toPlainError(ended.cancellation) }
+    return true
+  }
+
   /** Ends the runs of a deleted actor, and keeps nothing of them. Their callers learn that they were cancelled. */
   static deleteAll(environment: Environment, batch: Batch, address: ActorAddress): void {
     for (const key of environment.records.keys(keyspaces.runs, address.range())) {
@@ -132,13 +154,22 @@ export class StoredRun {
     return this.#entries
   }
 
+  /** Only `HostedType.rulesOfRun` knows whether a run without a record waits for its children. */
+  get rules(): Omit<RunRules, 'name' | 'waitsForChildren'> {
+    return runRules[this.header.rules ?? 'default']
+  }
+
+  get phase(): RunPhase {
+    return phaseOf(this.header)
+  }
+
   get cancellation(): OrbitError {
     return actorErrors.run_cancelled({ actor: labelOf(this.address), run: this.id })
   }
 
   /** Whether the method is to learn of a cancellation now. A step that is not cancellable delays that. */
   get isCancelling(): boolean {
-    return phaseOf(this.header) === 'cancelling' && !this.entries.isShielded
+    return this.phase === 'cancelling' && !this.entries.isShielded
   }
 
   /** Whether no turn has continued the run since it had this header, and none is due. */
@@ -176,40 +207,36 @@ export class StoredRun {
     if (activity !== 'failing') this.update({ times: undefined, sent: undefined })
     if (requests.length + ends.length > 0) this.update({ interruptions: 0 })
     // A loop that has come back to what was cancelled is no longer compensating.
-    if (requests.some(({ kind, name }) => name !== '' && cancelled?.includes(`${kind} ${name}`))) {
-      this.update(runAfter(this.header, 'comeBack'))
-    }
+    const isBack = requests.some(({ kind, name }) => name !== '' && cancelled?.includes(`${kind} ${name}`))
+    if (isBack && !this.rules.staysCancelled) this.update(runAfter(this.header, 'comeBack'))
   }
 
   /** Ends and starts the entries that are due. Returns undefined if the turn ends here, and the run's timer continues it. */
-  advance(
-    { ends, awaited, activity }: Checkpoint,
-    tenure: Tenure,
-    timeoutMs: number,
-  ): Omit<Continuation, 'stored'> | undefined {
+  advance(checkpoint: Checkpoint, tenure: Tenure, timeoutMs: number): Advance | undefined {
+    const { ends, awaited, activity } = checkpoint
     const { entries, batch } = this
     const { outcomes } = entries
+    const isRefusing = this.rules.staysCancelled && this.phase !== 'active'
+    const mayBegin: StepFilter = ({ isShielded }) => !isRefusing || isShielded === true
     const mayGoOn = tenure !== 'leaves' && activity !== 'failing'
-    entries.settle(ends, mayGoOn && !this.isCancelling ? awaited : undefined, activity !== 'ready')
+    const isTold = isRefusing && this.phase !== 'cancelling'
+    entries.settle(ends, mayGoOn && !this.isCancelling && !isTold ? awaited : undefined, activity !== 'ready')
     const isOn = mayGoOn && !this.isCancelling
-    // Every branch of the method must be at an entry, or one would go on without learning of the cancellation.
-    if (this.isCancelling && activity === 'idle' && outcomes.length === 0) {
-      const cancelled = new Set(entries.with('waiting').map(([, { kind, name }]) => `${kind} ${name}`))
-      this.update(runAfter(this.header, 'tell', [...cancelled]))
-      entries.cancel()
-    }
-    const starts = (isOn && tenure === 'stays' ? entries.start() : []).map(([index, step]) => ({
-      index,
-      key: this.#keyOf(index),
-      timeoutMs: step.timeoutMs ?? timeoutMs,
-    }))
-    if (tenure === 'leaves' || (activity === 'idle' && outcomes.length + starts.length === 0)) {
-      this.wake(activity === 'idle' ? entries.dueAt(awaited, true) : batch.now)
+    if (isTold && mayGoOn) entries.cancel()
+    else if (this.isCancelling && outcomes.length === 0) this.#tell(activity)
+    const due = isOn && tenure !== 'finishes' ? entries.dueSteps(mayBegin) : []
+    const isHeld = tenure === 'yields' && due.length > 0
+    const starts = (isHeld ? [] : due).map(([index, step]) => {
+      entries.start(index)
+      return { index, key: this.#keyOf(index), timeoutMs: step.timeoutMs ?? timeoutMs }
+    })
+    if (tenure === 'leaves' || (activity === 'idle' && outcomes.length + due.length === 0)) {
+      this.wake(activity === 'idle' ? entries.dueAt(awaited, mayBegin) : batch.now)
       return undefined
     }
-    const dueAt = isOn ? entries.dueAt(awaited, tenure === 'stays') : Infinity
+    const dueAt = isOn ? entries.dueAt(awaited, isHeld || tenure === 'finishes' ? () => false : mayBegin) : Infinity
     const isAlone = activity === 'idle' && entries.indexes.length === 1
-    return { outcomes, starts, isAlone, dueAt: dueAt === Infinity ? undefined : dueAt }
+    return { outcomes, starts, isAlone, isHeld, dueAt: dueAt === Infinity ? undefined : dueAt }
   }
 
   /** Counts a failed turn against the steps that were running, or else fails the run. */
@@ -232,7 +259,7 @@ export class StoredRun {
       this.#answer({ error: toPlainError(error) })
       // A parent that is retried gets the outcome of this run's retry.
       const kept = receipt?.parent === undefined ? undefined : receipt
-      this.update({ failure: { message: error.message, letter }, receipt: kept, isCancelled: undefined })
+      this.update({ failure: { message: error.message, letter }, receipt: kept })
       this.wake(batch.now + messageMs)
     }
   }
@@ -283,13 +310,14 @@ export class StoredRun {
     const { registry, runs } = this.environment
     const { failure, method, stepCount } = this.header
     const { cancellation } = this
-    const hasBegun = stepCount > 0 || runs.isStaying(this.address, this.id)
+    const hasBegun = stepCount > 0 || runs.hasStayed(this.address, this.id)
     const isOver = failure !== undefined || !hasBegun || !registry.find(this.address.type)?.hasMethod(method)
     if (isOver) {
       this.#dropLetter()
       this.end({ error: toPlainError(cancellation) })
     } else {
       this.update(runAfter(this.header, 'cancel'))
+      this.batch.afterWrite(() => runs.onPhase(this.address, this.id, this.phase))
       if (!this.isCancelling) return
       this.#rouse()
     }
@@ -346,6 +374,19 @@ export class StoredRun {
 
   get #isDue(): boolean {
     return (this.environment.records.get('timers', this.#timerKey)?.header.dueAt ?? Infinity) <= this.batch.now
+  }
+
+  /** Every branch of the method must be at an entry, or one would go on without learning of the cancellation. */
+  #tell(activity: Checkpoint['activity']): void {
+    const { entries, environment, address, id, cancellation } = this
+    if (activity === 'idle') {
+      const cancelled = new Set(entries.with('waiting').map(([, { kind, name }]) => `${kind} ${name}`))
+      this.update(runAfter(this.header, 'tell', [...cancelled]))
+      entries.cancel()
+    } else if (activity === 'busy' && entries.with('running').length > 0) {
+      // These steps were spared while the cancellation waited.
+      this.batch.afterWrite(() => environment.runs.interrupt(address, id, cancellation, true))
+    }
   }
 
   /** Tells the run's turn that an entry may end, or starts a turn. The timer stays due while a turn lasts. */
@@ -430,15 +471,25 @@ export function changeRuns(
   environment: Environment,
   batch: Batch,
   address: ActorAddress,
-  version: number,
+  { version, rules }: HostedType,
   changes: readonly RunChange[],
 ): void {
+  let stopped: string | undefined
   for (const change of changes) {
+    if (change.kind === 'start' && StoredRun.cancelsRestart(batch, address, change.run)) stopped = change.run
+    if (change.run === stopped) continue
     const run = StoredRun.find(environment, batch, address, change.run)
     if (change.kind === 'start') {
       if (change.keepsFailed && run?.header.failure)
         throw actorErrors.run_failed({ actor: labelOf(address), run: change.run })
-      StoredRun.create(environment, batch, address, change.run, { method: change.method, version }, change.args)
+      StoredRun.create(
+        environment,
+        batch,
+        address,
+        change.run,
+        { method: change.method, version, rules: rules.name },
+        change.args,
+      )
     } else if (change.kind === 'cancel') run?.cancel()
     else if (run !== undefined) run.signal(change.name, change.value)
     else throw actorErrors.no_such_run({ actor: labelOf(address), run: change.run })

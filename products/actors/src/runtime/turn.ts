@@ -35,6 +35,7 @@ import {
   runMarker,
 } from '../journal-types.ts'
 import { type ActorName, type CallRequest, type Idempotency, labelOf } from '../protocol.ts'
+import type { RunRules } from '../rules.ts'
 import { misuse } from '../runner/entry-requests.ts'
 import { Batch } from '../storage/batch.ts'
 import { readJournal } from '../storage/journal.ts'
@@ -47,7 +48,9 @@ import { assertSendable, type Environment, hasFormat4, resume, sendCall } from '
 import type { Job } from './job.ts'
 import { CallInputs } from './key-patterns.ts'
 import { describeRuns } from './run-reads.ts'
-import { StoredRun } from './stored-run.ts'
+import { phaseOf, type RunPhase } from './run-states.ts'
+import { type Advance, StoredRun } from './stored-run.ts'
+import { TurnOutput } from './turn-output.ts'
 import { Parked, writeCheckpoint } from './writes.ts'
 
 /**
@@ -58,6 +61,7 @@ const deadlineSlackMs = 1000
 export class ShardTurn implements TurnHost {
   readonly type: HostedType
   readonly method: string
+  readonly isRun: boolean
   /** The targets of its nested calls in flight. */
   readonly callees: ActorName[] = []
   /** Whether the actor has a state record. */
@@ -74,6 +78,10 @@ export class ShardTurn implements TurnHost {
   /** Whether it continues a run for which a parent may stay. */
   isChild = false
   repeats: Run['repeats']
+  phase: RunPhase = 'active'
+  /** Whether a step that is due waits for the running ones, and then for the calls in the mailbox. */
+  holdsSteps = false
+  isAtCheckpoint = false
   /** Its stays for children since the last checkpoint. */
   stays: ChildStays | undefined
   #attempt: Attempt
@@ -90,9 +98,10 @@ export class ShardTurn implements TurnHost {
   #startedMs = 0
   /** The activation's write count when the turn was last suspended, to detect writes by other calls. */
   #writes = 0
-  /** The output of each running step, and under undefined that of the method since the last checkpoint. */
-  #outputs: Map<number | undefined, { readonly attempt: string; count: number }> | undefined
+  #output: TurnOutput | undefined
   #journal: RunStart | undefined
+  /** Present in a stored run. */
+  #rules: RunRules | undefined
   /** For a stored run: the names of its entries, and the timeouts of its running steps. */
   #names: string[] | undefined
   #steps: Map<number, number> | undefined
@@ -105,7 +114,6 @@ export class ShardTurn implements TurnHost {
   #rest: PromiseWithResolvers<boolean> | undefined
   /** Answers `untilDue`, or is true if the next call has its answer already. */
   #alarm: ((isDue: boolean) => void) | boolean = false
-  #isAtCheckpoint = false
   /** The run as this turn has left it, if it may have stalled. */
   #parked: Run | undefined
   /** How many times each distinct nested call has been made, so that identical calls get different idempotency keys. */
@@ -116,6 +124,7 @@ export class ShardTurn implements TurnHost {
   constructor(attempt: Attempt, type: HostedType, job: Job) {
     this.type = type
     this.method = job.method
+    this.isRun = job.run !== undefined
     this.#attempt = attempt
     this.#activation = attempt.activation
     this.#environment = attempt.activation.environment
@@ -203,7 +212,7 @@ export class ShardTurn implements TurnHost {
    * code.
    */
   runningMs(nowMs: number): number {
-    if (this.#running?.isHeldUp === false && !this.#isAtCheckpoint && !this.isStaying)
+    if (this.#running?.isHeldUp === false && !this.isAtCheckpoint && !this.isStaying)
       this.#runningMs += nowMs - this.#checkedAtMs
     this.#checkedAtMs = nowMs
     return this.#runningMs
@@ -219,7 +228,7 @@ export class ShardTurn implements TurnHost {
     this.stays?.release()
     this.#isEnded = true
     this.#steps?.clear()
-    this.#endOutput()
+    this.#output?.end(this.#steps)
     this.ring(false)
   }
 
@@ -260,12 +269,8 @@ export class ShardTurn implements TurnHost {
       this.#attempt.abort(error)
       return
     }
-    this.#outputs ??= new Map()
-    const sent = this.#outputs.get(step) ?? { attempt: digest(this.#environment.uniqueKey()), count: 0 }
-    this.#outputs.set(step, sent)
-    const name = step === undefined ? undefined : this.#names?.[step]
-    const output = { call: this.runId(), attempt: sent.attempt, step: name, index: sent.count++, text }
-    this.#environment.onOutput(this.#activation.address, output)
+    this.#output ??= new TurnOutput(this.#activation)
+    this.#output.send(this.runId(), text, step, step === undefined ? undefined : this.#names?.[step])
   }
 
   runId(): string {
@@ -284,7 +289,7 @@ export class ShardTurn implements TurnHost {
   }
 
   async checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
-    this.#isAtCheckpoint = true
+    this.isAtCheckpoint = true
     this.stays?.release()
     this.stays = undefined
     try {
@@ -296,7 +301,7 @@ export class ShardTurn implements TurnHost {
       if (!this.#isEnded) this.#attempt.abort(error)
       return undefined
     } finally {
-      this.#isAtCheckpoint = false
+      this.isAtCheckpoint = false
     }
   }
 
@@ -348,6 +353,7 @@ export class ShardTurn implements TurnHost {
       chain: this.isReentrant ? chain : [...chain, { type, id }],
       depth: depth + 1,
       ...(parent && { parent }),
+      ...(parent && this.#rules?.staysCancelled && this.phase !== 'active' && { isCancelled: true }),
     }
     const { traceparent, tracestate, traceHops } = this.#job
     const trace = { traceparent, tracestate, traceHops }
@@ -386,11 +392,12 @@ export class ShardTurn implements TurnHost {
     this.wasSuspended = true
     this.#writes = this.#activation.writes
     this.#activation.mailbox.leave(this.#attempt)
+    if (this.holdsSteps) this.ring(true)
   }
 
-  async resume(): Promise<{ stored: StoredState | undefined } | undefined> {
+  async resume(yields = false): Promise<{ stored: StoredState | undefined } | undefined> {
     this.#enter()
-    await this.#attempt.retakeLock()
+    await this.#attempt.retakeLock(yields)
     this.#enter()
     for (const step of this.#activation.eraseOldKeys()) {
       await step
@@ -418,6 +425,8 @@ export class ShardTurn implements TurnHost {
     this.#names = this.#journal.entries.map(({ name }) => name)
     this.#steps = new Map()
     this.repeats = header.repeats
+    this.phase = phaseOf(header)
+    this.#rules = this.type.rulesOfRun(header.rules)
     this.isChild = header.receipt?.parent !== undefined
     this.isFormat4 &&= header.pages === undefined
     for (const one of this.#journal.observations) if (one.kind === 'state' && !one.kept) this.#baseText = one.text
@@ -444,6 +453,9 @@ export class ShardTurn implements TurnHost {
 
   /** A retry of this run tries each failed child again, so each has a place of its own among the last calls. */
   #stay(request: CallRequest, place: string): Promise<string> {
+    if (this.phase === 'cancelling') return Promise.resolve(runMarker)
+    // A wait would give the code after the child a timeout of its own.
+    this.#runningMs = 0
     this.stays ??= new ChildStays(this.#activation, this.type.timeoutMs)
     return this.stays.stay(request).catch((error: unknown) => {
       this.#job.run?.lastCalls.onCall(`${place} ${request.idempotency!.key}`, digest(request.idempotency!.key))
@@ -474,12 +486,48 @@ export class ShardTurn implements TurnHost {
 
   async #passCheckpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
     const { shard } = this.#environment
+    const steps = this.#steps
+    let written = await this.#write(checkpoint, true)
+    if (written?.isHeld && steps?.size === 0) written = await this.#yield(checkpoint, written)
+    if (written === undefined) return undefined
+    assert(steps !== undefined, 'only the turn of a stored run goes on after a checkpoint')
+    const { outcomes, starts, isAlone, dueAt } = written
+    const mayUnlock = steps.size === 0
+    for (const { index, timeoutMs } of starts) steps.set(index, timeoutMs)
+    // The code enforces the deadlines of steps that run beside others, so that one's timeout does not interrupt the rest.
+    const slackMs = isAlone ? 0 : deadlineSlackMs
+    this.timeoutMs = steps.size === 0 ? this.type.timeoutMs : Math.max(...steps.values()) + slackMs
+    this.holdsSteps = written.isHeld === true
+    if (starts.length > 0) {
+      // A step may act outside, so its start must be committed. Meanwhile other calls have their turn.
+      if (mayUnlock) this.suspend()
+      await shard.commit()
+      if (mayUnlock) await this.resume(this.#rules?.yieldsToCalls)
+    }
+    return loadAndRun(shard, () => {
+      this.#enter()
+      return { outcomes, starts, isAlone, dueAt, stored: this.readState() }
+    })
+  }
+
+  /** Lets the waiting calls run, and then starts the steps that are due. Those have not begun if one of the calls cancels the run. */
+  async #yield(checkpoint: Checkpoint, { outcomes }: Advance): Promise<Advance | undefined> {
+    this.holdsSteps = false
+    this.suspend()
+    await this.resume(true)
+    const activity = outcomes.length > 0 ? 'ready' : checkpoint.activity
+    const next = await this.#write({ ...checkpoint, ...noProgress, activity }, false)
+    return next && { ...next, outcomes: [...outcomes, ...next.outcomes] }
+  }
+
+  /** Resolves to undefined if the run is parked. */
+  async #write(checkpoint: Checkpoint, mayYield: boolean): Promise<Advance | undefined> {
     const { requests, ends } = checkpoint
     const base = checkpoint.base?.text === this.#baseText ? undefined : checkpoint.base
-    const written = await loadAndRun(shard, () => {
+    const written = await loadAndRun(this.#environment.shard, () => {
       this.#enter()
       if (this.#attempt.isAborted) throw this.#ended
-      const continuation = writeCheckpoint(this.#attempt, this, { ...checkpoint, base })
+      const continuation = writeCheckpoint(this.#attempt, this, { ...checkpoint, base }, mayYield)
       this.checkpoints++
       // Abort in the step of the write, so that nothing is taken for a failure of the turn after it.
       if (continuation instanceof Parked) this.#park(continuation, checkpoint)
@@ -487,38 +535,13 @@ export class ShardTurn implements TurnHost {
     })
     this.#names?.push(...requests.map(({ name }) => name))
     if (written instanceof Parked) return undefined
-    const steps = this.#steps!
     if (requests.length > 0) this.#baseText = checkpoint.base?.text
-    for (const { index } of ends) steps.delete(index)
-    this.#endOutput()
+    for (const { index } of ends) this.#steps?.delete(index)
+    this.#output?.end(this.#steps)
     this.#runningMs = 0
     this.#storedProgress = 0
     this.#storingProgress = undefined
-    const mayUnlock = steps.size === 0
-    for (const { index, timeoutMs } of written.starts) steps.set(index, timeoutMs)
-    // The code enforces the deadlines of steps that run beside others, so that one's timeout does not interrupt the rest.
-    const slackMs = written.isAlone ? 0 : deadlineSlackMs
-    this.timeoutMs = steps.size === 0 ? this.type.timeoutMs : Math.max(...steps.values()) + slackMs
-    if (written.starts.length > 0) {
-      // A step may act outside, so its start must be committed. Meanwhile other calls have their turn.
-      if (mayUnlock) this.suspend()
-      await shard.commit()
-      if (mayUnlock) await this.resume()
-    }
-    return loadAndRun(shard, () => {
-      this.#enter()
-      return { ...written, stored: this.readState() }
-    })
-  }
-
-  /** Ends all output but that of the running steps. */
-  #endOutput(): void {
-    if (this.#outputs === undefined) return
-    for (const [step, { attempt }] of this.#outputs) {
-      if (step !== undefined && this.#steps?.has(step)) continue
-      this.#environment.onOutputEnd(this.#activation.address, attempt)
-      this.#outputs.delete(step)
-    }
+    return written
   }
 
   get #ended(): Error {

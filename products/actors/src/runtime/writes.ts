@@ -6,15 +6,15 @@
 import { assert } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { disconnectEvent, type TurnResult } from '../code.ts'
-import { type Checkpoint, type Continuation, runMarker } from '../journal-types.ts'
-import { resultOf } from '../protocol.ts'
+import { type Checkpoint, runMarker } from '../journal-types.ts'
+import { labelOf, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Run } from '../storage/records.ts'
 import type { Attempt } from './attempt.ts'
 import { addChanges } from './effects.ts'
 import { assertSendable, type Environment, hasFormat4 } from './environment.ts'
 import type { Job } from './job.ts'
-import { StoredRun } from './stored-run.ts'
+import { type Advance, StoredRun } from './stored-run.ts'
 import type { ShardTurn } from './turn.ts'
 
 /** Without a limit, a reminder that sets itself again would be traced forever. */
@@ -60,13 +60,14 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
 
 /**
  * Writes a checkpoint, and returns how the turn goes on. The first checkpoint of a call, message or reminder ends that
- * job, and stores a run in its place.
+ * job, and stores a run in its place. With `mayYield`, a strict run starts no step while a call waits.
  */
 export function writeCheckpoint(
   attempt: Attempt,
   turn: ShardTurn,
   checkpoint: Checkpoint,
-): Omit<Continuation, 'stored'> | Parked {
+  mayYield: boolean,
+): Advance | Parked {
   const { activation, job, runId } = attempt
   const { environment, address } = activation
   const { guard, method, args, caller, connection } = job
@@ -76,9 +77,13 @@ export function writeCheckpoint(
   let run: StoredRun
   if (job.run !== undefined) run = StoredRun.find(environment, batch, address, runId)!
   else {
+    const { parent, isCancelled } = job.origin ?? {}
+    if (parent !== undefined && isCancelled)
+      throw actorErrors.run_cancelled({ actor: labelOf(parent), run: parent.run })
     const receipt = guard?.recordRun?.(batch, runId)
     if (receipt === undefined) guard?.recordResult(batch, '')
-    const header = { method, version: turn.type.version, caller, connection, receipt, seed: checkpoint.seed }
+    const { version, rules } = turn.type
+    const header = { method, version, rules: rules.name, caller, connection, receipt, seed: checkpoint.seed }
     run = StoredRun.create(environment, batch, address, runId, header, args)
   }
   if (checkpoint.earlyResults !== undefined) {
@@ -88,12 +93,14 @@ export function writeCheckpoint(
   }
   // Between its steps, a run moves to a new module, and lets its shard stop.
   const mustLeave = activation.owner.isDraining || (turn.checkpoints > 0 && turn.isOutdated)
-  const tenure = job.run === undefined ? 'leaves' : mustLeave ? 'finishes' : 'stays'
+  const yields = mayYield && run.rules.yieldsToCalls && activation.mailbox.waiters.length > 0
+  const tenure = job.run === undefined ? 'leaves' : mustLeave ? 'finishes' : yields ? 'yields' : 'stays'
   run.append(checkpoint, turn.isFormat4)
   if (checkpoint.ends.some(({ outcome }) => 'error' in outcome)) run.repeatCalls(job.run!.lastCalls.keys)
   const continuation = run.advance(checkpoint, tenure, turn.type.timeoutMs)
   write(attempt, batch, turn, checkpoint.changes)
   turn.repeats = run.header.repeats
+  turn.phase = run.phase
   // Otherwise a step or a reply that this checkpoint does not have may still need its nested calls.
   if (checkpoint.activity === 'idle' && !run.entries.hasFailures) turn.acknowledgeCalls()
   return continuation ?? new Parked(runMarker + runId, run.header)

@@ -128,6 +128,11 @@ export class Batch {
     const scheduled = this.#timers && [...this.#timers.values()].flatMap((change) => this.#applyTimer(change) ?? [])
     if (this.#changes.length === 0) return
     owner.endBatch()
+    // Numbers beyond those of one revision belong to the following ones, so writes that change nothing use those up first.
+    for (let left = this.#sequences; left > sequencesPerRevision; left -= sequencesPerRevision) {
+      owner.write([deleteChange(dueKeyspace, dueKeyOf(0, Buffer.alloc(0)))])
+      owner.endBatch()
+    }
     owner.write(this.#changes)
     owner.endBatch()
     for (const dueKey of scheduled ?? []) this.#target.onScheduled(dueKey)

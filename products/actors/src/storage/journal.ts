@@ -67,6 +67,7 @@ export function readJournal(records: Records, address: ActorAddress, id: string,
   return {
     id,
     version: run.version,
+    rules: run.rules,
     seed: run.seed ?? digest(`${labelOf(address)} ${id} ${run.sequence} ${run.startedAt}`),
     entries,
     observations: earlier === 0 ? later : [...fromFormat4(records.range('observations', range), earlier), ...later],

@@ -5,10 +5,16 @@ import type { Batch } from './batch.ts'
 import { type ActorAddress, channelTag, peerSuffix } from './keys.ts'
 import type { Records } from './records.ts'
 
-export function addMessage(batch: Batch, records: Records, sender: ActorAddress, message: OutgoingMessage): void {
+export function addMessage(
+  batch: Batch,
+  records: Records,
+  sender: ActorAddress,
+  message: OutgoingMessage,
+  sequence: number = batch.nextSequence(),
+): void {
   const { target, method, args } = message
   const peer = peerSuffix(target)
-  batch.put('outbox', sender.key(peer, batch.nextSequence()), { method, time: batch.now, trace: batch.trace }, args)
+  batch.put('outbox', sender.key(peer, sequence), { method, time: batch.now, trace: batch.trace }, args)
   const timerKey = sender.key(channelTag + peer)
   if (!records.has('timers', timerKey)) batch.setTimer(timerKey, { dueAt: batch.now, delays: 0 })
 }

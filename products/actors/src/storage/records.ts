@@ -13,6 +13,7 @@ import type { FoundRun, RunName, RunSummary, StepInfo } from '../api/types.ts'
 import { disconnectEvent } from '../code.ts'
 import type { SentCall } from '../journal-types.ts'
 import type { Outcome, Parent, Trace } from '../protocol.ts'
+import type { RulesName } from '../rules.ts'
 import { keyspaces } from './keys.ts'
 
 /**
@@ -54,6 +55,8 @@ export interface Run {
   readonly sequence: number
   readonly method: string
   readonly version: number
+  /** Absent if a release before 0.8.0 began the run. */
+  readonly rules?: RulesName | undefined
   readonly startedAt: number
   readonly caller?: string | undefined
   readonly connection?: string | undefined
@@ -69,6 +72,8 @@ export interface Run {
   readonly isCancelled?: true | undefined
   /** The kinds and names of the entries at which the method was told. While it compensates, it is not told again. */
   readonly cancelled?: readonly string[] | undefined
+  /** Another cancellation has come while it compensates. */
+  readonly isCancelledAgain?: true | undefined
   readonly seed?: string | undefined
   /** The number of its pages of observations. Absent in format 4, as is `open`. */
   readonly pages?: number
