@@ -5,13 +5,14 @@
  */
 
 import { fromPlainError, type Router } from '@orbitkv/routing'
-import type { Clock } from '@orbitkv/runtime'
+import { type Clock, realClock } from '@orbitkv/runtime'
 import { decodeValue } from './api/json.ts'
 import type { ActorEvent, OutputInfo } from './api/types.ts'
 import type { Refusals } from './code.ts'
 import type { InContext } from './empty-context.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import type { EventsReply, EventsRequest, OutputChunk, Reader } from './protocol-clients.ts'
+import { Resumptions } from './resumptions.ts'
 import { callActor } from './runtime/environment.ts'
 
 /**
@@ -31,7 +32,7 @@ export interface EventStep {
 
 export type Cursor = Pick<EventsRequest, 'after' | 'mark'>
 
-export interface Page extends Pick<EventsReply, 'caller' | 'isGuarded'> {
+export interface Page extends Pick<EventsReply, 'caller' | 'isGuarded' | 'keepsCallers'> {
   /** The cursor before the first step. */
   readonly start: string
   readonly steps: readonly EventStep[]
@@ -68,6 +69,7 @@ const pausedSubscribersMin = 100
 
 export class Feeds {
   readonly router: Router
+  readonly resumptions: Resumptions
   readonly #clock: Clock | undefined
   readonly #feeds = new Map<string, Feed>()
 
@@ -75,6 +77,7 @@ export class Feeds {
   constructor(router: Router, clock?: Clock) {
     this.#clock = clock
     this.router = router
+    this.resumptions = new Resumptions(clock ?? realClock)
   }
 
   /** Returns the actor's shared feed, and counts a reference to it. Each `join` must be paired with a `leave`. */
@@ -205,7 +208,7 @@ export class Feed {
 }
 
 export function pageOf(reply: EventsReply): Page {
-  const { after, events, mark, time = 0, caller, isGuarded = false } = reply
+  const { after, events, mark, time = 0, caller, isGuarded = false, keepsCallers = false } = reply
   const next = { after: events.at(-1)?.sequence ?? after, mark }
   return {
     start: String(after),
@@ -215,6 +218,7 @@ export function pageOf(reply: EventsReply): Page {
     time,
     caller,
     isGuarded,
+    keepsCallers,
   }
 }
 

@@ -25,6 +25,13 @@ const progressMs = second
 const readmitMs = 10 * second
 const timeouts = ['actors.deadline_exceeded', 'routing.timeout']
 
+const loginRefusals = new WeakSet<object>()
+
+/** Whether a subscription has ended with this error because its login no longer gives its first caller. */
+export function isLoginRefusal(error: unknown): boolean {
+  return loginRefusals.has(Object(error))
+}
+
 export type Steps = AsyncIterableIterator<EventStep>
 
 export interface FollowOptions {
@@ -69,6 +76,7 @@ class Follower implements Steps, PageReader {
   /** The timestamp of the last page that produced an item, for pacing progress reports. */
   #toldAt = 0
   #admittedAt = 0
+  #hasChangedCaller = false
   #failure: { readonly reason: unknown } | undefined
   #resolve!: (step: IteratorResult<EventStep>) => void
   #reject: ((reason: unknown) => void) | undefined
@@ -95,9 +103,9 @@ class Follower implements Steps, PageReader {
     return this
   }
 
-  readmit({ time }: Page): Promise<void> | undefined {
+  readmit({ time, keepsCallers }: Page): Promise<void> | undefined {
     const { caller } = this.identity
-    if (caller === undefined || Math.abs(time - this.#admittedAt) < readmitMs) return undefined
+    if (caller === undefined || keepsCallers || Math.abs(time - this.#admittedAt) < readmitMs) return undefined
     this.#admittedAt = time
     return this.inContext(() => this.#authenticate(caller))
   }
@@ -110,6 +118,7 @@ class Follower implements Steps, PageReader {
   }
 
   end(reason: unknown): void {
+    if (this.#hasChangedCaller && hasCode(reason, 'actors.forbidden')) loginRefusals.add(Object(reason))
     this.#failure ??= { reason }
     this.#reject?.(reason)
     for (const cleanup of this.#cleanups.splice(0)) cleanup()
@@ -120,11 +129,15 @@ class Follower implements Steps, PageReader {
     while (this.#failure === undefined) {
       try {
         const caller = await this.#feed.readmit(await this.#options.renewSender(), admittedAs)
+        this.#hasChangedCaller ||= caller !== admittedAs
         this.identity = { ...this.identity, caller }
         return
       } catch (error) {
         const isUndecided = isOutage(error) || timeouts.includes(Object(error).code)
-        if (!isUndecided || hasCode(error, 'actors.not_connected')) throw error
+        if (!isUndecided || hasCode(error, 'actors.not_connected')) {
+          loginRefusals.add(Object(error))
+          throw error
+        }
         await this.#feed.idle()
       }
     }
@@ -153,9 +166,16 @@ class Follower implements Steps, PageReader {
   async #open(): Promise<void> {
     const signal = this.#signal
     const given = this.#options.sender
-    const sender = given instanceof Promise ? await given : given
+    const { resumptions } = this.#feeds
+    const own: Sender = given instanceof Promise ? await given : given
+    const resumedAs = typeof this.#start.after === 'number' ? resumptions.find(this.#actor, own) : undefined
+    const sender = resumedAs === undefined ? own : { ...own, resumedAs }
     this.#sender = sender
-    const abort = (): void => this.end(signal.reason)
+    const abort = (): void => {
+      if (this.#page !== undefined && this.identity.caller !== undefined)
+        resumptions.add(this.#actor, own, this.identity.caller)
+      this.end(signal.reason)
+    }
     signal.throwIfAborted()
     signal.addEventListener('abort', abort)
     this.#feed = this.#feeds.join(this.#actor)

@@ -4,7 +4,7 @@ import { type ErrorBody, httpErrors } from './errors.ts'
 import type { EventSource, ServerEvent } from './route.ts'
 
 /** An event whose data is JSON text. */
-export type EncodedEvent = ServerEvent & { readonly data: string }
+export type EncodedEvent = ServerEvent & { readonly data: string; readonly error?: ErrorBody }
 
 type Step = IteratorResult<EncodedEvent, undefined>
 
@@ -43,7 +43,8 @@ export class EventStreams {
     function fail(error: unknown): Step {
       const cause = lifetime.signal.aborted ? lifetime.signal.reason : error
       hasFailed = true
-      return { done: false, value: { event: 'error', data: JSON.stringify({ error: describeError(cause) }) } }
+      const body = describeError(cause)
+      return { done: false, value: { event: 'error', data: JSON.stringify({ error: body }), error: body } }
     }
     function pass({ done, value }: IteratorResult<ServerEvent>): Step | Promise<Step> {
       try {

@@ -27,7 +27,7 @@ import {
 } from '@orbitkv/wire'
 import type { WebSocket } from 'ws'
 import { type Dispatcher, type Outgoing, refusal } from './dispatcher.ts'
-import { errorBody, httpErrors } from './errors.ts'
+import { type ErrorBody, errorBody, httpErrors } from './errors.ts'
 import type { EncodedEvent } from './event-streams.ts'
 import type { Login } from './login.ts'
 
@@ -85,6 +85,8 @@ export class SocketSession {
   #silentSweeps = 0
   #receivingSinceMs: number | undefined
   #isDraining = false
+  /** Set once the client has been told to open another connection. This one closes once it is found idle. */
+  #isReplaced = false
 
   constructor(socket: WebSocket, login: Pick<Login, 'caller'>, client: ClientEntry, options: SessionOptions) {
     this.#socket = socket
@@ -113,6 +115,7 @@ export class SocketSession {
   checkLiveness(silentSweepsMax: number): void {
     if (++this.#silentSweeps > silentSweepsMax) this.#socket.terminate()
     else if (this.#silentSweeps > 1 && this.#isOpen) this.#socket.ping()
+    if (this.#isReplaced && this.#exchanges.size === 0) this.drain()
     void this.#checkLogin()
   }
 
@@ -249,8 +252,9 @@ export class SocketSession {
   }
 
   async #stream(id: number, exchange: Exchange, events: AsyncIterable<EncodedEvent>): Promise<void> {
-    for await (const { event, id: eventId, data } of events) {
+    for await (const { event, id: eventId, data, error } of events) {
       if (exchange.isCancelled) return
+      if (error?.details.hasOldCookies) return this.#askForHandshake(id, exchange, error)
       exchange.creditBytes -= Buffer.byteLength(data)
       this.#send(frameTypes.event, id, eventId === undefined ? [event] : [event, eventId], data)
       while (!exchange.isCancelled && exchange.creditBytes <= 0) {
@@ -260,6 +264,12 @@ export class SocketSession {
       }
       while (!exchange.isCancelled && this.#isBackedUp) await this.#sent()
     }
+  }
+
+  /** After status 401 a client starts nothing more here, and repeats the request on a new connection with its present cookies. */
+  #askForHandshake(id: number, exchange: Exchange, error: ErrorBody): void {
+    this.#reply(id, refusal({ ...error, status: 401, retry: 'now' }))
+    exchange.isCancelled = this.#isReplaced = true
   }
 
   /** A handler cannot be stopped, so a cancelled call counts against the limits until it ends. */

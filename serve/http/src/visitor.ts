@@ -29,6 +29,10 @@ export class Visitor {
     this.#text = undefined
   }
 
+  get hasCookies(): boolean {
+    return Boolean(this.#headers.cookie)
+  }
+
   /** The headers as a JSON object. */
   get headersText(): string | undefined {
     if (this.#text !== undefined || isCrossOrigin(this.#headers)) return this.#text

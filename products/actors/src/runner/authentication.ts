@@ -2,7 +2,7 @@
 
 import querystring from 'node:querystring'
 import { actorErrors } from '../api/errors.ts'
-import { encodeJson } from '../api/json.ts'
+import { decodeValue, encodeJson } from '../api/json.ts'
 import type { AuthenticationRequest } from '../api/types.ts'
 import { failureOf, isOutage } from '../failure.ts'
 import { labelOf } from '../protocol.ts'
@@ -11,10 +11,11 @@ import { keepTicketHolder } from './ticket-guess.ts'
 
 /** Resolves to the caller. */
 export async function runAuthenticate(type: LoadedType, input: string): Promise<string> {
-  const { headers, ticketHolder, ...sender } = JSON.parse(input)
-  const request = withHeaders(sender, headers)
+  const { headers, admittedAs, resumedAs, ...sender } = JSON.parse(input)
+  const request = requestFrom(sender, headers, admittedAs ?? resumedAs)
   const authenticate = (): Promise<string> => callerOf(type, request)
-  return ticketHolder === undefined ? authenticate() : keepTicketHolder(type, request, ticketHolder, authenticate)
+  const mayBeTicket = admittedAs !== undefined && type.rules.logins === 'guessed' && sender.credentials
+  return mayBeTicket ? keepTicketHolder(type, request, admittedAs, authenticate) : authenticate()
 }
 
 async function callerOf({ name, definition }: LoadedType, request: AuthenticationRequest): Promise<string> {
@@ -27,12 +28,17 @@ async function callerOf({ name, definition }: LoadedType, request: Authenticatio
   }
 }
 
-function withHeaders(sender: AuthenticationRequest, text: string | undefined): AuthenticationRequest {
+function requestFrom(
+  sender: AuthenticationRequest,
+  text: string | undefined,
+  admittedAs: string | undefined,
+): AuthenticationRequest {
   const headers: Record<string, string> | undefined = text && JSON.parse(text)
   // They are not enumerable, so that a hook that returns its argument does not put cookies into the stored caller.
   return Object.defineProperties(sender, {
     request: { get: () => headers && requestOf(headers) },
     cookies: { get: () => cookiesOf(headers?.cookie ?? '') },
+    repetition: { value: admittedAs === undefined ? undefined : { caller: decodeValue(admittedAs) } },
   })
 }
 

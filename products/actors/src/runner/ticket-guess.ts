@@ -1,4 +1,4 @@
-/** Guesses that credentials are a one-time ticket if `authenticate` reads them. runtime/login-guesses.ts says when that applies. */
+/** Guesses that credentials are a one-time ticket if `authenticate` reads them. runtime/login-guesses.ts has the other guesses. */
 
 import { hasCode, warnOnce } from '@orbitkv/base'
 import type { AuthenticationRequest } from '../api/types.ts'

@@ -109,14 +109,17 @@ export class Admission {
     }
   }
 
-  #loginOf(type: HostedType, { id, credentials, user, headers, admittedAs }: Applicant, findsGuest: boolean): Login {
-    const { reauthenticate } = type.manifest
-    if (admittedAs !== undefined && reauthenticate === false)
-      return { caller: Promise.resolve(admittedAs), context: [] }
-    const ticketHolder = credentials && !reauthenticate ? admittedAs : undefined
-    const input = JSON.stringify({ id, credentials, user, headers, ticketHolder })
-    const key = type.name + (input.length <= keyCharsMax ? input : ` ${digest(input)}`)
+  #loginOf(type: HostedType, applicant: Applicant, findsGuest: boolean): Login {
+    const { id, credentials, user, headers, admittedAs, resumedAs } = applicant
+    const { logins } = type.rules
+    // A gateway of release 0.7.0 asks even so.
+    if (admittedAs !== undefined && logins === 'once') return { caller: Promise.resolve(admittedAs), context: [] }
     this.#forgetIfDue()
+    let input = JSON.stringify({ id, credentials, user, headers, admittedAs })
+    // The answer to a repetition is remembered apart, so that it admits no call.
+    if (resumedAs !== undefined && logins !== 'once' && !this.#callers.has(keyOf(type, input)))
+      input = JSON.stringify({ id, credentials, user, headers, resumedAs })
+    const key = keyOf(type, input)
     // Without credentials, the hook may find its user in an `AsyncLocalStorage`, so another context cannot share the result.
     const context = credentials || this.#environment.registry.isIsolated ? [] : contextValues()
     const login = this.#remember(key, context, () => this.#authenticate(type, id, input))
@@ -126,11 +129,15 @@ export class Admission {
           warnOfRecheck(type, 'actors.unauthenticated', 'refused an open stream')
       })
     }
-    if (findsGuest && reauthenticate === undefined && !credentials && login.guest === undefined) {
+    if (findsGuest && logins === 'guessed' && !credentials && login.guest === undefined) {
       const { caller } = login
-      login.guest = caller
-        .then((first) => findGuest(type, first, () => this.#authenticate(type, id, input)))
-        .catch(() => undefined)
+      const repeat = (first: string): Promise<string> =>
+        this.#authenticate(
+          type,
+          id,
+          JSON.stringify({ id, user, headers, credentials, admittedAs: admittedAs ?? first }),
+        )
+      login.guest = caller.then((first) => findGuest(type, first, () => repeat(first))).catch(() => undefined)
       login.caller = login.guest.then((guest) => guest ?? caller)
     }
     return login
@@ -188,4 +195,8 @@ export class Admission {
     this.#clearedAtMs = nowMs
     this.#generation = registry.generation
   }
+}
+
+function keyOf({ name }: HostedType, input: string): string {
+  return name + (input.length <= keyCharsMax ? input : ` ${digest(input)}`)
 }

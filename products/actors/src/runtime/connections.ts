@@ -118,7 +118,7 @@ export class Connections {
   async assertCaller(actor: ActorName, id: string, caller = ''): Promise<void> {
     const { shard, records, registry } = this.#environment
     const type = registry.get(actor.type)
-    if (type.manifest.reauthenticate === false) return
+    if (type.rules.logins === 'once') return
     const stored = await loadAndRun(shard, () => records.get('connections', new ActorAddress(actor).key(id)))
     if (stored === undefined || type.identify(stored.text) === type.identify(caller)) return
     if (mayBeOneCaller(type, stored.text, caller)) return

@@ -7,8 +7,8 @@ import { warnOnce } from '@orbitkv/base'
 import type { HostedType } from '../hosted-type.ts'
 
 /** Reports an effect of authenticating a stream again, unless its type has chosen whether to do that. */
-export function warnOfRecheck({ name, manifest }: HostedType, code: string, what: string): void {
-  if (manifest.reauthenticate !== undefined) return
+export function warnOfRecheck({ name, rules }: HostedType, code: string, what: string): void {
+  if (rules.logins !== 'guessed') return
   const remedy =
     'set reauthenticate to false to keep the first answer even after a logout, or to true to follow each change'
   warnOnce(code, `authenticate of actor type ${name} ${what}; ${remedy}`)
@@ -34,7 +34,7 @@ export async function findGuest(
 
 /** Whether two different answers count as one caller. This guess also applies with `reauthenticate: true`. */
 export function mayBeOneCaller(type: HostedType, one: string, other: string): boolean {
-  return !hasId(type, one) && !hasId(type, other)
+  return type.rules.logins !== 'exact' && !hasId(type, one) && !hasId(type, other)
 }
 
 /** The object of a user who is logged in may differ each time, in something like an expiry time. */

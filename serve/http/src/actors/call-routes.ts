@@ -4,8 +4,8 @@
  */
 
 import { currentRequest, recordedKeyBytesMax } from '@orbitkv/access'
-import { type ActorGateway, actorErrors, type EventStep, packBytes, unpackBytes } from '@orbitkv/actors'
-import { hasCode } from '@orbitkv/base'
+import { type ActorGateway, actorErrors, type EventStep, isLoginRefusal, packBytes, unpackBytes } from '@orbitkv/actors'
+import { hasCode, messageOf } from '@orbitkv/base'
 import * as v from 'valibot'
 import * as fields from '../fields.ts'
 import { percentDecode } from '../input.ts'
@@ -114,7 +114,9 @@ export function followRoutes(gateway: ActorGateway): Route[] {
     const mark = request.headers['orbit-output-from']
     const outputFrom = mark === undefined ? undefined : percentDecode(String(mark)).toString()
     const options = { ...senderOf(request), connection, outputFrom, wantsOutput: request.query.output === true }
-    return (signal) => mapSteps(gateway.events(type, id, from, signal, options))
+    const onError = (error: unknown): never =>
+      askToReconnect(error, `${type}/${id}`, request.caller.visitor?.hasCookies)
+    return (signal) => mapSteps(gateway.events(type, id, from, signal, options), onError)
   }
   return [
     route({
@@ -156,18 +158,26 @@ async function* callEvents({ steps, result }: ReturnType<ActorGateway['stream']>
 let newest: { readonly step: EventStep; readonly result: IteratorResult<ServerEvent> } | undefined
 
 /** Converts an actor's event stream to server-sent events. The stream never completes; it ends only with an error. */
-function mapSteps(steps: AsyncIterator<EventStep>): AsyncIterable<ServerEvent> {
+function mapSteps(
+  steps: AsyncIterator<EventStep>,
+  onLaterError: (error: unknown) => never,
+): AsyncIterable<ServerEvent> {
   let count = 0
   return {
-    [Symbol.asyncIterator]: () => ({ next: () => steps.next().then(convert, count++ > 0 ? askToReconnect : null) }),
+    [Symbol.asyncIterator]: () => ({ next: () => steps.next().then(convert, count++ > 0 ? onLaterError : null) }),
   }
 }
 
-/** The client of an open stream may have newer credentials than those that have expired. If not, its next request is refused. */
-function askToReconnect(error: unknown): never {
-  throw hasCode(error, 'actors.unauthenticated')
-    ? actorErrors.not_connected({ actor: Object(error).details.actor })
-    : error
+/**
+ * The client of an open stream may have newer credentials or cookies than those that have expired. If not, its next request is
+ * refused. A WebSocket has only the cookies of its handshake, so `hasOldCookies` makes its session ask for a new one.
+ */
+function askToReconnect(error: unknown, actor: string, hasCookies = false): never {
+  if (hasCookies && isLoginRefusal(error)) {
+    const details = { actor, reason: messageOf(error), hasOldCookies: true }
+    throw actorErrors.not_connected(details)
+  }
+  throw hasCode(error, 'actors.unauthenticated') ? actorErrors.not_connected({ actor }) : error
 }
 
 function convert({ value: step }: IteratorResult<EventStep>): IteratorResult<ServerEvent> {

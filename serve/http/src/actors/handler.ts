@@ -25,7 +25,7 @@ import { streamsRoute } from '../routes/streams.ts'
 import { Sockets, senderOf } from '../sockets.ts'
 import { Visitor } from '../visitor.ts'
 import { callRoutes, followRoutes } from './call-routes.ts'
-import { mustReconnect, type StreamHead } from './renewal.ts'
+import { mustReconnect, repeatsHandshakes, type StreamHead } from './renewal.ts'
 import { textOf } from './requests.ts'
 import {
   claimUpgrade,
@@ -175,7 +175,7 @@ export function mountActors(
       const client = access.clients.open('http', { host, port }, () => socket.destroy())
       socket.once('close', () => client.close())
       sockets.accept(request, Object.assign(socket, { client }), { caller: () => caller }, head)
-      if (hasLogin(handshake.sent)) watchLogin(handshake, visitor)
+      if (hasLogin(handshake.sent) && repeatsHandshakes(types)) watchLogin(handshake, visitor)
       return new Response(null, { status: 204 })
     } catch (error) {
       const { status, body } = refusal(dispatcher.describe(error))
