@@ -29,7 +29,7 @@ async function order(ctx: Context, wish: string): Promise<void> {
       const parcel = await ctx.step('ship', ({ key }) => post(ctx, '/parcels', key, charge))
       say(ctx, `Paid with ${charge}, and shipped as ${parcel}.`, 'idle')
     } catch {
-      await ctx.step('refund', ({ key }) => post(ctx, '/refunds', key, charge))
+      await ctx.step('refund', ({ key }) => post(ctx, '/refunds', key, charge), { cancellable: false })
       say(ctx, 'I could not ship it, so I have refunded you.', 'idle')
     }
   } catch (error) {
@@ -40,6 +40,7 @@ async function order(ctx: Context, wish: string): Promise<void> {
 
 export const Assistant = defineActor({
   name: 'assistant',
+  strict: true,
   types: {} as Types,
   state: (): Chat => ({ lines: [], status: 'idle' }),
   errors: 'public',
@@ -55,7 +56,8 @@ export const Assistant = defineActor({
       if (ctx.state.status !== 'idle') throw new PublicError('One order at a time, please.')
       ctx.state.lines.push({ from: 'you', text: wish })
       say(ctx, 'Let me see.', 'working')
-      ctx.start('order', { args: [wish] })
+      // A new order forgets one that has failed, which the dead letter has reported.
+      ctx.start('order', { args: [wish], replace: true })
     },
     decide(ctx, isApproved: boolean) {
       if (ctx.state.status === 'asking') ctx.notify('order', 'approval', isApproved)

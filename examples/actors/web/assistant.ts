@@ -19,6 +19,7 @@ const recent = (keys: KeyReader): Exchange[] =>
 
 export const Assistant = defineActor({
   name: 'assistant',
+  strict: true,
   state: () => ({ exchanges: 0 }),
   types: {} as { output: string },
   timeout: 120_000,

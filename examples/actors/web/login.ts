@@ -14,6 +14,7 @@ const sign = (text: string): string => createHmac('sha256', secret).update(text)
 
 export const User = defineActor({
   name: 'user',
+  strict: true,
   codec: 'superjson',
   state: () => ({ password: null as { salt: Uint8Array; hash: Uint8Array; setAt: Date } | null }),
   inputs: { logIn: [v.pipe(v.string(), v.minLength(8), v.maxLength(200))] },

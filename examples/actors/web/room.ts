@@ -17,6 +17,7 @@ const namesOf = (connections: { caller: { name: string } }[]): string[] =>
 
 export const Room = defineActor({
   name: 'room',
+  strict: true,
   state: () => ({ posts: 0 }),
   types: {} as { events: { welcome: Post[]; online: string[]; posted: Post } },
   inputs: { post: [text], whisper: [v.string(), text] },

@@ -10,6 +10,7 @@ const name = v.pipe(v.string(), v.regex(/^\w{1,20}$/))
 
 export const Room = defineActor({
   name: 'room',
+  strict: true,
   errors: 'public',
   state: () => ({ members: [] as string[], updates: 0 }),
   types: {} as { events: { edited: Uint8Array; members: string[] } },
