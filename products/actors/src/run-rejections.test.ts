@@ -38,7 +38,9 @@ test('a task that a run starts after an error of ctx reports its failures during
     for (const ms of [100, 200, 400]) void world.clock.sleep(ms).then(() => Promise.reject(ms))
     return ctx.step('work', () => world.clock.sleep(200).then(() => 'done'))
   }
-  await start((ctx) => Promise.all([branch(ctx), ctx.step('other', () => world.clock.sleep(300))]).then(([result]) => result))
+  await start((ctx) =>
+    Promise.all([branch(ctx), ctx.step('other', () => world.clock.sleep(300))]).then(([result]) => result),
+  )
   assert.deepEqual([await outcome(), heard, world.errors], ['done', ['at once', 100, 200, 400], []])
 })
 

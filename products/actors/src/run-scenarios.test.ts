@@ -80,7 +80,10 @@ async function play(t: TestContext, text: string): Promise<void> {
   }
   // A stop would wait for the step of a child.
   await world.pass(100)
-  assert.deepEqual(played, Array.from(lines, ([line]) => line))
+  assert.deepEqual(
+    played,
+    Array.from(lines, ([line]) => line),
+  )
 }
 
 for (const file of readdirSync(folder)) {

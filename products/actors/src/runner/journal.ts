@@ -287,7 +287,8 @@ export class Journal {
   /** Does the next thing that the turn can do, or waits for one. */
   #act(): Promise<void> | undefined {
     // A plain call can only be ready or idle.
-    if (this.#state === undefined && this.entries.reached === 0) return this.#canShow ? this.#showNext() : this.#idle(true)
+    if (this.#state === undefined && this.entries.reached === 0)
+      return this.#canShow ? this.#showNext() : this.#idle(true)
     const { steps } = this
     const { failure } = steps
     // Right after a stretch, the changes are the method's.
