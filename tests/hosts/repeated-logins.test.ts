@@ -121,6 +121,25 @@ test('with reauthenticate false, nothing asks for credentials or passes the midd
   assert.deepEqual([tickets, browser.handshakes, socket.readyState], [1, 1, socket.OPEN])
 })
 
+test('a stream that resumes on an old WebSocket tries once with the present cookies', async (t) => {
+  let valid = '1'
+  const authenticate = ({ cookies }: AuthenticationRequest) => cookies?.login === valid || assert.fail('expired')
+  const { actors, url, clock, browser } = await application(t, authenticate, { strict: true })
+  const remote = actorsOf(clientOf(t, url))
+  const first = remote.subscribe('inbox', 'a')
+  await first.ready
+  first.close()
+  async function resume(login: string): Promise<void> {
+    valid = login
+    await Promise.all([actors.advance(6000), clock.advanceAwaiting(6000)])
+    return remote.subscribe('inbox', 'a', { from: first.resumeFrom! }).ready
+  }
+  browser.cookie = 'login=2'
+  await resume('2')
+  await assert.rejects(resume('none'), { code: 'actors.unauthenticated', status: 403 })
+  assert.equal(browser.handshakes, 3)
+})
+
 const refusals = {
   authenticate: {},
   onConnect: { onConnect: (ctx: { caller: string }) => assert.notEqual(ctx.caller, 'guest') },

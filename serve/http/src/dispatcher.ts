@@ -39,6 +39,8 @@ export interface Outgoing {
   /** A string body is JSON. */
   readonly body: string | Uint8Array | null
   readonly events?: AsyncIterable<EncodedEvent>
+  /** What the body says, if the request was refused. */
+  readonly error?: ErrorBody
 }
 
 export interface DispatcherOptions {
@@ -275,7 +277,7 @@ export function refusal(error: ErrorBody, headers: Record<string, string> = {}):
   const { status, details } = error
   headers['content-type'] = 'application/json'
   if (status === 429 || status === 503) headers['retry-after'] = String(Math.ceil(Number(details.waitMs ?? 1) / second))
-  return { status, headers, body: `${JSON.stringify({ error })}\n` }
+  return { status, headers, body: `${JSON.stringify({ error })}\n`, error }
 }
 
 class RouteRequest implements ApiRequest {

@@ -6,7 +6,7 @@
  */
 
 import type { ClientEntry } from '@orbitkv/access'
-import { KiB, MiB, type OrbitError } from '@orbitkv/base'
+import { KiB, MiB, type OrbitError, second } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import {
   ByteReader,
@@ -46,6 +46,8 @@ const receivingPongMs = 250
 const framesPerTurnMax = 64
 const protocolErrorCode = 1002
 const spareBytesMax = 512 * KiB
+/** A request that comes this soon after the handshake has its client's present cookies. */
+const presentCookiesMs = 5 * second
 
 /** A writer whose bytes have been sent, for reuse by whichever connection sends next. */
 let spareOutput: ByteWriter | undefined
@@ -64,6 +66,8 @@ interface Exchange {
   /** Whether the request came in an `operations` frame. */
   readonly wantsResults: boolean
   readonly isRepeatable: boolean
+  /** Whether it resumes a stream, and the cookies of the handshake may have been renewed since. */
+  readonly resumesLate: boolean
   /** Releases the source of its stream. */
   end?: () => void
   onCredit?: () => void
@@ -74,6 +78,7 @@ export class SocketSession {
   readonly #login: Pick<Login, 'caller'>
   readonly #client: ClientEntry
   readonly #options: SessionOptions
+  readonly #openedAtMs: number
   readonly #exchanges = new Map<number, Exchange>()
   /** Messages whose frames have not all been handled. The socket is paused while there are any. */
   readonly #messages: ByteReader[] = []
@@ -93,6 +98,7 @@ export class SocketSession {
     this.#login = login
     this.#client = client
     this.#options = options
+    this.#openedAtMs = options.clock.monotonic()
     socket.on('message', (message: Buffer, isBinary) => {
       this.#silentSweeps = 0
       this.#receivingSinceMs = undefined
@@ -212,7 +218,15 @@ export class SocketSession {
 
   #run(id: number, [method, url, headers]: RequestHead, body: Uint8Array, wantsResults: boolean): void {
     const isRepeatable = method !== 'POST' || 'idempotency-key' in headers
-    const exchange: Exchange = { isCancelled: false, creditBytes: initialCreditBytes, wantsResults, isRepeatable }
+    const resumesLate =
+      'last-event-id' in headers && this.#options.clock.monotonic() - this.#openedAtMs > presentCookiesMs
+    const exchange: Exchange = {
+      isCancelled: false,
+      creditBytes: initialCreditBytes,
+      wantsResults,
+      isRepeatable,
+      resumesLate,
+    }
     const bodyBytes = body.length
     this.#callCount++
     const outgoing = this.#options.dispatcher.dispatchAtOnce({
@@ -240,6 +254,8 @@ export class SocketSession {
     this.#callCount--
     this.#requestBytes -= bodyBytes
     if (outgoing.events !== undefined) await this.#stream(id, exchange, outgoing.events)
+    else if (exchange.resumesLate && outgoing.error?.details.hasCookies)
+      this.#askForHandshake(id, exchange, outgoing.error)
     this.#exchanges.delete(id)
     this.#end(id, exchange, outgoing)
   }
@@ -254,7 +270,7 @@ export class SocketSession {
   async #stream(id: number, exchange: Exchange, events: AsyncIterable<EncodedEvent>): Promise<void> {
     for await (const { event, id: eventId, data, error } of events) {
       if (exchange.isCancelled) return
-      if (error?.details.hasOldCookies) return this.#askForHandshake(id, exchange, error)
+      if (error?.details.hasCookies) return this.#askForHandshake(id, exchange, error)
       exchange.creditBytes -= Buffer.byteLength(data)
       this.#send(frameTypes.event, id, eventId === undefined ? [event] : [event, eventId], data)
       while (!exchange.isCancelled && exchange.creditBytes <= 0) {

@@ -114,8 +114,9 @@ export function followRoutes(gateway: ActorGateway): Route[] {
     const mark = request.headers['orbit-output-from']
     const outputFrom = mark === undefined ? undefined : percentDecode(String(mark)).toString()
     const options = { ...senderOf(request), connection, outputFrom, wantsOutput: request.query.output === true }
-    const onError = (error: unknown): never =>
-      askToReconnect(error, `${type}/${id}`, request.caller.visitor?.hasCookies)
+    const onError = (error: unknown, isOpen: boolean): never => {
+      throw streamErrorOf(error, `${type}/${id}`, isOpen, request.caller.visitor?.hasCookies)
+    }
     return (signal) => mapSteps(gateway.events(type, id, from, signal, options), onError)
   }
   return [
@@ -160,24 +161,31 @@ let newest: { readonly step: EventStep; readonly result: IteratorResult<ServerEv
 /** Converts an actor's event stream to server-sent events. The stream never completes; it ends only with an error. */
 function mapSteps(
   steps: AsyncIterator<EventStep>,
-  onLaterError: (error: unknown) => never,
+  onError: (error: unknown, isOpen: boolean) => never,
 ): AsyncIterable<ServerEvent> {
+  const onFirstError = (error: unknown): never => onError(error, false)
+  const onLaterError = (error: unknown): never => onError(error, true)
   let count = 0
   return {
-    [Symbol.asyncIterator]: () => ({ next: () => steps.next().then(convert, count++ > 0 ? onLaterError : null) }),
+    [Symbol.asyncIterator]: () => ({
+      next: () => steps.next().then(convert, count++ > 0 ? onLaterError : onFirstError),
+    }),
   }
 }
 
 /**
- * The client of an open stream may have newer credentials or cookies than those that have expired. If not, its next request is
- * refused. A WebSocket has only the cookies of its handshake, so `hasOldCookies` makes its session ask for a new one.
+ * The client of an open stream may have newer credentials or cookies than those that have expired, so it is asked to reconnect. If
+ * not, its next request is refused. A WebSocket has only the cookies of its handshake, so `hasCookies` lets it ask for a new one.
  */
-function askToReconnect(error: unknown, actor: string, hasCookies = false): never {
-  if (hasCookies && isLoginRefusal(error)) {
-    const details = { actor, reason: messageOf(error), hasOldCookies: true }
-    throw actorErrors.not_connected(details)
+function streamErrorOf(error: unknown, actor: string, isOpen: boolean, hasCookies = false): unknown {
+  const isUnauthenticated = hasCode(error, 'actors.unauthenticated')
+  if (!isOpen) {
+    if (!isUnauthenticated || !hasCookies) return error
+    return actorErrors.unauthenticated({ ...Object(error).details, hasCookies }, Object(error).cause)
   }
-  throw hasCode(error, 'actors.unauthenticated') ? actorErrors.not_connected({ actor }) : error
+  if (!hasCookies || !isLoginRefusal(error)) return isUnauthenticated ? actorErrors.not_connected({ actor }) : error
+  const details = { actor, reason: messageOf(error), hasCookies }
+  return actorErrors.not_connected(details)
 }
 
 function convert({ value: step }: IteratorResult<EventStep>): IteratorResult<ServerEvent> {
