@@ -7,7 +7,7 @@
 
 import type { ClientEntry } from '@orbitkv/access'
 import { KiB, MiB, type OrbitError, second } from '@orbitkv/base'
-import type { Clock } from '@orbitkv/runtime'
+import { afterMicrotasks, type Clock } from '@orbitkv/runtime'
 import {
   ByteReader,
   ByteWriter,
@@ -319,7 +319,7 @@ export class SocketSession {
       this.#output = spareOutput ?? new ByteWriter(body.length + 256)
       spareOutput = undefined
       // Flush after the pending promise callbacks, which may add further replies.
-      process.nextTick(this.#flush)
+      afterMicrotasks(this.#flush)
     }
     writeFrame(this.#output, type, id, head, body)
     if (this.#output.length >= messageBytes) this.#flush()

@@ -12,8 +12,9 @@
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import process, { nextTick } from 'node:process'
+import process from 'node:process'
 import { hasCode, warnOnce } from '@orbitkv/base'
+import { afterMicrotasks, inMicrotask } from '@orbitkv/runtime'
 import type { ActorCode } from '../code.ts'
 import { reasonOf } from '../failure.ts'
 
@@ -81,7 +82,7 @@ export class Rejections {
       this.#isWatching = false
       stop()
     }
-    void Promise.resolve().then(() => nextTick(end))
+    inMicrotask(() => afterMicrotasks(end))
   }
 }
 

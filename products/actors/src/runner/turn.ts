@@ -7,10 +7,10 @@
  */
 
 import { hash } from 'node:crypto'
-import { nextTick } from 'node:process'
 import { isAsyncFunction } from 'node:util/types'
 import { hasCode } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
+import { afterMicrotasks, inMicrotask } from '@orbitkv/runtime'
 import { decodeStored, encodeResult } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { encodeValue } from '../api/json.ts'
@@ -377,7 +377,7 @@ export class RunnerTurn implements KeySource {
   /** A method that settles after its turn was waiting for an outside promise, unless it only reacts to `ctx.signal`. */
   async #reportStall(pending: unknown): Promise<void> {
     let isLate = false
-    queueMicrotask(() => nextTick(() => (isLate = true)))
+    inMicrotask(() => afterMicrotasks(() => (isLate = true)))
     await Promise.allSettled([pending])
     if (isLate) await this.host.failStalled()
   }
