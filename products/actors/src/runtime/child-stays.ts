@@ -95,7 +95,7 @@ export class ChildStays {
     const problem = `a call waits for an actor of type ${address.type}, which stays busy while its child run takes steps`
     warnOnce(
       'actors.busy',
-      `${problem}; if the child makes that call, use ctx.call, or set reentrant for the parent's method to let all calls in`,
+      `${problem}; if the child makes that call, use ctx.call; to let all calls in, set children to 'wait', or set reentrant for the parent's method`,
     )
   }
 
