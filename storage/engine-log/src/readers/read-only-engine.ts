@@ -26,7 +26,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { lockSource, type Registration, registerReader } from '@orbitkv/log'
-import type { Timer } from '@orbitkv/runtime'
+import { inMicrotask, type Timer } from '@orbitkv/runtime'
 import type { LogEngine } from '../engine.ts'
 import { isWriterAlive, loadInSlices, loadState, type ReaderOptions, type ReaderState } from './reader-state.ts'
 
@@ -140,7 +140,7 @@ export class ReadOnlyEngine implements Engine {
     if (!this.#options.watermark.isUnchanged(this.#followed)) this.#follow()
     this.#isFresh = true
     // Runs when the task ends, before this process can learn of a newer write.
-    queueMicrotask(this.#endTask)
+    inMicrotask(this.#endTask)
   }
 
   #follow(): void {
@@ -156,7 +156,7 @@ export class ReadOnlyEngine implements Engine {
   #notifyIfAdvanced(before: number): void {
     if (this.#onFollowed === undefined || this.#state.engine.publishedPosition === before) return
     // Deferred, because a read may be in progress and the listeners read too.
-    queueMicrotask(this.#onFollowed)
+    inMicrotask(this.#onFollowed)
   }
 
   /**
