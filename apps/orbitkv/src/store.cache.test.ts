@@ -36,6 +36,22 @@ async function counted({ store }: Setup): Promise<CacheStats> {
 }
 
 describe('cache mode', () => {
+  storeTest(
+    "a server's reply waits until the keys that its write displaces are evicted",
+    async (setup) => {
+      await counted(setup)
+      const { owner } = setup.store
+      for (const prefix of ['a', 'b', 'c']) {
+        owner.beginTurn()
+        owner.write(Array.from({ length: 500 }, (_, i) => putChange(0, encodeText(`${prefix}${i}`), encodeText('v'))))
+        await new Promise((resolve) => owner.settle(resolve))
+        const { bytes, bytesMax } = cacheOf(setup.store)
+        assert.ok(bytes <= bytesMax, `${bytes} of ${bytesMax} bytes`)
+      }
+    },
+    limitFor(600),
+  )
+
   storeTest('without it, a store has no cache statistics and evicts nothing', async ({ store }) => {
     await putAll(store, 'abcdefgh')
     assert.equal('cache' in store.stats(), false)
