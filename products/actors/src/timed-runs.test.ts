@@ -12,7 +12,7 @@ import { World } from './world-suite.ts'
 
 const series = [
   ['present', seedsFor('timed runs', { kept: [3172680567], fresh: 24 })],
-  ['strict', seedsFor('timed strict runs', { kept: [], fresh: 10 })],
+  ['strict', seedsFor('timed strict runs', { kept: [3752450920], fresh: 10 })],
 ] as const
 
 for (const [dialect, seeds] of series) {
@@ -27,7 +27,10 @@ for (const [dialect, seeds] of series) {
         defineActor(peer),
       ])
       const isVisited = (beat: number): boolean => strict && ((seed >>> (beat % 32)) & 1) === 1
-      const expected = (cancelledBeat: number) => runPlainly(seed, { dialect, cancelledBeat, isVisited })
+      const expected = (cancelledBeat: number) => {
+        const rankOf = (what: string, ms: number) => timeline.rankOf(`${cancelledBeat}`, what, ms)
+        return runPlainly(seed, { dialect, cancelledBeat, isVisited, rankOf })
+      }
       const { beats, lines } = await expected(Infinity)
       // Each actor is cancelled in the beat that is its id, by when the last one has ended.
       const ids = Array.from({ length: beats + 1 }, (_, beat) => `${beat}`)

@@ -34,6 +34,11 @@ export class Timeline implements Surroundings {
     return this.#notes.some((one) => one.actor === actor && one.what === what)
   }
 
+  rankOf(actor: string, what: string, elapsedMs: number): number {
+    const time = this.#start + elapsedMs
+    return this.#notes.findIndex((one) => one.actor === actor && one.what === what && one.time === time)
+  }
+
   delay(ms: number): Promise<void> {
     return this.#clock.sleep(ms)
   }
@@ -63,6 +68,8 @@ export interface Disturbances {
   readonly cancelledBeat: number
   /** Whether `visit` is called in the middle of a beat. Only a strict program may have visits. */
   readonly isVisited: (beat: number) => boolean
+  /** Orders the steps that start at the same moment, which no rule does. */
+  readonly rankOf: (what: string, elapsedMs: number) => number
 }
 
 /**
@@ -74,7 +81,7 @@ export interface Disturbances {
  */
 export async function runPlainly(
   seed: number,
-  { dialect, cancelledBeat, isVisited }: Disturbances,
+  { dialect, cancelledBeat, isVisited, rankOf }: Disturbances,
 ): Promise<{ beats: number; lines: unknown[] }> {
   const clock = new SimulatedClock()
   const timeline = new Timeline(clock)
@@ -84,7 +91,8 @@ export async function runPlainly(
   const effect = (apply: () => void) => attempt.getStore()?.effects.push(apply) ?? apply()
   const keys: object[] = []
   const reminders: object[] = []
-  const outbox: { readonly name: string; readonly sender: Attempt | undefined }[] = []
+  const outbox: Message[] = []
+  const since = clock.now()
   const running = new Set<Attempt>()
   let visits: PromiseWithResolvers<void>[] = []
   let pending: ((error: Error) => void)[] = []
@@ -95,10 +103,7 @@ export async function runPlainly(
       : Promise.race([begin(), new Promise((_, reject) => pending.push(reject))])
   const sleep = (ms: number) => entry(() => clock.sleep(ms))
   function onAttemptsEnded(): void {
-    while (outbox.length > 0 && !running.has(outbox[0].sender!)) {
-      const { name, sender } = outbox.shift()!
-      if (sender?.hasSucceeded !== false) peer.methods.note(ctx, name)
-    }
+    for (const message of outbox) if (!running.has(message.sender!)) message.endedAt ??= clock.now()
     if (running.size > 0) return
     for (const visit of visits) visit.resolve(void timeline.note('', 'visit'))
     visits = []
@@ -129,7 +134,7 @@ export async function runPlainly(
     state: program.state(),
     now: () => clock.now(),
     emit: (name: string, data: unknown) => effect(() => timeline.noteEvent('', name, data)),
-    send: () => ({ note: (name: string) => outbox.push({ name, sender: attempt.getStore() }) }),
+    send: () => ({ note: (name: string) => outbox.push({ name, sender: attempt.getStore(), sentAt: clock.now() }) }),
     keys: { set: (key: string) => effect(() => keys.push({ key })), list: () => keys },
     remind: (name: string) => effect(() => reminders.push({ name })),
     reminders: () => reminders,
@@ -160,7 +165,20 @@ export async function runPlainly(
     await clock.advanceSettling(beatMs / 2)
   }
   attempt.disable()
+  const rank = ({ name, sentAt }: Message): number => rankOf(`start of ${name}`, sentAt - since)
+  let deliveredAt = since
+  for (const { name, sender, endedAt } of outbox.sort((a, b) => a.sentAt - b.sentAt || rank(a) - rank(b))) {
+    deliveredAt = Math.max(deliveredAt, endedAt!)
+    if (sender?.hasSucceeded !== false) timeline.note('', `message of ${name}`, deliveredAt)
+  }
   return { beats, lines: [...timeline.of(''), program.methods.stored(ctx)] }
+}
+
+interface Message {
+  readonly name: string
+  readonly sender: Attempt | undefined
+  readonly sentAt: number
+  endedAt?: number
 }
 
 interface Attempt {
