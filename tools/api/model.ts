@@ -36,8 +36,8 @@ export interface Item extends Member {
 type Declaration = Node & Partial<Record<'body' | 'initializer' | 'type' | 'name', Node> & { members: Node[] }>
 
 /** Public signatures name these types, but only servers and tests use their members. */
-const internalFiles = /\/(foundation\/runtime|cluster\/\w+)\/src\/|\/storage\/engine\/src\/table/
-const internalNames = new Set(['Store', 'Replica'])
+const internalFiles =
+  /\/(foundation\/runtime|cluster\/\w+)\/src\/|\/storage\/(engine\/src\/table|tiering\/src\/catalog)/
 
 /** Returns the items that each entry point exports or is the first to name. */
 export function readItems(project: Project, entries: ReadonlyMap<string, string>): Map<string, Item[]> {
@@ -87,7 +87,7 @@ class ItemReader {
   /** Reads the members of every item. The loop also visits the items that it adds. */
   complete(): Item[] {
     for (const [symbol, item] of this.#items) {
-      if (item.isDeprecated) continue
+      if (item.isDeprecated || this.#isOpaque(symbol)) continue
       const hasMembers =
         symbol.flags & (SymbolFlags.Class | SymbolFlags.Interface) || / = Values</.test(item.signatures[0])
       if (hasMembers) this.#addMembers(symbol, item)
@@ -131,7 +131,7 @@ class ItemReader {
     if (node.kind === SyntaxKind.TypeReference) {
       const found = checker.getSymbolAtLocation(node.forEachChild((name) => name)!)
       const symbol = found && originalOf(checker, found)
-      if (symbol !== undefined && (this.#items.has(symbol) || this.#isWorthShowing(symbol)))
+      if (symbol !== undefined && (this.#items.has(symbol) || isNamedType(symbol)))
         member.mentions.add(this.add(symbol, symbol.name, entry, false))
     }
     node.forEachChild((child) => {
@@ -139,11 +139,10 @@ class ItemReader {
     })
   }
 
-  /** Whether a type that no entry point exports describes values that a program passes or receives. */
-  #isWorthShowing(symbol: TypeSymbol): boolean {
-    if (!isOurs(symbol) || !(symbol.flags & (SymbolFlags.Interface | SymbolFlags.TypeAlias))) return false
-    if (internalNames.has(symbol.name) || internalFiles.test(symbol.declarations[0].path)) return false
-    return !this.#nodesOf(symbol).some(isComputed)
+  /** Whether the reference gives only a type's name, and not its members. */
+  #isOpaque(symbol: TypeSymbol): boolean {
+    const isBaseStore = symbol.name === 'Store' && symbol.declarations[0].path.includes('/storage/store/')
+    return isNamedType(symbol) && (isBaseStore || internalFiles.test(symbol.declarations[0].path))
   }
 
   /** The declarations of a symbol, without the implementation of an overloaded function. */
@@ -195,6 +194,10 @@ function isComputed(node: Node): boolean {
   const hasCondition = (part: Node): boolean =>
     part.kind === SyntaxKind.ConditionalType || part.forEachChild(hasCondition) === true
   return node.kind === SyntaxKind.TypeAliasDeclaration && hasCondition(node)
+}
+
+function isNamedType(symbol: TypeSymbol): boolean {
+  return isOurs(symbol) && (symbol.flags & (SymbolFlags.Interface | SymbolFlags.TypeAlias)) !== 0
 }
 
 function isCallable(node: Declaration): boolean {

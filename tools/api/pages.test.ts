@@ -33,6 +33,14 @@ test('docs/api is current; run `npm run docs:pages` if not', async () => {
   )
 })
 
+test('every type that a public signature names can be imported', () => {
+  const hidden = [...reference.values()].flat().filter(({ isExported }) => !isExported)
+  assert.deepEqual(
+    hidden.map(({ name, file }) => `${name} in ${file}`),
+    [],
+  )
+})
+
 test('every public function and method has a doc comment', () => {
   const bare = members.filter(({ isCallable, text }) => isCallable && text === '')
   assert.deepEqual(

@@ -112,7 +112,6 @@ class Page {
     return [
       ...described(`### ${headingOf(item, this.#reference)}`, item),
       item.declaredName === item.name ? '' : `Signatures call it ${code(item.declaredName)}.`,
-      item.isExported ? '' : 'This type is not exported by name.',
       rows.some(([, text]) => text !== '')
         ? table(['property', 'meaning'], rows)
         : listed('Properties', rows.map(([name]) => name).join(', ')),

@@ -47,6 +47,9 @@ const transferSystemFiles = [
 /** These use Node's HTTP stack, which the simulated network does not cover. */
 const httpPackages = ['serve/http/', 'serve/client/', 'serve/grpc/', 'serve/etcd/', 'serve/metrics/']
 const mayOrderTurns = ['serve/', 'products/', 'cluster/', 'storage/', 'foundation/runtime/', transfer]
+/** These run inside an application's tests. */
+const underFakeTimers = ['storage/', 'serve/http/', 'serve/client/', 'products/actors/']
+const fakedByJest = 'calls a function that fake timers replace; use inMicrotask or afterMicrotasks'
 const modules = /^(node:)?(fs|fs\/promises|net|tls|dgram|http|https|http2|dns|timers|timers\/promises)$/
 const globals: readonly (readonly [RegExp, string])[] = [
   [/\bDate\.now\b|\bnew Date\(\)|\bperformance\.now\b|\bprocess\.hrtime\b/, 'reads the time'],
@@ -74,6 +77,9 @@ export function checkRuntimeAccess(files: readonly SourceFile[]): string[] {
       .map((specifier) => `${file.path}: imports ${specifier}, ${remedy}`),
     ...globals.flatMap(([pattern, what]) => linesMatching(file, pattern, `${what}, ${remedy}`)),
     ...turnsWithoutReason(file),
+    ...(underFakeTimers.some((folder) => file.path.startsWith(folder))
+      ? linesMatching(file, /\b(queueMicrotask|process\.nextTick)\(/, fakedByJest)
+      : []),
   ])
 }
 
@@ -98,7 +104,7 @@ test('below apps, time, randomness, disk and network are accessed through the ru
 
 test('canary: code that bypasses the runtime is found', () => {
   const bad = ['Date.now()', 'setTimeout(f, 1)', 'Math.random()', `import 'node:fs'`, `import 'node:net'`]
-  for (const line of [...bad, 'setImmediate(f)']) {
+  for (const line of [...bad, 'setImmediate(f)', 'process.nextTick(f)']) {
     assert.equal(checkRuntimeAccess([fileNamed('storage/a/src/a.ts', line)]).length, 1, line)
   }
   assert.equal(checkRuntimeAccess([fileNamed('foundation/base/src/a.ts', '// why\nsetImmediate(f)')]).length, 1)

@@ -30,7 +30,7 @@ export interface EmbeddedIndex<Key, Value>
   extends EmbeddedIndexReads<Key, Value>,
     Pick<DatabaseIndex<Key, Value>, 'ready' | 'count' | 'page'> {}
 
-interface Indexed<IndexName, Index> {
+export interface Indexed<IndexName, Index> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): Index
 }

@@ -8,8 +8,15 @@ import './node-version.ts'
 
 import type { ConvertOptions, ConvertReport } from './convert.ts'
 
-export type { RestoreReport } from '@orbitkv/backup'
-export { OrbitError } from '@orbitkv/base'
+export type { BackupKind, RestoreReport } from '@orbitkv/backup'
+export {
+  type ConfigFault,
+  type ConfigTable,
+  type ErrorDetails,
+  OrbitError,
+  type Retry,
+  type Values as ConfigValues,
+} from '@orbitkv/base'
 export {
   bytes,
   type Codec,
@@ -28,9 +35,13 @@ export {
   u64Big,
   utf8,
 } from '@orbitkv/codecs'
-export type { Fault, VerifyReport } from '@orbitkv/engine'
+export type { At, Change, Fault, Health, Keyspace, OpenTable, Range, RecordView, VerifyReport } from '@orbitkv/engine'
+export type { LogConfig } from '@orbitkv/engine-log'
 export type { Lost, RepairReport } from '@orbitkv/log'
+export type { S3Config } from '@orbitkv/objects'
+export type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
 export type {
+  AckLevel,
   BatchBuilder,
   Bytes,
   CacheKeys,
@@ -38,6 +49,7 @@ export type {
   CacheSettings,
   CacheStats,
   CompactOptions,
+  Composites,
   ConditionOptions,
   DeleteOptions,
   Durability,
@@ -70,6 +82,7 @@ export type {
   Snapshot,
   SnapshotOptions,
   StandardSchema,
+  Store as BaseStore,
   StoreStats,
   Transaction,
   TransactOptions,
@@ -90,20 +103,36 @@ export { cachedBytes, transactionLimits } from '@orbitkv/store'
 export type {
   Awaitable,
   AwaitIterable,
+  BufferedWrites,
   Database,
   DatabaseBatch,
   DatabaseIndex,
+  DatabaseIndexReads,
   DatabaseKeyspace,
+  DatabaseKeyspaceReads,
   DatabaseSnapshot,
   DatabaseTransaction,
   IndexKey,
   IndexKeyRange,
+  KeyLifetime,
   KeyspaceChange,
   KeyspaceDefinition,
+  KeyspaceIndex,
   KeyspaceWatch,
+  KeyspaceWatchOptions,
+  PageCursor,
   TypedPage,
 } from '@orbitkv/store/typed-codec'
-export type { StoreTiers, Tier, TierStatus } from '@orbitkv/tiering'
+export type {
+  ColdKey,
+  ColdLoss,
+  Replica as TierReplica,
+  Retention,
+  StoreTiers,
+  Tier,
+  TierRepair,
+  TierStatus,
+} from '@orbitkv/tiering'
 export {
   type Backup,
   type BackupOptions,
@@ -114,7 +143,14 @@ export {
 } from './backup.ts'
 export { type Backend, backends, openConfig } from './config.ts'
 export { type ConvertOptions, type ConvertReport, convert } from './convert.ts'
-export { asDatabase, type EmbeddedDatabase, type EmbeddedKeyspace } from './database.ts'
+export {
+  asDatabase,
+  type EmbeddedDatabase,
+  type EmbeddedIndex,
+  type EmbeddedIndexReads,
+  type EmbeddedKeyspace,
+  type Indexed,
+} from './database.ts'
 export { exportStore } from './engines.ts'
 export { type OpenOptions, open } from './open.ts'
 export { type RepairOptions, repairStore } from './repair.ts'

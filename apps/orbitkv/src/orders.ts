@@ -8,6 +8,8 @@ export type {
   Amendment,
   Archive,
   ArchiveBatch,
+  ArchiveLocation,
+  ArchiveRange,
   ClickHouseOptions,
   Command,
   ConnectedOrders,
@@ -18,6 +20,7 @@ export type {
   EmbeddedOrders as Orders,
   EventPage,
   EventQuery,
+  EventType,
   ExecuteOptions,
   Execution,
   ExecutionPage,
@@ -37,17 +40,22 @@ export type {
   OrderRef,
   OrderState,
   Placement,
+  ReadOptions,
   Reduction,
   RemoteOrders,
   Result,
+  RuleSet,
+  Settle,
   Side,
   SnapshotPage,
   SnapshotQuery,
+  StreamOptions,
   Target,
   Top,
   Trade,
 } from '@orbitkv/orders'
 export { clickHouseArchive, openOrders, parquetArchiveAt as parquetArchive } from '@orbitkv/orders'
+export type { PlainError } from '@orbitkv/routing'
 
 /**
  * Connects to the gRPC port of a server, or of any nodes of a cluster. The result has the calls of the embedded order

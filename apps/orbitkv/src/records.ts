@@ -2,11 +2,14 @@
 
 export {
   type DecimalField,
+  type Definitions,
   decimal,
   defineTable,
   type EnumField,
   enumOf,
   type Field,
+  type FieldName,
+  type Fields,
   type Group,
   type IndexDefinition,
   openRecords,
@@ -18,6 +21,7 @@ export {
   type Snapshot,
   type Table,
   type TableDefinition,
+  type TableOptions,
   type Tables,
   type TextField,
   text,

@@ -1,9 +1,11 @@
 /** The order store: its shard service, its client API and its archives. */
 
+export type { ArchiveLocation, ArchiveRange } from './archive/archive.ts'
 export * from './archive/index.ts'
 export { Book } from './book/book.ts'
 export { describeKeyspace } from './book/instruments.ts'
 export { CallBatcher, isRepeatable } from './call-batcher.ts'
+export type { Settle } from './commands/executor.ts'
 export { type ArgumentKind, assertFields, assertTypeOf, fieldsOf, isReturned } from './commands/fields.ts'
 export {
   assertInstrumentName,

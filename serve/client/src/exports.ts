@@ -17,7 +17,7 @@ export type {
   KeyspaceWatch,
   TypedPage,
 } from '@orbitkv/store/typed-codec'
-export { asDatabase } from './client.ts'
+export { asDatabase, type Connect, type CreateClient } from './client.ts'
 export { encodePathSegment } from './encoding.ts'
 export { clientErrors, ServerError } from './errors.ts'
 export type * from './keyspace-types.ts'

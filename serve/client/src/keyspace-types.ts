@@ -128,7 +128,7 @@ export interface ClientIndex<Key, Value>
     Listing<Key, Value, IndexKeyRange & ReadOptions>,
     Pick<DatabaseIndex<Key, Value>, 'ready'> {}
 
-interface WithIndexes<Key, Value, IndexName> {
+export interface WithIndexes<Key, Value, IndexName> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): ClientIndexReads<Key, Value>
 }

@@ -14,7 +14,7 @@ export type Bytes = string | Uint8Array
 export type Consistency = 'strong' | 'session' | 'eventual'
 export type Acknowledgement = 'one' | 'quorum' | 'all'
 
-type Pem = string | Uint8Array
+export type Pem = string | Uint8Array
 
 export interface TlsOptions {
   readonly ca?: Pem | readonly Pem[] | undefined
@@ -27,8 +27,10 @@ export interface TlsOptions {
  * The `tls` of a `ConnectOptions` value. It takes any `TlsOptions` and can also be passed to Node's own functions, which
  * declare only Buffers. No checked type does both, so `connect` checks the fields instead.
  */
-// biome-ignore lint/suspicious/noExplicitAny: see above
-type SharedTlsOptions = { readonly [Field in keyof TlsOptions]: Field extends 'servername' ? TlsOptions[Field] : any }
+export type SharedTlsOptions = {
+  // biome-ignore lint/suspicious/noExplicitAny: see above
+  readonly [Field in keyof TlsOptions]: Field extends 'servername' ? TlsOptions[Field] : any
+}
 
 export interface ConnectOptions {
   /** The user to log in as. By default, the username and password come from the first URL. */

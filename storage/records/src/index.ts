@@ -1,7 +1,15 @@
 /** Tables of fixed-size typed records: the typed API, and the row layer for services. */
 
 export { formatUnits, malformed, parseBigUnits, parseUnits, scaleMax, tooLarge, tooPrecise } from './decimal.ts'
-export { defineTable, type IndexDefinition, type RecordOf, type TableDefinition } from './definition.ts'
+export {
+  defineTable,
+  type FieldName,
+  type Fields,
+  type IndexDefinition,
+  type RecordOf,
+  type TableDefinition,
+  type TableOptions,
+} from './definition.ts'
 export { recordsErrors } from './errors.ts'
 export {
   type DecimalField,
@@ -26,7 +34,7 @@ export { HashTable, type TableMemory } from './hash-table.ts'
 export { type GroupIndex, type Index, UniqueIndex } from './indexes.ts'
 export { IntegerList } from './integer-list.ts'
 export type { Group, Query, QueryOptions, RunOptions, Snapshot } from './query.ts'
-export { openRecords, type Records, type Tables } from './records.ts'
+export { type Definitions, openRecords, type Records, type Tables } from './records.ts'
 export { RowTable } from './row-table.ts'
 export { draft, type Rows } from './rows.ts'
 export { SortedList } from './sorted-list.ts'

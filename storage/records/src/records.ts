@@ -13,7 +13,7 @@ import { writeAtomically } from './transaction.ts'
 import { Views } from './views.ts'
 import { WriteBatch } from './write-batch.ts'
 
-type Definitions = Readonly<Record<string, TableDefinition>>
+export type Definitions = Readonly<Record<string, TableDefinition>>
 export type Tables<D extends Definitions> = {
   readonly [Name in keyof D]: D[Name] extends TableDefinition<infer F, infer Key, infer Index>
     ? Table<F, Key & FieldName<F>, Index>

@@ -1,6 +1,13 @@
 /** Exports the store, which runs on any storage engine, with its public types, settings and errors. */
 
-export { type CacheKeys, type CachePolicy, type CacheSettings, type CacheStats, cachedBytes } from './cache/types.ts'
+export {
+  type CacheKeys,
+  type CachePolicy,
+  type CacheSettings,
+  type CacheStats,
+  type Composites,
+  cachedBytes,
+} from './cache/types.ts'
 export { inlineSyncMsMax } from './committer.ts'
 export { type StoreConfig, storeConfig } from './config.ts'
 export { dataBytesOf } from './data-bytes.ts'

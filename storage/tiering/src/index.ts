@@ -1,6 +1,6 @@
 /** Hot, warm and cold tiers for an engine. */
 
-export { createRepairedCatalog, createRestoredCatalog, requestRelease, tierFaults } from './catalog.ts'
+export { createRepairedCatalog, createRestoredCatalog, type Replica, requestRelease, tierFaults } from './catalog.ts'
 export { type TieringConfig, tieringConfig } from './config.ts'
 export { tierErrors } from './errors.ts'
 export type { Retention } from './ownership.ts'

@@ -6,10 +6,10 @@ import type { RunInfo, Runs } from './run-types.ts'
 import type { Arguments, Result } from './storable.ts'
 import type { ActorLease, ActorReference, ActorType, ConnectionInfo, DeadLetter, StateOf } from './types.ts'
 
-type ViewsOf<Type extends ActorType> = NonNullable<Type['views']>
+export type ViewsOf<Type extends ActorType> = NonNullable<Type['views']>
 
 type TypesOf<Type> = Type extends { readonly types?: infer Types } ? NonNullable<Types> : unknown
-type InternalOf<Type> = Type extends { readonly internal?: infer Internal }
+export type InternalOf<Type> = Type extends { readonly internal?: infer Internal }
   ? [NonNullable<Internal>] extends [true]
     ? string
     : [NonNullable<Internal>] extends [readonly (infer Name extends string)[]]

@@ -8,7 +8,9 @@ import type { ReminderInfo } from './caller-types.ts'
 import type { Arguments, MaybeUnstorable, Refusal, Result, SurelyUnstorable, Unusable } from './storable.ts'
 
 export type * from './caller-types.ts'
+export type { PublicErrorOptions } from './public-error.ts'
 export type * from './run-types.ts'
+export type { Arguments as StorableArguments, Result as StorableResult } from './storable.ts'
 
 export interface KeyListOptions {
   readonly prefix?: string
@@ -96,7 +98,7 @@ export interface EmitOptions {
   readonly to: string
 }
 
-type EmitArguments<Types> = Types extends { readonly events: infer Events }
+export type EmitArguments<Types> = Types extends { readonly events: infer Events }
   ? {
       [Name in keyof Events]: undefined extends Events[Name]
         ? [name: Name, data?: Events[Name], options?: EmitOptions]
@@ -107,7 +109,7 @@ type EmitArguments<Types> = Types extends { readonly events: infer Events }
 type Timing<Args> = Omit<ReminderOptions, 'method' | 'args'> &
   ([] extends Args ? { readonly args?: Readonly<Args> } : { readonly args: Readonly<Args> })
 
-type RemindArguments<Types> = Types extends { readonly reminders: infer Reminders }
+export type RemindArguments<Types> = Types extends { readonly reminders: infer Reminders }
   ? {
       [Method in keyof Reminders]:
         | [name: Method, options: Timing<Reminders[Method]> & { readonly method?: undefined }]
@@ -115,7 +117,7 @@ type RemindArguments<Types> = Types extends { readonly reminders: infer Reminder
     }[keyof Reminders]
   : [name: string, options: ReminderOptions]
 
-type Output<Types> = Types extends { readonly output: infer Data } ? Data : unknown
+export type Output<Types> = Types extends { readonly output: infer Data } ? Data : unknown
 
 export interface ConnectionInfo<Caller = unknown> {
   readonly id: string
@@ -379,7 +381,7 @@ export type StateCheck<State, Codec> = ActorCodec extends Codec
   ? { readonly problem?: NoProblem & Unusable<SurelyUnstorable<State, 'state'>> }
   : { readonly codec: Codec }
 
-type NoProblem = { readonly checked?: true }
+export type NoProblem = { readonly checked?: true }
 
 type UnstorableInMethods<M> = {
   [Name in keyof M & string]:

@@ -88,7 +88,7 @@ export interface DatabaseKeyspaceReads<Key, Value, IndexName> extends DatabaseRe
   index(name: IndexName): DatabaseIndexReads<Key, Value>
 }
 
-interface KeyLifetime {
+export interface KeyLifetime {
   /** Milliseconds until the key expires. */
   readonly ttl?: number
   readonly lease?: number
@@ -105,7 +105,7 @@ interface DatabaseWrites<Key, Value> {
   delete(key: Key, options?: { readonly ifRevision?: number }): Promise<boolean>
 }
 
-interface BufferedWrites<Key, Value, Result = void> {
+export interface BufferedWrites<Key, Value, Result = void> {
   /** Buffers a put until the commit. */
   put(key: Key, value: Value, options?: KeyLifetime): Result
   /** Buffers a delete until the commit. */
