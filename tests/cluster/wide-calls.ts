@@ -4,11 +4,13 @@
  */
 
 import assert from 'node:assert/strict'
+import { KiB } from '@orbitkv/base'
+import { openLogEngine } from '@orbitkv/engine-log'
 import { type Condition, KvSession, kvService, type Mutation, parsePosition } from '@orbitkv/kv'
 import { clusterVersionMax } from '@orbitkv/routing'
 import type { Connection, Network } from '@orbitkv/runtime'
-import { openLogStoreWith, SimulatedCluster } from '@orbitkv/simulation'
-import { entriesWith } from '@orbitkv/store'
+import { type openLogStore, SimulatedCluster } from '@orbitkv/simulation'
+import { EngineStore, entriesWith, storeConfig } from '@orbitkv/store'
 import { transactionService } from '@orbitkv/transactions'
 import { type Command, RedisClient, serveRedis } from './simulated-redis.ts'
 
@@ -28,6 +30,14 @@ export const keyspace = { name: 'users', keyCodec: 'utf8' }
 export const index = { name: 'byEmail', version: 1, unique: true }
 const slowSyncMs = 11
 const repeats = 3
+
+/** The simulator's usual logs are so small that one of many shards would extend its file, with a sync, in most calls. */
+const openStore: typeof openLogStore = async (path, options) => {
+  const { clock, randomUint32 } = options
+  const sizes = { segmentBytes: 256 * KiB, zeroAheadBytes: 64 * KiB, reserveBytes: 0, scrubBytesPerSecond: 0 }
+  const engine = await openLogEngine(path, { ...options, config: { ...sizes, hugePages: false, directCommits: 'off' } })
+  return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
+}
 
 export class WideCalls {
   readonly cluster: SimulatedCluster
@@ -71,7 +81,7 @@ export class WideCalls {
       isHeld: true,
       node: { clusterVersionMax: version },
       services: [transactionService({ randomUint32: () => cluster.streams.ids.uint32() }), kvService()],
-      openStore: (path, options) => openLogStoreWith('off', path, options),
+      openStore,
       onWorker: (worker) => serveRedis(cluster, worker, { compatible, clusterTimeoutMs: 10_000 }),
     })
     this.cluster = cluster

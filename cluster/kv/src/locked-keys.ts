@@ -59,6 +59,10 @@ export function lockedKeysOf(mutations: readonly Mutation[], read: readonly (Con
   return { writes, reads, ranges }
 }
 
-function spaceOf(keyspace: NamedKeyspace | undefined, kind: 'keys' | 'entries' | 'values' = 'keys', index = ''): string {
+function spaceOf(
+  keyspace: NamedKeyspace | undefined,
+  kind: 'keys' | 'entries' | 'values' = 'keys',
+  index = '',
+): string {
   return keyspace === undefined ? '' : `${beyondBytes}${crc32(`${kind} ${index} ${keyspace.name}`).toString(36)}:`
 }

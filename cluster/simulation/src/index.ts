@@ -9,7 +9,6 @@ export {
   type Extension,
   type Machine,
   openLogStore,
-  openLogStoreWith,
   peerPort,
   type RunningWorker,
   removeDirectory,
