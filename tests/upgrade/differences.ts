@@ -94,7 +94,35 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       wrongResult: /limited to 128 rounds/,
     },
   ],
-  b07fa102: [],
+  b07fa102: [
+    {
+      tests: [
+        "products/actors/src/run-concurrency.test.ts: a message that overtakes a running step's message to the same receiver is reported",
+        ...[3514832210, 3637110075, 4259857283, 432291043].map(
+          (seed) =>
+            `products/actors/src/timed-runs.test.ts: a run keeps the times of plain JavaScript, wherever it is cancelled, seed ${seed}`,
+        ),
+      ],
+      program: 'message-order.test.ts',
+      wrongResult: /a message has overtaken an earlier one/,
+    },
+    {
+      tests: [
+        'apps/transfer/src/formats/csv.test.ts: a quote inside an unquoted field is reported, and the adjacent records are read',
+        'apps/transfer/src/formats/csv.test.ts: text inside the quotes of a malformed record never becomes a record',
+        'tests/cli/transfer.test.ts: an invalid record stops the import with its position; earlier records are stored, and it resumes after a correction',
+      ],
+      program: 'inch-marks.test.ts',
+      wrongResult: /there is a quote inside an unquoted field/,
+    },
+    {
+      tests: [
+        'tests/cli/history.test.ts: a command keeps the history that is configured, and warns if the default drops some',
+      ],
+      program: 'recorded-history.test.ts',
+      wrongResult: /the command has dropped the history/,
+    },
+  ],
 }
 
 export interface Growth {

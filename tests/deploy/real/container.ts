@@ -55,7 +55,8 @@ export async function container(t: TestContext, { engine }: Lab): Promise<void> 
   const writer = startWriter(t, engine.within(place.split(' ')), [`http://${name}:8080`], `default:${password}`)
 
   await t.test("a released container's store stays in use, and the warning's remedy moves it", async () => {
-    await create(releasedImage)
+    // Images before 0.7.0 lack this variable, and so ignored the file's directory.
+    await create(`-e ORBIT_IMAGE_DATA_DIR= ${releasedImage}`)
     await stop()
     await create()
     assert.match(await log(), /data_dir has no effect: the image's directory \/data\/orbit holds the store/)
