@@ -46,11 +46,13 @@ export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
 /** Breaks of docs/decisions/shards.md. */
 export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> = {
   'participant-takes-no-lock': [
-    ['transactions/src/participant.ts', 'locks.acquire(message)', 'locks.acquire([])'],
+    ['transactions/src/participant.ts', 'locks.acquire(message.slots, message.keys)', 'locks.acquire([])'],
     ['transactions/src/participant.ts', 'locks.inherit(part.slots)', 'locks.inherit([])'],
   ],
   'new-leader-forgets-locks': [['transactions/src/participant.ts', 'locks.inherit(part.slots)', 'locks.inherit([])']],
-  'coordinator-takes-no-lock': [['transactions/src/transaction.ts', 'locks.acquire(lock)', 'locks.acquire([])']],
+  'coordinator-takes-no-lock': [
+    ['transactions/src/transaction.ts', 'locks.acquire(part.slots, keys)', 'locks.acquire([])'],
+  ],
 }
 
 /** Breaks of key locks, rounds and checks, each with what the checks of a `--wide` history must then find. */
@@ -63,7 +65,12 @@ export const brokenWideRules: Readonly<Record<string, readonly [found: RegExp, .
     'ranges.length > 0 ? spans',
     'true ? undefined',
   ],
-  'check-ignores-locks': [/one unique value/, 'src/participant.ts', '!this.#shard.locks.isFree(message)', 'false'],
+  'check-ignores-locks': [
+    /one unique value/,
+    'src/participant.ts',
+    '!this.#shard.locks.isFree(message.slots, message.keys)',
+    'false',
+  ],
 }
 
 /** Breaks of the Redis server's part in those rules. */

@@ -4,7 +4,7 @@ import { type At, type Change, gather, Loads, latest, published } from '@orbitkv
 import { type Call, routingErrors, slotCount } from '@orbitkv/routing'
 import { TimeSlice } from '@orbitkv/runtime'
 import {
-  type Lock,
+  type LockedKeys,
   type LockedSlots,
   loadAndRun,
   type Service,
@@ -149,16 +149,16 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     if (request.kind === 'keyspace' && changesIndexes(request)) return this.#runLocked(request, call, 'all')
     if (!readsNewestKeys(request)) return this.#run(request, call)
     const isOfAllSlots = spansSlots(request)
-    const lock: Lock = { slots: isOfAllSlots ? 'all' : slots, keys: lockedKeysOfRequest(request) }
-    if (locks.isFree(lock)) return this.#run(request, call)
-    if (isOfAllSlots) return locks.barrier(lock).then(() => loadAndRun(shard, () => this.#run(request, call)))
-    return this.#runLocked(request, call, lock)
+    const keys = lockedKeysOfRequest(request)
+    if (locks.isFree(isOfAllSlots ? 'all' : slots, keys)) return this.#run(request, call)
+    if (isOfAllSlots) return locks.barrier(keys).then(() => loadAndRun(shard, () => this.#run(request, call)))
+    return this.#runLocked(request, call, slots, keys)
   }
 
   /** Holds the locks while the request loads. A long scan releases them once it has chosen its revision. */
-  async #runLocked(request: KvRequest, call: Call, lock: Lock): Promise<unknown> {
+  async #runLocked(request: KvRequest, call: Call, slots: LockedSlots, keys?: LockedKeys): Promise<unknown> {
     const shard = this.#shard
-    const unlock = await shard.locks.acquire(lock)
+    const unlock = await shard.locks.acquire(slots, keys)
     try {
       return await loadAndRun(shard, () => {
         if (shard.store.owner.mayMiss) this.load(request)

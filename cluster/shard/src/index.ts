@@ -6,7 +6,7 @@ export { type BackedUp, backupProblem, backupServiceName, restorableUpTo, unarch
 export { hostStore, ShardHost } from './host.ts'
 export type { ShardHostOptions } from './hosted-shard.ts'
 export { type LoadMeter, type LoadReport, loadWindowMs } from './load.ts'
-export { type Lock, type LockedKeys, type LockedSlots, SlotLocks, type Unlock } from './locks.ts'
+export { type LockedKeys, type LockedSlots, SlotLocks, type Unlock } from './locks.ts'
 export { type LongPollOptions, LongPolls, longPollsMax } from './long-polls.ts'
 export {
   type Freeze,

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { type Lock, type LockedSlots, lockWaitMsMax, SlotLocks, type Unlock } from './locks.ts'
+import { type LockedSlots, lockWaitMsMax, SlotLocks, type Unlock } from './locks.ts'
 
 test('overlapping requests exclude each other and are granted in arrival order', async () => {
   const clock = new SimulatedClock()
@@ -56,18 +56,18 @@ test('a request waits exactly for the earlier ones that it conflicts with', asyn
   const names = [...'abcdef']
   const slotOf = (name: string): number => names.indexOf(name) >> 1
   /** A lock, with what it reads and writes in a model where a slot is its two keys and a third that nobody names. */
-  const draw = (): { lock: Lock; reads: string[]; writes: string[] } => {
+  const draw = (): { lock: Parameters<SlotLocks['acquire']>; reads: string[]; writes: string[] } => {
     const [one, other] = [random.pick(names), random.pick(names)]
     const inSlots = (slots: number[]) => [...names.filter((name) => slots.includes(slotOf(name))), ...slots.map(String)]
     const kind = random.below(12)
-    if (kind === 0) return { lock: 'all', reads: [], writes: inSlots([0, 1, 2]) }
-    if (kind === 1) return { lock: [slotOf(one)], reads: [], writes: inSlots([slotOf(one)]) }
+    if (kind === 0) return { lock: ['all'], reads: [], writes: inSlots([0, 1, 2]) }
+    if (kind === 1) return { lock: [[slotOf(one)]], reads: [], writes: inSlots([slotOf(one)]) }
     if (kind > 3) {
       const keys = { writes: kind > 6 ? [one] : [], reads: [other] }
-      return { lock: { slots: [...keys.writes, other].map(slotOf), keys }, ...keys }
+      return { lock: [[...keys.writes, other].map(slotOf), keys], ...keys }
     }
     const reads = [...names.filter((name) => one <= name && name < other), '0', '1', '2']
-    return { lock: { slots: 'all', keys: { writes: [], reads: [], ranges: [[one, other]] } }, reads, writes: [] }
+    return { lock: ['all', { writes: [], reads: [], ranges: [[one, other]] }], reads, writes: [] }
   }
   const locks = new SlotLocks(0, new SimulatedClock())
   const requests: (ReturnType<typeof draw> & { unlock?: Unlock })[] = []
@@ -78,9 +78,9 @@ test('a request waits exactly for the earlier ones that it conflicts with', asyn
   for (let step = 0; step < 3000 || requests.length > 0; step++) {
     if (step < 3000 && requests.length < random.between(1, 8)) {
       const request: (typeof requests)[0] = draw()
-      assert.equal(locks.isFree(request.lock), !mustWait(request, requests.length))
+      assert.equal(locks.isFree(...request.lock), !mustWait(request, requests.length))
       requests.push(request)
-      void locks.acquire(request.lock).then((unlock) => Object.assign(request, { unlock }))
+      void locks.acquire(...request.lock).then((unlock) => Object.assign(request, { unlock }))
     } else requests.splice(requests.indexOf(random.pick(requests.filter(({ unlock }) => unlock))), 1)[0].unlock!()
     await Promise.resolve()
     for (const [i, request] of requests.entries()) assert.equal(request.unlock === undefined, mustWait(request, i))

@@ -1,8 +1,8 @@
 /**
  * The locks of one shard, held by transactions that span shards and by a split.
  *
- * A request takes either whole slots, or keys within slots. Whole slots conflict with every other request for those slots.
- * Two requests for keys conflict only if one of them writes a key that the other writes or reads.
+ * A request takes whole slots or, if it names keys, only those keys in them. Whole slots conflict with every other
+ * request for those slots. Two requests for keys conflict only if one writes a key that the other writes or reads.
  *
  * A request joins all its queues at once, so requests on one shard cannot deadlock, and conflicting requests are granted in
  * arrival order. Work that takes no lock must check `isFree` and run in the same synchronous step, or else acquire the lock.
@@ -22,9 +22,6 @@ export interface LockedKeys {
   /** Half-open intervals of names that are read, whether such keys exist or not. */
   readonly ranges?: readonly (readonly [gte: string, lt: string])[]
 }
-
-/** Whole slots, or the `keys` that lie in them. */
-export type Lock = LockedSlots | { readonly slots: LockedSlots; readonly keys?: LockedKeys | undefined }
 
 /** Releases the lock, unless the running attempt misses. Calling it again does nothing. */
 export type Unlock = () => void
@@ -71,28 +68,28 @@ export class SlotLocks {
     return this.#lastExclusive.size === 0 && this.#sharers.size === 0
   }
 
-  isFree(lock: Lock): boolean {
-    return this.isEmpty || this.#predecessorsOf(needsOf(lock)).size === 0
+  isFree(slots: LockedSlots, keys?: LockedKeys): boolean {
+    return this.isEmpty || this.#predecessorsOf(needsOf(slots, keys)).size === 0
   }
 
   /** Fails with `routing.locked`, or with `routing.not_leader` once the table is closed. */
-  acquire(lock: Lock): Promise<Unlock> {
-    const needs = needsOf(lock)
+  acquire(slots: LockedSlots, keys?: LockedKeys): Promise<Unlock> {
+    const needs = needsOf(slots, keys)
     return this.#request(needs, this.#predecessorsOf(needs))
   }
 
   /**
-   * Resolves once the current holders and waiters that conflict with `lock` have released. It blocks no request, and fails as
-   * `acquire` does.
+   * Resolves once the current holders and waiters have released: all of them, or those that conflict with `keys` in any slot.
+   * It blocks no request, and fails as `acquire` does.
    */
-  async barrier(lock: Lock = 'all'): Promise<undefined> {
-    await this.#request({ exclusive: [], shared: [] }, this.#predecessorsOf(needsOf(lock)))
+  async barrier(keys?: LockedKeys): Promise<undefined> {
+    await this.#request({ exclusive: [], shared: [] }, this.#predecessorsOf(needsOf('all', keys)))
   }
 
   /** Takes a lock that is free. */
-  take(lock: Lock): Unlock {
-    assert(this.isFree(lock), 'a slot has one holder')
-    return this.#unlockOf(this.#enqueue(needsOf(lock), new Set()))
+  take(slots: LockedSlots, keys?: LockedKeys): Unlock {
+    assert(this.isFree(slots, keys), 'a slot has one holder')
+    return this.#unlockOf(this.#enqueue(needsOf(slots, keys), new Set()))
   }
 
   /** Takes the slots of a part that an earlier leader prepared. Several such parts may have had different keys in one slot. */
@@ -200,8 +197,7 @@ export class SlotLocks {
   }
 }
 
-function needsOf(lock: Lock): Needs {
-  const { slots, keys } = lock !== 'all' && 'slots' in lock ? lock : { slots: lock, keys: undefined }
+function needsOf(slots: LockedSlots, keys?: LockedKeys): Needs {
   if (keys === undefined)
     return slots === 'all' ? { exclusive: [wholeShard], shared: [] } : { exclusive: slots, shared: [wholeShard] }
   const { writes, reads, ranges = [] } = keys

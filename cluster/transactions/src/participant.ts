@@ -82,9 +82,8 @@ export class PreparedParts {
     const known = new Set(had === 'all' ? [] : had)
     const added = slots === 'all' ? slots : [...new Set(slots)].filter((slot) => !known.has(slot))
     if (earlier === undefined || (had !== 'all' && added.length > 0)) {
-      const lock = { slots: added, keys }
-      if (!message.mayWait && !locks.isFree(lock)) return undefined
-      const unlockAdded = message.mayWait ? await locks.acquire(lock) : locks.take(lock)
+      if (!message.mayWait && !locks.isFree(added, keys)) return undefined
+      const unlockAdded = message.mayWait ? await locks.acquire(added, keys) : locks.take(added, keys)
       const part: Prepared = { ...message, slots: added === 'all' ? added : [...known, ...added], chunks: 0 }
       const unlock = (): void => {
         earlier?.unlock()
@@ -118,8 +117,8 @@ export class PreparedParts {
     }
     const { locks } = this.#shard
     if (this.#held.has(message.id)) await this.#endEarlierRound(message)
-    if (message.mayWait === false && !locks.isFree(message)) return undefined
-    const unlock = await locks.acquire(message)
+    if (message.mayWait === false && !locks.isFree(message.slots, message.keys)) return undefined
+    const unlock = await locks.acquire(message.slots, message.keys)
     try {
       return await loadAndRun(this.#shard, () => this.#vote(message, unlock))
     } catch (error) {
@@ -146,7 +145,7 @@ export class PreparedParts {
 
   check(message: Check): Eventually<Step<Vote> | undefined> {
     return loadAndRun(this.#shard, () => {
-      if (!this.#shard.locks.isFree(message)) return undefined
+      if (!this.#shard.locks.isFree(message.slots, message.keys)) return undefined
       return this.#durable(participantOf(this.#shard, message.service).vote(message.work))
     })
   }

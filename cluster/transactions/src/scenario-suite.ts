@@ -66,7 +66,10 @@ export class Scenario {
     const shard = Number(first)
     if (command === 'start') this.#start(first, Number.parseInt(rest[1], 10), rest.slice(2))
     else if (command === 'lock')
-      this.#unlocks.set(line, this.#host.shard(shard)!.locks.take(partOf(shard, rest[0], '')))
+      this.#unlocks.set(
+        line,
+        this.#host.shard(shard)!.locks.take([slots.lastSlotOf(shard)], { writes: rest, reads: [] }),
+      )
     else if (command === 'unlock') this.#unlocks.get(line.slice(2))!()
     else if (command === 'delay') this.#delayedKind = first
     else if (command === 'deliver') for (const send of this.#delayed.splice(0)) send()

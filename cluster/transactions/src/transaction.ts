@@ -199,9 +199,9 @@ export class Transaction {
   /** The coordinator's part needs no record: if it loses its locks with its role, it can no longer decide either. */
   async #lockOwn(part: Part, mayWait: boolean): Promise<Vote | undefined> {
     const { locks } = this.#shard
-    const lock = this.#isParallel ? part : part.slots
-    if (!mayWait && !locks.isFree(lock)) return undefined
-    this.#unlockOwn = await locks.acquire(lock)
+    const keys = this.#isParallel ? part.keys : undefined
+    if (!mayWait && !locks.isFree(part.slots, keys)) return undefined
+    this.#unlockOwn = await locks.acquire(part.slots, keys)
     return loadAndRun(this.#shard, () => participantOf(this.#shard, this.#plan.service).vote(part.work))
   }
 

@@ -7,7 +7,7 @@ import { Random } from '@orbitkv/base'
 import type { Change } from '@orbitkv/engine'
 import { type Acknowledgement, type Call, routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
-import { type Lock, loadAndRun, type Shard, sweepKeys } from '@orbitkv/shard'
+import { loadAndRun, type Shard, sweepKeys } from '@orbitkv/shard'
 import { checkSize, coordinate, type Part, type Participant, type Vote } from '@orbitkv/transactions'
 import { collectionEviction } from '../collections/eviction.ts'
 import { databaseCount, keyspaceAt, redisKeyspace, stringTag } from '../collections/keyspaces.ts'
@@ -176,8 +176,8 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
     }
   }
 
-  async #execAlone(lock: Lock, work: Work): Promise<ExecResult> {
-    const unlock = await this.#hosted.locks.acquire(lock)
+  async #execAlone({ slots, keys }: Part, work: Work): Promise<ExecResult> {
+    const unlock = await this.#hosted.locks.acquire(slots, keys)
     try {
       return await loadAndRun(this.#hosted, () => {
         const { canCommit, value: refusal } = this.#check(work)

@@ -40,7 +40,7 @@ export function waitsForLocks(
     command.name === 'exec'
       ? lockedKeysOf(client.transaction?.commands ?? [], client.watched)
       : lockedKeysOf([{ command, arguments: call.arguments }])
-  if (!isOfAllKeys && locks.isFree({ slots, keys })) return false
+  if (!isOfAllKeys && locks.isFree(slots, keys)) return false
   const wait: LockWait = { locks, slots, state: 'missed', release: () => {} }
   const granted = (unlock: Unlock | undefined): void => {
     const timer = clock.after(turnMsMax, () => {
@@ -57,7 +57,7 @@ export function waitsForLocks(
   const refused = (error: unknown): void => {
     if (!hasCode(error, 'routing.not_leader')) wait.state = 'refused'
   }
-  const request: Promise<Unlock | undefined> = isOfAllKeys ? locks.barrier() : locks.acquire({ slots, keys })
+  const request: Promise<Unlock | undefined> = isOfAllKeys ? locks.barrier() : locks.acquire(slots, keys)
   client.lockWait = wait
   // A script may hold these slots for long, and the commands behind this one on its lane may be for others.
   if (client.reportsLoads && isOn(call.limits, 'crossSlot')) call.reply.raw(Uint8Array.of(loadingByte))

@@ -227,7 +227,7 @@ export class Router implements CommandRouter {
       // The command has waited for the locks of its declared keys only.
       if (!mayLeave || shard.hosted!.locks.isEmpty || this.#granted.includes(slot)) continue
       const keys = lockedKeysOf([{ command, arguments: args, indexes: [index] }])
-      if (!shard.hosted!.locks.isFree({ slots: [slot], keys })) return lockedText
+      if (!shard.hosted!.locks.isFree([slot], keys)) return lockedText
     }
     return undefined
   }
