@@ -270,6 +270,24 @@ describe('retries', () => {
     assert.ok(runs < 3 * 200, `${runs} runs`)
   })
 
+  storeTest('a slow transaction over a range gets its turn among the writers of one of its keys', async ({ store }) => {
+    for (const key of ['account/a', 'account/b']) await store.put(key, '0')
+    let isOver = false
+    const deposit = async (): Promise<void> => {
+      while (!isOver) await store.transact(async (tx) => add(tx, 'account/b', 1))
+    }
+    const depositing = deposit()
+    const audit = store.transact(async (tx) => {
+      tx.put('accounts', `${Array.from(tx.range({ prefix: 'account/' })).length}`)
+      for (let turns = 0; turns < 20; turns++) await turn()
+    })
+    await audit.finally(() => {
+      isOver = true
+      return depositing
+    })
+    assert.equal(read(store, 'accounts'), '2')
+  })
+
   for (const [how, write] of Object.entries({
     put: (store: Store) => store.put('balance', 'charged'),
     'nested transaction': (store: Store) => store.transact(async (tx) => tx.put('balance', 'charged')),

@@ -49,23 +49,28 @@ export class RangeRead {
     this.#cursor = undefined
   }
 
-  /** Selects the queue in which a conflicting transaction waits to retry. Ranges with the same start share one. */
+  /** The retry queue (transactions.ts) of the range as a whole. Ranges with the same start share one. */
   get lane(): number {
     const { gt, gte, lt, lte, reverse } = this.#range
     const start = (reverse === true ? (lt ?? lte) : (gt ?? gte)) ?? new Uint8Array()
     return hashOf(this.#keyspace, start, 0, start.length)
   }
 
-  /** Whether the scanned range has changed since revision `base`. */
-  hasChanged(engine: Engine, base: number, now: number): boolean {
-    if (!this.#reachedEnd && this.#records === 0) return false
+  /**
+   * Checks whether the scanned range has changed since revision `base`. Returns -1 if it has not. Otherwise returns a
+   * key hash, which selects the queue in which the transaction waits to retry (transactions.ts).
+   */
+  conflict(engine: Engine, base: number, now: number): number {
+    if (!this.#reachedEnd && this.#records === 0) return -1
     let records = 0
-    for (const { expiresAt, revision } of engine.range(this.#keyspace, this.#scannedRange())) {
+    for (const record of engine.range(this.#keyspace, this.#scannedRange())) {
+      const { expiresAt, revision, bytes, keyStart, keyBytes } = record
       if (expiresAt !== 0 && expiresAt <= now) continue
-      if (revision > base) return true
+      if (revision > base) return hashOf(this.#keyspace, bytes, keyStart, keyStart + keyBytes)
       records++
     }
-    return records !== this.#records
+    if (records === this.#records) return -1
+    return hashOf(this.#keyspace, this.#lastKey, 0, this.#lastKeyBytes)
   }
 
   /** The scanned part of the range, in the latest state. */

@@ -400,15 +400,23 @@ export class StoreTransaction implements Transaction {
     const { accessed, base } = this
     const { engine } = this.#source
     if (engine.appendedRevision === base && !this.#sawExpiry) return -1
-    // Ranges come first, because transactions that take the first record of one range conflict on another key each time.
-    const changed = unsound === 'ranges' ? undefined : this.#ranges?.find((read) => read.hasChanged(engine, base, now))
-    if (changed !== undefined) return changed.lane
     const entry = accessed.findInvalidRead((keyspace, bytes, start, end, wasPresent) => {
       const record = engine.get(keyspace, bytes, start, end, latest)
       if (record === undefined || (record.expiresAt !== 0 && record.expiresAt <= now)) return !wasPresent
       return wasPresent && record.revision <= base
     })
-    return entry >= 0 && unsound !== 'keys' ? accessed.laneOf(entry) : -1
+    if (entry >= 0 && unsound !== 'keys') return accessed.laneOf(entry)
+    if (this.#ranges === undefined || unsound === 'ranges') return -1
+    for (const read of this.#ranges) {
+      const lane = read.conflict(engine, base, now)
+      if (lane >= 0) return lane
+    }
+    return -1
+  }
+
+  /** The id of the retry queue of the first range that has changed, if any has. */
+  changedRangeLane(now: number): number | undefined {
+    return this.#ranges?.find((read) => read.conflict(this.#source.engine, this.base, now) >= 0)?.lane
   }
 }
 

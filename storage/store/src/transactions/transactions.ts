@@ -258,6 +258,7 @@ export class Transactions {
   async #runAsync<Result>(call: Call<Result>, first: StoreTransaction, running: PromiseLike<Result>): Promise<Result> {
     let outcome = await this.#outcomeOf(call, first, running, call.attempts > 1)
     const watched = { hasWrittenSeparately: false }
+    let lastLane: number | undefined
     try {
       for (let attempt = 2; 'conflictLane' in outcome; attempt++) {
         this.#conflicts++
@@ -266,7 +267,11 @@ export class Transactions {
         if (attempt > call.attempts) throw conflictAfter(call.attempts, watched.hasWrittenSeparately)
         // Wait for the conflicting write to commit. Until then, the next attempt would not see it.
         await this.#settled('none', undefined)
-        await this.#retries.enter(call, outcome.conflictLane)
+        // A key's queue holds up that key's writers. It cannot help a transaction that conflicts on another key each time,
+        // such as one that takes the first record of a range.
+        const { conflictLane, rangeLane = conflictLane } = outcome
+        await this.#retries.enter(call, (lastLane ?? conflictLane) === conflictLane ? conflictLane : rangeLane)
+        lastLane = conflictLane
         await this.#backOff(attempt)
         this.#options.assertOpen()
         call.signal?.throwIfAborted()
@@ -305,7 +310,7 @@ export class Transactions {
     tx: StoreTransaction,
     running: PromiseLike<Result>,
     mayGiveWay = false,
-  ): Promise<{ readonly result: Result } | { readonly conflictLane: number }> {
+  ): Promise<{ readonly result: Result } | { readonly conflictLane: number; readonly rangeLane?: number | undefined }> {
     let result: Result
     try {
       result = await running
@@ -322,8 +327,9 @@ export class Transactions {
     // There must be no await between this validation and the commit.
     if (tx.conflictLane < 0 && tx.isWriting) tx.markConflict(tx.validate(this.#options.now(), this.#unsound))
     if (tx.conflictLane < 0) return { result: await this.#finish(call, tx, result) }
+    const rangeLane = mayGiveWay ? undefined : tx.changedRangeLane(this.#options.now())
     this.#end(tx)
-    return { conflictLane: tx.conflictLane }
+    return { conflictLane: tx.conflictLane, rangeLane }
   }
 }
 
