@@ -3,6 +3,9 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { runInProcess, startInProcess } from '@orbitkv/node/in-process'
+import { realClock } from '@orbitkv/runtime'
+import { Ledger, progressKey, RedisConnection } from '@orbitkv/transfer'
+import { RespClient } from '@orbitkv/transfer/targets'
 import type { RawClient } from '../redis/resp.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { Run } from '../support/orbit.ts'
@@ -85,6 +88,69 @@ for (const when of ['while it follows', 'before it is resumed']) {
     await assertEqual(target.client, source.client)
   })
 }
+
+const changes: Command[] = [
+  ['SET', 'balance', 11],
+  ['DEL', 'token'],
+  ['RPUSH', 'list', 'b'],
+]
+
+test('a killed import continues although its source has changed, and leaves the writes of others', {
+  skip,
+}, async (t) => {
+  const { folder, source, target, args } = await prepare(t)
+  await source.client.call('SET', 'login', 'x', 'EX', 1000)
+  const run = new Run([...args, '--follow'], { folder })
+  await run.says(/following/, 'stderr')
+  run.child.kill('SIGKILL')
+  await run.finished
+  await source.client.pipeline(changes)
+  await target.client.call('DEL', 'login')
+  assert.match((await runInProcess(args, { folder })).stderr, /the key login, .*cli\.target_written/)
+  await source.client.call('DEL', 'login')
+  assert.equal((await runInProcess(args, { folder })).code, 0)
+  await assertEqual(target.client, source.client)
+})
+
+test('an import without a ledger, as release 0.7.0 leaves it, is run again after a failed cut-over', {
+  skip,
+}, async (t) => {
+  const { folder, source, target, proxy, args, keepWriting } = await prepare(t)
+  const cutOver = async (isBusy: boolean) => {
+    const run = startInProcess([...args, '--follow'], { folder })
+    await run.says(/following/)
+    if (isBusy) keepWriting()
+    run.interrupt()
+    return run.finished
+  }
+  assert.match((await cutOver(true)).stderr, /cli\.source_still_written/)
+  proxy.before = async () => {}
+  const ledgerKey = `${Buffer.from(progressKey(proxy.url)).toString('latin1')}\0ledger`
+  assert.equal(textOf(await target.client.call('DEL', ledgerKey)), '1')
+  await source.client.pipeline(changes)
+  assert.equal((await cutOver(false)).code, 0)
+  await assertEqual(target.client, source.client)
+})
+
+test('a ledger keeps its states and its intentions while its list is rewritten', async (t) => {
+  const { url } = await startTarget(t)
+  const connection = new RedisConnection(await RespClient.connect(url, realClock))
+  t.after(() => connection.close())
+  const [listKey, written, intended] = ['ledger', 'written', 'intended'].map((name) => Buffer.from(name))
+  const ledger = await Ledger.load(connection, listKey)
+  ledger.intend(intended, 6)
+  for (let count = 0; count <= 70_000; count++) ledger.set(written, 4 * count + 2)
+  await ledger.compact()
+  assert.equal(await connection.number('LLEN', listKey), 1)
+  const loaded = await Ledger.load(connection, listKey)
+  const owned = [
+    loaded.owns(written, 2),
+    loaded.owns(written, 280_002),
+    loaded.owns(intended, 10),
+    loaded.owns(intended, 6),
+  ]
+  assert.deepEqual(owned, [false, true, false, true])
+})
 
 test("the source's setting is restored after a refused subscription, and after a lost connection", {
   skip,

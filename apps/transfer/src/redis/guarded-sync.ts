@@ -3,7 +3,7 @@
 import type { Argument, Reply } from '../targets/resp.ts'
 import { RedisConnection } from './connection.ts'
 import type { KeyMetadata, KeySync, Outcome } from './key-sync.ts'
-import { absentState, type Ledger, readState } from './ledger.ts'
+import { absentState, anyState, type Ledger, readState } from './ledger.ts'
 
 const reads =
   /^(GET|TYPE|PEXPIRETIME|LRANGE|XRANGE|XINFO|XPENDING|HMGET|HEXISTS|[HL]LEN|[SZ]CARD|[HSZ]SCAN|SM?ISMEMBER|ZM?SCORE)$/
@@ -32,13 +32,15 @@ export class GuardedSync {
   async sync(key: Uint8Array, metadata?: KeyMetadata): Promise<Outcome> {
     const before = metadata?.ownType === 'none' ? absentState : await readState(this.#target, key)
     if (!this.#ledger.owns(key, before)) return this.#compare(key, before)
+    this.#ledger.intend(key, anyState)
+    await this.#ledger.save()
     let outcome: Outcome | undefined
     try {
       outcome = await this.#writer.sync(key, metadata)
       return outcome
     } finally {
       // A failure may leave half a collection, which is still the import's own.
-      if (outcome?.is !== 'equal') this.#ledger.set(key, await readState(this.#target, key))
+      this.#ledger.set(key, outcome?.is === 'equal' ? before : await readState(this.#target, key))
     }
   }
 

@@ -2,11 +2,14 @@
  * Remembers the state in which an import has left each key of its target, so that it can tell the writes of others from
  * its own. A state is a hash of the expiry and of a string's value or a collection's revision.
  *
- * The table has 12 bytes for each slot, and is at most three quarters full. A run that does not finish stores it in the
- * target as a list of chunks, each with the little-endian float64 hash of a key and the int32 state, for many keys.
+ * The table has 12 bytes for each slot, and is at most three quarters full. Its changes are appended to a list in the target.
+ * Each element has many entries: the little-endian float64 hash of a key, and an int32 state. A negated hash marks an
+ * intention, which holds until the key's next entry.
+ *
+ * Invariant: a write is stored as an intention before it is sent, so the run after a killed one knows it as its own.
  */
 
-import { KiB } from '@orbitkv/base'
+import { Mutex } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import { ServerError } from '../targets/resp.ts'
 import { listed } from './chunks.ts'
@@ -16,8 +19,14 @@ export const absentState = 0
 /** Set in the state of a key that has an expiry, and so may vanish by itself. */
 const expiringBit = 1
 const presentBit = 2
+/** The intention of a write whose result is not known beforehand. */
+export const anyState = 1
 const entryBytes = 12
-const chunkBytes = 48 * KiB
+const chunkEntries = 4096
+/** The list is rewritten when it has this many entries more than three times those of the table. */
+const spareEntriesMax = 65_536
+
+type Entry = readonly [hash: number, state: number]
 
 /** `expiresAt` is negative for a key without expiry. */
 export function stateOf(value: Uint8Array, expiresAt: number): number {
@@ -39,46 +48,102 @@ export async function readState(target: RedisConnection, key: Uint8Array): Promi
 }
 
 export class Ledger {
+  readonly #target: RedisConnection
+  readonly #listKey: Uint8Array
+  readonly #appending = new Mutex()
   /** 0 marks an empty slot. */
   #hashes = new Float64Array(1024)
   #states = new Int32Array(1024)
   #count = 0
+  readonly #intended = new Map<number, number>()
+  readonly #unsaved: Entry[] = []
+  #savedEntries = 0
+  #savedChunks = 0
 
-  static async load(target: RedisConnection, key: Uint8Array): Promise<Ledger> {
-    const ledger = new Ledger()
-    // The entries come in the order of their slots, and would crowd one end of a table that grew meanwhile.
-    const countMax = ((await target.number('LLEN', key)) * chunkBytes) / entryBytes
-    while (4 * countMax > 3 * ledger.#hashes.length) ledger.#grow()
-    for await (const { items } of listed(target, key, 0)) {
+  private constructor(target: RedisConnection, listKey: Uint8Array) {
+    this.#target = target
+    this.#listKey = listKey
+  }
+
+  static async load(target: RedisConnection, listKey: Uint8Array): Promise<Ledger> {
+    const ledger = new Ledger(target, listKey)
+    for await (const { items } of listed(target, listKey, 0)) {
       for (const chunk of items.map((item) => Buffer.from(item))) {
-        for (let at = 0; at + entryBytes <= chunk.length; at += entryBytes)
-          ledger.#put(chunk.readDoubleLE(at), chunk.readInt32LE(at + 8))
+        ledger.#savedChunks++
+        for (let at = 0; at + entryBytes <= chunk.length; at += entryBytes, ledger.#savedEntries++)
+          ledger.#apply(chunk.readDoubleLE(at), chunk.readInt32LE(at + 8))
       }
     }
     return ledger
   }
 
+  /** The state in which the import has left the key. */
+  stateOf(key: Uint8Array): number {
+    return this.#states[this.#slotOf(hashOf(key))]
+  }
+
   /** Whether the key is as the import left it, or has expired since. */
   owns(key: Uint8Array, state: number): boolean {
-    const known = this.#states[this.#slotOf(hashOf(key))]
-    return state === known || (state === absentState && (known & expiringBit) !== 0)
+    const matches = (known: number): boolean =>
+      state === known || (state === absentState && (known & expiringBit) !== 0)
+    const intended = this.#intended.get(hashOf(key))
+    if (intended === anyState || (intended !== undefined && matches(intended))) this.set(key, state)
+    return matches(this.stateOf(key))
+  }
+
+  /** Await `save` before the write. */
+  intend(key: Uint8Array, state: number): void {
+    this.#record(-hashOf(key), state)
   }
 
   set(key: Uint8Array, state: number): void {
-    this.#put(hashOf(key), state)
+    const hash = hashOf(key)
+    if (this.#intended.has(hash) || this.#states[this.#slotOf(hash)] !== state) this.#record(hash, state)
   }
 
-  async save(target: RedisConnection, key: Uint8Array): Promise<void> {
-    await target.call('DEL', key)
-    for (let slot = 0; slot < this.#hashes.length; ) {
-      const chunk = Buffer.alloc(chunkBytes)
-      let at = 0
-      for (; slot < this.#hashes.length && at < chunkBytes; slot++) {
-        if (this.#states[slot] !== absentState)
-          at = chunk.writeInt32LE(this.#states[slot], chunk.writeDoubleLE(this.#hashes[slot], at))
+  /** Stores the changes. The first call creates the list even if there are none. */
+  save(): Promise<void> {
+    return this.#appending.run(async () => {
+      while (this.#unsaved.length > 0 || this.#savedChunks === 0) {
+        const entries = this.#unsaved.slice(0, chunkEntries)
+        await this.#append(entries)
+        this.#unsaved.splice(0, entries.length)
       }
-      if (at > 0) await target.call('RPUSH', key, chunk.subarray(0, at))
+    })
+  }
+
+  /** Like `save`, but it also drops outdated entries if there are many. No other call may run meanwhile. */
+  async compact(): Promise<void> {
+    await this.save()
+    if (this.#savedEntries <= 3 * this.#count + spareEntriesMax) return
+    const outdatedChunks = this.#savedChunks
+    this.#savedEntries = 0
+    for (const [slot, hash] of this.#hashes.entries()) {
+      if (hash !== 0 && this.#unsaved.push([hash, this.#states[slot]]) === chunkEntries) await this.save()
     }
+    for (const [hash, state] of this.#intended) this.#unsaved.push([-hash, state])
+    await this.save()
+    await this.#target.call('LTRIM', this.#listKey, String(outdatedChunks), '-1')
+    this.#savedChunks -= outdatedChunks
+  }
+
+  async #append(entries: readonly Entry[]): Promise<void> {
+    const chunk = Buffer.alloc(entries.length * entryBytes)
+    let at = 0
+    for (const [hash, state] of entries) at = chunk.writeInt32LE(state, chunk.writeDoubleLE(hash, at))
+    this.#savedChunks = await this.#target.number('RPUSH', this.#listKey, chunk)
+    this.#savedEntries += entries.length
+  }
+
+  #record(hash: number, state: number): void {
+    this.#unsaved.push([hash, state])
+    this.#apply(hash, state)
+  }
+
+  #apply(hash: number, state: number): void {
+    if (hash < 0) return void this.#intended.set(-hash, state)
+    this.#intended.delete(hash)
+    this.#put(hash, state)
   }
 
   #put(hash: number, state: number): void {
@@ -93,7 +158,8 @@ export class Ledger {
   /** The slot that has the hash, or the empty one that would take it. */
   #slotOf(hash: number): number {
     const { length } = this.#hashes
-    let slot = (hash >>> 0) & (length - 1)
+    // Each size has another order. Entries that come in the order of a larger table would otherwise crowd one end.
+    let slot = Math.imul(hash, Math.imul(length + 1, 0x9e3779b1)) >>> (Math.clz32(length) + 1)
     for (let step = 1; this.#hashes[slot] !== 0 && this.#hashes[slot] !== hash; step++)
       slot = (slot + step) & (length - 1)
     return slot

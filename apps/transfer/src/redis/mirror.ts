@@ -239,6 +239,7 @@ export class Mirror {
     await forEachConcurrently(keys, keysAtOnce, async ({ key, metadata }) => {
       outcomes.push({ key, outcome: await sync.sync(key, metadata) })
     })
+    await this.#options.ledger?.compact()
     return outcomes
   }
 

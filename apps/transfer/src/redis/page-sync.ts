@@ -15,6 +15,7 @@ import type { KeyMetadata, Outcome } from './key-sync.ts'
 import { absentState, type Ledger, stateOf } from './ledger.ts'
 import type { RedisSource } from './source.ts'
 
+const clockSkewMsMax = 60_000
 /** Larger values are left to `KeySync`. */
 const valueBytesSmall = 16 * KiB
 /** The approximate payload of one MGET or MSET. */
@@ -161,6 +162,8 @@ export class PageSync {
         } else left.push(key)
       } else if (ledger?.owns(key, own instanceof Uint8Array ? stateOf(own, ownExpiresAt) : absentState) === false) {
         left.push(key)
+      } else if (own === undefined && this.#wasDeleted(small, value)) {
+        outcomes.push({ key, outcome: { is: 'foreign' } })
       } else if (expiresAt < 0) {
         persistent.push([small, value])
         written.push(key, value)
@@ -169,6 +172,9 @@ export class PageSync {
         commands.push(['SET', key, value, 'PXAT', String(expiresAt)])
       }
     }
+    for (const [{ key, expiresAt }, value] of [...persistent, ...expiring])
+      ledger?.intend(key, stateOf(value, expiresAt))
+    await ledger?.save()
     const [all, each] = await Promise.all([
       written.length === 0 ? [] : this.#target.try(['MSET', ...written]),
       this.#target.tryAll(commands),
@@ -180,5 +186,10 @@ export class PageSync {
     }
     for (const small of persistent) note(small, all as Reply)
     for (const [i, small] of expiring.entries()) note(small, each[i])
+  }
+
+  /** Whether a key that the target lacks was copied with this very expiry, and so cannot have expired. */
+  #wasDeleted({ key, expiresAt }: Small, value: Uint8Array): boolean {
+    return expiresAt > this.#clock.now() + clockSkewMsMax && this.#ledger?.stateOf(key) === stateOf(value, expiresAt)
   }
 }

@@ -62,9 +62,10 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
   const startedAt = clock.monotonic()
   const key = progressKey(address.url)
   const options = `--format redis --on-error ${args.text('on-error') ?? 'stop'}`
-  const from = await earlierProgress(context, address, target, key, options)
+  const earlier = await target.connection.bytes('GET', key)
+  const from = await earlierProgress(context, address, target, earlier, options)
   const ledgerKey = Buffer.concat([key, Buffer.from('\0ledger')])
-  const ledger = args.on('replace') ? undefined : await Ledger.load(target.connection, ledgerKey)
+  const ledger = await ledgerOf(context, target, ledgerKey, earlier)
   const rejects = rejectsOf(context, address)
   let isOver = false
   let refused = 0
@@ -82,6 +83,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     async save(progress) {
       const record: RedisProgress = { version: 1, source: address.url, options, ...noCounts, ...progress }
       await rejects?.current.flush()
+      await ledger?.save()
       await target.connection.call('SET', key, encodeProgress(record))
     },
     refuse(fault) {
@@ -107,10 +109,10 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
       throw cliErrors.target_written(details)
     }
     isOver = finished && (comparison?.repaired === 0 || !args.on('follow'))
-    if (isOver) for (const own of [ledgerKey, key]) await target.connection.call('DEL', own)
+    if (isOver) for (const own of [key, ledgerKey]) await target.connection.call('DEL', own)
   } finally {
-    // Without its ledger, the next run leaves more keys alone and says so. The first error matters more.
-    if (!isOver) await ledger?.save(target.connection, ledgerKey).catch(() => undefined)
+    // The first error matters more.
+    if (!isOver) await ledger?.save().catch(() => undefined)
     await rejects?.current.close()
   }
   const { finished, comparison } = result
@@ -141,10 +143,9 @@ async function earlierProgress(
   { args, notes, json }: Context,
   { url }: SourceAddress,
   { connection, label }: RedisTarget,
-  key: Uint8Array,
+  value: Uint8Array | null,
   options: string,
 ): Promise<MirrorProgress | undefined> {
-  const value = await connection.bytes('GET', key)
   if (value === null) {
     const keys = await keysOf(connection)
     if (keys > 0 && !args.on('replace')) throw cliErrors.target_not_empty({ target: label, keys })
@@ -154,6 +155,27 @@ async function earlierProgress(
   const record = decodeProgress<RedisProgress>(value, url, options)
   if (!json) notes.line(`continuing ${url} after ${counted(record.records, 'key')}`)
   return record
+}
+
+/**
+ * Returns undefined if the import may change any key. An import that has no ledger was begun with --replace or by release
+ * 0.7.0, and continues without one. That release also left its record behind after a successful import of a busy source,
+ * which only a run without --follow can be repeating.
+ */
+async function ledgerOf(
+  { args }: Context,
+  { connection }: RedisTarget,
+  key: Uint8Array,
+  earlier: Uint8Array | null,
+): Promise<Ledger | undefined> {
+  const hasLedger = (await connection.number('EXISTS', key)) > 0
+  if (hasLedger && (args.on('replace') || earlier === null)) await connection.call('DEL', key)
+  if (args.on('replace')) return undefined
+  if (earlier !== null && !hasLedger) {
+    const { isCopied }: RedisProgress = JSON.parse(Buffer.from(earlier).toString())
+    if (!isCopied || args.on('follow')) return undefined
+  }
+  return Ledger.load(connection, key)
 }
 
 /** The number of keys in the target, excluding reserved keys. */
