@@ -112,12 +112,13 @@ export class StoredRun {
 
   /**
    * Whether the run has ended in this batch with a cancellation of which its method knows nothing. It then counts as cancelled, and
-   * must not start anew under its id.
+   * must not start anew under its id. Unless it is strict, one that came during its compensation is ignored.
    */
   static cancelsRestart(batch: Batch, address: ActorAddress, id: string): boolean {
     const ended = runsOfBatch.get(batch)?.get(`${labelOf(address)}\0${id}`)
     if (ended === undefined || !('result' in (ended.#outcome ?? {}))) return false
-    if (ended.phase !== 'cancelling' && ended.phase !== 'cancelledAgain') return false
+    const isCancelledAgain = ended.phase === 'cancelledAgain' && ended.rules.staysCancelled
+    if (ended.phase !== 'cancelling' && !isCancelledAgain) return false
     ended.#outcome = { error: toPlainError(ended.cancellation) }
     return true
   }
