@@ -17,6 +17,7 @@ import { Lobby } from './golden-v2.ts'
 import { Hall } from './golden-v3.ts'
 import { outside, Purchase } from './golden-v4.ts'
 import { Courier, Parcel } from './golden-v5.ts'
+import { optionsByRules, workerOf } from './golden-v5-rules.ts'
 import { Counter, take } from './harness.ts'
 
 function copyOfFixture(t: Parameters<typeof temporaryFolder>[0], name = 'actors-v1'): string {
@@ -124,4 +125,18 @@ test('the golden store of format 5 opens whole, and its parent run gets the resu
   await eventually(() => clock.advanceAwaiting(0).then(async () => (await runs.count()).done === 3))
   const run = await runs.find({ type: 'parcel', actor: 'a', id: 'ship' })
   assert.deepEqual(run?.result, [true, ['slow', 'quick'], goldenTime, 0])
+})
+
+test('the runs of format 5 keep their stored rules, and a second cancellation', async (t) => {
+  const clock = new SimulatedClock(goldenTime + day)
+  const options = { actors: Object.keys(optionsByRules).map((name) => workerOf(name)), store: { clock } }
+  const actors = await openActors(copyOfFixture(t, 'actors-v5-rules'), options)
+  t.after(() => actors.close())
+  const headers = Array.from(actors.store.owner.range(363, {}), (record) => Buffer.from(copyValue(record)).toString())
+  assert.deepEqual(headers.map((text) => /"rules":"(\w+)"/.exec(text)?.[1]).sort(), Object.keys(optionsByRules))
+  const runs = runsOf(actors)
+  for (const type of ['strict', 'wait']) await runs.cancel({ type, actor: 'a', id: 'work' })
+  // The strict run may not sleep, and the default one is cancelled again after its sleep.
+  await eventually(() => clock.advanceAwaiting(0).then(async () => (await runs.count()).cancelled === 2))
+  assert.notEqual(await runs.get({ type: 'wait', actor: 'a', id: 'work' }), undefined)
 })
