@@ -91,6 +91,25 @@ test('an HTTP stream that a mount has ended comes back as a repetition, and a ne
   assert.deepEqual([calls[0], new Set(calls.slice(1, -1)), calls.at(-1)], [undefined, new Set(['ann']), undefined])
 })
 
+for (const transport of ['websocket', 'http'] as const) {
+  test(`a stranger with the same headers does not become the caller of a stream that has just ended: ${transport}`, async (t) => {
+    let guests = 0
+    const authenticate = ({ repetition }: AuthenticationRequest) => repetition?.caller ?? ++guests
+    const authorize = ({ caller }: { caller: unknown }) => caller === 1
+    const { actors, url } = await application(t, authenticate, { strict: true, authorize })
+    const [member, stranger] = [1, 2].map(() => actorsOf(clientOf(t, url, { transport })))
+    const stream = member.subscribe('inbox', 'a')
+    await stream.ready
+    await actors.advance(6000)
+    stream.close()
+    // The server has seen the stream end by the time it has answered this.
+    await member.call('feed', 'a', 'online')
+    await assert.rejects(stranger.subscribe('inbox', 'a', { from: stream.resumeFrom }).ready, {
+      code: 'actors.forbidden',
+    })
+  })
+}
+
 test('a strict type ends a stream with credentials after a logout, and a connection whose object has changed', async (t) => {
   let user: string | undefined = 'ann'
   const authenticate = ({ credentials }: AuthenticationRequest) => ({ user: (credentials && user) ?? assert.fail() })

@@ -172,7 +172,9 @@ class RemoteActors implements ActorsWithRuns {
   }
 
   subscribe(type: TypeArgument, id: string, options: SubscribeOptions<never> = {}): ActorSubscription<never> {
-    return this.#follow(pathOf(type, id), { method: 'GET', path: '/events', key: id }, options)
+    // By this secret, a server tells that a later request resumes the same subscription.
+    const marked = { ...options, connection: randomKey() }
+    return this.#follow(pathOf(type, id), { method: 'GET', path: '/events', key: id }, marked)
   }
 
   connect<Type extends ActorType>(

@@ -77,7 +77,7 @@ import type { OutputReply } from './protocol-clients.ts'
 import type { PlainRequest, PlainResponse } from './runner/request.ts'
 import { assertSendable, callActor, hasFormat4, sendCall } from './runtime/environment.ts'
 import { slotOfActor } from './storage/keys.ts'
-import { followEvents, type Steps, Subscription } from './subscription.ts'
+import { type FollowOptions, followEvents, type Steps, Subscription } from './subscription.ts'
 
 export interface SenderOptions {
   readonly credentials?: Credentials | undefined
@@ -87,6 +87,11 @@ export interface SenderOptions {
   readonly connection?: string | undefined
   /** The HTTP client. Its headers are read only for a type that has `authenticate`. */
   readonly visitor?: { readonly headersText: string | undefined } | undefined
+}
+
+interface EventsOptions extends SenderOptions, Pick<FollowOptions, 'secret'> {
+  readonly wantsOutput?: boolean
+  readonly outputFrom?: string | undefined
 }
 
 export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions<never>, 'signal' | 'onOutput'> {
@@ -311,7 +316,7 @@ export class ActorGateway implements ActorsWithRuns {
     id: string,
     from: string | undefined,
     signal: AbortSignal,
-    options: SenderOptions & { readonly wantsOutput?: boolean; readonly outputFrom?: string | undefined } = {},
+    options: EventsOptions = {},
   ): Steps {
     const actor = this.#hostedActor(type, id)
     // A node of cluster version 1 would send an event meant for one connection to all of its subscribers.
@@ -322,7 +327,8 @@ export class ActorGateway implements ActorsWithRuns {
     const timeoutMs = this.#timeoutMsOf(actor.type)
     const senderWith = (credentials: string | undefined): Sender => this.#senderOf(type, { ...options, credentials })
     const renewSender = (): Sender | Promise<Sender> => andThen(obtainCredentials(options.credentials), senderWith)
-    return followEvents(this.#feeds, actor, { from, sender: renewSender(), renewSender, outputFrom, timeoutMs }, signal)
+    const following = { from, sender: renewSender(), renewSender, secret: options.secret, outputFrom, timeoutMs }
+    return followEvents(this.#feeds, actor, following, signal)
   }
 
   async types(): Promise<TypeInfo[]> {

@@ -2,7 +2,8 @@
  * Remembers the callers of the HTTP streams that have just lost their requests, so that `authenticate` can be told that the next one is
  * a repetition. A mount ends such a request each minute.
  *
- * Invariant: a caller is passed on only to a sender that would share a remembered result of `authenticate` with it anyway.
+ * Invariant: a caller is passed on only to a request that has the random secret of its stream. Equal headers prove nothing, since
+ * two guests may have them.
  */
 
 import { second } from '@orbitkv/base'
@@ -13,6 +14,13 @@ import { type ActorName, labelOf, type Sender } from './protocol.ts'
 const rememberedMs = 5 * second
 const rememberedMax = 10_000
 
+/** Identifies a stream with its login. It is undefined if the stream cannot be resumed as a repetition. */
+export function resumptionKeyOf(actor: ActorName, sender: Sender, secret: string | undefined): string | undefined {
+  const { credentials, user, connection, headers } = sender
+  if (secret === undefined || headers === undefined) return undefined
+  return digest(JSON.stringify([labelOf(actor), secret, credentials, user, connection, headers]))
+}
+
 export class Resumptions {
   readonly #clock: Clock
   /** The oldest is first. */
@@ -22,17 +30,15 @@ export class Resumptions {
     this.#clock = clock
   }
 
-  add(actor: ActorName, sender: Sender, caller: string): void {
-    if (sender.headers === undefined) return
-    const key = keyOf(actor, sender)
+  add(key: string, caller: string): void {
     this.#ended.delete(key)
     this.#ended.set(key, { caller, untilMs: this.#clock.monotonic() + rememberedMs })
     this.#forgetOld()
   }
 
-  find(actor: ActorName, sender: Sender): string | undefined {
+  find(key: string): string | undefined {
     this.#forgetOld()
-    return this.#ended.size === 0 ? undefined : this.#ended.get(keyOf(actor, sender))?.caller
+    return this.#ended.get(key)?.caller
   }
 
   #forgetOld(): void {
@@ -41,8 +47,4 @@ export class Resumptions {
       this.#ended.delete(key)
     }
   }
-}
-
-function keyOf(actor: ActorName, { credentials, user, connection, headers }: Sender): string {
-  return digest(JSON.stringify([labelOf(actor), credentials, user, connection, headers]))
 }

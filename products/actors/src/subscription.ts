@@ -14,6 +14,7 @@ import { isOutage } from './failure.ts'
 import { type Cursor, type EventStep, type Feed, type Feeds, type Page, type PageReader, pageOf } from './feeds.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import type { ConnectReply, Reader } from './protocol-clients.ts'
+import { resumptionKeyOf } from './resumptions.ts'
 import { callActor } from './runtime/environment.ts'
 
 /**
@@ -40,6 +41,8 @@ export interface FollowOptions {
   readonly sender: Sender | Promise<Sender>
   /** Returns the sender with its present credentials and headers. */
   readonly renewSender: () => Sender | Promise<Sender>
+  /** The random text with which a remote client marks every request of this stream. */
+  readonly secret?: string | undefined
   /** Where the output starts: `now`, `start` or the mark of an item. Without it, there is none. */
   readonly outputFrom: string | undefined
   /** The timeout of `onConnect`. */
@@ -168,12 +171,13 @@ class Follower implements Steps, PageReader {
     const given = this.#options.sender
     const { resumptions } = this.#feeds
     const own: Sender = given instanceof Promise ? await given : given
-    const resumedAs = typeof this.#start.after === 'number' ? resumptions.find(this.#actor, own) : undefined
+    const key = resumptionKeyOf(this.#actor, own, this.#options.secret)
+    const resumedAs = key && resumptions.find(key)
     const sender = resumedAs === undefined ? own : { ...own, resumedAs }
     this.#sender = sender
     const abort = (): void => {
-      if (this.#page !== undefined && this.identity.caller !== undefined)
-        resumptions.add(this.#actor, own, this.identity.caller)
+      if (key !== undefined && this.#page !== undefined && this.identity.caller !== undefined)
+        resumptions.add(key, this.identity.caller)
       this.end(signal.reason)
     }
     signal.throwIfAborted()

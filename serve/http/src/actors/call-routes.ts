@@ -24,7 +24,7 @@ import {
 } from './requests.ts'
 
 const credentialsHeader = { 'Orbit-Credentials': "Percent-encoded text for the actor's authenticate hook" }
-const connectionHeader = { 'Orbit-Connection': "The client's random secret for its connection" }
+const connectionHeader = { 'Orbit-Connection': "The client's random secret for its connection or subscription" }
 const secretKeyHeader = { 'Orbit-Secret-Key': '1 if the key is random, so that it identifies the caller by itself' }
 const calling = {
   method: 'POST',
@@ -48,6 +48,7 @@ const following = {
   query: v.strictObject({ from: optionalText, output: v.optional(fields.queryFlag) }),
   headers: {
     ...credentialsHeader,
+    ...connectionHeader,
     'Last-Event-ID': 'The event to resume after; overrides the query parameter',
     'Orbit-Output-From': 'now, start, or the percent-encoded mark of the last event that had one',
   },
@@ -113,7 +114,9 @@ export function followRoutes(gateway: ActorGateway): Route[] {
     const from = String(request.headers['last-event-id'] ?? '') || request.query.from
     const mark = request.headers['orbit-output-from']
     const outputFrom = mark === undefined ? undefined : percentDecode(String(mark)).toString()
-    const options = { ...senderOf(request), connection, outputFrom, wantsOutput: request.query.output === true }
+    const sender = senderOf(request)
+    const secret = isSecret(sender.connection) ? sender.connection : undefined
+    const options = { ...sender, connection, secret, outputFrom, wantsOutput: request.query.output === true }
     const onError = (error: unknown, isOpen: boolean): never => {
       throw streamErrorOf(error, `${type}/${id}`, isOpen, request.caller.visitor?.hasCookies)
     }
@@ -134,15 +137,18 @@ export function followRoutes(gateway: ActorGateway): Route[] {
       path: '/v1/actors/{type}/{id}/connection',
       name: 'connectToActor',
       summary: 'Open or resume a connection to an actor, and follow its events',
-      headers: { ...following.headers, ...connectionHeader },
       handle(request) {
         authorized(request, 'orbit.actor', 'write')
-        const { connection = '' } = senderOf(request)
-        if (connection.length >= 16) return { events: follow(request, connection) }
+        const { connection } = senderOf(request)
+        if (isSecret(connection)) return { events: follow(request, connection) }
         throw actorErrors.bad_argument({ name: 'Orbit-Connection', expected: 'random text of at least 16 characters' })
       },
     }),
   ]
+}
+
+function isSecret(text = ''): boolean {
+  return text.length >= 16
 }
 
 async function* callEvents({ steps, result }: ReturnType<ActorGateway['stream']>): AsyncGenerator<ServerEvent> {
