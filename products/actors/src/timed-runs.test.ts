@@ -28,7 +28,7 @@ for (const [dialect, seeds] of series) {
       ])
       const isVisited = (beat: number): boolean => strict && ((seed >>> (beat % 32)) & 1) === 1
       const expected = (cancelledBeat: number) => {
-        const rankOf = (what: string, ms: number) => (strict ? timeline.rankOf(`${cancelledBeat}`, what, ms) : 0)
+        const rankOf = (what: string, ms: number) => timeline.rankOf(`${cancelledBeat}`, what, ms)
         return runPlainly(seed, { dialect, cancelledBeat, isVisited, rankOf })
       }
       const { beats, lines } = await expected(Infinity)
