@@ -44,8 +44,10 @@ class Server {
   running: ReturnType<Server['compose']> | undefined
   file: Passwords = {}
   memory: Passwords = {}
-  /** The text that the server has last seen in its file, and the step in which it first did. */
+  /** The text that the server has last seen in its file, and the step from which it counts. */
   seen = { text: '', step: 0 }
+  /** The last step after which the server was running. An edit while it is down counts from then. */
+  ranAt = 0
 
   constructor(t: TestContext, machine?: Machine, coordinator?: Coordinator) {
     const folder = temporaryFolder(t).path
@@ -196,7 +198,8 @@ async function check(t: TestContext, seed: number, isCluster: boolean): Promise<
     if (primary.users) standby.users = primary.users
     for (const one of servers.filter(({ running }) => running)) {
       const { registry, watch } = one.running!
-      if (one.text !== one.seen.text) one.seen = { text: one.text, step }
+      if (one.text !== one.seen.text) one.seen = { text: one.text, step: one.ranAt + 0.5 }
+      one.ranAt = step
       const logins = names.flatMap((name) =>
         passwords.filter((word) => registry.users.authenticate(name, Buffer.from(word))).map((word) => [name, word]),
       )

@@ -17,7 +17,8 @@ import type { WorkerContext } from './component.ts'
 import type { Warning } from './monitoring/warnings.ts'
 import { peek } from './users-file.ts'
 
-const outdated = 'it is older than the last ACL SAVE of the cluster; run ACL SAVE on this node, or ACL LOAD to use it'
+const outdated =
+  'it may be older than the last ACL SAVE of the cluster; run ACL SAVE on this node, or ACL LOAD to use it'
 /** Beyond this many changed users, every user counts as changed. */
 const changedNamesMax = 10_000
 

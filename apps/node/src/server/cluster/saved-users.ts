@@ -4,6 +4,8 @@
  *
  * A node notes which save was the last when its file got its present contents. The file is outdated once there is a later
  * save of other contents. Only digests are compared, so a file that is touched, copied or mounted again stays outdated.
+ * If a node finds both a new file and a new save, it cannot know their order. The file then counts as the older, because a
+ * reload must not bring back a deleted user.
  */
 
 import { createHash } from 'node:crypto'
@@ -27,6 +29,8 @@ export interface UsersSeen {
   readonly file: string
   /** The digest of the last save's document at the time when the file got these contents. */
   readonly save: string
+  /** The digest of the last save's document that the node has noticed. */
+  readonly noticed: string
   /** The digest of the coordinator's users. It is empty while the coordinator has none. */
   readonly stored: string
 }
@@ -51,22 +55,16 @@ export class SavedUsers implements UserSaves {
   readonly #file: UsersFile | undefined
   readonly #writes = new Mutex()
   #seen: UsersSeen
-  /** The text of the last save's document that this node has noticed. */
-  #save: string
 
   /** Only worker 0 reloads, so the other workers use nothing but `record`. */
   constructor({ shared }: ClusterNode, worker: WorkerContext, file: UsersFile | undefined) {
     this.#shared = shared
     this.#worker = worker
     this.#file = file
-    this.#save = shared.read(document)?.text ?? ''
-    const seen = readUsersSeen(worker.config)
-    const text = file && peek(file)
-    // Without a record, nothing shows that the file is newer than the last save.
-    this.#seen = seen ?? { file: text === undefined ? '' : digestOf(text), save: digestOf(''), stored: '' }
+    this.#seen = readUsersSeen(worker.config) ?? { file: '', save: digestOf(''), noticed: digestOf(''), stored: '' }
     if (worker.index !== 0) return
-    if (seen === undefined && text !== undefined) this.#write(this.#seen)
-    this.#noteFile(text)
+    this.#noteFile(file && peek(file))
+    this.noticeSave()
     worker.onStop(() => this.#writes.run(async () => {}))
   }
 
@@ -84,16 +82,17 @@ export class SavedUsers implements UserSaves {
   isOutdated(_path: string, text: string): boolean {
     this.noticeSave()
     this.#noteFile(text)
-    if (this.#save === '' || this.#seen.save === digestOf(this.#save)) return false
-    return (JSON.parse(this.#save) as { sha256: string }).sha256 !== this.#seen.file
+    const save = this.#shared.read(document)?.text
+    if (save === undefined || this.#seen.save === this.#seen.noticed) return false
+    return (JSON.parse(save) as { sha256: string }).sha256 !== this.#seen.file
   }
 
   /** Call it when the coordinator's records change. What the file holds now is from before any save that is new. */
   noticeSave(): void {
-    const save = this.#shared.read(document)?.text ?? ''
-    if (save === this.#save) return
+    const noticed = digestOf(this.#shared.read(document)?.text ?? '')
+    if (noticed === this.#seen.noticed) return
     this.#noteFile(this.#file && peek(this.#file))
-    this.#save = save
+    this.#write({ ...this.#seen, noticed })
   }
 
   /** `orbit config check` does not ask the coordinator, and compares the configured users with this digest instead. */
@@ -103,7 +102,7 @@ export class SavedUsers implements UserSaves {
 
   #noteFile(text: string | undefined): void {
     const file = text === undefined ? this.#seen.file : digestOf(text)
-    if (file !== this.#seen.file) this.#write({ ...this.#seen, file, save: digestOf(this.#save) })
+    if (file !== this.#seen.file) this.#write({ ...this.#seen, file, save: this.#seen.noticed })
   }
 
   #write(seen: UsersSeen): void {
