@@ -34,7 +34,7 @@ test('a command keeps the history that is configured, and warns if the default d
     assert.equal(await isKeptBy(line, { ORBIT_STORE_HISTORY_MS: '48h' }), true, line)
   }
   assert.equal(warn.mock.callCount(), 0)
-  rmSync(`${folder}/data/settings.json`)
+  rmSync(`${folder}/data/orbit-settings.json`)
   assert.equal(await isKeptBy('put a 1'), false)
   assert.match(String(warn.mock.calls[0]?.arguments[0]), /set store.history_ms/)
 })

@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test'
 import { hour, KiB, MiB } from '@orbitkv/base'
 import { runInProcess } from '@orbitkv/node/in-process'
 import { realClock } from '@orbitkv/runtime'
-import { type OpenOptions, open } from 'orbitkv'
+import { type OpenOptions, open, restore } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
 import { orbitOk, startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
@@ -26,6 +26,8 @@ const recorded = {
 } as const
 const garbage = { ORBIT_STORE_GARBAGE_BYTES_MIN: '1MiB' }
 
+const optionsIn = (path: string) => JSON.parse(fs.readFileSync(`${path}/orbit-settings.json`, 'utf8')).options
+
 /** A store whose program wrote its versions a day ago. */
 async function programStore(t: TestContext, options: OpenOptions) {
   const folder = temporaryFolder(t).path
@@ -35,6 +37,8 @@ async function programStore(t: TestContext, options: OpenOptions) {
   for (let i = 0; i < 8; i++) await store.put('key', new Uint8Array(MiB / 2))
   await store.close()
   fs.writeFileSync(`${folder}/rows.csv`, 'key,value\nb,2\n')
+  fs.writeFileSync(`${folder}/rows.ndjson`, '{"id":"c"}\n')
+  fs.writeFileSync(`${folder}/book.csv`, 'id,timestamp,price,volume,action,direction\n1,3,10,2,created,bid\n')
   const run = (line: string, env = {}) =>
     runInProcess([...line.replaceAll('@', `${folder}/`).split(' '), '--data', 'data'], {
       folder,
@@ -46,7 +50,7 @@ async function programStore(t: TestContext, options: OpenOptions) {
     await reopened.close()
     return oldestRevision <= first
   }
-  return { folder, run, hasHistory, record: `${folder}/data/settings.json` }
+  return { folder, run, hasHistory, record: `${folder}/data/orbit-settings.json` }
 }
 
 test('every writing command keeps the record, and the history unless it says otherwise', async (t) => {
@@ -57,15 +61,18 @@ test('every writing command keeps the record, and the history unless it says oth
     'put a 1',
     'del a',
     'import @rows.csv',
+    'import @rows.ndjson --key id',
     'backup --to @backups',
     'convert --shards 2 --into @two',
+    'orders replay @book.csv',
     'tier status',
+    'tier move --to warm',
   ]
   for (const line of lines) {
     const { code, stderr } = await run(line, line.startsWith('tier') ? env : {})
     assert.deepEqual([code, /warning/.test(stderr), await hasHistory()], [0, false, true], `${line}: ${stderr}`)
   }
-  assert.deepEqual(JSON.parse(fs.readFileSync(`${folder}/two/settings.json`, 'utf8')).options, recorded)
+  assert.deepEqual(optionsIn(`${folder}/two`), recorded)
   assert.doesNotMatch((await run('compact --compression zstd', env)).stderr, /decompresses/)
   assert.equal(await hasHistory(), false)
   assert.match((await run('compact --json', env)).stderr, /drops all history.*decompresses it/s)
@@ -73,29 +80,79 @@ test('every writing command keeps the record, and the history unless it says oth
   assert.partialDeepStrictEqual(fs.statSync(record), { ino, mtimeMs }, 'nor does its program write it again')
 })
 
-test('commands obey the recorded limits, and still free space beyond them', async (t) => {
-  const { run, record } = await programStore(t, { valueBytesMax: MiB / 2 })
+test('a recorded limit refuses no command, and one that exceeds the quota says so', async (t) => {
+  const { folder, run, record } = await programStore(t, { valueBytesMax: MiB / 2 })
   const put = async (bytes: number) => (await run(`put a ${'x'.repeat(bytes)}`)).stderr
-  assert.match(await put(513 * KiB), /value_too_large/)
+  assert.equal(await put(513 * KiB), '')
+  assert.match(await put(2 * MiB), /value_too_large/)
   fs.writeFileSync(record, `{"format":1,"options":{"storedBytesMax":${64 * KiB},"valueBytesMax":${12 * MiB}}}`)
-  assert.match(await put(MiB), /store_full/)
-  for (const line of ['compact', 'convert --to lsm_tree', 'del key']) assert.equal((await run(line)).code, 0, line)
-  fs.writeFileSync(record, `{"format":1,"options":{"valueBytesMax":${12 * MiB}}}`)
+  assert.match((await orbitOk(['import', 'rows.csv'], { folder })).stderr, /ORBIT_QUOTA_EXCEEDED.*64.0 KiB/)
+  for (const line of ['del key', 'del a', 'compact']) assert.equal((await run(line)).code, 0, line)
+  assert.doesNotMatch((await orbitOk(['put', 'a', '1'], { folder })).stderr, /QUOTA/)
   assert.equal(await put(9 * MiB), '')
+})
+
+test("a program's own settings.json in its store's directory stays as it is", async (t) => {
+  const { folder, hasHistory } = await programStore(t, { historyMs: 48 * hour })
+  fs.writeFileSync(`${folder}/data/settings.json`, '{"theme":"dark"}')
+  assert.ok(await hasHistory())
+  assert.equal(fs.readFileSync(`${folder}/data/settings.json`, 'utf8'), '{"theme":"dark"}')
+})
+
+test('backups, restores, conversions and repairs carry the record', async (t) => {
+  const { folder, run } = await programStore(t, recorded)
+  const ok = async (line: string): Promise<void> => {
+    const { code, stderr } = await runInProcess(line.replaceAll('@', `${folder}/`).split(' '), { folder })
+    assert.equal(code, 0, `${line}: ${stderr}`)
+  }
+  const store = await open(`${folder}/data`, recorded)
+  await store.backup(`${folder}/by-program`).finally(() => store.close())
+  await restore(`${folder}/by-program`, `${folder}/restored`)
+  await run('convert --shards 2 --into @two')
+  for (const name of ['data', 'two']) {
+    await ok(`backup --data ${name} --to @${name}-backups`)
+    await ok(`restore --data ${name}-restored --from @${name}-backups`)
+  }
+  const log = `${folder}/data/log-00/${fs.readdirSync(`${folder}/data/log-00`).filter((name) => name.endsWith('.log'))[1]}`
+  fs.writeFileSync(log, fs.readFileSync(log).fill(1, 8 * KiB, 9 * KiB))
+  await ok('repair --data data --to @repaired')
+  await ok('convert --data restored --to lsm_tree')
+  for (const name of ['restored', 'data-restored', 'two-restored', 'repaired'])
+    assert.deepEqual(optionsIn(`${folder}/${name}`), recorded, name)
+})
+
+test('config show names what commands take from the record, and sets none of it', async (t) => {
+  const { folder, run, hasHistory } = await programStore(t, { historyMs: 48 * hour })
+  const { stdout } = await run('config show')
+  assert.match(stdout, /^# Commands use historyMs = 172800000 from the record.*\n.*\nhistory_ms = "3600000ms"$/m)
+  assert.doesNotMatch((await run('config show', { ORBIT_STORE_HISTORY_MS: '2h' })).stdout, /Commands use/)
+  fs.writeFileSync(`${folder}/orbit.toml`, stdout)
+  assert.deepEqual([(await run('put a 1', garbage)).code, await hasHistory()], [0, true])
+})
+
+test('an import from Redis stores values up to the recorded limit', async (t) => {
+  const { folder, run, hasHistory } = await programStore(t, { historyMs: 48 * hour, valueBytesMax: 4 * MiB })
+  const source = await startServer([], {
+    folder: temporaryFolder(t).path,
+    env: { ORBIT_STORE_VALUE_BYTES_MAX: '4MiB' },
+  })
+  t.after(() => source.stop('SIGKILL'))
+  const value = 'x'.repeat(2 * MiB)
+  await runInProcess(['put', 'large', value, '--url', source.url], { folder })
+  const { code, stderr } = await run(`import ${source.url} --replace`)
+  assert.equal(code, 0, stderr)
+  assert.deepEqual([(await run('get large')).stdout.trim().length, await hasHistory()], [value.length, true])
 })
 
 test('a store without chosen settings has no record, and one that drops them records that', async (t) => {
   const path = `${temporaryFolder(t).path}/data`
   const recordAfter = async (options: OpenOptions) => {
     await (await open(path, options)).close()
-    return (
-      fs.existsSync(`${path}/settings.json`) && JSON.parse(fs.readFileSync(`${path}/settings.json`, 'utf8')).options
-    )
+    return fs.existsSync(`${path}/orbit-settings.json`) && optionsIn(path)
   }
   assert.equal(await recordAfter({ durability: 'none' }), false)
   assert.deepEqual(await recordAfter({ historyMs: 5 }), { historyMs: 5 })
-  for (const options of [{ readOnly: true }, { recordSettings: false }])
-    assert.deepEqual(await recordAfter(options), { historyMs: 5 })
+  assert.deepEqual(await recordAfter({ readOnly: true }), { historyMs: 5 })
   assert.deepEqual(await recordAfter({}), {})
 })
 
@@ -144,10 +201,12 @@ test('a server records its settings, its address in a container and its backups'
   fs.writeFileSync(`${folder}/orbit.toml`, 'server.workers = 2')
   await first.run.says(/cannot-restart.*server\.workers: .*single store/, 'stderr')
   assert.doesNotMatch((await first.stop()).stderr, /backups-lost/)
-  const { options, redisUrl } = JSON.parse(fs.readFileSync(`${folder}/data/settings.json`, 'utf8'))
+  const { options, redisUrl } = JSON.parse(fs.readFileSync(`${folder}/data/orbit-settings.json`, 'utf8'))
   assert.deepEqual([options, redisUrl], [{ compression: 'zstd' }, first.url])
 
   fs.rmSync(`${folder}/orbit.toml`)
+  await restore(`${folder}/backups`, `${folder}/restored`)
+  assert.deepEqual(optionsIn(`${folder}/restored`), options)
   const check = async () => (await orbitOk(['config', 'check'], { folder, env })).stdout
   assert.doesNotMatch(await check(), /^note/m)
   fs.renameSync(`${folder}/backups`, `${folder}/elsewhere`)

@@ -8,6 +8,7 @@
 import { resolve } from 'node:path'
 import type { BackupKind, BackupRepository, Moment, RestoreReport } from '@orbitkv/backup'
 import { hasCode, isBytes, isDate, messageOf, warnOnce } from '@orbitkv/base'
+import { readSettingsRecord } from '@orbitkv/engine'
 import type { S3Config } from '@orbitkv/objects'
 import {
   type Clock,
@@ -106,6 +107,8 @@ const replacementCheckMs = 1000
 
 export class EmbeddedStore extends EngineStore implements Store {
   readonly #directory: OwnedDirectory
+  /** The directory's resolved path. */
+  readonly #location: string
   readonly #environment: Environment
   /** The disk that backups to a directory are written to. Without one, another thread uses the real disk. */
   readonly #targetDisk: Disk | undefined
@@ -118,10 +121,15 @@ export class EmbeddedStore extends EngineStore implements Store {
 
   constructor(
     engine: ConstructorParameters<typeof EngineStore>[0],
-    options: EngineStoreOptions & { readonly directory: OwnedDirectory; readonly targetDisk: Disk | undefined },
+    options: EngineStoreOptions & {
+      readonly directory: OwnedDirectory
+      readonly location: string
+      readonly targetDisk: Disk | undefined
+    },
   ) {
     super(engine, options)
     this.#directory = options.directory
+    this.#location = options.location
     this.#environment = { disk: options.directory.disk, clock: options.clock }
     this.#targetDisk = options.targetDisk
   }
@@ -155,6 +163,7 @@ export class EmbeddedStore extends EngineStore implements Store {
         disk,
         clock,
         kind,
+        settings: readSettingsRecord(disk, this.#location)?.options,
         bytesPerSecond,
         signal: signal === undefined ? closing : AbortSignal.any([signal, closing]),
         ...(progress === undefined ? {} : { progress }),

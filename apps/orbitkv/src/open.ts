@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path'
 import { hasCode, messageOf } from '@orbitkv/base'
-import { type OpenTable, recordedOptions, tierCatalogName, updateSettingsRecord } from '@orbitkv/engine'
+import { isRecording, type OpenTable, recordedOptions, tierCatalogName, updateSettingsRecord } from '@orbitkv/engine'
 import { indexBudgetBytes } from '@orbitkv/engine-log'
 import type { SharingOptions } from '@orbitkv/http/shared-store'
 import { logDirectoryOf } from '@orbitkv/log/layout'
@@ -66,11 +66,6 @@ export interface OpenOptions extends Partial<OpenValues> {
    * `memoryBytesMax`, each gets a smaller share if more are opened. Default: 1.
    */
   readonly memoryShares?: number
-  /**
-   * Whether the options for history, compression and limits on sizes are recorded in the store's `settings.json`, where
-   * `orbit` commands find them. Default: true. Turn it off in a tool that opens another program's store.
-   */
-  readonly recordSettings?: boolean
   /** Warm and cold tiers (docs/operating/tiering.md). */
   readonly tiering?: TierOptions | undefined
   /** Called while the log is replayed, with the bytes done and the total. */
@@ -148,7 +143,6 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
     syncOnLoop = true,
     deferUnsyncedWrites = false,
     memoryShares = 1,
-    recordSettings = true,
     randomUint32 = realRandomUint32,
     progress,
     tiering: givenTiering,
@@ -162,7 +156,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
     const found = path === '' ? 'an empty string' : String(path)
     throw storeErrors.bad_argument({ name: 'path', expected: 'a directory path', found })
   }
-  for (const [name, flag] of Object.entries({ replica, syncOnLoop, deferUnsyncedWrites, recordSettings })) {
+  for (const [name, flag] of Object.entries({ replica, syncOnLoop, deferUnsyncedWrites })) {
     if (typeof flag !== 'boolean')
       throw storeErrors.bad_argument({ name, expected: 'true or false', found: String(flag) })
   }
@@ -230,6 +224,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
           deferUnsyncedWrites,
           memory,
           directory,
+          location,
           targetDisk: disk,
         }),
     )
@@ -239,7 +234,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
       watched.guard(logDirectoryOf(location))
       store.reportReplacement(watched.disk)
     }
-    if (recordSettings && !readOnly && !replica && isRealDisk(own) && store.health.status === 'ok') {
+    if (isRecording(options) && !readOnly && !replica && isRealDisk(own) && store.health.status === 'ok') {
       const chosen = recordedOptions.filter((name) => raw[name] !== undefined)
       await updateSettingsRecord(own, location, {
         options: Object.fromEntries(chosen.map((name) => [name, given[name]])),

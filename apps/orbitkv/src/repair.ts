@@ -1,6 +1,6 @@
 /** Salvaging a damaged store of any backend into another directory. Manual: docs/operating/damage.md */
 
-import { engineErrors, type OpenTable } from '@orbitkv/engine'
+import { engineErrors, type OpenTable, readSettingsRecord, updateSettingsRecord } from '@orbitkv/engine'
 import { type RepairOptions as LogRepairOptions, repairStore as repairLogStore } from '@orbitkv/engine-log'
 import { lockSource, type RepairReport } from '@orbitkv/log'
 import { entriesOf } from '@orbitkv/log/layout'
@@ -28,6 +28,7 @@ export async function repairStore(path: string, options: RepairOptions): Promise
   const { createRepairedCatalog } = await import('@orbitkv/tiering')
   if (report.isWritten) await createRepairedCatalog(disk, { source, target }, realRandomUint32)
   const derived = report.isWritten && report.lost.length > 0 && (await resetDerived(disk, target, options))
+  if (report.isWritten) await updateSettingsRecord(disk, target, readSettingsRecord(disk, source) ?? {})
   // The copy will replace the store, so it needs the store's owner.
   if (report.isWritten) handOver(disk, target, source)
   return { ...report, ...derived }

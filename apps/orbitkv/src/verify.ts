@@ -34,7 +34,6 @@ async function verifyAt(disk: Disk, path: string, options: VerifyOptions): Promi
     disk: _disk,
     share: _share,
     waitForLock: _wait,
-    recordSettings: _record,
     clock = realClock,
     randomUint32 = realRandomUint32,
     ...rest

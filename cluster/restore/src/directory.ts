@@ -1,6 +1,6 @@
 /** Restores all shards of a set onto one machine. */
 
-import { claimDirectory, type RestoreReport } from '@orbitkv/backup'
+import { claimDirectory, type RestoreReport, restoreSettings } from '@orbitkv/backup'
 import { total } from '@orbitkv/base'
 import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import type { Store } from '@orbitkv/store'
@@ -59,6 +59,8 @@ export async function restoreDirectory(options: DirectoryRestoreOptions): Promis
       else await one.complete()
       stores.unshift({ shard: one.shard, directory: directories.get(one.shard)!, ...one.report! })
     }
+    const planned = shards.find((one) => one.planned !== undefined)?.planned
+    if (planned !== undefined) await restoreSettings(machine.disk, path, planned.plan)
     return { stores, losses: cut?.losses ?? [], warnings: cut?.warnings ?? [], slots: cut?.slots }
   } finally {
     await Promise.all(shards.map((one) => one.close()))

@@ -53,6 +53,8 @@ export interface BackupServiceOptions {
   readonly target?: BackupTarget
   readonly directory: string
   readonly config: BackupConfig
+  /** The options that the server records, which its backups carry. */
+  readonly settings?: Manifest['settings']
   /** The disk of the shard's store. */
   readonly disk: Disk
   readonly logger: {
@@ -89,6 +91,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     this.#options = options
     this.schedule = new BackupSchedule({
       source: { holdFiles: () => this.#holdFiles(), snapshot: (name) => shard.store.snapshot(name) },
+      settings: options.settings,
       vault: options.vault,
       disk: options.disk,
       clock: shard.clock,

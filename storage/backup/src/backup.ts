@@ -46,6 +46,8 @@ export interface BackupOptions {
   readonly disk: Disk
   readonly clock: Clock
   readonly kind: BackupKind
+  /** The options in the store's record of settings. */
+  readonly settings?: Manifest['settings']
   /** Limits the copy rate. 0 or absent means no limit. */
   readonly bytesPerSecond?: number
   /**
@@ -271,6 +273,7 @@ class Backup {
 
   #describe(chain: Chain, kind: BackupKind, how: Continuation, sequence: number, pieces: readonly Piece[]): Manifest {
     const hold = this.#hold
+    const { settings = {} } = this.#options
     const isArchive = kind === 'archive'
     const listed = kind === 'full' ? new Set() : chain.coldObjectIds
     const coldObjects = this.#coldObjects?.filter(({ id }) => !listed.has(id))
@@ -292,6 +295,7 @@ class Backup {
       ...(hold.histories && { histories: hold.histories }),
       ...(isArchive ? {} : { contents: hold.contents, coldObjects }),
       ...(!isArchive && hold.shardState && { shardState: hold.shardState }),
+      ...(Object.keys(settings).length > 0 && { settings }),
       files: files.map(describeFile),
       pieces,
       bytesCopied: pieces.reduce((sum, piece) => sum + (piece.sequence === sequence ? piece.to - piece.from : 0), 0),

@@ -50,6 +50,7 @@ export {
   type RestoreReport,
   releaseDirectory,
   restore,
+  restoreSettings,
   type StagedRestore,
   stageRestore,
 } from './restore.ts'

@@ -8,7 +8,7 @@
  * 3. Sequence numbers increase. If two backups finish with the same number, one is refused.
  */
 
-import type { HeldColdObject, HeldContents, HistoryStart } from '@orbitkv/engine'
+import type { HeldColdObject, HeldContents, HistoryStart, SettingsRecord } from '@orbitkv/engine'
 import type { LogPart } from './log-parts.ts'
 import type { Moment } from './plan.ts'
 
@@ -77,6 +77,8 @@ export interface Manifest {
   readonly histories?: readonly HistoryStart[]
   /** In a full or incremental backup of a shard. Release 0.5.0 and earlier omit it. */
   readonly shardState?: ShardState | undefined
+  /** The options in the store's record of settings, if it has any. Release 0.7.0 and earlier omit it. */
+  readonly settings?: SettingsRecord['options'] | undefined
   /** The store's own manifest. Absent in an archive, which holds only part of the log. */
   readonly contents?: HeldContents
   /** All files of the store or, in an archive, the log segments that it copied from. */

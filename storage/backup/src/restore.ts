@@ -8,7 +8,7 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import { type CommittedBatch, historyRevisionStep, shardsFileName } from '@orbitkv/engine'
+import { type CommittedBatch, historyRevisionStep, shardsFileName, updateSettingsRecord } from '@orbitkv/engine'
 import { decodeSegment, entriesOf, manifestName, restoreStore } from '@orbitkv/log'
 import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFileSynced } from '@orbitkv/runtime'
 import { createRestoredCatalog } from '@orbitkv/tiering'
@@ -71,7 +71,14 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
   const storeId = await pickStore(vault, options.storeId)
   const listing = await StoreListing.read(vault, storeId)
   const plan = await retryMisses(() => planRestore(listing.newest(), moment, vault.where))
-  return (await stageRestore(plan, options)).finish()
+  const report = await (await stageRestore(plan, options)).finish()
+  await restoreSettings(options.disk, options.path, plan)
+  return report
+}
+
+/** Gives a restored data directory the record of settings that its backup has. No store needs one, so this cannot fail. */
+export async function restoreSettings(disk: Disk, path: string, { last }: RestorePlan): Promise<void> {
+  await updateSettingsRecord(disk, path, { options: last.settings ?? {} })
 }
 
 /** Downloads the files of a plan. */

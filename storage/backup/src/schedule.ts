@@ -45,6 +45,7 @@ export interface ScheduleOptions {
   readonly disk: Disk
   readonly clock: Clock
   readonly config: BackupConfig
+  readonly settings?: BackupOptions['settings']
   readonly tell: (event: ScheduleEvent) => void
   /** Told when the store's own log archive has to wait for a backup, and when it has caught up. */
   readonly onWaiting?: (isWaiting: boolean) => void
@@ -219,9 +220,9 @@ export class BackupSchedule {
   }
 
   get #common(): Omit<BackupOptions, 'kind'> {
-    const { vault, disk, clock, config } = this.#options
+    const { vault, disk, clock, config, settings } = this.#options
     const pace = { bytesPerSecond: config.bytesPerSecond, archiveMsMax: config.archiveEvery * archiveShare }
-    return { vault, disk, clock, ...pace, signal: this.#stop.signal, isScheduled: true }
+    return { vault, disk, clock, settings, ...pace, signal: this.#stop.signal, isScheduled: true }
   }
 
   async #attempt(kind: 'archive' | 'copy', work: () => Promise<unknown>): Promise<void> {

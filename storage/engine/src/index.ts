@@ -17,11 +17,13 @@ export { randomKey, steppedKeysMax } from './random-key.ts'
 export { copyKey, copyRecord, copyValue, type RecordView } from './record.ts'
 export * from './replication.ts'
 export {
+  isRecording,
   type RecordedOption,
   readSettingsRecord,
   recordedOptions,
   type SettingsRecord,
   updateSettingsRecord,
+  withoutRecording,
 } from './settings-record.ts'
 export * from './table.ts'
 export * from './tiers.ts'

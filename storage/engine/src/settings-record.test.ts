@@ -29,7 +29,7 @@ test('a damaged record is no record, and neither is one that could not be replac
     '{"format":2,"options":{}}',
     '{',
   ]) {
-    await replaceFile(disk, '/data/settings.json', encodeText(text))
+    await replaceFile(disk, '/data/orbit-settings.json', encodeText(text))
     assert.equal(readSettingsRecord(disk, '/data'), undefined, text)
   }
   await updateSettingsRecord(disk, '/data', { options: { historyMs: 1 } })

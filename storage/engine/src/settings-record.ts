@@ -1,6 +1,6 @@
 /**
- * The file `settings.json`, in which a program or server records the settings that decide what its store keeps, so that
- * commands can apply the same ones. Spec: docs/formats/settings-v1.md
+ * The file `orbit-settings.json`, in which a program or server records the settings that decide what its store keeps, so
+ * that commands can apply the same ones. Spec: docs/formats/settings-v1.md
  *
  * Invariants: the file holds no secret, and no store needs it to open. It is written only when its contents change.
  */
@@ -10,7 +10,8 @@ import { OrbitError } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { type Disk, readOrZeros, replaceFile, withFile } from '@orbitkv/runtime'
 
-const settingsFileName = 'settings.json'
+/** A program may keep files of its own in its store's directory, so the name must not be a common one. */
+const settingsFileName = 'orbit-settings.json'
 
 /** The options of `open` that belong to the store. All others belong to the process. */
 export const recordedOptions = [
@@ -26,6 +27,15 @@ export const recordedOptions = [
   'valueBytesMax',
 ] as const
 export type RecordedOption = (typeof recordedOptions)[number]
+
+const unrecorded = Symbol.for('orbitkv.unrecorded')
+
+/** Commands and servers spread this into the options of `open`, which then leaves the record as it is. */
+export const withoutRecording: object = { [unrecorded]: true }
+
+export function isRecording(options: object): boolean {
+  return !(unrecorded in options)
+}
 
 export interface SettingsRecord {
   /** The options that the store's last writer has set. A reader must validate the values. */

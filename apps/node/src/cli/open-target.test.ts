@@ -20,7 +20,7 @@ const recorded = {
   compression: 'zstd',
   lsmCompression: 'none',
   rocksdbCompression: 'none',
-  storedBytesMax: 800 * MiB,
+  storedBytesMax: 0,
   valueBytesMax: 12 * MiB,
 } as const
 
@@ -34,7 +34,7 @@ test('commands open a store with every recorded setting, unless the operator has
   assert.partialDeepStrictEqual(await optionsWith({}), recorded)
   assert.partialDeepStrictEqual(await optionsWith({ ORBIT_STORE_HISTORY_MS: '1h' }), { ...recorded, historyMs: hour })
   writeFileSync(
-    join(folder, 'settings.json'),
+    join(folder, 'orbit-settings.json'),
     '{"format":1,"options":{"historyMs":"long","compression":"zstd","later":1}}',
   )
   assert.partialDeepStrictEqual(await optionsWith({}), { historyMs: hour, compression: 'zstd' })

@@ -1,6 +1,6 @@
 /** Opens the target of a client command: the server at --url, or else the configured data directory. */
 
-import { hasCode, type OrbitError, urlWithoutSecrets, warnOnce } from '@orbitkv/base'
+import { formatBytes, hasCode, type OrbitError, urlWithoutSecrets, warnOnce } from '@orbitkv/base'
 import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { ShardedTarget } from '@orbitkv/transfer'
@@ -11,7 +11,7 @@ import { etcdDirectory } from '../config/etcd-keys.ts'
 import { isInImage } from '../config/image.ts'
 import { storeOptions } from '../config/store-options.ts'
 import { isClusterNode, nodeDirectoryError } from '../directory/cluster.ts'
-import { optionsFromRecord, storeRecord } from '../directory/recorded.ts'
+import { optionsFromRecord, storeRecord, validOptions, valueBytesMaxOf } from '../directory/recorded.ts'
 import type { DataDirectory, StoreLocation } from '../directory/stores.ts'
 import { cliErrors } from '../errors.ts'
 import type { Arguments } from './args/parse.ts'
@@ -137,7 +137,7 @@ async function openDirectory(context: Context, purpose: Purpose): Promise<Target
 
 async function openStores(context: Context, purpose: Purpose): Promise<FolderTarget | ShardedTarget> {
   const { config } = context
-  const { valueBytesMax = config.get('store.value_bytes_max') } = optionsFromRecord(config)
+  const valueBytesMax = valueBytesMaxOf(config)
   const { path, stores, sharded } = await (await import('../directory/stores.ts')).readDirectory(config)
   if (sharded === undefined) return new FolderTarget(await openFolder(context, purpose), valueBytesMax)
   const { ShardedTarget } = await import('@orbitkv/transfer')
@@ -211,17 +211,18 @@ export async function openFolder(
   const options = await folderOptions(context.config, location)
   // Imported lazily: a command that talks to a server starts in half the time without the storage engines.
   const { open, openConfig } = await import('orbitkv')
+  const { dataBytesOf } = await import('@orbitkv/store')
   const mode = { createIfMissing: purpose === 'create', readOnly: purpose === 'read' }
   const isGuessed = purpose !== 'read' && (context.args.command.name === 'backup' || !storeRecord(context.config))
   const history = isGuessed ? keptHistory(context, openConfig) : {}
-  // `orbit compact` decompresses unless it is told otherwise, and must then not fail for the program's quota.
-  const { compression, storedBytesMax } = storeOptions(context.config) as Required<OpenOptions>
-  const own = context.args.command.name === 'compact' && { compression, storedBytesMax }
+  // `orbit compact` decompresses unless it is told otherwise.
+  const own = context.args.command.name === 'compact' && { compression: context.config.get('store.compression') }
   // The limits on pins are meant for a server's clients, and must not end a long export.
   const pins = { pinMsMax: 0, pinBytesMax: 0 }
   try {
     const store = await open(storePath(context.config, location), { ...options, ...mode, ...history, ...own, ...pins })
     if (isGuessed && history.historyMs === undefined) reportDroppedHistory(context.config, store)
+    if (purpose !== 'read') beforeClose(store, () => reportQuota(context.config, dataBytesOf(store.stats())))
     return store
   } catch (error) {
     throw purpose === 'create' && hasCode(error, 'disk.not_found') ? error : folderError(context, location, error)
@@ -249,13 +250,28 @@ function keptHistory({ args, config }: Pick<Context, 'args' | 'config'>, { setti
 function reportDroppedHistory(config: Context['config'], store: Store): void {
   if (store.publishedRevision === 0 || config.effective('store.history_ms').origin.kind !== 'default') return
   const { oldestRevision } = store.stats()
+  beforeClose(store, () => {
+    if (store.stats().oldestRevision === oldestRevision) return
+    const problem = `this command dropped old history of ${config.get('persistence.mmap.data_dir')}`
+    warnOnce('ORBIT_HISTORY_DROPPED', `${problem}; set store.history_ms to how long it should be kept (default: 1h)`)
+  })
+}
+
+/** A command may exceed the recorded quota, but the store's program or server may not. */
+function reportQuota(config: Context['config'], storedBytes: number): void {
+  const { storedBytesMax = 0 } = validOptions(storeRecord(config))
+  if (storedBytesMax === 0 || storedBytes <= storedBytesMax) return
+  const problem = `${config.get('persistence.mmap.data_dir')} exceeds its recorded quota of ${formatBytes(storedBytesMax)}`
+  const remedy = 'raise storedBytesMax (persistence.mmap.file_size_gb), or delete keys and run orbit compact'
+  warnOnce('ORBIT_QUOTA_EXCEEDED', `${problem}, so its program or server may refuse puts; ${remedy}`)
+}
+
+function beforeClose(store: Store, report: () => void): void {
   const { close } = store
   store.close = async () => {
     store.close = close
     try {
-      if (store.stats().oldestRevision === oldestRevision) return
-      const problem = `this command dropped old history of ${config.get('persistence.mmap.data_dir')}`
-      warnOnce('ORBIT_HISTORY_DROPPED', `${problem}; set store.history_ms to how long it should be kept (default: 1h)`)
+      report()
     } finally {
       await store.close()
     }

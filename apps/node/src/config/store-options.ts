@@ -1,6 +1,7 @@
 /** Converts a configuration to the options of `open`. */
 
 import { MiB } from '@orbitkv/base'
+import { withoutRecording } from '@orbitkv/engine'
 import { memoryBytes } from '@orbitkv/runtime'
 import type { Backend, OpenOptions } from 'orbitkv'
 import { s3Settings, storeSettings } from './keys.ts'
@@ -22,7 +23,7 @@ export function storeOptions(config: Configuration): OpenOptions & { backend: Ba
     backend,
     memoryBytesMax: Math.max(Math.ceil(budgetBytes / 4), budgetBytes - config.get('server.workers') * workerBytes),
     // A server records its configuration for the whole directory, and a command records nothing.
-    recordSettings: false,
+    ...withoutRecording,
     // A sync on the event loop would block the server's other clients.
     syncOnLoop: false,
     directCommits: config.get('store.direct_commits') === 'off' ? 'off' : 'on',

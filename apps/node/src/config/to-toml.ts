@@ -10,8 +10,8 @@ const header = [
   '# To set that very value, delete the comment.',
 ].join('\n')
 
-/** The supported keys as commented TOML, which loads as the same configuration, with the same keys unset. */
-export function configToml(config: Configuration): string {
+/** The supported keys as commented TOML, which loads as the same configuration, with the same keys unset. `comments` adds a line to some keys. */
+export function configToml(config: Configuration, comments: ReadonlyMap<string, string> = new Map()): string {
   const sections = new Map<string, EffectiveValue[]>()
   for (const value of config.values.values()) {
     if (value.key.later !== undefined) continue
@@ -19,7 +19,11 @@ export function configToml(config: Configuration): string {
     sections.set(section, [...(sections.get(section) ?? []), value])
   }
   const blocks = [...sections].map(([section, values]) => {
-    const lines = values.flatMap((value) => [`# ${value.key.setting.why} ${originText(value)}`, tomlLine(value)])
+    const lines = values.flatMap((value) => [
+      ...(comments.has(value.key.path) ? [`# ${comments.get(value.key.path)}`] : []),
+      `# ${value.key.setting.why} ${originText(value)}`,
+      tomlLine(value),
+    ])
     return [`[${section}]`, ...lines].join('\n')
   })
   return `${[header, ...blocks].join('\n\n')}\n`

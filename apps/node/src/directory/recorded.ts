@@ -9,6 +9,7 @@ import type { OpenOptions } from 'orbitkv'
 import { openConfig } from 'orbitkv/config'
 import { type ConfigPath, storeSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
+import { escapeText } from '../text.ts'
 import { clusterPath, isClusterNode } from './cluster.ts'
 
 export const recordedKeys: Readonly<Record<RecordedOption, ConfigPath>> = {
@@ -45,10 +46,31 @@ export function validOptions(record: SettingsRecord | undefined): Options {
   return Object.fromEntries(entries)
 }
 
-/** The recorded options that the configuration leaves unset. */
+/** The recorded options that the configuration leaves unset. A recorded limit on sizes may raise the default, but not lower it. */
 export function optionsFromRecord(config: Configuration): Options {
+  const defaults = storeSettings(config.get)
+  const isLowerLimit = (name: string, value: unknown): boolean =>
+    (name === 'storedBytesMax' || name === 'valueBytesMax') && value !== 0 && Number(value) < Number(defaults[name])
   const recorded = Object.entries(validOptions(storeRecord(config)))
-  return Object.fromEntries(recorded.filter(([name]) => !isSet(config, name as RecordedOption)))
+  return Object.fromEntries(
+    recorded.filter(([name, value]) => !isSet(config, name as RecordedOption) && !isLowerLimit(name, value)),
+  )
+}
+
+/** The largest value that a command writes to the data directory. */
+export function valueBytesMaxOf(config: Configuration): number {
+  return optionsFromRecord(config).valueBytesMax ?? config.get('store.value_bytes_max')
+}
+
+/** For `orbit config show`: what commands take from the record, by configuration key. */
+export function recordComments(config: Configuration): ReadonlyMap<string, string> {
+  const path = config.get('persistence.mmap.data_dir')
+  return new Map(
+    Object.entries(optionsFromRecord(config)).map(([name, value]) => [
+      recordedKeys[name as RecordedOption],
+      `Commands use ${name} = ${value} from the record of settings in ${escapeText(path)}. A server does not.`,
+    ]),
+  )
 }
 
 /** The record of the standalone stores in the data directory. */

@@ -3,6 +3,7 @@
 import { formatBytes, formatDuration, valueWithoutSecrets } from '@orbitkv/base'
 import { type Configuration, type EffectiveValue, faultLine } from '../../config/load.ts'
 import { configToml } from '../../config/to-toml.ts'
+import { recordComments } from '../../directory/recorded.ts'
 import { escapeText, table } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
@@ -17,7 +18,7 @@ export async function config(given: Context): Promise<number> {
   const { args, config, output, json } = context
   const failed = config.faults.length > 0
   if (json) await output.json(configJson(config))
-  else if (args.operand(0) === 'show') await output.text(configToml(config))
+  else if (args.operand(0) === 'show') await output.text(configToml(config, recordComments(config)))
   else await output.lines(checkLines(context))
   // `show` still prints the valid settings, and reports the errors on standard error.
   if (failed && !json && args.operand(0) === 'show')

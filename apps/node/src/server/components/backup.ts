@@ -23,6 +23,7 @@ import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
 import { stateOf } from '../../config/operator-file.ts'
 import { Repository, readKey, scheduleConfig } from '../../directory/backup/repository.ts'
+import { configuredOptions } from '../../directory/recorded.ts'
 import { shardName } from '../../directory/sharded.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
@@ -51,6 +52,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
       target: repository,
       directory,
       config: scheduleConfig(config),
+      settings: configuredOptions(config),
       disk: realDisk(),
       logger,
       member: async (storeId) =>

@@ -6,6 +6,7 @@ import { formatBytes, hasCode } from '@orbitkv/base'
 import { describeBackup, holdShard, type StoreBackup } from '@orbitkv/restore'
 import { realDisk } from '@orbitkv/runtime'
 import type { Repository } from '../../../directory/backup/repository.ts'
+import { storeRecord, validOptions } from '../../../directory/recorded.ts'
 import { pathOf, readDirectory, total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
 import type { BackupResult } from '../../../server/jobs.ts'
@@ -41,6 +42,7 @@ export async function backUpDirectory(context: Context, repository: Repository):
       disk: realDisk(),
       clock,
       kind: args.on('full') ? 'full' : 'incremental',
+      settings: validOptions(storeRecord(config)),
       // Ignore the default rate limit. It protects a server's clients, and this process has none.
       bytesPerSecond: rate.origin.kind === 'default' ? 0 : Number(rate.value),
       signal: interrupts.signal,

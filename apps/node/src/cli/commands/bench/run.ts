@@ -4,6 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { cpus, tmpdir, totalmem } from 'node:os'
 import { join, resolve } from 'node:path'
 import { formatBytes } from '@orbitkv/base'
+import { withoutRecording } from '@orbitkv/engine'
 import { entriesOf } from '@orbitkv/log/layout'
 import { realDisk } from '@orbitkv/runtime'
 import { type OpenOptions, open } from 'orbitkv'
@@ -68,7 +69,7 @@ export async function bench(context: Context): Promise<number> {
 async function measure(context: Context, path: string, settings: Settings, options: OpenOptions): Promise<Result[]> {
   const { clock, interrupts, progress } = context
   const results: Result[] = []
-  const store = await open(path, { ...options, recordSettings: false })
+  const store = await open(path, { ...options, ...withoutRecording })
   try {
     for (const { name, does, run } of workloads) {
       if (interrupts.signal.aborted) break

@@ -6,18 +6,17 @@
 import { existsSync } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { etcdErrors, etcdStoreOptions, type Loaded, loadContents, type Page } from '@orbitkv/etcd'
+import { etcdErrors, type Loaded, loadContents, type Page } from '@orbitkv/etcd'
 import { entriesOf } from '@orbitkv/log/layout'
 import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { etcdDirectory } from '../../../config/etcd-keys.ts'
-import { storeOptions } from '../../../config/store-options.ts'
 import { isClusterNode } from '../../../directory/cluster.ts'
 import { cliErrors } from '../../../errors.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { stoppedError } from '../../interrupts.ts'
-import { openFolder, serverOf } from '../../open-target.ts'
+import { folderOptions, openFolder, serverOf } from '../../open-target.ts'
 import { contentNotes, etcdSource } from './etcd-source.ts'
 import { type ImportSummary, noCounts, summaryLines } from './summary.ts'
 
@@ -60,7 +59,7 @@ async function buildShard(
   const staging = `${target}.import-${process.pid}`
   await rm(staging, { recursive: true, force: true })
   try {
-    const store = await open(staging, { ...storeOptions(config), ...etcdStoreOptions })
+    const store = await open(staging, await folderOptions(config, { directory: etcdDirectory }))
     const options = { bumpRevision: args.number('bump-revision') }
     const loaded = await loadContents(store, pages, realRandomUint32, options).finally(() => store.close())
     await rename(staging, target)

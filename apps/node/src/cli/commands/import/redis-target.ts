@@ -7,6 +7,7 @@ import { randomUUID } from 'node:crypto'
 import { RedisConnection } from '@orbitkv/transfer'
 import { RespClient } from '@orbitkv/transfer/targets'
 import type { Store } from 'orbitkv'
+import { valueBytesMaxOf } from '../../../directory/recorded.ts'
 import { readDirectory } from '../../../directory/stores.ts'
 import type { Context } from '../../context.ts'
 import { credentialsOf } from '../../credentials.ts'
@@ -57,7 +58,7 @@ export async function withRedisTarget<Result>(
       const connection = new RedisConnection(await RespClient.connect(`redis://${host}:${port}`, clock))
       try {
         await connection.call('AUTH', password)
-        return await use({ connection, label: path, valueBytesMax: config.get('store.value_bytes_max') })
+        return await use({ connection, label: path, valueBytesMax: valueBytesMaxOf(config) })
       } finally {
         await connection.close()
       }
