@@ -1,7 +1,7 @@
 /** The golden records of a save, and of what a node has seen. tests/cluster/users.model.test.ts covers their use. */
 
 import assert from 'node:assert/strict'
-import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
@@ -20,4 +20,24 @@ test('the golden records name one text as saved, and one as older', async (t) =>
   const saves = new SavedUsers({ shared } as never, { config, index: 0, onStop } as never, undefined)
   assert.equal(saves.isOutdated('', 'user ada off\n'), true)
   assert.equal(saves.isOutdated('', 'user ada on\n'), false)
+})
+
+test('a file that changes while its node is down is new, unless the node has also missed a save', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'orbit-users-'))
+  t.after(() => rmSync(folder, { recursive: true }))
+  mkdirSync(join(folder, 'cluster'))
+  const path = join(folder, 'users.acl')
+  const isOutdatedAfterStart = async (text: string, saved: string): Promise<boolean> => {
+    writeFileSync(path, text)
+    const shared = { read: () => ({ text: JSON.stringify({ time: 0, sha256: digestOf(saved) }), version: 1 }) }
+    let stop = async (): Promise<void> => {}
+    const worker = { config: { get: () => folder }, index: 0, onStop: (release: typeof stop) => (stop = release) }
+    const saves = new SavedUsers({ shared } as never, worker as never, { path, read: () => text } as never)
+    const isOutdated = saves.isOutdated(path, text)
+    await stop()
+    return isOutdated
+  }
+  assert.equal(await isOutdatedAfterStart('user ada on', 'user ada on'), false)
+  assert.equal(await isOutdatedAfterStart('user bob on', 'user ada on'), false)
+  assert.equal(await isOutdatedAfterStart('user ada on\nuser eve on', 'user eve on'), true)
 })
