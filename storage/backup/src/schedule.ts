@@ -21,6 +21,8 @@ import type { BackupRepository } from './repository.ts'
 
 /** The fraction of the archive interval that one archive may take. */
 const archiveShare = 0.5
+/** The fraction that remains for an archive that starts very late. */
+const lateArchiveShare = 0.2
 /** The newest chain is compared with the target's listing once in this many archive intervals, unless the store is idle. */
 export const cyclesPerCheck = 3
 /** If the target loses this many replacements in a row, the next one waits for the schedule. */
@@ -221,8 +223,18 @@ export class BackupSchedule {
 
   get #common(): Omit<BackupOptions, 'kind'> {
     const { vault, disk, clock, config, settings } = this.#options
-    const pace = { bytesPerSecond: config.bytesPerSecond, archiveMsMax: config.archiveEvery * archiveShare }
+    const pace = { bytesPerSecond: config.bytesPerSecond, archiveMsMax: this.#archiveMsMax }
     return { vault, disk, clock, settings, ...pace, signal: this.#stop.signal, isScheduled: true }
+  }
+
+  /**
+   * An archive that starts late has less time, because more writes are at risk. The delay counts twice, since the timers
+   * that pace it may be as late. After a failure, the larger backlog keeps the whole share.
+   */
+  get #archiveMsMax(): number {
+    const { clock, config } = this.#options
+    const lateMs = this.failure === '' ? Math.max(0, clock.now() - this.#copiedAt - config.archiveEvery) : 0
+    return Math.max(config.archiveEvery * lateArchiveShare, config.archiveEvery * archiveShare - 2 * lateMs)
   }
 
   async #attempt(kind: 'archive' | 'copy', work: () => Promise<unknown>): Promise<void> {
