@@ -160,6 +160,13 @@ export const growth: readonly Growth[] = [
       /CROSSSLOT.*redis\.compatible/.test(actual[0]),
   },
   {
+    what: 'the simulated network no longer splits a pipeline, without which the release closes that connection too',
+    explains: (test, { actual, expected }) =>
+      test.startsWith('serve/redis/src/workers/cluster.test.ts: a session read fails once') &&
+      actual === '' &&
+      expected === '1',
+  },
+  {
     what: 'the format number that the test took for unknown now exists',
     explains: (test, { expected }) =>
       test.startsWith('tests/actors/format.test.ts') && Object(expected).code === 'engine.newer_format',
