@@ -118,6 +118,26 @@ test('a unique put depends on the shards that it checked, so a restore cannot br
   })
 })
 
+for (const version of [clusterVersions.fifth, clusterVersions.sixth]) {
+  test(`in version ${version}, the expired holder of a unique value does not return under a leader with a slower clock`, async () => {
+    const wide = new WideCalls(3, { version })
+    const { cluster } = wide
+    await wide.run(async () => {
+      await wide.write([{ ...user('{b}former', 'v'), ttl: 300 } as Mutation])
+      const leader = cluster.leaderOf(0)!
+      leader.wallOffsetMs = 300
+      await wide.write([user('{a}next', 'v')])
+      await leader.stop()
+      const range = entriesWith(Buffer.from('v'))
+      const { entries } = await wide.kv((session) => session.scan({ ...page, keyspace, index, range }))
+      assert.deepEqual(
+        entries.map(({ key }) => Buffer.from(key).toString()),
+        ['v\0{a}next'],
+      )
+    })
+  })
+}
+
 test('conflicting transactions all finish, at least about as fast as when they wait at each shard in turn', async () => {
   const wide = new WideCalls(6)
   await wide.run(async () => {

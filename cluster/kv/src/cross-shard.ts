@@ -6,7 +6,7 @@ import type { Shard } from '@orbitkv/shard'
 import { storeErrors } from '@orbitkv/store'
 import { checkSize, coordinate, type Decision, type Part, type Vote } from '@orbitkv/transactions'
 import { kvErrors } from './errors.ts'
-import { checkWritable } from './indexes/updates.ts'
+import { checkWritable, isHeldInLog } from './indexes/updates.ts'
 import { lockedKeysOf } from './locked-keys.ts'
 import { type Condition, type KvRequest, type Mutation, serviceName, type Write, type WriteResult } from './messages.ts'
 import { revisionOfShard } from './position.ts'
@@ -92,7 +92,9 @@ export function vote(shard: Shard, { conditions, mutations, lastSlot }: Work): V
     if (kind === 'put' && lease !== 0 && leases.ttl(lease) === undefined) throw storeErrors.no_such_lease({ id: lease })
   }
   const deleted = changes.filter(({ kind }) => kind === 'delete').length
-  return { canCommit: true, value: { revision: 0, deleted, failedCondition: -1, counts } }
+  const value = { revision: 0, deleted, failedCondition: -1, counts }
+  const mustLog = mutations.length === 0 && conditions.some(([, one]) => 'claimed' in one && isHeldInLog(shard, one))
+  return { canCommit: true, value, ...(mustLog && { mustLog }) }
 }
 
 /** If a put's lease has ended since the vote, the put becomes a delete, as if it had run before the lease ended. */

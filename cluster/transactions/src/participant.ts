@@ -146,7 +146,8 @@ export class PreparedParts {
   check(message: Check): Eventually<Step<Vote> | undefined> {
     return loadAndRun(this.#shard, () => {
       if (!this.#shard.locks.isFree(message.slots, message.keys)) return undefined
-      return this.#durable(participantOf(this.#shard, message.service).vote(message.work))
+      const vote = participantOf(this.#shard, message.service).vote(message.work)
+      return vote.mustLog ? undefined : this.#durable(vote)
     })
   }
 

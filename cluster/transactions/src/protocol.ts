@@ -19,6 +19,8 @@ export interface Part<Work = unknown> {
 export interface Vote<Value = unknown> {
   readonly canCommit: boolean
   readonly value: Value
+  /** The vote depends on a time that the shard's log has not reached, so a check must become a part. */
+  readonly mustLog?: boolean
 }
 
 /**
@@ -94,7 +96,7 @@ export interface Reserve extends Omit<Prepare, 'kind'> {
   readonly mayWait: boolean
 }
 
-/** Returns a vote, or undefined if the part's locks are taken. Cluster version 6. */
+/** Returns a vote, or undefined if the part's locks are taken or the vote must be logged. Cluster version 6. */
 export interface Check extends Part {
   readonly kind: 'check'
   readonly service: string

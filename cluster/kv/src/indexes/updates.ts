@@ -74,6 +74,20 @@ export function isUnclaimed(shard: Shard, claim: Claim, mutations: readonly Muta
   return true
 }
 
+/**
+ * Whether the claimed key has a holder at the time of the last committed batch. If that holder has expired since, a leader
+ * with a slower clock would see it again, unless a later batch is logged first.
+ */
+export function isHeldInLog(shard: Shard, claim: Claim): boolean {
+  const [holder] = validEntries(
+    shard,
+    { ...claim, range: entriesWith(claim.claimed) },
+    1,
+    shard.store.publishedRevision,
+  )
+  return holder !== undefined
+}
+
 /** It does not name the other record, which the user may have no right to see. The client finds it by the claim. */
 export function notUnique({ keyspace, index, claimed, claimant }: Claim): Error {
   return storeErrors.not_unique({
