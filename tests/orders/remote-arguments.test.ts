@@ -75,19 +75,20 @@ function withName(value: unknown, name: string): unknown {
   return Object.fromEntries(Object.entries(value).map(([key, part]) => [key, withName(part, name)]))
 }
 
-/** A server looks for a client order id without a user among the caller's orders. */
-function withCaller(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(withCaller)
-  const { user, clientOrderId } = Object(value)
-  return clientOrderId === 'buy' && user === undefined ? { ...value!, user: 'default' } : value
+/** A server looks for a client order id without a user among the caller's orders, unless an operator gives the id too. */
+function withCaller(value: unknown, owner: string): unknown {
+  if (Array.isArray(value)) return value.map((part) => withCaller(part, owner))
+  const { id, user, clientOrderId } = Object(value)
+  if (clientOrderId !== 'buy' || user !== undefined) return value
+  return { ...value!, user: id === undefined ? 'default' : owner }
 }
 
 /** A server also takes the caller for the user of a placement or a list. */
-function embeddedArguments(call: Call, args: unknown[]): unknown[] {
+function embeddedArguments(call: Call, args: unknown[], owner: string): unknown[] {
   const [first] = args
   const isOfCaller = /^(place|active|orderHistory|list)/.test(call) && Object(first).user === undefined
   const mayHaveFields = first === undefined || typeof first === 'object'
-  return isOfCaller && mayHaveFields ? [{ ...first, user: 'default' }] : args.map(withCaller)
+  return isOfCaller && mayHaveFields ? [{ ...first, user: 'default' }] : args.map((value) => withCaller(value, owner))
 }
 
 /** The result without its times, or the error's code. */
@@ -143,7 +144,9 @@ test('every call has the same outcome embedded and remote', async (t) => {
         ),
       )
       return Promise.all(
-        trials.map((args) => outcomeOf(orders, call, orders === remote ? args : embeddedArguments(call, args))),
+        trials.map((args, index) =>
+          outcomeOf(orders, call, orders === remote ? args : embeddedArguments(call, args, names[index]!)),
+        ),
       )
     }
     const [expected, actual] = await Promise.all([run(embedded), run(remote)])

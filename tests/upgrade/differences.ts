@@ -96,6 +96,11 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
   ],
   b07fa102: [
     {
+      tests: ['tests/orders/remote-arguments.test.ts: every call has the same outcome embedded and remote'],
+      program: 'order-of-another-user.test.ts',
+      wrongResult: /the open order is called missing/,
+    },
+    {
       tests: [
         "products/actors/src/run-concurrency.test.ts: a message that overtakes a running step's message to the same receiver is reported",
         ...[3514832210, 3637110075, 4259857283, 432291043].map(

@@ -1,0 +1,24 @@
+/** An operator's gateway names a customer's order by both ids. orders.proto asks only that both match. */
+
+import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { connectOrders } from 'orbitkv/orders'
+import { temporaryFolder } from '../../support/files.ts'
+import { startServer } from '../../support/orbit.ts'
+
+test("a customer's order is read and cancelled by both of its ids", async (t) => {
+  const folder = temporaryFolder(t).path
+  writeFileSync(join(folder, 'orders.toml'), '[instruments.ACME]\ntick = "1"\nlot = "1"\n')
+  const server = await startServer(['--orders=orders.toml', '--orders-port=0', '--data=data'], { folder })
+  t.after(() => server.run.kill())
+  const orders = await connectOrders(JSON.parse((await server.run.says(/^.*\n/))[0]).orders.url)
+  t.after(() => orders.close())
+  const account = { instrument: 'ACME' } as { instrument: string; user: string }
+  const terms = { ...account, side: 'buy', price: '5', quantity: '1' } as const
+  const { id } = await orders.place({ ...terms, user: 'ann', clientOrderId: 'a' })
+  const both = { ...account, id, clientOrderId: 'a' }
+  assert.equal((await orders.get(both))?.state, 'open', 'the open order is called missing')
+  assert.equal((await orders.cancel(both)).state, 'cancelled')
+})
