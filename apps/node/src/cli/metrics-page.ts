@@ -20,7 +20,7 @@ const labels: Readonly<Record<string, RegExp>> = {
   command: /orbit_(operation|command)/,
   error: /orbit_errors/,
   follower: /replication_lag/,
-  kind: /node_problem|gc_pause/,
+  kind: /node_problem|node_warning|gc_pause/,
   outcome: /actor_calls|trace_spans/,
   protocol: /client_connections/,
   reason: /clients_dropped/,
