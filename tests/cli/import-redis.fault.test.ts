@@ -155,6 +155,25 @@ test('keys that change type or are deleted while being read are imported in thei
   assert.equal(await assertEqual(target.client, source.client), summary.verified)
 })
 
+test('a key that changes its type and vanishes while it is read is still followed', { skip }, async (context) => {
+  const { folder, source, target, proxy, args } = await prepare(context)
+  await source.client.call('SET', 'a', 'a string')
+  const run = startInProcess([...args, '--follow'], { folder })
+  await run.says(/following/)
+  const vanished = Promise.withResolvers()
+  proxy.before = async (commands) => {
+    if (commands.includes('LRANGE')) return void (await source.client.call('DEL', 'a'))
+    if ((await keysOf(source.client)) === 0) vanished.resolve()
+  }
+  await source.client.pipeline([['MULTI'], ['DEL', 'a'], ['RPUSH', 'a', 'a list'], ['EXEC']])
+  await vanished.promise
+  await source.client.call('SET', 'a', 'a string again')
+  run.interrupt()
+  const { code, stderr } = await run.finished
+  assert.equal(code, 0, stderr)
+  assert.equal(await assertEqual(target.client, source.client), 1)
+})
+
 test('writes to the source during cut-over are reported, and rerunning the import copies them', {
   skip,
 }, async (context) => {

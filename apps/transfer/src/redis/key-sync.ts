@@ -13,7 +13,10 @@ import { collectionTypes } from './collections.ts'
 import { type RedisConnection, ReplyError } from './connection.ts'
 import type { RedisSource } from './source.ts'
 
-/** The result for one key. A refused key is absent from the target. A foreign one differs, but another client has written it. */
+/**
+ * The result for one key. An equal key was not written, and a refused key is absent from the target. A foreign one
+ * differs, but another client has written it.
+ */
 export type Outcome =
   | { readonly is: 'equal' | 'stored' | 'changed' | 'deleted' | 'expired' | 'absent' | 'foreign' }
   | { readonly is: 'refused'; readonly problem: string }
@@ -72,7 +75,9 @@ export class KeySync {
     if (problem !== undefined) return { is: 'refused', problem }
     for (let tries = 1; ; tries++) {
       try {
-        return await this.#sync(key, (tries === 1 && metadata) || (await this.#metadataOf(key)))
+        const outcome = await this.#sync(key, (tries === 1 && metadata) || (await this.#metadataOf(key)))
+        // An earlier try may have written the key.
+        return tries > 1 && outcome.is === 'equal' ? { is: 'changed' } : outcome
       } catch (error) {
         if (!(error instanceof ReplyError)) throw error
         // The key's type has just changed on one side.
@@ -121,7 +126,7 @@ export class KeySync {
     const refused = isCollection ? await this.#collection(type, state) : await this.#string(state)
     if (refused !== undefined) return this.#refuse(key, refused)
     await this.#syncExpiry(state)
-    if (!state.hasChanged) return { is: 'equal' }
+    if (!state.hasChanged && existsInTarget === isOwn) return { is: 'equal' }
     return { is: isOwn ? 'changed' : 'stored' }
   }
 
