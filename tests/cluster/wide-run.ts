@@ -11,6 +11,7 @@ import { OrbitError, Random } from '@orbitkv/base'
 import { checkLists, type HistoryTransaction, type ListOperation } from '@orbitkv/checker'
 import { type Condition, type Entry, KvSession, kvService, type Mutation, parsePosition } from '@orbitkv/kv'
 import { clusterVersions, routingErrors } from '@orbitkv/routing'
+import type { ServiceDefinition, Shard } from '@orbitkv/shard'
 import { injectFaults, type RunningWorker, type RunResult, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { readPrepared, transactionService } from '@orbitkv/transactions'
 
@@ -33,9 +34,10 @@ const refusalCodes =
 export async function wideRun(seed: number): Promise<RunResult> {
   const random = new Random(~seed)
   const mischief = { isOn: false }
+  const repeated: string[] = []
   const cluster: SimulatedCluster = new SimulatedCluster({
     seed,
-    services: [transactionService({ randomUint32: () => random.uint32() }), kvService()],
+    services: [watchPrepares(transactionService({ randomUint32: () => random.uint32() }), repeated), kvService()],
     shards: random.pick([3, 4, 5]),
     missShare: random.pick([0, 0, 0.1]),
     onWorker: async (worker) => {
@@ -56,6 +58,7 @@ export async function wideRun(seed: number): Promise<RunResult> {
     mischief.isOn = false
     await cluster.verify()
     await workload.check()
+    assert.deepEqual(repeated, [], 'a prepare that has voted never arrives again')
   }
   const error = await cluster.run(scenario).catch((thrown: Error) => thrown)
   return {
@@ -63,6 +66,27 @@ export async function wideRun(seed: number): Promise<RunResult> {
     answered: workload.committed,
     failure: cluster.machines.find(({ failure }) => failure !== undefined)?.failure ?? error,
   }
+}
+
+/** Adds to `repeated` each `prepare` that arrives after it has voted to commit, on any leader of its shard. */
+function watchPrepares(definition: ServiceDefinition, repeated: string[]): ServiceDefinition {
+  const voted = new Set<string>()
+  const start = (shard: Shard) => {
+    const service = definition.start(shard)
+    const call = service.call!.bind(service)
+    service.call = (request, ...rest) => {
+      const { kind, id, round = 0 } = request as { kind: string; id: string; round?: number }
+      const reply = call(request, ...rest)
+      if (kind !== 'prepare') return reply
+      const name = `${id} on shard ${shard.id} in round ${round}`
+      if (voted.has(name)) repeated.push(name)
+      const vote = reply as Promise<{ value: { canCommit: boolean } } | undefined>
+      vote.then((step) => step?.value.canCommit && voted.add(name)).catch(() => {})
+      return reply
+    }
+    return service
+  }
+  return { ...definition, start }
 }
 
 /** The transport delivers `prepare` at most once, but it may arrive after its sender has given up. */

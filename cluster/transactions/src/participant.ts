@@ -13,16 +13,8 @@
 import { assert, type Eventually } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
 import { loadAndRun, type Shard, type Unlock } from '@orbitkv/shard'
-import {
-  type Check,
-  type Message,
-  type Participant,
-  type Prepare,
-  type Reserve,
-  type Step,
-  serviceName,
-  type Vote,
-} from './protocol.ts'
+import type { Check, Message, Participant, Prepare, Reserve, Step, Vote } from './protocol.ts'
+import { serviceName } from './protocol.ts'
 import {
   append,
   dependencyChanges,

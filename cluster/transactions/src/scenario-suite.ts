@@ -3,9 +3,11 @@
  * `>` after it are everything that must then happen, in order.
  *
  *   start A on 1: 0=x 1=y 2?z   Shard 1 coordinates A, which writes x on shard 0 and y on shard 1, and checks z on shard 2.
+ *   explore A on 1: 0=x 1=y     As `start`, but A first reserves its parts.
  *   lock 2 x, unlock 2 x        Something else takes or releases the key x on shard 2. All keys of a shard share one slot.
  *   delay KIND, deliver         Keeps the messages of a kind back, and sends those that were kept.
  *   repeat KIND                 Sends the last message of a kind again.
+ *   lose KIND                   The next message of a kind runs, and its connection breaks before the reply.
  *   restart 2                   Shard 2 gets a new leader.
  *   version 5, wait 600         Sets the cluster version, or lets milliseconds pass.
  *   parts                       Lists the parts in the shards' logs.
@@ -14,7 +16,7 @@
 import assert from 'node:assert/strict'
 import { type Change, putChange } from '@orbitkv/engine'
 import { openLogEngine } from '@orbitkv/engine-log'
-import { type Call, type Reply, Router, SlotMap } from '@orbitkv/routing'
+import { type Call, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { type Shard, ShardHost, type Unlock } from '@orbitkv/shard'
 import { EngineStore, storeConfig } from '@orbitkv/store'
@@ -35,6 +37,7 @@ export class Scenario {
   readonly #last = new Map<string, Call>()
   readonly #delayed: (() => void)[] = []
   #delayedKind: string | undefined
+  #lostKind: string | undefined
   #events: { text: string }[] = []
 
   async open(): Promise<void> {
@@ -64,7 +67,8 @@ export class Scenario {
   async run(line: string): Promise<string[]> {
     const [command, first, ...rest] = line.split(' ')
     const shard = Number(first)
-    if (command === 'start') this.#start(first, Number.parseInt(rest[1], 10), rest.slice(2))
+    if (command === 'start' || command === 'explore')
+      this.#start(first, Number.parseInt(rest[1], 10), rest.slice(2), command === 'explore')
     else if (command === 'lock')
       this.#unlocks.set(
         line,
@@ -72,6 +76,7 @@ export class Scenario {
       )
     else if (command === 'unlock') this.#unlocks.get(line.slice(2))!()
     else if (command === 'delay') this.#delayedKind = first
+    else if (command === 'lose') this.#lostKind = first
     else if (command === 'deliver') for (const send of this.#delayed.splice(0)) send()
     else if (command === 'repeat') void this.#send(this.#last.get(first)!)
     else if (command === 'restart') this.#host.attach(shard, this.#stores[shard])
@@ -82,15 +87,22 @@ export class Scenario {
     return this.#events.splice(0).map(({ text }) => text)
   }
 
-  #start(name: string, coordinator: number, words: readonly string[]): void {
+  /** The last message of a kind. */
+  sent(kind: string): unknown {
+    return this.#last.get(kind)?.request
+  }
+
+  #start(name: string, coordinator: number, words: readonly string[], explores: boolean): void {
     const shard = this.#host.shard(coordinator)!
     const partsWith = (sign: string): Map<number, Part> =>
       new Map(words.filter((word) => word[1] === sign).map(([id, , key]) => [+id, partOf(+id, key, name)]))
+    const others = [...partsWith('=').keys()].filter((id) => id !== coordinator)
     coordinate(shard, {
       service: 'marks',
       parts: partsWith('='),
       checks: partsWith('?'),
       acknowledgement: 'quorum',
+      ...(explores && { explore: async () => new Map(others.map((id) => [id, name])) }),
       decide: (_, records) => {
         shard.store.owner.write(records!)
         this.#events.push({ text: `${name} is decided` })
@@ -113,7 +125,9 @@ export class Scenario {
     const isVote = kind === 'prepare' || kind === 'check'
     event.text = isVote ? `${subject}: ${reply.value === undefined ? 'busy' : 'votes'}` : subject
     if (!this.#events.includes(event)) this.#events.push(event)
-    return reply
+    if (kind !== this.#lostKind) return reply
+    this.#lostKind = undefined
+    throw routingErrors.outcome_unknown({ reason: 'the connection has closed' })
   }
 
   #parts(): string {

@@ -1,9 +1,10 @@
-/** The scenarios of ../scenarios, and the record of a part from a later round. */
+/** The scenarios of ../scenarios, and the golden bytes of cluster version 6. */
 
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { encode } from '@orbitkv/transport'
 import { preparedChanges } from './records.ts'
 import { Scenario } from './scenario-suite.ts'
 
@@ -26,4 +27,16 @@ test('a part of a later round records the round, and not its keys', () => {
   const [{ value }] = preparedChanges({ ...part, kind: 'prepare' }, 1024)
   const golden = readFileSync(join(import.meta.dirname, '../../../fixtures/transactions-v1/later-round.bin'))
   assert.deepEqual(Buffer.from(value), golden)
+})
+
+test('the messages of cluster version 6 have their golden bytes', async (context) => {
+  const scenario = new Scenario()
+  await scenario.open()
+  context.after(() => scenario.close())
+  const commands = ['explore A on 0: 0=a 1=a', 'lock 1 b', 'start B on 0: 0=b 1=b 2=b 3?b', 'unlock 1 b']
+  for (const command of commands) await scenario.run(command)
+  for (const kind of ['reserve', 'release', 'prepare', 'check']) {
+    const golden = readFileSync(join(import.meta.dirname, `../../../fixtures/cluster-v6/${kind}.bin`))
+    assert.deepEqual(encode(scenario.sent(kind)), golden, kind)
+  }
 })

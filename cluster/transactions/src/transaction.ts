@@ -15,7 +15,8 @@
  *    shard at which it has waited for a higher one, so it cannot starve.
  * 2. A part is given up only after its reply, and a lost reply aborts the transaction. `release` names its round, so a
  *    late or repeated one cannot end the part of a later round.
- * 3. `prepare` is sent once in a round. A repetition could arrive after the part was applied, and be applied again.
+ * 3. `prepare` runs at most once in a round: it is not idempotent, so the router resends it only if it has not run. A
+ *    repetition could arrive after the part was applied, and a repeated `commit` would then apply it again.
  * 4. Checks run while every part is held, and run again if any part is taken anew.
  * 5. A transaction that explores holds all of its reservations at one moment, after it has taken the last.
  *
@@ -26,17 +27,8 @@ import { assert, hasCode } from '@orbitkv/base'
 import { clusterVersions, type Reply, routingErrors } from '@orbitkv/routing'
 import { loadAndRun, type Shard, type Unlock } from '@orbitkv/shard'
 import { type PreparedParts, participantOf } from './participant.ts'
-import {
-  type Check,
-  type Message,
-  type Part,
-  type Plan,
-  type Prepare,
-  type Reserve,
-  type Step,
-  serviceName,
-  type Vote,
-} from './protocol.ts'
+import type { Check, Message, Part, Plan, Prepare, Reserve, Step, Vote } from './protocol.ts'
+import { serviceName } from './protocol.ts'
 
 export type TransactionState =
   /** It reserves slots and lets its plan read other shards. Nothing is logged yet. */

@@ -95,3 +95,17 @@ test('the frames of one run are one write with the documented bytes, and an inva
   theirs.send(Buffer.alloc(9), 0, 9)
   assert.match(String(await closed), /invalid frame of kind 0/)
 })
+
+test('a reader returns credit with the documented bytes', async () => {
+  const [ours, theirs] = loopback()
+  const writes: string[] = []
+  theirs.onData = (bytes, start, end) => writes.push(Buffer.from(bytes.subarray(start, end)).toString('hex'))
+  new Multiplexer(ours).onStream = (stream) => Object.assign(stream, { onData() {} })
+  const frames = Buffer.concat([
+    Buffer.from('010000000100000000' + '010000000200001000', 'hex'),
+    Buffer.alloc(windowBytes),
+  ])
+  theirs.send(frames, 0, frames.length)
+  await new Promise(setImmediate)
+  assert.deepEqual(writes, ['010000000300001000'])
+})
