@@ -37,6 +37,16 @@ jobs:
     with:
       command: node tools/setup.mjs --test && npm run test:${{ matrix.suite }}
       minutes: 300
+  nightly-fleet:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        flags: ['', --upgrade]
+    uses: ./.github/workflows/on-debian.yml
+    with:
+      command: node tools/setup.mjs --test && npm run test:fleet -- 24 --stagger 700 ${{ matrix.flags }}
+      minutes: 60
   nightly-seeds:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     strategy:

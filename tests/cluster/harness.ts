@@ -27,6 +27,8 @@ export const secret = 'a secret for tests only'
 export interface EtcdOptions {
   /** Default: the `etcd` on the PATH. */
   readonly program?: string
+  /** A command that runs it. */
+  readonly wrapper?: readonly string[]
   readonly members?: number
   readonly host?: string
   readonly scheme?: 'http' | 'https'
@@ -37,7 +39,7 @@ export async function startEtcd(
   directory: string,
   options: EtcdOptions = {},
 ): Promise<{ members: Daemon[]; urls: string[] }> {
-  const { members: length = 1, host = '127.0.0.1', scheme = 'http', args = [] } = options
+  const { members: length = 1, host = '127.0.0.1', scheme = 'http', wrapper = [], args = [] } = options
   const urlsAt = (base: string): Promise<string[]> =>
     Promise.all(Array.from({ length }, async () => `${base}:${await freePort()}`))
   const [urls, peerUrls] = [await urlsAt(`${scheme}://${host}`), await urlsAt('http://127.0.0.1')]
@@ -52,7 +54,7 @@ export async function startEtcd(
       'initial-advertise-peer-urls': peerUrls[index],
       'initial-cluster': peerUrls.map((peer, other) => `e${other}=${peer}`).join(','),
     }
-    return new Daemon([options.program ?? 'etcd', ...flagsOf(flags), ...args], {
+    return new Daemon([...wrapper, options.program ?? 'etcd', ...flagsOf(flags), ...args], {
       data,
       ready: /ready to serve client requests/,
     })
@@ -81,6 +83,8 @@ export interface ClusterOptions extends Pick<NodeOptions, 'args' | 'env' | 'work
   /** Default: 3. */
   readonly size?: number
   readonly etcd?: EtcdOptions
+  /** How long `admin` waits for a silent node. Default: 2,000. */
+  readonly adminTimeoutMs?: number
 }
 
 export type TestNode = Daemon & {
@@ -182,7 +186,7 @@ export class TestCluster {
       clock: realClock,
       network: realNetwork,
       randomUint32: realRandomUint32,
-      electionTimeoutMs: 2000,
+      electionTimeoutMs: this.#options.adminTimeoutMs ?? 2000,
     })
     return this.#admin
   }
