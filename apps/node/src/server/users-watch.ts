@@ -18,7 +18,7 @@ import type { Warning } from './monitoring/warnings.ts'
 import { peek } from './users-file.ts'
 
 const outdated =
-  'it may be older than the last ACL SAVE of the cluster; run ACL SAVE on this node, or ACL LOAD to use it'
+  'it may be older than the last ACL SAVE of the cluster, so a reload skips it; on this node, apply it with ACL LOAD or with an edit and a reload, or overwrite it with ACL SAVE'
 /** Beyond this many changed users, every user counts as changed. */
 const changedNamesMax = 10_000
 

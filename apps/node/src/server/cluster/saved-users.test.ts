@@ -40,4 +40,9 @@ test('a file that changes while its node is down is new, unless the node has als
   assert.equal(await isOutdatedAfterStart('user ada on', 'user ada on'), false)
   assert.equal(await isOutdatedAfterStart('user bob on', 'user ada on'), false)
   assert.equal(await isOutdatedAfterStart('user ada on\nuser eve on', 'user eve on'), true)
+  // Release 0.7.0 wrote no record, so the order of the file and the save is unknown until the next edit.
+  rmSync(join(folder, 'cluster/users-seen'))
+  assert.equal(await isOutdatedAfterStart('user bob on', 'user ada on'), true)
+  assert.equal(await isOutdatedAfterStart('user bob on', 'user ada on'), true)
+  assert.equal(await isOutdatedAfterStart('user bob on\n# checked', 'user ada on'), false)
 })
