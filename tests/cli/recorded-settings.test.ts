@@ -3,10 +3,13 @@
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { type TestContext, test } from 'node:test'
-import { hour, KiB, MiB } from '@orbitkv/base'
+import { GiB, hour, KiB, MiB } from '@orbitkv/base'
 import { runInProcess } from '@orbitkv/node/in-process'
 import { realClock } from '@orbitkv/runtime'
+import { ClassicLevel } from 'classic-level'
+import { open as openLmdb } from 'lmdb'
 import { type OpenOptions, open, restore } from 'orbitkv'
+import { etcdctl, noEtcd, startReference } from '../etcd/reference.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { orbitOk, startServer } from '../support/orbit.ts'
 import { eventually } from '../support/wait.ts'
@@ -126,6 +129,13 @@ test('config show names what commands take from the record, and sets none of it'
   const { stdout } = await run('config show')
   assert.match(stdout, /^# Commands use historyMs = 172800000 from the record.*\n.*\nhistory_ms = "3600000ms"$/m)
   assert.doesNotMatch((await run('config show', { ORBIT_STORE_HISTORY_MS: '2h' })).stdout, /Commands use/)
+  const inJson = async (env = {}) =>
+    JSON.parse((await run('config show --json', env)).stdout)
+      .values.filter((entry: object) => 'recorded' in entry)
+      .map(({ key, value, origin, recorded }: Record<string, unknown>) => [key, value, origin, recorded])
+  const fromRecord = { option: 'historyMs', value: 48 * hour, origin: `the record of settings in ${folder}/data` }
+  assert.deepEqual(await inJson(), [['store.history_ms', hour, 'default', fromRecord]])
+  assert.deepEqual(await inJson({ ORBIT_STORE_HISTORY_MS: '2h' }), [])
   fs.writeFileSync(`${folder}/orbit.toml`, stdout)
   assert.deepEqual([(await run('put a 1', garbage)).code, await hasHistory()], [0, true])
 })
@@ -142,6 +152,61 @@ test('an import from Redis stores values up to the recorded limit', async (t) =>
   const { code, stderr } = await run(`import ${source.url} --replace`)
   assert.equal(code, 0, stderr)
   assert.deepEqual([(await run('get large')).stdout.trim().length, await hasHistory()], [value.length, true])
+})
+
+for (const format of ['leveldb', 'lmdb']) {
+  test(`an import from ${format} keeps the history, and stores values up to the recorded limit`, async (t) => {
+    const { folder, run, hasHistory, record } = await programStore(t, recorded)
+    const { ino, mtimeMs } = fs.statSync(record)
+    const path = `${folder}/source`
+    const source = format === 'lmdb' ? openLmdb({ path, encoding: 'string' }) : new ClassicLevel(path)
+    const value = 'x'.repeat(2 * MiB)
+    await source.put('large', value)
+    await source.close()
+    const { code, stderr } = await run('import @source')
+    assert.deepEqual([code, /warning/.test(stderr), await hasHistory()], [0, false, true], stderr)
+    assert.equal((await run('get large')).stdout.trim().length, value.length)
+    assert.partialDeepStrictEqual(fs.statSync(record), { ino, mtimeMs })
+  })
+}
+
+test('an import from etcd keeps the history, and no recorded limit refuses it', { skip: noEtcd }, async (t) => {
+  const { folder, run, hasHistory, record } = await programStore(t, recorded)
+  const text = JSON.stringify({ format: 1, options: { ...recorded, storedBytesMax: 64 * KiB, valueBytesMax: KiB } })
+  fs.writeFileSync(record, text)
+  const source = await startReference()
+  t.after(() => source.stop())
+  await etcdctl(source.url, 'put', 'large', 'x'.repeat(100 * KiB))
+  const { code, stdout, stderr } = await run(`import ${source.url.replace('http', 'etcd')}`)
+  assert.equal(code, 0, stderr)
+  assert.match(stdout, /imported 1 of 1 key/)
+  assert.equal(fs.readFileSync(record, 'utf8'), text)
+  assert.equal(fs.existsSync(`${folder}/data/etcd/orbit-settings.json`), false)
+  assert.ok(await hasHistory())
+})
+
+test('each setting that the check advises is valid, keeps the recorded value and ends the note', async (t) => {
+  const cases = [
+    ['mmap', 'zstd', 64 * KiB, 1],
+    ['mmap', 'zstd', 1.5 * GiB, 2],
+    ['lsm_tree', 'None', 5 * GiB, 5],
+    ['rocksdb', 'none', 3000 * GiB, 3000],
+  ] as const
+  for (const [backend, compression, storedBytesMax, gibibytes] of cases) {
+    const folder = temporaryFolder(t).path
+    await (await open(`${folder}/data`, { ...recorded, backend, storedBytesMax })).close()
+    const check = async (lines: string[]) => {
+      fs.writeFileSync(`${folder}/orbit.toml`, [`persistence.backend = "${backend}"`, ...lines].join('\n'))
+      return JSON.parse((await runInProcess(['config', 'check', '--json', '--data', 'data'], { folder })).stdout)
+    }
+    const notes: { key: string; note: string }[] = (await check([])).notes
+    const after = await check(notes.flatMap(({ note }) => note.split(', set ')[1].split(' and ')))
+    assert.deepEqual([after.faults, after.notes], [[], []])
+    assert.deepEqual(
+      notes.map(({ key }) => after.values.find((value: { key: string }) => value.key === key).value),
+      [48 * hour, 2_000_000, 5_000_000, 900 * MiB, false, compression, gibibytes, 12 * MiB],
+    )
+  }
 })
 
 test('a store without chosen settings has no record, and one that drops them records that', async (t) => {

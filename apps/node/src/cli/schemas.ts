@@ -536,6 +536,9 @@ export const schemas = {
         origin: text('File and line, variable, flag, or "default".'),
         variable: text('The variable that sets it.'),
         acts: boolean('Whether it has an effect.'),
+        recorded: optional(
+          object("What commands take from the store's record instead: its `option` of `open`, `value` and `origin`."),
+        ),
       }),
     },
   },

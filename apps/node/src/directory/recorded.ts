@@ -9,7 +9,6 @@ import type { OpenOptions } from 'orbitkv'
 import { openConfig } from 'orbitkv/config'
 import { type ConfigPath, storeSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
-import { escapeText } from '../text.ts'
 import { clusterPath, isClusterNode } from './cluster.ts'
 
 export const recordedKeys: Readonly<Record<RecordedOption, ConfigPath>> = {
@@ -26,6 +25,12 @@ export const recordedKeys: Readonly<Record<RecordedOption, ConfigPath>> = {
 }
 
 type Options = Pick<OpenOptions, RecordedOption>
+
+export interface RecordedValue {
+  readonly option: string
+  readonly value: unknown
+  readonly origin: string
+}
 
 function isSet(config: Configuration, option: RecordedOption): boolean {
   return config.effective(recordedKeys[option]).origin.kind !== 'default'
@@ -63,12 +68,12 @@ export function valueBytesMaxOf(config: Configuration): number {
 }
 
 /** For `orbit config show`: what commands take from the record, by configuration key. */
-export function recordComments(config: Configuration): ReadonlyMap<string, string> {
-  const path = config.get('persistence.mmap.data_dir')
+export function recordedValues(config: Configuration): ReadonlyMap<string, RecordedValue> {
+  const origin = `the record of settings in ${config.get('persistence.mmap.data_dir')}`
   return new Map(
-    Object.entries(optionsFromRecord(config)).map(([name, value]) => [
-      recordedKeys[name as RecordedOption],
-      `Commands use ${name} = ${value} from the record of settings in ${escapeText(path)}. A server does not.`,
+    Object.entries(optionsFromRecord(config)).map(([option, value]) => [
+      recordedKeys[option as RecordedOption],
+      { option, value, origin },
     ]),
   )
 }

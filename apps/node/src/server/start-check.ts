@@ -4,7 +4,7 @@
  */
 
 import { resolve } from 'node:path'
-import { OrbitError, second, valueWithoutSecrets } from '@orbitkv/base'
+import { GiB, OrbitError, second, valueWithoutSecrets } from '@orbitkv/base'
 import { nodeErrors } from '@orbitkv/cluster/directory'
 import { engineErrors, type RecordedOption, type SettingsRecord, unlessCorrupt } from '@orbitkv/engine'
 import { backendOf } from '@orbitkv/log'
@@ -19,7 +19,14 @@ import { cliErrors } from '../errors.ts'
 import type { Warning } from './monitoring/warnings.ts'
 
 const dataKey = 'persistence.mmap.data_dir'
+const mappedKey = 'persistence.mmap.max_mapped_size_gb'
 const directoryKeys = [dataKey, 'persistence.lsm_tree.data_dir', 'persistence.rocksdb.data_dir'] as const
+/** The recorded options that only one backend uses. A record keeps them through a conversion. */
+const backendOfOption: Readonly<Record<string, string>> = {
+  compression: 'mmap',
+  lsmCompression: 'lsm_tree',
+  rocksdbCompression: 'rocksdb',
+}
 const listingMsMax = 10 * second
 
 /** What a directory holds. */
@@ -68,16 +75,28 @@ function compare(config: Configuration, facts: Facts | undefined): Comparison {
     warnings.push({ kind: 'backups-lost', key: 'backup.target', text })
   }
   const settings = storeSettings(config.get)
+  const backend = facts.backend ?? config.get('persistence.backend')
   for (const [name, value] of Object.entries(validOptions(facts.record))) {
+    if (name in backendOfOption && backendOfOption[name] !== backend) continue
     const key = recordedKeys[name as RecordedOption]
     const { kind, isShownDefault } = config.effective(key).origin
     const isChosen =
       kind !== 'default' && !(isShownDefault && config.get(key) === config.effective(key).key.setting.default)
     if (isChosen || value === settings[name] || (name === 'storedBytesMax' && value === 0)) continue
-    const text = `the store was last written with ${name} = ${value}, but a server uses the default, ${settings[name]}; to keep the recorded value, set ${key}`
+    const text = `the store was last written with ${name} = ${value}, but a server uses the default, ${settings[name]}; ${remedyOf(config, key, value)}`
     warnings.push({ kind: 'settings', key, text })
   }
   return { refusal: refusalOf(config, facts), warnings }
+}
+
+/** Names the lines of a configuration file that keep a recorded value. */
+function remedyOf(config: Configuration, key: ConfigPath, value: unknown): string {
+  const { kind, max } = config.effective(key).key.setting
+  if (key !== recordedKeys.storedBytesMax)
+    return `to keep the recorded value, set ${key} = ${JSON.stringify(kind === 'duration' ? `${value}ms` : value)}`
+  const gibibytes = Math.min(Math.ceil(Number(value) / GiB), max!)
+  const mapped = gibibytes > config.get(mappedKey) ? ` and ${mappedKey} = ${gibibytes}` : ''
+  return `to keep the recorded quota, rounded up to whole GiB, set ${key} = ${gibibytes}${mapped}`
 }
 
 function refusalOf(config: Configuration, { isNode, backend, sharded }: Stored): Comparison['refusal'] {

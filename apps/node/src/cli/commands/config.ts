@@ -3,7 +3,7 @@
 import { formatBytes, formatDuration, valueWithoutSecrets } from '@orbitkv/base'
 import { type Configuration, type EffectiveValue, faultLine } from '../../config/load.ts'
 import { configToml } from '../../config/to-toml.ts'
-import { recordComments } from '../../directory/recorded.ts'
+import { recordedValues } from '../../directory/recorded.ts'
 import { escapeText, table } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
@@ -24,6 +24,15 @@ export async function config(given: Context): Promise<number> {
   if (failed && !json && args.operand(0) === 'show')
     for (const fault of config.faults) context.notes.line(`orbit: ${faultLine(fault)}`)
   return failed ? exitCodes.config.code : exitCodes.ok.code
+}
+
+function recordComments(config: Configuration): ReadonlyMap<string, string> {
+  return new Map(
+    [...recordedValues(config)].map(([key, { option, value, origin }]) => [
+      key,
+      `Commands use ${option} = ${value} from ${escapeText(origin)}. A server does not.`,
+    ]),
+  )
 }
 
 function checkLines({ config, output }: Context): string[] {
@@ -61,6 +70,7 @@ function shownValue({ key, value }: EffectiveValue): string {
 }
 
 function configJson(config: Configuration): unknown {
+  const recorded = recordedValues(config)
   return {
     ok: config.faults.length === 0,
     file: config.file ?? null,
@@ -77,6 +87,7 @@ function configJson(config: Configuration): unknown {
       origin: origin.label,
       variable: key.aliases[0] ?? key.env,
       acts: key.later === undefined,
+      recorded: recorded.get(key.path),
     })),
   }
 }
