@@ -14,7 +14,7 @@ import { configuredPeers } from '../../../server/cluster/connect.ts'
 import { escapeBytes, table } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { parseShard } from './shard-actions.ts'
-import { shardName } from './status.ts'
+import { shardName } from './summary.ts'
 
 export async function recover(context: Context, client: ClusterClient): Promise<{ document: object; lines: string[] }> {
   const { args, config, notes } = context

@@ -26,7 +26,8 @@ import { whenReachable } from './reach.ts'
 import { recover } from './recover.ts'
 import { resetTime, transfer } from './shard-actions.ts'
 import { rebalance, split } from './split.ts'
-import { problemLines, shardName, statusLines } from './status.ts'
+import { problemLines, statusLines } from './status.ts'
+import { shardName } from './summary.ts'
 
 interface Outcome {
   readonly document: object
@@ -109,7 +110,8 @@ async function status(context: Context, client: ClusterClient): Promise<Outcome>
     document = await read()
   }
   const hasFailed = waitMs === undefined ? document.health === 'unavailable' : !isSettled(document)
-  return { document, lines: statusLines(document), exitCode: exitCodes[hasFailed ? 'network' : 'ok'].code }
+  const lines = statusLines(document, context.output)
+  return { document, lines, exitCode: exitCodes[hasFailed ? 'network' : 'ok'].code }
 }
 
 function isSettled({ health }: ClusterStatus): boolean {

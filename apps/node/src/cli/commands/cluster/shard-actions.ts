@@ -5,7 +5,7 @@ import { type ClusterClient, clusterStatus, requestTransfer, resetShardTime } fr
 import { nodeErrors } from '@orbitkv/cluster/directory'
 import { etcdShard } from '@orbitkv/routing'
 import type { Context } from '../../context.ts'
-import { shardName } from './status.ts'
+import { shardName } from './summary.ts'
 
 const pollMs = 250
 

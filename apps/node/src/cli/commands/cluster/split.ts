@@ -21,7 +21,7 @@ import { cliErrors } from '../../../errors.ts'
 import { escapeBytes, shortText, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { Progress } from '../../terminal/progress.ts'
-import { shardName } from './status.ts'
+import { shardName } from './summary.ts'
 
 const pollMs = 250
 

@@ -1,21 +1,20 @@
 /** The human-readable output of `orbit cluster status`. */
 
 import { type ClusterStatus, fewerReplicasText, type ReplicaSummary } from '@orbitkv/cluster'
-import { etcdShard } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { counted, table } from '../../../text.ts'
+import { isLarge, shardName, stateText, summaryLines } from './summary.ts'
 
-export function statusLines(status: ClusterStatus): string[] {
+/** On a terminal, the listing of a large cluster is left out, because it would scroll the summary away. */
+export function statusLines(status: ClusterStatus, { isTerminal }: { readonly isTerminal: boolean }): string[] {
   const { id, health, size, replicas, nodes, shards, splitting } = status
-  const nodeRows = nodes.map(({ id, zone, state, live, lost, endpoints, version, workers, problems }) => [
-    id,
-    [lost ? 'lost' : live ? 'up' : 'down', state === 'draining' ? state : [], problems.map(({ kind }) => kind)]
-      .flat()
-      .join(', '),
-    zone || '-',
-    ...[endpoints.redis, endpoints.http, endpoints.peer].map(addressText),
-    String(version ?? '-'),
-    String(workers),
+  const nodeRows = nodes.map((node) => [
+    node.id,
+    stateText(node),
+    node.zone || '-',
+    ...[node.endpoints.redis, node.endpoints.http, node.endpoints.peer].map(addressText),
+    String(node.version ?? '-'),
+    String(node.workers),
   ])
   const shardRows = shards.map((shard) => [
     shardName(shard.id),
@@ -30,19 +29,28 @@ export function statusLines(status: ClusterStatus): string[] {
   ])
   const waiting =
     health === 'forming' && nodes.length < size ? `; waiting for ${counted(size - nodes.length, 'more node')}` : ''
-  return [
+  const heading = [
     `cluster ${id} is ${health === 'standby' ? 'a read-only standby' : health}: ${counted(nodes.length, 'node')}, ${counted(shards.length, 'shard')}, ${counted(replicas, 'replica')} each${waiting}`,
     versionLine(status),
     ...backupLines(status),
     '',
+  ]
+  const notes = [
+    ...(splitting === undefined ? [] : [`shard ${splitting} is being split`]),
+    ...(status.replicasWanted === undefined ? [] : [fewerReplicasText(replicas, status.replicasWanted)]),
+  ]
+  const listing = [
     ...table([['NODE', 'STATE', 'ZONE', 'REDIS', 'HTTP', 'PEER', 'VERSION', 'WORKERS'], ...nodeRows]),
     '',
     ...table([['SHARD', 'HEALTH', 'EPOCH', 'REVISION', 'LEADER', 'FOLLOWERS'], ...shardRows], [2, 3]),
-    ...(splitting === undefined ? [] : [`shard ${splitting} is being split`]),
-    ...(status.replicasWanted === undefined ? [] : [fewerReplicasText(replicas, status.replicasWanted)]),
+    ...notes,
     ...problemLines(status),
     ...nodes.flatMap(({ id, warnings = [] }) => warnings.map((text) => `node ${id}: warning: ${text}`)),
   ]
+  if (!isLarge(status)) return [...heading, ...listing]
+  const summary = [...heading, ...summaryLines(status), ...notes]
+  if (summary.at(-1) !== '') summary.push('')
+  return [...summary, ...(isTerminal ? ['to list every node and shard, pipe this command into less or grep'] : listing)]
 }
 
 export function problemLines({ nodes, shards, unservedSlots }: ClusterStatus): string[] {
@@ -64,10 +72,6 @@ function versionLine({ version, nodes }: ClusterStatus): string {
   const newest = Math.max(version, ...nodes.map((node) => node.version ?? 0))
   const behind = nodes.filter((node) => (node.version ?? version) < newest).map(({ id }) => id)
   return `cluster version ${version}${behind.length === 0 ? '' : `; upgrade, start or remove ${behind.join(', ')}`}`
-}
-
-export function shardName(id: number): string {
-  return id === etcdShard ? 'etcd' : String(id)
 }
 
 function replicaText({ node, role, state, lagMs = 0, lagBatches, snapshotProgress = 0 }: ReplicaSummary): string {
