@@ -31,3 +31,14 @@ export const dateTime = format((timeMs) => new Date(timeMs).toLocaleString('sv')
 export function sum(values: readonly (number | null | undefined)[]): number {
   return values.reduce<number>((total, value) => total + (value ?? 0), 0)
 }
+
+/** `Map.groupBy`, which browsers from before 2024 lack. */
+export function groupBy<Item, Key>(items: readonly Item[], keyOf: (item: Item) => Key): Map<Key, Item[]> {
+  const groups = new Map<Key, Item[]>()
+  for (const item of items) {
+    const key = keyOf(item)
+    if (groups.has(key)) groups.get(key)!.push(item)
+    else groups.set(key, [item])
+  }
+  return groups
+}

@@ -2,7 +2,7 @@
 
 import { useRef } from 'preact/hooks'
 import { api } from './api.ts'
-import { sum } from './format.ts'
+import { groupBy, sum } from './format.ts'
 import { type Query, useQuery } from './hooks.ts'
 
 export interface Activity {
@@ -87,6 +87,8 @@ const replyMsMax = 5000
 const windowMs = 15 * 60_000
 const pastStepMs = 10_000
 const eventsMax = 100
+/** On a large cluster, more events of one kind than this at once are shown as one. */
+const alikeEventsMax = 3
 const etcdShard = 32_768
 
 export function useLive(): Query<Live> {
@@ -109,6 +111,19 @@ export function useLive(): Query<Live> {
   return useQuery(load, [], pollMs)
 }
 
+/** `orbit cluster status` draws the same line. */
+export function isLarge(status: Status): boolean {
+  return hasManyNodes(status) || status.shards.length > 64
+}
+
+export function hasManyNodes({ nodes }: Status): boolean {
+  return nodes.length > 16
+}
+
+function byId<Item extends { readonly id: unknown }>(items: readonly Item[]): Map<Item['id'], Item> {
+  return new Map(items.map((item) => [item.id, item]))
+}
+
 export function shardName(id: number): string {
   return id === etcdShard ? 'etcd' : String(id)
 }
@@ -117,6 +132,7 @@ export function shardName(id: number): string {
 async function pastSamples(status: Status): Promise<Sample[]> {
   type Reply = { nodes: { id: string; samples: Activity[] }[] }
   const { nodes } = await api<Reply>('v1/activity', undefined, replyMsMax).catch(() => ({ nodes: [] }))
+  const kept = byId<Reply['nodes'][number]>(nodes)
   const stateAt = (ageMs: number): Status => ({
     ...status,
     shards: [],
@@ -124,7 +140,7 @@ async function pastSamples(status: Status): Promise<Sample[]> {
       const until = (node.activity?.time ?? 0) - ageMs
       return {
         ...node,
-        activity: nodes.find(({ id }) => id === node.id)?.samples.findLast(({ time }) => time <= until),
+        activity: kept.get(node.id)?.samples.findLast(({ time }) => time <= until),
       }
     }),
   })
@@ -136,9 +152,28 @@ async function pastSamples(status: Status): Promise<Sample[]> {
   return samples
 }
 
+/** A chart has a line for each node, or with many nodes for each zone, where `merge` joins the values of its nodes. */
+export function linesOf(
+  { status, samples }: Live,
+  pick: (sample: Sample, node: string) => number | undefined,
+  merge: (values: number[]) => number,
+): { label: string; values: (number | undefined)[] }[] {
+  const groups = groupBy(status.nodes, ({ id, zone }) => (hasManyNodes(status) ? `zone ${zone || '–'}` : id))
+  return Array.from(groups, ([label, nodes]) => ({
+    label,
+    values: samples.map((sample) => {
+      const values = nodes.flatMap(({ id }) => pick(sample, id) ?? [])
+      return values.length === 0 ? undefined : merge(values)
+    }),
+  }))
+}
+
+export const highest = (values: number[]): number => Math.max(...values)
+
 function sampleOf(before: Status, after: Status): Sample {
+  const earlier = byId(before.nodes)
   const pairs = after.nodes.flatMap(({ id, activity: now }) => {
-    const then = before.nodes.find((node) => node.id === id)?.activity
+    const then = earlier.get(id)?.activity
     // Counters start again when a node restarts.
     const isComparable =
       now && then && now.time > then.time && now.cpuSeconds >= then.cpuSeconds && now.requests >= then.requests
@@ -179,14 +214,23 @@ function quantile(share: number, bounds: readonly number[], counts: readonly num
 function eventsOf(before: Status, after: Status): ClusterEvent[] {
   const events: ClusterEvent[] = []
   const add = (state: string, text: string): void => void events.unshift({ timeMs: Date.now(), state, text })
-  for (const { id, state } of after.nodes) {
-    if (before.nodes.find((node) => node.id === id)?.state !== state) add(state, `${id} is ${state}`)
+  const addAll = (state: string, texts: readonly string[], together: string): void => {
+    const isMany = isLarge(after) && texts.length > alikeEventsMax
+    for (const text of isMany ? [`${texts.length} ${together}`] : texts) add(state, text)
   }
-  for (const { id, leader, epoch } of after.shards) {
-    if (before.shards.find((shard) => shard.id === id)?.leader === leader) continue
-    if (leader === undefined) add('unavailable', `Shard ${shardName(id)} has no leader`)
-    else add('leader', `${leader} leads shard ${shardName(id)} at epoch ${epoch}`)
+  const [nodes, shards] = [byId(before.nodes), byId(before.shards)]
+  const changed = after.nodes.filter(({ id, state }) => nodes.get(id)?.state !== state)
+  for (const [state, alike] of groupBy(changed, ({ state }) => state)) {
+    const texts = alike.map(({ id }) => `${id} is ${state}`)
+    addAll(state, texts, `nodes are ${state}`)
   }
+  const moved = after.shards.filter(({ id, leader }) => shards.get(id)?.leader !== leader)
+  const lost = moved.flatMap(({ id, leader }) => (leader ? [] : `Shard ${shardName(id)} has no leader`))
+  const led = moved.flatMap(({ id, leader, epoch }) =>
+    leader ? `${leader} leads shard ${shardName(id)} at epoch ${epoch}` : [],
+  )
+  addAll('unavailable', lost, 'shards have no leader')
+  addAll('leader', led, 'shards have a new leader')
   if (before.health !== after.health)
     add(after.health, `The ${after.isCluster ? 'cluster' : 'server'} is ${after.health}`)
   return events

@@ -1,12 +1,15 @@
 /** Which node leads which shard, how far followers lag, and what has changed. */
 
+import type { ComponentChildren } from 'preact'
+import { useState } from 'preact/hooks'
 import { Chart } from '../components/chart.tsx'
 import { Badge, Card, Empty, Facts, Table, toneOf } from '../components/parts.tsx'
-import { bytes, integer, percent, seconds, timeOfDay } from '../format.ts'
-import { type Live, type Replica, type Status, shardName } from '../status.ts'
+import { Summary, stateOf, worstFirst } from '../components/summary.tsx'
+import { bytes, groupBy, integer, percent, seconds, timeOfDay } from '../format.ts'
+import { highest, isLarge, type Live, linesOf, type Replica, type Status, shardName } from '../status.ts'
 
 export function Cluster(live: Live) {
-  const { status, samples, events } = live
+  const { status } = live
   if (!status.isCluster) {
     return (
       <>
@@ -17,8 +20,44 @@ export function Cluster(live: Live) {
       </>
     )
   }
-  const lag = status.nodes.map(({ id }) => ({ label: id, values: samples.map(({ lagSeconds }) => lagSeconds.get(id)) }))
-  const rows = status.shards.map(({ id, health, epoch, revision, replicas, problem }) => [
+  if (!isLarge(status)) {
+    return (
+      <>
+        <NodeCards {...live} />
+        <Card title="Shards">
+          <Shards shards={status.shards} />
+        </Card>
+        <Changes {...live} />
+      </>
+    )
+  }
+  return (
+    <>
+      <Summary status={status} />
+      <Changes {...live} />
+      <Folded title="Every node, the worst first">
+        <NodeCards {...live} status={{ ...status, nodes: worstFirst(status.nodes, stateOf) }} />
+      </Folded>
+      <Folded title="Every shard, the worst first">
+        <Shards shards={worstFirst(status.shards, ({ health }) => health)} />
+      </Folded>
+    </>
+  )
+}
+
+/** Its thousands of elements are made only while it is open. */
+function Folded({ title, children }: { title: string; children: ComponentChildren }) {
+  const [isOpen, setOpen] = useState(false)
+  return (
+    <details class="card" onToggle={(event) => setOpen(event.currentTarget.open)}>
+      <summary>{title}</summary>
+      {isOpen && children}
+    </details>
+  )
+}
+
+function Shards({ shards }: Pick<Status, 'shards'>) {
+  const rows = shards.map(({ id, health, epoch, revision, replicas, problem }) => [
     shardName(id),
     <span key="health">
       <Badge state={health} /> {problem}
@@ -35,42 +74,40 @@ export function Cluster(live: Live) {
     integer(epoch),
     integer(revision),
   ])
+  const head = ['Shard', 'Health', 'Replicas and their lag', 'Epoch', 'Revision']
+  return <Table label="Shards" head={head} rows={rows} right={[3, 4]} />
+}
+
+function Changes(live: Live) {
+  const { samples, events } = live
+  const lag = linesOf(live, ({ lagSeconds }, id) => lagSeconds.get(id), highest)
   return (
-    <>
-      <NodeCards {...live} />
-      <Card title="Shards">
-        <Table
-          label="Shards"
-          head={['Shard', 'Health', 'Replicas and their lag', 'Epoch', 'Revision']}
-          rows={rows}
-          right={[3, 4]}
-        />
+    <div class="columns">
+      <Chart
+        title="Replication lag, by follower"
+        x={samples.map(({ timeMs }) => timeMs)}
+        series={lag}
+        format={seconds}
+        height={190}
+      />
+      <Card title="Events">
+        {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
+        <div class="events" role="log" aria-label="Events" tabIndex={0}>
+          {events.length === 0 && <Empty>Nothing has changed since this tab was opened.</Empty>}
+          {events.map(({ timeMs, state, text }) => (
+            <p key={timeMs + text}>
+              <time class="muted">{timeOfDay(timeMs)}</time> <i class={`dot ${toneOf(state)}`} /> {text}
+            </p>
+          ))}
+        </div>
       </Card>
-      <div class="columns">
-        <Chart
-          title="Replication lag, by follower"
-          x={samples.map(({ timeMs }) => timeMs)}
-          series={lag}
-          format={seconds}
-          height={190}
-        />
-        <Card title="Events">
-          {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
-          <div class="events" role="log" aria-label="Events" tabIndex={0}>
-            {events.length === 0 && <Empty>Nothing has changed since this tab was opened.</Empty>}
-            {events.map(({ timeMs, state, text }) => (
-              <p key={timeMs + text}>
-                <time class="muted">{timeOfDay(timeMs)}</time> <i class={`dot ${toneOf(state)}`} /> {text}
-              </p>
-            ))}
-          </div>
-        </Card>
-      </div>
-    </>
+    </div>
   )
 }
 
 export function NodeCards({ status, samples }: Live) {
+  const replicas = status.shards.flatMap(({ id, replicas }) => replicas.map((replica) => ({ id, replica })))
+  const heldBy = groupBy(replicas, ({ replica }) => replica.node)
   return (
     <div class="nodes">
       {status.nodes.map(({ id, state, zone, activity, problems = [], warnings = [] }) => (
@@ -93,17 +130,14 @@ export function NodeCards({ status, samples }: Live) {
               ...(zone !== '' && { Zone: zone }),
             }}
           />
-          {status.isCluster && <ShardChips status={status} node={id} />}
+          {status.isCluster && <ShardChips held={heldBy.get(id) ?? []} />}
         </Card>
       ))}
     </div>
   )
 }
 
-function ShardChips({ status, node }: { status: Status; node: string }) {
-  const held = status.shards.flatMap(({ id, replicas }) =>
-    replicas.filter((replica) => replica.node === node).map((replica) => ({ id, replica })),
-  )
+function ShardChips({ held }: { held: readonly { id: number; replica: Replica }[] }) {
   return (
     <div class="chips">
       {held.map(({ id, replica }) => (

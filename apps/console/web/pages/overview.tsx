@@ -2,8 +2,9 @@
 
 import { Chart, palette, type Series } from '../components/chart.tsx'
 import { Stats } from '../components/parts.tsx'
+import { Summary } from '../components/summary.tsx'
 import { bytes, count, percent, seconds, sum } from '../format.ts'
-import type { Live, Sample } from '../status.ts'
+import { hasManyNodes, highest, isLarge, type Live, linesOf, type Sample } from '../status.ts'
 import { NodeCards } from './cluster.tsx'
 
 export function Overview(live: Live) {
@@ -12,7 +13,8 @@ export function Overview(live: Live) {
   const x = samples.map(({ timeMs }) => timeMs)
   const now = (name: 'requests' | 'errors') => latest && sum(Array.from(latest.rates.values(), (rates) => rates[name]))
   const byNode = (name: 'requests' | 'errors' | 'cpu'): Series[] =>
-    status.nodes.map(({ id }) => ({ label: id, values: samples.map(({ rates }) => rates.get(id)?.[name]) }))
+    linesOf(live, ({ rates }, id) => rates.get(id)?.[name], name === 'cpu' ? highest : sum)
+  const cpuTitle = hasManyNodes(status) ? 'CPU of the busiest node, of one core' : 'CPU, of one core'
   const latency = (pick: (sample: Sample) => Sample['reads'], kind: string, color: string): Series[] =>
     (['p50', 'p99'] as const).map((name) => ({
       label: `${kind} ${name}`,
@@ -22,6 +24,7 @@ export function Overview(live: Live) {
     }))
   return (
     <>
+      {isLarge(status) && <Summary status={status} />}
       <Stats
         items={{
           'Requests per second': count(now('requests')),
@@ -32,7 +35,7 @@ export function Overview(live: Live) {
           'On disk': bytes(sum(status.nodes.map(({ activity }) => activity?.diskBytes))),
         }}
       />
-      <NodeCards {...live} />
+      {!isLarge(status) && <NodeCards {...live} />}
       <div class="columns">
         <Chart title="Requests per second" x={x} series={byNode('requests')} format={count} />
         <Chart
@@ -45,7 +48,7 @@ export function Overview(live: Live) {
           format={seconds}
           isLogarithmic
         />
-        <Chart title="CPU, of one core" x={x} series={byNode('cpu')} format={percent} />
+        <Chart title={cpuTitle} x={x} series={byNode('cpu')} format={percent} />
         <Chart title="Errors per second" x={x} series={byNode('errors')} format={count} />
       </div>
     </>
