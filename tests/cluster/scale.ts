@@ -1,18 +1,16 @@
 /**
  * Prints the simulated figures of docs/scale.md.
  *
- *   scale.ts placement                balance and movement of the placement alone
- *   scale.ts NODES SHARDS [WORKERS]   production nodes on simulated time: coordinator load, a join, and the loss of a zone
+ *   scale.ts placement                            balance and movement of the placement alone
+ *   scale.ts idle NODES [SHARDS [WORKERS]]        sockets, packets and the coordinator's load, before and after traffic
+ *   scale.ts calculated NODES [SHARDS [WORKERS]]  those sockets and packets for each node, without running any
+ *   scale.ts failures NODES [SHARDS [WORKERS]]    on 6 or more nodes: a status, the loss of a zone and a node, a join
  */
 
 import { registerHooks } from 'node:module'
-import { KiB } from '@orbitkv/base'
-import type { Coordinator } from '@orbitkv/coordination'
-import { openLogEngine } from '@orbitkv/engine-log'
 import { place } from '@orbitkv/placement'
-import { MemoryDisk } from '@orbitkv/runtime'
-import type { SimulatedCluster } from '@orbitkv/simulation'
-import { EngineStore, storeConfig } from '@orbitkv/store'
+import type { Machine } from '@orbitkv/simulation'
+import type { CountedCluster as Counted } from './counted-cluster.ts'
 
 // Every node computes the same plan from the same inputs. Here they share one processor, so they share the result too.
 registerHooks({
@@ -24,10 +22,9 @@ registerHooks({
     return { ...loaded, source: `${source}\nconst plans = new Map()` }
   },
 })
-const simulation = await import('@orbitkv/simulation')
+const { CountedCluster, range, zoneOf } = await import('./counted-cluster.ts')
+const { calculatedWork } = await import('./calculated-work.ts')
 
-const zoneOf = (index: number): string => `z${index % 3}`
-const range = (length: number): number[] => Array.from({ length }, (_, index) => index)
 const joinsSampled = 10
 // Elections raise many errors, whose stacks are a good part of the run time.
 Error.stackTraceLimit = 0
@@ -61,112 +58,62 @@ function placementRow(nodeCount: number, shardCount: number, workers = 1): objec
   }
 }
 
-const engineConfig = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0, scrubBytesPerSecond: 0 }
+/** A lease lasts 5 s and `replaceAfterMs` follows it, so no replica is replaced within this time. */
+const outageMs = 6000
+const idleSeconds = 10
 
-/** No node restarts, so the stores need no disk that can lose writes, and one in memory is much cheaper. */
-const openStore: SimulatedCluster['openStore'] = async (path, options) => {
-  const { clock, randomUint32 } = options
-  const engine = await openLogEngine(path, { ...options, disk: new MemoryDisk(), config: engineConfig })
-  return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
-}
+type Phase = (name: string, run: () => Promise<unknown>, per?: number) => Promise<void>
 
-/** Counts what all clients ask of the coordinator. */
-function meter({ coordinator }: SimulatedCluster): () => Record<string, number> {
-  let counts = { renewals: 0, swaps: 0, lists: 0, listedBytes: 0, watchEvents: 0 }
-  const connect = coordinator.connect.bind(coordinator)
-  coordinator.connect = (...args): Coordinator => {
-    const client = connect(...args)
-    return {
-      ...client,
-      renew: (lease) => client.renew(lease).finally(() => counts.renewals++),
-      swap: (swap) => client.swap(swap).finally(() => counts.swaps++),
-      async list(after) {
-        const listed = await client.list(after)
-        counts.lists++
-        for (const { key, value = '' } of listed.entries) counts.listedBytes += key.length + value.length
-        return listed
-      },
-      watch(revision, onEntries, onBreak) {
-        const count: typeof onEntries = (entries) => {
-          counts.watchEvents += entries.length
-          onEntries(entries)
-        }
-        return client.watch(revision, count, onBreak)
-      },
-    }
-  }
-  return () => {
-    const taken = counts
-    counts = { renewals: 0, swaps: 0, lists: 0, listedBytes: 0, watchEvents: 0 }
-    return taken
+/** Each phase prints a line. Its counts are those of the whole cluster, divided by `per`. */
+function phasesOf(counted: Counted): Phase {
+  const { clock } = counted.cluster
+  return async (phase, run, per = 1) => {
+    const startedMs = clock.monotonic()
+    const counts = Object.entries(await counted.count(run)).map(([name, count]) => [name, Math.round(count / per)])
+    const seconds = Number(((clock.monotonic() - startedMs) / 1000).toFixed(2))
+    const { sockets, watches, coordinatorClients } = counted
+    const open = { sockets, watches: watches.size, coordinatorClients: coordinatorClients.size }
+    console.log(JSON.stringify({ phase, seconds, ...Object.fromEntries(counts), ...open }))
   }
 }
 
-async function simulate(nodeCount: number, shards: number, workers: number): Promise<void> {
-  const cluster = new simulation.SimulatedCluster({
-    seed: 1,
-    services: [simulation.registerService],
-    nodes: 0,
-    shards,
-    openStore,
+async function idle(counted: Counted, phase: Phase): Promise<void> {
+  const { clock, machines } = counted.cluster
+  await phase('formation', async () => {
+    await counted.form()
+    // Worker 0 calls the other workers every 20 s. This opens those connections now.
+    await Promise.all([...machines.map(({ running }) => running!.node.nodeCondition()), clock.sleep(5000)])
   })
-  const { clock, admin, machines } = cluster
-  cluster.workers = [workers]
-  // These checks compare every log at every election, which would take longer than all the rest.
-  cluster.checksInvariants = false
-  const takeCounts = meter(cluster)
-  const initial = { size: nodeCount, shards, replicas: 3 }
-  const add = (index: number): unknown => cluster.addMachine({ zone: zoneOf(index), initial, replaceAfterMs: 1000 })
-  const members = (): string[] =>
-    [...admin.metadata.all('shards')].flatMap(([id, record]) => record.members.map((replica) => `${id} ${replica}`))
-  const until = async (isDone: () => boolean): Promise<void> => {
-    do await clock.sleep(250)
-    while (!isDone())
-  }
-  const isSettled = (): boolean =>
-    admin.metadata.cluster !== undefined &&
-    [...admin.plan].every(([id, planned]) => {
-      const record = admin.metadata.get('shards', id)
-      const isPlaced = record?.members.every((replica) => planned.includes(replica.split('/')[0]))
-      return isPlaced && record?.members.length === 3 && record.next === undefined && cluster.leaderOf(id) !== undefined
-    })
-  const phase = async (name: string, run: () => Promise<unknown>): Promise<void> => {
-    const [before, startedMs, cpu] = [new Set(members()), clock.monotonic(), process.cpuUsage()]
-    await run()
-    const replicasCreated = members().filter((replica) => !before.has(replica)).length
-    const seconds = (clock.monotonic() - startedMs) / 1000
-    const cpuSeconds = Math.round(process.cpuUsage(cpu).user / 1e5) / 10
-    const residentMiB = Math.round(process.memoryUsage.rss() / 2 ** 20)
-    console.log(JSON.stringify({ phase: name, seconds, cpuSeconds, residentMiB, replicasCreated, ...takeCounts() }))
-  }
-  const writeAll = (value: string): Promise<unknown> =>
-    Promise.all(
-      range(shards).map((id) =>
-        machines[1].call(id, 'registers', { key: 'k', value }, { idempotent: true, timeoutMs: 60_000 }),
-      ),
-    )
+  await phase('an idle second', () => clock.sleep(1000 * idleSeconds), idleSeconds)
+  await phase('every worker writes to every shard', () => counted.writeAllFromAll().then(() => clock.sleep(1000)))
+  await phase('an idle second after that', () => clock.sleep(1000 * idleSeconds), idleSeconds)
+}
 
-  await cluster.run(async () => {
-    await admin.metadata.watch()
-    range(nodeCount).forEach(add)
-    await phase('formation', () => until(isSettled))
-    await phase('every shard takes a write', () => writeAll('before'))
-    await phase('idle', () => clock.sleep(1000))
-    await phase('join', async () => {
-      add(nodeCount)
-      await until(() => admin.metadata.all('nodes').size > nodeCount && isSettled())
-    })
-    const lost = machines.filter((_, index) => zoneOf(index) === 'z0')
+async function failures(counted: Counted, phase: Phase): Promise<void> {
+  const { clock, admin, machines } = counted.cluster
+  const lose = async (lost: readonly Machine[]): Promise<void> => {
     for (const machine of lost) machine.crash()
-    await phase('zone lost: every shard takes a write', () => writeAll('after'))
-    await phase('zone lost: three replicas again', () =>
-      until(() => lost.every(({ name }) => admin.metadata.get('nodes', name)!.lost) && isSettled()),
-    )
+    await Promise.all([counted.writeAll(machines[1]), clock.sleep(outageMs)])
+  }
+  const untilReplaced = (lost: readonly Machine[]): Promise<void> =>
+    counted.untilPlaced(() => lost.every(({ name }) => admin.metadata.get('nodes', name)!.lost))
+  await phase('formation', () => counted.form().then(() => counted.cluster.untilHealthy()))
+  await phase('a status', () => counted.status())
+  await phase('a refresh of the console', () => counted.refreshConsole(machines[1]))
+  await phase('a scrape', async () => console.log(JSON.stringify({ series: counted.seriesOf(machines[1]) })))
+  await phase('a zone is lost', () => lose(counted.machinesOf('z0')))
+  await phase('its nodes are replaced', () => untilReplaced(counted.machinesOf('z0')))
+  await phase('a node is lost', () => lose([machines[2]]))
+  await phase('it is replaced', () => untilReplaced([machines[2]]))
+  await phase('a join', async () => {
+    counted.addNode()
+    await counted.untilPlaced(() => admin.metadata.all('nodes').size === machines.length)
   })
 }
 
-const [first, second, third = 1] = process.argv.slice(2)
-if (first === 'placement') {
+const [mode, nodes, shards = 3 * Number(nodes), workers = 1] = process.argv.slice(2)
+const size = { nodes: Number(nodes), shards: Number(shards), workers: Number(workers) }
+if (mode === 'placement') {
   const sizes = [
     [100, 100],
     [100, 300],
@@ -177,4 +124,14 @@ if (first === 'placement') {
     [100, 4096, 32],
   ]
   console.table(sizes.map(([nodes, shards, workers]) => placementRow(nodes, shards, workers)))
-} else await simulate(Number(first), Number(second), Number(third))
+} else if (mode === 'calculated' && size.nodes >= 3) {
+  const totals = Object.entries(calculatedWork(size))
+  console.log(JSON.stringify(Object.fromEntries(totals.map(([name, total]) => [name, Math.round(total / size.nodes)]))))
+} else if ((mode === 'idle' && size.nodes >= 3) || (mode === 'failures' && size.nodes >= 6)) {
+  const counted = new CountedCluster({ ...size, replaceAfterMs: 3000 })
+  await counted.cluster.run(() => ({ idle, failures })[mode](counted, phasesOf(counted)))
+  if (mode === 'idle') console.log(JSON.stringify({ phase: 'calculated', ...calculatedWork(size) }))
+} else {
+  console.error('usage: scale.ts placement, or scale.ts idle|calculated|failures NODES [SHARDS [WORKERS]]')
+  process.exitCode = 2
+}

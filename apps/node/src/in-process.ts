@@ -8,6 +8,11 @@ import { runOrbit } from './cli/run.ts'
 import { differences, type Fields } from './cli/schemas.ts'
 import { Notes, Output, type OutputStream } from './cli/terminal/output.ts'
 
+// The simulator gives these to its nodes, to count the work of the console and of a scrape.
+export { clusterHandle } from './server/cluster/handle.ts'
+export { clusterMetrics } from './server/cluster/metrics.ts'
+export { statusRoutes } from './server/console/status-routes.ts'
+
 export interface Ended {
   readonly code: number
   readonly stdout: string

@@ -129,11 +129,12 @@ export function summarize(
 ): Pick<ClusterStatus, 'health' | 'shards' | 'unservedSlots' | 'restorableUpTo'> {
   const { slots, split } = client.config
   const unservedSlots: SlotRange[] = []
+  const rangesOf = Map.groupBy(slots.ranges, ({ shard }) => shard)
   const shards = claims.map((claim): ShardStatus => {
     const shard = claim.epoch === 0 ? asStandby(client, claim, conditions) : withHandover(client, claim, conditions)
     const own = conditions.get(shard.leader ?? '')?.replicas.get(shard.id)
     const isDown = shard.health === 'unavailable' || shard.health === 'forming'
-    for (const { first, last } of slots.ranges.filter((range) => range.shard === shard.id)) {
+    for (const { first, last } of rangesOf.get(shard.id) ?? []) {
       const { last: lastServed = last, freeze } = own?.ownership ?? {}
       const isStuck = freeze !== undefined && !isSplitKnown(client.config, freeze)
       if (isDown) unservedSlots.push({ first, last })

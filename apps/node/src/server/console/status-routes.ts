@@ -76,6 +76,7 @@ export function statusRoutes(worker: WorkerContext, info: NodeInfo): Route[] {
 function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
   const node = clusterOf(worker)
   const unused = unusedKeyWarnings(worker.config.values, worker.env)
+  const ledByWorker = node?.workers.gather<void, ShardStatus[]>('led-shards', () => ledShards(node))
   const askAll = onEveryNode(worker, 'status-report', async (): Promise<Report> => {
     const families = await info.metrics()
     const condition = await node?.nodeCondition()
@@ -85,7 +86,7 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
       hasFailed: families.some(
         ({ name, samples }) => /^orbit_store_(failed|damaged)$/.test(name) && samples[0].value > 0,
       ),
-      shards: node === undefined ? [] : await ledShards(node),
+      shards: (await ledByWorker?.())?.flat() ?? [],
       condition,
       warnings: [...unused, ...worker.shared(nodeWarnings).texts],
       problems:
@@ -120,11 +121,10 @@ function standaloneState(reports: ReadonlyMap<string, Report>): State {
   }
 }
 
+/** Those of one worker. The workers' whole descriptions are not gathered, since each has the record of every node. */
 async function ledShards(node: ClusterNode): Promise<ShardStatus[]> {
   const { shardStatus } = await import('@orbitkv/cluster')
-  const shards = Array.from((await node.describeNode()).replicas, ([id, status]) =>
-    shardStatus(node.client, id, status),
-  )
+  const shards = Array.from(node.describe().replicas, ([id, status]) => shardStatus(node.client, id, status))
   return shards.filter(({ leader }) => leader !== undefined)
 }
 
