@@ -9,6 +9,7 @@
 import { parseArgs } from 'node:util'
 import { actors } from './actors/main.ts'
 import { aged } from './aged/main.ts'
+import { atOnce } from './at-once/main.ts'
 import { backends } from './backends/main.ts'
 import { cluster } from './cluster/main.ts'
 import { cold } from './cold/main.ts'
@@ -37,6 +38,7 @@ const benches: readonly Bench[] = [
   http,
   etcd,
   cluster,
+  atOnce,
   actors,
   orders,
   release,

@@ -5,8 +5,9 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { root } from '../../tools/toolchain.mjs'
+import { fleetResult } from './fleet.ts'
 import { generatedBlock, pages, render } from './pages.ts'
-import { type Result, readResults, resultsPath } from './results.ts'
+import { type Result, type Results, readResults, resultsPath } from './results.ts'
 import { tables } from './tables.ts'
 
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
@@ -21,7 +22,7 @@ test('no table or chart was edited by hand', () => {
 
 test('every table is in a page, and has all of its values', () => {
   const placed = pages.flatMap((page) => Array.from(read(page).matchAll(generatedBlock), ([, name]) => name))
-  assert.deepEqual(placed.sort(), ['origin', ...Object.keys(tables)].sort())
+  assert.deepEqual(placed.sort(), ['origin', 'fleet', ...Object.keys(tables)].sort())
   assert.deepEqual(missing, [])
 })
 
@@ -58,4 +59,22 @@ test('a target is not met by a run far below its size', () => {
   const values = { 'durable | 1 KB SET -P 16, wall clock | valkey | ours': 200_000 }
   const page = render({ redis: { ...results.redis!, values } }).files.get('docs/targets.md')!
   assert.match(page, /writes of a petabyte node.* 200,000\/s \| unproven /)
+})
+
+test('the output of fleets gives a column for each size and a chart, and a run that failed is refused', () => {
+  const record = (nodes: number, ...lines: object[]): Results => {
+    const all = [{ steps: ['form'], staggerMs: 0, electionTimeoutMs: 2000 }, ...lines]
+    const output = all.map((line) => `${JSON.stringify({ nodes, ...line })}\n`).join('')
+    return fleetResult(`> npm's banner\n${output}`, { commit: 'c', date: 'd', machine: 'm' })
+  }
+  const formed = { step: 'form', seconds: 2 }
+  const { files } = render({
+    ...record(100, formed, { call: 'get', msEach: 4 }, { call: 'put', failed: 'a timeout' }),
+    ...record(3, formed, { call: 'get', msEach: 1 }, { call: 'put', msEach: 3 }),
+  })
+  assert.ok(files.get('docs/scale.md')!.includes('| get | 1 ms | 4 ms |\n| put | 3 ms | **fails** |'))
+  assert.match(files.get('docs/charts/fleet.svg')!, />100 nodes<.*>0\.25x</s)
+  assert.throws(() => record(3), /step form .* did not succeed/)
+  assert.throws(() => record(3, formed, { step: 'form', failed: 'unhealthy' }), /step form .* did not succeed/)
+  assert.throws(() => fleetResult('', { commit: '', date: '', machine: '' }), /not the output/)
 })

@@ -1,10 +1,12 @@
 /** `npm run figures`: measures what the manual quotes, saves it in results.json, and makes the pages from that file. */
 
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { root } from '../../tools/toolchain.mjs'
-import { flawOfConditions, measure } from './measure.ts'
+import { describeMachine } from '../harness/machine.ts'
+import { fleetResult } from './fleet.ts'
+import { currentCommit, flawOfConditions, machineText, measure } from './measure.ts'
 import { render } from './pages.ts'
 import { installPeers, versionsOf } from './peers.ts'
 import { readResults, resultsPath, writeResults } from './results.ts'
@@ -19,6 +21,7 @@ Without a name, it measures every run but the long ones. It needs Linux, root an
 ${allNames.map((name) => `  ${name.padEnd(13)} ${String(runs[name].seconds).padStart(4)} s  ${runs[name].args}`).join('\n')}
 
   --render      measure nothing, and make the pages from results.json
+  --fleet FILE  measure nothing, and record what npm run test:fleet has just printed at this commit, on this machine
   --trial       check at a small size that the runs work, and change no tracked file
   --force       measure with uncommitted changes or on a busy machine; the pages then say so
   --help        print this help
@@ -31,7 +34,7 @@ async function main(): Promise<number> {
   const flag = { type: 'boolean', default: false } as const
   const { values: flags, positionals } = parseArgs({
     allowPositionals: true,
-    options: { render: flag, trial: flag, force: flag, help: flag },
+    options: { render: flag, fleet: { type: 'string' }, trial: flag, force: flag, help: flag },
   })
   if (flags.help) {
     console.log(usage)
@@ -42,7 +45,11 @@ async function main(): Promise<number> {
   const names = positionals.length > 0 ? (positionals as RunName[]) : allNames.filter((name) => !runs[name].isLong)
   const path = flags.trial ? join(root, '.cache/figures-trial.json') : resultsPath
   const problems: string[] = []
-  if (!flags.render) {
+  if (flags.fleet !== undefined) {
+    const date = new Date().toISOString().slice(0, 10)
+    const origin = { commit: currentCommit(), date, machine: machineText(describeMachine()) }
+    writeResults(path, { ...readResults(path), ...fleetResult(readFileSync(flags.fleet, 'utf8'), origin) })
+  } else if (!flags.render) {
     installPeers(note)
     // A missing peer must not be found halfway.
     versionsOf(names.flatMap((name) => runs[name].peers))

@@ -26,22 +26,29 @@ const cleanUpMs = 10_000
 /** Rejects if the benchmark fails, exceeds its timeout or is aborted. A missed target is no failure. */
 export async function measure(run: Run, isTrial: boolean, signal: AbortSignal): Promise<Result> {
   const args = isTrial ? `${run.args} --quick --rounds 1 ${run.trialArgs ?? ''}`.trim() : run.args
-  const commit = `${git('rev-parse', '--short=8', 'HEAD')}${isDirty() ? '-dirty' : ''}`
+  const commit = currentCommit()
   const flaw = isTrial ? 'a trial at a small size' : await flawOfConditions()
   signal.throwIfAborted()
   const startedMs = performance.now()
   const report = await runBench(args, isTrial ? trialSecondsMax : 3 * run.seconds + 60, signal)
-  const { cpu, memory, disk, kernel, node } = report.machine
   return {
     command: `npm run bench -- ${args}`,
     commit,
     date: report.startedAt.slice(0, 10),
     seconds: Math.round((performance.now() - startedMs) / 1000),
-    machine: `${cpu}, ${memory}, ${disk.split(' ')[0]}, ${kernel.split('-')[0]}, Node ${node.split(' ')[0]}`,
+    machine: machineText(report.machine),
     peers: versionsOf(run.peers),
     ...(flaw !== undefined && { flaw }),
     values: valuesOf(report),
   }
+}
+
+export function currentCommit(): string {
+  return `${git('rev-parse', '--short=8', 'HEAD')}${isDirty() ? '-dirty' : ''}`
+}
+
+export function machineText({ cpu, memory, disk, kernel, node }: Report['machine']): string {
+  return `${cpu}, ${memory}, ${disk.split(' ')[0]}, ${kernel.split('-')[0]}, Node ${node.split(' ')[0]}`
 }
 
 /** Why a result that is measured now could not be published. It gives a busy machine some time to become idle. */

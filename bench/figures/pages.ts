@@ -9,11 +9,12 @@ import { root } from '../../tools/toolchain.mjs'
 import { drawChart } from '../harness/chart.ts'
 import { drawTimeline } from '../steady/timeline.ts'
 import { Cells } from './cells.ts'
+import { fleetBlock, fleetChart, fleetChartPath } from './fleet.ts'
 import type { Result, Results } from './results.ts'
 import { type RunName, runs } from './runs.ts'
 import { type Bar, type CellsByRun, coldBars, headlines, type Table, tables } from './tables.ts'
 
-export const pages: readonly string[] = ['README.md', 'docs/performance.md', 'docs/targets.md']
+export const pages: readonly string[] = ['README.md', 'docs/performance.md', 'docs/scale.md', 'docs/targets.md']
 export const generatedBlock: RegExp = /<!--figures:([\w-]+)-->\n.*?<!--\/figures-->/gs
 
 const charts = {
@@ -37,6 +38,7 @@ export function render(results: Results): Rendered {
   const cells = Object.fromEntries(Object.keys(runs).map((name) => [name, cellsOf(name as RunName)])) as CellsByRun
   const blockOf = (name: string): string => {
     if (name === 'origin') return warningsOf(results) + originOf(results)
+    if (name === 'fleet') return fleetBlock(results, markdownOf)
     if (!Object.hasOwn(tables, name)) throw new Error(`there is no table ${name}`)
     return (
       (name === 'headlines' || name === 'latency-targets' ? warningsOf(results) : '') + markdownOf(tables[name](cells))
@@ -60,6 +62,8 @@ export function render(results: Results): Rendered {
       flaw === undefined ? `npm run figures, at ${commit}; ${machine}` : `Do not rely on this chart: ${flaw}`
     files.set('docs/charts/steady.svg', drawTimeline(values, origin))
   }
+  const ofFleets = fleetChart(results)
+  if (ofFleets !== undefined) files.set(fleetChartPath, ofFleets)
   return { files, missing: [...missing] }
 }
 

@@ -19,7 +19,7 @@ export interface Result {
   readonly values: Readonly<Record<string, number>>
 }
 
-export type Results = Partial<Record<RunName, Result>>
+export type Results = Partial<Record<RunName, Result>> & Record<`fleet-${number}`, Result>
 
 export const resultsPath: string = join(import.meta.dirname, 'results.json')
 

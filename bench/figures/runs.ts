@@ -98,6 +98,7 @@ const table = {
     peers: [],
     seconds: 90,
   },
+  'at-once': { args: 'at-once', peers: [], seconds: 90 },
   upkeep: {
     args: 'cold --part lifecycle --keys 20000000',
     trialArgs: '--keys 500000',

@@ -4,7 +4,7 @@ import { median } from '../harness/statistics.ts'
 import { timelineTitle } from '../steady/trial.ts'
 import { type Cells, format, type Unit } from './cells.ts'
 import type { RunName } from './runs.ts'
-import { targetTables } from './targets.ts'
+import { concurrencyTable, targetTables } from './targets.ts'
 
 export interface Table {
   readonly caption?: string
@@ -72,6 +72,7 @@ function intervalsText(steady: Cells, kind: string): string {
 
 export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   ...targetTables,
+  concurrency: concurrencyTable,
 
   headlines: (cells) => ({
     caption: `A cluster of three nodes on one machine has a write p99 of ${cells.cluster.value('writes | p99 at half load', 'ms')} at half its peak rate.`,

@@ -102,6 +102,30 @@ function rowOf(cells: CellsByRun, [what, goal, unit, run, key]: Target): string[
   return [what, shown(goal), shown(value), isMet ? success : '**missed**', source]
 }
 
+const goalsAtOnce = [
+  ['Connections', 10_000, 'connections'],
+  ['The same, each with 10 reads and 5 writes in flight', 10_000, 'busy connections'],
+  ['Open transactions', 10_000, 'open transactions'],
+  ['Reads', 100_000, 'reads'],
+  ['Writes', 50_000, 'writes'],
+] as const
+
+export function concurrencyTable({ 'at-once': cells }: CellsByRun): Table {
+  const verdictOf = (part: string, name: string, goal: number): string => {
+    const correct = cells.number(`${part} | ${name}`)
+    if (correct === undefined) return notRecorded
+    if (correct < goal) return `**missed**: ${format(goal - correct, '')} failed`
+    const cost = (column: string, unit: Unit): string => cells.value(`${part} | Cost | ${name} | ${column}`, unit)
+    return `met in ${cost('seconds', 's')}, within ${cost('peak MiB', 'MiB')}`
+  }
+  const rows = goalsAtOnce.map(([what, goal, name]) => [
+    what,
+    format(goal, ''),
+    ...['server', 'cluster'].map((part) => verdictOf(part, name, goal)),
+  ])
+  return { rows: [['At once', 'Target', 'One server', 'Three nodes'], ...rows] }
+}
+
 export const targetTables: Readonly<Record<string, (cells: CellsByRun) => Table>> = Object.fromEntries(
   Object.entries(targets).map(([name, list]) => [
     `${name}-targets`,

@@ -27,6 +27,8 @@ export const style: string = `<style>
 /** What a chart takes from a report. */
 interface Charted {
   readonly comparisons: readonly Pick<Comparison, 'part' | 'name' | 'other' | 'ratio'>[]
+  /** How to read the ratios, if they do not compare OrbitKV with a peer. */
+  readonly note?: string
   readonly command: string
   readonly machine: { readonly cpu: string }
 }
@@ -61,7 +63,7 @@ export function drawChart(title: string, report: Charted): string {
     style,
     '<rect width="100%" height="100%" rx="6"/>',
     text(margin, 26, title, 'class="title"'),
-    text(margin, 46, `To the right of 1x, OrbitKV is better than the peer.${legend}`, 'class="note"'),
+    text(margin, 46, report.note ?? `To the right of 1x, OrbitKV is better than the peer.${legend}`, 'class="note"'),
     ...gridOf(axis, bottom),
     ...rows.flatMap((row) => [
       text(margin, row.y + 4, row.workload),

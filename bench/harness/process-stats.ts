@@ -19,12 +19,14 @@ export interface ResidentMemory {
   readonly allBytes: number
   /** Anonymous memory, as opposed to file-backed pages. */
   readonly anonymousBytes: number
+  /** The most that `allBytes` has been. */
+  readonly peakBytes: number
 }
 
 export function residentMemory(pid: number): ResidentMemory {
   const text = readFileSync(`/proc/${pid}/status`, 'utf8')
   const bytesOf = (name: string) => Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(text)?.[1] ?? 0) * 1024
-  return { allBytes: bytesOf('VmRSS'), anonymousBytes: bytesOf('RssAnon') }
+  return { allBytes: bytesOf('VmRSS'), anonymousBytes: bytesOf('RssAnon'), peakBytes: bytesOf('VmHWM') }
 }
 
 /** The time for which all cores of the machine have worked. */
