@@ -20,6 +20,7 @@ export {
   shardLoads,
 } from './admin/splits.ts'
 export {
+  askLeader,
   type ClusterStatus,
   clusterStatus,
   healthLevels,

@@ -220,7 +220,8 @@ function worst(levels: readonly Health[]): Health {
   return healthLevels[Math.max(...levels.map((level) => healthLevels.indexOf(level)))]
 }
 
-async function askLeader(client: ClusterClient, shard: number): Promise<ShardStatus> {
+/** The status of one shard, by the cached records. It is not checked against the nodes' conditions. */
+export async function askLeader(client: ClusterClient, shard: number): Promise<ShardStatus> {
   const leader = client.metadata.get('shards', shard)?.leader
   try {
     return shardStatus(client, shard, leader ? await client.replicasOf(shard)(nodeOf(leader), 'status') : undefined)

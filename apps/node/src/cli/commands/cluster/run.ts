@@ -2,6 +2,7 @@
 
 import { hour } from '@orbitkv/base'
 import {
+  askLeader,
   ClusterClient,
   type ClusterStatus,
   checkCoordinator,
@@ -184,9 +185,10 @@ async function moveReplicas(
       if (clock.monotonic() >= deadlineMs)
         throw nodeErrors.still_moving({ node, shards: left.map(shardName).join(', ') })
       await clock.sleep(pollMs)
-      const { shards } = await clusterStatus(client)
+      await client.metadata.refresh()
       left = await shardsLeftOn(client, node)
-      const copying = shards.filter(({ id }) => left.includes(id)).flatMap(({ replicas }) => replicas)
+      const shards = await Promise.all(left.map((shard) => askLeader(client, shard)))
+      const copying = shards.flatMap(({ replicas }) => replicas)
       const moved = total - left.length
       progress.update(
         moved,
