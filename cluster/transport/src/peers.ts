@@ -208,6 +208,7 @@ export class Peers {
           this.#openSessions.delete(key)
           forget()
         })
+        link.isDialer = true
         link.isPeerBusy = () => this.isBusy(peer)
         if (this.name.node !== undefined && peer.lane === undefined) void this.#subscribe(peer, link)
         const opened = this.#open(link)
@@ -297,6 +298,7 @@ export class Peers {
       send: (batch) => link.send(batch, mayQueue(batch)),
       serve: (request) => this.#serve(request),
     })
+    link.hasCalls = () => channel.hasCalls || appends.hasCalls
     link.onFixed = (payload, checkedBytes) => appends.receive(payload, checkedBytes)
     link.onMessage = (message) =>
       Array.isArray(message) ? channel.receive(message) : appends.fail(message as AppendFailure)

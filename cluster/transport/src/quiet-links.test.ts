@@ -1,0 +1,62 @@
+/** Version 4 of the peer protocol: a connection without calls is silent, and closes if it stays unused. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { type Connection, realRandomUint32 } from '@orbitkv/runtime'
+import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import { Link } from './link.ts'
+import { Peers } from './peers.ts'
+
+const timeoutMs = 2000
+
+async function connectedPair() {
+  const clock = new SimulatedClock()
+  const network = new SimulatedNetwork({ clock, seed: 1 })
+  const [server, client] = ['server', 'client'].map(
+    (host) => new Peers({ secret: '', clock, network: network.host(host), randomUint32: realRandomUint32, timeoutMs }),
+  )
+  server.handle('wait', (ms: number) => clock.sleep(ms).then(() => 'done'))
+  const address = await server.listen({ host: 'server', port: 1 })
+  const wait = async (ms: number, forMs = ms + 300) => {
+    const outcome = client.call(address, 'wait', ms).catch((error) => error.code)
+    for (let passedMs = 0; passedMs < forMs; passedMs += 20) await clock.advanceAwaiting(20)
+    return Promise.race([outcome, 'pending'])
+  }
+  assert.equal(await wait(0), 'done')
+  return { clock, network, wait }
+}
+
+test('a call outlasts the timeout, also on a connection that has been silent or was closed as unused', async () => {
+  const { clock, wait } = await connectedPair()
+  for (const pauseMs of [0, 3 * timeoutMs, 5 * timeoutMs, 5.5 * timeoutMs, 20 * timeoutMs]) {
+    await clock.advanceAwaiting(pauseMs)
+    assert.equal(await wait(3 * timeoutMs), 'done')
+  }
+})
+
+test('a call on a silent connection fails in time if its peer is gone', async () => {
+  const { clock, network, wait } = await connectedPair()
+  await clock.advanceAwaiting(2 * timeoutMs)
+  network.part('client', 'server')
+  assert.equal(await wait(0, 1.3 * timeoutMs), 'routing.outcome_unknown')
+})
+
+for (const [version, isDialer, keepAlives, closedAtMs] of [
+  [3, true, 4, 2500],
+  [4, true, 0, 10_500],
+  [4, false, 0, 20_500],
+] as const) {
+  test(`an unused link of version ${version} sends ${keepAlives} keep-alives, and closes after ${closedAtMs} ms`, () => {
+    const clock = new SimulatedClock()
+    const seen = { keepAlives: 0, closedAtMs: 0 }
+    const connection = {
+      pendingBytes: 0,
+      send: () => ++seen.keepAlives > 0,
+      destroy: () => Object.assign(seen, { closedAtMs: clock.monotonic() }),
+    }
+    const link = new Link(connection as unknown as Connection, clock, timeoutMs)
+    Object.assign(link, { version, isDialer, isAuthenticated: true, hasCalls: () => false })
+    clock.advance(30_000)
+    assert.deepEqual(seen, { keepAlives, closedAtMs })
+  })
+}
