@@ -160,7 +160,7 @@ test('a key that changes its type and vanishes while it is read is still followe
   await source.client.call('SET', 'a', 'a string')
   const run = startInProcess([...args, '--follow'], { folder })
   await run.says(/following/)
-  const vanished = Promise.withResolvers()
+  const vanished = Promise.withResolvers<void>()
   proxy.before = async (commands) => {
     if (commands.includes('LRANGE')) return void (await source.client.call('DEL', 'a'))
     if ((await keysOf(source.client)) === 0) vanished.resolve()
