@@ -13,7 +13,10 @@ import { World } from './world-suite.ts'
 const seedCounts = { default: 24, wait: 5, strict: 8 }
 const programs = (['default', 'wait', 'strict'] as const).flatMap((rules) => {
   const name = rules === 'default' ? 'generated runs' : `generated runs, ${rules}`
-  return seedsFor(name, { kept: [], fresh: seedCounts[rules] }).map((seed) => ({ rules, seed }))
+  return seedsFor(name, { kept: rules === 'default' ? [1267895693] : [], fresh: seedCounts[rules] }).map((seed) => ({
+    rules,
+    seed,
+  }))
 })
 
 for (const { rules, seed } of programs) {

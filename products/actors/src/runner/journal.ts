@@ -31,8 +31,9 @@ import {
 } from '../journal-types.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
 import { BegunEntries } from './begun-entries.ts'
+import { calleeOf, type IdentifiedCall, placed } from './call-places.ts'
 import { describe, misuse } from './entry-requests.ts'
-import { calleeOf, NestedCalls, type PendingCall, placed, settle } from './nested-calls.ts'
+import { NestedCalls, type PendingCall, settle } from './nested-calls.ts'
 import { Replay } from './replay.ts'
 import { RunState } from './run-state.ts'
 import { type EndedStep, RunningSteps, type Work } from './running-steps.ts'
@@ -79,7 +80,7 @@ export class Journal {
     const { run } = turn.start
     this.#turn = turn
     this.steps = new RunningSteps(turn, () => this.#wake())
-    this.calls = new NestedCalls(turn, () => this.#wake())
+    this.calls = new NestedCalls(turn, this.entries, () => this.#wake())
     if (run !== undefined) this.#state = new RunState(turn)
     const first = run?.observations.at(0)
     if (first?.kind === 'state') {
@@ -197,8 +198,7 @@ export class Journal {
 
   /** If the callee becomes a run, this run waits for the signal of its end, and then asks again for the stored reply. */
   async #call(given: OutgoingMessage, promiseOf: () => WatchedPromise<unknown>): Promise<unknown> {
-    let message: NestedCall =
-      this.#turn.start.run === undefined ? given : this.calls.identify(given, this.entries.reached)
+    let { message, source }: IdentifiedCall = this.calls.places?.identify(given) ?? { message: given }
     for (;;) {
       const call = this.#addCall(message)
       if (call instanceof Error) return this.#abandon(call)
@@ -212,10 +212,11 @@ export class Journal {
       }
       if (reply !== runMarker) {
         const value = decodeValue(reply)
-        if (message.signal !== undefined) this.#state!.given.add(message.signal, value)
+        if (source !== undefined) this.#state!.given.add(source, value)
         return value
       }
       message = call.message
+      source = message.signal
       this.entries.onChild(message.signal!, promiseOf())
       await this.enter(() => ({ kind: 'signal', name: message.signal! }))
     }
@@ -325,7 +326,8 @@ export class Journal {
     const areRunning = steps.running.size > 0
     const canShow = this.#canShow
     // A later turn could not ask again for the reply to a call of a job that was no run yet. Format 4 has no pending calls.
-    const awaitsReplies = isFormat4 ? calls.isBusy : run === undefined && calls.inFlight + calls.replies.length > 0
+    const isPlainAndBusy = run === undefined && calls.inFlight + calls.replies.length > 0
+    const awaitsReplies = isFormat4 ? calls.isBusy : isPlainAndBusy || calls.isRepeating
     return {
       hasEarlyResults,
       isSpoiled,
@@ -409,6 +411,7 @@ export class Journal {
 
   #beginStretch(): void {
     this.#stretch++
+    if (this.#replay === undefined) this.calls.places?.onStretch()
     this.#hasOtherBranches = this.entries.isAwaited
     this.#isInStretch = true
     this.#news = 'stretch'

@@ -2,10 +2,10 @@
 
 import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
-import type { OutgoingMessage } from '../code.ts'
-import { digest } from '../digest.ts'
-import { childSignal, type NestedCall, runMarker } from '../journal-types.ts'
-import { labelOf, type Outcome, resultOf } from '../protocol.ts'
+import { type NestedCall, runMarker } from '../journal-types.ts'
+import { type Outcome, resultOf } from '../protocol.ts'
+import type { BegunEntries } from './begun-entries.ts'
+import { CallPlaces, calleeOf } from './call-places.ts'
 import type { RecordedCall } from './replay.ts'
 import { SentCalls } from './sent-calls.ts'
 import { stayFor } from './stays.ts'
@@ -13,6 +13,8 @@ import type { RunnerTurn } from './turn.ts'
 
 export interface PendingCall extends PromiseWithResolvers<string> {
   readonly message: NestedCall
+  /** Whether its stretch had begun an entry before it. */
+  readonly followsEntry: boolean
 }
 
 const timesMax = 1000
@@ -24,10 +26,12 @@ export class NestedCalls {
   inFlight = 0
   /** The number of calls in the journal. */
   count = 0
+  /** Present in a stored run. */
+  readonly places: CallPlaces | undefined
   readonly #turn: RunnerTurn
   readonly #onReply: () => void
-  #place = ''
-  #counts: Map<string, number> | undefined
+  /** The calls that an earlier turn has made too, and whose replies the method has not seen. */
+  #repeated: Set<number> | undefined
   /**
    * The times that a stored run has read since its last checkpoint. They are stored before a call, so that a turn after a crash
    * makes the call with the same arguments, and it takes effect once.
@@ -36,7 +40,8 @@ export class NestedCalls {
   #timesRead = 0
   #sent: SentCalls
 
-  constructor(turn: RunnerTurn, onReply: () => void) {
+  constructor(turn: RunnerTurn, entries: BegunEntries, onReply: () => void) {
+    this.places = turn.start.run && new CallPlaces(entries, turn.start.isFormat4 === true)
     this.#turn = turn
     this.#onReply = onReply
     this.#times = [...(turn.start.run?.times ?? [])]
@@ -45,6 +50,14 @@ export class NestedCalls {
 
   get isBusy(): boolean {
     return this.inFlight + this.unsent.size + this.replies.length > 0
+  }
+
+  /**
+   * Whether a reply may still lead to a call that an earlier turn has sent since the last checkpoint. The next checkpoint waits for
+   * that, since it would change the place of the call, which would then take effect a second time.
+   */
+  get isRepeating(): boolean {
+    return this.#repeated !== undefined && this.#repeated.size > 0 && this.#sent.expectsMore
   }
 
   now(): number {
@@ -59,23 +72,19 @@ export class NestedCalls {
     this.#sent = new SentCalls()
   }
 
-  /** Adds what identifies a call of a stored run that has reached this many entries. */
-  identify(message: OutgoingMessage, entries: number): NestedCall {
-    const place = `${entries} false`
-    if (this.#counts === undefined || place !== this.#place) this.#counts = new Map()
-    this.#place = place
-    const call = placed(message, place, this.#counts)
-    if (this.#turn.start.isFormat4) return call
-    const id = digest(`${place} ${call.count} ${call.args}`).slice(0, 8)
-    return { ...call, signal: `${childSignal}${call.method} of ${labelOf(call.target)} (${id})` }
-  }
-
   add(message: NestedCall, recorded?: RecordedCall): PendingCall {
-    const call = { ...Promise.withResolvers<string>(), message: { ...message, ...recorded?.message } }
+    const followsEntry = recorded === undefined && this.places?.followsEntry === true
+    const call = { ...Promise.withResolvers<string>(), message: { ...message, ...recorded?.message }, followsEntry }
     if (recorded === undefined) {
       this.#turn.recording.add({ kind: 'call', callee: calleeOf(message), message }, message.args.length)
     }
-    this.unsent.set(recorded?.id ?? this.count++, call)
+    const id = recorded?.id ?? this.count++
+    const mayRepeat = this.#sent.expectsMore && !followsEntry
+    if (mayRepeat && (recorded !== undefined || this.#sent.onMade(calleeOf(message), message.args))) {
+      this.#repeated ??= new Set()
+      this.#repeated.add(id)
+    }
+    this.unsent.set(id, call)
     return call
   }
 
@@ -84,6 +93,7 @@ export class NestedCalls {
     const call = this.unsent.get(id)
     if (call === undefined) return false
     this.#turn.effects.renewLimits()
+    this.#repeated?.delete(id)
     settle(call, () => resultOf(outcome))
     return this.unsent.delete(id)
   }
@@ -92,12 +102,16 @@ export class NestedCalls {
     const turn = this.#turn
     if (turn.start.run !== undefined && !this.#admitUnsent(turn.start.run.id)) return
     let progress = turn.start.run && { times: this.#times, sent: this.#sent.all }
-    for (const [id, { message, resolve, reject }] of this.unsent) {
+    for (const [id, call] of this.unsent) {
+      if (this.#isHeld(call)) continue
+      const { message, resolve, reject } = call
+      this.unsent.delete(id)
       const arrive = (outcome: Outcome, bytes: number, show: () => void): void => {
         this.inFlight--
         if (turn.isEnded && turn.start.run === undefined) show()
         this.replies.push(() => {
           turn.recording.add({ kind: 'reply', call: id, outcome }, bytes)
+          this.#repeated?.delete(id)
           if (turn.start.run !== undefined) turn.effects.renewLimits()
           show()
         })
@@ -115,33 +129,26 @@ export class NestedCalls {
         (error: unknown) => arrive({ error: toPlainError(error) }, 0, () => reject(error)),
       )
     }
-    this.unsent.clear()
+  }
+
+  /** Such a call waits for its checkpoint. `SentCalls` could not tell it from an identical one in an earlier place. */
+  #isHeld({ followsEntry }: PendingCall): boolean {
+    return followsEntry && this.isRepeating
   }
 
   /** Fails the turn and returns false if a call could take effect a second time. A call in the journal keeps its arguments. */
   #admitUnsent(run: string): boolean {
     const turn = this.#turn
     const isOrdered = this.inFlight + this.replies.length === 0
-    for (const [id, { message }] of this.unsent) {
-      const call = calleeOf(message)
-      if (id < turn.recording.callCount || this.#sent.add(call, message.args, isOrdered)) continue
+    for (const [id, pending] of this.unsent) {
+      if (id < turn.recording.callCount || this.#isHeld(pending)) continue
+      const call = calleeOf(pending.message)
+      if (this.#sent.add(call, pending.message.args, isOrdered)) continue
       turn.fail(actorErrors.call_in_doubt({ actor: turn.details.actor, run, call }))
       return false
     }
     return true
   }
-}
-
-export function calleeOf({ method, target }: OutgoingMessage): string {
-  return `a call of ${method} of ${labelOf(target)}`
-}
-
-/** Numbers a call among the identical ones in its place. */
-export function placed(message: OutgoingMessage, place: string, counts: Map<string, number>): NestedCall {
-  const name = digest(`${calleeOf(message)} ${message.args}`)
-  const count = (counts.get(name) ?? 0) + 1
-  counts.set(name, count)
-  return { ...message, place, count }
 }
 
 export function settle<Value>(pending: Omit<PromiseWithResolvers<Value>, 'promise'>, obtain: () => Value): void {

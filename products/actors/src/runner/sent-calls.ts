@@ -11,12 +11,29 @@ const digestChars = 8
 
 export class SentCalls {
   readonly all: SentCall[]
-  /** The calls of earlier turns that this one has not made yet. */
+  /** The calls of earlier turns that this one has not sent yet, and those that its method has not even made. */
   readonly #missing: SentCall[]
+  readonly #unmade: SentCall[]
+  /** Whether earlier turns may have sent more calls than are stored. */
+  readonly #isTruncated: boolean
 
   constructor(earlier: readonly SentCall[] = []) {
     this.all = [...earlier]
     this.#missing = [...earlier]
+    this.#unmade = [...earlier]
+    this.#isTruncated = earlier.length === callsMax
+  }
+
+  get expectsMore(): boolean {
+    return this.#unmade.length > 0 || this.#isTruncated
+  }
+
+  /** Returns whether an earlier turn may have sent this call. Identical calls can change their order, so each of them may be one. */
+  onMade(calleeText: string, argsText: string): boolean {
+    const callee = shortDigest(calleeText)
+    const args = shortDigest(argsText)
+    take(this.#unmade, callee, args)
+    return this.#isTruncated || this.all.some((call) => call.callee === callee && call.args === args)
   }
 
   /**
@@ -24,12 +41,21 @@ export class SentCalls {
    * was sent, so that no new call can come before it, whatever the order of the replies.
    */
   add(calleeText: string, argsText: string, isOrdered: boolean): boolean {
-    const callee = digest(calleeText).slice(0, digestChars)
-    const args = digest(argsText).slice(0, digestChars)
-    const index = this.#missing.findIndex((call) => call.callee === callee && call.args === args)
-    if (index >= 0) this.#missing.splice(index, 1)
-    else if (this.#missing.some((call) => call.callee === callee && call.isOrdered)) return false
-    else if (this.all.length < callsMax) this.all.push({ callee, args, isOrdered })
+    const callee = shortDigest(calleeText)
+    const args = shortDigest(argsText)
+    if (take(this.#missing, callee, args)) return true
+    if (this.#missing.some((call) => call.callee === callee && call.isOrdered)) return false
+    if (this.all.length < callsMax) this.all.push({ callee, args, isOrdered })
     return true
   }
+}
+
+function shortDigest(text: string): string {
+  return digest(text).slice(0, digestChars)
+}
+
+function take(calls: SentCall[], callee: string, args: string): boolean {
+  const index = calls.findIndex((call) => call.callee === callee && call.args === args)
+  if (index >= 0) calls.splice(index, 1)
+  return index >= 0
 }

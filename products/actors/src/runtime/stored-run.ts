@@ -331,8 +331,9 @@ export class StoredRun {
     const { failure, receipt, method, sent = [] } = this.header
     if (failure === undefined) return false
     this.#dropLetter()
+    const repeatsStep = this.entries.with('failed').some(([, { kind, isSpent }]) => kind === 'step' && !isSpent)
     // The journal cannot tell a call that undoes earlier work from one that only reports the failure.
-    if (sent.length > 0 && this.entries.with('failed').some(([, { kind, isSpent }]) => kind === 'step' && !isSpent)) {
+    if (sent.length > 0 && repeatsStep) {
       const problem = `a retry of ${method} of actor type ${this.address.type} repeats a failed step, although a call followed it`
       warnOnce(
         'actors.step_failed',
@@ -343,7 +344,9 @@ export class StoredRun {
     if (receipt !== undefined) {
       this.batch.put('receipts', this.address.key(receipt.identity), { fingerprint: receipt.fingerprint, run: this.id })
     }
-    this.update({ failure: undefined, interruptions: 0, sent: undefined })
+    // Unless a step gets another outcome, the method makes these calls again. A retry may give them other arguments.
+    const expected = repeatsStep ? undefined : this.header.sent?.map((call) => ({ ...call, isOrdered: false }))
+    this.update({ failure: undefined, interruptions: 0, sent: expected })
     this.wake(this.batch.now)
     return true
   }

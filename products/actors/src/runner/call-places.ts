@@ -1,0 +1,72 @@
+/**
+ * Identifies the nested calls of a stored run, so that a call which is made again after an interruption gets its recorded reply.
+ * A call is known by its callee and arguments, by its *place*, and by its number among the identical calls in that place.
+ *
+ * The place is the number of entries in the journal, plus those that the current stretch has begun. The journal does not have the
+ * order of the replies since the last checkpoint, so the entries that other stretches have begun since then must not count. There are
+ * such entries only while a checkpoint waits for repeated calls; see `NestedCalls.isRepeating`.
+ */
+
+import type { OutgoingMessage } from '../code.ts'
+import { digest } from '../digest.ts'
+import { childSignal, type NestedCall } from '../journal-types.ts'
+import { labelOf } from '../protocol.ts'
+import type { BegunEntries } from './begun-entries.ts'
+
+export interface IdentifiedCall {
+  readonly message: NestedCall
+  /** Names the reply in the journal. It counts all entries, as a replay does. */
+  readonly source?: string | undefined
+}
+
+export class CallPlaces {
+  readonly #entries: BegunEntries
+  readonly #isFormat4: boolean
+  readonly #countsByPlace = new Map<number, Map<string, number>>()
+  /** The number of entries that the method had reached when the current stretch began. */
+  #reachedBefore = 0
+
+  constructor(entries: BegunEntries, isFormat4: boolean) {
+    this.#entries = entries
+    this.#isFormat4 = isFormat4
+  }
+
+  /** Whether the current stretch has begun an entry that is not stored yet. */
+  get followsEntry(): boolean {
+    return this.#entries.reached > Math.max(this.#reachedBefore, this.#entries.stored)
+  }
+
+  /** Call it before each stretch that is not replayed. */
+  onStretch(): void {
+    this.#reachedBefore = this.#entries.reached
+  }
+
+  identify(given: OutgoingMessage): IdentifiedCall {
+    const { reached, stored } = this.#entries
+    for (const place of this.#countsByPlace.keys()) if (place < stored) this.#countsByPlace.delete(place)
+    const inReplay = this.#at(reached, given)
+    const heldEntries = this.#isFormat4 ? 0 : this.#reachedBefore - stored
+    return { message: heldEntries > 0 ? this.#at(reached - heldEntries, given) : inReplay, source: inReplay.signal }
+  }
+
+  #at(place: number, message: OutgoingMessage): NestedCall {
+    const counts = this.#countsByPlace.get(place) ?? new Map()
+    this.#countsByPlace.set(place, counts)
+    const call = placed(message, `${place} false`, counts)
+    if (this.#isFormat4) return call
+    const id = digest(`${call.place} ${call.count} ${call.args}`).slice(0, 8)
+    return { ...call, signal: `${childSignal}${call.method} of ${labelOf(call.target)} (${id})` }
+  }
+}
+
+export function calleeOf({ method, target }: OutgoingMessage): string {
+  return `a call of ${method} of ${labelOf(target)}`
+}
+
+/** Numbers a call among the identical ones in its place. */
+export function placed(message: OutgoingMessage, place: string, counts: Map<string, number>): NestedCall {
+  const name = digest(`${calleeOf(message)} ${message.args}`)
+  const count = (counts.get(name) ?? 0) + 1
+  counts.set(name, count)
+  return { ...message, place, count }
+}
