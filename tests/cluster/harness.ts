@@ -211,8 +211,14 @@ export class TestCluster {
     })
   }
 
-  async close(): Promise<void> {
+  /** Ends the connections of `admin`, which its next call opens again. */
+  async closeAdmin(): Promise<void> {
     await this.#admin?.close()
+    this.#admin = undefined
+  }
+
+  async close(): Promise<void> {
+    await this.closeAdmin()
     await Promise.all([...this.nodes, ...this.etcd.members].map((daemon) => daemon.kill()))
     rmSync(this.directory, { recursive: true, force: true })
   }

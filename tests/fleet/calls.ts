@@ -15,7 +15,7 @@ function hundredKeys(index: number): string[] {
   return keys.slice(first, first + 100)
 }
 
-/** Prints a line for each kind of call. One that fails sets the exit code, and the others still run. */
+/** Prints a line for each kind of call. One that fails sets the exit code, and the run goes on. */
 export async function timeCalls(fleet: Fleet, print: (figures: object) => void): Promise<void> {
   const [{ url, ports }] = fleet.running
   const db = await connect(url, { timeout: fleet.options.patienceMs })
@@ -93,6 +93,9 @@ export async function timeCalls(fleet: Fleet, print: (figures: object) => void):
       isSigningUp = false
     }
     await Promise.all([signUpMeanwhile(), timeBeside()])
+  } catch (error) {
+    print({ call: 'the remaining calls', failed: messageOf(error) })
+    process.exitCode = 1
   } finally {
     redis.disconnect()
     await db.close()

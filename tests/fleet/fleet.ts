@@ -2,11 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { appendFileSync } from 'node:fs'
-import { availableParallelism } from 'node:os'
+import { availableParallelism, freemem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { forEachConcurrently, messageOf } from '@orbitkv/base'
+import { forEachConcurrently, MiB, messageOf } from '@orbitkv/base'
 import type { ClusterStatus } from '@orbitkv/cluster'
+import { nodeOf } from '@orbitkv/replication'
 import { SlotMap } from '@orbitkv/routing'
 import { sourceFlags } from '../../tools/toolchain.mjs'
 import { TestCluster, type TestNode } from '../cluster/harness.ts'
@@ -39,6 +40,8 @@ export const zones = ['a', 'b', 'c']
 const wrapper = ['setpriv', '--pdeathsig', 'KILL']
 /** More would start no sooner, and would starve the nodes that run. */
 const startingMax = 2 * availableParallelism()
+/** With less, the kernel would soon kill a process of its own choice. */
+const freeBytesMin = 512 * MiB
 const progressMs = 10_000
 const problemsShownMax = 5
 
@@ -124,6 +127,7 @@ export class Fleet {
       const waitMs = Math.max(0, nextMs - performance.now())
       nextMs = performance.now() + waitMs + this.options.staggerMs
       await sleep(waitMs)
+      assert.ok(freemem() > freeBytesMin, `the machine has no memory left for ${node.id}`)
       await run(node)
       if (++count % 10 === 0) say(`${verb} ${count} of ${nodes.length} nodes`)
     })
@@ -185,7 +189,7 @@ export class Fleet {
       await metadata.refresh()
       const running = new Set(this.running.map(({ id }) => id))
       return [...metadata.all('shards')]
-        .filter(([, { leader = '' }]) => !running.has(leader.split('/')[0]))
+        .filter(([, { leader }]) => leader === undefined || !running.has(nodeOf(leader)))
         .map(([shard, { leader = 'nobody' }]) => `shard ${shard} is led by ${leader}`)
     })
   }
@@ -198,9 +202,11 @@ export class Fleet {
       const absent = this.running.filter(({ id }) => !admin.isLive(id)).map(({ id }) => `${id} has no lease`)
       const unsettled = [...admin.plan].flatMap(([shard, planned]) => {
         const { leader, members = [], learners = [], next } = admin.metadata.get('shards', shard) ?? {}
-        const isPlaced = planned.every((node) => members.some((member) => member.startsWith(`${node}/`)))
+        const isPlaced = planned.every((node) => members.map(nodeOf).includes(node))
         if (isPlaced && leader !== undefined && next === undefined && learners.length === 0) return []
-        return `shard ${shard} is on [${members.map((member) => member.split('/')[0])}] and planned on [${planned}]`
+        const change = next === undefined ? `learners [${learners}]` : `moving to [${next.map(nodeOf)}]`
+        const led = leader === undefined ? 'no leader' : `leader ${nodeOf(leader)}`
+        return `shard ${shard} is planned on [${planned}] and is on [${members.map(nodeOf)}], ${led}, ${change}`
       })
       return absent.length + unsettled.length > 0 ? [...absent, ...unsettled] : problemsOf(await this.cluster.status())
     })

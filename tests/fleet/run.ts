@@ -6,6 +6,7 @@
  *     --stagger MS             the least time between two starts; default: 0. At most two nodes for each core start at once
  *     --election-timeout MS    default: 2000, as in the product
  *     --replace-after SECONDS  default: 60, as in the product; raise it if a zone takes longer to return
+ *     --shards COUNT           default: the product's, for this many nodes
  *     --restore-onto NODES     default: NODES
  *     --patience SECONDS       the limit of each wait; default: 120, plus 2 for each node
  *     --logs FOLDER            default: a temporary folder, which is kept only after a failure
@@ -35,6 +36,7 @@ const { values, positionals } = parseArgs({
     stagger: text,
     'election-timeout': text,
     'replace-after': text,
+    shards: text,
     'restore-onto': text,
     patience: text,
     logs: text,
@@ -70,6 +72,7 @@ const settings = {
   hasActors: chosen.some((name) => !quietSteps.includes(name)),
 }
 const replaceAfter = `${integer('--replace-after', values['replace-after'] ?? 60, 1)}s`
+const shards = integer('--shards', values.shards ?? 0, 0)
 const restoredSize = integer('--restore-onto', values['restore-onto'] ?? size, 1)
 
 const checkout = values.upgrade ? checkoutOf(lastRelease) : root
@@ -82,6 +85,7 @@ const { promise: fault, reject: fail } = Promise.withResolvers<never>()
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => fail(new Error(`received ${signal}`)))
 const env = {
   ORBIT_CLUSTER_REPLACE_AFTER: replaceAfter,
+  ORBIT_CLUSTER_SHARDS: String(shards),
   ...(chosen.includes('restore') && { ORBIT_BACKUP_TARGET: backups }),
 }
 const run: Run = {
@@ -103,12 +107,12 @@ async function take(name: StepName): Promise<void> {
   run.print({ step: name, ...usage, ...figures, ...checked })
 }
 
-run.print({ steps: chosen, ...settings, replaceAfter })
+run.print({ steps: chosen, ...settings, hasBackups: chosen.includes('restore'), replaceAfter })
 let step = chosen[0]
 try {
   for (step of chosen) await Promise.race([take(step), fault])
   await Promise.race([run.fleet.untilHealthy(), fault])
-  say('the cluster is healthy, and nothing is lost')
+  say(`the cluster is healthy, and nothing is lost${process.exitCode ? ', but a timed call failed' : ''}`)
 } catch (error) {
   console.error(error)
   run.print({ step, failed: messageOf(error).slice(0, 500) })

@@ -71,6 +71,7 @@ async function upgrade({ fleet }: Run): Promise<object> {
 }
 
 async function idle({ fleet }: Run): Promise<object> {
+  await fleet.cluster.closeAdmin()
   await sleep(settleMs)
   const meter = new Meter(fleet)
   await sleep(idleMs)

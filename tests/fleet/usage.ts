@@ -42,8 +42,11 @@ function privateMiBOf(pid: number): number {
   return Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1] ?? 0) / 1024
 }
 
+/** The standard streams are sockets only because this process reads them. */
 function socketsOf(pid: number): number {
-  return sumOver(`/proc/${pid}/fd`, (descriptor) => Number(readlinkSync(descriptor).startsWith('socket:')))
+  return sumOver(`/proc/${pid}/fd`, (path) =>
+    Number(!/\/[012]$/.test(path) && readlinkSync(path).startsWith('socket:')),
+  )
 }
 
 function sumOver(directory: string, read: (path: string) => number): number {
