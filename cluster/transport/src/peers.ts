@@ -45,7 +45,8 @@ const backlogBytesMax = 32 * MiB
 /** This is below a channel's limit, so that client calls, such as the polls of watches, leave room for replication. */
 const inFlightPerMethodMax = 60_000
 const silentPeerWaitShare = 1 / 8
-const linksMax = 8192
+/** A worker has two links to each worker that it calls and two from each caller: 40,000 on 500 nodes of 32 workers. */
+const linksMax = 65_536
 /** A node of cluster version 1 sends no busy notices, and closes the connection that asks for them. */
 const resubscribeTimeouts = 15
 
