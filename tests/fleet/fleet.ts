@@ -6,7 +6,7 @@ import { availableParallelism, freemem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { forEachConcurrently, MiB, messageOf } from '@orbitkv/base'
-import type { ClusterStatus } from '@orbitkv/cluster'
+import type { ClusterClient, ClusterStatus } from '@orbitkv/cluster'
 import { nodeOf } from '@orbitkv/replication'
 import { SlotMap } from '@orbitkv/routing'
 import { sourceFlags } from '../../tools/toolchain.mjs'
@@ -164,6 +164,13 @@ export class Fleet {
     throw error
   }
 
+  /** Its records are current. */
+  async admin(): Promise<ClusterClient> {
+    const admin = await this.cluster.admin()
+    await admin.metadata.refresh()
+    return admin
+  }
+
   /** Polls until `pending` names nothing. An error counts as pending. */
   async until(goal: string, pending: () => readonly string[] | Promise<readonly string[]>): Promise<void> {
     const { size, patienceMs } = this.options
@@ -185,8 +192,7 @@ export class Fleet {
   /** Waits until every shard has a leader that runs. */
   untilServed(): Promise<void> {
     return this.until('leaders', async () => {
-      const { metadata } = await this.cluster.admin()
-      await metadata.refresh()
+      const { metadata } = await this.admin()
       const running = new Set(this.running.map(({ id }) => id))
       return [...metadata.all('shards')]
         .filter(([, { leader }]) => leader === undefined || !running.has(nodeOf(leader)))
@@ -197,8 +203,7 @@ export class Fleet {
   /** The nodes are asked only once the coordinator's records are as planned, since that is one request instead of hundreds. */
   untilHealthy(): Promise<void> {
     return this.until('a healthy cluster', async () => {
-      const admin = await this.cluster.admin()
-      await admin.metadata.refresh()
+      const admin = await this.admin()
       const absent = this.running.filter(({ id }) => !admin.isLive(id)).map(({ id }) => `${id} has no lease`)
       const unsettled = [...admin.plan].flatMap(([shard, planned]) => {
         const { leader, members = [], learners = [], next } = admin.metadata.get('shards', shard) ?? {}
@@ -214,7 +219,9 @@ export class Fleet {
 
   /** Names the shard of a key or an actor's id, and the nodes of that shard. */
   async locate(key: string): Promise<string> {
-    const { config, metadata } = await this.cluster.admin()
+    const admin = await this.admin().catch(() => undefined)
+    if (admin === undefined) return 'its shard is unknown while etcd is down'
+    const { config, metadata } = admin
     const shard = new SlotMap(config.slots).shardOfKey(Buffer.from(key))
     const { leader, members } = metadata.get('shards', shard) ?? {}
     return `shard ${shard}, led by ${leader}, on ${members}`

@@ -51,7 +51,7 @@ async function form({ fleet }: Run): Promise<object> {
   await fleet.prepare()
   await fleet.start(fleet.nodes)
   await fleet.untilHealthy()
-  return { shards: (await fleet.cluster.admin()).plan.size }
+  return { shards: (await fleet.admin()).plan.size }
 }
 
 async function upgrade({ fleet }: Run): Promise<object> {
@@ -85,22 +85,18 @@ async function calls({ fleet, print }: Run): Promise<undefined> {
 /** The operator removes the dead node, which spares the run the minute of `cluster.replace_after`. */
 async function loseNode({ fleet }: Run): Promise<object> {
   const [victim, ...others] = fleet.running
-  const replicas = shardsOn(await fleet.cluster.admin(), victim.id).length
+  const replicas = shardsOn(await fleet.admin(), victim.id).length
   const linesOf = ({ output }: FleetNode): number => output.split('\n').length
   const linesBefore = others.map(linesOf)
   const startedMs = performance.now()
   await fleet.stop(victim)
   await fleet.untilServed()
   const servedSeconds = secondsSince(startedMs)
-  await fleet.until('its lease to expire', async () => {
-    const admin = await fleet.cluster.admin()
-    await admin.metadata.refresh()
-    return admin.isLive(victim.id) ? [victim.id] : []
-  })
+  await fleet.until('its lease to expire', async () => ((await fleet.admin()).isLive(victim.id) ? [victim.id] : []))
   if (!others.some(({ zone }) => zone === victim.zone)) await fleet.start([await fleet.add(root, victim.zone)])
   await fleet.command(others[0], 'cluster', 'remove', victim.id)
   await fleet.untilHealthy()
-  assert.deepEqual(shardsOn(await fleet.cluster.admin(), victim.id), [], `the shards that are still on ${victim.id}`)
+  assert.deepEqual(shardsOn(await fleet.admin(), victim.id), [], `the shards that are still on ${victim.id}`)
   const lines = others.map((node, index) => linesOf(node) - linesBefore[index])
   const logLinesPerNode = rounded(lines.reduce((sum, count) => sum + count) / lines.length)
   return { replicas, servedSeconds, logLinesPerNode, logLinesMax: Math.max(...lines) }
@@ -133,9 +129,9 @@ async function restartEtcd({ fleet, writer }: Run): Promise<object> {
   await writer.progress()
   const downSeconds = secondsSince(startedMs)
   await fleet.startEtcd()
-  const admin = await fleet.cluster.admin()
   const away = new Set(running.map(({ id }) => id))
   await fleet.until('the nodes to reach etcd', async () => {
+    const admin = await fleet.admin()
     for (const id of away) {
       const { hasCoordinator } = await admin.call<{ hasCoordinator: boolean }>(id, 'describe')
       if (hasCoordinator) away.delete(id)
@@ -151,7 +147,7 @@ async function grow({ fleet }: Run): Promise<object> {
   while (added.length < fleet.options.size / 10) added.push(await fleet.add(root))
   await fleet.start(added)
   await fleet.untilHealthy()
-  const admin = await fleet.cluster.admin()
+  const admin = await fleet.admin()
   return { added: added.length, replicas: added.reduce((sum, { id }) => sum + shardsOn(admin, id).length, 0) }
 }
 
@@ -159,11 +155,9 @@ async function grow({ fleet }: Run): Promise<object> {
 async function drain({ fleet }: Run): Promise<object> {
   const byZone = zones.map((name) => fleet.running.filter(({ zone }) => zone === name))
   const [[node]] = byZone.sort((a, b) => b.length - a.length)
-  const admin = await fleet.cluster.admin()
-  const replicas = shardsOn(admin, node.id).length
+  const replicas = shardsOn(await fleet.admin(), node.id).length
   await fleet.command(node, 'cluster', 'drain', node.id, `--wait=${fleet.options.patienceMs}ms`)
-  await admin.metadata.refresh()
-  assert.deepEqual(shardsOn(admin, node.id), [], `the shards that are still on ${node.id}`)
+  assert.deepEqual(shardsOn(await fleet.admin(), node.id), [], `the shards that are still on ${node.id}`)
   assert.equal(await fleet.stop(node, 'SIGTERM'), 0, `${node.id} did not stop cleanly: ${node.output.slice(-2000)}`)
   await fleet.untilHealthy()
   return { replicas }
