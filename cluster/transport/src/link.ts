@@ -39,7 +39,7 @@ const messageBytesMax = GiB
 const queuedBytesMax = 2 * messageBytesMax
 const ticksPerTimeout = 4
 /** The dialer closes an unused link after this long. The listener waits twice as long, so that it cuts off no new call. */
-const unusedTicksMax = 5 * ticksPerTimeout
+const unusedTicksMax = 15 * ticksPerTimeout
 const noHandshake = 'no handshake; the peer is stalled, requires TLS, or this is not its peer port'
 const keepAlive = new Uint8Array(headerBytes)
 const spareBytes = 256 * KiB

@@ -28,7 +28,7 @@ async function connectedPair() {
 
 test('a call outlasts the timeout, also on a connection that has been silent or was closed as unused', async () => {
   const { clock, wait } = await connectedPair()
-  for (const pauseMs of [0, 3 * timeoutMs, 5 * timeoutMs, 5.5 * timeoutMs, 20 * timeoutMs]) {
+  for (const pauseMs of [0, 3 * timeoutMs, 15 * timeoutMs, 15.5 * timeoutMs, 40 * timeoutMs]) {
     await clock.advanceAwaiting(pauseMs)
     assert.equal(await wait(3 * timeoutMs), 'done')
   }
@@ -43,8 +43,8 @@ test('a call on a silent connection fails in time if its peer is gone', async ()
 
 for (const [version, isDialer, keepAlives, closedAtMs] of [
   [3, true, 4, 2500],
-  [4, true, 0, 10_500],
-  [4, false, 0, 20_500],
+  [4, true, 0, 30_500],
+  [4, false, 0, 60_500],
 ] as const) {
   test(`an unused link of version ${version} sends ${keepAlives} keep-alives, and closes after ${closedAtMs} ms`, () => {
     const clock = new SimulatedClock()
@@ -56,7 +56,7 @@ for (const [version, isDialer, keepAlives, closedAtMs] of [
     }
     const link = new Link(connection as unknown as Connection, clock, timeoutMs)
     Object.assign(link, { version, isDialer, isAuthenticated: true, hasCalls: () => false })
-    clock.advance(30_000)
+    clock.advance(70_000)
     assert.deepEqual(seen, { keepAlives, closedAtMs })
   })
 }
