@@ -300,7 +300,9 @@ export class Link {
   #tick(): void {
     this.#receiveBuffer = noBytes
     if (this.#gatheredBytes === 0) this.#gathered = noBytes
-    if (this.version >= quietVersion && !this.hasCalls() && this.backlogBytes === 0) this.#tickUnused()
+    // The sender of a frame that is still arriving already waits for its answer.
+    const isReceiving = this.#target !== this.#header || this.#filledBytes > 0
+    if (this.version >= quietVersion && !this.hasCalls() && this.backlogBytes === 0 && !isReceiving) this.#tickUnused()
     else this.#keepAlive()
   }
 

@@ -9,16 +9,17 @@ import { Peers } from './peers.ts'
 
 const timeoutMs = 2000
 
-async function connectedPair() {
+async function connectedPair(networkOptions = {}) {
   const clock = new SimulatedClock()
-  const network = new SimulatedNetwork({ clock, seed: 1 })
+  const network = new SimulatedNetwork({ clock, seed: 1, ...networkOptions })
   const [server, client] = ['server', 'client'].map(
     (host) => new Peers({ secret: '', clock, network: network.host(host), randomUint32: realRandomUint32, timeoutMs }),
   )
-  server.handle('wait', (ms: number) => clock.sleep(ms).then(() => 'done'))
+  server.handle('wait', ({ ms }: { ms: number }) => clock.sleep(ms).then(() => 'done'))
   const address = await server.listen({ host: 'server', port: 1 })
-  const wait = async (ms: number, forMs = ms + 300) => {
-    const outcome = client.call(address, 'wait', ms).catch((error) => error.code)
+  const wait = async (ms: number, forMs = ms + 300, paddingBytes = 0) => {
+    const padding = Buffer.alloc(paddingBytes)
+    const outcome = client.call(address, 'wait', { ms, padding }).catch((error) => error.code)
     for (let passedMs = 0; passedMs < forMs; passedMs += 20) await clock.advanceAwaiting(20)
     return Promise.race([outcome, 'pending'])
   }
@@ -32,6 +33,12 @@ test('a call outlasts the timeout, also on a connection that has been silent or 
     await clock.advanceAwaiting(pauseMs)
     assert.equal(await wait(3 * timeoutMs), 'done')
   }
+})
+
+test('a request may take longer than the timeout to arrive', async () => {
+  // The network carries a kilobyte in 20 ms.
+  const { wait } = await connectedPair({ windowBytes: 1000, delayMsMin: 20, delayMsMax: 20 })
+  assert.equal(await wait(0, 6 * timeoutMs, 200_000), 'done')
 })
 
 test('a call on a silent connection fails in time if its peer is gone', async () => {
