@@ -177,3 +177,30 @@ test('a call that is not made again delays no timeout of a new call', async (t) 
   await open('a')
   assert.deepEqual(await end(), ['done', 'in time'])
 })
+
+test('a call that is not made again does not hold up a step for ever while another branch polls', async (t) => {
+  const { start, after, ledger, open, interrupt, world, end } = await gatedWorld(t)
+  let isFirstTurn = true
+  let polls = 0
+  await start(async (ctx) => {
+    let isDone = false
+    const work = async () => {
+      await after(ctx, 'a')
+      if (isFirstTurn) await after(ctx, 'earlier')
+      await ctx.step('finish', () => {})
+      isDone = true
+    }
+    const poll = async () => {
+      do await after(ctx, 'poll')
+      while (!isDone && ++polls < 1200)
+    }
+    await Promise.all([work(), poll()])
+    await ledger(ctx).add(polls < 1200 ? 'finished' : 'starved')
+  })
+  await open('a')
+  isFirstTurn = false
+  await interrupt()
+  await open('a', 'poll')
+  await world.pass(10)
+  assert.deepEqual(await end(), ['done', 'finished'])
+})

@@ -16,6 +16,8 @@ export class SentCalls {
   readonly #unmade: SentCall[]
   /** Whether earlier turns may have sent more calls than are stored. */
   readonly #isTruncated: boolean
+  /** The calls that may be repetitions without being in `#unmade`. They are limited, since a loop can make any number. */
+  #doubtfulCalls = 0
 
   constructor(earlier: readonly SentCall[] = []) {
     this.all = [...earlier]
@@ -25,15 +27,17 @@ export class SentCalls {
   }
 
   get expectsMore(): boolean {
-    return this.#unmade.length > 0 || this.#isTruncated
+    return (this.#unmade.length > 0 || this.#isTruncated) && this.#doubtfulCalls < callsMax
   }
 
   /** Returns whether an earlier turn may have sent this call. Identical calls can change their order, so each of them may be one. */
   onMade(calleeText: string, argsText: string): boolean {
     const callee = shortDigest(calleeText)
     const args = shortDigest(argsText)
-    take(this.#unmade, callee, args)
-    return this.#isTruncated || this.all.some((call) => call.callee === callee && call.args === args)
+    if (take(this.#unmade, callee, args)) return true
+    const mayRepeat = this.#isTruncated || this.all.some((call) => call.callee === callee && call.args === args)
+    if (mayRepeat) this.#doubtfulCalls++
+    return mayRepeat
   }
 
   /**
