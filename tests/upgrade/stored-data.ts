@@ -176,9 +176,10 @@ test('a cluster upgrades node by node and to two workers under load, and no requ
 test('each effect of an actor happens once while shards move between released and upgraded nodes', async (context) => {
   const installations = [install(context), install(context), install(context)]
   installations[0].install(root)
+  // The release refuses the options that the examples have gained since.
   const bank = ['tests/actors/bank.ts', 'examples/actors/transfer.ts', 'node_modules/valibot']
   for (const { path } of installations)
-    for (const file of bank) cpSync(join(root, file), join(path, file), { recursive: true })
+    for (const file of bank) cpSync(join(release, file), join(path, file), { recursive: true })
   const cluster = await new TestCluster(context).start((index) => ({
     launcher: installations[index].launcher,
     args: ['--actors', join(installations[index].path, bank[0])],
