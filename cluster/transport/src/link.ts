@@ -123,6 +123,11 @@ export class Link {
     return this.#silentTicks > ticksPerTimeout
   }
 
+  /** Whether it has been unused for so long that its peer may have lost power unnoticed. */
+  get isInDoubt(): boolean {
+    return this.#unusedTicks > ticksPerTimeout && !this.hasCalls()
+  }
+
   get backlogBytes(): number {
     return this.#connection.pendingBytes
   }

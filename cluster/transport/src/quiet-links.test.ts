@@ -9,14 +9,20 @@ import { Peers } from './peers.ts'
 
 const timeoutMs = 2000
 
+const peersOn = (host: string, clock: SimulatedClock, network: SimulatedNetwork) =>
+  new Peers({ secret: '', clock, network: network.host(host), randomUint32: realRandomUint32, timeoutMs })
+
+function startServer(clock: SimulatedClock, network: SimulatedNetwork) {
+  const server = peersOn('server', clock, network)
+  server.handle('wait', ({ ms }: { ms: number }) => clock.sleep(ms).then(() => 'done'))
+  return server.listen({ host: 'server', port: 1 })
+}
+
 async function connectedPair(networkOptions = {}) {
   const clock = new SimulatedClock()
   const network = new SimulatedNetwork({ clock, seed: 1, ...networkOptions })
-  const [server, client] = ['server', 'client'].map(
-    (host) => new Peers({ secret: '', clock, network: network.host(host), randomUint32: realRandomUint32, timeoutMs }),
-  )
-  server.handle('wait', ({ ms }: { ms: number }) => clock.sleep(ms).then(() => 'done'))
-  const address = await server.listen({ host: 'server', port: 1 })
+  const client = peersOn('client', clock, network)
+  const address = await startServer(clock, network)
   const wait = async (ms: number, forMs = ms + 300, paddingBytes = 0) => {
     const padding = Buffer.alloc(paddingBytes)
     const outcome = client.call(address, 'wait', { ms, padding }).catch((error) => error.code)
@@ -45,7 +51,15 @@ test('a call on a silent connection fails in time if its peer is gone', async ()
   const { clock, network, wait } = await connectedPair()
   await clock.advanceAwaiting(2 * timeoutMs)
   network.part('client', 'server')
-  assert.equal(await wait(0, 1.3 * timeoutMs), 'routing.outcome_unknown')
+  assert.equal(await wait(0, 1.5 * timeoutMs), 'routing.disconnected')
+})
+
+test('a call on a silent connection reaches a peer that has lost power and returned', async () => {
+  const { clock, network, wait } = await connectedPair()
+  network.vanish('server')
+  await startServer(clock, network)
+  await clock.advanceAwaiting(1.5 * timeoutMs)
+  assert.equal(await wait(0, 1.5 * timeoutMs), 'done')
 })
 
 for (const [version, isDialer, keepAlives, closedAtMs] of [
