@@ -33,10 +33,6 @@ export class GuardedClock implements Clock {
     this.#originMs = system.now() - system.monotonic()
   }
 
-  get system(): Clock {
-    return this.#system
-  }
-
   now(): number {
     const systemMs = this.#system.now()
     const monotonicMs = this.#system.monotonic()
