@@ -13,8 +13,8 @@ export interface Size {
 }
 
 const neighbours = 8
-/** Packets a second at the default election timeout, replies included. */
-const rates = { heartbeats: 20, probes: 2, fullProbes: 0.5, keepAlives: 4, changes: 2 }
+/** Packets a second at the default election timeout, replies included. Every other heartbeat shares its packet with a probe. */
+const rates = { heartbeats: 2, probes: 2, fullProbes: 0.5, keepAlives: 4, changes: 2 }
 
 /** Totals of the cluster, before any request and once every worker has called every worker that leads a shard. */
 export function calculatedWork({ nodes, shards, workers }: Size): Record<string, number> {
@@ -40,16 +40,15 @@ export function calculatedWork({ nodes, shards, workers }: Size): Record<string,
   const busyPairs = leaders.size * (nodes * workers - 1) + toFollowers.length
   // A caller has a connection for calls and one for busy notices, and a partner a third for full-size probes.
   const sockets = (pairs: number): number => 2 * (2 * pairs + partners.size)
-  const packets = (pairs: number): number =>
+  // The only call that stays unanswered, and so has keep-alives, is a worker's wait for the coordinator's changes.
+  const packets =
     rates.heartbeats * led.size +
     rates.probes * asked.size +
     rates.fullProbes * partners.size +
-    rates.keepAlives * (pairs + partners.size) +
-    rates.changes * nodes * (workers - 1)
+    (rates.keepAlives + rates.changes) * nodes * (workers - 1)
   return {
     sockets: sockets(idlePairs.length),
-    packets: packets(idlePairs.length),
+    packets,
     socketsAfter: sockets(busyPairs),
-    packetsAfter: packets(busyPairs),
   }
 }

@@ -85,7 +85,7 @@ async function idle(counted: Counted, phase: Phase): Promise<void> {
     await Promise.all([...machines.map(({ running }) => running!.node.nodeCondition()), clock.sleep(5000)])
   })
   await phase('an idle second', () => clock.sleep(1000 * idleSeconds), idleSeconds)
-  await phase('every worker writes to every shard', () => counted.writeAllFromAll().then(() => clock.sleep(1000)))
+  await phase('every worker writes to every shard', () => counted.writeAllFromAll().then(() => clock.sleep(3000)))
   await phase('an idle second after that', () => clock.sleep(1000 * idleSeconds), idleSeconds)
 }
 

@@ -33,6 +33,10 @@ export class GuardedClock implements Clock {
     this.#originMs = system.now() - system.monotonic()
   }
 
+  get system(): Clock {
+    return this.#system
+  }
+
   now(): number {
     const systemMs = this.#system.now()
     const monotonicMs = this.#system.monotonic()

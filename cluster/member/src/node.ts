@@ -6,6 +6,7 @@
 import { AssertionError, assert, hasCode } from '@orbitkv/base'
 import type { NodeEndpoint, NodeRecord } from '@orbitkv/coordination'
 import {
+  dormantTicks,
   electionTicks,
   type HeartbeatRequest,
   Heartbeats,
@@ -25,7 +26,7 @@ import {
   SlotMap,
   type SlotMapData,
 } from '@orbitkv/routing'
-import type { Connection, Timer } from '@orbitkv/runtime'
+import { type Connection, every, type Timer } from '@orbitkv/runtime'
 import { loadAndRun, readOwnership } from '@orbitkv/shard'
 import { serveCopies } from './admin/copies.ts'
 import { serveTimeReset } from './admin/reset-time.ts'
@@ -53,6 +54,7 @@ import { type SourceRequest, sourceMethod } from './split/source.ts'
 import { Splitter } from './split/splitter.ts'
 import { StepLimit } from './step-limit.ts'
 import { Supervisor } from './supervisor.ts'
+import { Warnings } from './warnings.ts'
 import type { ReplicaState } from './worker-state.ts'
 import { NodeThrottle, Workers } from './workers.ts'
 
@@ -69,11 +71,9 @@ export interface Topology {
   }[]
 }
 
-/** Every change of leader causes these errors, so they are not logged. */
-const routineCodes = ['replication.not_ready', 'replication.fenced']
+/** A worker with more replicas than this checks their state files less often. */
+const stateFilesPerRound = 64
 const fatalCodes = ['cluster.node_removed', 'cluster.duplicate_node', 'cluster.node_too_old']
-/** A repeated warning is logged once in this many ticks. */
-const warningTicks = 15 * electionTicks
 
 export class ClusterNode implements Locator {
   readonly nodeId: string
@@ -101,7 +101,7 @@ export class ClusterNode implements Locator {
   readonly #tickMs: number
   readonly #supervisors = new Map<number, Supervisor>()
   readonly #stepLimit = new StepLimit()
-  readonly #warnings = new Set<string>()
+  readonly #warnings: Warnings
   /** The shards whose records have changed since the last tick. */
   readonly #changedShards = new Set<number>()
   /** The plan as of the last tick. Undefined if any record may have changed since. */
@@ -143,6 +143,7 @@ export class ClusterNode implements Locator {
     this.client = new ClusterClient(options)
     this.shared = new SharedDocuments(this.client.metadata)
     this.#options = options
+    this.#warnings = new Warnings(options.report)
     this.workers = new Workers(options, this.client.peers)
     this.#membership = new Membership(options, this.client, this.workers, (error) => this.#warn(error))
     this.#balancer = new LeaderBalancer(this.client, options, this.workers)
@@ -294,6 +295,7 @@ export class ClusterNode implements Locator {
 
   /** Starts to replicate and to answer calls. Every service must be registered with the host by now. */
   serve(): void {
+    this.#timer = every(this.#options.clock, this.#tickMs, () => this.#tick())
     this.#tick()
   }
 
@@ -468,23 +470,24 @@ export class ClusterNode implements Locator {
   }
 
   #tick(): void {
-    this.#timer = this.#options.clock.after(this.#tickMs, () => this.#tick())
     const wasBusy = this.#busy.hasAnnounced
     this.#busy.tick()
-    if (++this.#ticks % warningTicks === 0) this.#warnings.clear()
-    if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
-    if (this.#ticks % (2 * electionTicks) === 0) this.#restoring ??= this.#restoreStateFiles()
+    this.#warnings.tick()
+    if (++this.#ticks % (electionTicks / 2) === 0) void this.#renew()
+    const restoreTicks = 2 * electionTicks * Math.ceil((this.#supervisors.size + 1) / stateFilesPerRound)
+    if (this.#ticks % restoreTicks === 0) this.#restoring ??= this.#restoreStateFiles()
     this.#balancer.tick().catch((error: unknown) => this.#warn(error))
     this.#topology = undefined
     if (this.client.plan !== this.#supervisedPlan)
       this.#quotaShares = quotaSharesOf(this.client.plan, this.#options.initial)
-    this.#addSupervisors()
+    const awake = this.#awakeSupervisors()
     this.#membership.followVersion()
     this.#throttle.charge(0)
-    this.health.tick(wasBusy)
+    this.health.tick(wasBusy, awake.length === 0)
     this.#membership.isLost = this.health.isLost
     this.#stepLimit.tick()
-    for (const [shard, supervisor] of this.#supervisors) {
+    for (const supervisor of awake) {
+      const { shard } = supervisor
       supervisor.tick()
       supervisor.shareQuota(this.#quotaShares.get(shard) ?? 1)
       this.workers.state.setReplica(shard, this.replicaState(shard))
@@ -492,6 +495,15 @@ export class ClusterNode implements Locator {
     this.#heartbeats.tick()
     this.#watch.tick()
     this.reach.tick()
+  }
+
+  /** The supervisors that need this tick. Those of dormant shards all tick together, so that they share heartbeats. */
+  #awakeSupervisors(): Supervisor[] {
+    const { plan, config } = this.client
+    const isSettled = plan === this.#supervisedPlan && this.#changedShards.size === 0 && config.split === undefined
+    const maySkip = isSettled && this.#ticks % dormantTicks !== 0 && this.health.verdict.standing === 'sound'
+    this.#addSupervisors()
+    return [...this.#supervisors.values()].filter((supervisor) => !(maySkip && supervisor.skipTick()))
   }
 
   /**
@@ -581,10 +593,6 @@ export class ClusterNode implements Locator {
 
   #warn(error: unknown): void {
     if (error instanceof AssertionError) this.#options.onFatal(error)
-    const { message, code = 'internal', details } = error as Error & { code?: string; details?: { reason?: string } }
-    if (this.#isStopped || routineCodes.includes(code) || this.#warnings.has(message)) return
-    this.#warnings.add(message)
-    const ofPeer = `peer connection failed: ${details?.reason}; if that node runs, check its cluster.advertise`
-    this.#options.report('warn', code.startsWith('routing.') ? ofPeer : message, { code })
+    if (!this.#isStopped) this.#warnings.log(error)
   }
 }

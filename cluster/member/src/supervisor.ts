@@ -9,6 +9,7 @@
 import { hasCode } from '@orbitkv/base'
 import type { ShardRecord } from '@orbitkv/coordination'
 import {
+  dormantTicks,
   electionTicks,
   isQuorum,
   type Leader,
@@ -144,6 +145,11 @@ export class Supervisor implements ShardScope {
     }
   }
 
+  /** Like `Replica.skipTick`. The caller must know that neither the record nor the plan has changed. */
+  skipTick(): boolean {
+    return this.#rest !== undefined && this.#obstacleTicks === 0 && this.replica.skipTick()
+  }
+
   tick(): void {
     const { leader } = this.replica
     this.replica.tick()
@@ -218,7 +224,11 @@ export class Supervisor implements ShardScope {
     if (record.leader !== this.#winner) this.#leaderlessTicks = 0
     this.#winner = record.leader
     if (record.leader !== undefined && nodeOf(record.leader) === this.#transfer?.to) this.#transfer = undefined
-    if (this.replica.activeLeader === undefined || this.replica.epoch !== record.epoch) this.#leaderlessTicks++
+    const { epoch, activeLeader, silentTicks } = this.replica
+    if (epoch !== record.epoch) this.#leaderlessTicks++
+    // The leader of a dormant shard is missed later, but replaced as soon.
+    else if (activeLeader === undefined)
+      this.#leaderlessTicks = Math.max(this.#leaderlessTicks + 1, silentTicks - dormantTicks)
     else this.#leaderlessTicks = this.#leaderlessEpochs = 0
     this.#hasHadLeader ||= this.replica.activeLeader !== undefined
   }

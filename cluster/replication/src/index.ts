@@ -9,7 +9,7 @@ export {
   type Fence,
   type LogHead,
 } from './core/epochs.ts'
-export { electionTicks } from './core/progress.ts'
+export { dormantTicks, electionTicks } from './core/progress.ts'
 export { isQuorum, nodeOf, type ReplicaId, type ReplicaSet, votersOf } from './core/quorum.ts'
 export { createReplicaOf } from './directory.ts'
 export { replicationErrors } from './errors.ts'

@@ -6,7 +6,7 @@ import { clusterVersions } from '@orbitkv/routing'
 import type { AckLevel, CommitPolicy, ReplicaLog } from '@orbitkv/store'
 import { epochAt, type Fence } from './core/epochs.ts'
 import { holdTicks, Lease } from './core/lease.ts'
-import { Progress, replyTicksMax } from './core/progress.ts'
+import { electionTicks, Progress, replyTicksMax } from './core/progress.ts'
 import { nodeOf, type ReplicaId, votersOf } from './core/quorum.ts'
 import { replicationErrors } from './errors.ts'
 import type { FollowerStatus, ReplicaContext } from './protocol.ts'
@@ -15,6 +15,8 @@ import { Sender, type Source } from './sender.ts'
 type Done = (error?: Error) => void
 
 const messageBytesMax = 1 * MiB
+/** A shard becomes dormant after this many ticks without a write or a strong read. */
+const unusedTicksMin = electionTicks
 /** Every leader reads its log into this. A new buffer for each round would trigger a full collection every 64 MiB. */
 let readBuffer: Uint8Array | undefined
 
@@ -32,6 +34,7 @@ export class Leader implements CommitPolicy, Source {
   /** The last read made while a round starts, so that followers at the same position share its bytes. */
   #roundRead: { after?: number; batches?: EncodedBatches | undefined } | undefined
   #syncRequested = 0
+  #unusedTicks = 0
   #isRoundScheduled = false
   #isStopped = false
 
@@ -71,11 +74,30 @@ export class Leader implements CommitPolicy, Source {
     return this.#context.clock.sinceBoot!()
   }
 
-  hasLease(): boolean {
+  /** Whether the shard is unused, so that its heartbeats may be too far apart to keep a lease. */
+  get isDormant(): boolean {
+    return this.#unusedTicks >= unusedTicksMin && this.log.head === this.progress.committed
+  }
+
+  /** Whether a quorum, and every follower that is attached, has confirmed a dormant heartbeat for the last round. */
+  get maySkipTick(): boolean {
+    if (!this.isDormant || this.progress.confirmed < this.progress.round) return false
+    for (const sender of this.senders.values()) if (sender.isAwaited) return false
+    return true
+  }
+
+  get isLeaseHeld(): boolean {
     return !this.#isStopped && this.#lease?.isHeld(this.#nowMs) === true
   }
 
+  /** Called for each strong read, so it keeps the shard awake. */
+  hasLease(): boolean {
+    this.#unusedTicks = 0
+    return this.isLeaseHeld
+  }
+
   settle(position: number, level: AckLevel, done: Done): void {
+    this.#unusedTicks = 0
     this.progress.wait(position, level, done)
     // This level must not wait for the followers to finish a round.
     if (level === 'one') queueMicrotask(() => this.#syncAndReply())
@@ -120,7 +142,9 @@ export class Leader implements CommitPolicy, Source {
   }
 
   tick(): void {
-    const { shard, tickMs } = this.#context
+    const { shard, tickMs, host } = this.#context
+    const mayBeDormant = this.progress.isIdle && host.router.clusterVersion >= clusterVersions.sixth
+    this.#unusedTicks = mayBeDormant ? this.#unusedTicks + 1 : 0
     for (const { reply, level } of this.progress.tick()) {
       reply(replicationErrors.not_acknowledged({ shard, level, timeoutMs: replyTicksMax * tickMs }))
     }

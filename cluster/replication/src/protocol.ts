@@ -82,9 +82,9 @@ export interface ReplicaProtocol {
   attach(request: AttachRequest): Promise<Acknowledged>
   /**
    * Appends batches and returns the durable position. Without batches it is a heartbeat. `batches` is valid only until
-   * the call first waits.
+   * the call first waits. With `isDormant`, the next may take `dormantTicks`.
    */
-  append(election: string, committed: number, batches?: Uint8Array): Promise<number>
+  append(election: string, committed: number, batches?: Uint8Array, isDormant?: boolean): Promise<number>
   /** Ends the hold, because this election's leader has given up its lease. A node of cluster version 1 refuses it. */
   release(election: string): void
   /** Has a follower fetch a snapshot through `chunk` and replace its store. Returns its new head. */
@@ -130,6 +130,8 @@ export type CallReplica = <Method extends keyof ReplicaProtocol>(
 export interface Beat {
   readonly shard: number
   readonly election: string
+  /** The shard's next beat may take `dormantTicks`. Cluster version 6. */
+  readonly isDormant?: boolean | undefined
   /** False once the leader has stepped down, which may happen within the tick. */
   isWanted(): boolean
   onAnswer(isConfirmed: boolean): void

@@ -26,6 +26,7 @@ import { nodeOf, type ReplicaId, votersOf } from './core/quorum.ts'
 import { DamagedStore } from './damaged-store.ts'
 import { ReplicaDirectory } from './directory.ts'
 import { replicationErrors } from './errors.ts'
+import { Following } from './following.ts'
 import { Hosting } from './hosting.ts'
 import { Leader } from './leader.ts'
 import {
@@ -40,17 +41,7 @@ import {
 import { bestCopy, restartFrom } from './salvage.ts'
 import { VoteHold } from './vote-hold.ts'
 
-/** A follower reports that it has a leader until it has missed this many heartbeats. */
-const silentTicksMax = 3
 const handoverPollMs = 2
-
-interface Following {
-  readonly leader: ReplicaId
-  readonly election: string
-  silentTicks: number
-  /** Set while batches wait for the records that they replace to load. Resolves when the last of them may be appended. */
-  loaded?: Promise<unknown> | undefined
-}
 
 export class Replica implements ReplicaProtocol {
   readonly #context: ReplicaContext
@@ -136,8 +127,12 @@ export class Replica implements ReplicaProtocol {
 
   /** The leader of this epoch, if it is this replica or was heard just now. */
   get activeLeader(): ReplicaId | undefined {
-    const following = this.#following
-    return following !== undefined && following.silentTicks <= silentTicksMax ? following.leader : this.#leader?.id
+    return this.#following?.isHeard ? this.#following.leader : this.#leader?.id
+  }
+
+  /** How long the leader that it follows has been silent. */
+  get silentTicks(): number {
+    return this.#following?.silentTicks ?? 0
   }
 
   /** Opens the replica, reopens it after a disk failure, or closes its store after damage. */
@@ -246,6 +241,11 @@ export class Replica implements ReplicaProtocol {
     return this.#directory.restoreState(writes, () => this.#store !== undefined).catch(this.#context.onError)
   }
 
+  /** Returns true if the shard is dormant, and then stands for `tick`. Call `tick` at least once in `dormantTicks`. */
+  skipTick(): boolean {
+    return this.#leader?.maySkipTick ?? this.#following?.skipTick() ?? false
+  }
+
   tick(): void {
     this.#hosting.tick()
     const following = this.#following
@@ -352,10 +352,10 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
-  async append(election: string, committed: number, batches?: Uint8Array): Promise<number> {
+  async append(election: string, committed: number, batches?: Uint8Array, isDormant = false): Promise<number> {
     const following = this.#following
     if (following?.election !== election) throw this.#notReady()
-    following.silentTicks = 0
+    following.hear(isDormant)
     this.#hold.noteConfirmation()
     // The store is damaged, or being replaced by a snapshot.
     if (this.#store === undefined && batches === undefined) return 0
@@ -517,7 +517,7 @@ export class Replica implements ReplicaProtocol {
   #follow(leader: ReplicaId, election: string): void {
     assert(this.#leader === undefined, 'a leader does not follow')
     assert(election === this.#directory.fence.election, 'a replica follows only in the epoch of its fence')
-    this.#following = { leader, election, silentTicks: 0 }
+    this.#following = new Following(leader, election)
   }
 
   #endRole(): void {

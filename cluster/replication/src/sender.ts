@@ -29,6 +29,7 @@ export interface Source {
   readonly roundHead: number
   /** 0 without a lease. */
   readonly holdMs: number
+  readonly isDormant: boolean
   /** As `log.read`. The bytes are valid until the next read of any source. */
   read(after: number): EncodedBatches | undefined
   acknowledge(replica: ReplicaId, durable: number, round: number): void
@@ -45,6 +46,8 @@ interface Session {
   bytesInFlight: number
   messagesInFlight: number
   isInstalling: boolean
+  /** The last round for which the follower has confirmed a dormant heartbeat. */
+  dormantRound?: number
   /** Loads the batches that are not in memory. Meanwhile the follower gets only empty rounds. */
   readonly loads: Loads
   isLoading: boolean
@@ -100,6 +103,11 @@ export class Sender {
     }
   }
 
+  /** Whether the follower expects a heartbeat at the next tick, or owes an answer. */
+  get isAwaited(): boolean {
+    return this.#session !== undefined && this.#session.dormantRound !== this.#source.progress.round
+  }
+
   tick(): void {
     if (this.#pausedTicks > 0) this.#pausedTicks--
     const session = this.#session
@@ -107,7 +115,7 @@ export class Sender {
     const { round, committed } = this.#source.progress
     // If the follower needs only the round, the merged heartbeat carries it.
     const isLevel = session.committed === committed && this.#acknowledged?.position === this.#source.log.head
-    if (this.#addBeat(session) && isLevel) session.round = round
+    if (this.#addBeat(session, isLevel && this.#source.isDormant) && isLevel) session.round = round
     // A follower must still hear from its leader while its slow disk keeps the window full.
     if (session.round < round) this.#append(session)
     // A busy follower confirms no round, but it counts as reachable, so that the leader does not step down.
@@ -236,13 +244,14 @@ export class Sender {
    * Adds the session to the merged heartbeat, even if it is active, so that the roster does not change with the load.
    * Returns false if heartbeats are not merged.
    */
-  #addBeat(session: Session): boolean {
+  #addBeat(session: Session, isDormant: boolean): boolean {
     const { heartbeats, host, shard } = this.#context
     if (heartbeats === undefined || host.router.clusterVersion < clusterVersions.third) return false
     const { round } = this.#source.progress
     const isWanted = (): boolean => session === this.#session
     const onError = (error: unknown): void => this.#fail(session, error)
     const onAnswer = (isConfirmed: boolean): void => {
+      if (isConfirmed && isDormant) session.dormantRound = round
       try {
         if (isConfirmed) this.#onReply(session, this.#acknowledged!.position, round)
         // The heartbeat did not confirm this shard. An append finds the replica in any worker, or fails with a reason.
@@ -251,7 +260,8 @@ export class Sender {
         onError(error)
       }
     }
-    heartbeats.add(this.#node, { shard, election: this.#source.fence.election, isWanted, onAnswer, onError })
+    const { election } = this.#source.fence
+    heartbeats.add(this.#node, { shard, election, isDormant, isWanted, onAnswer, onError })
     return true
   }
 

@@ -29,10 +29,16 @@ export class Channel<Request = Call, Response = Reply> {
   readonly #inFlight = new InFlightMap<number, { resolve(response: Response): void; reject(error: Error): void }>()
   #outgoing: ChannelMessage[] = []
   #nextId = 1
+  #serving = 0
   #closeReason: string | undefined
 
   constructor(options: ChannelOptions<Request, Response>) {
     this.#options = options
+  }
+
+  /** Whether a call that either side has made is unanswered. */
+  get hasCalls(): boolean {
+    return this.#inFlight.size + this.#serving > 0
   }
 
   call(request: Request): Promise<Response> {
@@ -65,11 +71,13 @@ export class Channel<Request = Call, Response = Reply> {
   }
 
   async #serve(id: number, request: Request): Promise<void> {
+    this.#serving++
     try {
       this.#enqueue(['reply', id, await this.#options.serve(request)])
     } catch (error) {
       this.#enqueue(['error', id, toPlainError(error)])
     }
+    this.#serving--
   }
 
   #enqueue(message: ChannelMessage): void {

@@ -6,7 +6,7 @@
 
 import { assert, type Eventually } from '@orbitkv/base'
 import { type Call, type Endpoint, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, every, type Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { HostedShard, runsOn, type ShardHostOptions } from './hosted-shard.ts'
 import { foreignSlotDeletes, type Ownership, ownershipChange, readOwnership } from './ownership.ts'
@@ -26,12 +26,12 @@ export class ShardHost implements Endpoint {
   readonly #options: ShardHostOptions
   readonly #definitions = new Map<string, ServiceDefinition>()
   readonly #shards = new Map<number, HostedShard>()
-  #timer: Timer
+  readonly #timer: Timer
 
   constructor(options: ShardHostOptions) {
     this.#options = options
     this.router = options.router
-    this.#timer = options.clock.after(tickMs, () => this.#tick())
+    this.#timer = every(options.clock, tickMs, () => this.#tick())
   }
 
   /** Starts a service on the shards that are attached now and on those attached later. */
@@ -159,7 +159,6 @@ export class ShardHost implements Endpoint {
   }
 
   #tick(): void {
-    this.#timer = this.#options.clock.after(tickMs, () => this.#tick())
     for (const shard of this.#shards.values()) shard.tick()
   }
 }

@@ -281,7 +281,7 @@ export class SimulatedCluster implements World {
   #assertNoOlderLease(shard: number, epoch: number): void {
     for (const machine of this.machines) {
       const leader = machine.workerFor(shard)?.node.replicas.get(shard)?.leader
-      if (leader !== undefined && leader.fence.epoch < epoch && leader.hasLease())
+      if (leader !== undefined && leader.fence.epoch < epoch && leader.isLeaseHeld)
         assert.fail(
           `${machine.name} holds a lease for epoch ${leader.fence.epoch} although epoch ${epoch} has a leader`,
         )

@@ -10,6 +10,7 @@ import { clusterVersions, SlotMap } from '@orbitkv/routing'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { SimulatedCluster } from './cluster.ts'
 import { SimulatedCoordinator } from './coordinator.ts'
+import './dormant-suite.ts'
 import type { Machine } from './machine.ts'
 import { put, scenario, scenarios, until } from './scenario-suite.ts'
 
@@ -23,7 +24,7 @@ async function idleCalls({ machines, clock }: SimulatedCluster): Promise<Map<str
 }
 
 scenario(
-  'idle shards add nothing to the heartbeats, and keep their leases and commit positions',
+  'before cluster version 6, idle shards add nothing to the heartbeats, and keep their leases and commit positions',
   async (cluster, leader) => {
     await cluster.clock.sleep(4000)
     await put(leader, ['a', 'b', 'c'])
@@ -38,7 +39,7 @@ scenario(
       assert.deepEqual([replica.leader!.hasLease(), store.log.committed], [true, replica.store.log.head])
     }
   },
-  { shards: 12 },
+  { shards: 12, node: { clusterVersionMax: clusterVersions.fifth } },
 )
 
 scenario(

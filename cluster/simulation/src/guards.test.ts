@@ -112,7 +112,7 @@ const guards: Readonly<Record<string, Guard>> = {
   'a heartbeat confirms any election': [
     'a merged heartbeat',
     'src/heartbeats.ts',
-    'this.#options.replica(shard).append(election, 0)',
+    'this.#options.replica(shard).append(election, 0, undefined, isDormant)',
     'this.#options.replica(shard).append(this.#options.replica(shard).election, 0).catch(() => 0)',
   ],
   'a split leaves reads local': ['a change of slots', 'hosted-shard.ts', 'store.owner.holdReads()', '0'],

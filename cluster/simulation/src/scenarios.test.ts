@@ -117,6 +117,8 @@ scenario('a graceful stop and a drain fail no request', async (cluster, leader, 
   })()
   for (let index = 0; !isDone; index++) await put(a, String(index))
   await changes
+  // The status comes from the leaders, which may be ahead of the records that were read before it.
+  await cluster.admin.metadata.refresh()
   assert.deepEqual(shardsOn(cluster.admin, b.name), [])
   await cluster.clock.sleep(1000)
   assert.equal(b.disk.exists('/data/replicas/0'), false)

@@ -39,6 +39,7 @@ export class Appends {
   readonly #sendPoint: () => Promise<void>
   readonly #callers = new InFlightMap<number, AppendCaller>()
   #lastId = 0
+  #serving = 0
   #isFlushDue = false
 
   /** The frames of one turn go out together, once `sendPoint` resolves. */
@@ -46,6 +47,10 @@ export class Appends {
     this.#link = link
     this.#serve = serve
     this.#sendPoint = sendPoint
+  }
+
+  get hasCalls(): boolean {
+    return this.#callers.size + this.#serving > 0
   }
 
   /** Copies the batches before it returns. Throws `peer.bad_message` if they exceed a frame. */
@@ -90,6 +95,7 @@ export class Appends {
   }
 
   async #answer(id: number, body: AppendBody): Promise<void> {
+    this.#serving++
     try {
       const durable = (await this.#serve(body)) as number
       this.#begin(tags.acknowledgement, id, headBytes).writeDoubleLE(durable, head.position)
@@ -97,6 +103,7 @@ export class Appends {
     } catch (error) {
       this.#sendFailure({ failed: id, error: toPlainError(error) })
     }
+    this.#serving--
   }
 
   #sendFailure(failure: AppendFailure): void {

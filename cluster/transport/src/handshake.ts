@@ -11,7 +11,7 @@ import { peerErrors } from './errors.ts'
 import type { Link } from './link.ts'
 
 /** The protocol versions that this release speaks, newest first. */
-const versions: readonly number[] = [3, 2, 1]
+const versions: readonly number[] = [4, 3, 2, 1]
 const secretsDiffer = 'the cluster secrets differ'
 
 export interface Credentials {

@@ -10,16 +10,18 @@
  * can thus exceed a frame, and other messages pass it.
  *
  * A link that hears nothing for its timeout closes, so a dead or partitioned peer never holds a call for long.
+ * From version 4, a link without calls sends no keep-alives and expects none, and closes if it stays unused.
  */
 
 import { crc32 } from 'node:zlib'
 import { GiB, KiB, MiB } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
-import type { Clock, Connection, Timer } from '@orbitkv/runtime'
+import { type Clock, type Connection, every, type Timer } from '@orbitkv/runtime'
 import { decode, encodeInto } from './codec.ts'
 import { peerErrors } from './errors.ts'
 
 export const fixedFramesVersion = 3
+const quietVersion = 4
 /** A fixed frame starts with this tag or a higher one, which the codec does not use. */
 export const fixedTagMin = 128
 
@@ -36,6 +38,8 @@ const partBytesMax = MiB
 const messageBytesMax = GiB
 const queuedBytesMax = 2 * messageBytesMax
 const ticksPerTimeout = 4
+/** The dialer closes an unused link after this long. The listener waits twice as long, so that it cuts off no new call. */
+const unusedTicksMax = 15 * ticksPerTimeout
 const noHandshake = 'no handshake; the peer is stalled, requires TLS, or this is not its peer port'
 const keepAlive = new Uint8Array(headerBytes)
 const spareBytes = 256 * KiB
@@ -61,6 +65,9 @@ export class Link {
   onFixed: (payload: Buffer, checkedBytes: number) => void = () => {}
   /** While this returns true, the peer's silence does not count toward the timeout. */
   isPeerBusy: () => boolean = () => false
+  /** Whether a call that either side has made is unanswered. */
+  hasCalls: () => boolean = () => true
+  isDialer = false
   /** Resolves to the reason once the link has closed. */
   readonly closed: Promise<Error>
   /** Until the handshake sets this, frames must be small and traffic does not extend the timeout. */
@@ -68,8 +75,6 @@ export class Link {
   /** The protocol version of the frames. The handshake itself uses version 1. */
   version = 1
   readonly #connection: Connection
-  readonly #clock: Clock
-  readonly #tickMs: number
   readonly #header = Buffer.alloc(headerBytes)
   /** The header or the payload, whichever is being received. */
   #target: Buffer = this.#header
@@ -88,18 +93,17 @@ export class Link {
   #joinedBytes = 0
   /** Silence is counted in ticks, so that a pause of this process is not blamed on the peer. */
   #silentTicks = 0
-  #timer: Timer
+  #unusedTicks = 0
+  readonly #timer: Timer
   #isClosed = false
   #onClose: (error: Error) => void = () => {}
 
   constructor(connection: Connection, clock: Clock, timeoutMs: number) {
     this.#connection = connection
-    this.#clock = clock
     this.closed = new Promise((resolve) => {
       this.#onClose = resolve
     })
-    this.#tickMs = timeoutMs / ticksPerTimeout
-    this.#timer = clock.after(this.#tickMs, () => this.#tick())
+    this.#timer = every(clock, timeoutMs / ticksPerTimeout, () => this.#tick())
     connection.onClose = (error) => this.close(error ?? new Error('closed by the peer'))
     connection.onDrain = () => this.#sendParts()
     connection.onData = (bytes, start, end) => {
@@ -117,6 +121,11 @@ export class Link {
 
   get hasTimedOut(): boolean {
     return this.#silentTicks > ticksPerTimeout
+  }
+
+  /** Whether it has been unused for so long that its peer may have lost power unnoticed. */
+  get isInDoubt(): boolean {
+    return this.#unusedTicks > ticksPerTimeout && !this.hasCalls()
   }
 
   get backlogBytes(): number {
@@ -236,7 +245,7 @@ export class Link {
   }
 
   #receive(bytes: Uint8Array, start: number, end: number): void {
-    if (this.isAuthenticated) this.#silentTicks = 0
+    if (this.isAuthenticated) this.#silentTicks = this.#unusedTicks = 0
     while (start < end && !this.#isClosed) {
       const length = Math.min(end - start, this.#target.length - this.#filledBytes)
       this.#target.set(bytes.subarray(start, start + length), this.#filledBytes)
@@ -294,13 +303,25 @@ export class Link {
   }
 
   #tick(): void {
-    this.#timer = this.#clock.after(this.#tickMs, () => this.#tick())
     this.#receiveBuffer = noBytes
     if (this.#gatheredBytes === 0) this.#gathered = noBytes
+    // The sender of a frame that is still arriving already waits for its answer.
+    const isReceiving = this.#target !== this.#header || this.#filledBytes > 0
+    if (this.version >= quietVersion && !this.hasCalls() && this.backlogBytes === 0 && !isReceiving) this.#tickUnused()
+    else this.#keepAlive()
+  }
+
+  #keepAlive(): void {
+    this.#unusedTicks = 0
     if (this.isPeerBusy()) this.#silentTicks = 0
     this.#silentTicks++
     if (this.hasTimedOut) this.close(new Error(this.isAuthenticated ? 'the peer is not responding' : noHandshake))
     else if (this.isAuthenticated) this.#connection.send(keepAlive, 0, headerBytes)
+  }
+
+  #tickUnused(): void {
+    this.#silentTicks = 0
+    if (++this.#unusedTicks > unusedTicksMax * (this.isDialer ? 1 : 2)) this.close(new Error('it was not used'))
   }
 }
 

@@ -104,6 +104,8 @@ export class Peers {
 
   async call<Result>(peer: Peer, method: string, body?: unknown): Promise<Result> {
     const key = peer.lane === undefined ? sessionKey(peer) : `${sessionKey(peer)}/${peer.lane}`
+    const open = this.#openSessions.get(key)
+    if (open?.link.isInDoubt && peer.lane === undefined) this.#sessions.set(key, this.#confirm(open, peer, key))
     const session = this.#session(peer, key)
     const { link, channel, inFlight } = await (this.#silent.has(key) ? this.#impatiently(session, peer) : session)
     checkBacklog(link)
@@ -198,6 +200,16 @@ export class Peers {
     })
   }
 
+  /** Tests an unused connection before calls go out on it, since the outcome of a call on a dead one is unknown. */
+  async #confirm(session: Session, peer: Peer, key: string): Promise<Session> {
+    const { link, channel } = session
+    // No node has this method, but its refusal is a sign of life.
+    await channel.call(['ping', undefined]).catch(() => {})
+    if (!link.isClosed) return session
+    const next = this.#session(peer, key)
+    return link.hasTimedOut ? this.#impatiently(next, peer) : next
+  }
+
   #session(peer: Peer, key: string): Promise<Session> {
     let session = this.#sessions.get(key)
     if (session === undefined) {
@@ -209,6 +221,7 @@ export class Peers {
           this.#openSessions.delete(key)
           forget()
         })
+        link.isDialer = true
         link.isPeerBusy = () => this.isBusy(peer)
         if (this.name.node !== undefined && peer.lane === undefined) void this.#subscribe(peer, link)
         const opened = this.#open(link)
@@ -298,6 +311,7 @@ export class Peers {
       send: (batch) => link.send(batch, mayQueue(batch)),
       serve: (request) => this.#serve(request),
     })
+    link.hasCalls = () => channel.hasCalls || appends.hasCalls
     link.onFixed = (payload, checkedBytes) => appends.receive(payload, checkedBytes)
     link.onMessage = (message) =>
       Array.isArray(message) ? channel.receive(message) : appends.fail(message as AppendFailure)

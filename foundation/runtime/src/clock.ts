@@ -11,6 +11,8 @@ import { sinceBoot } from './boot-time.ts'
 export interface Clock {
   /** The clock whose timers this one uses. Upkeep on the two shares one schedule. */
   readonly base?: Clock
+  /** The clock whose time this one corrects. Periodic work on the two shares its timers. */
+  readonly system?: Clock
   /** Unix time in whole milliseconds. It may step backwards, so callers that need ordering must take the maximum. */
   now(): number
   /** Fractional milliseconds from an arbitrary origin. Never decreases; use it to measure durations. */

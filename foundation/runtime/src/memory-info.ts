@@ -29,16 +29,16 @@ function recentGroupLimits(): GroupLimits {
   return recentGroups.limits
 }
 
-/** `memoryBytes`, at most a second old. */
-export function recentMemoryBytes(): number {
+/** `memoryBytes`, by default at most a second old. */
+export function recentMemoryBytes(ageMsMax: number = refreshMs): number {
   const nowMs = performance.now()
-  if (nowMs >= recent.readMs + refreshMs) recent = { bytes: memoryBytes(), readMs: nowMs }
+  if (nowMs >= recent.readMs + ageMsMax) recent = { bytes: memoryBytes(), readMs: nowMs }
   return recent.bytes
 }
 
 /** The default memory limit for caching data that could be read again from disk: an eighth of the available memory. */
-export function comfortBytes(): number {
-  return Math.floor(recentMemoryBytes() / 8)
+export function comfortBytes(ageMsMax?: number): number {
+  return Math.floor(recentMemoryBytes(ageMsMax) / 8)
 }
 
 /** A process's resident anonymous memory, which excludes file pages. */

@@ -22,3 +22,29 @@ test('tasks of one period run together, until each is cancelled', () => {
   clock.advance(100)
   assert.deepEqual(runs, ['a 100', 'b 100', 'b 200', 'c 330'])
 })
+
+test('tasks of different periods share their wake-ups, whenever they start', () => {
+  const clock = new SimulatedClock()
+  const times = new Set<number>()
+  for (const periodMs of [100, 500, 1000, 1000, 2000]) {
+    every(clock, periodMs, () => times.add(clock.monotonic()))
+    clock.advance(37)
+  }
+  clock.advance(10_000)
+  assert.equal(times.size, 101)
+})
+
+test('a task that runs late is told so, and then waits a whole period', () => {
+  const clock = new SimulatedClock()
+  const delays = [230, 70]
+  const after = clock.after.bind(clock)
+  clock.after = (delayMs, run) => after(delayMs + (delays.shift() ?? 0), run)
+  const runs: number[][] = []
+  every(clock, 100, (lateMs) => runs.push([clock.monotonic(), lateMs]))
+  clock.advance(650)
+  assert.deepEqual(runs, [
+    [330, 230],
+    [500, 70],
+    [600, 0],
+  ])
+})

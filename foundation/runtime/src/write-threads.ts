@@ -20,6 +20,8 @@ import { RemovedFiles } from './removed-files.ts'
 
 /** Once a queue holds this much, or an eighth of the memory, the next write waits for it. */
 const heldBytesMax = 256 * MiB
+/** An idle node writes a test block every second, and reading the limit each time would open nine files. */
+const memoryLimitAgeMsMax = 10_000
 const noPaths = new Uint8Array(2)
 /** Stands for the file system of a directory that cannot be looked up. The change itself then says what is wrong. */
 const noDevice = -1
@@ -126,7 +128,7 @@ class WriteThread implements WriteQueue {
   }
 
   #push(kind: JobKind, fd: number, data: Uint8Array, offset: number, length: number): Job {
-    const bytesMax = Math.min(heldBytesMax, comfortBytes())
+    const bytesMax = Math.min(heldBytesMax, comfortBytes(memoryLimitAgeMsMax))
     const number = this.#native.queueWrite(this.number, writeJob[kind], fd, data, offset, length, bytesMax)
     this.last = { queue: this, number }
     return this.last

@@ -10,7 +10,7 @@ import type { Duplex } from 'node:stream'
 import { ClientTable } from '@orbitkv/access'
 import { hasCode, type OrbitError, second } from '@orbitkv/base'
 import type { Address, Clock, Connection, ListenOptions, Network } from '@orbitkv/runtime'
-import { inMicrotask } from '@orbitkv/runtime'
+import { every, inMicrotask } from '@orbitkv/runtime'
 import { ConnectionSocket } from './connection-socket.ts'
 import { errorBody, httpErrors } from './errors.ts'
 
@@ -84,11 +84,9 @@ export async function listenHttp(options: ListenerOptions, handle: RequestListen
   const listener = await network.listen(options.address, accept, { isShared, isInternal })
 
   const sweepMs = Math.min(second, requestMsMax / 4)
-  const sweep = (): void => {
+  const timer = every(clock, sweepMs, () => {
     for (const peer of peers.values()) peer.age(sweepMs, requestMsMax)
-    timer = clock.after(sweepMs, sweep)
-  }
-  let timer = clock.after(sweepMs, sweep)
+  })
 
   const close = async (graceMs: number): Promise<void> => {
     await listener.close()

@@ -1,6 +1,6 @@
 /** Measures event loop lag: how late a timer fires that is due every 100 ms. It detects blocking from any cause. */
 
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, every, type Timer } from '@orbitkv/runtime'
 import { Durations } from './durations.ts'
 
 const intervalMs = 100
@@ -11,26 +11,17 @@ export class LoopLag {
   lastMicroseconds = 0
   /** Called with each measurement. */
   onMeasured: (microseconds: number) => void = () => {}
-  readonly #clock: Clock
-  #dueMs = 0
-  #timer: Timer | undefined
+  readonly #timer: Timer
 
   constructor(clock: Clock) {
-    this.#clock = clock
-    this.#schedule()
+    this.#timer = every(clock, intervalMs, (lateMs) => {
+      this.lastMicroseconds = lateMs * 1000
+      this.durations.add(this.lastMicroseconds)
+      this.onMeasured(this.lastMicroseconds)
+    })
   }
 
   stop(): void {
-    this.#timer?.cancel()
-  }
-
-  #schedule(): void {
-    this.#dueMs = this.#clock.monotonic() + intervalMs
-    this.#timer = this.#clock.after(intervalMs, () => {
-      this.lastMicroseconds = Math.max(0, this.#clock.monotonic() - this.#dueMs) * 1000
-      this.durations.add(this.lastMicroseconds)
-      this.#schedule()
-      this.onMeasured(this.lastMicroseconds)
-    })
+    this.#timer.cancel()
   }
 }

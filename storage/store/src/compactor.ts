@@ -9,7 +9,7 @@
 
 import { hasCode, isError, OrbitError } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
-import { type Clock, Sleeper, type Timer, UpkeepJob } from '@orbitkv/runtime'
+import { type Clock, every, Sleeper, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import { idlePace, paceOf } from './compaction-pace.ts'
 import type { StoreConfig } from './config.ts'
 import type { History } from './history.ts'
@@ -56,7 +56,7 @@ export class Compactor {
   #running: Promise<void> | undefined
   #recordsSinceCheck = 0
   #recordsSinceTick = 0
-  #timer: Timer | undefined
+  readonly #timer: Timer | undefined
   #stopped = false
   /** The error of the last attempt. Compaction is retried when there is more garbage, or after `retryMs`. */
   #failure: Error | undefined
@@ -80,7 +80,8 @@ export class Compactor {
     const share = (): number => (this.#waiters > 0 || this.#stopped ? 1 : 1 / (1 + this.#pace.pauseFactor))
     this.#compaction = new UpkeepJob(options.clock, { share, atExit: 'abandon' })
     this.#writers = new Sleeper(options.clock)
-    if (options.config.compaction && options.engine.capabilities.compaction) this.#schedule()
+    if (options.config.compaction && options.engine.capabilities.compaction)
+      this.#timer = every(options.clock, tickMs, () => this.#check())
     else this.#stopped = true
   }
 
@@ -208,13 +209,6 @@ export class Compactor {
     this.#compaction.wake()
     this.#writers.wake()
     this.#timer?.cancel()
-  }
-
-  #schedule(): void {
-    this.#timer = this.#options.clock.after(tickMs, () => {
-      this.#check()
-      if (!this.#stopped) this.#schedule()
-    })
   }
 
   #check(): void {

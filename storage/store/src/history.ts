@@ -23,7 +23,7 @@ import {
   retryCold,
   unlessCorrupt,
 } from '@orbitkv/engine'
-import { type Clock, type Timer, UpkeepJob } from '@orbitkv/runtime'
+import { type Clock, every, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
 import { historyKeyspace } from './keyspaces.ts'
@@ -108,7 +108,7 @@ export class History {
   readonly #upkeep: UpkeepJob
   /** Set while old versions are left for a later piece. */
   #nextPiece: Timer | undefined
-  #timer: Timer | undefined
+  readonly #timer: Timer
   #stopped = false
 
   constructor(engine: Engine, clock: Clock, config: StoreConfig) {
@@ -118,7 +118,7 @@ export class History {
     this.#upkeep = new UpkeepJob(clock, { keepsAlive: false })
     // If the record is corrupt, the store opens without it, and at worst serves history that was discarded.
     unlessCorrupt(() => this.reload())
-    this.#schedule()
+    this.#timer = every(this.#clock, tickMs, () => this.#trimPiece(() => this.#tick(this.#isPieceOver)))
   }
 
   /**
@@ -218,16 +218,8 @@ export class History {
 
   stop(): void {
     this.#stopped = true
-    this.#timer?.cancel()
+    this.#timer.cancel()
     this.#nextPiece?.cancel()
-  }
-
-  #schedule(): void {
-    if (this.#stopped) return
-    this.#timer = this.#clock.after(tickMs, () => {
-      this.#trimPiece(() => this.#tick(this.#isPieceOver))
-      this.#schedule()
-    })
   }
 
   /** Starts to discard history in small pieces. A writer that calls it before those have ended does a whole `tick` itself. */

@@ -28,11 +28,11 @@ import {
   packVerdict,
   restartFindings,
   type Standing,
-  spaceFindings,
   unpackVerdict,
   worstStanding,
 } from './problems.ts'
 import type { Health } from './server-health.ts'
+import { SpaceCheck } from './space-check.ts'
 
 export interface Verdict {
   readonly standing: Standing
@@ -85,7 +85,7 @@ export class NodeHealth implements Health {
   #ticks = 0
   #stoppedTicks = 0
   #hasLostQuorum = false
-  #space: Finding[] = []
+  readonly #space = new SpaceCheck()
   /** The monotonic times of the last ticks, oldest first. */
   readonly #tickTimesMs: number[] = []
   #isTestDue = false
@@ -131,10 +131,13 @@ export class NodeHealth implements Health {
     return this.verdict.reason ?? (hasQuorum ? undefined : 'it has no two-way link to a majority')
   }
 
-  /** `wasBusy` means that the worker spent the time since the last tick on work that it announced to its peers. */
-  tick(wasBusy: boolean): void {
+  /**
+   * `wasBusy` means that the worker spent the time since the last tick on work that it announced to its peers. With
+   * `isDormant`, none of its replicas needs this tick, and a worker without problems does not look for any.
+   */
+  tick(wasBusy: boolean, isDormant = false): void {
     const { electionTimeoutMs, replaceAfterMs } = this.#options
-    const isDiskDue = this.#ticks++ % diskTestTicks === 0
+    const isDiskDue = ++this.#ticks === 1 || this.#ticks % diskTestTicks === 0
     // If a test overruns its interval, the next starts as soon as it ends, so a very slow disk is still found early.
     this.#isTestDue ||= isDiskDue
     if (this.#isTestDue && !this.#diskTest.isRunning) {
@@ -143,9 +146,11 @@ export class NodeHealth implements Health {
     }
     if (this.#tickTimesMs.push(this.#options.clock.monotonic()) > electionTicks + 1) this.#tickTimesMs.shift()
     const spaceTicks = diskTestTicks * Math.ceil((this.#sources.replicas.size + 1) / spaceChecksPerTest)
-    const findings = this.findings({ checksSpace: (this.#ticks - 1) % spaceTicks === 0 })
-    this.#noteTrouble(findings, wasBusy)
+    if (this.#ticks === 1 || this.#ticks % spaceTicks === 0) this.#checkSpace({ isWhole: false })
     const before = this.verdict
+    const isCalm = isDormant && before.problems.length === 0 && !this.#diskTest.isRunning
+    const findings = isCalm ? [] : this.findings({ checksSpace: false })
+    this.#noteTrouble(findings, wasBusy)
     this.verdict = this.#combine(findings)
     const { standing } = this.verdict
     if (standing === 'sound') this.#stoppedTicks = 0
@@ -171,10 +176,7 @@ export class NodeHealth implements Health {
     if (lostRecords) findings.push({ kind: 'coordinator-outdated', text: lostRecords.message, standing: 'sound' })
     const wrongClock = clockProblem(storeClock)
     if (wrongClock) findings.push({ kind: 'clock', text: wrongClock, standing: 'suspect' })
-    if (checksSpace)
-      this.#space = spaceFindings(
-        [...replicas.values()].flatMap(({ replica }) => (replica.isHealthy ? replica.store : [])),
-      )
+    if (checksSpace) this.#checkSpace({ isWhole: true })
     let holdsUpCommits = false
     for (const [shard, { replica }] of replicas) {
       holdsUpCommits ||= replica.leader?.progress.isDiskStalled === true
@@ -182,11 +184,17 @@ export class NodeHealth implements Health {
       const text = `its replica of shard ${shard} is damaged: ${replica.damage}`
       findings.push({ kind: 'damaged', text, standing: 'sound' })
     }
-    findings.push(...this.#space, ...restartFindings(this.#options.restartProblem?.()))
+    findings.push(...this.#space.findings, ...restartFindings(this.#options.restartProblem?.()))
     findings.push(this.#disk.judge(holdsUpCommits), this.coordinatorTest.finding, this.#relapses(), this.#crashLoop())
     if (this.#ticks === 0 || !reach.isCutOff) findings.push(this.#brokenLinks() ?? this.#cutLinks())
     else findings.push({ kind: 'cut-off', text: 'it is cut off from a majority of the nodes', standing: 'sound' })
     return this.#allowForStarvation(findings.filter((finding) => finding !== undefined))
+  }
+
+  #checkSpace(options: { readonly isWhole: boolean }): void {
+    const replicas = Array.from(this.#sources.replicas.values(), ({ replica }) => replica)
+    const stores = replicas.flatMap((replica) => (replica.isHealthy ? replica.store : []))
+    this.#space.run(stores, options)
   }
 
   /** Gives the true cause in place of the findings that lateness explains. */

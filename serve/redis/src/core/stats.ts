@@ -1,6 +1,6 @@
 /** One server's counters and per-second rates. The server starts and stops the rate meter. */
 
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, every, type Timer } from '@orbitkv/runtime'
 import type { RedisStats } from './view.ts'
 
 export function newStats(): RedisStats {
@@ -39,6 +39,10 @@ export class RateMeter {
   }
 
   start(): void {
+    this.#timer = every(this.#clock, intervalMs, () => this.#measure())
+  }
+
+  #measure(): void {
     const stats = this.#stats
     const last = this.#last
     const now = rateOf(stats)
@@ -46,7 +50,6 @@ export class RateMeter {
     stats.inputBytesPerSecond = Math.max(0, now.inputBytes - last.inputBytes)
     stats.outputBytesPerSecond = Math.max(0, now.outputBytes - last.outputBytes)
     this.#last = now
-    this.#timer = this.#clock.after(intervalMs, () => this.start())
   }
 
   /** Call after the counters have been reset. */

@@ -10,7 +10,7 @@
  */
 
 import { clusterVersions } from '@orbitkv/routing'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, every, type Timer } from '@orbitkv/runtime'
 import { type RedisLimits, scriptMsDefault } from '../config.ts'
 import type { Client } from '../connection/client.ts'
 import { type LaneMode, laneModeCount, laneModeOf } from '../connection/reply-slot.ts'
@@ -65,12 +65,12 @@ export class Lanes implements LaneHost {
   readonly #withCommands = new Set<Lane>()
   /** The lanes that have yet to ask for reports of waits, which needs cluster version 3. */
   readonly #unreported = new WeakSet<Lane>()
-  #stallCheck: Timer | undefined
+  readonly #stallCheck: Timer | undefined
   #isClosed = false
 
   constructor(options: LanesOptions) {
     this.#options = options
-    if (options.placement.isCluster) this.#closeStalled()
+    if (options.placement.isCluster) this.#stallCheck = every(options.clock, stallCheckMs, () => this.#closeStalled())
   }
 
   get isClosed(): boolean {
@@ -256,8 +256,7 @@ export class Lanes implements LaneHost {
    * node and a leader that the coordinator can still reach, and therefore does not replace.
    */
   #closeStalled(): void {
-    const { clock, limits } = this.#options
-    this.#stallCheck = clock.after(stallCheckMs, () => this.#closeStalled())
+    const { limits } = this.#options
     // A script blocks its worker. The cluster timeout allows for one of the default length.
     const longerScriptMs = Math.max(0, limits.scriptMs - scriptMsDefault)
     for (const lane of this.#allShared()) {

@@ -4,6 +4,9 @@
  * Writing the watermark costs about as much as a small batch, so only while a reader is registered is it written every
  * time batches become visible. Ten times a second the writer checks for readers and writes the watermark if it has
  * changed, so readers that cannot register, for lack of write access, are never far behind.
+ *
+ * A writer that has published nothing for a while is dormant. It does not look for readers, and instead treats its next
+ * batch as if it had some.
  */
 
 import { OrbitError } from '@orbitkv/base'
@@ -14,11 +17,9 @@ import { updateMode, WatermarkWriter } from './published-watermark.ts'
 import { countReaders } from './registration.ts'
 
 export const readerPollMs = 100
-/**
- * An idle replica skips this many polls in a row, since a node may have thousands and each lists a directory. A reader
- * waits for ten.
- */
-const skippedPollsMax = 5
+const idlePollsMax = 20
+/** A dormant writer only notices that a compaction has replaced segments. */
+const dormantPollMs = 1000
 
 export interface WatermarkPublisherOptions {
   readonly disk: Disk
@@ -42,10 +43,10 @@ export class WatermarkPublisher {
   #published: PublishedEnd = { position: 0, segment: 0, end: 0 }
   #written: PublishedEnd | undefined
   #writtenGeneration = 0
-  #skippedPolls = 0
+  #idlePolls = 0
   #updateMode: number = updateMode.opening
   #timer: Timer | undefined
-  readers = 0
+  #readers = 0
 
   /** Like the constructor, but a server creates the readers' directory off its event loop. */
   static async open(options: WatermarkPublisherOptions): Promise<WatermarkPublisher> {
@@ -63,23 +64,38 @@ export class WatermarkPublisher {
     this.#write()
   }
 
+  get readers(): number {
+    if (this.#isDormant) this.#countReaders()
+    return this.#readers
+  }
+
+  /** Whether a batch must be in its file before it is published. */
+  get isImmediate(): boolean {
+    return this.#updateMode === updateMode.immediate
+  }
+
+  get #isDormant(): boolean {
+    return this.#idlePolls >= idlePollsMax
+  }
+
   /** Called once the store is open, with the position of the newest visible batch and the address at which it ends. */
   start(position: number, { segment, bytes }: LogAddress): void {
     this.#published = { position, segment, end: bytes }
     this.#updateMode = updateMode.periodic
-    this.#timer = every(this.#options.clock, readerPollMs, () => this.#poll())
-    this.#poll()
+    this.#wake()
   }
 
   /** Called whenever batches become visible to reads, before their writes are acknowledged. */
   published(end: PublishedEnd): void {
     this.#published = end
-    if (this.#updateMode === updateMode.immediate) this.#write()
+    if (this.isImmediate) this.#write()
+    if (this.#isDormant) this.#wake()
   }
 
   /** Writes the final watermark for any remaining readers. */
   close(): void {
     this.#timer?.cancel()
+    this.#idlePolls = 0
     if (this.#updateMode !== updateMode.opening) {
       this.#updateMode = updateMode.periodic
       this.#write()
@@ -88,20 +104,35 @@ export class WatermarkPublisher {
     this.#file = undefined
   }
 
+  #wake(): void {
+    this.#idlePolls = 0
+    this.#pollEvery(readerPollMs)
+    this.#poll()
+  }
+
+  #pollEvery(periodMs: number): void {
+    this.#timer?.cancel()
+    this.#timer = every(this.#options.clock, periodMs, () => this.#poll())
+  }
+
   #poll(): void {
     const { log } = this.#options
     const isWritten = this.#written === this.#published && this.#writtenGeneration === log.contents.generation
-    if (isWritten && log.isReplica && this.#skippedPolls++ < skippedPollsMax) return
-    this.#skippedPolls = 0
+    if (this.#isDormant) {
+      if (!isWritten) this.#wake()
+      return
+    }
     this.#countReaders()
+    this.#idlePolls = isWritten && this.#readers === 0 ? this.#idlePolls + 1 : 0
+    if (this.#isDormant) this.#pollEvery(dormantPollMs)
     const before = this.#updateMode
-    this.#updateMode = this.readers > 0 ? updateMode.immediate : updateMode.periodic
+    this.#updateMode = this.#readers > 0 || this.#isDormant ? updateMode.immediate : updateMode.periodic
     if (isWritten && this.#updateMode === before) return
     this.#write()
-    if (this.#updateMode === before || this.readers > 0) return
+    if (this.#updateMode === before || this.isImmediate) return
     // A reader that registered after the count may have read the previous watermark, which promised immediate updates.
     this.#countReaders()
-    if (this.readers === 0) return
+    if (this.#readers === 0) return
     this.#updateMode = updateMode.immediate
     this.#write()
   }
@@ -109,7 +140,7 @@ export class WatermarkPublisher {
   #countReaders(): void {
     const { disk, path } = this.#options
     try {
-      this.readers = countReaders(disk, path)
+      this.#readers = countReaders(disk, path)
     } catch (error) {
       // Keep the previous count. The next poll tries again.
       if (!(error instanceof OrbitError)) throw error

@@ -54,7 +54,7 @@ export function clusterMetrics(node: ClusterNode): Family[] {
       'Whether the local replica holds a read lease, and so answers strong reads without asking its followers.',
       Array.from(node.replicas, ([id, { leader }]) => ({
         labels: { shard: String(id) },
-        value: Number(leader?.hasLease() === true),
+        value: Number(leader?.isLeaseHeld === true),
       })),
     ),
     gauge(

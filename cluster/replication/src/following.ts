@@ -1,0 +1,37 @@
+/** What a follower knows of its leader, and how long that leader has been silent. */
+
+import { dormantTicks } from './core/progress.ts'
+import type { ReplicaId } from './core/quorum.ts'
+
+/** A follower reports that it has a leader until a heartbeat is this many ticks overdue. */
+const overdueTicksMax = 2
+
+export class Following {
+  readonly leader: ReplicaId
+  readonly election: string
+  silentTicks = 0
+  /** Set while batches wait for the records that they replace to load. Resolves when the last of them may be appended. */
+  loaded: Promise<unknown> | undefined
+  #isDormant = false
+
+  constructor(leader: ReplicaId, election: string) {
+    this.leader = leader
+    this.election = election
+  }
+
+  get isHeard(): boolean {
+    return this.silentTicks <= (this.#isDormant ? dormantTicks : 1) + overdueTicksMax
+  }
+
+  hear(isDormant: boolean): void {
+    this.silentTicks = 0
+    this.#isDormant = isDormant
+  }
+
+  /** Counts a tick and returns true, if the shard is dormant and its leader still counts as heard afterwards. */
+  skipTick(): boolean {
+    if (!this.#isDormant || this.silentTicks >= dormantTicks + overdueTicksMax) return false
+    this.silentTicks++
+    return true
+  }
+}
