@@ -25,6 +25,7 @@ napi_value node_of(napi_env env, napi_callback_info info);
 
 /* upkeep.c */
 napi_value write_back(napi_env env, napi_callback_info info);
+napi_value confirm_files(napi_env env, napi_callback_info info);
 napi_value shrink_removed(napi_env env, napi_callback_info info);
 
 /* file.c */

@@ -77,6 +77,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("directClose", direct_close),
       FUNCTION("fallocate", allocate_file),
       {"writeBack", NULL, write_back, NULL, NULL, NULL, napi_enumerable, syncs},
+      {"confirmFiles", NULL, confirm_files, NULL, NULL, NULL, napi_enumerable, syncs},
       {"shrinkRemoved", NULL, shrink_removed, NULL, NULL, NULL, napi_enumerable, syncs},
       {"dropCached", NULL, drop_cached, NULL, NULL, NULL, napi_enumerable, syncs},
       FUNCTION("lock", lock_file),

@@ -1,4 +1,4 @@
-/** The calls with which upkeep writes and frees large files in pieces. They run on the pool of syncs, and need Linux. */
+/** The calls with which upkeep checks files, and writes and frees large ones in pieces. They run on the pool of syncs, and need Linux. */
 
 #include "system.h"
 
@@ -8,6 +8,8 @@
 #ifdef __linux__
 
 #include <signal.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 
 static int run_write_back(struct job *job) {
@@ -27,8 +29,25 @@ static int run_shrink(struct job *job) {
   return ftruncate(job->fd, job->offset) == 0 ? 0 : errno;
 }
 
+static int run_confirm(struct job *job) {
+  const char *path = (const char *)job->data, *end = path + job->data_bytes;
+  while (path < end) {
+    const char *expected = path + strlen(path) + 1;
+    struct stat status;
+    char found[96];
+    if (expected == end) return EINVAL;
+    if (stat(path, &status) != 0) return errno;
+    snprintf(found, sizeof found, "%lld,%lld,%lld,%llu,", (long long)status.st_ino, (long long)status.st_size,
+             (long long)status.st_blocks, 1000000000ULL * (uint64_t)status.st_ctim.tv_sec + (uint64_t)status.st_ctim.tv_nsec);
+    if (strncmp(found, expected, strlen(expected)) != 0) return EAGAIN;
+    path = expected + strlen(expected) + 1;
+  }
+  return 0;
+}
+
 #else
 
+static int run_confirm(struct job *job) { return (void)job, EOPNOTSUPP; }
 static int run_write_back(struct job *job) { return (void)job, 0; }
 static int run_shrink(struct job *job) { return (void)job, EOPNOTSUPP; }
 
@@ -51,4 +70,14 @@ napi_value shrink_removed(napi_env env, napi_callback_info info) {
     return NULL;
   }
   return promise_job(env, pool_of_call(env, info), job, NULL);
+}
+
+/** confirmFiles(list): a promise, which rejects unless every file has the status that the list gives. See src/index.ts. */
+napi_value confirm_files(napi_env env, napi_callback_info info) {
+  napi_value values[1];
+  struct bytes list;
+  if (!read_arguments(env, info, 1, values) || !read_bytes(env, values[0], "list", &list)) return NULL;
+  if (list.length > 0 && list.data[list.length - 1] != 0) return throw_system(env, "stat", EINVAL), NULL;
+  struct job job = {.run = run_confirm, .operation = "stat", .data_bytes = list.length};
+  return promise_job(env, pool_of_call(env, info), job, list.data);
 }

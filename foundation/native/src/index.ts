@@ -130,6 +130,11 @@ export interface NativeBinding {
   writeBack(fd: number): Promise<void>
   /** Truncates a removed file of a local disk. It rejects if the file has another name, or is open or mapped elsewhere. */
   shrinkRemoved(fd: number, size: number): Promise<void>
+  /**
+   * Looks many files up in one job, and rejects if any differs from the list. For each file, the list has its path and a
+   * prefix of the text `INODE,SIZE,BLOCKS,CTIME_NS,`. Both end with a zero byte. It always rejects except on Linux.
+   */
+  confirmFiles(list: Uint8Array): Promise<void>
   /** Locks this open file without blocking. False if another open file, in any process, holds the lock. */
   lock(fd: number): boolean
   /** Locks a directory until `fd` is closed. False if it is already locked; true if the file system has no such locks. */
@@ -246,6 +251,7 @@ const functionNames = [
   'dropCached',
   'writeBack',
   'shrinkRemoved',
+  'confirmFiles',
   'lock',
   'lockDirectory',
   'isLocked',

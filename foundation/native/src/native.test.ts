@@ -177,6 +177,7 @@ describe('invalid arguments', { skip }, () => {
       ['length', 10],
     ],
     writeBack: [['fd', fd]],
+    confirmFiles: [['list', new Uint8Array(0)]],
     shrinkRemoved: [
       ['fd', fd],
       ['size', 0],

@@ -5,7 +5,8 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { FileGuard } from './file-guard.ts'
+import { native } from '@orbitkv/native'
+import { FileGuard, testTogether } from './file-guard.ts'
 
 /** Guards one file of a store, which counts how often it is stopped. */
 function guarded(t: TestContext, name: string, isSmall = true) {
@@ -28,6 +29,31 @@ test('a failed read does not make the guard replace a sound file', async (t) => 
   await guard.close()
   assert.deepEqual([fs.readFileSync(path, 'utf8'), guard.problem], ['contents', undefined])
 })
+
+for (const [what, change] of Object.entries({
+  removed: (path: string) => fs.rmSync(path),
+  emptied: (path: string) => fs.truncateSync(path),
+  replaced: (path: string) => fs.renameSync(`${path}.other`, path),
+  touched: (path: string) => {
+    for (const { ctimeMs } = fs.statSync(path); fs.statSync(path).ctimeMs === ctimeMs; ) fs.utimesSync(path, 1, 1)
+  },
+})) {
+  test(`unchanged files share one job, which notices one that is ${what}`, async (t) => {
+    const stores = [guarded(t, 'segment', false), guarded(t, 'manifest ü'), guarded(t, 'manifest')]
+    const guards = stores.map(({ guard }) => guard)
+    for (const { path } of stores) for (const name of [path, `${path}.other`]) fs.writeFileSync(name, 'contents')
+    await testTogether(guards)
+    const tests = t.mock.method(guards[2], 'test').mock
+    fs.writeFileSync(stores[0].path, 'CONTENTS', { flag: 'r+' })
+    assert.equal(await testTogether(guards), 3)
+    assert.equal(tests.callCount() === 0, native !== undefined && process.platform === 'linux')
+    const checks = t.mock.method(guards[2], 'check').mock
+    change(stores[2].path)
+    await testTogether(guards)
+    assert.deepEqual(checks.calls[0].arguments, [new Set([stores[2].path])])
+    assert.equal(fs.readFileSync(stores[2].path, 'utf8'), 'contents')
+  })
+}
 
 const original = '{"a": 1, "b": 2}'
 const formatted = '{\n\t"b": 2,\n\t"a": 1\n}\n'

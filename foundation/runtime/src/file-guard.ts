@@ -16,6 +16,7 @@
 import fs from 'node:fs'
 import { isDeepStrictEqual, promisify } from 'node:util'
 import { hasCode, MiB, messageOf, OrbitError, warnOnce } from '@orbitkv/base'
+import { native } from '@orbitkv/native'
 import { realClock } from './clock.ts'
 import { isErrno } from './disk-failure.ts'
 import { isEmptied, LostFile, linksToMissingDirectory, type Sighting } from './lost-file.ts'
@@ -44,6 +45,8 @@ export const allPutBack = 'the store has put everything back'
 const roundMsMin = 1000
 /** Limits a thread to 500 look-ups a second. */
 const pauseMsPerFile = 2
+/** One job confirms the files of this many stores, since waking a thread costs far more than a look-up. */
+const guardsPerJob = 16
 /** The event loop is held for this much copying. More could make a supervisor end the process. */
 const copiedAtOnceBytesMax = 256 * MiB
 const exportRemedy = 'copy the data out before closing the store, or else run orbit repair or restore a backup'
@@ -57,9 +60,22 @@ function scheduleRound(delayMs: number): void {
 }
 
 async function runRound(): Promise<void> {
+  const left = [...guards]
   let count = 0
-  for (const guard of [...guards]) count += await guard.test()
+  while (left.length > 0) count += await testTogether(left.splice(0, guardsPerJob))
   scheduleRound(count * pauseMsPerFile)
+}
+
+/** Has the effect of each guard's `test`, which it spares them if none of their files has changed at all. */
+export async function testTogether(group: readonly FileGuard[]): Promise<number> {
+  const lists = group.map((guard) => guard.expectedFiles())
+  const isConfirmed = await native?.confirmFiles(Buffer.from(lists.flat().join(''))).then(
+    () => true,
+    () => false,
+  )
+  let count = 0
+  for (const [index, list] of lists.entries()) count += isConfirmed && list ? list.length : await group[index].test()
+  return count
 }
 
 export class FileGuard {
@@ -116,6 +132,20 @@ export class FileGuard {
     this.#seen.set(path, 'absent')
     await created
     await this.#isUnchanged({ path })
+  }
+
+  /** The entries of its files for the addon's `confirmFiles`. Undefined if `test` has work even when none has changed. */
+  expectedFiles(): string[] | undefined {
+    const files = this.#needed()
+    if (this.problem !== undefined || files.length !== this.#seen.size) return undefined
+    const entries: string[] = []
+    for (const file of files) {
+      const seen = this.#seen.get(file.path)
+      if (typeof seen !== 'object') return undefined
+      const { ino, size, blocks, ctimeNs } = seen.status
+      entries.push(`${file.path}\0${ino},${size},${blocks},${isWrittenInPlace(file) ? '' : `${ctimeNs},`}\0`)
+    }
+    return entries
   }
 
   /** Looks every file up off the event loop, and resolves to their number. */
@@ -308,7 +338,11 @@ function meansTheSame(path: string, before: Buffer | undefined, now: Buffer): bo
 }
 
 /** Whether a file needs no closer look. */
-function isAlike({ isSmall, isOwn }: NeededFile, { status: before }: Sighting, now: fs.BigIntStats): boolean {
+function isAlike(file: NeededFile, { status: before }: Sighting, now: fs.BigIntStats): boolean {
   if (now.ino !== before.ino || now.size < before.size || now.blocks < before.blocks) return false
-  return (!isSmall && isOwn === undefined) || now.ctimeNs === before.ctimeNs
+  return isWrittenInPlace(file) || now.ctimeNs === before.ctimeNs
+}
+
+function isWrittenInPlace({ isSmall, isOwn }: NeededFile): boolean {
+  return !isSmall && isOwn === undefined
 }
