@@ -52,3 +52,11 @@ test('the base of a child that was recovered after the shared answer is kept', a
   await scenario.run('? 2 newest = backup b1 to 100, fork 80, log 110, branch 5010')
   assert.equal(await keepFrom(), 100)
 })
+
+test('a shard without an expired backup keeps everything, and reads nothing of the other shards', async (t) => {
+  const scenario = await run(['0 a full 10..100', '1 b full 10..180'])
+  const answer = t.mock.fn((request: RetentionRequest) => retentionIn(scenario.target, request))
+  const listings = t.mock.method(scenario.target.top, 'listMembers')
+  assert.equal(await keepFromOfShard1(scenario, answer), 0)
+  assert.deepEqual([answer.mock.callCount(), listings.mock.callCount()], [0, 0])
+})

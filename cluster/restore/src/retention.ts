@@ -5,7 +5,7 @@
  * for an earlier time keeps more, and may therefore be reused.
  */
 
-import type { SetMember } from '@orbitkv/backup'
+import { readEnds, type SetMember } from '@orbitkv/backup'
 import { hour } from '@orbitkv/base'
 import { type Shard, unarchivedLogName } from '@orbitkv/shard'
 import { listSetOf, pickSet } from './catalog.ts'
@@ -50,6 +50,7 @@ export async function keepFromOf(
 ): Promise<number> {
   const stepMs = Math.min(reuseMsMax, Math.ceil(keepMs / 10) || 1)
   const request = { set: member.set, keepFrom: Math.floor((clock.now() - keepMs) / stepMs) * stepMs }
+  if (!(await hasExpiredBackup(target, member, request.keepFrom))) return 0
   // Shard 0 may be down, have another target or run an earlier release. This worker then finds the answer, or the error.
   const reply = await router
     .call<Partial<Retention>>(0, unarchivedLogName(0), request, { idempotent: true })
@@ -65,4 +66,13 @@ export async function keepFromOf(
   const paths = await pathsOfBranches(lineage, member.shard, request.keepFrom)
   for (const shard of descendants) paths.push(...(await pathsOfBranches(lineage, shard, request.keepFrom)))
   return usedFrom(paths, target.at(member.directory).where, shared[member.directory] ?? request.keepFrom)
+}
+
+/** Without one, the shard keeps everything, and need not know what the other shards have. */
+async function hasExpiredBackup(target: BackupTarget, member: SetMember, keepFrom: number): Promise<boolean> {
+  for (const storeId of new Set([member.storeId, ...(await target.top.storesOf(member))])) {
+    const { manifests } = await readEnds(target.at(member.directory), storeId, keepFrom, 0)
+    if (manifests.some(({ finishedAt }) => finishedAt <= keepFrom)) return true
+  }
+  return false
 }

@@ -24,7 +24,6 @@ import type { FilesHold } from '@orbitkv/engine'
 import { clusterVersions, type Router, serviceShardMin } from '@orbitkv/routing'
 import type { Disk, Log, LogLevel, Timer } from '@orbitkv/runtime'
 import { type BackedUp, backupServiceName, type Service, type Shard } from '@orbitkv/shard'
-import { listSetOf } from './catalog.ts'
 import { findBrokenPath } from './evidence.ts'
 import { keepFromOf } from './retention.ts'
 import { ShardArchive } from './shard-archive.ts'
@@ -259,7 +258,7 @@ export class BackupService implements Service<BackupRequest>, BackedUp {
     const own = this.#member
     if (own === undefined || this.shard.epoch === 0) return
     try {
-      const members = (await listSetOf(top, own)).members.filter(({ shard }) => shard === own.shard)
+      const members = (await top.storesOf(own)).map((storeId) => ({ ...own, storeId }))
       if (members.length > 1) await removeSuperseded(this.#options, members, await this.#keepFrom())
     } catch (error) {
       logger.tell('warn', 'cannot remove the backups of former leaders', { reason: messageOf(error) })

@@ -133,6 +133,8 @@ export class UnarchivedLog implements Service<RetentionRequest | undefined> {
   readonly #config: BackupConfig
   readonly #target: BackupTarget | undefined
   readonly #looks: CheckPace | undefined
+  /** While `awaitedTime` is set: the times up to which other shards have reported their archives. */
+  readonly #archivedTimes = new Map<number, number>()
   #isLooking = false
   #dueAtMs = 0
   #askAtMs = 0
@@ -215,8 +217,12 @@ export class UnarchivedLog implements Service<RetentionRequest | undefined> {
     this.#askAtMs = Number.POSITIVE_INFINITY
     try {
       for (const other of router.slots.shards) {
-        if (other !== id && (await this.#ask(other)).value.time < awaitedTime) return
+        if (other === id || (this.#archivedTimes.get(other) ?? 0) >= awaitedTime) continue
+        const { time } = (await this.#ask(other)).value
+        if (time < awaitedTime) return
+        this.#archivedTimes.set(other, time)
       }
+      this.#archivedTimes.clear()
       if (this.progress.awaitedTime === awaitedTime) this.progress.awaitedTime = 0
     } catch {
       // A shard that does not answer is not known to be archived.

@@ -30,7 +30,7 @@ export {
   reaches,
   seenIn,
 } from './plan.ts'
-export { findOverdue, type Overdue, type PruneOptions, type PruneReport, pruneBackups } from './prune.ts'
+export { findOverdue, type Overdue, type PruneOptions, type PruneReport, pruneBackups, readEnds } from './prune.ts'
 export { readLog } from './read-log.ts'
 export { isKeyError } from './read-results.ts'
 export {

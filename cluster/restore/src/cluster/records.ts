@@ -92,6 +92,8 @@ export class RestoreRecords {
   readonly #coordinator: Coordinator
   readonly #options: RecordsOptions
   readonly #entries = new Map<string, Entry>()
+  /** The revision of the last listing. Every node polls, so it asks only for the changes since then. */
+  #listedRevision: number | undefined
 
   constructor(options: RecordsOptions) {
     this.#coordinator = options.coordinator
@@ -99,8 +101,14 @@ export class RestoreRecords {
   }
 
   async refresh(): Promise<void> {
-    const { entries } = await this.patiently(() => this.#coordinator.list())
+    const { entries, revision } = await this.patiently(() => {
+      const after = this.#listedRevision
+      // After a failure the coordinator may be another one, whose revisions mean something else.
+      this.#listedRevision = undefined
+      return this.#coordinator.list(after)
+    })
     for (const entry of entries) this.#remember(entry)
+    this.#listedRevision = revision
   }
 
   /** A listing may arrive after the reply to a later write. */

@@ -283,7 +283,7 @@ export class ClusterRestore {
     })
   }
 
-  /** Pauses if there is anyone to wait for. Every node reads all records, so a larger cluster reads them less often. */
+  /** Pauses if there is anyone to wait for. Every node polls the records, so a larger cluster reads them less often. */
   async #wait(awaited: string): Promise<void> {
     this.#awaited = awaited
     if (awaited !== '') await this.#options.clock.sleep(20 * this.#options.size)
