@@ -3,6 +3,7 @@
  * `etcd3`, which logs in over a channel that ignores our options. Rationale: docs/decisions/dependencies.md
  */
 
+import { type EventEmitter, once } from 'node:events'
 import { type CallOptions, Channel, type Client, credentials, Metadata } from '@grpc/grpc-js'
 import { messageOf } from '@orbitkv/base'
 import { type IAuthenticateResponse, type ICallable, KVClient, LeaseClient, type Services, WatchClient } from 'etcd3'
@@ -10,6 +11,7 @@ import { Host } from 'etcd3/lib/connection-pool.js'
 import type { EtcdOptions } from './etcd.ts'
 
 type Service = keyof typeof Services
+type RenewalStream = Awaited<ReturnType<LeaseClient['leaseKeepAlive']>>
 
 const channelOptions = {
   // A shared subchannel would remember its backoff, which grows to two minutes during an outage.
@@ -32,6 +34,8 @@ export class EtcdConnection implements ICallable<undefined> {
   readonly #timeoutMs: number
   readonly #channel: Channel
   readonly #services: Host
+  /** Those that are open, and whether each awaits an answer. Opening one costs several times as much as a renewal. */
+  readonly #renewalStreams = new Map<RenewalStream, 'idle' | 'busy'>()
   #login: Promise<Metadata> | undefined
   /** When the login may be repeated after a refusal, on the monotonic clock. */
   #retryAtMs = Number.POSITIVE_INFINITY
@@ -64,6 +68,25 @@ export class EtcdConnection implements ICallable<undefined> {
     }
   }
 
+  /** Resolves to whether the lease still exists. It has no deadline, so the caller must close a connection that is silent. */
+  async renew(lease: string): Promise<boolean> {
+    const streams = this.#renewalStreams
+    const stream = [...streams.keys()].find((one) => streams.get(one) === 'idle') ?? (await this.#openRenewalStream())
+    streams.set(stream, 'busy')
+    stream.write({ ID: lease })
+    const [{ TTL }] = await once(stream as unknown as EventEmitter, 'data')
+    // One stream stays open, unless the connection has closed meanwhile.
+    if (streams.delete(stream) && streams.size === 0) streams.set(stream, 'idle')
+    else stream.end()
+    return Number(TTL) > 0
+  }
+
+  async #openRenewalStream(): Promise<RenewalStream> {
+    const stream = await this.leaseClient.leaseKeepAlive()
+    const forget = (): void => void this.#renewalStreams.delete(stream)
+    return stream.on('error', forget).on('end', forget)
+  }
+
   async exec<Reply>(service: Service, method: string, request: unknown): Promise<Reply> {
     return this.#send(service, method, request, await this.#metadata())
   }
@@ -80,6 +103,12 @@ export class EtcdConnection implements ICallable<undefined> {
   markFailed(): void {}
 
   close(): void {
+    for (const [stream, state] of this.#renewalStreams) {
+      // A renewal that is under way may still succeed, like any other call.
+      if (state === 'busy') this.#options.clock.after(this.#timeoutMs, () => stream.cancel())
+      else stream.cancel()
+    }
+    this.#renewalStreams.clear()
     this.#channel.close()
   }
 

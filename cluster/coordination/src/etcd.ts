@@ -114,16 +114,7 @@ class EtcdCoordinator implements EtcdClient {
   }
 
   renew(lease: string): Promise<boolean> {
-    return this.#call(async (client) => {
-      const stream = await client.leaseClient.leaseKeepAlive({ deadline: this.#options.clock.now() + callTimeoutMs })
-      return new Promise<boolean>((resolve, reject) => {
-        stream.on('error', reject).on('data', ({ TTL }) => {
-          resolve(Number(TTL) > 0)
-          stream.end()
-        })
-        stream.write({ ID: lease })
-      })
-    })
+    return this.#call((client) => client.renew(lease))
   }
 
   async revoke(lease: string): Promise<void> {
