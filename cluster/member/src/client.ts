@@ -3,7 +3,14 @@
 import { type ClusterRecord, Metadata, type ShardRecord, versionOfCluster } from '@orbitkv/coordination'
 import { place } from '@orbitkv/placement'
 import { type CallReplica, nodeOf, votersOf } from '@orbitkv/replication'
-import { clusterVersions, endpointName, routingErrors, workerCountOf, workerOfShard } from '@orbitkv/routing'
+import {
+  clusterVersions,
+  type Endpoint,
+  endpointName,
+  routingErrors,
+  workerCountOf,
+  workerOfShard,
+} from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { type AppendBody, type AppendCaller, type Peer, Peers, randomId } from '@orbitkv/transport'
 import { clusterErrors } from './errors.ts'
@@ -105,9 +112,20 @@ export class ClusterClient {
   }
 
   /** Works like `call`, but goes directly to the worker that runs the shard. */
-  async callShard<Result>(node: string, shard: number, method: string, body?: unknown): Promise<Result> {
+  async callShard<Result>(
+    node: string,
+    shard: number,
+    method: string,
+    body?: unknown,
+    isRepeatable = false,
+  ): Promise<Result> {
     if (node === this.peers.name.node) return this.peers.callLocal(method, body)
-    return this.peers.call(this.peer(node, this.workerOf(node, shard)), method, body)
+    return this.peers.call(this.peer(node, this.workerOf(node, shard)), method, body, isRepeatable)
+  }
+
+  /** Takes routed calls to a node's replica of a shard. */
+  endpoint(node: string, shard: number): Endpoint {
+    return { call: (call, isRepeatable) => this.callShard(node, shard, 'call', call, isRepeatable) }
   }
 
   /** Appends to a shard's replica on another node. It never calls back before it returns. */

@@ -334,7 +334,7 @@ export class ClusterNode implements Locator {
     const local = host.shard(shard)
     if (local !== undefined && (local.role === 'leader' || replica === 'any')) return host
     const node = replica === 'leader' ? this.#leaderOf(shard) : this.#anyReplicaOf(shard)
-    return node === undefined ? undefined : { call: (call) => this.client.callShard(node, shard, 'call', call) }
+    return node === undefined ? undefined : this.client.endpoint(node, shard)
   }
 
   topology(): Topology {

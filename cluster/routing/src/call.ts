@@ -45,7 +45,8 @@ export interface Reply<Value = unknown> {
 
 /** Takes calls: a shard host, or a channel to one. */
 export interface Endpoint {
-  call(call: Call): Promise<Reply>
+  /** With `isRepeatable`, the caller sends the same call again if its outcome is unknown. */
+  call(call: Call, isRepeatable?: boolean): Promise<Reply>
   /** Of a host in this thread: like `call`, but it returns a promise only if the call waits or fails. */
   callAtOnce?(call: Call): Eventually<Reply>
 }

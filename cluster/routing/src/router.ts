@@ -73,7 +73,8 @@ export class Router {
     const call = this.#callOf(shard, service, request, options)
     const endpoint = this.locator.locate(shard, call.consistency === 'strong' ? 'leader' : 'any')
     if (endpoint === undefined) return this.#follow(call, options)
-    const send = (): Eventually<Reply> => endpoint.callAtOnce?.(call) ?? endpoint.call(call)
+    const send = (): Eventually<Reply> =>
+      endpoint.callAtOnce?.(call) ?? endpoint.call(call, isRepeatable(call, options))
     const reply = CallOrigin.within(undefined, () => orRejected(send))
     if (reply instanceof Promise) return this.#follow(call, options, reply)
     if (reply.times !== undefined) origin?.add(reply.times)
@@ -158,7 +159,7 @@ export class Router {
         progress.attemptsInDoubt++
         try {
           const isRepeated = progress.attemptsInDoubt > 1 && repeated !== undefined
-          return await endpoint.call(isRepeated ? { ...call, request: repeated } : call)
+          return await endpoint.call(isRepeated ? { ...call, request: repeated } : call, isRepeatable(call, options))
         } catch (error) {
           if (wasNotRun(error)) progress.attemptsInDoubt--
           else if (progress.attemptsInDoubt > 1 && isRefusal(error)) throw refusedInDoubt(error)
@@ -169,6 +170,10 @@ export class Router {
     }
     return undefined
   }
+}
+
+function isRepeatable({ consistency }: Call, { idempotent, repeatedRequest, mayRepeat }: CallOptions): boolean {
+  return (idempotent ?? consistency !== 'strong') && repeatedRequest === undefined && mayRepeat === undefined
 }
 
 function isRefusal(error: unknown): error is OrbitError {

@@ -10,7 +10,7 @@
  * can thus exceed a frame, and other messages pass it.
  *
  * A link that hears nothing for its timeout closes, so a dead or partitioned peer never holds a call for long.
- * From version 4, a link without calls sends no keep-alives and expects none, and closes if it stays unused.
+ * From version 4, a link without calls has only a rare keep-alive, from its dialer.
  */
 
 import { crc32 } from 'node:zlib'
@@ -38,8 +38,8 @@ const partBytesMax = MiB
 const messageBytesMax = GiB
 const queuedBytesMax = 2 * messageBytesMax
 const ticksPerTimeout = 4
-/** The dialer closes an unused link after this long. The listener waits twice as long, so that it cuts off no new call. */
-const unusedTicksMax = 15 * ticksPerTimeout
+/** The dialer of an unused link sends a keep-alive this often. The listener closes the link once it has missed two. */
+const unusedKeepAliveTicks = 15 * ticksPerTimeout
 const noHandshake = 'no handshake; the peer is stalled, requires TLS, or this is not its peer port'
 const keepAlive = new Uint8Array(headerBytes)
 const spareBytes = 256 * KiB
@@ -68,6 +68,8 @@ export class Link {
   /** Whether a call that either side has made is unanswered. */
   hasCalls: () => boolean = () => true
   isDialer = false
+  /** Set once it has been unused for so long that its peer may have lost power unnoticed, until that peer is heard. */
+  isInDoubt = false
   /** Resolves to the reason once the link has closed. */
   readonly closed: Promise<Error>
   /** Until the handshake sets this, frames must be small and traffic does not extend the timeout. */
@@ -121,11 +123,6 @@ export class Link {
 
   get hasTimedOut(): boolean {
     return this.#silentTicks > ticksPerTimeout
-  }
-
-  /** Whether it has been unused for so long that its peer may have lost power unnoticed. */
-  get isInDoubt(): boolean {
-    return this.#unusedTicks > ticksPerTimeout && !this.hasCalls()
   }
 
   get backlogBytes(): number {
@@ -246,6 +243,7 @@ export class Link {
 
   #receive(bytes: Uint8Array, start: number, end: number): void {
     if (this.isAuthenticated) this.#silentTicks = this.#unusedTicks = 0
+    this.isInDoubt = false
     while (start < end && !this.#isClosed) {
       const length = Math.min(end - start, this.#target.length - this.#filledBytes)
       this.#target.set(bytes.subarray(start, start + length), this.#filledBytes)
@@ -321,7 +319,10 @@ export class Link {
 
   #tickUnused(): void {
     this.#silentTicks = 0
-    if (++this.#unusedTicks > unusedTicksMax * (this.isDialer ? 1 : 2)) this.close(new Error('it was not used'))
+    if (++this.#unusedTicks > ticksPerTimeout) this.isInDoubt = true
+    if (this.#unusedTicks % unusedKeepAliveTicks !== 0) return
+    if (this.isDialer) this.#connection.send(keepAlive, 0, headerBytes)
+    else if (this.#unusedTicks > 2 * unusedKeepAliveTicks) this.close(new Error('the peer is not responding'))
   }
 }
 

@@ -70,6 +70,7 @@ export class Peers {
   constructor(options: PeersOptions) {
     this.#options = options
     this.#notices = new BusyNotices(options.clock)
+    this.handle('ping', () => {})
   }
 
   /** The peers that this node calls and that have announced that they are busy. */
@@ -102,10 +103,11 @@ export class Peers {
     this.#handlers.set(method, handler)
   }
 
-  async call<Result>(peer: Peer, method: string, body?: unknown): Promise<Result> {
+  /** `isRepeatable` says that an unknown outcome does no harm, so an unused connection need not be tested first. */
+  async call<Result>(peer: Peer, method: string, body?: unknown, isRepeatable = false): Promise<Result> {
     const key = peer.lane === undefined ? sessionKey(peer) : `${sessionKey(peer)}/${peer.lane}`
     const open = this.#openSessions.get(key)
-    if (open?.link.isInDoubt && peer.lane === undefined) this.#sessions.set(key, this.#confirm(open, peer, key))
+    if (open?.link.isInDoubt && !isRepeatable) this.#sessions.set(key, this.#confirm(open, peer, key))
     const session = this.#session(peer, key)
     const { link, channel, inFlight } = await (this.#silent.has(key) ? this.#impatiently(session, peer) : session)
     checkBacklog(link)
@@ -203,7 +205,8 @@ export class Peers {
   /** Tests an unused connection before calls go out on it, since the outcome of a call on a dead one is unknown. */
   async #confirm(session: Session, peer: Peer, key: string): Promise<Session> {
     const { link, channel } = session
-    // No node has this method, but its refusal is a sign of life.
+    // Later calls wait for this test, and need none of their own.
+    link.isInDoubt = false
     await channel.call(['ping', undefined]).catch(() => {})
     if (!link.isClosed) return session
     const next = this.#session(peer, key)

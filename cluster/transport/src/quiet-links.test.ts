@@ -1,4 +1,4 @@
-/** Version 4 of the peer protocol: a connection without calls is silent, and closes if it stays unused. */
+/** Version 4 of the peer protocol: a connection without calls is nearly silent. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -30,10 +30,10 @@ async function connectedPair(networkOptions = {}) {
     return Promise.race([outcome, 'pending'])
   }
   assert.equal(await wait(0), 'done')
-  return { clock, network, wait }
+  return { clock, network, wait, client, address }
 }
 
-test('a call outlasts the timeout, also on a connection that has been silent or was closed as unused', async () => {
+test('a call outlasts the timeout, also on a connection that has been silent', async () => {
   const { clock, wait } = await connectedPair()
   for (const pauseMs of [0, 3 * timeoutMs, 15 * timeoutMs, 15.5 * timeoutMs, 40 * timeoutMs]) {
     await clock.advanceAwaiting(pauseMs)
@@ -62,12 +62,38 @@ test('a call on a silent connection reaches a peer that has lost power and retur
   assert.equal(await wait(0, 1.5 * timeoutMs), 'done')
 })
 
+for (const [isRepeatable, roundTrips] of [
+  [true, 1],
+  [false, 2],
+] as const) {
+  test(`after any pause, a call that is ${isRepeatable ? '' : 'not '}repeatable takes ${roundTrips} round trips`, async () => {
+    const { clock, client, address } = await connectedPair({ delayMsMin: 20, delayMsMax: 20 })
+    for (const timeouts of [2, 16, 100]) {
+      for (let passed = 0; passed < timeouts; passed++) await clock.advanceAwaiting(timeoutMs)
+      const startedMs = clock.monotonic()
+      const answered = client.call(address, 'ping', undefined, isRepeatable).then(() => clock.monotonic())
+      for (let passedMs = 0; passedMs < 400; passedMs++) await clock.advanceAwaiting(1)
+      assert.equal(Math.round(((await answered) - startedMs) / 40), roundTrips)
+    }
+  })
+}
+
+test('an unanswered repeatable call does not spare the next call its test', async () => {
+  const { clock, network, wait, client, address } = await connectedPair()
+  await clock.advanceAwaiting(2 * timeoutMs)
+  network.part('client', 'server')
+  const first = client.call(address, 'ping', undefined, true).catch((error) => error.code)
+  await clock.advanceAwaiting(timeoutMs / 2)
+  assert.equal(await wait(0, 1.5 * timeoutMs), 'routing.disconnected')
+  assert.equal(await first, 'routing.outcome_unknown')
+})
+
 for (const [version, isDialer, keepAlives, closedAtMs] of [
   [3, true, 4, 2500],
-  [4, true, 0, 30_500],
-  [4, false, 0, 60_500],
+  [4, true, 3, 0],
+  [4, false, 0, 90_000],
 ] as const) {
-  test(`an unused link of version ${version} sends ${keepAlives} keep-alives, and closes after ${closedAtMs} ms`, () => {
+  test(`an unused link of version ${version} sends ${keepAlives} keep-alives, and ${closedAtMs ? 'closes' : 'stays open'}`, () => {
     const clock = new SimulatedClock()
     const seen = { keepAlives: 0, closedAtMs: 0 }
     const connection = {
@@ -77,7 +103,7 @@ for (const [version, isDialer, keepAlives, closedAtMs] of [
     }
     const link = new Link(connection as unknown as Connection, clock, timeoutMs)
     Object.assign(link, { version, isDialer, isAuthenticated: true, hasCalls: () => false })
-    clock.advance(70_000)
+    clock.advance(100_000)
     assert.deepEqual(seen, { keepAlives, closedAtMs })
   })
 }
