@@ -52,6 +52,25 @@ scenario(
   },
 )
 
+scenario(
+  'a write wakes a shard briefly, and its lease is reported until its followers are lost',
+  async (cluster, leader, a, b) => {
+    await untilDormant(cluster)
+    const state = replicaOn(leader).leader!
+    await put(leader, ['key'])
+    assert.ok(!state.isDormant)
+    await cluster.clock.sleep(1000)
+    for (let samples = 0; samples < 50; samples++) {
+      assert.ok(state.isDormant && state.isRenewingLease)
+      await cluster.clock.sleep(30)
+    }
+    for (const follower of [a, b]) follower.running!.process.pause()
+    await cluster.clock.sleep(1300)
+    assert.ok(!state.isRenewingLease)
+    for (const follower of [a, b]) follower.running!.process.resume()
+  },
+)
+
 scenario('a dormant leader may pause for almost an election timeout', async (cluster, leader) => {
   const before = elections(cluster)
   for (let phaseMs = 0; phaseMs < 500; phaseMs += 100) {

@@ -51,10 +51,10 @@ export function clusterMetrics(node: ClusterNode): Family[] {
     ),
     gauge(
       'orbit_shard_read_lease',
-      'Whether the local replica holds a read lease, and so answers strong reads without asking its followers.',
+      'Whether the local replica holds a read lease, and so answers strong reads without asking its followers. A dormant shard counts while its heartbeats renew the lease.',
       Array.from(node.replicas, ([id, { leader }]) => ({
         labels: { shard: String(id) },
-        value: Number(leader?.isLeaseHeld === true),
+        value: Number(leader?.isRenewingLease === true),
       })),
     ),
     gauge(
