@@ -37,6 +37,8 @@ export async function timeCalls(fleet: Fleet, print: (figures: object) => void):
 
   /** `cpuMsEach` is that of all nodes, and includes what they use when idle. */
   async function time(call: string, run: (index: number) => Promise<unknown>, callers = 1): Promise<void> {
+    // The first call opens connections and loads code.
+    if (callers === 1) await run(0)
     const meter = new Meter(fleet)
     const startedMs = performance.now()
     let calls = 0

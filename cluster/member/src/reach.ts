@@ -7,7 +7,7 @@
 
 import { electionTicks } from '@orbitkv/replication'
 import { serviceShardMin } from '@orbitkv/routing'
-import type { ClusterClient } from './client.ts'
+import { type ClusterClient, isNamedIn } from './client.ts'
 import type { PeerWatch } from './health/peer-watch.ts'
 
 export interface ReachOptions {
@@ -31,18 +31,37 @@ export class Reach {
   readonly #listeners: (() => void)[] = []
   #ticks = 0
   #wasCutOff = false
+  /** Kept while every shard is reachable and no record changes: the shards of this node, and what the probes showed. */
+  #settled: { readonly own: readonly number[]; readonly probes: string } | undefined
 
   constructor(options: ReachOptions) {
     this.#options = options
+    options.client.metadata.onChange(() => {
+      this.#settled = undefined
+    })
   }
 
   tick(): void {
     if (this.#ticks++ % checkTicks !== 0) return
     const nowTick = this.#ticks === 1 ? -Infinity : this.#ticks
-    this.#lostAtTick = new Map(this.unreachableShards().map((shard) => [shard, this.#lostAtTick.get(shard) ?? nowTick]))
+    this.#lostAtTick = new Map(this.#check().map((shard) => [shard, this.#lostAtTick.get(shard) ?? nowTick]))
     const { isCutOff } = this
     if (isCutOff && !this.#wasCutOff) for (const listener of this.#listeners) listener()
     this.#wasCutOff = isCutOff
+  }
+
+  /** Only records and probes decide about the shards of other nodes, so those are examined when either has changed. */
+  #check(): number[] {
+    const { node, client, watch, hasLeader } = this.#options
+    const probes = watch.summary
+    if (this.#settled?.probes === probes) return this.unreachableShards(this.#settled.own)
+    const unreachable = this.unreachableShards()
+    const isOwn = (shard: number): boolean => {
+      const record = client.metadata.get('shards', shard)
+      return record === undefined || isNamedIn(record, node) || hasLeader(shard) !== undefined
+    }
+    this.#settled = unreachable.length > 0 ? undefined : { own: [...client.plan.keys()].filter(isOwn), probes }
+    return unreachable
   }
 
   /** The unreachable shards as of the last check, so that a peer's probe need not examine every shard. */
@@ -55,7 +74,7 @@ export class Reach {
     this.#listeners.push(listener)
   }
 
-  unreachableShards(): number[] {
+  unreachableShards(among: Iterable<number> = this.#options.client.plan.keys()): number[] {
     const { node, client, watch, leaderOf, hasLeader, isHosted } = this.#options
     const { isInMinority } = watch
     const reports = new Map(Array.from(watch.reports, ([peer, shards]) => [peer, new Set(shards)]))
@@ -76,7 +95,7 @@ export class Reach {
       if (isHeard) return true
       return leader !== node && isServedBy(leader, shard)
     }
-    return [...client.plan.keys()].filter((shard) => !isReachable(shard))
+    return [...among].filter((shard) => !isReachable(shard))
   }
 
   /** Whether the node hears only a minority and reaches no shard. Its clients should then try another node. */

@@ -1,7 +1,7 @@
 /** Logs a store's problems: those found at startup, and each later one once. */
 
 import { second } from '@orbitkv/base'
-import { type Clock, openFilesLeft, type Timer } from '@orbitkv/runtime'
+import { type Clock, every, openFilesLeft, type Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import type { Logger } from './log.ts'
 
@@ -34,7 +34,7 @@ export class StoreWarnings {
 
   /** Logs the store's initial problems and starts the periodic check. */
   start(): void {
-    const { store, logger } = this.#options
+    const { store, logger, clock } = this.#options
     const { indexBytes, details } = store.stats()
     const { readOnly, indexFull, indexBytesMax } = details
     if (typeof readOnly === 'string' && readOnly !== '') {
@@ -48,6 +48,7 @@ export class StoreWarnings {
       })
     }
     this.#check()
+    this.#timer = every(clock, checkMs, () => this.#check())
   }
 
   /** Call this before closing the store. */
@@ -56,7 +57,7 @@ export class StoreWarnings {
   }
 
   #check(): void {
-    const { store, clock, logger, openFilesLeft: left = openFilesLeft } = this.#options
+    const { store, logger, openFilesLeft: left = openFilesLeft } = this.#options
     const { compactionFailure, details, segments, historyRevisionsYielded, oldestRevision, clockSkewMs } = store.stats()
     const { status, reason } = store.health
     this.#warnOnce(damagedMessage, status === 'damaged' ? reason : '')
@@ -80,7 +81,6 @@ export class StoreWarnings {
     // Warn if the store could not double in size without running out of file descriptors.
     const fewLeft = segments > left() ? 'each segment of the store is an open file (ulimit -n)' : ''
     this.#warnOnce('few file descriptors are left: writes will fail when they run out', fewLeft)
-    this.#timer = clock.after(checkMs, () => this.#check())
   }
 
   #warnOnce(message: string, problem: string | number | boolean = ''): void {

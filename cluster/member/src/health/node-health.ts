@@ -209,15 +209,9 @@ export class NodeHealth implements Health {
     ]
   }
 
-  /** Returns the nodes with broken links if this node and the remaining ones are not a majority, and otherwise none. */
-  #missingMajority(): readonly string[] {
-    const { nodes, broken } = this.#sources.watch.census
-    return 2 * broken.length > nodes.length ? broken : []
-  }
-
   /** A peer that does not answer at all may simply be down, which is not this node's problem. */
   #brokenLinks(): Finding | undefined {
-    const impaired = this.#missingMajority().filter((node) => this.#sources.watch.hasJustAnswered(node))
+    const impaired = this.#sources.watch.missingMajority.filter((node) => this.#sources.watch.hasJustAnswered(node))
     if (impaired.length === 0) return undefined
     const text = `its links to ${impaired.join(', ')} lose large packets or work in one direction only`
     return { kind: 'link', text, standing: 'suspect' }
@@ -249,7 +243,8 @@ export class NodeHealth implements Health {
     const frozenMs = wasBusy ? 0 : sinceBootMs - (this.#tickedAtMs ?? sinceBootMs)
     this.#tickedAtMs = sinceBootMs
     let cause = findings.find(({ kind, standing }) => standing !== 'sound' && !probationKinds.includes(kind))?.text
-    if (this.#hasLostQuorum || this.#missingMajority().length > 0) cause ??= 'it lost its links to a majority'
+    if (this.#hasLostQuorum || this.#sources.watch.missingMajority.length > 0)
+      cause ??= 'it lost its links to a majority'
     this.#hasLostQuorum = false
     if (frozenMs >= electionTimeoutMs) cause ??= `it froze for ${formatDuration(frozenMs)}`
     // A shorter freeze is not an incident. It still resets `calmMs`, so that peers which froze at the same time for a

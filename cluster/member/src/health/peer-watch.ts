@@ -98,12 +98,14 @@ export class PeerWatch {
   /** The clock readings of the running round. */
   #readings: ClockReading[] = []
   #ticks = 0
+  /** Whether any probe was overdue at the last check. Only then can a link be cut, or a witness be needed. */
+  #hasLatePeer = false
   #round: Promise<void> | undefined
 
   constructor(options: PeerWatchOptions) {
     const { peers, clock, storeClock, unreachable, vitals } = options
     this.#options = options
-    peers.handle('probe', (): ProbeReply => {
+    peers.handle('probe', (isBrief: boolean | undefined): ProbeReply => {
       if (storeClock.state !== 'checked') void this.probe()
       return {
         timeMs: clock.now(),
@@ -111,10 +113,7 @@ export class PeerWatch {
         unreachable: unreachable(),
         vitals: vitals(),
         uncalled: this.uncalled,
-        heard: nodesOf(
-          this.#all,
-          ({ reply, lateAtTick = -cutTicks }) => reply !== undefined && this.#ticks - lateAtTick >= cutTicks,
-        ),
+        heard: isBrief ? undefined : this.#heard,
       }
     })
     peers.handle('echo', (padding: Uint8Array | undefined): Echo => ({ padding, unreachable: this.uncalled }))
@@ -161,22 +160,39 @@ export class PeerWatch {
     return reports
   }
 
+  /** A text that changes whenever a result of `isSilent`, `answers`, `isInMinority` or `reports` does. */
+  get summary(): string {
+    let text = ''
+    for (const [node, { reply }] of this.#neighbours)
+      text += `${node} ${this.isSilent(node)} ${typeof reply === 'object' ? `[${reply.unreachable}]` : reply};`
+    return text
+  }
+
   // ---- links
 
   /** The partners that this worker has failed to call for an election timeout. */
   get uncalled(): string[] {
+    if (!this.#hasLatePeer) return []
     return nodesOf(this.#partners.values(), (watched) => this.#unansweredTicks(watched) >= electionTicks)
   }
 
-  /** All partners, and those whose link has failed in either direction for an election timeout. */
-  get census(): { readonly nodes: readonly string[]; readonly broken: readonly string[] } {
-    return {
-      nodes: nodesOf(this.#partners.values(), () => true),
-      broken: nodesOf(this.#partners.values(), (watched) => this.#brokenTicks(watched) >= electionTicks),
-    }
+  get #heard(): string[] {
+    return nodesOf(
+      this.#all,
+      ({ reply, lateAtTick = -cutTicks }) => reply !== undefined && this.#ticks - lateAtTick >= cutTicks,
+    )
   }
 
-  /** Doubts a link sooner than `census` does, so that a leader that has just lost its quorum is not elected again. */
+  /**
+   * The partners whose link has failed in either direction for an election timeout, if this node and the remaining ones are
+   * not a majority. Otherwise it is empty.
+   */
+  get missingMajority(): readonly string[] {
+    const broken = nodesOf(this.#partners.values(), (watched) => this.#brokenTicks(watched) >= electionTicks)
+    return broken.length > 0 && 2 * broken.length > nodesOf(this.#partners.values(), () => true).length ? broken : []
+  }
+
+  /** Doubts a link sooner than `missingMajority` does, so that a leader that has just lost its quorum is not elected again. */
   isInDoubt(peer: Peer): boolean {
     const watched = this.#partners.get(keyOf(peer))
     return watched !== undefined && this.#brokenTicks(watched) >= roundTicks
@@ -184,6 +200,7 @@ export class PeerWatch {
 
   /** The nodes that do not answer this worker although they answer a third node, the witness. */
   get cutLinks(): { readonly node: string; readonly witness: string }[] {
+    if (!this.#hasLatePeer) return []
     const silent = nodesOf(this.#all, ({ small }) => this.#waitedTicks(small) >= cutTicks)
     return silent.flatMap((node) => {
       if (this.#losesLargePackets(node)) return []
@@ -219,6 +236,7 @@ export class PeerWatch {
     }
     if (ticks % retryTicks !== 0) return
     for (const watched of this.#all) if (this.#waitedTicks(watched.small) >= retryTicks) watched.lateAtTick = ticks
+    this.#hasLatePeer = this.#all.some((watched) => this.#unansweredTicks(watched) >= retryTicks)
     if (ticks % roundTicks === 0) void this.probe()
     const before = this.#partners
     this.#partners = new Map(partners().map((peer) => [keyOf(peer), this.#watchedAt(peer)]))
@@ -291,7 +309,7 @@ export class PeerWatch {
     const { peers, clock, storeClock } = this.#options
     const readings = this.#readings
     const sentMs = clock.monotonic()
-    const reply = await peers.call<ProbeReply>(watched.peer, 'probe')
+    const reply = await peers.call<ProbeReply>(watched.peer, 'probe', !this.#hasLatePeer, true)
     const roundTripMs = clock.monotonic() - sentMs
     watched.reply = reply
     watched.repliedToMs = sentMs
@@ -303,7 +321,7 @@ export class PeerWatch {
   }
 
   async #callFull({ peer }: Watched): Promise<Echo['unreachable']> {
-    return (await this.#options.peers.call<Echo>({ ...peer, lane: 'echo' }, 'echo', padding)).unreachable
+    return (await this.#options.peers.call<Echo>({ ...peer, lane: 'echo' }, 'echo', padding, true)).unreachable
   }
 
   #watchedAt(peer: Peer): Watched {
@@ -332,7 +350,9 @@ export class PeerWatch {
 }
 
 function nodesOf(all: Iterable<Watched>, holds: (watched: Watched) => boolean): string[] {
-  return [...new Set([...all].filter(holds).map(({ peer }) => peer.node!))]
+  const nodes: string[] = []
+  for (const watched of all) if (holds(watched)) nodes.push(watched.peer.node!)
+  return nodes.length > 1 ? [...new Set(nodes)] : nodes
 }
 
 function keyOf({ node, host, port }: Peer): string {

@@ -16,21 +16,22 @@ import {
   samplesBy,
 } from '@orbitkv/metrics'
 import { processMemory } from '../core/process-memory.ts'
+import type { StoreTotals } from '../core/shard.ts'
 import type { ServerView } from '../core/view.ts'
 import { ownErrorNames } from '../protocol/reply.ts'
 
 export function redisFamilies(server: ServerView, machine: MachineResources): Family[] {
+  const { store } = server.info()
   return [
-    ...machineFamilies(server, machine),
+    ...machineFamilies(server, store, machine),
     ...commandFamilies(server),
-    ...storeFamilies(server),
-    ...tierFamilies(server),
+    ...storeFamilies(server, store),
+    ...tierFamilies(store),
     ...clientFamilies(server),
   ]
 }
 
-function tierFamilies(server: ServerView): Family[] {
-  const { diskBytes, detail } = server.info().store
+function tierFamilies({ diskBytes, detail }: StoreTotals): Family[] {
   const warm = detail('tierWarmBytes')
   const bytes = { hot: Math.max(0, diskBytes - warm), warm, cold: detail('tierColdBytes') }
   return [
@@ -40,8 +41,8 @@ function tierFamilies(server: ServerView): Family[] {
   ]
 }
 
-function machineFamilies(server: ServerView, { memoryTotalBytes, storageFreeBytes }: MachineResources): Family[] {
-  const { diskBytes } = server.info().store
+function machineFamilies(server: ServerView, { diskBytes }: StoreTotals, machine: MachineResources): Family[] {
+  const { memoryTotalBytes, storageFreeBytes } = machine
   const { user, system } = process.cpuUsage()
   return [
     nodeGauge(
@@ -114,9 +115,8 @@ function errorSamples({ stats }: ServerView): Family['samples'] {
   return counts.map(([error, value]) => ({ labels: { error }, value }))
 }
 
-function storeFamilies(server: ServerView): Family[] {
+function storeFamilies(server: ServerView, store: StoreTotals): Family[] {
   const { stats } = server
-  const { store } = server.info()
   return [
     gauge('orbit_keys', 'User keys in all replicas on this node.', server.userKeys()),
     gauge('orbit_records', 'Live records: keys, collection elements and internal records.', store.keysLive),

@@ -4,7 +4,7 @@
  */
 
 import { compileGlob, type Glob } from '@orbitkv/bytes'
-import type { Timer } from '@orbitkv/runtime'
+import { every, type Timer } from '@orbitkv/runtime'
 import { isOn } from '../config.ts'
 import { type Channels, type RemoteSubscribers, type SubscriptionKind, subscriptionKinds } from '../core/channels.ts'
 import type { Session } from '../core/session.ts'
@@ -46,9 +46,13 @@ export class SubscriberCounts implements RemoteSubscribers {
 
   /** Starts the heartbeat, which also reaches the servers that have joined or restarted. */
   start(): void {
-    const { clock, placement } = this.#options
+    this.#timer = every(this.#options.clock, beatMs, () => this.#beat())
+    this.#beat()
+  }
+
+  #beat(): void {
+    const { placement } = this.#options
     const { count, patternCount, shardCount } = this.#channels
-    this.#timer = clock.after(beatMs, () => this.start())
     if (count + patternCount + shardCount > 0) void this.announce('channels', '')
     for (const peer of placement.isCluster ? this.#peers.values() : []) {
       const hasCounts = subscriptionKinds.some((kind) => peer[kind].size > 0)
