@@ -25,7 +25,7 @@ const nodeRows: readonly (readonly [label: string, key: string, unit: Unit])[] =
 
 /** Throws unless `output` is that of one run in which no step failed. A call that failed is recorded as such. */
 export function fleetResult(output: string, origin: Pick<Result, 'commit' | 'date' | 'machine'>): Results {
-  const [{ nodes, steps, staggerMs, electionTimeoutMs }, ...lines] = output
+  const [{ nodes, steps, staggerMs, electionTimeoutMs, replaceAfter, patienceMs }, ...lines] = output
     .split('\n')
     .flatMap((line) => (line.startsWith('{') ? JSON.parse(line) : []))
     .concat({})
@@ -41,7 +41,8 @@ export function fleetResult(output: string, origin: Pick<Result, 'commit' | 'dat
   }
   const chosen = steps.filter((name) => name !== 'form' && name !== 'upgrade')
   const flags = `--steps ${chosen} --stagger ${staggerMs} --election-timeout ${electionTimeoutMs}`
-  const command = `npm run test:fleet -- ${nodes} ${steps.includes('upgrade') ? '--upgrade ' : ''}${flags}`
+  const waits = `--replace-after ${Number.parseInt(replaceAfter, 10)} --patience ${patienceMs / 1000}`
+  const command = `npm run test:fleet -- ${nodes} ${steps.includes('upgrade') ? '--upgrade ' : ''}${flags} ${waits}`
   return { [`fleet-${nodes}`]: { command, ...origin, peers: {}, values } }
 }
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { appendFileSync } from 'node:fs'
-import { availableParallelism, freemem } from 'node:os'
+import { availableParallelism, freemem, totalmem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { forEachConcurrently, MiB, messageOf } from '@orbitkv/base'
@@ -42,6 +42,8 @@ const wrapper = ['setpriv', '--pdeathsig', 'KILL']
 const startingMax = 2 * availableParallelism()
 /** With less, the kernel would soon kill a process of its own choice. */
 const freeBytesMin = 512 * MiB
+/** V8 sizes a young generation for the whole machine. A node with a smaller share than this gets that of a small machine. */
+const ampleBytesPerNode = 512 * MiB
 const progressMs = 10_000
 const problemsShownMax = 5
 
@@ -98,10 +100,11 @@ export class Fleet {
   async add(checkout: string, zone = zones[this.nodes.length % zones.length]): Promise<FleetNode> {
     const installation = new Installation(checkout)
     const actors = this.options.hasActors ? { ORBIT_ACTORS_MODULE: join(installation.path, 'actors.mjs') } : {}
+    const heap = totalmem() / this.options.size < ampleBytesPerNode ? ['--max-semi-space-size=2'] : []
     const node = await this.cluster.addNode({
       wrapper,
       launcher: installation.launcher,
-      nodeFlags: [...sourceFlags, `--import=${installation.path}/current/tools/fast-start.mjs`],
+      nodeFlags: [...sourceFlags, ...heap, `--import=${installation.path}/current/tools/fast-start.mjs`],
       env: { ORBIT_NODE_ZONE: zone, TEST_BUNDLES: bundlesOf(checkout), ...actors },
     })
     this.nodes.push(Object.assign(node, { zone, installation }))
