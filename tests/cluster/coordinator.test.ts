@@ -34,6 +34,7 @@ async function checkContract(coordinator: Coordinator): Promise<void> {
   const lease = await coordinator.grant(60_000)
   await coordinator.swap({ key: 'b', expected: undefined, value: 'leased', lease })
   assert.equal(await coordinator.renew(lease), true)
+  assert.deepEqual(await Promise.all([lease, '12345', lease].map((id) => coordinator.renew(id))), [true, false, true])
   await coordinator.revoke(lease)
   assert.equal(await coordinator.renew(lease), false)
   await eventually(() => seen.length === 3)
@@ -55,6 +56,19 @@ test('the model of etcd', async () => {
   await checkContract(new SimulatedCoordinator(realClock, new Random(1)).connect(realClock)).finally(() =>
     clearInterval(keepAlive),
   )
+})
+
+test('a process that stalls during its calls does not take etcd for dead', { skip: missingEtcd }, async (t) => {
+  const { members, urls } = await startEtcd(temporaryFolder(t).path)
+  const coordinator = await connectEtcd({ endpoints: urls, name: 'default', clock: realClock })
+  t.after(() => members[0].kill().finally(() => coordinator.close()))
+  const lease = await coordinator.grant(60_000)
+  const onBreak = t.mock.fn()
+  coordinator.watch(0, () => {}, onBreak)
+  const calls = [coordinator.renew(lease), coordinator.grant(60_000).then(Boolean)]
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2100)
+  assert.deepEqual(await Promise.all(calls), [true, true])
+  assert.equal(onBreak.mock.callCount(), 0)
 })
 
 test('etcd behind a dead endpoint, with mutual TLS and a password', {

@@ -6,11 +6,12 @@
  */
 
 import { KiB } from '@orbitkv/base'
-import { awaited, type Clock } from '@orbitkv/runtime'
+import type { Clock } from '@orbitkv/runtime'
 import type { ICompare, IKeyValue, IOptions } from 'etcd3'
 import type { Coordinator, Entry, Listing, Swap } from './coordinator.ts'
 import { coordinatorErrors } from './errors.ts'
 import type { EtcdConnection } from './etcd-connection.ts'
+import { extendedLimitMs, withinLimit } from './time-limit.ts'
 
 export interface EtcdOptions {
   readonly endpoints: readonly string[]
@@ -22,7 +23,6 @@ export interface EtcdOptions {
   readonly tls?: IOptions['credentials']
 }
 
-const callTimeoutMs = 2000
 /** A read is safe to repeat, so it gets a second attempt even if etcd has only one member. */
 const readAttemptsMin = 2
 /** Every member gives these answers, and the connection still serves reads and watches. */
@@ -140,22 +140,13 @@ class EtcdCoordinator implements EtcdClient {
       this.#client ??= new this.#Connection(
         endpoints[this.#connects++ % endpoints.length],
         this.#options,
-        callTimeoutMs,
+        extendedLimitMs,
       )
       const client = this.#client
       try {
-        return await new Promise<Result>((resolve, reject) => {
-          // A login has a deadline of its own, so this timer bounds the call as a whole.
-          const timer = clock.after(
-            callTimeoutMs,
-            () => reject(new Error(`no reply within ${callTimeoutMs} ms`)),
-            awaited,
-          )
-          void client
-            .withLogin(() => run(client))
-            .then(resolve, reject)
-            .finally(() => timer.cancel())
-        })
+        // A login has a deadline of its own, so this limit bounds the call as a whole.
+        const reply = client.withLogin(() => run(client))
+        return await withinLimit(clock, reply)
       } catch (error) {
         reason = (error as Error).message
         if (sizeErrors.test(reason)) break
