@@ -13,7 +13,7 @@ import { extname } from 'node:path'
 import { pathToFileURL } from 'node:url'
 
 const workspace = new URL('..', import.meta.url).href
-const flushIntervalMs = 1000
+const firstFlushMs = 1000
 /** @type {Map<string, import('node:module').ResolveFnOutput>} */
 const packages = new Map()
 
@@ -55,5 +55,6 @@ function formatOf(url) {
   return path.endsWith('.ts') && !/^\.|node_modules\//.test(path) ? 'module-typescript' : undefined
 }
 
-// Node writes its compile cache on exit, which a process that is killed never reaches.
-setInterval(flushCompileCache, flushIntervalMs).unref()
+// Node writes its compile cache on exit, which a process that is killed never reaches. Most code is loaded early, and
+// the later flushes are rare, so that they do not count as the work of an idle server.
+for (let doublings = 0; doublings < 8; doublings++) setTimeout(flushCompileCache, firstFlushMs << doublings).unref()

@@ -14,7 +14,7 @@ export interface Size {
 
 const neighbours = 8
 /** Packets a second at the default election timeout, replies included. Every other heartbeat shares its packet with a probe. */
-const rates = { heartbeats: 2, probes: 2, fullProbes: 0.5, keepAlives: 4, changes: 2 }
+const rates = { heartbeats: 2, probes: 2, fullProbes: 0.5, keepAlives: 4, unusedKeepAlives: 1 / 30, changes: 2 }
 
 /** Totals of the cluster, before any request and once every worker has called every worker that leads a shard. */
 export function calculatedWork({ nodes, shards, workers }: Size): Record<string, number> {
@@ -50,5 +50,6 @@ export function calculatedWork({ nodes, shards, workers }: Size): Record<string,
     sockets: sockets(idlePairs.length),
     packets,
     socketsAfter: sockets(busyPairs),
+    packetsAfter: packets + rates.unusedKeepAlives * (busyPairs - idlePairs.length),
   }
 }

@@ -60,7 +60,7 @@ function placementRow(nodeCount: number, shardCount: number, workers = 1): objec
 
 /** A lease lasts 5 s and `replaceAfterMs` follows it, so no replica is replaced within this time. */
 const outageMs = 6000
-const idleSeconds = 10
+const idleSeconds = 30
 
 type Phase = (name: string, run: () => Promise<unknown>, per?: number) => Promise<void>
 

@@ -8,7 +8,8 @@ import type { Fleet } from './fleet.ts'
 import { Meter, rounded } from './usage.ts'
 
 const repeatMs = 2000
-const keys = Array.from({ length: 3000 }, (_, index) => `user:${String(index).padStart(5, '0')}`)
+/** Enough for 16 callers to have a hundred each. */
+const keys = Array.from({ length: 1600 }, (_, index) => `user:${String(index).padStart(5, '0')}`)
 
 function hundredKeys(index: number): string[] {
   const first = (100 * index) % keys.length
@@ -61,7 +62,7 @@ export async function timeCalls(fleet: Fleet, print: (figures: object) => void):
     await time('100 puts at once', putHundred)
     await time('range of 10 keys', async (index) => {
       let count = 0
-      for await (const _ of db.range({ gte: keys[index % 2000], limit: 10 })) count++
+      for await (const _ of db.range({ gte: keys[index % 1000], limit: 10 })) count++
       assert.equal(count, 10)
     })
     await time('transaction on 2 keys', (index) =>

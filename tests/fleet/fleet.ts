@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { appendFileSync } from 'node:fs'
-import { availableParallelism, freemem, totalmem } from 'node:os'
+import { availableParallelism, constants, freemem, setPriority, totalmem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { forEachConcurrently, MiB, messageOf } from '@orbitkv/base'
@@ -100,7 +100,7 @@ export class Fleet {
   async add(checkout: string, zone = zones[this.nodes.length % zones.length]): Promise<FleetNode> {
     const installation = new Installation(checkout)
     const actors = this.options.hasActors ? { ORBIT_ACTORS_MODULE: join(installation.path, 'actors.mjs') } : {}
-    const heap = totalmem() / this.options.size < ampleBytesPerNode ? ['--max-semi-space-size=2'] : []
+    const heap = totalmem() / this.options.size < ampleBytesPerNode ? ['--max-semi-space-size=4'] : []
     const node = await this.cluster.addNode({
       wrapper,
       launcher: installation.launcher,
@@ -137,7 +137,12 @@ export class Fleet {
   }
 
   start(nodes: readonly FleetNode[]): Promise<void> {
-    return this.staggered(nodes, 'started', startingMax, (node) => this.#start(node.id, node))
+    return this.staggered(nodes, 'started', startingMax, async (node) => {
+      await this.#start(node.id, node)
+      // A node gives its helper threads this priority. Among many event loops with a higher one they would starve, and
+      // each garbage collection would wait for them.
+      setPriority(node.pid, constants.priority.PRIORITY_BELOW_NORMAL)
+    })
   }
 
   startEtcd(): Promise<void> {
