@@ -128,6 +128,14 @@ export const brokenRecoveryGuards: Readonly<Record<string, readonly [drill: stri
     'patchLog(storage.disk, this.#log, fetch)',
     '0',
   ],
+  'header-is-not-restored': [
+    'the only replica with sound',
+    'replication/patch.ts',
+    'gap?.lostHeader === undefined',
+    'true',
+  ],
+  'hidden-end-is-ignored': ['a lost header hides', 'core/epochs.ts', '!head.isEndHidden', 'true'],
+  'end-stays-hidden': ['a lost header that no voter', 'damaged-store.ts', '!this.#isBeyondHelp', 'true'],
   'any-batch-fills-a-hole': ['a hole is not filled', 'replication/patch.ts', '!isSame(copy, head.epoch)', 'false'],
   'damaged-replica-is-elected': [
     'a record is damaged everywhere',

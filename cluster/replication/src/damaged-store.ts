@@ -44,24 +44,21 @@ export class DamagedStore {
   readonly path: string
   readonly reason: string
   readonly mayBeTorn: boolean
-  readonly revision: number
   readonly #context: ReplicaContext
   /** The nodes whose files have been searched for what `#sortedDamage` lacks. */
   readonly #searched = new Set<string>()
-  /** The last entry that the store has, or is known to have had. */
-  readonly #end: Entry
+  readonly #epochMax: number
   /** The last entry before a hole that no voter can fill and that is not known to have committed. */
   #usableEnd: Entry | undefined
+  #isBeyondHelp = false
   #log: LogSurvey
   #sortedDamage: SortedDamage[] | undefined
 
   constructor(context: ReplicaContext, { path, log, reason, mayBeTorn, epochMax }: Findings) {
-    const position = Math.max(log.last.position, log.committed)
     this.path = path
     this.reason = reason
     this.mayBeTorn = mayBeTorn
-    this.#end = { epoch: log.last.epoch ?? (position > 0 ? epochMax : 0), position }
-    this.revision = log.last.revision
+    this.#epochMax = epochMax
     this.#context = context
     this.#log = log
   }
@@ -69,6 +66,23 @@ export class DamagedStore {
   /** How far a leader's log must reach, if every voter has answered. */
   get head(): Entry {
     return this.#usableEnd ?? this.#end
+  }
+
+  /** The last entry that the store has, or is known to have had. */
+  get #end(): Entry {
+    const { last, committed } = this.#log
+    const position = Math.max(last.position, committed)
+    return { epoch: last.epoch ?? (position > 0 ? this.#epochMax : 0), position }
+  }
+
+  get revision(): number {
+    return this.#log.last.revision
+  }
+
+  /** Whether a segment without a header may hold batches after `head`, which a repair can still bring back. */
+  get isEndHidden(): boolean {
+    const gaps = this.#log.holes.find(({ next }) => next === undefined)?.gaps ?? []
+    return !this.#isBeyondHelp && gaps.some(({ lostHeader, isBlank }) => lostHeader !== undefined && !isBlank)
   }
 
   /** Whether it has valid batches that a leader may lack. */
@@ -135,6 +149,7 @@ export class DamagedStore {
     const { holes, committed } = this.#log
     const hole = holes.find(({ after, next }) => after >= committed && next !== undefined && next.position > after + 1)
     if (hole?.epoch !== undefined) this.#usableEnd = { epoch: hole.epoch, position: hole.after }
+    this.#isBeyondHelp = true
     return 'beyond-help'
   }
 }

@@ -571,6 +571,7 @@ export class Replica implements ReplicaProtocol {
       ...last,
       lost: isWhole ? undefined : lost,
       damage: this.damage,
+      ...(this.#damaged?.isEndHidden && { isEndHidden: true }),
       obstacle: this.obstacle,
       hasLed: last.epoch === this.#ledEpoch,
     }

@@ -97,6 +97,44 @@ export const recoveryDrills: Readonly<Record<string, Drill>> = {
     assert.equal(logged(cluster, 'sending a snapshot'), 0)
   },
 
+  async 'the only replica with sound compacted data has lost the first block of its log'(cluster, leader, a, b) {
+    for (const machine of cluster.machines) await compact(machine)
+    await put(leader, 'fills the block'.padEnd(5000), { acknowledgement: 'all' })
+    await put(leader, 'second', { acknowledgement: 'all' })
+    kill(leader, a, b)
+    for (const machine of [leader, b]) machine.spoil(sortedPath(machine), 0)
+    spoilHeader(a)
+    cluster.heal()
+    await expectRecovered(cluster, 'second')
+  },
+
+  async 'a lost header hides the only good copy of a batch, and the election waits for it'(cluster, leader, a, b) {
+    await compact(a)
+    await put(leader, 'fills the block'.padEnd(5000), { acknowledgement: 'all' })
+    kill(b)
+    await put(leader, 'second')
+    for (const machine of [leader, a]) machine.crash('drop-all')
+    flipText(leader, 'second')
+    spoilHeader(a)
+    // It can vote, but cannot fetch what its repair needs.
+    for (const other of [leader, b]) cluster.firewall(a, other)
+    start(leader, a, b)
+    await assert.rejects(get(b), { code: 'routing.unavailable' })
+    cluster.heal()
+    await expectRecovered(cluster, 'second')
+  },
+
+  async 'a lost header that no voter can help to restore does not hold up the election'(cluster, leader, a) {
+    await compact(leader)
+    cluster.isolate(leader)
+    for (const value of ['stale1'.padEnd(5000), 'stale2']) await put(leader, value, { acknowledgement: 'one' })
+    kill(...cluster.machines)
+    spoilHeader(leader)
+    tearTail(a)
+    cluster.heal()
+    await expectRecovered(cluster, 'first')
+  },
+
   async 'a hole is not filled with what another leader wrote there'(cluster, leader, a, b) {
     cluster.isolate(leader)
     for (const value of ['stale1', 'stale2', 'stale3']) await put(leader, value, { acknowledgement: 'one' })
@@ -410,6 +448,11 @@ function flipSorted(machine: Machine, text = 'first'): void {
   flipIn(machine, sortedPath(machine), text)
   const checkpoint = checkpointPath(shardDirectoryOf(storePath(machine, 0)!))
   if (disk.exists(checkpoint)) disk.remove(checkpoint)
+}
+
+/** Makes the first block of the last log segment unreadable. */
+function spoilHeader(machine: Machine): void {
+  machine.spoil(storedBatches(machine, 0).at(-1)!.path, 0)
 }
 
 /** Leaves some bytes after the last batch, as a write that a power cut interrupted does. */

@@ -30,6 +30,8 @@ export interface LogHead extends Entry {
   readonly lost?: Entry | undefined
   /** What is wrong with the replica's store. A damaged replica cannot lead. */
   readonly damage?: string | undefined
+  /** Its repair may still find later entries in its own files. */
+  readonly isEndHidden?: boolean | undefined
   /** Why the replica would make a poor leader. */
   readonly obstacle?: string | undefined
   /** The replica led the epoch of its last entry and has lost nothing since, so it has all that the epoch committed. */
@@ -70,9 +72,10 @@ export function electLeader(
       some.map(({ replica }) => replica),
     )
   if (!isQuorumOf(voters)) return undefined
+  const shown = heads.filter((head) => !head.isEndHidden)
   // A node with a new identity has none of the old replica's data, unless it has set a store aside.
   const hasEveryCopy = votersOf(set).every((voter) =>
-    heads.some(({ replica, lost }) => replica === voter || (nodeOf(replica) === nodeOf(voter) && lost === undefined)),
+    shown.some(({ replica, lost }) => replica === voter || (nodeOf(replica) === nodeOf(voter) && lost === undefined)),
   )
   const wins = (candidate: LogHead): boolean =>
     isQuorumOf(voters.filter((voter) => supports(voter, candidate))) ||

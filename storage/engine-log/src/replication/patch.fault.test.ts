@@ -146,6 +146,45 @@ for (const [name, lose] of Object.entries(losses)) {
   })
 }
 
+const headerLosses: Readonly<Record<string, (disk: SimulatedDisk, path: string) => void>> = {
+  'a zeroed magic number': (disk, path) => disk.zeroRange(path, 0, 8),
+  'a zeroed header': (disk, path) => disk.zeroRange(path, 0, 64),
+  'a zeroed first sector': (disk, path) => disk.zeroRange(path, 0, 512),
+  'an unreadable first block': (disk, path) => disk.spoil(path, 0),
+}
+for (const [name, lose] of Object.entries(headerLosses)) {
+  test(`${name} is restored in any segment, with its seed`, async () => {
+    const { disk, segments, patch, expectIntact } = await twoReplicas()
+    const { runs } = survey(disk, '/a')
+    for (const path of segments('/a')) {
+      lose(disk, path)
+      for (let round = 0; round < 2; round++) await patch('/a', '/b')
+      assert.deepEqual(survey(disk, '/a').runs, runs)
+    }
+    await expectIntact('/a', name)
+  })
+}
+
+test('a first segment that is wholly unreadable is written again', async () => {
+  const { disk, patch, expectIntact } = await twoReplicas()
+  const [{ path, end }] = survey(disk, '/a').runs
+  for (let offset = 0; offset < end; offset += 4 * KiB) disk.spoil(path, offset)
+  for (let round = 0; round < 2; round++) await patch('/a', '/b')
+  await expectIntact('/a', 'after the patch')
+})
+
+test('batches of another segment do not give a lost header their seed, and nothing is overwritten', async () => {
+  const { disk, segments, patch } = await twoReplicas()
+  const [first, second] = segments('/a')
+  const { bytes, size } = readWhole(disk, second)
+  disk.cut(first, 0)
+  const file = disk.open(first, 'write')
+  file.write(bytes.fill(0, 0, 64), 0, size, 0)
+  file.close()
+  await patch('/a', '/b')
+  assert.deepEqual(readWhole(disk, first).bytes, bytes)
+})
+
 test('two damaged logs repair each other, also within one batch', async () => {
   const { disk, segments, patch, expectIntact } = await twoReplicas()
   const [{ path, end }] = survey(disk, '/a').runs

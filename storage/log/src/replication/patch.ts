@@ -13,9 +13,10 @@
 import { MiB } from '@orbitkv/base'
 import { align8, crc32c } from '@orbitkv/bytes'
 import { type Disk, directBlockBytes, readOrZeros, writeZeros } from '@orbitkv/runtime'
-import { batchHeader, batchHeaderBytes } from '../segments/format.ts'
+import { batchHeader, batchHeaderBytes, batchMagic, segmentHeaderBytes } from '../segments/format.ts'
 import { LogRecord } from '../segments/record.ts'
 import { newBatchHead, readBatchHead } from '../segments/scan.ts'
+import { encodeHeader } from '../segments/segment.ts'
 import { shippedBytes, shippedPrefixBytes } from './shipping.ts'
 import { correctBit, type Extent, type Hole, type LogSurvey } from './survey.ts'
 
@@ -24,6 +25,7 @@ const holeBatchesMax = 4096
 const copyBytesMax = 64 * MiB
 /** The largest batch in which a flipped bit is searched for. Each candidate bit costs a checksum of the whole batch. */
 const correctedBytesMax = 1 * MiB
+const crc32cPolynomial = 0x82f63b78
 
 /** A peer's copy of one batch, in the format of shipping.ts. It may be damaged, and other bytes may follow it. */
 export interface BatchCopy {
@@ -78,8 +80,54 @@ export async function patchLog(disk: Disk, survey: LogSurvey, fetch: FetchCopies
     await writeAt(disk, path, 0, header)
     count++
   }
-  for (const hole of survey.holes) count += await fillHole(disk, hole, survey.committed, fetch)
+  for (const hole of survey.holes)
+    count += (await restoreHeader(disk, hole, fetch)) ? 1 : await fillHole(disk, hole, survey.committed, fetch)
   return count
+}
+
+/**
+ * Restores the lost header of a segment in the hole, whose seed every batch of that segment needs. The seed is taken only
+ * from a batch that lies where the lengths of the peers' copies put its position, because stale bytes or a stored value
+ * can look like a batch too.
+ */
+async function restoreHeader(disk: Disk, { after, gaps }: Hole, fetch: FetchCopies): Promise<boolean> {
+  const gap = gaps.find(({ lostHeader }) => lostHeader !== undefined)
+  if (gap?.lostHeader === undefined) return false
+  const own = readExtent(disk, gap)
+  const lastBatchAt = 4 * imageOf(own, 0).words.lastIndexOf(batchMagic)
+  const head = newBatchHead()
+  let seed = seedOf(own, after + 1)
+  for (let at = 0, position = after + 1; seed === undefined; position++) {
+    const isValid = ({ bytes, words, seed }: Image): boolean => readBatchHead(bytes, words, seed, 0, bytes.length, head)
+    if (position - after > holeBatchesMax || !(await fetch(position)).map(imageOfCopy).some(isValid)) return false
+    at += head.batchBytes
+    // If no batch is left, any seed will do that differs from those of other files.
+    if (lastBatchAt < 0) seed = crc32c(0, Buffer.from(gap.path), 0, Buffer.byteLength(gap.path))
+    else if (at > lastBatchAt) return false
+    else seed = seedOf(own.subarray(at), position + 1)
+  }
+  const header = new Uint8Array(segmentHeaderBytes)
+  encodeHeader(header, { ...gap.lostHeader, seed })
+  await writeAt(disk, gap.path, 0, header)
+  return true
+}
+
+/**
+ * The seed with which `bytes` start with a valid batch of this position, if there is one. Running the first record's
+ * checksum backwards gives a seed, and the batch's checksum confirms it.
+ */
+function seedOf(bytes: Uint8Array, position: number): number | undefined {
+  const { words } = imageOf(bytes, 0)
+  if (words[0] !== batchMagic) return undefined
+  const { start, valueStart, valueBytes } = new LogRecord().moveTo(bytes, words, batchHeaderBytes)
+  let crc = ~words[start >>> 2]
+  for (let at = Math.min(valueStart + valueBytes, bytes.length) - 1; at >= start + 4; at--) {
+    for (let bit = 0; bit < 8; bit++) crc = crc < 0 ? ((crc ^ crc32cPolynomial) << 1) | 1 : crc << 1
+    crc ^= bytes[at]
+  }
+  const seed = ~crc >>> 0
+  const head = newBatchHead()
+  return readBatchHead(bytes, words, seed, 0, bytes.length, head) && head.position === position ? seed : undefined
 }
 
 async function fillHole(disk: Disk, hole: Hole, committed: number, fetch: FetchCopies): Promise<number> {
@@ -95,6 +143,7 @@ async function fillHole(disk: Disk, hole: Hole, committed: number, fetch: FetchC
   }
   let position = after
   for (const gap of damaged.length > 0 ? damaged : hole.gaps.slice(0, 1)) {
+    if (gap.lostHeader !== undefined) break
     const own = readExtent(disk, gap)
     const usedBytes = gap.isLast ? own.findLastIndex((byte) => byte !== 0) + 1 : own.length
     const mayGrow = gap.isLast && (damaged.at(-1) ?? gap) === gap
@@ -121,10 +170,7 @@ function restore(
   copies: readonly BatchCopy[],
   isSame: (copy: BatchCopy, epoch: number) => boolean,
 ): Uint8Array | undefined {
-  const images = copies.map(({ bytes }) => {
-    const prefix = imageOf(new Uint8Array(bytes.subarray(0, shippedPrefixBytes)), 0)
-    return imageOf(new Uint8Array(bytes.subarray(shippedPrefixBytes)), prefix.words[1])
-  })
+  const images = copies.map(imageOfCopy)
   const head = newBatchHead()
   for (const source of [own, ...images]) {
     const batch = assemble(source, [own, ...images], own.seed)
@@ -187,6 +233,11 @@ function assemble(header: Image, sources: readonly Image[], seed: number): Image
 
 function imageOf(bytes: Uint8Array, seed: number): Image {
   return { bytes, words: new Uint32Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 2), seed }
+}
+
+function imageOfCopy({ bytes }: BatchCopy): Image {
+  const prefix = imageOf(new Uint8Array(bytes.subarray(0, shippedPrefixBytes)), 0)
+  return imageOf(new Uint8Array(bytes.subarray(shippedPrefixBytes)), prefix.words[1])
 }
 
 function readExtent(disk: Disk, { path, start, end }: Omit<Extent, 'seed'>): Uint8Array {

@@ -16,7 +16,7 @@ import type { Steps } from '../recovery/steps.ts'
 import type { SegmentManifest } from '../segment-manifest.ts'
 import { segmentHeader, segmentHeaderBytes } from '../segments/format.ts'
 import { type BatchHead, findBatch, newBatchHead, skipZeros } from '../segments/scan.ts'
-import { decodeHeader } from '../segments/segment.ts'
+import { decodeHeader, encodeHeader, type SegmentHeader } from '../segments/segment.ts'
 import { readCommitMark } from './commit-mark.ts'
 
 /** A run is split at this size, which bounds how much must be read to find one of its batches. */
@@ -40,6 +40,8 @@ export interface Gap extends Extent {
   readonly isBlank: boolean
   /** Whether the range extends to the end of its file, in which case a patch may extend it. */
   readonly isLast: boolean
+  /** What is known of the segment's header, if that is lost. The range may then hold valid batches of another seed. */
+  readonly lostHeader?: Omit<SegmentHeader, 'seed'> | undefined
 }
 
 export interface Hole {
@@ -123,9 +125,18 @@ class Scan {
     const { bytes, size } = image
     const words = new Uint32Array(bytes.buffer)
     const seed = words[segmentHeader.seed / 4]
-    const addGap = (start: number, end: number, isLast: boolean): void =>
-      void this.#gaps.push({ path, seed, start, end, isLast, isBlank: skipZeros(words, start, end) === end })
-    if (size < segmentHeaderBytes || skipZeros(words, 0, bytes.length) === bytes.length) return
+    const addGap = (start: number, end: number, isLast: boolean, lostHeader?: Gap['lostHeader']): void =>
+      void this.#gaps.push({
+        path,
+        seed,
+        start,
+        end,
+        isLast,
+        lostHeader,
+        isBlank: skipZeros(words, start, end) === end,
+      })
+    const isUnused = skipZeros(words, 0, bytes.length) === bytes.length && this.#unreadableEnd.segment !== number
+    if (size < segmentHeaderBytes || isUnused) return
     const head = newBatchHead()
     let start: number = segmentHeaderBytes
     for (let at = start; findBatch(bytes, words, seed, at, size, head); at = head.offset + head.batchBytes) {
@@ -136,7 +147,14 @@ class Scan {
       this.#end = { segment: number, bytes: start }
       yield
     }
-    addGap(start, align8(size), true)
+    const isLost = !hasValidHeader(bytes) && this.#storeId !== ''
+    const header = { kind: 'log', number, createdAt: 0, storeId: this.#storeId } as const
+    const isSeedProven = start > segmentHeaderBytes
+    if (isLost && isSeedProven) {
+      encodeHeader(bytes, { ...header, seed })
+      this.#badHeaders.set(path, bytes.slice(0, segmentHeaderBytes))
+    }
+    addGap(start, align8(size), true, isLost && !isSeedProven ? header : undefined)
   }
 
   /** Whether a watermark shows that everything before a segment was synced. */
