@@ -19,7 +19,7 @@ import {
   type ScheduleEvent,
   type SetMember,
 } from '@orbitkv/backup'
-import { hour, messageOf, OrbitError } from '@orbitkv/base'
+import { hour, messageOf, minute, OrbitError } from '@orbitkv/base'
 import type { FilesHold } from '@orbitkv/engine'
 import { clusterVersions, type Router, serviceShardMin } from '@orbitkv/routing'
 import type { Disk, Log, LogLevel, Timer } from '@orbitkv/runtime'
@@ -281,6 +281,8 @@ export async function backUpAll(
     for (;;) {
       const { value } = await router.call<StoreBackup | undefined>(shard, backupServiceName(shard), request, {
         idempotent: true,
+        // All shards begin together, and one that answers late must not fail the whole request.
+        runMs: minute,
       })
       if (value !== undefined) return value
     }
