@@ -8,6 +8,7 @@ import type { Fleet } from './fleet.ts'
 import { Meter, rounded } from './usage.ts'
 
 const repeatMs = 2000
+const callMsMax = 60_000
 /** Enough for 16 callers to have a hundred each. */
 const keys = Array.from({ length: 1600 }, (_, index) => `user:${String(index).padStart(5, '0')}`)
 
@@ -19,7 +20,7 @@ function hundredKeys(index: number): string[] {
 /** Prints a line for each kind of call. One that fails sets the exit code, and the run goes on. */
 export async function timeCalls(fleet: Fleet, print: (figures: object) => void): Promise<void> {
   const [{ url, ports }] = fleet.running
-  const db = await connect(url, { timeout: fleet.options.patienceMs })
+  const db = await connect(url, { timeout: callMsMax })
   const redis = new Redis(ports.redis, '127.0.0.1')
   const users = asDatabase(db).keyspace('users', {
     key: utf8,

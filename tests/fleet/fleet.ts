@@ -38,8 +38,6 @@ export const zones = ['a', 'b', 'c']
 
 /** The kernel kills such a process when this one ends, even by SIGKILL. */
 const wrapper = ['setpriv', '--pdeathsig', 'KILL']
-/** More would start no sooner, and would starve the nodes that run. */
-const startingMax = 2 * availableParallelism()
 /** With less, the kernel would soon kill a process of its own choice. */
 const freeBytesMin = 512 * MiB
 /** V8 sizes a young generation for the whole machine. A node with a smaller share than this gets that of a small machine. */
@@ -137,6 +135,8 @@ export class Fleet {
   }
 
   start(nodes: readonly FleetNode[]): Promise<void> {
+    // More would start no sooner, and would starve the nodes that run.
+    const startingMax = Math.max(2 * availableParallelism(), Math.floor(this.options.size / 8))
     return this.staggered(nodes, 'started', startingMax, async (node) => {
       await this.#start(node.id, node)
       // A node gives its helper threads this priority. Among many event loops with a higher one they would starve, and

@@ -3,7 +3,7 @@
  * call. It prints a JSON line for each step and each timed call, and its progress on standard error. It needs Linux.
  *
  *   npm run test:fleet -- NODES [--upgrade] [--steps idle,calls,lose-node,lose-zone,restart-etcd,grow,drain,restore]
- *     --stagger MS             the least time between two starts; default: 0. At most two nodes for each core start at once
+ *     --stagger MS             the least time between two starts; default: 0. Only a few nodes start at once
  *     --election-timeout MS    default: 2000, as in the product
  *     --replace-after SECONDS  default: 60, as in the product; raise it if a zone takes longer to return
  *     --shards COUNT           default: the product's, for this many nodes

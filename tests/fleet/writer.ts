@@ -11,6 +11,10 @@ import { type Client, connect } from 'orbitkv/client'
 import { type Fleet, say } from './fleet.ts'
 
 const pausesMs = { put: 200, batch: 1000, actor: 500 }
+/** A larger fleet leaves less CPU time for calls, so its pauses are longer in proportion. */
+const fullPaceNodesMax = 24
+/** The client's limit. */
+const timeoutMsMax = 300_000
 const batchKeys = 10
 const counterCount = 12
 const prefix = 'checked:'
@@ -53,11 +57,12 @@ export class Writer {
     this.#fleet = fleet
     this.#db = await connect(
       fleet.running.map(({ url }) => url),
-      { timeout: fleet.options.patienceMs },
+      { timeout: Math.min(fleet.options.patienceMs, timeoutMsMax) },
     )
     this.#isRunning = true
+    const slowdown = Math.max(1, fleet.options.size / fullPaceNodesMax)
     const lanes = Object.entries(pausesMs).map(async ([kind, pauseMs]) => {
-      for (; this.#isRunning; await sleep(pauseMs)) await this.#write(kind as Kind)
+      for (; this.#isRunning; await sleep(slowdown * pauseMs)) await this.#write(kind as Kind)
     })
     this.#lanes = Promise.all(lanes).catch(this.#onFault)
     await this.progress()
