@@ -39,8 +39,8 @@ export async function timeCalls(fleet: Fleet, print: (figures: object) => void):
 
   /** `cpuMsEach` is that of all nodes, and includes what they use when idle. */
   async function time(call: string, run: (index: number) => Promise<unknown>, callers = 1): Promise<void> {
-    // The first call opens connections and loads code.
-    if (callers === 1) await run(0)
+    // The first call opens connections and loads code, and is not timed.
+    const first = await Promise.allSettled(callers === 1 ? [run(0)] : [])
     const meter = new Meter(fleet)
     const startedMs = performance.now()
     let calls = 0
@@ -50,7 +50,7 @@ export async function timeCalls(fleet: Fleet, print: (figures: object) => void):
     const outcomes = await Promise.allSettled(Array.from({ length: callers }, repeat))
     const msEach = rounded(((performance.now() - startedMs) * callers) / calls)
     const { cpuMs, sockets } = meter.read(fleet)
-    const failure = outcomes.find((outcome) => outcome.status === 'rejected')
+    const failure = [...first, ...outcomes].find((outcome) => outcome.status === 'rejected')
     if (failure === undefined) return print({ call, calls, msEach, cpuMsEach: rounded(cpuMs / calls), sockets })
     print({ call, failed: messageOf(failure.reason) })
     process.exitCode = 1
@@ -74,7 +74,6 @@ export async function timeCalls(fleet: Fleet, print: (figures: object) => void):
       }),
     )
     await time('batch of 100 keys', batch)
-    await time('batch of 100 keys, from 16 callers', batch, 16)
     await time('MGET of 100 keys', async (index) => {
       assert.deepEqual(await redis.mget(hundredKeys(index)), hundredKeys(index))
     })
@@ -97,6 +96,8 @@ export async function timeCalls(fleet: Fleet, print: (figures: object) => void):
       isSigningUp = false
     }
     await Promise.all([signUpMeanwhile(), timeBeside()])
+    // It comes last, because it can overload a large fleet for longer than it runs.
+    await time('batch of 100 keys, from 16 callers', batch, 16)
   } catch (error) {
     print({ call: 'the remaining calls', failed: messageOf(error) })
     process.exitCode = 1
