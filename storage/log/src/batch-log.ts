@@ -278,7 +278,7 @@ export class BatchLog {
     const last = unpublished[count - 1]
     if (count === unpublished.length) this.seal()
     // A majority may commit batches that this replica has not written. A registered reader must see them at once.
-    if (this.#log.publisher?.isImmediate && !this.#isWritten(last)) this.write()
+    if (this.#log.publisher?.readers && !this.#isWritten(last)) this.write()
     // Unlike splice, pop keeps the array's storage allocated. One batch is the usual case.
     if (unpublished.length === 1) unpublished.pop()
     else unpublished.splice(0, count)

@@ -383,7 +383,7 @@ export class LogWriter {
     const { active, publisher } = this.#log
     assert(this.#direct.segment === active, 'direct writes go to the active segment')
     // A reader in another process would have to fetch every batch from the disk.
-    this.#expectsDirect = !publisher?.isImmediate && active.durableEnd === active.writtenEnd
+    this.#expectsDirect = !publisher?.readers && active.durableEnd === active.writtenEnd
     return this.#expectsDirect && this.#unsyncedBytes === 0 && active.end > active.writtenEnd && this.#direct.fits
   }
 

@@ -280,24 +280,6 @@ describe('readers', () => {
     await writer.close()
   })
 
-  test('cost an idle writer no system calls, and see its next write at once', async (context) => {
-    const [disk, clock] = [new SimulatedDisk(), new SimulatedClock()]
-    const writer = await openLogEngine('/store', { disk, clock, config })
-    commit(writer, put('key', 'old'))
-    await clock.advanceAwaiting(3000)
-    const listings = context.mock.method(disk, 'list').mock
-    await clock.advanceAwaiting(10_000)
-    assert.equal(listings.callCount(), 0)
-    // The clock stands still, so the reader cannot have waited for the writer.
-    const reader = await openLogEngine('/store', { disk, clock, config, readOnly: true })
-    for (const value of ['new', 'newer']) {
-      commit(writer, put('key', value))
-      assert.equal(await read(reader, 'key'), value)
-    }
-    await reader.close()
-    await writer.close()
-  })
-
   test('register later if the writer had not yet created the directory', async () => {
     const disk = new SimulatedDisk()
     assert.equal(registerReader({ disk, path: '/', randomUint32: () => 1 }), undefined)

@@ -4,9 +4,6 @@
  * Writing the watermark costs about as much as a small batch, so only while a reader is registered is it written every
  * time batches become visible. Ten times a second the writer checks for readers and writes the watermark if it has
  * changed, so readers that cannot register, for lack of write access, are never far behind.
- *
- * A writer that has published nothing for a while is dormant. It does not look for readers, and instead treats its next
- * batch as if it had some.
  */
 
 import { OrbitError } from '@orbitkv/base'
@@ -17,9 +14,8 @@ import { updateMode, WatermarkWriter } from './published-watermark.ts'
 import { countReaders } from './registration.ts'
 
 export const readerPollMs = 100
-const idlePollsMax = 20
-/** A dormant writer only notices that a compaction has replaced segments. */
-const dormantPollMs = 1000
+/** An idle replica polls less often, since a node may have thousands and each lists a directory. A reader waits for a second. */
+const idlePollMs = 6 * readerPollMs
 
 export interface WatermarkPublisherOptions {
   readonly disk: Disk
@@ -43,10 +39,10 @@ export class WatermarkPublisher {
   #published: PublishedEnd = { position: 0, segment: 0, end: 0 }
   #written: PublishedEnd | undefined
   #writtenGeneration = 0
-  #idlePolls = 0
+  #pollMs = 0
   #updateMode: number = updateMode.opening
   #timer: Timer | undefined
-  #readers = 0
+  readers = 0
 
   /** Like the constructor, but a server creates the readers' directory off its event loop. */
   static async open(options: WatermarkPublisherOptions): Promise<WatermarkPublisher> {
@@ -64,38 +60,24 @@ export class WatermarkPublisher {
     this.#write()
   }
 
-  get readers(): number {
-    if (this.#isDormant) this.#countReaders()
-    return this.#readers
-  }
-
-  /** Whether a batch must be in its file before it is published. */
-  get isImmediate(): boolean {
-    return this.#updateMode === updateMode.immediate
-  }
-
-  get #isDormant(): boolean {
-    return this.#idlePolls >= idlePollsMax
-  }
-
   /** Called once the store is open, with the position of the newest visible batch and the address at which it ends. */
   start(position: number, { segment, bytes }: LogAddress): void {
     this.#published = { position, segment, end: bytes }
     this.#updateMode = updateMode.periodic
-    this.#wake()
+    this.#poll()
   }
 
   /** Called whenever batches become visible to reads, before their writes are acknowledged. */
   published(end: PublishedEnd): void {
     this.#published = end
-    if (this.isImmediate) this.#write()
-    if (this.#isDormant) this.#wake()
+    if (this.#updateMode === updateMode.immediate) this.#write()
+    else if (this.#pollMs === idlePollMs) this.#pollEvery(readerPollMs)
   }
 
   /** Writes the final watermark for any remaining readers. */
   close(): void {
     this.#timer?.cancel()
-    this.#idlePolls = 0
+    this.#pollMs = 0
     if (this.#updateMode !== updateMode.opening) {
       this.#updateMode = updateMode.periodic
       this.#write()
@@ -104,13 +86,9 @@ export class WatermarkPublisher {
     this.#file = undefined
   }
 
-  #wake(): void {
-    this.#idlePolls = 0
-    this.#pollEvery(readerPollMs)
-    this.#poll()
-  }
-
   #pollEvery(periodMs: number): void {
+    if (periodMs === this.#pollMs) return
+    this.#pollMs = periodMs
     this.#timer?.cancel()
     this.#timer = every(this.#options.clock, periodMs, () => this.#poll())
   }
@@ -118,21 +96,16 @@ export class WatermarkPublisher {
   #poll(): void {
     const { log } = this.#options
     const isWritten = this.#written === this.#published && this.#writtenGeneration === log.contents.generation
-    if (this.#isDormant) {
-      if (!isWritten) this.#wake()
-      return
-    }
+    this.#pollEvery(isWritten && log.isReplica ? idlePollMs : readerPollMs)
     this.#countReaders()
-    this.#idlePolls = isWritten && this.#readers === 0 ? this.#idlePolls + 1 : 0
-    if (this.#isDormant) this.#pollEvery(dormantPollMs)
     const before = this.#updateMode
-    this.#updateMode = this.#readers > 0 || this.#isDormant ? updateMode.immediate : updateMode.periodic
+    this.#updateMode = this.readers > 0 ? updateMode.immediate : updateMode.periodic
     if (isWritten && this.#updateMode === before) return
     this.#write()
-    if (this.#updateMode === before || this.isImmediate) return
+    if (this.#updateMode === before || this.readers > 0) return
     // A reader that registered after the count may have read the previous watermark, which promised immediate updates.
     this.#countReaders()
-    if (this.#readers === 0) return
+    if (this.readers === 0) return
     this.#updateMode = updateMode.immediate
     this.#write()
   }
@@ -140,7 +113,7 @@ export class WatermarkPublisher {
   #countReaders(): void {
     const { disk, path } = this.#options
     try {
-      this.#readers = countReaders(disk, path)
+      this.readers = countReaders(disk, path)
     } catch (error) {
       // Keep the previous count. The next poll tries again.
       if (!(error instanceof OrbitError)) throw error
