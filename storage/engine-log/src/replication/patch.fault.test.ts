@@ -165,12 +165,14 @@ for (const [name, lose] of Object.entries(headerLosses)) {
   })
 }
 
-test('a first segment that is wholly unreadable is written again', async () => {
-  const { disk, patch, expectIntact } = await twoReplicas()
+test('a segment that is wholly unreadable keeps its header, since the disk may read it again', async (t) => {
+  const { disk, patch } = await twoReplicas()
   const [{ path, end }] = survey(disk, '/a').runs
   for (let offset = 0; offset < end; offset += 4 * KiB) disk.spoil(path, offset)
-  for (let round = 0; round < 2; round++) await patch('/a', '/b')
-  await expectIntact('/a', 'after the patch')
+  const opened = t.mock.method(disk, 'open').mock
+  await patch('/a', '/b')
+  const modes = opened.calls.flatMap(({ arguments: [name, mode] }) => (name === path ? mode : []))
+  assert.deepEqual([...new Set(modes)], ['read'])
 })
 
 test('batches of another segment do not give a lost header their seed, and nothing is overwritten', async () => {

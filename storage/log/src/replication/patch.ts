@@ -93,8 +93,13 @@ export async function patchLog(disk: Disk, survey: LogSurvey, fetch: FetchCopies
 async function restoreHeader(disk: Disk, { after, gaps }: Hole, fetch: FetchCopies): Promise<boolean> {
   const gap = gaps.find(({ lostHeader }) => lostHeader !== undefined)
   if (gap?.lostHeader === undefined) return false
-  const own = readExtent(disk, gap)
+  let unreadableEnd = 0
+  const own = readExtent(disk, gap, (_, end) => {
+    unreadableEnd = end
+  })
   const lastBatchAt = 4 * imageOf(own, 0).words.lastIndexOf(batchMagic)
+  // The disk may read those blocks again later, and a new seed would make their batches invalid.
+  if (lastBatchAt < 0 && unreadableEnd > directBlockBytes) return false
   const head = newBatchHead()
   let seed = seedOf(own, after + 1)
   for (let at = 0, position = after + 1; seed === undefined; position++) {
@@ -240,11 +245,15 @@ function imageOfCopy({ bytes }: BatchCopy): Image {
   return imageOf(new Uint8Array(bytes.subarray(shippedPrefixBytes)), prefix.words[1])
 }
 
-function readExtent(disk: Disk, { path, start, end }: Omit<Extent, 'seed'>): Uint8Array {
+function readExtent(
+  disk: Disk,
+  { path, start, end }: Omit<Extent, 'seed'>,
+  onUnreadable?: (start: number, end: number) => void,
+): Uint8Array {
   const bytes = new Uint8Array(end - start)
   const file = disk.open(path, 'read')
   try {
-    readOrZeros(file, bytes, 0, bytes.length, start)
+    readOrZeros(file, bytes, 0, bytes.length, start, onUnreadable)
     return bytes
   } finally {
     file.close()
