@@ -48,3 +48,19 @@ test('a task that runs late is told so, and then waits a whole period', () => {
     [600, 0],
   ])
 })
+
+test('a task learns of the time for which another one held their shared timer', () => {
+  const clock = new SimulatedClock()
+  const monotonic = clock.monotonic.bind(clock)
+  let blockedMs = 0
+  clock.monotonic = () => monotonic() + blockedMs
+  const delays: number[] = []
+  every(clock, 100, (lateMs) => delays.push(lateMs))
+  every(clock, 100, () => {
+    if (delays.length === 1) blockedMs = 80
+  })
+  clock.advance(100)
+  blockedMs = 0
+  clock.advance(200)
+  assert.deepEqual(delays, [0, 80, 0])
+})

@@ -23,6 +23,8 @@ class Ticker {
   readonly #clock: Clock
   readonly #due = new Map<number, { readonly tasks: Set<Task>; readonly timer: Timer }>()
   #originMs = 0
+  /** How long the tasks of the last timer held the event loop. */
+  #workedMs = 0
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -54,18 +56,21 @@ class Ticker {
   }
 
   #run(dueMs: number, tasks: ReadonlySet<Task>): void {
+    const startedMs = this.#clock.monotonic()
     // A timer may fire a little early.
-    const lateMs = Math.max(0, this.#clock.monotonic() - this.#originMs - dueMs)
+    const lateMs = Math.max(0, startedMs - this.#originMs - dueMs)
     this.#due.delete(dueMs)
     for (const task of tasks)
       this.#schedule(task, dueMs + lateMs, lateMs > lateShareMax * task.periodMs ? undefined : Math.round)
-    for (const task of tasks) if (task.dueMs !== undefined) task.run(lateMs)
+    for (const task of tasks) if (task.dueMs !== undefined) task.run(Math.max(lateMs, this.#workedMs))
+    this.#workedMs = this.#clock.monotonic() - startedMs
   }
 }
 
 /**
- * Runs a function every `periodMs` until it is cancelled, and tells it how late it is. The first run comes within one
- * period, and a run that a blocked thread has missed is not made up.
+ * Runs a function every `periodMs` until it is cancelled. The first run comes within one period, and a run that a blocked
+ * thread has missed is not made up. `lateMs` is how late it is, or how late the last shared timer's tasks could have made
+ * a timer of its own.
  */
 export function every(clock: Clock, periodMs: number, run: (lateMs: number) => void): Timer {
   const inner = clock.base ?? clock.system
