@@ -6,7 +6,9 @@ import { conditionMethod, type NodeCondition } from '../condition.ts'
 import { waitFor } from '../election.ts'
 import type { NodeProblem } from '../health/problems.ts'
 
-const replyMsMax = 1000
+const waitMsMin = 1000
+/** The caller connects to all nodes at once, so each answer takes longer in a large cluster. */
+const waitMsPerNode = 50
 
 /**
  * Returns the condition of each node that answers in time. Nodes without a lease are asked too, since a restored
@@ -18,7 +20,7 @@ export async function askConditions(client: ClusterClient): Promise<Map<string, 
   const answers = new Map<string, NodeCondition>()
   const nodes = [...client.metadata.all('nodes').values()].filter(({ state }) => state !== 'removed')
   const calls = nodes.map(async ({ id }) => answers.set(id, await client.call(id, conditionMethod)))
-  await waitFor(client.clock, calls, replyMsMax)
+  await waitFor(client.clock, calls, Math.max(waitMsMin, waitMsPerNode * nodes.length))
   const answered = [...answers]
   await client.metadata.refresh()
   return new Map(answered.map(([node, condition]) => [node, withStaleEpochs(client, condition)]))
