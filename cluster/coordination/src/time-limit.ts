@@ -13,7 +13,7 @@ const punctualMsMax = 10
 
 export function withinLimit<Result>(clock: Clock, reply: Promise<Result>): Promise<Result> {
   return new Promise((resolve, reject) => {
-    const endMs = clock.monotonic() + extendedLimitMs
+    const endMs = clock.monotonic() + extendedLimitMs - limitMs
     let timer: Timer
     const wait = (delayMs: number): void => {
       const dueMs = clock.monotonic() + delayMs

@@ -4,9 +4,11 @@ import { type ClusterRecord, Metadata, type ShardRecord, versionOfCluster } from
 import { place } from '@orbitkv/placement'
 import { type CallReplica, nodeOf, votersOf } from '@orbitkv/replication'
 import {
+  type Call,
   clusterVersions,
   type Endpoint,
   endpointName,
+  type Reply,
   routingErrors,
   workerCountOf,
   workerOfShard,
@@ -112,20 +114,27 @@ export class ClusterClient {
   }
 
   /** Works like `call`, but goes directly to the worker that runs the shard. */
-  async callShard<Result>(
-    node: string,
-    shard: number,
-    method: string,
-    body?: unknown,
-    isRepeatable = false,
-  ): Promise<Result> {
+  async callShard<Result>(node: string, shard: number, method: string, body?: unknown): Promise<Result> {
     if (node === this.peers.name.node) return this.peers.callLocal(method, body)
-    return this.peers.call(this.peer(node, this.workerOf(node, shard)), method, body, isRepeatable)
+    return this.peers.call(this.peer(node, this.workerOf(node, shard)), method, body)
   }
 
   /** Takes routed calls to a node's replica of a shard. */
   endpoint(node: string, shard: number): Endpoint {
-    return { call: (call, isRepeatable) => this.callShard(node, shard, 'call', call, isRepeatable) }
+    return { call: (call, isRepeatable) => this.#route(node, shard, call, isRepeatable) }
+  }
+
+  async #route(node: string, shard: number, call: Call, isRepeatable: boolean | undefined): Promise<Reply> {
+    if (node === this.peers.name.node) return this.peers.callLocal('call', call)
+    const peer = this.peer(node, this.workerOf(node, shard))
+    const reply = this.peers.call<Reply>(peer, 'call', call, isRepeatable)
+    if (!this.peers.isInDoubt(peer)) return reply
+    // An unused connection counts the peer's silence only from now on, so the shard's election may show it first.
+    const epoch = this.metadata.get('shards', shard)?.epoch
+    const unsubscribe = this.metadata.onChange(() => {
+      if (this.metadata.get('shards', shard)?.epoch !== epoch) this.peers.abandon(peer)
+    })
+    return reply.finally(unsubscribe)
   }
 
   /** Appends to a shard's replica on another node. It never calls back before it returns. */

@@ -147,7 +147,9 @@ export class Supervisor implements ShardScope {
 
   /** Like `Replica.skipTick`. The caller must know that neither the record nor the plan has changed. */
   skipTick(): boolean {
-    return this.#rest !== undefined && this.#obstacleTicks === 0 && this.replica.skipTick()
+    const isSkipped = this.#rest !== undefined && this.#obstacleTicks === 0 && this.replica.skipTick()
+    if (isSkipped && this.replica.leader !== undefined) this.#options.splitter.skipTick()
+    return isSkipped
   }
 
   tick(): void {

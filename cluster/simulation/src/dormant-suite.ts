@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { mock } from 'node:test'
+import type { Call } from '@orbitkv/routing'
 import type { SimulatedCluster } from './cluster.ts'
 import type { Machine } from './machine.ts'
 import { present, put, scenario, until } from './scenario-suite.ts'
@@ -110,3 +111,32 @@ scenario('a shard is dormant although a follower is down, and takes it back', as
   a.start()
   await cluster.verify()
 })
+
+for (const [isRepeatable, code] of [
+  [true, 'routing.outcome_unknown'],
+  [false, 'routing.disconnected'],
+] as const) {
+  scenario(
+    `a call on an unused connection ends with ${code} once its frozen leader is replaced`,
+    async (cluster, leader) => {
+      const { admin, clock } = cluster
+      await admin.metadata.watch()
+      await admin.call(leader.name, 'ping')
+      await untilDormant(cluster)
+      const before = elections(cluster)
+      leader.running!.process.pause()
+      await clock.sleep(1500)
+      let outcome: unknown
+      admin
+        .endpoint(leader.name, 0)
+        .call({ shard: 0 } as Call, isRepeatable)
+        .catch((error) => {
+          outcome = error.code
+        })
+      await until(cluster, () => elections(cluster) > before, 10)
+      await clock.sleep(400)
+      assert.equal(outcome, code)
+      leader.running!.process.resume()
+    },
+  )
+}

@@ -125,6 +125,12 @@ export class Link {
     return this.#silentTicks > ticksPerTimeout
   }
 
+  /** Closes it as if its peer had been silent for the whole timeout. */
+  timeOut(): void {
+    this.#silentTicks = ticksPerTimeout + 1
+    this.close(new Error(this.isAuthenticated ? 'the peer is not responding' : noHandshake))
+  }
+
   get backlogBytes(): number {
     return this.#connection.pendingBytes
   }
@@ -313,7 +319,7 @@ export class Link {
     this.#unusedTicks = 0
     if (this.isPeerBusy()) this.#silentTicks = 0
     this.#silentTicks++
-    if (this.hasTimedOut) this.close(new Error(this.isAuthenticated ? 'the peer is not responding' : noHandshake))
+    if (this.hasTimedOut) this.timeOut()
     else if (this.isAuthenticated) this.#connection.send(keepAlive, 0, headerBytes)
   }
 
@@ -322,7 +328,7 @@ export class Link {
     if (++this.#unusedTicks > ticksPerTimeout) this.isInDoubt = true
     if (this.#unusedTicks % unusedKeepAliveTicks !== 0) return
     if (this.isDialer) this.#connection.send(keepAlive, 0, headerBytes)
-    else if (this.#unusedTicks > 2 * unusedKeepAliveTicks) this.close(new Error('the peer is not responding'))
+    else if (this.#unusedTicks > 2 * unusedKeepAliveTicks) this.timeOut()
   }
 }
 

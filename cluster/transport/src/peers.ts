@@ -38,6 +38,8 @@ interface Session {
   readonly appends: Appends
   /** The calls in flight, by method. */
   readonly inFlight: Map<string, number>
+  /** Set while calls wait for the test of a link that is in doubt. */
+  isTesting?: boolean
 }
 
 /** Calls are refused while this much is queued for their node. */
@@ -82,6 +84,16 @@ export class Peers {
     return this.#notices.isBusy(sessionKey(peer))
   }
 
+  /** Whether the connection to a peer has been unused for a while, and the peer has not answered on it since. */
+  isInDoubt(peer: Peer): boolean {
+    return this.#openSessions.get(sessionKey(peer))?.link.isInDoubt === true
+  }
+
+  /** Stops waiting on a connection that is in doubt. Only repeatable calls have gone out on it. */
+  abandon(peer: Peer): void {
+    if (this.isInDoubt(peer)) this.#openSessions.get(sessionKey(peer))!.link.timeOut()
+  }
+
   /** Notifies this node's callers without waiting for the event loop. The work ends within `remainingMs`. */
   announceBusy(notice: BusyNotice, remainingMs: number): void {
     this.#notices.send(notice, remainingMs)
@@ -107,7 +119,8 @@ export class Peers {
   async call<Result>(peer: Peer, method: string, body?: unknown, isRepeatable = false): Promise<Result> {
     const key = peer.lane === undefined ? sessionKey(peer) : `${sessionKey(peer)}/${peer.lane}`
     const open = this.#openSessions.get(key)
-    if (open?.link.isInDoubt && !isRepeatable) this.#sessions.set(key, this.#confirm(open, peer, key))
+    if (open?.link.isInDoubt && !open.isTesting && !isRepeatable)
+      this.#sessions.set(key, this.#confirm(open, peer, key))
     const session = this.#session(peer, key)
     const { link, channel, inFlight } = await (this.#silent.has(key) ? this.#impatiently(session, peer) : session)
     checkBacklog(link)
@@ -205,9 +218,9 @@ export class Peers {
   /** Tests an unused connection before calls go out on it, since the outcome of a call on a dead one is unknown. */
   async #confirm(session: Session, peer: Peer, key: string): Promise<Session> {
     const { link, channel } = session
-    // Later calls wait for this test, and need none of their own.
-    link.isInDoubt = false
+    session.isTesting = true
     await channel.call(['ping', undefined]).catch(() => {})
+    session.isTesting = false
     if (!link.isClosed) return session
     const next = this.#session(peer, key)
     return link.hasTimedOut ? this.#impatiently(next, peer) : next

@@ -36,6 +36,7 @@ export class Splitter {
   /** Keyed by `Shard`, which a split replaces, so that no measurement outlives a split. */
   readonly #sizes = new WeakMap<Shard, SizeCheck>()
   #ticks = 0
+  #measureAtTick = measureTicks
   #retryAtTick = 0
   #hotSlot: number | undefined
 
@@ -44,6 +45,13 @@ export class Splitter {
     this.#host = host
     this.#context = context
     this.#thresholds = thresholds
+  }
+
+  /** Stands for `step` while the shard is dormant. */
+  skipTick(): void {
+    const shard = this.#host.shard(this.#context.shard)
+    this.#ticks++
+    if (shard?.role === 'leader' && shard.id < serviceShardMin) this.#checkSize(shard)
   }
 
   /** Call this once per tick while this node leads the record's epoch. */
@@ -63,7 +71,8 @@ export class Splitter {
   async #watchLoad(shard: Shard): Promise<void> {
     const { config, metadata } = this.#client
     const bytes = this.#checkSize(shard)
-    if (this.#ticks % measureTicks !== 0) return
+    if (this.#ticks < this.#measureAtTick) return
+    this.#measureAtTick = this.#ticks + measureTicks
     const load = measure(shard, bytes)
     const hotSlot = isHot(load) ? load.hotSlot?.slot : undefined
     // The key itself is user data, and stays out of the log.
