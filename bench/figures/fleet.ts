@@ -42,7 +42,8 @@ export function fleetResult(output: string, origin: Pick<Result, 'commit' | 'dat
   const chosen = steps.filter((name) => name !== 'form' && name !== 'upgrade')
   const flags = `--steps ${chosen} --stagger ${staggerMs} --election-timeout ${electionTimeoutMs}`
   const waits = `--replace-after ${Number.parseInt(replaceAfter, 10)} --patience ${patienceMs / 1000}`
-  const command = `npm run test:fleet -- ${nodes} ${steps.includes('upgrade') ? '--upgrade ' : ''}${flags} ${waits}`
+  const onto = (values['restore | onto'] ?? nodes) === nodes ? '' : ` --restore-onto ${values['restore | onto']}`
+  const command = `npm run test:fleet -- ${nodes} ${steps.includes('upgrade') ? '--upgrade ' : ''}${flags} ${waits}${onto}`
   return { [`fleet-${nodes}`]: { command, ...origin, peers: {}, values } }
 }
 
@@ -53,7 +54,7 @@ function fleetsOf(results: Results): Fleet[] {
 }
 
 function callsOf(fleets: readonly Fleet[]): string[] {
-  const keys = fleets.flatMap(({ values }) => Object.keys(values))
+  const keys = fleets.flatMap(({ values }) => Object.keys(values)).filter((key) => !key.startsWith('the remaining calls'))
   return [...new Set(keys.flatMap((key) => /^(.*) \| (msEach|failed)$/.exec(key)?.[1] ?? []))]
 }
 
@@ -62,7 +63,7 @@ export function fleetBlock(results: Results, markdownOf: (table: Table) => strin
   if (fleets.length === 0) return 'No run is recorded.'
   const heading = (first: string): string[] => [first, ...fleets.map(({ nodes }) => `${nodes} nodes`)]
   const cell = ({ values }: Fleet, key: string, unit: Unit): string =>
-    values[key] === undefined ? '' : format(values[key], unit)
+    values[key] === undefined ? 'not measured' : format(values[key], unit)
   const costs = nodeRows.map(([label, key, unit]) => [label, ...fleets.map((fleet) => cell(fleet, key, unit))])
   const times = callsOf(fleets).map((call) => [
     call,

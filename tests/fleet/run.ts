@@ -8,6 +8,7 @@
  *     --replace-after SECONDS  default: 60, as in the product; raise it if a zone takes longer to return
  *     --shards COUNT           default: the product's, for this many nodes
  *     --restore-onto NODES     default: NODES
+ *     --settle SECONDS         the pause before the step `idle` measures; default: 8
  *     --patience SECONDS       the limit of each wait; default: 120, plus 2 for each node
  *     --logs FOLDER            default: a temporary folder, which is kept only after a failure
  *
@@ -38,6 +39,7 @@ const { values, positionals } = parseArgs({
     'replace-after': text,
     shards: text,
     'restore-onto': text,
+    settle: text,
     patience: text,
     logs: text,
   },
@@ -74,6 +76,7 @@ const settings = {
 const replaceAfter = `${integer('--replace-after', values['replace-after'] ?? 60, 1)}s`
 const shards = integer('--shards', values.shards ?? 0, 0)
 const restoredSize = integer('--restore-onto', values['restore-onto'] ?? size, 1)
+const settleMs = 1000 * integer('--settle', values.settle ?? 8, 0)
 
 const checkout = values.upgrade ? checkoutOf(lastRelease) : root
 for (const one of new Set([root, checkout])) await bundle(one)
@@ -92,6 +95,7 @@ const run: Run = {
   fleet: new Fleet({ ...settings, size, checkout, env, logPrefix: `${logs}/`, onFault: fail }),
   writer: new Writer(fail),
   restoredSize,
+  settleMs,
   print: (figures) => console.log(JSON.stringify({ nodes: size, ...figures })),
 }
 

@@ -16,13 +16,13 @@ export interface Run {
   readonly writer: Writer
   /** The size of the cluster that a restore creates. */
   readonly restoredSize: number
+  /** The pause before idle nodes are measured. V8 collects garbage and compiles for a while after a start. */
+  readonly settleMs: number
   print(figures: object): void
 }
 
 type Step = (run: Run) => Promise<object | undefined>
 
-/** V8 collects the garbage of a start during this time, which is no cost of being idle. */
-const settleMs = 8000
 const idleMs = 10_000
 
 export const steps = {
@@ -70,7 +70,7 @@ async function upgrade({ fleet }: Run): Promise<object> {
   return { versionBefore, version: clusterVersionMax }
 }
 
-async function idle({ fleet }: Run): Promise<object> {
+async function idle({ fleet, settleMs }: Run): Promise<object> {
   await fleet.cluster.closeAdmin()
   await sleep(settleMs)
   const meter = new Meter(fleet)

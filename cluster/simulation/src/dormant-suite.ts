@@ -1,4 +1,4 @@
-/** What an idle cluster costs in timers and messages, and that its dormant shards answer and fail over in time. */
+/** What an idle cluster costs in timers, messages and system calls, and that its dormant shards answer and fail over in time. */
 
 import assert from 'node:assert/strict'
 import { mock } from 'node:test'
@@ -19,12 +19,15 @@ scenario(
     const ticks = [...node.replicas.values()].map((replica) => mock.method(replica, 'tick').mock)
     const calls = mock.method(node.client.peers, 'call').mock
     const timers = mock.method(process, 'after').mock
+    const listings = mock.method(leader.disk, 'list').mock
     const endMs = process.monotonic() + 10_000
     await until(cluster, () => process.monotonic() >= endMs, 10)
     const heartbeats = calls.calls.filter(({ arguments: [, method] }) => method === 'heartbeat')
     assert.ok(heartbeats.length <= 2 * 21, `${heartbeats.length} heartbeats to two followers`)
     for (const { arguments: body } of heartbeats) assert.deepEqual((body[2] as unknown[]).slice(1), [undefined, true])
     for (const tick of ticks) assert.ok(tick.callCount() <= 21, `${tick.callCount()} ticks`)
+    // Each store looks for readers every 600 ms.
+    assert.ok(listings.callCount() > 0 && listings.callCount() <= 18 * ticks.length, `${listings.callCount()} listings`)
     // A simulated turn of the event loop is a short timer too.
     const waits = timers.calls.filter(({ arguments: [delayMs] }) => delayMs >= 1)
     assert.ok(waits.length <= 250, `${waits.length} timers`)
