@@ -54,7 +54,9 @@ function fleetsOf(results: Results): Fleet[] {
 }
 
 function callsOf(fleets: readonly Fleet[]): string[] {
-  const keys = fleets.flatMap(({ values }) => Object.keys(values)).filter((key) => !key.startsWith('the remaining calls'))
+  const keys = fleets
+    .flatMap(({ values }) => Object.keys(values))
+    .filter((key) => !key.startsWith('the remaining calls'))
   return [...new Set(keys.flatMap((key) => /^(.*) \| (msEach|failed)$/.exec(key)?.[1] ?? []))]
 }
 
