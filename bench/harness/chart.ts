@@ -107,7 +107,11 @@ function axisOf(rows: readonly Row[], left: number, right: number): Axis {
 }
 
 function gridOf({ low, high, xOf }: Axis, bottom: number): string[] {
-  return Array.from({ length: high - low + 1 }, (_, step) => 2 ** (low + step)).flatMap((ratio) => [
+  // Where the labels would overlap, some powers of two are left out.
+  const stride = Math.ceil((`1/${2 ** -low}`.length * characterWidth) / (xOf(2) - xOf(1)))
+  const powers = Array.from({ length: high - low + 1 }, (_, step) => low + step)
+  const ratios = powers.filter((power) => power % stride === 0).map((power) => 2 ** power)
+  return ratios.flatMap((ratio) => [
     `<path class="${ratio === 1 ? 'line' : 'grid'}" d="M${xOf(ratio)} ${top - groupGap / 2}V${bottom}"/>`,
     text(xOf(ratio), bottom + 15, ratio < 1 ? `1/${1 / ratio}` : `${ratio}x`, 'class="note" text-anchor="middle"'),
   ])
