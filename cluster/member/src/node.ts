@@ -71,8 +71,6 @@ export interface Topology {
   }[]
 }
 
-/** A worker with more replicas than this checks their state files less often. */
-const stateFilesPerRound = 64
 const fatalCodes = ['cluster.node_removed', 'cluster.duplicate_node', 'cluster.node_too_old']
 
 export class ClusterNode implements Locator {
@@ -474,8 +472,7 @@ export class ClusterNode implements Locator {
     this.#busy.tick()
     this.#warnings.tick()
     if (++this.#ticks % (electionTicks / 2) === 0) void this.#renew()
-    const restoreTicks = 2 * electionTicks * Math.ceil((this.#supervisors.size + 1) / stateFilesPerRound)
-    if (this.#ticks % restoreTicks === 0) this.#restoring ??= this.#restoreStateFiles()
+    if (this.#ticks % (2 * electionTicks) === 0) this.#restoring ??= this.#restoreStateFiles()
     this.#balancer.tick().catch((error: unknown) => this.#warn(error))
     this.#topology = undefined
     if (this.client.plan !== this.#supervisedPlan)
