@@ -34,7 +34,7 @@ export class EtcdConnection implements ICallable<undefined> {
   readonly #timeoutMs: number
   readonly #channel: Channel
   readonly #services: Host
-  /** Those that are open, and whether each awaits an answer. Opening one costs several times as much as a renewal. */
+  /** Those that are open, and whether each awaits an answer. One is kept for the next renewal. */
   readonly #renewalStreams = new Map<RenewalStream, 'idle' | 'busy'>()
   #login: Promise<Metadata> | undefined
   /** When the login may be repeated after a refusal, on the monotonic clock. */

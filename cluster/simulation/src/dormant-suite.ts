@@ -68,6 +68,7 @@ scenario(
       assert.ok(state.isDormant && state.isRenewingLease)
       await cluster.clock.sleep(30)
     }
+    for (const follower of [a, b]) assert.equal(replicaOn(follower).store.log.committed, state.log.head)
     for (const follower of [a, b]) follower.running!.process.pause()
     await cluster.clock.sleep(1300)
     assert.ok(!state.isRenewingLease)

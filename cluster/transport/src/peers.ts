@@ -219,6 +219,7 @@ export class Peers {
   async #confirm(session: Session, peer: Peer, key: string): Promise<Session> {
     const { link, channel } = session
     session.isTesting = true
+    // A failed test has closed the link, and the new connection reports its own error.
     await channel.call(['ping', undefined]).catch(() => {})
     session.isTesting = false
     if (!link.isClosed) return session
