@@ -22,6 +22,7 @@ import { http } from './http/main.ts'
 import { orders } from './orders/main.ts'
 import { redis } from './redis/main.ts'
 import { release } from './release/main.ts'
+import { size } from './size/main.ts'
 import { start } from './start/main.ts'
 import { steady } from './steady/main.ts'
 import { store } from './store/main.ts'
@@ -31,6 +32,7 @@ const benches: readonly Bench[] = [
   backends,
   store,
   cold,
+  size,
   start,
   redis,
   aged,

@@ -8,12 +8,16 @@ import { readdirSync, readFileSync, statSync, writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Random } from '@orbitkv/base'
 import { threadDiskReads } from '@orbitkv/runtime'
-import { convert, type OpenOptions, open, type Store, verifyStore } from 'orbitkv'
+import { convert, type OpenOptions, open, restore, type Store, verifyStore } from 'orbitkv'
+import { keyOf as servedKeyOf } from '../steady/load.ts'
 
 export interface Plan {
   readonly path: string
   readonly keys: number
   readonly valueBytes: number
+  /** Whether the keys are those of the steady load, which have 50 bytes. */
+  readonly hasServedKeys?: boolean
+  readonly batchKeys?: number
   /** How many random keys are overwritten, and among how many of the oldest they are chosen. */
   readonly overwrites: number
   readonly overwrittenKeys: number
@@ -42,7 +46,7 @@ export interface Cost {
 
 export type Step = keyof typeof steps
 
-const batchKeys = 256
+const readsInFlight = 64
 const sampleCount = 200
 /** A compaction is killed once it has written this much, or a tenth of the store. */
 const killedAtBytesMax = 400e6
@@ -52,12 +56,14 @@ const workingShare = 1 / 200
 const idleMs = 5000
 
 const plan = JSON.parse(process.argv[3]) as Plan
+const { batchKeys = 256 } = plan
+const keyOf = plan.hasServedKeys === true ? servedKeyOf : shortKeyOf
 const samples: Cost['samples'][number][] = []
 let replayedBytes = 0
 const pool = new Random(2).bytes(2 ** 20 + plan.valueBytes)
 
 /** Keys are 21 bytes long, and their order is unrelated to their numbers. */
-function keyOf(number: number): string {
+function shortKeyOf(number: number): string {
   const hex = (factor: number): string => (Math.imul(number + 1, factor) >>> 0).toString(16).padStart(8, '0')
   return `user:${hex(0x9e3779b1)}${hex(0x85ebca6b)}`
 }
@@ -127,7 +133,35 @@ async function withStore(run: (store: Store) => unknown): Promise<void> {
   await store.close()
 }
 
+/** Reports the cost of `run` alone, without opening and closing the store. */
+function withOpenStore(run: (store: Store) => Promise<unknown>): Promise<void> {
+  return withStore(async (store) => {
+    start = counters()
+    await run(store)
+    report()
+  })
+}
+
+async function readAtRandom(store: Store): Promise<void> {
+  const random = new Random(3)
+  let left = plan.overwrites
+  const read = async (): Promise<void> => {
+    while (left-- > 0) assert.equal((await store.getAsync(keyOf(random.below(plan.keys))))?.length, plan.valueBytes)
+  }
+  await Promise.all(Array.from({ length: readsInFlight }, read))
+}
+
 const steps = {
+  async loadAndKill(): Promise<void> {
+    await write(await open(plan.path, plan.options), plan.keys, (number) => number)
+    reportAndDie()
+  },
+  read: () => withOpenStore(readAtRandom),
+  update: () => withOpenStore(overwrite),
+  async restore(): Promise<void> {
+    await restore(`${plan.path}-backup`, plan.path)
+    report()
+  },
   load: () => withStore((store) => write(store, plan.keys, (number) => number)).then(() => report()),
   async overwrite(): Promise<void> {
     await overwrite(await open(plan.path, plan.options))
@@ -213,5 +247,5 @@ function reportAndDie(): void {
   process.kill(process.pid, 'SIGKILL')
 }
 
-const start = counters()
+let start = counters()
 await steps[process.argv[2] as Step]()

@@ -18,6 +18,7 @@ import { text } from 'node:stream/consumers'
 import { GiB, MiB } from '@orbitkv/base'
 import type { Backend, OpenOptions } from 'orbitkv'
 import { isSelected } from '../harness/bench.ts'
+import type { MemoryGroup } from '../harness/memory-group.ts'
 import { type Findings, joinFindings, type Limit } from '../harness/report.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { type ColdParts, limitBytesFor, throttledReadsPerSecond } from './data.ts'
@@ -164,13 +165,7 @@ async function withSteps(
     const plan: Plan = { ...writes, path, keys, valueBytes, options }
     await evictFiles(folder.path)
     group.throttle(step === 'load' || step.startsWith('overwrite') ? 0 : throttledReadsPerSecond)
-    const script = join(import.meta.dirname, 'upkeep-child.ts')
-    const [program, ...args] = group.enter([process.execPath, ...process.execArgv, script, step, JSON.stringify(plan)])
-    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
-    const [output, [code, signal]] = await Promise.all([text(child.stdout), once(child, 'close')])
-    const isKilledOnPurpose = step.startsWith('overwrite') && output !== ''
-    if (code !== 0 && !isKilledOnPurpose) throw new Error(`the step ${step} ended with ${signal ?? code}`)
-    return JSON.parse(output) as Cost
+    return runStep(step, plan, group)
   }
   try {
     return await measure(run, path)
@@ -178,4 +173,14 @@ async function withSteps(
     folder.remove()
     group.remove()
   }
+}
+
+export async function runStep(step: Step, plan: Plan, group: MemoryGroup): Promise<Cost> {
+  const script = join(import.meta.dirname, 'upkeep-child.ts')
+  const [program, ...args] = group.enter([process.execPath, ...process.execArgv, script, step, JSON.stringify(plan)])
+  const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
+  const [output, [code, signal]] = await Promise.all([text(child.stdout), once(child, 'close')])
+  const isKilledOnPurpose = (step.startsWith('overwrite') || step === 'loadAndKill') && output !== ''
+  if (code !== 0 && !isKilledOnPurpose) throw new Error(`the step ${step} ended with ${signal ?? code}`)
+  return JSON.parse(output) as Cost
 }

@@ -111,7 +111,7 @@ function throughput(loads: Readonly<Record<string, readonly LoadResult[]>>): Gri
 }
 
 /** Keys per second returned by concurrent scans that advance in lockstep. A finished scan starts again. */
-async function scan({ port }: RunningServer, forSeconds: number): Promise<number> {
+export async function scan({ port }: RunningServer, forSeconds: number): Promise<number> {
   const client = await RawClient.connect(port)
   let cursors = Array<string>(targets.scans).fill('0')
   let found = 0

@@ -37,8 +37,9 @@ export interface TlsPort {
 
 const launcher = fileURLToPath(new URL('../../apps/node/bin/orbit.js', import.meta.url))
 const stallProbe = new URL('stall-probe.ts', import.meta.url).href
-const startDeadlineMs = 20_000
-const stopDeadlineMs = 20_000
+/** A store of 100 million keys may take minutes to open and to close. */
+const startDeadlineMs = 300_000
+const stopDeadlineMs = 300_000
 /** How much of the end of a server's stderr is kept. */
 const stderrCharsMax = 4096
 

@@ -2,6 +2,8 @@
  * The load of the steady benchmark, over the Redis protocol on loopback. load.ts runs it.
  *
  *   load fill KEYS fixed|mixed ROUNDS PORT:LAST_SLOT...       writes each key, and then random ones, as fast as it can
+ *   load get  KEYS fixed|mixed SECONDS PORT:LAST_SLOT...      reads random keys as fast as it can, and prints their rate
+ *   load set  KEYS fixed|mixed SECONDS PORT:LAST_SLOT...      does the same with writes
  *   load run  KEYS fixed|mixed PER_SECOND PORT:LAST_SLOT...   sends 70% GET and 30% SET until its standard input closes
  *
  * A run is an open loop: requests fall due each millisecond whether or not replies have come, and their latency counts
@@ -196,6 +198,20 @@ static void fill(long keys, long rounds) {
   }
 }
 
+static void saturate(long keys, long seconds, bool is_write) {
+  double started_us = now_us();
+  long asked = 0;
+  for (; heard_us < started_us + 1e6 * seconds; lane++) {
+    for (; in_flight < FILL_IN_FLIGHT; asked++) {
+      ask((struct request){.key = lrand48() % keys, .is_write = is_write, .due_us = heard_us});
+    }
+    exchange(1000);
+  }
+  while (in_flight > 0) exchange(1000);
+  if (absent > 0) fail("a read found no key");
+  printf("%f\n", asked * 1e6 / (heard_us - started_us));
+}
+
 static void run(long keys, long per_second) {
   polled[CONNECTIONS_MAX] = (struct pollfd){.fd = STDIN_FILENO, .events = POLLIN};
   prctl(PR_SET_TIMERSLACK, 1);
@@ -227,6 +243,9 @@ int main(int count, char **words) {
   for (size_t i = 0; i < sizeof random_bytes; i++) random_bytes[i] = (char)lrand48();
   has_mixed_sizes = strcmp(words[3], "mixed") == 0;
   heard_us = now_us();
-  (strcmp(words[1], "fill") == 0 ? fill : run)(atol(words[2]), atol(words[4]));
+  long keys = atol(words[2]), amount = atol(words[4]);
+  if (strcmp(words[1], "fill") == 0) fill(keys, amount);
+  else if (strcmp(words[1], "run") == 0) run(keys, amount);
+  else saturate(keys, amount, strcmp(words[1], "set") == 0);
   return 0;
 }

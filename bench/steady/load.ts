@@ -34,6 +34,11 @@ export async function fill(target: Target, rounds: number): Promise<void> {
   await start('fill', target, rounds)
 }
 
+/** The requests a second for uniformly random keys, with 512 in flight. */
+export async function peakRate(target: Target, kind: Kind, seconds: number): Promise<number> {
+  return Number((await start(kind === 'reads' ? 'get' : 'set', target, seconds)).stdout)
+}
+
 /** Sends requests at a fixed rate until `during` has settled. */
 export async function runLoad(target: Target, perSecond: number, during: () => Promise<unknown>): Promise<Second[]> {
   const running = start('run', target, perSecond)
@@ -52,7 +57,7 @@ export function percentileMs(seconds: readonly Second[], kind: Kind, percent: nu
   return 2 ** ((bucket + 0.5) / bucketsPerDoubling) / 1000
 }
 
-function start(mode: 'fill' | 'run', { ports, keys, sizes }: Target, amount: number) {
+function start(mode: 'fill' | 'run' | 'get' | 'set', { ports, keys, sizes }: Target, amount: number) {
   const built = compile({
     path: join(import.meta.dirname, 'build/load'),
     sources: [join(import.meta.dirname, 'load.c')],
