@@ -45,6 +45,7 @@ export type { Address, Connection, Listener, ListenOptions, Network } from './ne
 export { openFilesLeft } from './open-files.ts'
 export { startOwnThread } from './own-thread.ts'
 export { isRealDisk, OwnedDirectory, resolvePath } from './owned-directory.ts'
+export { noteOpening, type Opening, onOpening } from './opening.ts'
 export { handOver, ownerToInherit } from './ownership.ts'
 export { pause } from './pause.ts'
 export { assertPeerVersion } from './peers.ts'

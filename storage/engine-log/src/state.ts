@@ -271,12 +271,16 @@ export abstract class LogState {
   /** Indexes an encoded batch, found by recovery or received from a leader. */
   applyBatch(segment: Segment, head: BatchHead): void {
     const end = head.offset + head.batchBytes
-    let prefetchedTo = head.recordCount < prefetchKeysMin ? end : 0
+    const { index } = this
+    const prefetches = head.recordCount >= prefetchKeysMin
+    let prefetchedTo = 0
+    let next = 0
     const apply = (record: LogRecord): void => {
-      if (record.start >= prefetchedTo) {
-        prefetchedTo = this.index.prefetch.following(segment, record.start, end, this.index.replay?.avoidsReads(record))
+      if (prefetches && record.start >= prefetchedTo) {
+        prefetchedTo = index.prefetch.following(segment, record.start, end, index.replay?.avoidsReads(record))
+        next = 0
       }
-      this.index.applyRecord(record, segment.number)
+      index.applyRecord(record, segment.number, prefetches ? index.prefetch.hashes[next++] : undefined)
     }
     this.index.trust.run('note', () => forEachRecord(segment.bytes, segment.words, head, this.#record, apply))
   }

@@ -112,6 +112,10 @@ export class CheckpointReader {
     return true
   }
 
+  get bytesRead(): number {
+    return this.#offset
+  }
+
   /** Whether the block has more items. */
   get hasMore(): boolean {
     return this.#at < this.#end

@@ -65,7 +65,7 @@ export class CheckpointWriter {
     this.#at += 2
   }
 
-  pushWords(source: Uint32Array, start: number, end: number): void {
+  pushWords(source: Uint32Array | Int32Array, start: number, end: number): void {
     this.#words.set(source.subarray(start, end), this.#at)
     this.#at += end - start
   }

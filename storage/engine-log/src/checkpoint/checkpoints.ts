@@ -2,8 +2,8 @@
  * Schedules checkpoints and reports their stats. The caller (sorted/maintenance.ts) ensures that no record is relocated
  * while one is being written.
  *
- * A checkpoint is due once enough has been written to log and sorted segments to justify its size: checkpoints make up
- * at most a quarter of the store's writes. Large ones are also spaced out in time (see `spacing`). Closing the store
+ * A checkpoint is due once `checkpointBytes` have been written to log and sorted segments, and replaying them would cost
+ * enough to justify its size (see `replayCost`). Large ones are also spaced out in time (see `spacing`). Closing the store
  * writes one if the next open would otherwise replay a lot. A checkpoint only speeds up opening, so a failed one is
  * skipped until the next is due.
  *
@@ -63,10 +63,16 @@ export interface KnownCheckpoint {
   readonly bytes: number
 }
 
-/** The next checkpoint is due once the store has written this many times the size of the last checkpoint. */
+/** The next checkpoint is due once the cost of the store's writes is this many times the size of the last checkpoint. */
 const writtenPerByte = 3
-/** An essential checkpoint keeps up with the log, which grows by at most this many times its size while it is written. */
-const loggedPerByte = 2
+/** A lasting checkpoint keeps up with the log, whose cost grows by at most this many times its size while it is written. */
+const loggedPerByte = 1
+/**
+ * Replay takes its time for each record, and more for each key that enters or leaves an ordered index. The cost of a batch
+ * is therefore these many bytes for each of them, or its size if that is more. A checkpoint has 28 bytes for a key, so the
+ * next is due once a sixth as many keys have been added, or half as many overwritten.
+ */
+const replayCost = { record: 168, orderedChange: 336 }
 /**
  * Replaying a delete may take a random read (recovery/replay.ts). In a store larger than its memory, a delete therefore
  * counts as this many written bytes.
@@ -93,7 +99,7 @@ const garbageShare = 1 / 3
 const idleShare = 1 / 8
 /**
  * After a checkpoint of at least `fromBytes`, the next one waits `ms`. Otherwise a busy store would constantly write
- * checkpoints only for compaction to remove them. Essential ones do not wait.
+ * checkpoints only for compaction to remove them. There is no wait after an essential one, or one that replaced another.
  */
 const spacing = { ms: 15_000, fromBytes: 4 * MiB }
 /**
@@ -109,6 +115,10 @@ export class Checkpoints {
   #writtenBytes = 0
   /** Bytes that the next open would have to replay. */
   #replayBytes = 0
+  /** By how much the cost of `#writtenBytes` exceeds them. */
+  #extraCost = 0
+  #batchCostMax = 0
+  #indexCostCounted = 0
   #deletesCounted = 0
   #isWanted = false
   #isReading = false
@@ -116,6 +126,7 @@ export class Checkpoints {
   readonly #upkeep: UpkeepJob
   /** Whether the last checkpoint is still on disk, that is, compaction has not invalidated it. */
   #isOnDisk = false
+  #isForgotten = false
   #count = 0
   #problem = ''
   #opening: Opening = { checkpoint: undefined, problem: '', replayedBytes: 0 }
@@ -137,6 +148,15 @@ export class Checkpoints {
     this.#last = opening.checkpoint
     this.#isOnDisk = opening.checkpoint !== undefined
     this.#writtenBytes = this.#replayBytes = opening.replayedBytes
+    this.#extraCost = Math.max(0, this.#takeIndexCost() - opening.replayedBytes)
+  }
+
+  /** The cost of the changes to the indexes since the last call. */
+  #takeIndexCost(): number {
+    const { recordCount, addedCount, deletedCount } = this.#options.index
+    const counted = this.#indexCostCounted
+    this.#indexCostCounted = recordCount * replayCost.record + (addedCount + deletedCount) * replayCost.orderedChange
+    return this.#indexCostCounted - counted
   }
 
   wroteLog(logBytes: number): void {
@@ -147,8 +167,11 @@ export class Checkpoints {
       this.#deletesCounted += deletes
       if (log.storedBytes > shareBytesOf(memory)) bytes += deletes * bytesPerDelete
     }
+    const cost = Math.max(bytes, this.#takeIndexCost())
     this.#writtenBytes += bytes
     this.#replayBytes += bytes
+    this.#extraCost += cost - bytes
+    this.#batchCostMax = Math.max(this.#batchCostMax, cost)
   }
 
   /** Counts the bytes that a compaction wrote towards the next checkpoint. */
@@ -162,6 +185,7 @@ export class Checkpoints {
   async forget(): Promise<void> {
     this.#replayBytes = this.#options.log.storedBytes
     this.#isOnDisk = false
+    this.#isForgotten = true
     // A failed checkpoint or removal may have left the file, and an outdated one would mislead opening.
     const { disk, path } = this.#options
     const file = checkpointPath(shardDirectoryOf(path))
@@ -193,6 +217,11 @@ export class Checkpoints {
     return log.storedBytes >= Math.min(bytesMin, essential.always * config.checkpointBytes)
   }
 
+  /** Whether the next checkpoint is essential, or no compaction has run since the last, so that it will probably last. */
+  get #isLasting(): boolean {
+    return !this.#isForgotten || this.isEssential
+  }
+
   /** Whether there is a checkpoint that compaction should leave valid. */
   get isKept(): boolean {
     return this.#isOnDisk && this.isEssential
@@ -211,6 +240,12 @@ export class Checkpoints {
     return Math.max(this.#options.config.checkpointBytes, writtenPerByte * (this.#last?.bytes ?? 0))
   }
 
+  /** The cost counts only while there is a checkpoint. If compaction removes each, more of them would shorten no replay. */
+  get #isDue(): boolean {
+    const cost = this.#writtenBytes + (this.#isOnDisk ? this.#extraCost : 0)
+    return this.#writtenBytes >= this.#options.config.checkpointBytes && cost >= this.#dueBytes
+  }
+
   /**
    * Returns true once per due checkpoint; the caller must then call `create`. `isCoolingDown` means that the next
    * compaction is likely to start soon.
@@ -218,7 +253,7 @@ export class Checkpoints {
   becomesDue(isCoolingDown: boolean): boolean {
     const { checkpointBytes } = this.#options.config
     if (this.#isWanted || checkpointBytes === 0) return false
-    this.#isWanted = this.#isCommitDue || (this.#writtenBytes >= this.#dueBytes && (!isCoolingDown || this.isEssential))
+    this.#isWanted = this.#isCommitDue || (this.#isDue && (!isCoolingDown || this.isEssential))
     return this.#isWanted
   }
 
@@ -245,6 +280,7 @@ export class Checkpoints {
    */
   async create(): Promise<number> {
     const before = this.#last
+    const hasLasted = this.#isOnDisk
     this.#upkeep.begin()
     try {
       const settledPosition = (): number => this.#options.horizon().position
@@ -255,7 +291,7 @@ export class Checkpoints {
       this.#isWanted = false
     }
     const isLarge = this.#last !== before && (this.#last?.bytes ?? 0) >= spacing.fromBytes
-    return isLarge && !this.isEssential ? spacing.ms : 0
+    return isLarge && !this.isEssential && !hasLasted ? spacing.ms : 0
   }
 
   /**
@@ -271,8 +307,9 @@ export class Checkpoints {
     this.#upkeep.wake()
   }
 
-  readonly #pause = async (): Promise<void> => {
+  readonly #pause = async (isBehind: boolean): Promise<void> => {
     const { clock, isAwaited, inheritedPause } = this.#options
+    if (isBehind) return clock.turn().then(() => this.#upkeep.begin())
     await ((isAwaited() ? undefined : inheritedPause()) ?? this.#upkeep.rest() ?? clock.turn())
   }
 
@@ -300,14 +337,21 @@ export class Checkpoints {
       if (disk.freeBytes(folder) < 2 * needBytes)
         throw new InsufficientSpace(`not enough disk space: it needs ${2 * needBytes} free bytes`)
       seal()
-      const [writtenBytes, replayBytes] = [this.#writtenBytes, this.#replayBytes]
+      const [writtenBytes, replayBytes, extraCost] = [this.#writtenBytes, this.#replayBytes, this.#extraCost]
       this.#shouldYield = false
       this.#isReading = true
-      const owedPerByte = this.isEssential ? 1 / loggedPerByte : 0
+      let owedPerByte = 0
       const written = await writeCheckpoint({
         ...options,
         isStopping: () => this.#shouldYield || options.isStopping(),
-        bytesOwed: () => (this.#writtenBytes - writtenBytes) * owedPerByte,
+        bytesOwed: () => (this.#writtenBytes - writtenBytes + this.#extraCost - extraCost) * owedPerByte,
+        takeBatchBytesOwed: () => {
+          // The store may become large while the checkpoint is written.
+          if (owedPerByte === 0 && this.#isLasting) owedPerByte = 1 / loggedPerByte
+          const owedBytes = this.#batchCostMax * owedPerByte
+          this.#batchCostMax = 0
+          return owedBytes
+        },
         parts: index.parts,
         folder,
         number: (this.#last?.number ?? 0) + 1,
@@ -317,10 +361,12 @@ export class Checkpoints {
       this.#problem = ''
       if (written === undefined && this.#shouldYield) return
       this.#writtenBytes -= writtenBytes
+      this.#extraCost -= extraCost
       if (written === undefined) return
       const { number, createdAt, position } = written.head
       this.#last = { number, createdAt, position, bytes: written.bytes }
       this.#isOnDisk = true
+      this.#isForgotten = false
       this.#count++
       this.#replayBytes -= replayBytes
     } catch (error) {
@@ -334,7 +380,7 @@ export class Checkpoints {
   /** Records a failure and postpones the next attempt by a full interval. */
   #recordFailure(error: unknown): void {
     this.#problem = error instanceof Error ? error.message : String(error)
-    this.#writtenBytes = 0
+    this.#writtenBytes = this.#extraCost = 0
   }
 
   stats(): Record<string, number | string | boolean> {

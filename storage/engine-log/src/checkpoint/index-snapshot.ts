@@ -10,6 +10,7 @@
  */
 
 import type { Log } from '@orbitkv/log'
+import { windowsMax } from '../point/point-windows.ts'
 import type { IndexParts } from '../versions/index-parts.ts'
 import { deadBit, segmentMask } from '../versions/versions.ts'
 
@@ -21,9 +22,11 @@ interface Location {
 export class IndexSnapshot {
   readonly tailSegment: number
   readonly tailBytes: number
+  /** Indexed by segment number: 1 if all of the segment is in the snapshot, so that `locate` would change no location in it. */
+  readonly isSegmentSettled: Uint8Array
+  /** The same for each window of the point index. */
+  readonly isWindowSettled: Uint8Array = new Uint8Array(windowsMax)
   readonly #tailOffset8: number
-  /** Indexed by segment number: 1 if the segment existed in the snapshot. */
-  readonly #known: Uint8Array
   readonly #parts: IndexParts
   readonly #found: Location = { segment: 0, offset8: 0 }
 
@@ -33,8 +36,12 @@ export class IndexSnapshot {
     this.tailSegment = number
     this.tailBytes = end
     this.#tailOffset8 = end >>> 3
-    this.#known = new Uint8Array(log.segments.length)
-    for (const segment of log.inOrder()) this.#known[segment.number] = 1
+    this.isSegmentSettled = new Uint8Array(log.segments.length)
+    for (const segment of log.inOrder()) if (segment.number !== number) this.isSegmentSettled[segment.number] = 1
+    let window = 0
+    parts.point.windows.forEach((segment) => {
+      this.isWindowSettled[window++] = this.isSegmentSettled[segment]
+    })
     this.#parts = parts
   }
 
@@ -71,6 +78,6 @@ export class IndexSnapshot {
   }
 
   isAfter(segment: number, offset8: number): boolean {
-    return this.#known[segment] !== 1 || (segment === this.tailSegment && offset8 >= this.#tailOffset8)
+    return segment === this.tailSegment ? offset8 >= this.#tailOffset8 : this.isSegmentSettled[segment] !== 1
   }
 }

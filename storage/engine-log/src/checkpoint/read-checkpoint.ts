@@ -3,17 +3,18 @@
  * has been read and validated, so an unusable checkpoint costs nothing but time.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, KiB } from '@orbitkv/base'
 import { freeBuffer } from '@orbitkv/bytes'
 import { BatchDirectory, checkpointPath, type Log, type LogBase, type Steps, type Tail } from '@orbitkv/log'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, noteProgress } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import { LeafCopy, leafEntriesMax, leafEntryWords } from '../ordered/leaf-copy.ts'
 import { PointHash } from '../point/point-hash.ts'
 import { tableCount } from '../point/point-index.ts'
+import { windowsMax } from '../point/point-windows.ts'
 import { VersionIndex } from '../versions/version-index.ts'
 import { deadBit, newLink, segmentMask } from '../versions/versions.ts'
-import { blockKind, stagedCheckpointPath, trustedVersionMin } from './checkpoint-format.ts'
+import { blockBytesMax, blockKind, stagedCheckpointPath, trustedVersionMin } from './checkpoint-format.ts'
 import { CheckpointReader, UnusableCheckpoint } from './checkpoint-reader.ts'
 import type { KnownCheckpoint } from './checkpoints.ts'
 import { insertLateEntries, restoreTombstones, upgradeVersion1 } from './complete-index.ts'
@@ -28,6 +29,8 @@ export interface ReadCheckpointOptions {
   readonly folder: string
   /** Whether to load a version below `trustedVersionMin`. */
   readonly usesOldCheckpoint?: boolean | undefined
+  /** Called before the first block, and after each. */
+  readonly progress?: (bytesDone: number, bytesTotal: number) => void
 }
 
 export interface LoadedCheckpoint {
@@ -113,8 +116,8 @@ class CheckpointLoader {
   readonly #leaf = new LeafCopy()
   /** Number of live keys per keyspace. */
   readonly #liveCounts = new Map<number, number>()
-  /** Number of live keys per segment. */
-  readonly #segmentKeys: number[] = []
+  /** Number of live keys per window of the point index. */
+  readonly #windowKeys = new Int32Array(windowsMax)
   readonly #lateEntries: number[] = []
 
   constructor(options: ReadCheckpointOptions, reader: CheckpointReader) {
@@ -160,10 +163,13 @@ class CheckpointLoader {
   }
 
   #meanRecordBytes(): number[] {
+    const keys: number[] = []
+    for (const [window, segment] of this.#index.parts.point.windows.segments.entries())
+      keys[segment] = (keys[segment] ?? 0) + this.#windowKeys[window]
     const means: number[] = []
     for (const { number, end } of this.#covered) {
       const liveBytes = end - this.#index.relocation.deadBytes(number)
-      if (this.#segmentKeys[number] > 0) means[number] = Math.floor(liveBytes / this.#segmentKeys[number])
+      if (keys[number] > 0) means[number] = Math.floor(liveBytes / keys[number])
     }
     return means
   }
@@ -198,10 +204,13 @@ class CheckpointLoader {
       [blockKind.superseded]: () => this.#readMarks(),
       [blockKind.lateEntries]: () => this.#lateEntries.push(reader.next(), reader.next(), reader.next()),
     }
+    this.#options.progress?.(0, reader.fileBytes)
     while (reader.nextBlock()) {
       const read = readers[reader.kind]
       if (read === undefined) throw new UnusableCheckpoint(`it has a block of unknown kind ${reader.kind}`)
       while (reader.hasMore) read()
+      noteProgress(blockBytesMax / KiB)
+      this.#options.progress?.(reader.bytesRead, reader.fileBytes)
       yield
     }
   }
@@ -214,7 +223,6 @@ class CheckpointLoader {
     const end = reader.next64()
     const lastBatch = { position: reader.next64(), revision: reader.next64(), time: reader.next64() }
     this.#index.parts.superseded.restoreDeadBytes(number, reader.next64())
-    this.#segmentKeys[number] = 0
     this.#covered.push({ number, seed, kind, end, lastBatch, checkedAt: reader.next64() })
   }
 
@@ -247,11 +255,8 @@ class CheckpointLoader {
     const { words } = reader
     const table = reader.next()
     const count = reader.next()
-    let at = reader.take(3 * count)
-    for (const end = at + 3 * count; at < end; at += 3) {
-      point.restore(table, words[at], words[at + 1], words[at + 2], this.#aliasOf)
-      if (point.segment < deadBit) this.#segmentKeys[point.segment]++
-    }
+    const entries = new Int32Array(words.buffer, 4 * reader.take(3 * count), 3 * count)
+    point.restoreAll(table, entries, this.#aliasOf, this.#windowKeys)
   }
 
   #readSpace(): void {

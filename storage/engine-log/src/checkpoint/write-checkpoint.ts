@@ -46,8 +46,10 @@ export interface WriteCheckpointOptions {
   readonly isStopping: () => boolean
   /** How many bytes should have been written by now. While fewer have, time slices are longer. */
   readonly bytesOwed: () => number
-  /** Yields to the event loop between time slices. */
-  readonly pause: () => Promise<void>
+  /** The most that one batch has added to `bytesOwed` since the last call. */
+  readonly takeBatchBytesOwed: () => number
+  /** Yields to the event loop between time slices. It must not sleep while the checkpoint `isBehind` the writers. */
+  readonly pause: (isBehind: boolean) => Promise<void>
 }
 
 /** Abandons the checkpoint. Caught by `writeCheckpoint`. */
@@ -57,6 +59,8 @@ class Stopped extends Error {}
 const entriesPerStep = 2048
 /** A checkpoint that has fallen behind the writers extends a slice by up to this many times `sliceMs`. */
 const catchUpFactor = 8
+/** Beyond that, it writes this many times what the largest recent batch owes, or large batches would outrun it. */
+const catchUpBatches = 2
 /** The file's blocks are filled with items, which cannot span blocks. This many hash table entries form one item. */
 const entriesPerItem = 4096
 const marksPerItem = 16_384
@@ -95,12 +99,12 @@ class CheckpointTask {
   readonly #links: { readonly from: number; readonly to: number }
   readonly #directoryEntries: number
   readonly #writer: CheckpointWriter
-  readonly #entries = new Uint32Array(3 * entriesPerItem)
   #isWritten = false
   /** Whether the manifest on disk may be the one that only this checkpoint matches. */
   #mayBeNeeded = false
   #sliceEndMs = Number.NEGATIVE_INFINITY
   #sliceEndBytes = 0
+  #catchUpEndBytes = 0
 
   constructor(options: WriteCheckpointOptions) {
     this.#options = options
@@ -213,28 +217,17 @@ class CheckpointTask {
     const hashes = 2 ** hashBits
     const steps = Math.max(1, Math.ceil(this.#used[table] / entriesPerStep))
     const step = Math.ceil(hashes / steps)
-    const entries = this.#entries
-    let count = 0
-    const flush = (): void => {
-      if (count === 0) return
-      writer.item(blockKind.pointEntries, 2 + 3 * count)
-      writer.push(table)
-      writer.push(count)
-      writer.pushWords(entries, 0, 3 * count)
-      count = 0
-    }
-    const visit = (hash: number, low: number, location: number): void => {
-      if (count === entriesPerItem) flush()
-      entries[3 * count] = hash
-      entries[3 * count + 1] = low
-      entries[3 * count + 2] = location
-      count++
-    }
     for (let to = hashes; to > 0; to -= step) {
       if (!this.#hasTimeLeft()) await this.#slice()
-      point.forEachDown(table, Math.max(0, to - step), to, this.#snapshot.locate, visit)
+      const entries = point.copyDown(table, [Math.max(0, to - step), to], this.#snapshot)
+      for (let start = 0; start < entries.length; start += 3 * entriesPerItem) {
+        const end = Math.min(entries.length, start + 3 * entriesPerItem)
+        writer.item(blockKind.pointEntries, 2 + end - start)
+        writer.push(table)
+        writer.push((end - start) / 3)
+        writer.pushWords(entries, start, end)
+      }
     }
-    flush()
   }
 
   /**
@@ -249,7 +242,9 @@ class CheckpointTask {
     const { segment, offset8 } = index
     const last = records.isIntact(segment, offset8) ? records.keyCopy(segment, offset8) : undefined
     const copyLeaf = (key: Uint8Array): Uint8Array | undefined =>
-      records.trust.run('refuse', () => index.copyLeaf(key, leaf, this.#snapshot.locateLive))
+      records.trust.run('refuse', () =>
+        index.copyLeaf(key, leaf, this.#snapshot.locateLive, this.#snapshot.isSegmentSettled),
+      )
     let from: Uint8Array | undefined = new Uint8Array(0)
     while (from !== undefined && (last === undefined || compareKeys(from, last) <= 0)) {
       if (!this.#hasTimeLeft()) await this.#slice()
@@ -347,19 +342,19 @@ class CheckpointTask {
     const { clock, config, bytesOwed } = this.#options
     const overMs = clock.monotonic() - this.#sliceEndMs
     const { bytes } = this.#writer
-    return (
-      (overMs < 0 && bytes < this.#sliceEndBytes) || (overMs < catchUpFactor * config.sliceMs && bytes < bytesOwed())
-    )
+    if (overMs < 0 && bytes < this.#sliceEndBytes) return true
+    return bytes < bytesOwed() && (overMs < catchUpFactor * config.sliceMs || bytes < this.#catchUpEndBytes)
   }
 
   /** Yields to the event loop, then starts the next time slice. */
   async #slice(): Promise<void> {
-    const { clock, config, pause } = this.#options
+    const { clock, config, pause, bytesOwed, takeBatchBytesOwed } = this.#options
     await this.#writer.syncSome()
-    await pause()
+    await pause(this.#writer.bytes < bytesOwed())
     this.#throwIfStopped()
     this.#sliceEndMs = clock.monotonic() + config.sliceMs / piecesPerSlice
     this.#sliceEndBytes = this.#writer.bytes + upkeepPieceBytes
+    this.#catchUpEndBytes = this.#writer.bytes + catchUpBatches * takeBatchBytesOwed()
   }
 
   #throwIfStopped(): void {

@@ -193,7 +193,7 @@ export class Growth {
     tree.setWord(added, nodePrefix, tree.strings.keep(leaf.prefix, 0, leaf.prefix.length))
     tree.setWord(added, nodePrefixBytes, leaf.prefix.length)
     layout.take(leaf)
-    layout.layOut(added, 0, leaf.count, Math.max(leaf.count, Math.min(leafSlotsMax, leaf.slots)), 'spread')
+    layout.layOutLikeLast(added, Math.max(leaf.count, Math.min(leafSlotsMax, leaf.slots)))
     if (!isFirst) {
       const last = this.#prepareAppend(separator)
       this.#linkAfter(last, added)

@@ -16,7 +16,7 @@
 import { ChunkStore } from './chunk-store.ts'
 import { IndexReferences } from './index-references.ts'
 import type { KeySource } from './key-source.ts'
-import type { LeafCopy } from './leaf-copy.ts'
+import { copySlots, type LeafCopy, type Locate, locateEntries } from './leaf-copy.ts'
 import { checkTree, shapeOf, type TreeShape } from './learned-check.ts'
 import { Growth } from './learned-growth.ts'
 import { openLeafSlot } from './learned-insert.ts'
@@ -31,6 +31,7 @@ const {
   highestWord,
   kindPlain,
   noNode,
+  noString,
   nodeBase,
   nodeChunk,
   nodeCount,
@@ -68,7 +69,7 @@ export class LearnedIndex {
   #slot = 0
   #near = 0
 
-  // Finger search: a cached leaf, and a range of keys known to belong to it, given by the first 8 bytes of each bound.
+  // Finger search: a cached leaf, and a range of keys known to belong to it, given by two heads in the leaf's parent.
   // A search for a key in that range skips the descent from the root.
   #finger = noNode
   #fingerHigh = 0
@@ -206,7 +207,13 @@ export class LearnedIndex {
   #isNearFinger(key: Uint8Array, start: number, end: number): boolean {
     if (this.#finger === noNode) return false
     const tree = this.#tree
-    tree.readHead(key, start, end, 0)
+    const parent = tree.pathNode[1]
+    const prefixBytes = tree.word(parent, nodePrefixBytes)
+    tree.known = 0
+    if (prefixBytes > 0 && tree.prefixOrder(parent, key, start, end) !== 0) return false
+    // The last leaf has no upper separator, and so may hold keys without the parent's prefix.
+    if (tree.word(this.#finger, nodeNext) !== noNode) tree.known = prefixBytes
+    tree.readHead(key, start, end, prefixBytes)
     const { high, low } = tree
     if (high < this.#fingerHigh || (high === this.#fingerHigh && low <= this.#fingerLow)) return false
     return high < this.#fingerEndHigh || (high === this.#fingerEndHigh && low < this.#fingerEndLow)
@@ -225,25 +232,20 @@ export class LearnedIndex {
    */
   #pointAt(leaf: number): void {
     const tree = this.#tree
-    if (tree.word(leaf, nodePrefixBytes) !== 0 || tree.word(leaf, nodeCount) === 0) return
-    const words = tree.wordsOf(leaf)
-    const base = tree.word(leaf, nodeBase)
-    const first = base + tree.firstSlot(leaf) * slotWords
-    this.#finger = leaf
-    this.#fingerHigh = words[first]
-    this.#fingerLow = words[first + 1]
-    this.#fingerEndHigh = this.#fingerEndLow = highestWord
-    if (tree.word(leaf, nodeNext) === noNode) return
-    // The leaf ends where the next child of its parent begins.
+    if (tree.height === 0) return
     const parent = tree.pathNode[1]
-    const next = tree.slotFrom(parent, tree.pathSlot[1] + 1)
-    if (next === tree.word(parent, nodeSlots) || tree.word(parent, nodePrefixBytes) !== 0) {
-      this.#finger = noNode
-      return
-    }
-    const end = tree.word(parent, nodeBase) + next * slotWords
-    this.#fingerEndHigh = tree.wordsOf(parent)[end]
-    this.#fingerEndLow = tree.wordsOf(parent)[end + 1]
+    const words = tree.wordsOf(parent)
+    const base = tree.word(parent, nodeBase)
+    const own = base + tree.pathSlot[1] * slotWords
+    const isLast = tree.word(leaf, nodeNext) === noNode
+    const next = isLast ? 0 : tree.slotFrom(parent, tree.pathSlot[1] + 1)
+    // One bound of a branch's first or last child is in a higher branch.
+    if (words[own + slotB] === noString || next === tree.word(parent, nodeSlots)) return
+    this.#finger = leaf
+    this.#fingerHigh = words[own]
+    this.#fingerLow = words[own + 1]
+    this.#fingerEndHigh = isLast ? highestWord : words[base + next * slotWords]
+    this.#fingerEndLow = isLast ? highestWord : words[base + next * slotWords + 1]
   }
 
   /**
@@ -528,30 +530,24 @@ export class LearnedIndex {
 
   /**
    * Copies the entries at or above `from` out of the leaf that covers that key. `locate` maps each entry's location to
-   * the one to save, or to undefined to skip the entry. Returns the lower bound of the next leaf, or undefined after
-   * the last.
+   * the one to save, or to undefined to skip the entry. It is not called for the segments that `isSegmentSettled` marks
+   * with 1. Returns the lower bound of the next leaf, or undefined after the last.
    */
   copyLeaf(
     from: Uint8Array,
     into: LeafCopy,
-    locate: (segment: number, offset8: number) => { readonly segment: number; readonly offset8: number } | undefined,
+    locate: Locate,
+    isSegmentSettled: Uint8Array = new Uint8Array(0),
   ): Uint8Array | undefined {
     const tree = this.#tree
     this.#finger = noNode
     this.find(from, 0, from.length)
     const leaf = this.#leaf
-    const words = tree.wordsOf(leaf)
     const base = tree.word(leaf, nodeBase)
-    const slots = tree.word(leaf, nodeSlots)
-    into.count = 0
-    into.slots = slots
+    into.slots = tree.word(leaf, nodeSlots)
     into.prefix = tree.prefixOf(leaf)
-    for (let at = base + this.#slot * slotWords; at < base + slots * slotWords; at += slotWords) {
-      const segment = words[at + slotA]
-      if (segment === 0) continue
-      const located = locate(segment, words[at + slotB])
-      if (located !== undefined) into.add(words[at], words[at + 1], located.segment, located.offset8)
-    }
+    copySlots(into, tree.wordsOf(leaf), base + this.#slot * slotWords, base + into.slots * slotWords)
+    locateEntries(into, locate, isSegmentSettled)
     return tree.separatorAfter()
   }
 

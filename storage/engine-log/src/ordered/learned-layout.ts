@@ -228,6 +228,18 @@ export class Layout {
     this.layOutFitted(node, from, to, slots, shape)
   }
 
+  /**
+   * Spreads all entries over a leaf, like `layOut`. It first tries the alphabet of the last fit, since neighbouring leaves
+   * usually share one, and finding it costs as much as the rest of the layout.
+   */
+  layOutLikeLast(leaf: number, slots: number): void {
+    const { count } = this
+    const alphabet = count < alphabetEntriesMin ? -1 : this.#kind - kindAlphabet
+    if (alphabet >= 0) this.#fitAlphabet(alphabet, 0, 0, count, slots, 'spread')
+    if (alphabet < 0 || this.#steps > stepsPoor * count) this.#fit(false, 0, count, slots, 'spread')
+    this.layOutFitted(leaf, 0, count, slots, 'spread')
+  }
+
   /** Like `layOut`, but reuses the result of the preceding `fit` of the same entries. */
   layOutFitted(node: number, from: number, to: number, slots: number, shape: Shape): void {
     const { pool } = this.#tree
@@ -312,12 +324,19 @@ export class Layout {
     if (fitted <= 0 || this.#steps <= stepsMaxFor(shape) * fitted) return
     const alphabet = fitted < alphabetEntriesMin ? -1 : alphabets.alphabetFor(high, low, first, to)
     if (alphabet >= 0) {
-      this.#kind = kindAlphabet + alphabet
-      for (let i = first; i < to; i++) distance[i] = alphabets.valueOf(alphabet, high[i], low[i])
-      this.#fitLine(first, from, to, slots, shape)
+      this.#fitAlphabet(alphabet, first, from, to, slots, shape)
       if (this.#steps <= stepsMaxFor(shape) * fitted) return
     }
     this.#spreadEvenly(from, to, slots, shape)
+  }
+
+  #fitAlphabet(alphabet: number, first: number, from: number, to: number, slots: number, shape: Shape): void {
+    const { high, low } = this
+    const { alphabets } = this.#tree.pool
+    const distance = this.#distance
+    this.#kind = kindAlphabet + alphabet
+    for (let i = first; i < to; i++) distance[i] = alphabets.valueOf(alphabet, high[i], low[i])
+    this.#fitLine(first, from, to, slots, shape)
   }
 
   /** Fits a least-squares line that maps each key's numeric value, in `#distance`, to a slot. */
@@ -364,11 +383,12 @@ export class Layout {
       const line = slope * distance[i] + intercept
       const predicted = line < 1 ? 0 : line < slots ? line | 0 : slots - 1
       const latest = slots - (to - i)
-      let slot = predicted > next ? predicted : next
+      // The greater of `predicted` and `next`, without a branch, which would be mispredicted half of the time.
+      let slot = next - ((next - predicted) & ((next - predicted) >> 31))
       if (slot > latest) slot = latest
       slotOf[i] = slot
       next = slot + 1
-      const error = slot > predicted ? slot - predicted : predicted - slot
+      const error = Math.abs(slot - predicted)
       steps += 32 - Math.clz32(error)
       if (error > errorMax) errorMax = error
     }

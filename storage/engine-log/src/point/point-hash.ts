@@ -21,12 +21,14 @@ export class PointHash {
     return [this.#seed >>> 0, this.#multiplier1 >>> 0, this.#multiplier2 >>> 0]
   }
 
-  /** Returns an unsigned 32-bit hash. */
-  of(keyspace: number, key: Uint8Array, start: number, end: number): number {
+  /** Returns an unsigned 32-bit hash. If the key starts at a word, it is read faster through `words`, a view of `key`. */
+  of(keyspace: number, key: Uint8Array, start: number, end: number, words?: Uint32Array): number {
     const multiplier1 = this.#multiplier1
     const multiplier2 = this.#multiplier2
     let hash = this.#seed ^ keyspace ^ (end - start)
     let at = start
+    if (words !== undefined)
+      for (; at + 4 <= end; at += 4) hash = mix(hash, words[at >>> 2] | 0, multiplier1, multiplier2)
     for (; at + 4 <= end; at += 4) {
       const block = key[at] | (key[at + 1] << 8) | (key[at + 2] << 16) | (key[at + 3] << 24)
       hash = mix(hash, block, multiplier1, multiplier2)

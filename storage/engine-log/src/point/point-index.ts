@@ -13,6 +13,7 @@
 
 import { assert } from '@orbitkv/base'
 import type { LogRecord } from '@orbitkv/log'
+import type { Locate } from '../ordered/leaf-copy.ts'
 import { deadBit, segmentMask } from '../versions/versions.ts'
 import { PointHash } from './point-hash.ts'
 import { belowTag, hashBits, PointTable, type Slots, tagShift } from './point-table.ts'
@@ -180,8 +181,13 @@ export class PointIndex {
    * Like `find`, for a key that is known to have an entry, but without reading a record: if only one entry has the key's
    * hash, it is the key's. Returns false if there are several or none; use `find` in that case.
    */
-  findSole(keyspace: number, key: Uint8Array, start: number, end: number): boolean {
-    const fullHash = this.#hashes.of(keyspace, key, start, end)
+  findSole(
+    keyspace: number,
+    key: Uint8Array,
+    start: number,
+    end: number,
+    fullHash: number = this.#hashes.of(keyspace, key, start, end),
+  ): boolean {
     const table = this.#tables[fullHash & (tableCount - 1)]
     const hash = fullHash >>> tableBits
     const slots = hash >= table.boundary ? table.current : table.former
@@ -201,6 +207,33 @@ export class PointIndex {
     this.#slots = slots
     this.#slot = found
     this.#decode(words[2 * found + 1], words[2 * found])
+    return true
+  }
+
+  /**
+   * Like a `find` that fails, but without reading a record. Returns false unless `isOther` proves that each entry with the
+   * hash of the record's key is another key's; use `find` in that case. It must not be used if `isSparse`.
+   */
+  findAbsent(
+    record: LogRecord,
+    fullHash: number,
+    isOther: (record: LogRecord, segment: number, offset8: number) => boolean,
+  ): boolean {
+    const hash = fullHash >>> tableBits
+    const slots = this.#tables[fullHash & (tableCount - 1)].slotsOf(hash)
+    const { words } = slots
+    let slot = slots.homeOf(hash)
+    for (; ; slot--) {
+      const tagged = words[2 * slot + 1]
+      const difference = (tagged - (hash << tagShift)) | 0
+      if (tagged === 0 || difference < 0) break
+      if (difference >>> tagShift !== 0) continue
+      this.#decode(tagged, words[2 * slot])
+      if (!isOther(record, this.segment, this.offset8)) return false
+    }
+    this.#hash = fullHash
+    this.#slots = slots
+    this.#slot = slot
     return true
   }
 
@@ -226,8 +259,8 @@ export class PointIndex {
   }
 
   /** Computes a key's hash, which the prefetching methods below take as input. */
-  hashOf(keyspace: number, key: Uint8Array, start: number, end: number): number {
-    return this.#hashes.of(keyspace, key, start, end)
+  hashOf(keyspace: number, key: Uint8Array, start: number, end: number, keyWords?: Uint32Array): number {
+    return this.#hashes.of(keyspace, key, start, end, keyWords)
   }
 
   /**
@@ -347,21 +380,11 @@ export class PointIndex {
     table: number,
     from: number,
     to: number,
-    locate: (segment: number, offset8: number) => { readonly segment: number; readonly offset8: number } | undefined,
+    locate: Locate,
     visit: (hash: number, low: number, location: number) => void,
   ): void {
-    this.#tables[table].forEachDown(from, to, (hash, tagged, low) => {
-      this.#decode(tagged, low)
-      const { segment, offset8 } = this
-      const located = locate(segment, offset8)
-      if (located === undefined) return
-      if (located.segment === segment && located.offset8 === offset8) {
-        visit(hash, tagged & belowTag, low)
-        return
-      }
-      this.#encode(located.segment, located.offset8)
-      visit(hash, this.#kindAndHigh, this.#low)
-    })
+    const entries = this.copyDown(table, [from, to], { locate, isWindowSettled: new Uint8Array(0) }).slice()
+    for (let at = 0; at < entries.length; at += 3) visit(entries[at], entries[at + 1], entries[at + 2])
   }
 
   /**
@@ -384,6 +407,54 @@ export class PointIndex {
     this.#tables[table].restore(hash, low, at)
     this.#decode(low, at)
     this.#size++
+  }
+
+  /**
+   * Like `restore`, for the triples that `copyDown` returned, which it may change. It adds each put to the count of its
+   * window in `windowPuts`.
+   */
+  restoreAll(table: number, entries: Int32Array, aliasOf: (before: number) => number, windowPuts: Int32Array): void {
+    for (let at = 0; at < entries.length; at += 3) {
+      const tagged = entries[at + 1]
+      const low = entries[at + 2]
+      if ((tagged & alias) === put) windowPuts[((tagged & highMask) << windowLowBits) | (low >>> windowShift)]++
+      else if ((tagged & alias) === alias) entries[at + 2] = aliasOf(low >>> 0)
+    }
+    this.#tables[table].restoreAll(entries)
+    this.#size += entries.length / 3
+  }
+
+  /**
+   * Returns what `forEachDown` visits, as triples in a buffer that the next call reuses. It calls `locate` only for
+   * aliases, and for locations in the windows that `isWindowSettled` does not mark with 1.
+   */
+  copyDown(
+    table: number,
+    [from, to]: readonly [number, number],
+    { locate, isWindowSettled }: { readonly locate: Locate; readonly isWindowSettled: Uint8Array },
+  ): Int32Array {
+    const into = this.#tables[table].copyDown(from, to)
+    let kept = 0
+    for (let at = 0; at < into.length; at += 3) {
+      let tagged = into[at + 1]
+      let low = into[at + 2]
+      if (
+        (tagged & alias) === alias ||
+        isWindowSettled[((tagged & highMask) << windowLowBits) | (low >>> windowShift)] !== 1
+      ) {
+        this.#decode(tagged, low)
+        const located = locate(this.segment, this.offset8)
+        if (located === undefined) continue
+        this.#encode(located.segment, located.offset8)
+        tagged = this.#kindAndHigh
+        low = this.#low | 0
+      }
+      into[kept] = into[at]
+      into[kept + 1] = tagged
+      into[kept + 2] = low
+      kept += 3
+    }
+    return into.subarray(0, kept)
   }
 
   /** Throws where an invariant does not hold; visits every slot. */

@@ -19,7 +19,7 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { largeBuffer } from '@orbitkv/bytes'
+import { grown, largeBuffer } from '@orbitkv/bytes'
 
 /** Bits of a key's 32-bit hash that are used within a table. The other 4 bits choose the table. */
 export const hashBits = 28
@@ -233,12 +233,15 @@ export class PointTable {
   }
 
   /**
-   * Visits the entries with hashes in [from, to) in descending order. The range is given in hashes, so that a caller
-   * can continue in a later call even if inserts and removals have shifted entries to other slots.
+   * Returns the entries with hashes in [from, to) in descending order, as (hash, kind and high bits, low word), in a buffer
+   * that the next call reuses. The range is given in hashes, so that a caller can continue in a later call even if inserts
+   * and removals have shifted entries to other slots.
    */
-  forEachDown(from: number, to: number, visit: (hash: number, tagged: number, low: number) => void): void {
-    if (to > this.boundary) visitDown(this.current, Math.max(from, this.boundary), to, visit)
-    if (from < this.boundary) visitDown(this.former, from, Math.min(to, this.boundary), visit)
+  copyDown(from: number, to: number): Int32Array {
+    let end = 0
+    if (to > this.boundary) end = copyDown(this.current, Math.max(from, this.boundary), to, end)
+    if (from < this.boundary) end = copyDown(this.former, from, Math.min(to, this.boundary), end)
+    return copied.subarray(0, end)
   }
 
   /** Sizes an empty table for the `entries` entries of a checkpoint, which `restore` then adds. */
@@ -259,6 +262,27 @@ export class PointTable {
     }
     this.#lowest = slot
     this.#used++
+  }
+
+  /** Like `restore`, for triples of its arguments. */
+  restoreAll(entries: Int32Array): void {
+    const { words, scale, reach } = this.current
+    let lowest = this.#lowest
+    let at = 0
+    for (; at < entries.length; at += 3) {
+      const hash = entries[at]
+      const home = ((hash * scale) | 0) + reach
+      // The distance from home, without a branch, which would be mispredicted half of the time.
+      const over = home - lowest + 1
+      const distance = over & ~(over >> 31)
+      if (distance >= reach) break
+      lowest = home - distance
+      words[2 * lowest] = entries[at + 2]
+      words[2 * lowest + 1] = (hash << tagShift) | entries[at + 1]
+    }
+    this.#lowest = lowest
+    this.#used += at / 3
+    for (; at < entries.length; at += 3) this.restore(entries[at], entries[at + 1], entries[at + 2])
   }
 
   #grow(): void {
@@ -341,24 +365,30 @@ function bytesOf(slots: Slots): number {
   return slots === noSlots ? 0 : slots.words.byteLength
 }
 
-/** Visits the entries with hashes in [from, to) in descending order. */
-function visitDown(
-  slots: Slots,
-  from: number,
-  to: number,
-  visit: (hash: number, tagged: number, low: number) => void,
-): void {
-  const { words, reach } = slots
-  const least = Math.max(0, slots.homeOf(from) - reach)
-  for (let slot = Math.min(slots.homeOf(to), slots.last); slot >= least; slot--) {
+/** The result of `copyDown`. All tables share it, since nothing is kept between calls. */
+let copied: Int32Array = new Int32Array(0)
+
+/** Appends the entries with hashes in [from, to) to `copied` at `start`, in descending order. Returns their end. */
+function copyDown(slots: Slots, from: number, to: number, start: number): number {
+  const { words, reach, step } = slots
+  const isInRange = (slot: number): boolean => words[2 * slot + 1] !== 0 && slots.hashAt(slot) >= from
+  let first = Math.min(slots.homeOf(to), slots.last)
+  while (first > 0 && (words[2 * first + 1] === 0 ? first > slots.homeOf(from) : slots.hashAt(first) >= to)) first--
+  let below = Math.min(slots.homeOf(from), first)
+  while (below > 0 && isInRange(below)) below--
+  if (copied.length < start + 3 * (first - below + 1)) copied = grown(copied, 2 * (start + 3 * (first - below + 1)))
+  const into = copied
+  let end = start
+  for (let slot = first; slot > below; slot--) {
     const tagged = words[2 * slot + 1]
-    if (tagged === 0) continue
-    const hash = slots.hashAt(slot)
-    // Stop early, since lower slots hold only smaller hashes. In a large table, scanning on to `least` would take
-    // longer than visiting the requested range.
-    if (hash < from) return
-    if (hash < to) visit(hash, tagged, words[2 * slot])
+    const least = (((slot - reach) * step) | 0) - 2
+    into[end] = least + (((tagged >>> tagShift) - least) & tagMask)
+    into[end + 1] = tagged & belowTag
+    into[end + 2] = words[2 * slot]
+    // The next entry overwrites an empty slot's. A branch would be mispredicted for every third slot.
+    end += ((tagged | -tagged) >> 31) & 3
   }
+  return end
 }
 
 /**

@@ -103,5 +103,7 @@ export class SparsePointIndex extends PointIndex {
     return 0
   }
 
-  override forEachDown(): void {}
+  override copyDown(): Int32Array {
+    return new Int32Array(0)
+  }
 }

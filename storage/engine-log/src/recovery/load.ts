@@ -3,6 +3,7 @@
  * the rest of the log. Changes nothing on disk, so writers (open.ts) and readers (readers/) share it.
  */
 
+import { MiB } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
 import type { Fault } from '@orbitkv/engine'
 import {
@@ -21,7 +22,7 @@ import {
   type UnsyncedTail,
   unboundedGap,
 } from '@orbitkv/log'
-import type { Clock, Disk, DiskLock } from '@orbitkv/runtime'
+import { type Clock, type Disk, type DiskLock, noteOpening } from '@orbitkv/runtime'
 import type { Opening } from '../checkpoint/checkpoints.ts'
 import { type LoadedCheckpoint, readCheckpoint } from '../checkpoint/read-checkpoint.ts'
 import type { LogConfig } from '../config.ts'
@@ -30,6 +31,7 @@ import { shareBytesOf, usableBytesOf } from '../memory/memory.ts'
 import { VersionIndex } from '../versions/version-index.ts'
 import { ColdRecords } from './cold-records.ts'
 import { KeyCopies } from './key-copies.ts'
+import { KeyRun } from './key-run.ts'
 import { NewKeys } from './new-keys.ts'
 import { Replay } from './replay.ts'
 import { recoverSorted } from './sorted-recovery.ts'
@@ -72,6 +74,8 @@ export interface Loaded {
 
 /** New keys that a replica indexes in one step of recovery. More would delay its node's heartbeats. */
 const replicaKeysPerStep = 2 ** 14
+/** A run of new keys takes up to this fraction of the store's share of memory, within these bounds. */
+const runLimit = { share: 1 / 16, bytesMin: 1 * MiB, bytesMax: 128 * MiB }
 
 /** Keys are copied if recovery reads more than this fraction of the store's share of memory. */
 const uncopiedShare = 1 / 4
@@ -83,10 +87,12 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   const directory = shardDirectoryOf(path)
   const { contents, faults, gaps } = findSegmentManifest({ disk, directory, logDirectory: log.directory, storeId })
   log.contents = contents
+  const progress = (bytesDone: number, bytesTotal: number): void =>
+    noteOpening({ path, phase: 'loading the checkpoint', bytesDone, bytesTotal })
   const checkpoint =
     faults.length > 0 || config.checkpointBytes === 0
       ? { problem: 'checkpoints are disabled, or the segment manifest is damaged' }
-      : yield* readCheckpoint({ disk, config, log, storeId, folder: directory, usesOldCheckpoint })
+      : yield* readCheckpoint({ disk, config, log, storeId, folder: directory, usesOldCheckpoint, progress })
   const loaded: LoadedCheckpoint | undefined = 'index' in checkpoint ? checkpoint : undefined
   const index = loaded?.index ?? new VersionIndex(log, config)
   const engine = new LogEngine({
@@ -97,7 +103,7 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   })
   engine.recoverBase(loaded ?? log.contents)
   const totalBytes = bytesToRead(disk, log, loaded?.tail)
-  const done = progressReporter(options.progress, totalBytes)
+  const done = progressReporter(options, totalBytes)
   const copies =
     totalBytes > shareBytesOf(options.memory) * uncopiedShare
       ? new KeyCopies(() => usableBytesOf(options.memory) * copiesShare - index.bytes)
@@ -114,6 +120,16 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   trust.isJustVerified = isReplayed
   index.replay = replay
   index.records.copies = copies
+  const run = new KeyRun({
+    bytesMax: Math.min(
+      totalBytes,
+      runLimit.bytesMax,
+      Math.max(runLimit.bytesMin, shareBytesOf(options.memory) * runLimit.share),
+    ),
+    keysMax: options.replica === true ? replicaKeysPerStep : Number.POSITIVE_INFINITY,
+  })
+  // Without a full point index, lookups use the ordered indexes, so inserts into them cannot be deferred.
+  if (config.pointIndex) index.newKeys = new NewKeys(index, run)
   if (loaded === undefined) {
     const sorted = yield* recoverSorted({ disk, log, storeId, directory, replay: index.sortedReplay, done })
     faults.push(...sorted.faults)
@@ -123,8 +139,6 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     const cold = new ColdRecords(log)
     index.prefetch.beforeRecords = (locations, count) => cold.request(locations, count)
   }
-  // Without a full point index, lookups use the ordered indexes, so inserts into them cannot be deferred.
-  if (config.pointIndex) index.newKeys = new NewKeys(index, options.replica ? replicaKeysPerStep : undefined)
   const { segmentBytes } = config
   const { cut, orphans, unsynced, ...recovered } = yield* recoverLogInSteps(
     { disk, log, storeId, segmentBytes, done, tail: loaded?.tail, positionMax: reader?.positionMax },
@@ -143,6 +157,8 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   while (reader === undefined && !engine.retain(engine.oldestRevision)) yield
   index.newKeys = index.replay = index.records.copies = trust.isJustVerified = undefined
   copies?.free()
+  run.free()
+  noteOpening({ path, phase: 'replaying the log', bytesDone: totalBytes, bytesTotal: totalBytes })
   // A machine with more memory wrote larger segments. Appending to one would keep all of it in memory.
   const { newestLog } = log
   if (reader === undefined && newestLog !== undefined && newestLog.capacity > align8(segmentBytes)) log.seal(newestLog)
@@ -176,11 +192,14 @@ function bytesToRead(disk: Disk, log: Log, tail: Tail | undefined): number {
   return sorted.reduce((sum, { bytes }) => sum + bytes, logFileBytes(disk, log, tail))
 }
 
-/** Returns a function that accumulates progress. */
-function progressReporter(progress: LoadOptions['progress'], total: number): (bytes: number) => void {
+/** Returns a function that accumulates progress. The phase does not end with the last file, whose keys may not be indexed yet. */
+function progressReporter({ path, progress }: LoadOptions, total: number): (bytes: number) => void {
   let done = 0
+  const note = (): void => noteOpening({ path, phase: 'replaying the log', bytesDone: done, bytesTotal: total })
+  note()
   return (bytes) => {
     done += bytes
     progress?.(done, total)
+    if (done < total) note()
   }
 }

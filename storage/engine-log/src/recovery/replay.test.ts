@@ -11,6 +11,7 @@ import { closeCrashed } from '../crashed-engine-suite.ts'
 import { openLogEngine } from '../open.ts'
 import { PointHash } from '../point/point-hash.ts'
 import { BlankingDisk, slicingClock, Workload } from '../upkeep-suite.ts'
+import { Records } from '../versions/records.ts'
 import { KeyCopies } from './key-copies.ts'
 
 const config = { segmentBytes: 64 * KiB, zeroAheadBytes: 16 * KiB, reserveBytes: 0, imageBytesMax: 0 }
@@ -116,6 +117,29 @@ describe('opening in order', () => {
     assert.equal(engine.stats().segments, 2)
     workload.write(engine, 5, 3)
     workload.assertHeldBy(engine)
+    await engine.close()
+  })
+
+  test('a new key is told from an old one with its hash without reading that', async (t) => {
+    const original = PointHash.prototype.of
+    t.mock.method(PointHash.prototype, 'of', function (this: PointHash, ...key: Parameters<typeof original>) {
+      return (original.apply(this, key) & 0xfff0_0000) >>> 0
+    })
+    const [disk, old, added] = [new BlankingDisk(), new Workload(new Random(2), 1000), new Workload(new Random(3), 200)]
+    for (const [workload, checkpointBytes] of [
+      [old, 64 * KiB],
+      [added, 1024 * MiB],
+    ] as const) {
+      const writer = await open(disk, checkpointBytes)
+      workload.load(writer)
+      await writer.close()
+    }
+    const compared = t.mock.method(Records.prototype, 'equalsAt')
+    const engine = await open(disk, 1024 * MiB, 64 * MiB)
+    // About 50 of the new keys have the hash of an old one, and 5 that of another new one.
+    assert.ok(compared.mock.callCount() < 15, `${compared.mock.callCount()} records were read`)
+    for (const [key, revision] of added.revisions) old.revisions.set(key, revision)
+    old.assertHeldBy(engine)
     await engine.close()
   })
 

@@ -24,7 +24,7 @@ import {
   segmentNumberOf,
   sortedFooterBytes,
 } from '@orbitkv/log'
-import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
+import { type Disk, noteProgress, readOrZeros, withFile } from '@orbitkv/runtime'
 import type { SortedReplay } from './sorted-replay.ts'
 
 export interface RecoverSortedOptions {
@@ -60,6 +60,7 @@ export function* recoverSorted(options: RecoverSortedOptions): Steps<Damage> {
     yield* recoverSegment(options, entry, damage, deletes)
     options.done(entry.bytes)
   }
+  replay.endPuts()
   for (const { segment, start } of deletes) replay.delete(segment, start >>> 3)
   return damage
 }
@@ -101,6 +102,7 @@ function* recoverSegment(
     const from = at
     at = forEachSortedRecord(sorted, from, Math.min(from + stepBytes, segment.end), visit)
     if (at > from) {
+      noteProgress(stepBytes / KiB)
       yield
       continue
     }

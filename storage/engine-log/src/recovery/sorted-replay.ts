@@ -46,15 +46,24 @@ export class SortedReplay {
     const keyEnd = keyStart + record.keyBytes
     const offset8 = start >>> 3
     if (!point.find(space.id, bytes, keyStart, keyEnd)) {
-      space.index.find(bytes, keyStart, keyEnd)
-      space.index.insert(bytes, keyStart, keyEnd, segment, offset8)
+      const { newKeys } = this.#index
+      if (newKeys === undefined) {
+        space.index.find(bytes, keyStart, keyEnd)
+        space.index.insert(bytes, keyStart, keyEnd, segment, offset8)
+      }
       point.insert(segment, offset8)
+      newKeys?.add(space.id, record.words, keyStart, keyEnd, segment, offset8)
     } else if (this.#isFoundBefore(record.revision, segment + 1)) {
       this.#supersede(point.segment, point.offset8)
       point.replace(segment, offset8)
     } else {
       this.#supersede(segment, offset8)
     }
+  }
+
+  /** Call it after the last `add`. */
+  endPuts(): void {
+    this.#index.newKeys?.flush()
   }
 
   /** Applies the delete or range delete at a location. */

@@ -32,6 +32,8 @@ export class Prefetch {
    * disk.
    */
   beforeRecords: ((locations: Uint32Array, count: number) => void) | undefined
+  /** The hashes of the keys that the last `following` passed, in order. */
+  readonly hashes: Int32Array = new Int32Array(prefetchKeysMax)
   /** Sink for the prefetching reads, so that the compiler does not eliminate them. */
   touched = 0
 
@@ -88,7 +90,8 @@ export class Prefetch {
       if (count === 0) keyspace = record.keyspace
       else if (record.keyspace !== keyspace) break
       const { keyStart, keyBytes } = record
-      this.#locations[2 * count++] = this.#point.hashOf(keyspace, bytes, keyStart, keyStart + keyBytes)
+      this.hashes[count] = this.#point.hashOf(keyspace, bytes, keyStart, keyStart + keyBytes, words)
+      this.#locations[2 * count] = this.hashes[count++]
     }
     if (slotsOnly) this.#point.bringInSlots(this.#locations, count)
     else this.#hashed(count)

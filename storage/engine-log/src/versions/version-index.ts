@@ -58,6 +58,8 @@ export class VersionIndex {
   readonly #superseded = new Superseded()
   readonly #references = new IndexReferences()
   readonly #link: VersionLink = newLink()
+  /** The keyspace of the last `applyRecord`. */
+  #lastSpace: KeyspaceIndex | undefined
 
   readonly parts: IndexParts
   readonly trust: KeyTrust
@@ -77,6 +79,9 @@ export class VersionIndex {
   replay: Replay | undefined
   /** The number of live keys that have been deleted, singly or by range. */
   deletedCount = 0
+  /** The number of puts and deletes that have been indexed, and of the puts among them that added a live key. */
+  recordCount = 0
+  addedCount = 0
 
   constructor(log: Log, { pointIndex }: Pick<LogConfig, 'pointIndex'>) {
     this.#log = log
@@ -247,11 +252,14 @@ export class VersionIndex {
     if (isPut) this.#superseded.addLive(segment, recordBytesAt(this.#wordsOf[segment], offset8))
     else space.tombstones++
 
+    this.recordCount++
     if (isPut === wasLive) return
+    if (isPut) this.addedCount++
     if (!isPut) {
       this.deletedCount++
       if (isOrdered) ordered.remove()
-    } else if (this.newKeys !== undefined) this.newKeys.add(key, start, end, segment, offset8)
+    } else if (this.newKeys !== undefined)
+      this.newKeys.add(space.id, this.#wordsOf[segment], start, end, segment, offset8)
     else if (isOrdered) ordered.replace(segment, offset8)
     else ordered.insert(key, start, end, segment, offset8)
   }
@@ -310,22 +318,48 @@ export class VersionIndex {
     this.#samples.pushed()
   }
 
-  /** Indexes a log record found by recovery. */
-  applyRecord(record: LogRecord, segment: number): void {
+  /** Indexes a log record found by recovery. `hash` is that of its key, if the caller has it. */
+  applyRecord(record: LogRecord, segment: number, hash?: number): void {
     if (record.kind === 'delete-range') {
       this.applyDeleteRange(record, segment)
       return
     }
-    const space = this.space(record.keyspace)
+    const { keyspace } = record
+    if (this.#lastSpace?.id !== keyspace) this.#lastSpace = this.space(keyspace)
+    const space = this.#lastSpace
     const keyEnd = record.keyStart + record.keyBytes
-    const point = this.#point
     this.replay?.copies?.add(record, segment)
-    const found =
-      (this.replay?.hasEntry(record) === true && point.findSole(space.id, record.bytes, record.keyStart, keyEnd)) ||
-      point.find(space.id, record.bytes, record.keyStart, keyEnd)
+    const found = this.#findKeyOf(space.id, record, hash)
     const offset8 = record.start >>> 3
     this.setNewest(space, found, record.bytes, record.keyStart, keyEnd, segment, offset8, record.isPut, record.revision)
   }
+
+  /** Looks up a record's key in the point index. Replay avoids reading other records for this. */
+  #findKeyOf(keyspace: Keyspace, record: LogRecord, knownHash: number | undefined): boolean {
+    const { bytes, words, keyStart, valueStart } = record
+    const point = this.#point
+    if (this.newKeys !== undefined) {
+      const hash = knownHash ?? point.hashOf(keyspace, bytes, keyStart, valueStart, words) | 0
+      if (record.previousRevision === 0 && point.findAbsent(record, hash, this.#isOtherKey)) return false
+      if (this.replay?.hasEntry(record) === true && point.findSole(keyspace, bytes, keyStart, valueStart, hash))
+        return true
+    }
+    return point.find(keyspace, bytes, keyStart, valueStart)
+  }
+
+  /**
+   * Whether the ordered index proves that an entry of the point index is not that of the record's key. Among 100 million
+   * keys, one in 43 has the hash of another.
+   */
+  readonly #isOtherKey = (
+    { keyspace, bytes, keyStart, valueStart }: LogRecord,
+    segment: number,
+    offset8: number,
+  ): boolean =>
+    segment < deadBit &&
+    this.newKeys?.mayHold(this.#log.segment(segment), offset8) === false &&
+    !this.space(keyspace).index.find(bytes, keyStart, valueStart) &&
+    this.trust.fault === undefined
 
   /** Marks every live key of a delete-range record as deleted by it. */
   applyDeleteRange(record: LogRecord, segment: number): void {
