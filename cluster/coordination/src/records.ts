@@ -58,6 +58,8 @@ export interface NodeRecord {
   readonly lost: boolean
   /** When the node's last process started, and how many in a row crashed before it. A clean stop removes the field. */
   readonly run?: { readonly startedAt: number; readonly crashes: number } | undefined
+  /** The most work that a process has done on opening its replicas since the node last joined. Joining removes the field. */
+  readonly opening?: number | undefined
   readonly endpoints: { readonly peer: Address; readonly [name: string]: NodeEndpoint }
   /** The shards without slots that the node's services need. */
   readonly serviceShards: readonly number[]

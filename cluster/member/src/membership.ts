@@ -12,7 +12,7 @@
  * 4. Only worker 0 registers and writes node.json. The others follow the coordinator's records.
  */
 
-import { assert, hasCode, Mutex, OrbitError } from '@orbitkv/base'
+import { assert, hasCode, Mutex, OrbitError, second } from '@orbitkv/base'
 import {
   type ClusterRecord,
   coordinatorErrors,
@@ -24,6 +24,7 @@ import {
 } from '@orbitkv/coordination'
 import { readStateFile, restoreStateFile, writeStateFile } from '@orbitkv/replication'
 import { clusterVersionMax, clusterVersions, SlotMap } from '@orbitkv/routing'
+import { every } from '@orbitkv/runtime'
 import type { Peer } from '@orbitkv/transport'
 import { assertCanHold } from './capacity.ts'
 import type { ClusterClient } from './client.ts'
@@ -45,6 +46,8 @@ export interface NodeState {
 const renewalsPerLease = 5
 /** A watch can stall without breaking, so every so many renewals the node lists the changes and restarts it. */
 const renewalsPerWatch = 10
+/** A node that is opening its replicas says so this often, or four times in `replaceAfterMs`. */
+const openingReportMsMax = 5 * second
 
 export class Membership {
   state: NodeState
@@ -59,7 +62,8 @@ export class Membership {
   readonly #onError: (error: unknown) => void
   readonly #path: string
   readonly #versionMax: number
-  readonly #downSinceMs = new Map<string, number>()
+  /** Since when each node has been down, and its `opening` has not changed. */
+  readonly #down = new Map<string, { readonly sinceMs: number; readonly opening: number | undefined }>()
   #endpoints: NodeRecord['endpoints']
   #lease: string | undefined
   #run: NodeRecord['run']
@@ -140,8 +144,43 @@ export class Membership {
     const { nodeId: id, zone, serviceShards } = this.#options
     const { directory } = this.state
     const own = { id, directory, zone, lost: this.isLost, run: this.#run, endpoints: this.#endpoints, serviceShards }
-    if (stored?.directory === directory) return { ...stored, ...own }
-    return { ...stored, ...own, state: 'active', sequence: (stored?.sequence ?? 0) + 1 }
+    const { opening: _, ...kept } = stored ?? { state: 'active' as const }
+    if (stored?.directory === directory) return { ...kept, ...own }
+    return { ...kept, ...own, state: 'active', sequence: (stored?.sequence ?? 0) + 1 }
+  }
+
+  /**
+   * Runs `open`, and meanwhile publishes the progress of all workers, so that the other nodes do not replace this one. The
+   * number never falls, so a node that hangs, or that always crashes at one point, is still replaced.
+   */
+  async whileOpening<Result>(open: () => Promise<Result>): Promise<Result> {
+    if (!this.#isRegistrar || this.state.cluster === undefined) return open()
+    const { clock, replaceAfterMs } = this.#options
+    let publishing: Promise<void> | undefined
+    const timer = every(clock, Math.min(openingReportMsMax, Math.ceil(replaceAfterMs / 4)), () => {
+      publishing ??= this.#publishOpening()
+        .catch(this.#onError)
+        .finally(() => {
+          publishing = undefined
+        })
+    })
+    try {
+      return await open()
+    } finally {
+      timer.cancel()
+      await publishing
+    }
+  }
+
+  async #publishOpening(): Promise<void> {
+    const { metadata } = this.#client
+    const { node, directory } = this.state
+    const opening = this.#workers.state.addOpeningProgress(0)
+    if (opening === 0) return
+    await metadata.refresh()
+    const stored = metadata.get('nodes', node)
+    if (stored?.directory === directory && !stored.lost && opening > (stored.opening ?? 0))
+      await metadata.swap('nodes', node, stored, { ...stored, opening })
   }
 
   /** Creates or joins the cluster. Retries while the coordinator is down or the id's last lease has yet to expire. */
@@ -187,7 +226,7 @@ export class Membership {
       this.isConnected = true
     } catch (error) {
       this.isConnected = false
-      this.#downSinceMs.clear()
+      this.#down.clear()
       throw error
     }
   }
@@ -391,9 +430,10 @@ export class Membership {
     const live = metadata.all('live')
     const overdue: NodeRecord[] = []
     for (const [id, node] of metadata.all('nodes')) {
-      const sinceMs = this.#downSinceMs.get(id) ?? clock.monotonic()
-      if (node.lost || node.state === 'removed' || live.has(id)) this.#downSinceMs.delete(id)
-      else if (clock.monotonic() - sinceMs < replaceAfterMs) this.#downSinceMs.set(id, sinceMs)
+      const down = this.#down.get(id)
+      const sinceMs = down !== undefined && down.opening === node.opening ? down.sinceMs : clock.monotonic()
+      if (node.lost || node.state === 'removed' || live.has(id)) this.#down.delete(id)
+      else if (clock.monotonic() - sinceMs < replaceAfterMs) this.#down.set(id, { sinceMs, opening: node.opening })
       else if (this.#isWriter) overdue.push(node)
     }
     // The nodes are marked together, so that replicas do not start to move under each intermediate plan.

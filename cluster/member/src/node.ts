@@ -280,8 +280,11 @@ export class ClusterNode implements Locator {
     await this.#watch.probe()
     const names = storage.disk.exists(`${path}/replicas`) ? storage.disk.list(`${path}/replicas`) : []
     const shards = names.filter((name) => /^\d+$/.test(name)).map(Number)
-    for (const shard of shards) if (this.workers.owns(shard)) await this.#supervisor(shard).open()
-    await this.#membership.join(await this.workers.listen(signal), signal)
+    const endpoints = await this.#membership.whileOpening(async () => {
+      for (const shard of shards) if (this.workers.owns(shard)) await this.#supervisor(shard).open()
+      return this.workers.listen(signal)
+    })
+    await this.#membership.join(endpoints, signal)
     this.client.metadata.onChange((keys) => {
       this.#membership.noteChange()
       this.#topology = undefined
@@ -299,6 +302,7 @@ export class ClusterNode implements Locator {
 
   /** Called from work that blocks the event loop. The worker keeps its shards meanwhile, for at most `limitMs`. */
   reportProgress(limitMs: number): void {
+    if (this.#ticks === 0) this.workers.state.addOpeningProgress(1)
     this.#busy.reportProgress(limitMs)
   }
 

@@ -1,7 +1,8 @@
 /**
- * What the workers of a node tell each other through shared memory. Each cell has one writer, except the byte counter.
+ * What the workers of a node tell each other through shared memory. Each cell has one writer, except the counters.
  *
- *   u32 cluster version | u32 bytes moved | u32 peer port of each worker | u32 verdict of each worker | u8 flags of each shard id
+ *   u32 cluster version | u32 bytes moved | u32 reports of progress | u32 peer port of each worker
+ *   u32 verdict of each worker | u8 flags of each shard id
  */
 
 /** A worker's view of its replica of a shard, as of its last tick. */
@@ -15,7 +16,8 @@ export interface ReplicaState {
 
 const versionCell = 0
 const bytesMovedCell = 1
-const firstPortCell = 2
+const progressCell = 2
+const firstPortCell = 3
 const shardIdCount = 2 ** 16
 const flags = { healthy: 1, hosted: 2, withLeader: 4, withoutLeader: 8 }
 
@@ -46,6 +48,11 @@ export class WorkerState {
   /** Counts bytes that were sent to new replicas, and returns the total of all workers modulo 2^32. */
   addBytesMoved(bytes: number): number {
     return (Atomics.add(this.#cells, bytesMovedCell, bytes) + bytes) >>> 0
+  }
+
+  /** Counts reports of progress from the opening of replicas, and returns the total of all workers. */
+  addOpeningProgress(reports: number): number {
+    return Atomics.add(this.#cells, progressCell, reports) + reports
   }
 
   /** 0 until that worker listens. */

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import type { SimulatedCluster } from './cluster.ts'
-import type { Machine } from './machine.ts'
+import { type Machine, openLogStore } from './machine.ts'
 import { put, scenario, until } from './scenario-suite.ts'
 
 /** No node logs anything, and the coordinator's records stay as they are. */
@@ -70,4 +70,52 @@ scenario('a write through a follower succeeds within 4 s of its leader freezing'
   await assert.rejects(put(a, ['key']), { code: 'routing.outcome_unknown' })
   await put(a, ['key'])
   assert.ok(clock.monotonic() - startedMs < 4000)
+})
+
+/** Adds a scenario in which a follower restarts, and opens its replicas only once `run` has ended. `replace_after` is 3 s. */
+function slowStart(
+  name: string,
+  isReplaced: boolean,
+  run: (work: (ms: number) => Promise<void>, slow: Machine) => Promise<void>,
+): void {
+  let gate: PromiseWithResolvers<void> | undefined
+  const openStore: typeof openLogStore = async (...parameters) => {
+    await gate?.promise
+    return openLogStore(...parameters)
+  }
+  const restart = async (cluster: SimulatedCluster, _leader: Machine, slow: Machine): Promise<void> => {
+    const work = async (ms: number): Promise<void> => {
+      for (let left = ms; left > 0; left -= 100) {
+        slow.workers.at(-1)?.node.reportProgress(0)
+        await cluster.clock.sleep(100)
+      }
+    }
+    gate = Promise.withResolvers()
+    slow.crash('keep-all')
+    slow.start()
+    await run(work, slow)
+    assert.equal(
+      cluster.trace.some((line) => line.includes('node is lost')),
+      isReplaced,
+    )
+    gate.resolve()
+    await cluster.untilHealthy()
+    assert.equal(cluster.admin.metadata.get('nodes', slow.name)?.opening, undefined)
+  }
+  scenario(name, restart, { openStore, workers: [2] })
+}
+
+slowStart('a node that takes long to open its replicas is not replaced', false, (work) => work(15_000))
+
+slowStart('a node that hangs while it opens its replicas is replaced', true, async (work, slow) => {
+  await work(2000)
+  await slow.running?.process.sleep(10_000)
+})
+
+slowStart('a node that always crashes while it opens its replicas is replaced', true, async (work, slow) => {
+  for (let starts = 0; starts < 8; starts++) {
+    await work(2000)
+    slow.crash('keep-all')
+    slow.start()
+  }
 })

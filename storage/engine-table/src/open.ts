@@ -36,6 +36,7 @@ import {
   handOver,
   lockOffLoop,
   makeDirectoryOffLoop,
+  noteOpening,
   realClock,
   realRandomUint32,
 } from '@orbitkv/runtime'
@@ -235,15 +236,18 @@ interface Backlog {
 }
 
 /** Applies the batches that the table lacks, up to the first that is lost. */
-async function replay(engine: TableEngine, { log, stored, progress }: Recovery, backlog: Backlog): Promise<void> {
+async function replay(engine: TableEngine, { path, log, stored, progress }: Recovery, backlog: Backlog): Promise<void> {
   const { unapplied, unappliedBytes, committedPosition = Number.POSITIVE_INFINITY, isDamaged } = backlog
   const { meta } = stored
   const publishedPosition = Math.max(committedPosition, meta.position + Number(meta.resumeIndex !== undefined))
+  const note = (bytesDone: number): void =>
+    noteOpening({ path, phase: 'replaying the log', bytesDone, bytesTotal: unappliedBytes })
   let doneBytes = 0
   for (const { segment, head } of walkBatches(log, unapplied, meta.position, isDamaged)) {
     if (head.position !== engine.appendedPosition + 1) break
     const isNewSegment = doneBytes === 0 || head.offset === segmentHeaderBytes
     if (isNewSegment) progress?.(doneBytes, unappliedBytes)
+    note(doneBytes)
     doneBytes += head.batchBytes
     // The oldest retained revision was published, however stale the commit mark is.
     const isPublished = head.position <= publishedPosition || engine.appendedRevision < engine.oldestRevision
@@ -251,6 +255,7 @@ async function replay(engine: TableEngine, { log, stored, progress }: Recovery, 
     if (draining !== undefined) await draining
   }
   progress?.(unappliedBytes, unappliedBytes)
+  note(unappliedBytes)
 }
 
 /** Handles a power cut that lost unsynced batches which had already reached the table. History restarts at the table's state. */

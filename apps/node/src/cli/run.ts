@@ -18,6 +18,7 @@ import { commands } from './catalogue.ts'
 import { exitCodeOf, exitCodes } from './exit-codes.ts'
 import { type Interrupts, stoppedError } from './interrupts.ts'
 import { runners } from './runners.ts'
+import { showOpening } from './terminal/opening.ts'
 import { type Notes, type Output, silentNotes } from './terminal/output.ts'
 
 export interface Host {
@@ -84,11 +85,14 @@ async function runCommand(command: Command, args: Arguments, host: Host, report:
   if (command.name !== 'serve') await yieldMemoryToServer()
   const run = await runners[command.name]()
   const { interrupts } = host
-  const work = run({ ...host, args, config, json, progress: json ? silentNotes : host.notes }).catch(
-    async (error: unknown) => {
+  const progress = json ? silentNotes : host.notes
+  // A server reports to its log instead.
+  const endDisplay = command.name === 'serve' ? undefined : showOpening(progress, host.clock)
+  const work = run({ ...host, args, config, json, progress })
+    .finally(endDisplay)
+    .catch(async (error: unknown) => {
       throw (await import('../config/written-paths.ts')).withSetting(error, config)
-    },
-  )
+    })
   if (command.drains === true || command.drainingActions?.includes(args.operand(0)!)) return work
   // If the command cannot stop gracefully, stop waiting for it on interrupt. Its acknowledged writes are already
   // stored.

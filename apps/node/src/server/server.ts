@@ -12,6 +12,7 @@ import { DiskMonitor, diskProblem } from '@orbitkv/runtime'
 import type { ComponentModule, Layout, Listeners, NodeOptions } from './component.ts'
 import { loadComponents } from './components/index.ts'
 import type { DataDirectory } from './data-directory.ts'
+import { EarlyProbes } from './long-start.ts'
 import { machineResources, startNodeMetrics, withActorMemory } from './metrics.ts'
 import { logProblems } from './monitoring/problems.ts'
 import { spawnWorker } from './workers/spawn.ts'
@@ -62,8 +63,12 @@ export async function startServer(
     layout.kind === 'cluster'
       ? undefined
       : logProblems(options, () => [diskProblem(diskMonitor.progress()) ?? []].flat())
+  const earlyProbes = new EarlyProbes(options.clock, (notReady) =>
+    startNodeMetrics({ ...options, collect: () => [], notReady, folder: undefined }),
+  )
   const stop = async (): Promise<void> => {
     diskLog?.cancel()
+    await earlyProbes.close()
     await metrics?.close()
     await onAll(workers, (worker) => worker.stop()).finally(() => directory.release())
   }
@@ -81,6 +86,8 @@ export async function startServer(
       ...options,
       signal: AbortSignal.any([starting.signal, ...(options.signal ? [options.signal] : [])]),
       fail: (error) => fail(error),
+      // A standalone server's event loop is blocked while its store opens.
+      ...(layout.kind === 'cluster' && { recovering: earlyProbes.noteProgress }),
       nodeMetrics: () => collect(machineResources(folder)),
     }
     workers = createWorkers(
@@ -96,6 +103,7 @@ export async function startServer(
     await onAll(workers, (worker) => worker.joined(listenersByWorker))
     const notReady = async (): Promise<string | undefined> =>
       (await onAll(workers, (worker) => worker.notReady())).find(Boolean)
+    await earlyProbes.close()
     metrics = await startNodeMetrics({ ...options, collect, notReady, folder })
     const close = async (deadlineMs: number): Promise<void> => {
       try {
@@ -120,19 +128,12 @@ function createWorkers(
   const workerCount = layout.shardsByWorker.length
   const sharesByModule = modules.map((module) => module.share?.(workerCount))
   const clientCounters = newClientCounters()
-  const bytesDone: number[] = []
-  const bytesTotal: number[] = []
   return layout.shardsByWorker.map((_, index) => {
     const shares = sharesByModule.map((byWorker) => byWorker?.[index])
     const setup = { index, layout, diskMemory, clientCounters, shares: shares.map((share) => share?.data) }
     if (workerCount === 1) return new LocalWorker(options, setup, modules)
-    const recovering = (done: number, total: number): void => {
-      bytesDone[index] = done
-      bytesTotal[index] = total
-      options.recovering(sum(bytesDone), sum(bytesTotal))
-    }
     const transfer = shares.flatMap((share) => share?.transfer ?? [])
-    return spawnWorker({ ...options, recovering }, setup, transfer)
+    return spawnWorker(options, setup, transfer)
   })
 }
 

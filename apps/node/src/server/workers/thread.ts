@@ -27,7 +27,7 @@ const options: WorkerOptions = {
   ),
   signal: starting.signal,
   nodeMetrics: () => control.call(['metrics']) as Promise<Family[]>,
-  recovering: (bytesDone, bytesTotal) => emit({ kind: 'recovering', bytesDone, bytesTotal }),
+  recovering: () => emit({ kind: 'recovering' }),
   fail: (error) => emit({ kind: 'failed', error: toPlainError(error) }),
 }
 const worker = new LocalWorker(options, setup, await loadComponents(options.config, options.env))

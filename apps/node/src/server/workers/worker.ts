@@ -12,6 +12,7 @@ import { DiskMonitor, realDisk } from '@orbitkv/runtime'
 import { ShardHost } from '@orbitkv/shard'
 import { countUserKeys } from '@orbitkv/store'
 import type { Component, ComponentModule, Layout, Listeners, NodeOptions, WorkerContext } from '../component.ts'
+import { logOpening } from '../long-start.ts'
 import { readiness } from '../readiness.ts'
 
 export interface WorkerSetup {
@@ -89,8 +90,13 @@ export class LocalWorker implements WorkerControl {
   }
 
   async start(): Promise<void> {
-    for (const [index, module] of this.#modules.entries()) {
-      this.#components.push(await module.start(this.context, this.#shares[index]))
+    const endLog = logOpening(this.context)
+    try {
+      for (const [index, module] of this.#modules.entries()) {
+        this.#components.push(await module.start(this.context, this.#shares[index]))
+      }
+    } finally {
+      endLog()
     }
   }
 

@@ -16,7 +16,6 @@ import { startServer } from '../../../server/server.ts'
 import { compareWithStored } from '../../../server/start-check.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
-import { byteProgress } from '../../terminal/progress.ts'
 import { announce } from './announce.ts'
 import { killIfDiskHangs } from './hung-stop.ts'
 
@@ -48,7 +47,6 @@ export async function serve(given: Context): Promise<number> {
     env,
     startWarnings,
     signal: interrupts.signal,
-    recovering: recoveryProgress(context),
   }
   const diskMonitor = new DiskMonitor({ clock, workerCount: config.get('server.workers') })
   let deadline: Timer | undefined
@@ -117,13 +115,4 @@ function untilStopped({ interrupts }: Context): Promise<void> {
 
 function dataOf({ config }: Context): string {
   return config.get('persistence.backend') === 'memory' ? 'memory' : config.get('persistence.mmap.data_dir')
-}
-
-/** Shows progress while the log is replayed, which is slow for a large one. Shows nothing for an empty log. */
-function recoveryProgress(context: Context): (bytesDone: number, bytesTotal: number) => void {
-  const progress = byteProgress(context, `reading ${context.config.get('persistence.mmap.data_dir')}`)
-  return (bytesDone, bytesTotal) => {
-    progress.update(bytesDone, bytesTotal)
-    if (bytesTotal > 0 && bytesDone >= bytesTotal) progress.finish()
-  }
 }
