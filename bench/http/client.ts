@@ -26,7 +26,7 @@ const keyCount = 10_000
 const value = 'x'.repeat(KiB)
 const targetByCallers = [
   [128, 1],
-  [1, 0.7],
+  [1, 0.8],
 ] as const
 
 export async function clientCases(

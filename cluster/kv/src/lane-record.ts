@@ -19,6 +19,10 @@ const headerBytes = 9
 const resultBytes = 10
 const outcomes = { written: 1, deleted: 2, conflict: 3 } as const
 
+/** The keys of the lanes in use, since hashing a name takes as long as the write that it guards. */
+const recordKeys = new Map<string, Buffer>()
+const recordKeysMax = 1024
+
 export type IndexedResult = readonly [index: number, result: WriteResult]
 
 export class LaneRecord {
@@ -30,7 +34,7 @@ export class LaneRecord {
 
   /** Throws `kv.stale_sequence` for a delayed copy of a request that its client has finished with. */
   constructor(owner: Owner, { key, sequence, retainMs }: Lane) {
-    this.#key = hash('sha256', key, 'buffer').subarray(0, keyBytes)
+    this.#key = recordKeyOf(key)
     this.#sequence = sequence
     const record = owner.get(laneKeyspace, this.#key, 0, keyBytes)
     // The expiry is rounded up to a minute, so that most groups do not change the expiry index.
@@ -72,6 +76,16 @@ export class LaneRecord {
     }
     return putChange(laneKeyspace, this.#key, value, { expiresAt: this.#expiresAt })
   }
+}
+
+function recordKeyOf(lane: string): Buffer {
+  let key = recordKeys.get(lane)
+  if (key === undefined) {
+    if (recordKeys.size === recordKeysMax) recordKeys.clear()
+    key = hash('sha256', lane, 'buffer').subarray(0, keyBytes)
+    recordKeys.set(lane, key)
+  }
+  return key
 }
 
 function readNumber(bytes: Uint8Array, offset: number): number {

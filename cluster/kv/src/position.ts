@@ -26,10 +26,16 @@ export function parsePosition(token: string, name: string): Position {
 }
 
 export function formatPosition(slots: SlotMap, revisionByShard: ReadonlyMap<number, number>): string {
+  return format(slots, revisionByShard, '')
+}
+
+/** `mark` goes before each revision that has fewer than 15 digits. */
+function format(slots: SlotMap, revisionByShard: ReadonlyMap<number, number>, mark: string): string {
   let token = ''
   for (const { first, last, shard } of slots.ranges) {
     const revision = revisionByShard.get(shard)
-    if (revision !== undefined) token += `${token === '' ? '' : ','}${first}-${last}.${revision}`
+    if (revision !== undefined)
+      token += `${token === '' ? '' : ','}${first}-${last}.${revision < 1e14 ? mark : ''}${revision}`
   }
   return token
 }
@@ -39,7 +45,7 @@ export function formatPosition(slots: SlotMap, revisionByShard: ReadonlyMap<numb
  * would never recover from that error, and they drop the zero when they merge tokens.
  */
 export function formatSession(slots: SlotMap, revisionByShard: ReadonlyMap<number, number>): string {
-  return formatPosition(slots, revisionByShard).replace(/\.(?!\d{15})/g, '.0')
+  return format(slots, revisionByShard, '0')
 }
 
 export function parseSession(token: string): Position {

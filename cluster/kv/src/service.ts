@@ -251,7 +251,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     if (onCommit === undefined || changes.length === 0) return
     shard
       .commit()
-      .then(() => onCommit(shard.id, changes.flatMap(eventsOf)))
+      .then(() => onCommit(shard.id, eventsOf(changes)))
       .catch((error: unknown) => shard.reportError(error))
   }
 
@@ -383,10 +383,14 @@ function readsNewestKeys(request: KvRequest): boolean {
   return request.kind === 'write' || request.kind === 'writes' || request.kind === 'revision'
 }
 
-function eventsOf({ kind, keyspace, key, expiresAt }: Change): KeyEvent[] {
-  if (keyspace !== dataKeyspace) return []
-  const event: KeyEvent = { name: kind === 'put' ? 'set' : 'del', key }
-  return expiresAt === 0 ? [event] : [event, { name: 'expire', key }]
+function eventsOf(changes: readonly Change[]): KeyEvent[] {
+  const events: KeyEvent[] = []
+  for (const { kind, keyspace, key, expiresAt } of changes) {
+    if (keyspace !== dataKeyspace) continue
+    events.push({ name: kind === 'put' ? 'set' : 'del', key })
+    if (expiresAt !== 0) events.push({ name: 'expire', key })
+  }
+  return events
 }
 
 function readsAt(request: KvRequest, revision: number): boolean {

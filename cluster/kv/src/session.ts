@@ -116,9 +116,15 @@ export class KvSession {
   /** Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. */
   writeGroup(writes: readonly KeyWrite[], lane: Lane | undefined): Promise<Outcome[]> {
     const slots = writes.map(({ key }) => slotOfKey(key))
-    return this.#perShard(writes, slots, (target, own) =>
-      this.#callLeader(target, { kind: 'writes', writes: own, lane }, lane !== undefined),
+    const call = (target: TimedTarget, own: readonly KeyWrite[]): Promise<Outcome[]> =>
+      this.#callLeader(target, { kind: 'writes', writes: own, lane }, lane !== undefined)
+    if (slots.length !== 1) return this.#perShard(writes, slots, call)
+    // A lone write needs no grouping, unless it fails.
+    const started = call(
+      { shard: this.#router.slots.shardOfSlot(slots[0]), slots, timeoutMs: this.#options.timeoutMs },
+      writes,
     )
+    return started.catch(() => this.#perShard(writes, slots, call, started))
   }
 
   async scan(scan: Scan): Promise<Page> {
@@ -258,10 +264,13 @@ export class KvSession {
   async #call<Value>(
     { shard, slots, timeoutMs }: TimedTarget,
     request: KvRequest,
-    options: CallOptions,
+    { consistency, minRevision, acknowledgement, idempotent }: CallOptions,
   ): Promise<Value> {
     const { value, revision } = await this.#router.call<Value>(shard, serviceName, request, {
-      ...options,
+      consistency,
+      minRevision,
+      acknowledgement,
+      idempotent,
       slots,
       timeoutMs,
       origin: this.#origin,

@@ -37,7 +37,9 @@ export function applyWriteGroup(
       else failures.set(run[0]!.index, failure)
     }
   }
-  for (const run of distinctRuns(writes.filter(({ index }) => !results.has(index)))) apply(run)
+  const open = writes.filter(({ index }) => !results.has(index))
+  if (open.length === 1) apply(open)
+  else for (const run of distinctRuns(open)) apply(run)
   return { outcomes: writes.map(({ index }) => failures.get(index) ?? { value: results.get(index) }), changes }
 }
 

@@ -237,7 +237,9 @@ interface JsonResult {
 
 function packedResultsIn({ body }: Response): PackedResult[] {
   return readResults(body).map((result) =>
-    typeof result === 'object' && 'value' in result ? { ...result, value: alignedCopy(result.value) } : result,
+    typeof result === 'object' && 'value' in result
+      ? { value: alignedCopy(result.value), revision: result.revision, expiresAt: result.expiresAt }
+      : result,
   )
 }
 

@@ -88,9 +88,7 @@ export class Batcher {
     if (scope.keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
     const known = hasDefaults ? groups.get(scope.name) : undefined
     if (known !== undefined) return known
-    const query = isWrite
-      ? transport.writeQuery(options)
-      : { ...transport.readQuery(options), snapshot: scope.snapshot }
+    const query = isWrite ? transport.writeQuery(options) : transport.readQuery(options, scope.snapshot)
     const hasKeys = isWrite && idempotencyKey !== undefined
     const timeoutMs = transport.timeoutOf(options)
     const batchOptions = { isWrite, hasKeys, query, keyspace: scope.keyspace, timeoutMs, traceparent }

@@ -68,6 +68,8 @@ export class Transport implements Api {
   readonly #subscriptions = new Set<Watch<unknown>>()
   readonly #opening = new Set<Promise<unknown>>()
   #lastMerged = ''
+  /** The slot range of the part that was merged last. */
+  #lastRange = ''
   #writeCount = 0
   #callCount = 0
   #discoveredAtMs = Number.NEGATIVE_INFINITY
@@ -161,11 +163,11 @@ export class Transport implements Api {
     return subscription
   }
 
-  readQuery(options: ReadOptions): Query {
+  readQuery(options: ReadOptions, snapshot?: string): Query {
     refuseOption(options, 'at', 'read the past through snapshot({ at })')
     const { session, consistency = session === undefined ? this.#options.consistency : 'session' } = options
     if (session !== undefined) this.#mergeSession(session)
-    return { consistency, timeout: this.#serverTimeoutOf(options) }
+    return { consistency, timeout: this.#serverTimeoutOf(options), snapshot }
   }
 
   writeQuery(options: WriteOptions): Query {
@@ -233,7 +235,7 @@ export class Transport implements Api {
     try {
       const response = await channel.request((channel.hasPings && options.whenPatient?.()) || request, attempt)
       const reply = options.decode(response)
-      this.#mergeSession(response.session ?? '')
+      this.#mergeReplied(response.session ?? '')
       this.#credentials.noteAccepted(channel.authorization)
       this.#noteFailure(options.failureIn?.(reply), link, channel)
       this.#refreshNodes()
@@ -416,8 +418,18 @@ export class Transport implements Api {
       const [, name, revision] = /^(\d{1,5}-\d{1,5})\.(\d{1,15})$/.exec(part) ?? []
       if (name === undefined) throw clientErrors.bad_argument({ name: 'session', expected: 'the session of a client' })
       this.#revisions.set(name, Math.max(Number(revision), this.#revisions.get(name) ?? 0))
+      this.#lastRange = name
     }
     this.#lastMerged = token
+  }
+
+  /** A reply's token usually names only the range that the last one named, and then needs no parsing. */
+  #mergeReplied(token: string): void {
+    if (token === this.#lastMerged) return
+    const range = this.#lastRange
+    const revision = token.startsWith(range) && token[range.length] === '.' ? Number(token.slice(range.length + 1)) : 0
+    if (revision > (this.#revisions.get(range) ?? revision)) this.#revisions.set(range, revision)
+    else this.#mergeSession(token)
   }
 
   #serverTimeoutOf(options: CallOptions): number {

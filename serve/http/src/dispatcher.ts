@@ -61,6 +61,11 @@ interface Target {
   lastQuery?: { readonly text: string; readonly value: unknown }
 }
 
+interface Resolved extends Pick<Incoming, 'method' | 'url'> {
+  readonly path: string
+  readonly target: Target | undefined
+}
+
 type Handled = Pick<Outgoing, 'status' | 'body'> | { readonly events: EventSource }
 
 const methods = ['GET', 'PUT', 'POST', 'DELETE']
@@ -69,6 +74,7 @@ export class Dispatcher {
   readonly #options: DispatcherOptions
   readonly #router = new SmartRouter<Target>({ routers: [new RegExpRouter(), new TrieRouter()] })
   readonly #streams = new EventStreams()
+  #resolved: Resolved | undefined
   #shutdown: OrbitError | undefined
 
   constructor(routes: readonly Route[], options: DispatcherOptions) {
@@ -89,8 +95,7 @@ export class Dispatcher {
   /** Like `dispatch`, but it returns a promise only if the request waits or fails. */
   dispatchAtOnce(incoming: Incoming): Eventually<Outgoing> {
     const { clock, onReply, onSlow } = this.#options
-    const path = pathOf(incoming.url)
-    const target = this.#find(incoming.method === 'HEAD' ? 'GET' : incoming.method, path)
+    const { path, target } = this.#resolve(incoming)
     if (target === undefined) return this.#notFound(path)
     const { route } = target
     const startedMs = clock.monotonic()
@@ -210,6 +215,14 @@ export class Dispatcher {
 
   #find(method: string, path: string): Target | undefined {
     return methods.includes(method) ? this.#router.match(method, path)[0][0]?.[0] : undefined
+  }
+
+  /** Keeps its last result, since the client sends the same URL for each batch. */
+  #resolve({ method, url }: Incoming): Resolved {
+    if (this.#resolved?.url === url && this.#resolved.method === method) return this.#resolved
+    const path = pathOf(url)
+    this.#resolved = { method, url, path, target: this.#find(method === 'HEAD' ? 'GET' : method, path) }
+    return this.#resolved
   }
 
   #notFound(path: string): Outgoing {

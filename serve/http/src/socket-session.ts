@@ -5,6 +5,7 @@
  * sends only while it has credit; and `drainedCode` is sent only after the reply of every request that was run.
  */
 
+import type { Writable } from 'node:stream'
 import type { ClientEntry } from '@orbitkv/access'
 import { KiB, MiB, type OrbitError, second } from '@orbitkv/base'
 import { afterMicrotasks, type Clock } from '@orbitkv/runtime'
@@ -18,6 +19,7 @@ import {
   headBytesMax,
   initialCreditBytes,
   type OperationsHead,
+  plainFrame,
   type RequestHead,
   readFrame,
   requestHeadOf,
@@ -42,6 +44,8 @@ const smallReplyBytesMax = 4 * KiB
 const messageBytes = 32 * KiB
 /** A browser sees only whole messages, and on a slow network would mistake a long one for a silent node. */
 const partBytesMax = 160 * KiB
+/** Up to this size, copying a message behind its header costs less than the two writes of `ws`. */
+const copiedBytesMax = 4000
 const receivingPongMs = 250
 const framesPerTurnMax = 64
 const protocolErrorCode = 1002
@@ -75,6 +79,8 @@ interface Exchange {
 
 export class SocketSession {
   readonly #socket: WebSocket
+  /** The stream under the socket. */
+  readonly #wire: Writable
   readonly #login: Pick<Login, 'caller'>
   readonly #client: ClientEntry
   readonly #options: SessionOptions
@@ -93,10 +99,16 @@ export class SocketSession {
   /** Set once the client has been told to open another connection. This one closes once it is found idle. */
   #isReplaced = false
 
-  constructor(socket: WebSocket, login: Pick<Login, 'caller'>, client: ClientEntry, options: SessionOptions) {
+  constructor(
+    socket: WebSocket,
+    stream: Writable & { readonly client: ClientEntry },
+    login: Pick<Login, 'caller'>,
+    options: SessionOptions,
+  ) {
     this.#socket = socket
     this.#login = login
-    this.#client = client
+    this.#wire = stream
+    this.#client = stream.client
     this.#options = options
     this.#openedAtMs = options.clock.monotonic()
     socket.on('message', (message: Buffer, isBinary) => {
@@ -265,6 +277,8 @@ export class SocketSession {
     exchange.end?.()
     // The credentials of a connection cannot be replaced.
     if (this.#isDraining || outgoing.status === 401) this.drain()
+    // No other reply can join this one.
+    else if (this.#callCount === 0 && this.#messages.every(({ isAtEnd }) => isAtEnd)) this.#flush()
   }
 
   async #stream(id: number, exchange: Exchange, events: AsyncIterable<EncodedEvent>): Promise<void> {
@@ -329,7 +343,10 @@ export class SocketSession {
     const output = this.#output
     this.#output = undefined
     if (output === undefined || !this.#isOpen) return
-    this.#socket.send(output.written(), this.#onSent)
+    // `ws` writes each of its own frames at once, so this one cannot land inside another.
+    if (output.length <= copiedBytesMax)
+      this.#wire.write(plainFrame(output.written(), Buffer.allocUnsafe), this.#onSent)
+    else this.#socket.send(output.written(), this.#onSent)
     if (this.#backlogBytes > 0 || output.length > spareBytesMax) return
     output.clear()
     spareOutput = output

@@ -60,7 +60,7 @@ export class Sockets {
     this.#server.handleUpgrade(request, socket, head, (webSocket) => {
       const { client } = socket
       client.upgrade('websocket')
-      const session = new SocketSession(webSocket, login, client, this.#options)
+      const session = new SocketSession(webSocket, socket, login, this.#options)
       /** The bytes of a message that has not fully arrived. Its first chunk is not held, since it is usually all of it. */
       let partialBytes = 0
       let heldBytes = 0

@@ -3,6 +3,6 @@
 export { ByteReader, ByteWriter } from './bytes.ts'
 export { wireErrors } from './errors.ts'
 export * from './frames.ts'
-export { maskedFrame, Unmasker } from './masking.ts'
+export { maskedFrame, plainFrame, Unmasker } from './masking.ts'
 export { type OperationsHead, requestHeadOf } from './operations.ts'
 export * from './packed.ts'

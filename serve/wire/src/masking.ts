@@ -16,16 +16,28 @@ const wordwiseBytesMin = 64
 
 /** A client's binary message as one frame. `allocate` need not clear its bytes. */
 export function maskedFrame(message: Uint8Array, key: number, allocate: (bytes: number) => Uint8Array): Uint8Array {
+  const frame = frameOf(message, keyBytes, allocate)
+  const start = frame.length - message.length
+  frame[1] |= maskBit
+  for (let at = 0; at < keyBytes; at++) frame[start - keyBytes + at] = key >>> (8 * at)
+  applyMask(frame, start, frame.length, key)
+  return frame
+}
+
+/** A server's binary message as one frame. */
+export function plainFrame(message: Uint8Array, allocate: (bytes: number) => Uint8Array): Uint8Array {
+  return frameOf(message, 0, allocate)
+}
+
+function frameOf(message: Uint8Array, keyRoomBytes: number, allocate: (bytes: number) => Uint8Array): Uint8Array {
   const { length } = message
   const lengthBytes = length < lengthIn16Bits ? 0 : length < 2 ** 16 ? 2 : 8
-  const start = 2 + lengthBytes + keyBytes
+  const start = 2 + lengthBytes + keyRoomBytes
   const frame = allocate(start + length)
   frame[0] = finalBinaryFrame
-  frame[1] = maskBit | (lengthBytes === 0 ? length : lengthBytes === 2 ? lengthIn16Bits : lengthIn64Bits)
+  frame[1] = lengthBytes === 0 ? length : lengthBytes === 2 ? lengthIn16Bits : lengthIn64Bits
   for (let at = 1 + lengthBytes, rest = length; at > 1; at--, rest = Math.floor(rest / 256)) frame[at] = rest % 256
-  for (let at = 0; at < keyBytes; at++) frame[start - keyBytes + at] = key >>> (8 * at)
   frame.set(message, start)
-  applyMask(frame, start, frame.length, key)
   return frame
 }
 

@@ -75,9 +75,9 @@ function readRoute(router: Router): Route {
     },
     handle(request) {
       const keyspace = keyspaceOf(router, request.query)
-      const { admitted, ...batch } = admit(request.caller, readOperations(request.body), keyspace, 'read')
+      const batch = admit(request.caller, readOperations(request.body), keyspace, 'read')
       const { ifCached } = request.query
-      const gets = admitted.map(({ key, keysOnly }): Get => ({ kind: 'get', key, keysOnly, keyspace, ifCached }))
+      const gets = batch.admitted.map(({ key, keysOnly }): Get => ({ kind: 'get', key, keysOnly, keyspace, ifCached }))
       const read = withSession(router, request, (session) => session.getAtOnce(gets))
       if (read instanceof Promise && gets.length > fewGetsMax) {
         pendingCount++
@@ -110,8 +110,8 @@ function writeRoute(router: Router): Route {
     async handle(request) {
       requireUpgradedCluster(router)
       const keyspace = keyspaceOf(router, request.query)
-      const { admitted, ...batch } = admit(request.caller, readOperations(request.body), keyspace, 'write')
-      const writes = admitted.map((operation) => toWrite(operation, keyspace))
+      const batch = admit(request.caller, readOperations(request.body), keyspace, 'write')
+      const writes = batch.admitted.map((operation) => toWrite(operation, keyspace))
       const outcomes = await withSession(router, request, (session) => session.writeGroup(writes, laneOf(request)))
       return {
         bytes: encode(
