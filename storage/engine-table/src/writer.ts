@@ -23,6 +23,8 @@ import { inheritLineage, Version } from './version.ts'
 /** A range delete of up to this many keys and value bytes becomes one tombstone per key at once. */
 const expandedKeysMax = 1024
 const expandedBytesMax = 4 * MiB
+/** A write remembers up to this many absent keys of up to this length. */
+const absentMax = { keys: 16_384, keyBytes: 256 }
 
 type KeyChange = Pick<Change, 'keyspace' | 'key' | 'keyStart' | 'keyEnd'>
 
@@ -37,6 +39,12 @@ export class OverlayWriter implements RecordWriter {
   readonly #options: WriterOptions
   readonly #lineage: Lineage = { exists: false, createRevision: 0, previousRevision: 0, version: 0 }
   readonly #record = new LogRecord()
+  /**
+   * By id, the keyspace in which `read` did not find a key, as of the table's `#absentGeneration`. One miss repeats the reads
+   * of a whole batch, and `write` repeats them again.
+   */
+  readonly #absent = new Map<string, number>()
+  #absentGeneration = 0
 
   constructor(options: WriterOptions) {
     this.#options = options
@@ -126,7 +134,7 @@ export class OverlayWriter implements RecordWriter {
   /** Reads what `write` would read for a change. */
   read(change: Change): void {
     const id = idOf(change.key, change.keyStart, change.keyEnd)
-    if (change.kind !== 'delete-range') this.#lookUp(change, id)
+    if (change.kind !== 'delete-range') this.#lookUp(change, id, true)
     else
       this.#entriesOf(change.keyspace, {
         start: id,
@@ -135,11 +143,16 @@ export class OverlayWriter implements RecordWriter {
   }
 
   /** The key's newest version in the table, unless the overlay has a newer one. */
-  #lookUp({ keyspace, key, keyStart, keyEnd }: KeyChange, id: string): Version | undefined {
+  #lookUp({ keyspace, key, keyStart, keyEnd }: KeyChange, id: string, remembers = false): Version | undefined {
     const { overlay, stored } = this.#options
-    return overlay.find(keyspace, id, latestView) === undefined
-      ? stored.newest(keyspace, key, keyStart, keyEnd)
-      : undefined
+    const absent = this.#absent
+    if (this.#absentGeneration !== stored.generation && absent.size > 0) absent.clear()
+    this.#absentGeneration = stored.generation
+    if (absent.get(id) === keyspace || overlay.find(keyspace, id, latestView) !== undefined) return undefined
+    const version = stored.newest(keyspace, key, keyStart, keyEnd)
+    if (remembers && version === undefined && absent.size < absentMax.keys && id.length <= absentMax.keyBytes)
+      absent.set(id, keyspace)
+    return version
   }
 
   #previous(keyspace: number, id: string, inTable: Version | undefined): Version | undefined {
