@@ -99,11 +99,18 @@ const table = {
     seconds: 90,
   },
   'at-once': { args: 'at-once', peers: [], seconds: 90 },
-  upkeep: {
-    args: 'cold --part lifecycle --keys 20000000',
-    trialArgs: '--keys 500000',
+  size: {
+    args: 'size --part mmap --keys 100000000',
+    trialArgs: '--keys 50000',
     peers: [],
-    seconds: 7200,
+    seconds: 2700,
+    isLong: true,
+  },
+  'size-lsm': {
+    args: 'size --part lsm_tree --keys 30000000',
+    trialArgs: '--keys 50000',
+    peers: [],
+    seconds: 1800,
     isLong: true,
   },
 } satisfies Record<string, Run>

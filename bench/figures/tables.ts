@@ -22,6 +22,28 @@ export interface Bar {
   readonly comparison: string
 }
 
+const lifeSteps = {
+  load: 'Load in random order',
+  'open after a kill': 'Open after a kill',
+  read: 'Read one key in 200',
+  overwrite: 'Overwrite one key in 200',
+  verify: 'Open and verify',
+  compact: 'Open and compact',
+  'back up': 'Open and back up',
+  restore: 'Restore',
+  'open after the restore': 'Open the restored store',
+}
+
+function lifeTable(cells: Cells, caption: string): Table {
+  const units = { s: 's', 'CPU s': 's', reads: '', 'MB read': 'MB', 'MB written': 'MB' } as const
+  const rows = Object.entries(lifeSteps).map(([step, label]) => [
+    label,
+    ...Object.entries(units).map(([column, unit]) => cells.value(`* | Cost | ${step} | ${column}`, unit)),
+    cells.value(`* | ${step}`),
+  ])
+  return { caption, rows: [['Step', 'Time', 'CPU time', 'Reads', 'Read', 'Written', 'Growth'], ...rows] }
+}
+
 function bar(workload: string, peer: string, run: RunName, comparison: string): Bar {
   return { workload, peer, run, comparison }
 }
@@ -168,22 +190,25 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
     ],
   }),
 
-  upkeep({ upkeep }) {
-    const cells = (backend: string, step: string): string[] => [
-      upkeep.value(`lifecycle | ${backend}: * | ${step} | reads`),
-      upkeep.value(`lifecycle | ${backend}: * | ${step} | MB read`, 'MB'),
+  upkeep: ({ size }) => lifeTable(size, `\`mmap\` holds ${size.keys} keys, and may use all of the machine's memory.`),
+
+  'upkeep-lsm': ({ 'size-lsm': size }) => lifeTable(size, `\`lsm_tree\` holds ${size.keys} keys, in 2 GiB of memory.`),
+
+  'served-large'({ size, 'size-lsm': lsm }) {
+    const row = (label: string, key: string, unit: Unit): string[] => [
+      label,
+      ...[size, lsm].map((cells) => cells.value(`* | ${key}`, unit)),
     ]
-    const row = (label: string, step: string): string[] => [label, ...cells('mmap', step), ...cells('lsm_tree', step)]
     return {
-      caption: `The stores hold ${upkeep.keys} values of 1 KB. Each step ran once, in 2 GiB of memory and with an empty page cache.`,
+      caption:
+        'Each store was then served over the Redis protocol, with synced writes of 1 KB. The files of `mmap` were first read into the page cache.',
       rows: [
-        ['Step', '`mmap` reads', 'Size', '`lsm_tree` reads', 'Size'],
-        row('Load in random order', 'load'),
-        row('Open after a kill', 'open after a kill during compaction'),
-        ['Open without a checkpoint', ...cells('mmap', 'open without a checkpoint'), '', ''],
-        row('Verify', 'verify'),
-        row('Back up', 'back up'),
-        row('Compact', 'compact'),
+        ['Measure', '`mmap`', '`lsm_tree`'],
+        row('Rate of the steady load, for one minute', 'Rate | steady load | *', '/s'),
+        row('Its read p99', 'Latency in ms | reads | p99', 'ms'),
+        row('Its write p99', 'Latency in ms | writes | p99', 'ms'),
+        row('Random reads, 512 in flight', 'Rate | reads | *', '/s'),
+        row('Random writes, 512 in flight', 'Rate | writes | *', '/s'),
       ],
     }
   },

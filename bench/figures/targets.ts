@@ -21,7 +21,7 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
     ...Object.entries(mixedGoalsUs).flatMap(([kind, goals]) =>
       Object.entries(goals).map(([rank, goal]): Target => {
         const key = `mmap | Latency in ms | ${kind.toLowerCase()}s | ${rank}`
-        return [`${kind} ${rank}, one server`, goal / 1000, 'ms', 'steady', key]
+        return [`${kind} ${rank}, one server`, goal / 1000, 'ms', 'size', key]
       }),
     ),
     ...Object.entries(mixedGoalsUs.Write).map(
@@ -42,7 +42,8 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
   throughput: [
     ['Reads of 1 KB, pipelines of 16', 100_000, '/s', ...redis('strings | 1 KB GET -P 16')],
     ['The same without pipelines', 100_000, '/s', ...redis('strings | 1 KB GET -P 1')],
-    ['Synced writes of 1 KB, pipelines of 16', 50_000, '/s', ...redis('durable | 1 KB SET -P 16')],
+    ['Pipelined reads of 100 bytes among 100 million keys', 100_000, '/s', 'size', 'mmap | Rate | reads | *'],
+    ['Pipelined, synced writes of 1 KB among them', 50_000, '/s', 'size', 'mmap | Rate | writes | *'],
     [
       'Quorum writes of 1 KB, three nodes on one machine',
       50_000,
@@ -53,7 +54,7 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
     ['Reads of a petabyte node, pipelines of 16', 500_000, '/s', ...redis('strings | 1 KB GET -P 16')],
     ['Synced writes of a petabyte node, pipelines of 16', 100_000, '/s', ...redis('durable | 1 KB SET -P 16')],
     ['Keys in batches', 1_000_000, '/s', 'node', 'node | keys in batches of 100'],
-    ['Keys from 1,000 scans at once', 100_000, '/s', 'node', 'node | keys from 1000 concurrent scans'],
+    ['Keys from 1,000 scans at once', 100_000, '/s', 'size', 'mmap | Rate | scanned keys | *'],
     ['etcd puts', 10_000, '/s', 'etcd', 'requests | Put | etcd | ours'],
     ['etcd ranges of one key', 50_000, '/s', 'etcd', 'requests | Range | etcd | ours'],
     ['Orders over gRPC', 100_000, '/s', 'orders', 'network | placements | mariadb | ours'],
@@ -83,6 +84,7 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
       'reopen',
       'reopen | 5,000,000 * without a checkpoint',
     ],
+    ['Opening 100 million keys after a kill', 60, 's', 'size', 'mmap | Cost | open after a kill | s'],
     ['Replication lag p99, over one minute', 100, 'ms', 'lag', 'mixed | replication lag p99'],
     ['Lag of a standby region p99', 1, 's', 'region', 'region | lag p99'],
     ['Promoting a standby region that holds 100 MB', 3600, 's', 'region', 'region | promotion with *'],
@@ -90,7 +92,7 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
 }
 
 /** These runs hold at most a hundredth of their targets' keys: 100 million or more on a node, and a million for etcd. */
-const undersizedRuns: readonly RunName[] = ['steady', 'redis', 'node', 'etcd', 'cluster', 'lag', 'region']
+const undersizedRuns: readonly RunName[] = ['redis', 'node', 'etcd', 'cluster', 'lag', 'region']
 
 function rowOf(cells: CellsByRun, [what, goal, unit, run, key]: Target): string[] {
   const value = cells[run].number(key)

@@ -81,7 +81,7 @@ rollingUpdate:
 
 # How long a pod may take to move its replicas away on scale-in. Restarts do not wait for this.
 drainSeconds: 3600
-# How long a pod may take to open its data.
+# How long a pod may take to start. One that is still opening its data after 600 seconds may go on while it makes progress.
 startupSeconds: 1800
 
 autoscaling:
