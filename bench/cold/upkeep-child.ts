@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, statSync, writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Random } from '@orbitkv/base'
-import { threadDiskReads } from '@orbitkv/runtime'
+import { onOpening, threadDiskReads } from '@orbitkv/runtime'
 import { convert, type OpenOptions, open, restore, type Store, verifyStore } from 'orbitkv'
 import { keyOf as servedKeyOf } from '../steady/load.ts'
 
@@ -37,6 +37,8 @@ export interface Cost {
   readonly diskBytes: number
   /** The log that opening replayed, if the backend reports it. */
   readonly replayedBytes: number
+  /** The CPU time before that replay, most of which loads the checkpoint. */
+  readonly cpuSecondsBeforeReplay: number
   /** For `idle` and `background`: what an idle store read, and the share of reads of a working set that missed beside each task. */
   readonly idleBytes?: number
   readonly missShares?: Readonly<Record<string, number>>
@@ -60,6 +62,7 @@ const { batchKeys = 256 } = plan
 const keyOf = plan.hasServedKeys === true ? servedKeyOf : shortKeyOf
 const samples: Cost['samples'][number][] = []
 let replayedBytes = 0
+let cpuSecondsBeforeReplay = 0
 const pool = new Random(2).bytes(2 ** 20 + plan.valueBytes)
 
 /** Keys are 21 bytes long, and their order is unrelated to their numbers. */
@@ -238,7 +241,14 @@ function report(more: Partial<Cost> = {}): void {
   const spent = Object.entries(counters()).map(([name, value]) => [name, value - start[name as keyof typeof start]])
   writeSync(
     1,
-    JSON.stringify({ ...Object.fromEntries(spent), diskBytes: diskBytes(), replayedBytes, samples, ...more }),
+    JSON.stringify({
+      ...Object.fromEntries(spent),
+      diskBytes: diskBytes(),
+      replayedBytes,
+      cpuSecondsBeforeReplay,
+      samples,
+      ...more,
+    }),
   )
 }
 
@@ -248,4 +258,7 @@ function reportAndDie(): void {
 }
 
 let start = counters()
+onOpening(({ bytesDone }) => {
+  if (bytesDone === 0) cpuSecondsBeforeReplay = counters().cpuSeconds - start.cpuSeconds
+})
 await steps[process.argv[2] as Step]()

@@ -120,7 +120,7 @@ describe('opening in order', () => {
     await engine.close()
   })
 
-  test('a new key is told from an old one with its hash without reading that', async (t) => {
+  test('opening and verifying tell a key from an older one with its hash without reading that', async (t) => {
     const original = PointHash.prototype.of
     t.mock.method(PointHash.prototype, 'of', function (this: PointHash, ...key: Parameters<typeof original>) {
       return (original.apply(this, key) & 0xfff0_0000) >>> 0
@@ -138,6 +138,9 @@ describe('opening in order', () => {
     const engine = await open(disk, 1024 * MiB, 64 * MiB)
     // About 50 of the new keys have the hash of an old one, and 5 that of another new one.
     assert.ok(compared.mock.callCount() < 15, `${compared.mock.callCount()} records were read`)
+    compared.mock.resetCalls()
+    assert.deepEqual((await engine.verify()).faults, [])
+    assert.equal(compared.mock.callCount(), 0)
     for (const [key, revision] of added.revisions) old.revisions.set(key, revision)
     old.assertHeldBy(engine)
     await engine.close()

@@ -3,6 +3,7 @@
  * that is larger than its memory is still read in order.
  */
 
+import { crc32c } from '@orbitkv/bytes'
 import { type Fault, unlessCorrupt } from '@orbitkv/engine'
 import type { Log, LogRecord, Segment } from '@orbitkv/log'
 import type { IndexParts } from './index-parts.ts'
@@ -10,6 +11,8 @@ import { deadBit } from './versions.ts'
 
 /** Of the keys that are now in the range of a range delete, this many are checked. */
 const keysPerRangeMax = 256
+/** These take about 170 MB, and suffice for 130 million keys. Beyond them, the keys themselves are read. */
+const fingerprintsMax = 2 ** 22
 
 export class IndexAudit {
   /** The first disagreement. It means nothing if the log itself is damaged. */
@@ -18,6 +21,12 @@ export class IndexAudit {
   readonly #parts: IndexParts
   readonly #checkpoint: string
   readonly #cutsBefore: number
+  /**
+   * For each segment that has been reached, by offset: a second hash of each key that shares its first with another. Among
+   * 100 million keys, comparing such keys themselves would take a million random reads.
+   */
+  readonly #fingerprints: (Map<number, number> | undefined)[] = []
+  #fingerprintCount = 0
 
   constructor(log: Log, parts: IndexParts, checkpoint: string) {
     this.#log = log
@@ -30,6 +39,7 @@ export class IndexAudit {
     if (this.#parts.records.trust.fault !== undefined) return
     // A truncation may have removed the record since it was read.
     if (this.fault !== undefined || this.#log.cuts !== this.#cutsBefore) return
+    this.#fingerprints[segment.number] ??= new Map()
     const agrees = (): boolean => this.#agrees(record, segment, offset >>> 3)
     if (unlessCorrupt(() => this.#parts.records.trust.run('refuse', agrees)) !== false) return
     const place = `byte ${offset} of ${segment.file.path}`
@@ -48,10 +58,31 @@ export class IndexAudit {
         ordered.findSole(bytes, keyStart, valueStart) ||
         ordered.find(bytes, keyStart, valueStart)
       if (!isOrdered) return false
+      if (!point.isSparse) return !this.#hasSecondEntry(record, segment.number, offset8)
     } else if (record.isPut && !superseded.has(segment.number, offset8)) return false
     // Only their revisions order two sorted records, and reading those for every replaced put would be random reads.
     else if (record.isPut && segment.kind === 'sorted') return true
     return !this.#hasOlderEntry(record, segment, offset8)
+  }
+
+  /** Whether the point index has another put of this indexed record's key. Each pair is compared at its later record. */
+  #hasSecondEntry(record: LogRecord, segment: number, offset8: number): boolean {
+    const { keyspace, bytes, keyStart, valueStart } = record
+    return this.#parts.point.someWithHash(record, (number, at) => {
+      if (number >= deadBit || (number === segment && at === offset8)) return false
+      if (this.#fingerprintCount++ < fingerprintsMax) this.#fingerprints[segment]?.set(offset8, fingerprintOf(record))
+      const isPassed = number === segment ? at < offset8 : this.#fingerprints[number] !== undefined
+      return (
+        isPassed &&
+        this.#mayHaveKeyOf(number, at, record) &&
+        this.#parts.records.equalsAt(number, at, keyspace, bytes, keyStart, valueStart)
+      )
+    })
+  }
+
+  #mayHaveKeyOf(segment: number, offset8: number, record: LogRecord): boolean {
+    const fingerprint = this.#fingerprints[segment]?.get(offset8)
+    return fingerprint === undefined || fingerprint === fingerprintOf(record)
   }
 
   /** Whether the point index takes an older put for the newest record of this record's key. */
@@ -60,6 +91,7 @@ export class IndexAudit {
     const { keyspace, bytes, keyStart, valueStart } = record
     const isOlder = (number: number, at: number): boolean =>
       this.#precedes(number, at, record, segment, offset8) &&
+      this.#mayHaveKeyOf(number, at, record) &&
       records.equalsAt(number, at, keyspace, bytes, keyStart, valueStart)
     if (!point.isSparse) return point.someWithHash(record, isOlder)
     return point.find(keyspace, bytes, keyStart, valueStart) && isOlder(point.segment, point.offset8)
@@ -86,4 +118,8 @@ export class IndexAudit {
     if (segment.kind === 'sorted') return isSorted && this.#parts.records.read(number, at).revision < record.revision
     return isSorted || number < segment.number || (number === segment.number && at < offset8)
   }
+}
+
+function fingerprintOf({ keyspace, bytes, keyStart, valueStart }: LogRecord): number {
+  return crc32c(keyspace, bytes, keyStart, valueStart) | 0
 }
