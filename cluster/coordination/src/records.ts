@@ -58,8 +58,8 @@ export interface NodeRecord {
   readonly lost: boolean
   /** When the node's last process started, and how many in a row crashed before it. A clean stop removes the field. */
   readonly run?: { readonly startedAt: number; readonly crashes: number } | undefined
-  /** The most work that a process has done on opening its replicas since the node last joined. Joining removes the field. */
-  readonly opening?: number | undefined
+  /** How many processes have begun to open the replicas, and how far the last has come. Joining removes the field. */
+  readonly opening?: { readonly starts: number; readonly progress: number } | undefined
   readonly endpoints: { readonly peer: Address; readonly [name: string]: NodeEndpoint }
   /** The shards without slots that the node's services need. */
   readonly serviceShards: readonly number[]

@@ -115,16 +115,11 @@ export class KvSession {
 
   /** Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. */
   writeGroup(writes: readonly KeyWrite[], lane: Lane | undefined): Promise<Outcome[]> {
-    const slots = writes.map(({ key }) => slotOfKey(key))
-    const call = (target: TimedTarget, own: readonly KeyWrite[]): Promise<Outcome[]> =>
+    const call = (target: TimedTarget, own = writes): Promise<Outcome[]> =>
       this.#callLeader(target, { kind: 'writes', writes: own, lane }, lane !== undefined)
-    if (slots.length !== 1) return this.#perShard(writes, slots, call)
-    // A lone write needs no grouping, unless it fails.
-    const started = call(
-      { shard: this.#router.slots.shardOfSlot(slots[0]), slots, timeoutMs: this.#options.timeoutMs },
-      writes,
-    )
-    return started.catch(() => this.#perShard(writes, slots, call, started))
+    if (writes.length === 1) return this.#onShardOf(writes[0].key, call).catch((error) => [failedOutcome(error)])
+    const slots = writes.map(({ key }) => slotOfKey(key))
+    return this.#perShard(writes, slots, call)
   }
 
   async scan(scan: Scan): Promise<Page> {

@@ -48,6 +48,8 @@ const renewalsPerLease = 5
 const renewalsPerWatch = 10
 /** A node that is opening its replicas says so this often, or four times in `replaceAfterMs`. */
 const openingReportMsMax = 5 * second
+/** After this many starts that have not come as far as joining, it no longer does. */
+const openingStartsMax = 3
 
 export class Membership {
   state: NodeState
@@ -68,6 +70,7 @@ export class Membership {
   #lease: string | undefined
   #run: NodeRecord['run']
   #renewals = 0
+  #openingStarts: number | undefined
   #isLeaving = false
   #isSaveQueued = false
   readonly #saves = new Mutex()
@@ -150,8 +153,8 @@ export class Membership {
   }
 
   /**
-   * Runs `open`, and meanwhile publishes the progress of all workers, so that the other nodes do not replace this one. The
-   * number never falls, so a node that hangs, or that always crashes at one point, is still replaced.
+   * Runs `open`, and meanwhile publishes the progress of all workers, so that the other nodes do not replace this one. A
+   * node that hangs, or that keeps crashing before it joins, is still replaced.
    */
   async whileOpening<Result>(open: () => Promise<Result>): Promise<Result> {
     if (!this.#isRegistrar || this.state.cluster === undefined) return open()
@@ -175,12 +178,15 @@ export class Membership {
   async #publishOpening(): Promise<void> {
     const { metadata } = this.#client
     const { node, directory } = this.state
-    const opening = this.#workers.state.addOpeningProgress(0)
-    if (opening === 0) return
+    const progress = this.#workers.state.addOpeningProgress(0)
+    if (progress === 0) return
     await metadata.refresh()
     const stored = metadata.get('nodes', node)
-    if (stored?.directory === directory && !stored.lost && opening > (stored.opening ?? 0))
-      await metadata.swap('nodes', node, stored, { ...stored, opening })
+    if (stored?.directory !== directory || stored.lost || stored.opening?.progress === progress) return
+    this.#openingStarts ??= (stored.opening?.starts ?? 0) + 1
+    const starts = this.#openingStarts
+    if (starts <= openingStartsMax)
+      await metadata.swap('nodes', node, stored, { ...stored, opening: { starts, progress } })
   }
 
   /** Creates or joins the cluster. Retries while the coordinator is down or the id's last lease has yet to expire. */
@@ -431,9 +437,10 @@ export class Membership {
     const overdue: NodeRecord[] = []
     for (const [id, node] of metadata.all('nodes')) {
       const down = this.#down.get(id)
-      const sinceMs = down !== undefined && down.opening === node.opening ? down.sinceMs : clock.monotonic()
+      const sinceMs = down !== undefined && down.opening === node.opening?.progress ? down.sinceMs : clock.monotonic()
       if (node.lost || node.state === 'removed' || live.has(id)) this.#down.delete(id)
-      else if (clock.monotonic() - sinceMs < replaceAfterMs) this.#down.set(id, { sinceMs, opening: node.opening })
+      else if (clock.monotonic() - sinceMs < replaceAfterMs)
+        this.#down.set(id, { sinceMs, opening: node.opening?.progress })
       else if (this.#isWriter) overdue.push(node)
     }
     // The nodes are marked together, so that replicas do not start to move under each intermediate plan.

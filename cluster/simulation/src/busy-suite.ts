@@ -105,7 +105,16 @@ function slowStart(
   scenario(name, restart, { openStore, workers: [2] })
 }
 
-slowStart('a node that takes long to open its replicas is not replaced', false, (work) => work(15_000))
+slowStart(
+  'a node that takes long to open its replicas is not replaced, even if it starts again',
+  false,
+  async (work, slow) => {
+    await work(10_000)
+    slow.crash('keep-all')
+    slow.start()
+    await work(10_000)
+  },
+)
 
 slowStart('a node that hangs while it opens its replicas is replaced', true, async (work, slow) => {
   await work(2000)

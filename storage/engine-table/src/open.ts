@@ -228,6 +228,9 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   return engine
 }
 
+/** A replica shares the event loop with other shards, and with the node's reports of its progress. */
+const replicaSliceMs = 2
+
 interface Backlog {
   readonly unapplied: BatchDirectory
   readonly unappliedBytes: number
@@ -236,13 +239,18 @@ interface Backlog {
 }
 
 /** Applies the batches that the table lacks, up to the first that is lost. */
-async function replay(engine: TableEngine, { path, log, stored, progress }: Recovery, backlog: Backlog): Promise<void> {
+async function replay(
+  engine: TableEngine,
+  { path, clock, log, stored, replica, progress }: Recovery,
+  backlog: Backlog,
+): Promise<void> {
   const { unapplied, unappliedBytes, committedPosition = Number.POSITIVE_INFINITY, isDamaged } = backlog
   const { meta } = stored
   const publishedPosition = Math.max(committedPosition, meta.position + Number(meta.resumeIndex !== undefined))
   const note = (bytesDone: number): void =>
     noteOpening({ path, phase: 'replaying the log', bytesDone, bytesTotal: unappliedBytes })
   let doneBytes = 0
+  let resumedMs = clock.monotonic()
   for (const { segment, head } of walkBatches(log, unapplied, meta.position, isDamaged)) {
     if (head.position !== engine.appendedPosition + 1) break
     const isNewSegment = doneBytes === 0 || head.offset === segmentHeaderBytes
@@ -253,6 +261,9 @@ async function replay(engine: TableEngine, { path, log, stored, progress }: Reco
     const isPublished = head.position <= publishedPosition || engine.appendedRevision < engine.oldestRevision
     const draining = engine.recover(segment, head, isPublished)
     if (draining !== undefined) await draining
+    if (!replica || clock.monotonic() - resumedMs < replicaSliceMs) continue
+    await clock.turn()
+    resumedMs = clock.monotonic()
   }
   progress?.(unappliedBytes, unappliedBytes)
   note(unappliedBytes)

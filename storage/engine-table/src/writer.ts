@@ -23,7 +23,7 @@ import { inheritLineage, Version } from './version.ts'
 /** A range delete of up to this many keys and value bytes becomes one tombstone per key at once. */
 const expandedKeysMax = 1024
 const expandedBytesMax = 4 * MiB
-/** A write remembers up to this many absent keys of up to this length. */
+/** Until the table changes, the writer remembers up to this many absent keys of up to this length. */
 const absentMax = { keys: 16_384, keyBytes: 256 }
 
 type KeyChange = Pick<Change, 'keyspace' | 'key' | 'keyStart' | 'keyEnd'>

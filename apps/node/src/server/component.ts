@@ -29,8 +29,10 @@ export interface NodeOptions {
    * fails to start.
    */
   readonly signal?: AbortSignal
+  /** Called while the log of an existing store is read. */
+  readonly recovering: (bytesDone: number, bytesTotal: number) => void
   /** Called every few seconds while stores are being opened, as long as that makes progress. */
-  readonly recovering?: () => void
+  readonly stillOpening?: () => void
 }
 
 /** How the data directory is divided. */

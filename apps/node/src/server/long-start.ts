@@ -15,8 +15,8 @@ const silenceMsMax = 30 * minute
 export function logOpening({
   clock,
   logger,
-  recovering,
-}: Pick<NodeOptions, 'clock' | 'logger' | 'recovering'>): () => void {
+  stillOpening,
+}: Pick<NodeOptions, 'clock' | 'logger' | 'stillOpening'>): () => void {
   let loggedMs = clock.monotonic()
   let phaseStartMs = loggedMs
   return onOpening(({ path, phase, bytesDone, bytesTotal }) => {
@@ -27,7 +27,7 @@ export function logOpening({
     const share = Math.min(1, bytesDone / bytesTotal)
     const left = formatDuration((nowMs - phaseStartMs) * (1 / share - 1))
     logger.tell('info', 'opening', { data: path, phase, percent: Math.floor(100 * share), left })
-    recovering?.()
+    stillOpening?.()
   })
 }
 

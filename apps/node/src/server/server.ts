@@ -87,7 +87,7 @@ export async function startServer(
       signal: AbortSignal.any([starting.signal, ...(options.signal ? [options.signal] : [])]),
       fail: (error) => fail(error),
       // A standalone server's event loop is blocked while its store opens.
-      ...(layout.kind === 'cluster' && { recovering: earlyProbes.noteProgress }),
+      ...(layout.kind === 'cluster' && { stillOpening: earlyProbes.noteProgress }),
       nodeMetrics: () => collect(machineResources(folder)),
     }
     workers = createWorkers(
@@ -128,12 +128,19 @@ function createWorkers(
   const workerCount = layout.shardsByWorker.length
   const sharesByModule = modules.map((module) => module.share?.(workerCount))
   const clientCounters = newClientCounters()
+  const bytesDone: number[] = []
+  const bytesTotal: number[] = []
   return layout.shardsByWorker.map((_, index) => {
     const shares = sharesByModule.map((byWorker) => byWorker?.[index])
     const setup = { index, layout, diskMemory, clientCounters, shares: shares.map((share) => share?.data) }
     if (workerCount === 1) return new LocalWorker(options, setup, modules)
+    const recovering = (done: number, total: number): void => {
+      bytesDone[index] = done
+      bytesTotal[index] = total
+      options.recovering(sum(bytesDone), sum(bytesTotal))
+    }
     const transfer = shares.flatMap((share) => share?.transfer ?? [])
-    return spawnWorker(options, setup, transfer)
+    return spawnWorker({ ...options, recovering }, setup, transfer)
   })
 }
 

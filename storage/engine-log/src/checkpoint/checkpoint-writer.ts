@@ -5,7 +5,7 @@
 
 import { assert, MiB } from '@orbitkv/base'
 import { crc32c, writeUint64 } from '@orbitkv/bytes'
-import { type Disk, type DiskFile, WriteBack } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, noteProgress, WriteBack } from '@orbitkv/runtime'
 import {
   type BlockKind,
   blockBytesMax,
@@ -133,6 +133,7 @@ export class CheckpointWriter {
     this.#fileBytes += end
     this.#unsyncedBytes += end
     this.#blocks++
+    noteProgress(end >>> 10)
     this.#at = headWords
   }
 }

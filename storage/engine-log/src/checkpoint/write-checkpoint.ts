@@ -7,7 +7,7 @@
  * too, just before the rename. After a crash between the two, opening finds the temporary file (read-checkpoint.ts).
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, MiB } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 import { type BatchDirectory, checkpointPath, type Log, type LogBase } from '@orbitkv/log'
 import { type Clock, type Disk, upkeepPieceBytes } from '@orbitkv/runtime'
@@ -61,6 +61,7 @@ const entriesPerStep = 2048
 const catchUpFactor = 8
 /** Beyond that, it writes this many times what the largest recent batch owes, or large batches would outrun it. */
 const catchUpBatches = 2
+const catchUpBytesMax = 64 * MiB
 /** The file's blocks are filled with items, which cannot span blocks. This many hash table entries form one item. */
 const entriesPerItem = 4096
 const marksPerItem = 16_384
@@ -354,7 +355,7 @@ class CheckpointTask {
     this.#throwIfStopped()
     this.#sliceEndMs = clock.monotonic() + config.sliceMs / piecesPerSlice
     this.#sliceEndBytes = this.#writer.bytes + upkeepPieceBytes
-    this.#catchUpEndBytes = this.#writer.bytes + catchUpBatches * takeBatchBytesOwed()
+    this.#catchUpEndBytes = this.#writer.bytes + Math.min(catchUpBatches * takeBatchBytesOwed(), catchUpBytesMax)
   }
 
   #throwIfStopped(): void {

@@ -39,7 +39,7 @@ function connectWorkers(worker: WorkerContext, ports: PeerPorts): void {
 
 async function openShard(worker: WorkerContext, id: number, path: string, options: OpenOptions): Promise<void> {
   const disk = options.backend === 'memory' ? {} : { disk: worker.disk }
-  const store = await open(path, { ...options, ...disk, clock: worker.clock })
+  const store = await open(path, { ...options, ...disk, clock: worker.clock, progress: worker.recovering })
   worker.onStop(() => {
     worker.host.detach(id)
     return store.close()

@@ -31,7 +31,8 @@ export type ControlRequest = readonly [method: keyof WorkerControl | 'abort' | '
 
 export type ThreadEvent =
   | { readonly kind: 'log'; readonly line: Parameters<Logger['tell']> }
-  | { readonly kind: 'recovering' }
+  | { readonly kind: 'recovering'; readonly bytesDone: number; readonly bytesTotal: number }
+  | { readonly kind: 'opening' }
   | { readonly kind: 'failed'; readonly error: PlainError }
 
 /**
@@ -84,7 +85,8 @@ export function spawnWorker(
   thread.on('error', died).on('exit', (code) => died(new Error(`it exited with code ${code}`)))
   thread.on('message', (event: ThreadEvent) => {
     if (event.kind === 'log') options.logger.tell(...event.line)
-    else if (event.kind === 'recovering') options.recovering?.()
+    else if (event.kind === 'recovering') options.recovering(event.bytesDone, event.bytesTotal)
+    else if (event.kind === 'opening') options.stillOpening?.()
     else options.fail(fromPlainError(event.error))
   })
   const ask = <Result>(method: ControlRequest[0], argument?: unknown): Promise<Result> =>

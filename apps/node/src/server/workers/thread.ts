@@ -27,7 +27,8 @@ const options: WorkerOptions = {
   ),
   signal: starting.signal,
   nodeMetrics: () => control.call(['metrics']) as Promise<Family[]>,
-  recovering: () => emit({ kind: 'recovering' }),
+  recovering: (bytesDone, bytesTotal) => emit({ kind: 'recovering', bytesDone, bytesTotal }),
+  stillOpening: () => emit({ kind: 'opening' }),
   fail: (error) => emit({ kind: 'failed', error: toPlainError(error) }),
 }
 const worker = new LocalWorker(options, setup, await loadComponents(options.config, options.env))

@@ -47,6 +47,8 @@ export async function serve(given: Context): Promise<number> {
     env,
     startWarnings,
     signal: interrupts.signal,
+    // The workers log their own progress.
+    recovering: () => {},
   }
   const diskMonitor = new DiskMonitor({ clock, workerCount: config.get('server.workers') })
   let deadline: Timer | undefined
