@@ -103,14 +103,14 @@ const table = {
     args: 'size --part mmap --keys 100000000',
     trialArgs: '--keys 50000',
     peers: [],
-    seconds: 2700,
+    seconds: 3100,
     isLong: true,
   },
   'size-lsm': {
     args: 'size --part lsm_tree --keys 30000000',
     trialArgs: '--keys 50000',
     peers: [],
-    seconds: 1800,
+    seconds: 1200,
     isLong: true,
   },
 } satisfies Record<string, Run>

@@ -21,8 +21,9 @@ function replay(clock: SimulatedClock, partMs: number): void {
 test('a store reports each phase of its opening from start to end', async (t) => {
   const disk = new MemoryDisk()
   for (const checkpointBytes of [KiB, 2 ** 30]) {
-    await using store = await open('/data', { disk, checkpointBytes })
+    const store = await open('/data', { disk, checkpointBytes })
     await store.put('key', new Uint8Array(64 * KiB))
+    await store.close()
   }
   const ends: string[] = []
   t.after(
