@@ -68,8 +68,6 @@ export class Transport implements Api {
   readonly #subscriptions = new Set<Watch<unknown>>()
   readonly #opening = new Set<Promise<unknown>>()
   #lastMerged = ''
-  /** The slot range of the part that was merged last. */
-  #lastRange = ''
   #writeCount = 0
   #callCount = 0
   #discoveredAtMs = Number.NEGATIVE_INFINITY
@@ -235,7 +233,7 @@ export class Transport implements Api {
     try {
       const response = await channel.request((channel.hasPings && options.whenPatient?.()) || request, attempt)
       const reply = options.decode(response)
-      this.#mergeReplied(response.session ?? '')
+      this.#mergeSession(response.session ?? '')
       this.#credentials.noteAccepted(channel.authorization)
       this.#noteFailure(options.failureIn?.(reply), link, channel)
       this.#refreshNodes()
@@ -418,18 +416,8 @@ export class Transport implements Api {
       const [, name, revision] = /^(\d{1,5}-\d{1,5})\.(\d{1,15})$/.exec(part) ?? []
       if (name === undefined) throw clientErrors.bad_argument({ name: 'session', expected: 'the session of a client' })
       this.#revisions.set(name, Math.max(Number(revision), this.#revisions.get(name) ?? 0))
-      this.#lastRange = name
     }
     this.#lastMerged = token
-  }
-
-  /** A reply's token usually names only the range that the last one named, and then needs no parsing. */
-  #mergeReplied(token: string): void {
-    if (token === this.#lastMerged) return
-    const range = this.#lastRange
-    const revision = token.startsWith(range) && token[range.length] === '.' ? Number(token.slice(range.length + 1)) : 0
-    if (revision > (this.#revisions.get(range) ?? revision)) this.#revisions.set(range, revision)
-    else this.#mergeSession(token)
   }
 
   #serverTimeoutOf(options: CallOptions): number {
