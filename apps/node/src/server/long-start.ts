@@ -31,6 +31,7 @@ export function logOpening({
   })
 }
 
+/** It must not reject. */
 type Listen = (notReady: () => Promise<string>) => Promise<MetricsPage | undefined>
 
 /** Answers `/livez` and `/readyz` during a very long start, which a startup probe would otherwise end again and again. */
@@ -49,8 +50,7 @@ export class EarlyProbes {
 
   readonly noteProgress = (): void => {
     this.#progressMs = this.#clock.monotonic()
-    // If the port cannot be opened, the end of the start reports that.
-    if (this.#progressMs >= this.#listensAtMs) this.#page ??= this.#listen(this.#notReady).catch(() => undefined)
+    if (this.#progressMs >= this.#listensAtMs) this.#page ??= this.#listen(this.#notReady)
   }
 
   /** Frees the port for good. */

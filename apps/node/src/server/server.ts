@@ -64,7 +64,10 @@ export async function startServer(
       ? undefined
       : logProblems(options, () => [diskProblem(diskMonitor.progress()) ?? []].flat())
   const earlyProbes = new EarlyProbes(options.clock, (notReady) =>
-    startNodeMetrics({ ...options, collect: () => [], notReady, folder: undefined }),
+    startNodeMetrics({ ...options, collect: refuseScrape, notReady, folder: undefined }).catch((error: unknown) => {
+      logger.log('warn', 'cannot answer probes during the start', error)
+      return undefined
+    }),
   )
   const stop = async (): Promise<void> => {
     diskLog?.cancel()
@@ -118,6 +121,11 @@ export async function startServer(
     // Report the first failure, which caused the others: a dead thread, for example, also fails the calls to it.
     throw await Promise.race([failure, error])
   }
+}
+
+/** An empty page of metrics would tell Prometheus that the node is up. */
+function refuseScrape(): never {
+  throw new Error('the node is still opening its data')
 }
 
 function createWorkers(

@@ -72,8 +72,8 @@ export interface Loaded {
   readonly opening: () => Opening
 }
 
-/** New keys that a replica indexes in one step of recovery. More would delay its node's heartbeats. */
-const replicaKeysPerStep = 2 ** 14
+/** New keys that a replica or a reader indexes in one step. More would delay heartbeats, or the reads beside a reload. */
+const slicedKeysPerStep = 2 ** 14
 /** A run of new keys takes up to this fraction of the store's share of memory, within these bounds. */
 const runLimit = { share: 1 / 16, bytesMin: 1 * MiB, bytesMax: 128 * MiB }
 
@@ -126,7 +126,7 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
       runLimit.bytesMax,
       Math.max(runLimit.bytesMin, shareBytesOf(options.memory) * runLimit.share),
     ),
-    keysMax: options.replica === true ? replicaKeysPerStep : Number.POSITIVE_INFINITY,
+    keysMax: options.replica === true || reader !== undefined ? slicedKeysPerStep : Number.POSITIVE_INFINITY,
   })
   // Without a full point index, lookups use the ordered indexes, so inserts into them cannot be deferred.
   if (config.pointIndex) index.newKeys = new NewKeys(index, run)
