@@ -7,6 +7,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, type TestContext, test } from 'node:test'
+import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { type Client, type ConnectOptions, connect } from '@orbitkv/client'
 import { collect, textOf } from '@orbitkv/http/suite'
@@ -66,8 +67,10 @@ test('with two workers', async (t) => {
     const printed = await run('sh', '-ec', examplesOf('docs/http.md', 'sh', url))
     assert.match(printed, /hello/)
     assert.doesNotMatch(printed, /"error"/)
-    const script = examplesOf('docs/client.md', 'js', url).replace('orbitkv/client', '@orbitkv/client')
-    assert.equal(await run(process.execPath, ...sourceFlags, '--input-type=module', '-e', script), 'hello\nuser:1 Ada')
+    const entryPoint = pathToFileURL(join(root, 'apps/orbitkv/src/client.ts')).href
+    const script = examplesOf('docs/client.md', 'js', url).replace('orbitkv/client', entryPoint)
+    const [, expected] = /^It prints:\n\n```\n([^`]*)\n```$/m.exec(readFileSync(join(root, 'docs/client.md'), 'utf8'))!
+    assert.equal(await run(process.execPath, ...sourceFlags, '--input-type=module', '-e', script), expected)
   })
 
   await t.test('a Redis collection is listed and watched, but not read or replaced', async () => {
