@@ -21,14 +21,6 @@ export class LeafCopy {
   prefix: Uint8Array = new Uint8Array(0)
   count = 0
   readonly words: Uint32Array = new Uint32Array(leafEntriesMax * leafEntryWords)
-
-  add(high: number, low: number, segment: number, offset8: number): void {
-    const at = this.count++ * leafEntryWords
-    this.words[at] = high
-    this.words[at + 1] = low
-    this.words[at + 2] = segment
-    this.words[at + 3] = offset8
-  }
 }
 
 /** Fills a copy from the words [from, to) of a leaf's slots. A slot has the layout of an entry, and segment 0 if it is a gap. */
