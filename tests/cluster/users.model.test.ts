@@ -1,5 +1,5 @@
 /**
- * Random starts, reloads, ACL commands, edits and touches of the files, against the table of docs/operating/server.md.
+ * Random starts, reloads, ACL commands, edits and touches of the files, against docs/operating/server-reference.md.
  * The registries and their files are real, on a simulated cluster and its standby. saved-users.test.ts has real processes.
  */
 

@@ -1,4 +1,4 @@
-/** Tests of the manual in the installed package: its links, the steps of the README, and the tutorials. */
+/** Tests of the manual in the installed package: its links, the steps of the README, the tutorials and two guides. */
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
@@ -21,6 +21,13 @@ const checkTypes = `"$CHECKOUT/node_modules/.bin/tsc" --strict --noEmit --skipLi
 function needs(...commands: string[]): string | false {
   const missing = commands.filter((name) => spawnSync('bash', ['-c', `command -v ${name}`]).status !== 0)
   return missing.length > 0 && `needs ${missing.join(', ')}`
+}
+
+/** The text under a heading, up to the next heading. */
+function section(page: string, heading: string): string {
+  const text = page.split(/^##+ /m).find((part) => part.startsWith(`${heading}\n`))
+  assert.ok(text, `the page has no heading "${heading}"`)
+  return text
 }
 
 /** `isThorough` adds the slower checks: the types of the tutorials' code, and a restart under open pages. */
@@ -81,6 +88,29 @@ export function manualSuite(installation: Installation, { isThorough }: { isThor
     await tabs[1].getByText('sushi').click()
     await allShow('sushi: 2')
     await allShow('tacos: 0')
+  })
+
+  test("the server guide's user lasts until it is revoked", {
+    skip: needs('curl', 'openssl', 'redis-cli'),
+  }, async (t) => {
+    const reader = await Walkthrough.begin(t, installation)
+    const run = (commands: string): Promise<string> => reader.run(reader.localize(commands))
+    const page = read('docs/operating/server.md')
+    const readAsShop = 'curl -sS -u "shop:$(cat shop.password)" http://127.0.0.1:8080/v1/kv/shop:name'
+    const loadUsers = 'REDISCLI_AUTH=$(cat admin.password) redis-cli -p 7379 --user admin acl load'
+    await run(defaultPorts)
+    await reader.follow(section(page, 'Example: a server for a shop'))
+    assert.equal(await run(`${loadUsers}; ${readAsShop}`), 'OK\nCorner Tea')
+
+    await reader.follow(section(page, 'Revoking access'))
+    assert.match(await run(`${loadUsers}; ${readAsShop}`), /^OK\n.*"status":401/)
+  })
+
+  test("the cluster guide's program works after a node is killed", { skip: needs('redis-cli') }, async (t) => {
+    const reader = await Walkthrough.begin(t, installation)
+    await reader.follow(section(read('docs/cluster.md'), 'On one machine'))
+    if (isThorough) await reader.run(checkTypes)
+    await reader.interrupt()
   })
 
   const skip = needs('curl', 'openssl', 'prometheus', 'promtool', 'redis-cli', 'sha256sum')

@@ -41,7 +41,7 @@ const portsOfPages = [2379, 3000, 7379, 7380, 8080, 8443, 9090, 9479]
 
 export class Walkthrough {
   readonly #machine: string
-  readonly #ports: ReadonlyMap<number, number>
+  readonly #ports: Map<number, number>
   readonly #env: NodeJS.ProcessEnv
   readonly #shells: Shell[] = []
   /** The commands that the page left running, in their order. */
@@ -55,7 +55,7 @@ export class Walkthrough {
     return walkthrough
   }
 
-  private constructor({ folder, env }: Installation, ports: ReadonlyMap<number, number>) {
+  private constructor({ folder, env }: Installation, ports: Map<number, number>) {
     this.#machine = mkdtempSync(join(folder, 'machine-'))
     this.#ports = ports
     const home = join(this.#machine, 'admin')
@@ -90,14 +90,17 @@ export class Walkthrough {
 
   async follow(page: string): Promise<void> {
     let printed: string | undefined
-    const steps = [...this.localize(page).matchAll(/((?:^(?!```).+\n)*)\n^```(\w*)\n([\s\S]*?)^```$/gm)]
+    const steps = [...page.matchAll(/((?:^(?!```).+\n)*)\n^```(\w*)\n([\s\S]*?)^```$/gm)]
     assert.equal(2 * steps.length, page.match(/^```/gm)?.length, 'every block must follow an empty line')
-    for (const [, lines, language, block] of steps) {
+    for (const step of steps) {
+      // An earlier step may have started a cluster, which changes the ports.
+      const [lines, language, block] = step.slice(1).map((text) => this.localize(text))
       const paragraph = lines.replaceAll('\n', ' ')
       const file = /save this as `(.+?)`/i.exec(paragraph)?.[1]
       if (file !== undefined) writeFileSync(resolve(this.directory, file), block)
       else if (/it prints:/i.test(paragraph)) assert.equal(printed?.trimEnd(), block.trimEnd())
       else if (language !== 'sh') assert.fail(`the page does not say what to do with\n${block}`)
+      else if (block.startsWith('npx orbit cluster dev')) await this.#startCluster(block)
       else if (/leave it running/i.test(paragraph)) await this.start(block)
       else printed = await this.run(block)
     }
@@ -116,6 +119,18 @@ export class Walkthrough {
     this.#running.push(shell)
     await eventually(() => shell.process.exitCode !== null || shell.log.includes('http://127.0.0.1:'))
     assert.equal(shell.process.exitCode, null, `${commands}\n${shell.log}`)
+  }
+
+  /** `orbit cluster dev` spreads its ports over a wide range, so it picks free ones itself, and the page takes those. */
+  async #startCluster(command: string): Promise<void> {
+    await this.start(`${command.trimEnd()} --port 0 --json`)
+    const shell = this.#running.at(-1)!
+    const { coordinator, nodes } = await eventually(() => JSON.parse(shell.stdout))
+    this.#env.ORBIT_CLUSTER_COORDINATOR = coordinator
+    for (const [index, { redis, http }] of nodes.entries()) {
+      this.#ports.set(7379 + index, Number(new URL(redis).port))
+      this.#ports.set(7479 + index, Number(new URL(http).port))
+    }
   }
 
   /** Presses Ctrl-C in the terminal of the oldest command that is running. */
