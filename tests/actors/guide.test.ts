@@ -1,4 +1,4 @@
-/** The whole examples of docs/actor-runs.md do what the guide says. */
+/** The whole examples of docs/actors.md and docs/actor-runs.md do what the guides say. */
 
 import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { after, type TestContext, test } from 'node:test'
 import { TerminalError } from 'orbitkv/actors'
 import { testActors } from 'orbitkv/actors/testing'
-import { recipesOf } from '../hosts/recipes.ts'
+import { projectOf, saveRecipes } from '../hosts/recipes.ts'
 import { root } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -14,10 +14,7 @@ import { eventually } from '../support/wait.ts'
 mkdirSync(join(root, '.cache'), { recursive: true })
 const folder = mkdtempSync(join(root, '.cache/guide-'))
 after(() => rmSync(folder, { recursive: true }))
-for (const text of recipesOf('actor-runs.md', 'ts')) {
-  const [, name] = /^\/\/ (.*)/.exec(text) ?? []
-  if (name !== undefined) writeFileSync(join(folder, name), text)
-}
+saveRecipes('actor-runs.md', folder)
 const names = ['book', 'release', 'mail'].map((name) => `export const ${name} = (...args) => services.${name}(...args)`)
 writeFileSync(join(folder, 'services.ts'), ['export const services = {}, sessions = {}', ...names].join('\n'))
 const { services, sessions } = await import(join(folder, 'services.ts'))
@@ -27,6 +24,13 @@ async function open(t: TestContext, file: string) {
   t.after(() => actors.close())
   return actors
 }
+
+test('the show sells a seat once, remembers it, and passes its own test', async (t) => {
+  const { printed, run } = projectOf(t, 'actors.md')
+  assert.equal(await run('main.ts'), printed)
+  assert.equal(await run('main.ts'), "Seat 12 is taken.\nSeat 12 is taken.\n[ 'hamlet, seat 12' ]\n")
+  assert.match(await run('show.test.ts'), /pass 1/)
+})
 
 test('the saga releases what it has tried, after a failure and after a cancellation', async (t) => {
   const actors = await open(t, 'trip.ts')

@@ -1,12 +1,12 @@
-/** Reads recipes from the manual, and runs the proxies that they configure on loopback ports. */
+/** Reads recipes from the manual, and runs their programs, and the proxies that they configure, on loopback ports. */
 
 import assert from 'node:assert/strict'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { root, temporaryFolder } from '../support/files.ts'
 import { freePort } from '../support/ports.ts'
-import { TestProcess } from '../support/process.ts'
+import { nodeFlags, TestProcess } from '../support/process.ts'
 import { eventually } from '../support/wait.ts'
 
 export function recipesOf(page: string, language: string): string[] {
@@ -14,6 +14,37 @@ export function recipesOf(page: string, language: string): string[] {
     new RegExp(`^\`{3}(?:${language})\\n(.*?)^\`{3}`, 'gms'),
   )
   return Array.from(blocks, ([, text]) => text)
+}
+
+/** Saves each TypeScript block of a page whose first line is a comment with the name of a file. */
+export function saveRecipes(page: string, folder: string, edit = (text: string) => text): void {
+  for (const text of recipesOf(page, 'ts')) {
+    const [, name] = /^\/\/ (\S+\.ts)\n/.exec(text) ?? []
+    if (name !== undefined) writeFileSync(join(folder, name), edit(text))
+  }
+}
+
+/** Makes a project of a page's files. `printed` is the output that the page promises. */
+export function projectOf(t: TestContext, page: string, edit?: (text: string) => string) {
+  const folder = temporaryFolder(t).path
+  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'), 'dir')
+  writeFileSync(join(folder, 'package.json'), '{ "type": "module" }')
+  saveRecipes(page, folder, edit)
+  const [, printed] = /^It prints:\n\n`{3}\n(.*?)^`{3}/ms.exec(readFileSync(join(root, 'docs', page), 'utf8')) ?? []
+
+  function start(file: string, env: NodeJS.ProcessEnv = {}): TestProcess {
+    const program = new TestProcess([process.execPath, ...nodeFlags, file], { folder, env })
+    t.after(() => program.kill())
+    return program
+  }
+
+  async function run(file: string): Promise<string> {
+    const { code, stdout, stderr } = await start(file).finished
+    assert.deepEqual({ code, stderr }, { code: 0, stderr: '' }, stdout + stderr)
+    return stdout
+  }
+
+  return { printed, start, run }
 }
 
 export function replaced(text: string, old: string, replacement: string): string {
