@@ -2,7 +2,7 @@
  * Compares the users in force with the configured password and the ACL file, and reloads that file.
  *
  * The users in force are those of the coordinator once it has any, and otherwise those in the server's memory. The password
- * and the file are only imported, at the moments that the table in docs/operating/server.md lists.
+ * and the file are only imported, at the moments that the table in docs/operating/server-reference.md lists.
  *
  * Invariants: a source that differs from the users in force causes a warning, and a reload names each user whose deletion or
  * change it undoes.
