@@ -127,7 +127,7 @@ test('the golden store of format 5 opens whole, and its parent run gets the resu
   assert.deepEqual(run?.result, [true, ['slow', 'quick'], goldenTime, 0])
 })
 
-test('the runs of format 5 keep their stored rules, and a second cancellation', async (t) => {
+test('the runs of format 5 keep their stored rules', async (t) => {
   const clock = new SimulatedClock(goldenTime + day)
   const options = { actors: Object.keys(optionsByRules).map((name) => workerOf(name)), store: { clock } }
   const actors = await openActors(copyOfFixture(t, 'actors-v5-rules'), options)
@@ -136,7 +136,9 @@ test('the runs of format 5 keep their stored rules, and a second cancellation', 
   assert.deepEqual(headers.map((text) => /"rules":"(\w+)"/.exec(text)?.[1]).sort(), Object.keys(optionsByRules))
   const runs = runsOf(actors)
   for (const type of ['strict', 'wait']) await runs.cancel({ type, actor: 'a', id: 'work' })
-  // The strict run may not sleep, and the default one is cancelled again after its sleep.
-  await eventually(() => clock.advanceAwaiting(0).then(async () => (await runs.count()).cancelled === 2))
+  // The strict run may not sleep. The default one ignores the cancellation that came during its sleep, and waits again.
+  await eventually(() => clock.advanceAwaiting(0).then(async () => (await runs.count()).cancelled === 1))
+  const lastStep = async () => (await runs.get({ type: 'default', actor: 'a', id: 'work' }))?.steps[2]
+  await eventually(() => clock.advanceAwaiting(0).then(async () => (await lastStep())?.status === 'waiting'))
   assert.notEqual(await runs.get({ type: 'wait', actor: 'a', id: 'work' }), undefined)
 })

@@ -44,6 +44,44 @@ test('a task that a run starts after an error of ctx reports its failures during
   assert.deepEqual([await outcome(), heard, world.errors], ['done', ['at once', 100, 200, 400], []])
 })
 
+const skip = Number.parseInt(process.versions.node, 10) < 24 && 'this Node version lacks cheap asynchronous contexts'
+
+test('a branch that fails after an outside promise may be awaited late', { skip }, async (t) => {
+  const heard = listen(t)
+  for (const isCaught of [true, false]) {
+    const { world, start, outcome } = await runWorld(t)
+    const seen: unknown[] = []
+    const branch: Script = async (ctx) => {
+      await catchRefusal(ctx)
+      await world.clock.sleep(10)
+      throw new TerminalError('logged')
+    }
+    await start(async (ctx) => {
+      const paying = branch(ctx)
+      await ctx.step('other', () => world.clock.sleep(300))
+      await paying.catch((error) => {
+        seen.push(error.message)
+        if (!isCaught) throw error
+      })
+    })
+    await outcome()
+    assert.deepEqual([seen, heard], [['logged'], []])
+  }
+})
+
+test("a task's failure does not wait for a run that waits for a signal", async (t) => {
+  const { world, start, outcome } = await runWorld(t)
+  const heard = listen(t)
+  await start(async (ctx) => {
+    await catchRefusal(ctx)
+    void world.clock.sleep(10).then(() => Promise.reject('own'))
+    await ctx.step('work', () => world.clock.sleep(100))
+    await ctx.waitFor('never')
+  })
+  await outcome()
+  assert.deepEqual(heard, ['own'])
+})
+
 test('process.emit is restored when the last actors close, and a late use of ctx does not wrap it again', async (t) => {
   const before = Object.getOwnPropertyDescriptor(process, 'emit')
   const { emit } = process

@@ -7,8 +7,10 @@
  *
  * Invariants:
  * 1. A rejection is claimed only if its reason came from `ctx`, or if a run whose `ctx` has thrown causes it in a stretch beside
- *    other branches. Every other event passes unchanged, such as the rejection of a timer that the method has started.
- * 2. `process.emit` is restored once the actors that have needed the filter are closed.
+ *    other branches.
+ * 2. Any other rejection in the context of such a run may be a branch's, or that of a timer which the method has started. It is
+ *    postponed until the turn ends, and then reaches the application unless it has been handled. Every other event passes unchanged.
+ * 3. `process.emit` is restored once the actors that have needed the filter are closed.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
@@ -20,6 +22,11 @@ import { reasonOf } from '../failure.ts'
 
 /** By the errors that `ctx` has thrown, and by the promises that may reject because of them. */
 const owners = new WeakMap<object, Rejections>()
+/** The postponed promises that still have no handler. */
+const postponed = new WeakSet<object>()
+const postponedPerTurnMax = 1000
+/** Node reports a promise only once, so a substitute raises its rejection again. This maps it to the postponed promise. */
+const substitutes = new WeakMap<object, object>()
 /** Before Node 24, a context would slow every promise of the process. */
 const currentRun = Number.parseInt(process.versions.node, 10) >= 24 ? new AsyncLocalStorage<Rejections>() : undefined
 /** How `process.emit` was defined before each filter. There are several if a library has wrapped or replaced one. */
@@ -35,6 +42,8 @@ export class Rejections {
   /** Whether the method is over for good, so that no turn will report a further rejection. */
   isClosed = false
   readonly #code: ActorCode
+  readonly #raisers: (() => void)[] = []
+  #isTurnOver = false
   #isFollowing = false
   #hasOtherBranches = false
   #isWatching = false
@@ -69,6 +78,23 @@ export class Rejections {
   /** Call it with the error that goes to the method's caller, who has to handle it. */
   disown(error: object): void {
     owners.delete(error)
+  }
+
+  /** Gives the method until the end of its turn to handle a rejection. Returns false if it must be reported now. */
+  postpone(promise: object, reason: unknown): boolean {
+    if (!this.hasOwn || this.#isTurnOver || this.#raisers.length >= postponedPerTurnMax) return false
+    postponed.add(promise)
+    const raise = (): void => {
+      if (postponed.has(promise)) substitutes.set(Promise.reject(reason), promise)
+    }
+    this.#raisers.push(AsyncLocalStorage.bind(raise))
+    return true
+  }
+
+  /** Node reports late handlers before new rejections, so the filter knows in time which substitutes to drop. */
+  onTurnEnd(): void {
+    this.#isTurnOver = true
+    for (const raise of this.#raisers.splice(0)) raise()
   }
 
   /** Notes the promises that the run settles until none can go on. V8 awaits more slowly once it has had a hook, so this is rare. */
@@ -111,10 +137,12 @@ function installFilter(): void {
 }
 
 function isOwned(event: string, first: object, promise: object): boolean {
-  if (event === 'rejectionHandled') return owners.get(first)?.unhandled.delete(first) === true
+  if (event === 'rejectionHandled') return postponed.delete(first) || owners.get(first)?.unhandled.delete(first) === true
   if (event !== 'unhandledRejection') return false
+  const original = substitutes.get(promise)
+  if (original !== undefined) return !postponed.has(original)
   const owner = owners.get(first) ?? owners.get(promise)
-  if (owner === undefined) return false
+  if (owner === undefined) return currentRun?.getStore()?.postpone(promise, first) ?? false
   owner.unhandled.set(promise, first)
   owners.set(promise, owner)
   if (owner.isClosed && !hasCode(first, 'actors.run_cancelled'))

@@ -454,6 +454,7 @@ export class RunnerTurn implements KeySource {
     this.#lifetime?.abort(reason)
     this.#journal?.steps.abort(reason)
     this.#journal?.state?.held.release()
+    this.#rejections?.onTurnEnd()
   }
 
   /**

@@ -11,7 +11,7 @@ import type { Run, Step } from '../storage/records.ts'
  * - `active`: the run has no cancellation.
  * - `cancelling`: a cancellation has been accepted, and the method has not been told.
  * - `compensating`: the method has been told, and is left to undo its work.
- * - `cancelledAgain`: a further cancellation waits for the end of that compensation.
+ * - `cancelledAgain`: a further cancellation has come. It never disturbs the compensation, but keeps a strict run from starting anew.
  */
 export type RunPhase = 'active' | 'cancelling' | 'compensating' | 'cancelledAgain'
 
@@ -31,7 +31,7 @@ const transitions: { readonly run: Table<RunPhase, RunEvent>; readonly entry: Ta
     active: { cancel: 'cancelling' },
     cancelling: { cancel: 'cancelling', tell: 'compensating' },
     compensating: { cancel: 'cancelledAgain', comeBack: 'active' },
-    cancelledAgain: { cancel: 'cancelledAgain', comeBack: 'cancelling' },
+    cancelledAgain: { cancel: 'cancelledAgain', comeBack: 'active' },
   },
   entry: {
     waiting: { start: 'running', elapse: 'done', cancel: 'failed' },
