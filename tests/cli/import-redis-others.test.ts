@@ -132,6 +132,18 @@ test('an import without a ledger, as release 0.7.0 leaves it, is run again after
   await assertEqual(target.client, source.client)
 })
 
+test('the ledger fits a small limit on values, and none of it stays in the target', { skip }, async (t) => {
+  const folder = temporaryFolder(t).path
+  const source = await startSource(t)
+  await source.client.call('MSET', ...Array.from({ length: 30_000 }, (_, i) => [`key${i}`, i]).flat())
+  const env = { ORBIT_STORE_VALUE_BYTES_MAX: '512' }
+  const { code, stdout, stderr } = await runInProcess(['import', source.url, '--data', 'data'], { folder, env })
+  assert.equal(code, 0, stderr)
+  assert.match(stdout, /verified: 30,000 keys/)
+  const divided = await runInProcess(['convert', '--data', 'data', '--shards', '2', '--into', 'divided'], { folder })
+  assert.equal(divided.code, 0, divided.stderr)
+})
+
 test('a ledger keeps its states and its intentions while its list is rewritten', async (t) => {
   const { url } = await startTarget(t)
   const connection = new RedisConnection(await RespClient.connect(url, realClock))

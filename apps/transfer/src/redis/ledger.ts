@@ -13,7 +13,7 @@ import { Mutex } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import { ServerError } from '../targets/resp.ts'
 import { listed } from './chunks.ts'
-import type { RedisConnection } from './connection.ts'
+import { type RedisConnection, ReplyError } from './connection.ts'
 
 export const absentState = 0
 /** Set in the state of a key that has an expiry, and so may vanish by itself. */
@@ -23,6 +23,7 @@ const presentBit = 2
 export const anyState = 1
 const entryBytes = 12
 const chunkEntries = 4096
+const chunksPerRemoval = 16
 /** The list is rewritten when it has this many entries more than three times those of the table. */
 const spareEntriesMax = 65_536
 
@@ -59,6 +60,8 @@ export class Ledger {
   readonly #unsaved: Entry[] = []
   #savedEntries = 0
   #savedChunks = 0
+  /** It shrinks until a chunk fits the target's limit on values, which is unknown for a remote server. */
+  #chunkEntriesMax = chunkEntries
 
   private constructor(target: RedisConnection, listKey: Uint8Array) {
     this.#target = target
@@ -105,9 +108,15 @@ export class Ledger {
   save(): Promise<void> {
     return this.#appending.run(async () => {
       while (this.#unsaved.length > 0 || this.#savedChunks === 0) {
-        const entries = this.#unsaved.slice(0, chunkEntries)
-        await this.#append(entries)
-        this.#unsaved.splice(0, entries.length)
+        const entries = this.#unsaved.slice(0, this.#chunkEntriesMax)
+        try {
+          await this.#append(entries)
+          this.#unsaved.splice(0, entries.length)
+        } catch (error) {
+          const isTooLarge = error instanceof ReplyError && error.message.includes('store.value_bytes_max')
+          if (!isTooLarge || entries.length <= 1) throw error
+          this.#chunkEntriesMax = entries.length >>> 1
+        }
       }
     })
   }
@@ -125,6 +134,12 @@ export class Ledger {
     await this.save()
     await this.#target.call('LTRIM', this.#listKey, String(outdatedChunks), '-1')
     this.#savedChunks -= outdatedChunks
+  }
+
+  /** Deletes the list. DEL would leave its elements to a collector, which stops when the import closes a directory. */
+  async remove(): Promise<void> {
+    while ((await this.#target.number('LLEN', this.#listKey)) > 0)
+      await this.#target.call('LPOP', this.#listKey, String(chunksPerRemoval))
   }
 
   async #append(entries: readonly Entry[]): Promise<void> {

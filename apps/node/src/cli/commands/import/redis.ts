@@ -109,7 +109,10 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
       throw cliErrors.target_written(details)
     }
     isOver = finished && (comparison?.repaired === 0 || !args.on('follow'))
-    if (isOver) for (const own of [key, ledgerKey]) await target.connection.call('DEL', own)
+    if (isOver) {
+      await target.connection.call('DEL', key)
+      await ledger?.remove()
+    }
   } finally {
     // The first error matters more.
     if (!isOver) await ledger?.save().catch(() => undefined)
