@@ -1,6 +1,7 @@
 /** However an import from Redis ends, it leaves its source as it was, and what others have written to its target. */
 
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { runInProcess, startInProcess } from '@orbitkv/node/in-process'
 import { realClock } from '@orbitkv/runtime'
@@ -140,7 +141,8 @@ test('the ledger fits a small limit on values, and none of it stays in the targe
   const { code, stdout, stderr } = await runInProcess(['import', source.url, '--data', 'data'], { folder, env })
   assert.equal(code, 0, stderr)
   assert.match(stdout, /verified: 30,000 keys/)
-  const divided = await runInProcess(['convert', '--data', 'data', '--shards', '2', '--into', 'divided'], { folder })
+  const into = join(folder, 'divided')
+  const divided = await runInProcess(['convert', '--data', 'data', '--shards', '2', '--into', into], { folder })
   assert.equal(divided.code, 0, divided.stderr)
 })
 

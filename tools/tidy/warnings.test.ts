@@ -22,19 +22,22 @@ function checkWarnings(files: readonly SourceFile[]): string[] {
     .map(({ text }) => withoutComments(text))
     .join('\n')
 
-  const codes = new Set(codePatterns.flatMap((pattern) => captures(source, pattern)))
+  const codes = codePatterns.flatMap((pattern) => captures(source, pattern))
   const kinds = captures(/const warningKinds = \[[^\]]+/.exec(source)![0], /'(.+?)'/g)
   const texts = captures(source, textPattern)
-  const headings = new Set(captures(page, /^### (\w+[._]\w+)$/gm))
+  const headings = captures(page, /^### (\w+[._]\w+)$/gm)
   const quotes = captures(page, /^\| (`.+?`) \|/gm).flatMap((cell) => captures(cell, /`(.+?)`/g))
   const phrases = quotes.filter((quote) => quote.includes(' '))
 
   const missing = [
-    ...codes.difference(headings),
+    ...codes.filter((code) => !headings.includes(code)),
     ...kinds.filter((kind) => !quotes.includes(kind)),
     ...texts.filter((text) => !phrases.some((phrase) => text.includes(phrase))),
   ]
-  const gone = [...headings.difference(codes), ...quotes.filter((quote) => !source.includes(quote))]
+  const gone = [
+    ...headings.filter((heading) => !codes.includes(heading)),
+    ...quotes.filter((quote) => !source.includes(quote)),
+  ]
   return [...missing.map((one) => `${pagePath}: add ${one}`), ...gone.map((one) => `${pagePath}: remove ${one}`)]
 }
 

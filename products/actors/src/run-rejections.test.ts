@@ -57,7 +57,7 @@ test('a branch that fails after an outside promise may be awaited late', { skip 
       throw new TerminalError('logged')
     }
     await start(async (ctx) => {
-      const paying = branch(ctx)
+      const paying = branch(ctx) as Promise<never>
       await ctx.step('other', () => world.clock.sleep(300))
       await paying.catch((error) => {
         seen.push(error.message)

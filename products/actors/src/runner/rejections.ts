@@ -137,7 +137,8 @@ function installFilter(): void {
 }
 
 function isOwned(event: string, first: object, promise: object): boolean {
-  if (event === 'rejectionHandled') return postponed.delete(first) || owners.get(first)?.unhandled.delete(first) === true
+  if (event === 'rejectionHandled')
+    return postponed.delete(first) || owners.get(first)?.unhandled.delete(first) === true
   if (event !== 'unhandledRejection') return false
   const original = substitutes.get(promise)
   if (original !== undefined) return !postponed.has(original)
