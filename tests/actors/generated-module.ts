@@ -14,6 +14,4 @@ outside.effect = (actor, key, text) => {
   if (++effects === effectsPerProcess) process.kill(process.pid, 'SIGKILL')
 }
 
-outside.stamp = () => Number(process.hrtime.bigint())
-
 export const { Program, Peer } = programTypes(outside, process.env.RULES as RuleSet)

@@ -17,7 +17,6 @@ export class RecordedOutside implements Outside {
   onNewPoint = (): void => {}
   readonly #effects = new Map<string, Map<string, string>>()
   readonly #points = new Set<string>()
-  #stamps = 0
 
   constructor(delay: Outside['delay']) {
     this.delay = delay
@@ -34,8 +33,9 @@ export class RecordedOutside implements Outside {
     return true
   }
 
+  /** A counter would start again when a test kills the process. */
   stamp(): number {
-    return ++this.#stamps
+    return Number(process.hrtime.bigint())
   }
 
   effectsOf(actor: string): string[] {
