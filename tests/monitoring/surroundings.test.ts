@@ -11,7 +11,7 @@ import { root, temporaryFolder } from '../support/files.ts'
 import { orbitOk, preferThisProcess, type RunOptions, startServer } from '../support/orbit.ts'
 import { nodeFlags, TestProcess } from '../support/process.ts'
 import { eventually } from '../support/wait.ts'
-import { assertFires, noPromtool, scrape } from './prometheus.ts'
+import { assertFires, firingAlerts, noPromtool, scrape } from './prometheus.ts'
 
 preferThisProcess()
 
@@ -61,15 +61,18 @@ test('a server names each lost file, and its remedy keeps the data', { skip: noP
   const second = await serve(t, { folder, env })
   assert.equal(await second.redis.hget('order', 'state'), 'paid')
 
-  const unsharded = await serve(t, { folder }, 'single')
-  for (const [server, data] of [
-    [second, 'data'],
-    [unsharded, 'single'],
-  ] as const) {
-    await server.redis.set('invoice', 'sent')
-    fs.rmSync(join(folder, data), { recursive: true, maxRetries: 5 })
-    await server.run.says(/copy the data out/, 'stderr')
-  }
+  const unsharded = await serve(t, { folder, env: { ORBIT_HTTP_PORT: '0' } }, 'single')
+  for (const { redis } of [second, unsharded]) await redis.set('invoice', 'sent')
+  for (const data of ['single', 'data']) fs.rmSync(join(folder, data), { recursive: true, maxRetries: 5 })
+  const removedAt = Date.now()
+  for (const { run } of [second, unsharded]) await run.says(/copy the data out/, 'stderr')
+  const alerts = firingAlerts(await scrape({ one: unsharded.listeners.metrics }))
+  assert.ok(alerts.includes('OrbitStoreFailed') && !alerts.includes('OrbitDiskHigh'), alerts.join())
+  // The server holds the last copy of the data, so it must outlast the console's next sample of the metrics.
+  await eventually(async () => {
+    const activity = await fetch(`${unsharded.listeners.http.url}/v1/activity`)
+    return JSON.parse(await activity.text()).nodes[0].samples.at(-1).time > removedAt
+  })
   assert.match((await orbitOk(['export', '-', '--format', 'ndjson', '--url', second.url])).stdout, /invoice.*sent/)
   await orbitOk(['import', unsharded.url, '--data', 'rescued'], { folder })
   assert.match((await orbitOk(['get', 'invoice', '--data', 'rescued'], { folder })).stdout, /sent/)

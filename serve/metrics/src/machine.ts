@@ -3,7 +3,7 @@
 export interface MachineResources {
   /** The memory that this process may use. */
   readonly memoryTotalBytes: number
-  /** Free space on the disk of the store. */
+  /** Free space on the disk of the store, or NaN if it is unknown. */
   readonly storageFreeBytes: number
 }
 

@@ -59,12 +59,17 @@ export async function startNodeMetrics(options: NodeMetricsOptions): Promise<Met
 }
 
 export function machineResources(folder: string | undefined): MachineResources {
-  let storageFreeBytes = 0
-  if (folder !== undefined) {
+  return { memoryTotalBytes: memoryBytes(), storageFreeBytes: folder === undefined ? 0 : freeBytesOf(folder) }
+}
+
+/** NaN if the folder is gone or its disk has failed. The other metrics report that, so they must still be collected. */
+function freeBytesOf(folder: string): number {
+  try {
     const { bavail, bsize } = statfsSync(folder)
-    storageFreeBytes = bavail * bsize
+    return bavail * bsize
+  } catch {
+    return Number.NaN
   }
-  return { memoryTotalBytes: memoryBytes(), storageFreeBytes }
 }
 
 /** Adds the processes that run actor code to the node's memory. It takes merged metrics, since each worker knows only its own. */

@@ -91,7 +91,7 @@ export async function startServer(
       fail: (error) => fail(error),
       // A standalone server's event loop is blocked while its store opens.
       ...(layout.kind === 'cluster' && { stillOpening: earlyProbes.noteProgress }),
-      nodeMetrics: () => collect(machineResources(folder)),
+      nodeMetrics: async () => collect(machineResources(folder)),
     }
     workers = createWorkers(
       workerOptions,
