@@ -26,9 +26,15 @@ export async function checkActorModule(path: string): Promise<TypeInfo[]> {
 
 /**
  * Calls `reload`, which must not reject, when a file of the module or another source file in the same directory
- * changes. It watches directories, since editors replace files. Returns a function that stops watching.
+ * changes. It watches directories, since editors replace files. Returns a function that stops watching. If a directory
+ * cannot be watched, it throws at the start, and calls `onError` after a reload.
  */
-export function watchModule(code: IsolatedCode, clock: Clock, reload: () => Promise<void>): () => void {
+export function watchModule(
+  code: Pick<IsolatedCode, 'files'>,
+  clock: Clock,
+  reload: () => Promise<void>,
+  onError: (error: unknown) => void,
+): () => void {
   const watchers = new Map<string, FSWatcher>()
   const files = new Set<string>()
   let timer: Timer | undefined
@@ -37,7 +43,7 @@ export function watchModule(code: IsolatedCode, clock: Clock, reload: () => Prom
   function onChange(path: string): void {
     if (!files.has(path) && !/\.[cm]?[jt]s$/.test(path)) return
     timer?.cancel()
-    timer = clock.after(settleMs, () => void reload().then(follow))
+    timer = clock.after(settleMs, () => void reload().then(follow).catch(onError))
   }
 
   function follow(): void {

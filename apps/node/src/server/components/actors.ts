@@ -63,8 +63,9 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
   return {
     joined() {
       if (worker.index !== 0 || !config.get('actors.watch')) return
+      const onError = (error: unknown): void => logger.log('warn', 'cannot watch the actor module', error)
       // `reload` has already logged any failure.
-      worker.onStop(watchModule(code, clock, () => reload().then(ignore, ignore)))
+      worker.onStop(watchModule(code, clock, () => reload().then(ignore, ignore), onError))
     },
     drain: (deadlineMs) =>
       new Promise((done) => {
