@@ -163,7 +163,8 @@ export class OwnedDirectory {
   #assertInPlace(): void {
     const guarded = this.#guarded
     if (guarded !== undefined && identityOf(guarded.path) !== guarded.identity) {
-      const text = '{path} was removed, moved or replaced while its store was open; close the store and open it again'
+      const text =
+        '{path} was removed, moved or replaced while its store was open; if no other copy exists, copy the data out before you close the store and open it again'
       throw new OrbitError('disk.not_found', { retry: 'no', text }, { path: this.#path })
     }
     this.#lookedUpMs = realClock.monotonic()
