@@ -258,7 +258,7 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
     const row = (label: string, part: string): string[] => [label, p99(part, 'reads'), p99(part, 'writes')]
     const rate = (part: string): string => tails.value(`${part} | Rate | measured | *`, '/s')
     return {
-      caption: `Other loads have [longer tails](decisions/upkeep.md#what-remains). These ran once on ${tails.keys} keys, for 20 s or until their job ended.`,
+      caption: `Other loads can have [longer tails](decisions/upkeep.md#what-remains). These ran once on ${tails.keys} keys, for 20 s or until their job ended.`,
       rows: [
         ['Load', 'Read p99', 'Write p99'],
         ['The floor', p99('backup', 'floor reads'), p99('backup', 'floor writes')],
