@@ -73,7 +73,17 @@ function isOutdated(options: FindOptions, { sorted, logStart, base }: SegmentMan
   // The log of a repaired or restored store may start at a later segment than the manifest says.
   const { position, time } = baseOf(disk, logDirectory, first, 0)
   if (position > 0 || time > 0) return position > base.position
-  return unnamed.some((number) => (entryOf(options, number)?.maxRevision ?? 0) > base.revision)
+  return unnamed.some((number) => maxRevisionOf(options, number) > base.revision)
+}
+
+/** Returns 0 for a segment that a writer has removed since a reader listed it. A dangling link remains an error. */
+function maxRevisionOf(options: FindOptions, number: number): number {
+  try {
+    return entryOf(options, number)?.maxRevision ?? 0
+  } catch (error) {
+    if (!hasCode(error, 'disk.not_found') || sortedNumbers(options).includes(number)) throw error
+    return 0
+  }
 }
 
 function manifestFromFiles(options: FindOptions): SegmentManifest {
