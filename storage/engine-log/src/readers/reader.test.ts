@@ -223,6 +223,47 @@ describe('readers', () => {
     await writer.close()
   })
 
+  test('open during a compaction, whenever a backup releases the files of the previous one', async (t) => {
+    const disk = new SimulatedDisk()
+    const writer = await open(disk)
+    fill(writer, 'a')
+    const held: string[] = []
+    const holding = t.mock.method(disk, 'discard', async (path: string) => void held.push(path))
+    await compactAll(writer)
+    holding.mock.restore()
+    fill(writer, 'b')
+    // The next compaction pauses when it has written segments that the manifest does not list yet.
+    const paused = Promise.withResolvers<void>()
+    const resumed = Promise.withResolvers<void>()
+    t.mock.method(disk, 'syncDirectory', async (path: string) => {
+      if (!disk.list(path).some((name) => name.endsWith('.sorted'))) return
+      paused.resolve()
+      await resumed.promise
+    })
+    const compaction = compactAll(writer)
+    await paused.promise
+
+    // The held files vanish before the reader's first disk call, then before its second, and so on.
+    for (let removalCall = 1; ; removalCall++) {
+      let calls = 0
+      const racing = new Proxy(disk, {
+        get(target, name) {
+          if (++calls === removalCall) for (const path of held) disk.rename(path, `${path}.gone`)
+          const value: unknown = Reflect.get(target, name, target)
+          return typeof value === 'function' ? value.bind(target) : value
+        },
+      })
+      const reader = await openReader(racing)
+      assert.deepEqual([await read(reader, 'key 0'), await read(reader, 'absent')], ['b'.repeat(500), undefined])
+      await reader.close()
+      if (calls < removalCall) break
+      for (const path of held) disk.rename(`${path}.gone`, path)
+    }
+    resumed.resolve()
+    await compaction
+    await writer.close()
+  })
+
   test('report a disk error to the caller, and the next read succeeds', async () => {
     const disk = new SimulatedDisk()
     const writer = await open(disk)

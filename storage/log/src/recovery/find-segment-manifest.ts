@@ -68,10 +68,11 @@ function isOutdated(options: FindOptions, { sorted, logStart, base }: SegmentMan
   const unnamed = [...present].filter((number) => !named.has(number))
   if (unnamed.length === 0) return false
   if (sorted.some(({ number }) => !present.has(number))) return true
-  const first = firstLog(disk, logDirectory)
-  if (first <= logStart && disk.exists(`${logDirectory}/${segmentFileName(first)}`)) return false
+  // One listing decides this, because a writer may remove a compacted segment before a reader could look again.
+  const [first] = logNumbers(disk, logDirectory)
+  if (first !== undefined && first <= logStart) return false
   // The log of a repaired or restored store may start at a later segment than the manifest says.
-  const { position, time } = baseOf(disk, logDirectory, first, 0)
+  const { position, time } = baseOf(disk, logDirectory, first ?? 1, 0)
   if (position > 0 || time > 0) return position > base.position
   return unnamed.some((number) => maxRevisionOf(options, number) > base.revision)
 }
@@ -105,10 +106,13 @@ function sortedNumbers({ disk, directory }: FindOptions): number[] {
     .filter((number) => number !== undefined)
 }
 
+function logNumbers(disk: Disk, logDirectory: string): number[] {
+  return disk.list(logDirectory).flatMap((name) => segmentNumberOf(name) ?? [])
+}
+
 /** The lowest number of a log segment; 1 where there is none. */
 function firstLog(disk: Disk, logDirectory: string): number {
-  const numbers = disk.list(logDirectory).map((name) => segmentNumberOf(name))
-  return numbers.find((number) => number !== undefined) ?? 1
+  return logNumbers(disk, logDirectory)[0] ?? 1
 }
 
 /** Builds a manifest entry from a sorted segment's header and footer. Undefined if it belongs to another segment or store. */
