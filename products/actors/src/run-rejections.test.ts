@@ -69,6 +69,18 @@ test('a branch that fails after an outside promise may be awaited late', { skip 
   }
 })
 
+test('a turn postpones 1,000 failures of its tasks, and reports further ones at once', { skip }, async (t) => {
+  const { world, start, outcome } = await runWorld(t)
+  const heard = listen(t)
+  await start(async (ctx) => {
+    await catchRefusal(ctx)
+    const due = world.clock.sleep(10)
+    for (let task = 1; task <= 1002; task++) void due.then(() => Promise.reject(task))
+    return ctx.step('work', () => world.clock.sleep(100).then(() => heard.join()))
+  })
+  assert.deepEqual([await outcome(), heard.length, new Set(heard).size], ['1001,1002', 1002, 1002])
+})
+
 test("a task's failure does not wait for a run that waits for a signal", async (t) => {
   const { world, start, outcome } = await runWorld(t)
   const heard = listen(t)
