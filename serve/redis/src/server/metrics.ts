@@ -54,7 +54,7 @@ function machineFamilies(server: ServerView, { diskBytes }: StoreTotals, machine
     gauge('orbit_storage_used_bytes', 'Disk space used by the store.', diskBytes),
     gauge(
       'orbit_storage_total_bytes',
-      'Disk space used by the store plus the free space on its disk.',
+      'Disk space used by the store plus the free space on its disk, or NaN if its directory is gone.',
       diskBytes + storageFreeBytes,
     ),
     nodeCounter('orbit_cpu_seconds_total', 'CPU time of this process.', (user + system) / 1e6),
