@@ -1,7 +1,7 @@
 /**
  * Reads a shard's segment manifest or, if it is damaged or missing, reconstructs it from the files: every sorted segment
- * present, and the log from its first segment. The result may include segments that were not live, but omits none. That is
- * safe for reads and repair, because crash leftovers only duplicate existing records and the newer record of a key wins.
+ * present, and the log from its first segment. The result may include segments that were not live, but omits none. Crash
+ * leftovers only duplicate existing records, so that is safe for reads and repair unless a hole follows a compacted log segment.
  */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
@@ -40,7 +40,8 @@ export function findSegmentManifest(options: FindOptions): { contents: SegmentMa
     if (!isMissing) {
       // A crash during compaction is indistinguishable from a lost segment, so keep the listed segments too.
       const fault = { file, offset: 0, problem: 'it does not match the segment files' }
-      const found = manifestFromFiles(options)
+      // Compacted log segments that precede a hole in the log would override the newer sorted records.
+      const found = manifestFromFiles(options, hasLog(options, contents.logStart) ? 1 : contents.logStart)
       const lost = contents.sorted.filter(({ number }) => !found.sorted.some((entry) => entry.number === number))
       return {
         contents: { ...found, sorted: [...lost, ...found.sorted] },
@@ -68,11 +69,10 @@ function isOutdated(options: FindOptions, { sorted, logStart, base }: SegmentMan
   const unnamed = [...present].filter((number) => !named.has(number))
   if (unnamed.length === 0) return false
   if (sorted.some(({ number }) => !present.has(number))) return true
-  // One listing decides this, because a writer may remove a compacted segment before a reader could look again.
-  const [first] = logNumbers(disk, logDirectory)
-  if (first !== undefined && first <= logStart) return false
+  // Earlier log segments are leftovers. They prove nothing, and a writer may remove them while a reader looks.
+  if (hasLog(options, logStart)) return false
   // The log of a repaired or restored store may start at a later segment than the manifest says.
-  const { position, time } = baseOf(disk, logDirectory, first ?? 1, 0)
+  const { position, time } = baseOf(disk, logDirectory, firstLog(disk, logDirectory, logStart), 0)
   if (position > 0 || time > 0) return position > base.position
   return unnamed.some((number) => maxRevisionOf(options, number) > base.revision)
 }
@@ -87,12 +87,12 @@ function maxRevisionOf(options: FindOptions, number: number): number {
   }
 }
 
-function manifestFromFiles(options: FindOptions): SegmentManifest {
+function manifestFromFiles(options: FindOptions, logStartMin = 1): SegmentManifest {
   const { disk, logDirectory } = options
   const sorted = sortedNumbers(options)
     .map((number) => entryOf(options, number))
     .filter((entry) => entry !== undefined)
-  const logStart = firstLog(disk, logDirectory)
+  const logStart = firstLog(disk, logDirectory, logStartMin)
   const revision = sorted.reduce((most, { maxRevision }) => Math.max(most, maxRevision), 0)
   const base = baseOf(disk, logDirectory, logStart, revision)
   return { generation: 1, oldestRevision: base.revision, logStart, base, sorted }
@@ -106,13 +106,14 @@ function sortedNumbers({ disk, directory }: FindOptions): number[] {
     .filter((number) => number !== undefined)
 }
 
-function logNumbers(disk: Disk, logDirectory: string): number[] {
-  return disk.list(logDirectory).flatMap((name) => segmentNumberOf(name) ?? [])
+function hasLog({ disk, logDirectory }: FindOptions, number: number): boolean {
+  return disk.exists(`${logDirectory}/${segmentFileName(number)}`)
 }
 
-/** The lowest number of a log segment; 1 where there is none. */
-function firstLog(disk: Disk, logDirectory: string): number {
-  return logNumbers(disk, logDirectory)[0] ?? 1
+/** The lowest number of a log segment that is at least `from`, or `from` if there is none. */
+function firstLog(disk: Disk, logDirectory: string, from = 1): number {
+  const numbers = disk.list(logDirectory).map((name) => segmentNumberOf(name))
+  return numbers.find((number) => number !== undefined && number >= from) ?? from
 }
 
 /** Builds a manifest entry from a sorted segment's header and footer. Undefined if it belongs to another segment or store. */
