@@ -128,6 +128,7 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       wrongResult: /the command has dropped the history/,
     },
   ],
+  c77eeec1: [],
 }
 
 export interface Growth {

@@ -10,7 +10,7 @@ import { beatMs, type Dialect, Timeline, timedTypes, World } from '@orbitkv/acto
 import { seedsFor } from '@orbitkv/base'
 import { checkoutOf } from './checkouts.ts'
 
-const releases = { '0.5.0': 'b22ca691', '0.6.0': '52040444', '0.7.0': 'b07fa102' } as const
+const releases = { '0.5.0': 'b22ca691', '0.6.0': '52040444', '0.7.0': 'b07fa102', '0.8.0': 'c77eeec1' } as const
 const halfBeatsMax = 60
 const run = { type: 'timed', actor: 'a', id: 'run' }
 
@@ -54,10 +54,11 @@ const comparisons = [
   ['0.6.0', '0.6.0', {}, 12],
   ['0.6.0', 'children of 0.6.0', { children: 'wait' }, 10],
   ['0.7.0', '0.7.0', {}, 14],
+  ['0.8.0', '0.7.0', {}, 14],
 ] as const
 
 for (const [release, dialect, options, fresh] of comparisons) {
-  test(`generated runs behave as ${dialect}, and go on after an upgrade`, async (t) => {
+  test(`generated runs of ${dialect} behave as on ${release}, and go on after an upgrade`, async (t) => {
     const { World: Released } = await import(join(checkoutOf(releases[release]), 'products/actors/src/world-suite.ts'))
     const old: Host = [Released, {}]
     const present: Host = [World, options]
