@@ -21,7 +21,9 @@ export const clusterVersions = {
   fifth: 5,
   /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 6. */
   sixth: 6,
+  /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 7. */
+  seventh: 7,
 } as const
 
 /** The newest version that this release knows. A standalone server is always at it. */
-export const clusterVersionMax: number = clusterVersions.sixth
+export const clusterVersionMax: number = clusterVersions.seventh
