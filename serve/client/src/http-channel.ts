@@ -5,9 +5,9 @@
 
 import { messageOf, second } from '@orbitkv/base'
 import { ByteWriter } from '@orbitkv/wire'
-import { createParser } from 'eventsource-parser'
 import { type Channel, errorOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { clientErrors } from './errors.ts'
+import { eventParser } from './event-stream.ts'
 import type { HttpLimits, HttpResponse, HttpStack } from './platform.ts'
 import type { Attempt } from './retry.ts'
 import { SharedStreams } from './shared-streams.ts'
@@ -42,13 +42,9 @@ export class HttpChannel implements Channel {
   async *#events(request: Request, deadlineMs: number, signal: AbortSignal): AsyncGenerator<StreamEvent> {
     const limits = { silenceMs: heartbeatMsMax + this.#silenceMs, deadlineMs, stream: signal }
     const { chunks } = await this.#open(request, limits)
-    const events: StreamEvent[] = []
-    const parser = createParser({ onEvent: (event) => void events.push(event) })
+    const parse = eventParser()
     const decoder = new (globalThis.TextDecoder ?? process.getBuiltinModule('node:util').TextDecoder)()
-    for await (const chunk of chunks) {
-      parser.feed(decoder.decode(chunk, { stream: true }))
-      yield* events.splice(0)
-    }
+    for await (const chunk of chunks) yield* parse(decoder.decode(chunk, { stream: true }))
   }
 
   async #open(request: Request, limits: HttpLimits): Promise<HttpResponse> {
