@@ -104,3 +104,41 @@ test('a slot that several inherited parts share is free once all have ended, in 
     assert.ok(locks.isEmpty)
   }
 })
+
+test('ranges conflict with exactly the writes in them, whether they overlap, touch or are empty', () => {
+  const random = new Random(2)
+  const some = <Item>(draw: () => Item) => Array.from({ length: random.below(7) }, draw)
+  for (let round = 0; round < 3000; round++) {
+    const writer = { writes: some(() => `${random.between(10, 60)}`), reads: [] }
+    const ranges = some(() => random.between(12, 60)).map((at) => [`${at}`, `${at + random.between(-2, 9)}`] as const)
+    const reader = { writes: [], reads: [], ranges }
+    const isFree = !writer.writes.some((name) => ranges.some(([gte, lt]) => gte <= name && name < lt))
+    const [first, second] = random.chance(2) ? [writer, reader] : [reader, writer]
+    const locks = new SlotLocks(0, new SimulatedClock())
+    locks.take('all', first)
+    assert.equal(locks.isFree('all', second), isFree)
+  }
+})
+
+test('large transactions take O(n log n) comparisons, and a small request beside them O(log n)', () => {
+  const count = 1024
+  let reads = 0
+  const name = (text: string) => {
+    const toString = () => {
+      reads++
+      return text
+    }
+    return { toString } as string
+  }
+  const keysOf = (owner: string, length: number) => {
+    const texts = Array.from({ length }, (_, i) => `${(i * 7919 + 500) % count}@${owner}`)
+    return { writes: texts.map(name), reads: [], ranges: texts.map((text) => [name(text), name(`${text}!`)] as const) }
+  }
+  const locks = new SlotLocks(0, new SimulatedClock())
+  for (const owner of 'abc') locks.take('all', keysOf(owner, count))
+  assert.ok(locks.isFree('all', keysOf('d', 1)))
+  assert.ok(reads < 100 * count * Math.log2(count), `${reads} names were read`)
+  reads = 0
+  assert.ok(locks.isFree('all', keysOf('e', 1)))
+  assert.ok(reads < 20 * Math.log2(count), `${reads} names were read`)
+})

@@ -6,12 +6,15 @@
  *
  * A request joins all its queues at once, so requests on one shard cannot deadlock, and conflicting requests are granted in
  * arrival order. Work that takes no lock must check `isFree` and run in the same synchronous step, or else acquire the lock.
+ *
+ * Names are found by hashing. Ranges are compared with each other request by binary search, and only they make a request sort.
  */
 
 import { assert } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import { routingErrors } from '@orbitkv/routing'
 import type { Clock, Timer } from '@orbitkv/runtime'
+import { containsAny, mergeRanges, type NameRange } from './name-ranges.ts'
 
 export type LockedSlots = readonly number[] | 'all'
 
@@ -35,15 +38,27 @@ type Resource = string | number
 const wholeShard = -1
 
 interface Needs {
-  readonly exclusive: readonly Resource[]
+  /** A request takes either names or slots. */
+  readonly exclusive: readonly string[] | readonly number[]
   readonly shared: readonly Resource[]
-  /** Tests for the shared resources that cannot be listed. */
-  readonly spans?: ((resource: Resource) => boolean) | undefined
+  readonly spans?: Spans | undefined
+  /** The exclusive names, once they have been compared with ranges. */
+  sortedNames?: readonly string[] | undefined
+}
+
+/** The shared resources that cannot be listed. */
+interface Spans {
+  readonly hasAllSlots: boolean
+  readonly ranges: readonly NameRange[]
+  /** The merged ranges, once they have been compared with names. */
+  merged?: readonly NameRange[]
 }
 
 interface Request extends Needs {
   readonly successors: Request[]
   predecessors: number
+  /** The number of resources whose last exclusive request this is. */
+  lastCount: number
   /** When the request began to wait or, once granted, to hold the lock. */
   sinceMs: number
   waiter?: { readonly resolve: (unlock: Unlock) => void; readonly reject: (error: Error) => void; timer: Timer }
@@ -53,6 +68,8 @@ export class SlotLocks {
   readonly #shard: number
   readonly #clock: Clock
   readonly #lastExclusive = new Map<Resource, Request>()
+  /** The distinct values of `#lastExclusive`. */
+  readonly #lastWriters = new Set<Request>()
   /** The requests that have shared a resource since its last exclusive request. */
   readonly #sharers = new Map<Resource, Set<Request>>()
   readonly #spanning = new Set<Request>()
@@ -125,28 +142,42 @@ export class SlotLocks {
     })
   }
 
-  #enqueue({ exclusive, shared, spans }: Needs, predecessors: ReadonlySet<Request>): Request {
+  #enqueue({ exclusive, shared, spans, sortedNames }: Needs, predecessors: ReadonlySet<Request>): Request {
     const sinceMs = this.#clock.monotonic()
-    const request: Request = { exclusive, shared, spans, successors: [], predecessors: predecessors.size, sinceMs }
+    const request: Request = {
+      exclusive,
+      shared,
+      spans,
+      sortedNames,
+      successors: [],
+      predecessors: predecessors.size,
+      lastCount: exclusive.length,
+      sinceMs,
+    }
     for (const earlier of predecessors) earlier.successors.push(request)
     for (const resource of shared) this.#sharers.set(resource, (this.#sharers.get(resource) ?? new Set()).add(request))
     for (const resource of exclusive) {
+      const earlier = this.#lastExclusive.get(resource)
+      if (earlier !== undefined && --earlier.lastCount === 0) this.#lastWriters.delete(earlier)
       this.#lastExclusive.set(resource, request)
       this.#sharers.delete(resource)
     }
+    if (exclusive.length > 0) this.#lastWriters.add(request)
     if (spans !== undefined) this.#spanning.add(request)
     return request
   }
 
-  #predecessorsOf({ exclusive, shared, spans }: Needs): Set<Request> {
+  #predecessorsOf(needs: Needs): Set<Request> {
+    const { exclusive, shared, spans } = needs
     const found = new Set<Request | undefined>()
     for (const resource of shared) found.add(this.#lastExclusive.get(resource))
     for (const resource of exclusive) {
       found.add(this.#lastExclusive.get(resource))
       for (const sharer of this.#sharers.get(resource) ?? []) found.add(sharer)
     }
-    for (const earlier of this.#spanning) if (exclusive.some(earlier.spans!)) found.add(earlier)
-    if (spans !== undefined) for (const [resource, last] of this.#lastExclusive) if (spans(resource)) found.add(last)
+    if (exclusive.length > 0)
+      for (const earlier of this.#spanning) if (takesFrom(needs, earlier.spans!)) found.add(earlier)
+    if (spans !== undefined) for (const earlier of this.#lastWriters) if (takesFrom(earlier, spans)) found.add(earlier)
     found.delete(undefined)
     return found as Set<Request>
   }
@@ -183,6 +214,7 @@ export class SlotLocks {
 
   #dequeue(request: Request): void {
     this.#spanning.delete(request)
+    this.#lastWriters.delete(request)
     for (const resource of request.exclusive) {
       if (this.#lastExclusive.get(resource) === request) this.#lastExclusive.delete(resource)
     }
@@ -202,11 +234,18 @@ function needsOf(slots: LockedSlots, keys?: LockedKeys): Needs {
     return slots === 'all' ? { exclusive: [wholeShard], shared: [] } : { exclusive: slots, shared: [wholeShard] }
   const { writes, reads, ranges = [] } = keys
   const isOfAll = slots === 'all'
-  const spans = (resource: Resource): boolean =>
-    typeof resource === 'number' ? isOfAll : ranges.some(([gte, lt]) => gte <= resource && resource < lt)
   return {
     exclusive: writes,
     shared: [wholeShard, ...(isOfAll ? [] : slots), ...reads],
-    spans: isOfAll || ranges.length > 0 ? spans : undefined,
+    spans: isOfAll || ranges.length > 0 ? { hasAllSlots: isOfAll, ranges } : undefined,
   }
+}
+
+/** Whether one of the writer's exclusive resources lies in the spans. */
+function takesFrom(writer: Needs, spans: Spans): boolean {
+  if (typeof writer.exclusive[0] === 'number') return spans.hasAllSlots
+  if (spans.ranges.length === 0) return false
+  spans.merged ??= mergeRanges(spans.ranges)
+  writer.sortedNames ??= (writer.exclusive as readonly string[]).toSorted()
+  return containsAny(spans.merged, writer.sortedNames)
 }
