@@ -1,6 +1,6 @@
 /** Parses a script into its source, the digest that EVALSHA uses, and the flags in its shebang line. */
 
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import type { Script } from '../core/services.ts'
 import { CommandError } from '../protocol/command-error.ts'
 
@@ -13,12 +13,11 @@ const knownFlags = new Set(['no-writes', 'allow-oom', 'allow-stale', 'no-cluster
 const objectBytes = 500
 
 export function sha1(bytes: Uint8Array): string {
-  return createHash('sha1').update(bytes).digest('hex')
+  return hash('sha1', bytes)
 }
 
 /** Parses a script's source. Throws a `CommandError` if the shebang line is invalid. */
-export function readScript(source: Uint8Array): Script {
-  const digest = sha1(source)
+export function readScript(source: Uint8Array, digest: string = sha1(source)): Script {
   const bytes = source.length + objectBytes
   const isMarked = source[0] === 0x23 && source[1] === 0x21
   if (!isMarked) return { digest, source, text: source, bytes, flags: undefined }
@@ -26,6 +25,16 @@ export function readScript(source: Uint8Array): Script {
   if (lineEnd < 0) throw new CommandError('ERR Invalid script shebang')
   const flags = readFlags(Buffer.from(source.subarray(0, lineEnd)).toString())
   return { digest, source, text: source.subarray(lineEnd), bytes, flags }
+}
+
+/** Returns undefined for a script that does not compile. The command that runs it reports why. */
+export function unlessInvalid(read: () => Script): Script | undefined {
+  try {
+    return read()
+  } catch (error) {
+    if (error instanceof CommandError) return undefined
+    throw error
+  }
 }
 
 function readFlags(line: string): ReadonlySet<string> {

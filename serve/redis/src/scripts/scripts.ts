@@ -21,7 +21,7 @@ import { mayPrefix, textRequest } from './lua-driver.ts'
 import { instructionsPerTick, type LuaHost, LuaMachine, LuaMachineFailed } from './lua-machine.ts'
 import { LuaReply } from './lua-reply.ts'
 import { Bytes, ValueReader, valueKinds } from './lua-values.ts'
-import { readScript, sha1 } from './script.ts'
+import { readScript, sha1, unlessInvalid } from './script.ts'
 import { type WasmModule, wasm } from './wasm.ts'
 
 /** A script that is running. */
@@ -47,6 +47,8 @@ class ScriptStopped extends Error {
  * million loop iterations.
  */
 const compileTicksMax = 20_000
+/** Scripts are evicted several at a time, since each iteration of a set first passes over its deleted entries. */
+const filledAfterEviction = 0.999
 const reportMs = 5
 /** A script that has run more instructions is too costly to repeat after a miss, so its further reads wait for the disk. */
 const repeatedInstructionsMax = 1_000_000
@@ -68,6 +70,8 @@ export class Scripts implements LuaHost {
   readonly #byDigest = new Map<string, Script>()
   /** The scripts cached only by EVAL, least recently used first. They can be evicted. */
   readonly #evictable = new Set<Script>()
+  /** The cached scripts that have run only on other servers, and may not compile. */
+  readonly #uncompiled = new Set<Script>()
   readonly #reply = new LuaReply(transferBytesMax)
   readonly #arguments = new Arguments()
   readonly #list = new Bytes()
@@ -96,11 +100,26 @@ export class Scripts implements LuaHost {
   }
 
   get count(): number {
-    return this.#byDigest.size
+    return this.#byDigest.size - this.#uncompiled.size
   }
 
   find(digest: string): Script | undefined {
-    return this.#byDigest.get(digest.toLowerCase())
+    const script = this.#use(digest.toLowerCase())
+    if (script === undefined || !this.#uncompiled.has(script)) return script
+    return unlessInvalid(() => this.load(script.source, false))
+  }
+
+  /** Caches a script that may be evicted, and takes over its source. It is compiled only if it is looked up. */
+  keep(source: Uint8Array): void {
+    const script = unlessInvalid(() => readScript(source))
+    if (script === undefined || this.#use(script.digest) !== undefined) return
+    if (this.#add(script, false)) this.#uncompiled.add(script)
+  }
+
+  #use(digest: string): Script | undefined {
+    const script = this.#byDigest.get(digest)
+    if (script !== undefined && this.#evictable.delete(script)) this.#evictable.add(script)
+    return script
   }
 
   /**
@@ -108,12 +127,14 @@ export class Scripts implements LuaHost {
    * not fit. Otherwise it may be evicted.
    */
   load(source: Uint8Array, isPinned: boolean): Script {
-    const known = this.#byDigest.get(sha1(source))
-    if (known !== undefined) {
+    const digest = sha1(source)
+    const known = this.#use(digest)
+    if (known !== undefined && this.#uncompiled.has(known)) this.#remove(known)
+    else if (known !== undefined) {
       if (isPinned) this.#evictable.delete(known)
       return known
     }
-    const script = readScript(source.slice())
+    const script = readScript(source.slice(), digest)
     this.#fill(script, [], compileMode)
     this.#compileTicksLeft = compileTicksMax
     let error: string | undefined
@@ -123,24 +144,33 @@ export class Scripts implements LuaHost {
       }),
     )
     if (error !== undefined) throw new CommandError(error)
-    if (!this.#evictFor(script.bytes)) {
-      if (!isPinned) return script
-      throw new CommandError(`OOM the script cache is limited to ${this.#limits.scriptsBytesMax} bytes`)
-    }
+    if (this.#add(script, isPinned) || !isPinned) return script
+    throw new CommandError(`OOM the script cache is limited to ${this.#limits.scriptsBytesMax} bytes`)
+  }
+
+  /** Returns false if the script does not fit. */
+  #add(script: Script, isPinned: boolean): boolean {
+    if (!this.#evictFor(script.bytes)) return false
     this.#byDigest.set(script.digest, script)
     this.#bytes += script.bytes
     if (!isPinned) this.#evictable.add(script)
-    return script
+    return true
+  }
+
+  #remove(script: Script): void {
+    this.#evictable.delete(script)
+    this.#uncompiled.delete(script)
+    this.#byDigest.delete(script.digest)
+    this.#bytes -= script.bytes
   }
 
   /** Evicts scripts to make space for `bytes`. Returns whether there is enough. */
   #evictFor(bytes: number): boolean {
     const { scriptsBytesMax } = this.#limits
+    if (this.#bytes + bytes <= scriptsBytesMax) return true
     for (const script of this.#evictable) {
-      if (this.#bytes + bytes <= scriptsBytesMax) break
-      this.#evictable.delete(script)
-      this.#byDigest.delete(script.digest)
-      this.#bytes -= script.bytes
+      if (this.#bytes + bytes <= scriptsBytesMax * filledAfterEviction) break
+      this.#remove(script)
     }
     return this.#bytes + bytes <= scriptsBytesMax
   }
@@ -149,6 +179,7 @@ export class Scripts implements LuaHost {
   flush(): void {
     this.#byDigest.clear()
     this.#evictable.clear()
+    this.#uncompiled.clear()
     this.#bytes = 0
     this.#machine = undefined
   }
@@ -157,7 +188,6 @@ export class Scripts implements LuaHost {
   run(call: Call, script: Script, first: number, keyCount: number, mayWrite: boolean): void {
     const { arguments: outer, reply, session, isInTransaction, databases } = call
     const { lastCommand, database } = session
-    if (this.#evictable.delete(script)) this.#evictable.add(script)
     this.#fill(script, spansOf(outer, first), runMode)
     const endsAtMs = call.server.clock.monotonic() + this.#limits.scriptMs
     const ticksLeft = Math.ceil(this.#limits.scriptInstructionsMax / instructionsPerTick)

@@ -390,6 +390,7 @@ export class Server implements RedisServer, ServerView {
     const { router, isGated, shard, limits, call } = this.#turns
     if (router === undefined) return
     const words = [kind === 'smessage' ? 'SPUBLISH' : 'PUBLISH', channel, latin1(message, 0, message.length)]
+    router.lanes.backlog.notePublisher(call.session)
     const send = (): void => router.lanes.broadcast((lane) => lane.sendWords(words, discardReply))
     if (isOn(limits, 'orderedEffects')) {
       if (!isGated) this.gate.hold(call.session as Client, noStore, 'quorum')

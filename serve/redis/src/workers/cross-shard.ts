@@ -21,7 +21,7 @@ import { latin1 } from '../protocol/text.ts'
 import type { Forwarder, ForwarderOptions, Request, Sender } from './forwarder.ts'
 import { loadingByte, NotRun } from './lane.ts'
 import { list } from './merge.ts'
-import { commonShard } from './routed-keys.ts'
+import { commonShard, slotOfText } from './routed-keys.ts'
 import { type ExecResult, type RedisRequest, serviceName, type Words, type Work, wordsOf } from './shard-messages.ts'
 
 export interface CrossShardOptions extends ForwarderOptions {
@@ -134,22 +134,30 @@ export class CrossShardRequests {
   }
 
   #workOf({ database, protocol, user }: Sender, commands: Words[]): Work {
-    const { scripts, requests } = this.#options
-    // The coordinating shard may be on a worker that has not seen a script.
-    const withSource = (words: Words): Words => {
-      const source = this.spansShards && /^evalsha/i.test(words[0]) ? scripts.find(words[1])?.source : undefined
-      return source === undefined
-        ? words
-        : [words[0].replace(/sha/i, ''), latin1(source, 0, source.length), ...words.slice(2)]
-    }
+    const { requests } = this.#options
     const name = user.allowsAll && !requests.auditsDeletes ? undefined : user.name
     return {
       database,
       protocol,
       user: user === systemUser ? undefined : name,
-      commands: commands.map(withSource),
+      commands: this.#withSources(commands),
       watched: [],
     }
+  }
+
+  /** A shard may be on a worker that has not seen a script, so its first EVALSHA of each script becomes an EVAL. */
+  #withSources(commands: readonly Words[]): Words[] {
+    const { scripts, placement } = this.#options
+    const sent = new Set<string>()
+    return commands.map((words) => {
+      const [name, digest, keyCount, key = ''] = words
+      const source = /^evalsha/i.test(name) ? scripts.find(digest)?.source : undefined
+      if (source === undefined) return words
+      const use = `${digest} ${keyCount} ${keyCount === '0' ? '' : placement.slots.shardOfSlot(slotOfText(key))}`
+      if (sent.has(use) && !this.spansShards) return words
+      sent.add(use)
+      return [name.replace(/sha/i, ''), latin1(source, 0, source.length), ...words.slice(2)]
+    })
   }
 
   /** A transaction that was aborted because a shard lost its leader is sent again, until the cluster timeout. */

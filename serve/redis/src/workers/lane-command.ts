@@ -10,8 +10,8 @@ import type { ScanPosition } from '../core/scan-positions.ts'
 import type { Script, ScriptRunner } from '../core/services.ts'
 import { hasLostSession } from '../core/shard.ts'
 import { sessionLostText } from '../protocol/cluster-errors.ts'
-import { CommandError } from '../protocol/command-error.ts'
 import { latin1 } from '../protocol/text.ts'
+import { unlessInvalid } from '../scripts/script.ts'
 import type { Lanes } from './lanes.ts'
 import { wordsOf } from './shard-messages.ts'
 
@@ -29,14 +29,8 @@ export async function sendScans(lanes: Lanes, positions: readonly ScanPosition[]
   await Promise.all(replies)
 }
 
-/** Returns undefined for a script that does not compile. The command that runs it reports why. */
 export function cacheScript(scripts: ScriptRunner, source: Uint8Array): Script | undefined {
-  try {
-    return scripts.load(source, false)
-  } catch (error) {
-    if (error instanceof CommandError) return undefined
-    throw error
-  }
+  return unlessInvalid(() => scripts.load(source, false))
 }
 
 export function runLaneCommand({ arguments: args, owner, reply, server, session }: Call): void {

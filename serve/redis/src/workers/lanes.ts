@@ -18,6 +18,7 @@ import { integerOf } from '../protocol/reply-reader.ts'
 import { Gather } from './gather.ts'
 import { discardReply, Lane, type LaneHost } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
+import { MessageBacklog } from './message-backlog.ts'
 import type { Placement } from './placement.ts'
 
 export interface LanesOptions {
@@ -57,6 +58,7 @@ const separateLanes = { total: 512, min: 8, max: 128 }
 export class Lanes implements LaneHost {
   /** Whether clients must stop submitting commands. */
   isFull = false
+  readonly backlog = new MessageBacklog()
   readonly #options: LanesOptions
   readonly #shared = new Map<number, Pool>()
   readonly #pools = new WeakMap<Lane, Pool>()
@@ -177,15 +179,15 @@ export class Lanes implements LaneHost {
   }
 
   /**
-   * Calls `send` with the lane to each of `peers`, without waiting for replies. In a cluster, a peer whose backlog is
-   * over the limit is skipped and misses the message.
+   * Calls `send` with the lane to each of `peers`, without waiting for replies. In a cluster, a peer that `backlog`
+   * does not admit misses the message.
    */
   broadcast(send: (lane: Lane) => void, peers: readonly number[] = this.#options.placement.peers()): void {
     const { placement } = this.#options
     if (this.#isClosed) return
     for (const peer of peers) {
       const lane = this.shared(peer)
-      if (!placement.isCluster || lane.unsentBytes < this.#options.limits.messageBytesMax) send(lane)
+      if (!placement.isCluster || this.backlog.admits(lane, this.#options.limits.messageBytesMax)) send(lane)
     }
   }
 
@@ -225,6 +227,7 @@ export class Lanes implements LaneHost {
   }
 
   received(): void {
+    this.backlog.update()
     this.#options.received()
   }
 
@@ -244,7 +247,7 @@ export class Lanes implements LaneHost {
 
   /**
    * Whether any shared lane to a shard is full. Other lanes need no check: a private lane holds one command, and
-   * `broadcast` limits the lanes to whole servers, which have negative keys.
+   * `backlog` limits the lanes to whole servers, which have negative keys.
    */
   #isAnyFull(): boolean {
     for (const [key, { lanes }] of this.#shared) if (key >= 0 && lanes.some(({ isFull }) => isFull)) return true
@@ -265,6 +268,7 @@ export class Lanes implements LaneHost {
         lane.close(new Error('the leader did not reply in time'))
       if (!lane.isClosed) this.#askForLoads(lane)
     }
+    this.backlog.update()
   }
 }
 

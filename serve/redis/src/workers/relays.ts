@@ -11,7 +11,7 @@ import type { Words } from './shard-messages.ts'
 
 /** How long a server is waited for. */
 export const relayMsMax = 500
-/** A lane with more unsent bytes is closed, and its server misses them. */
+/** Publishers wait for a lane with more unsent bytes. If its server is silent, the lane is closed and those bytes are lost. */
 export const backlogBytesMax = 16 * laneBytesMax
 
 /** Each server's reply, which is undefined if its lane has failed. */
@@ -48,7 +48,7 @@ export class Relays {
 
   #ask(server: number, words: Words): Promise<Uint8Array | undefined> {
     let lane = this.#open.get(server)
-    if (lane !== undefined && lane.unsentBytes > backlogBytesMax) lane.close()
+    if (lane !== undefined && !this.#lanes.backlog.admits(lane, backlogBytesMax)) lane.close()
     if (lane === undefined || lane.isClosed) {
       lane = this.#lanes.dedicated(server)
       this.#open.set(server, lane)

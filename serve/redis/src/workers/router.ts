@@ -123,6 +123,7 @@ export class Router implements CommandRouter {
       lockWait.release()
     }
     if (client.leavesShard) return this.#leaveShard(command, call)
+    if (lockWait === undefined && this.#waitsForBacklog(command, call)) return true
     if (client.isLane) this.#useShardOfLane(command, client)
     else if (this.#tryForwardFromClient(command, call)) return true
     const { hosted } = call.server.shard
@@ -130,6 +131,17 @@ export class Router implements CommandRouter {
     if (this.#placement.isCluster && lockWait === undefined && client.retry === undefined)
       recordLoad(hosted, command, call)
     return (lockWait !== undefined || !hosted.locks.isEmpty) && waitsForLocks(hosted, command, call, lockWait)
+  }
+
+  /** Messages from other servers never wait, since two servers could then wait for each other. */
+  #waitsForBacklog(command: Command, call: ClientCall): boolean {
+    const client = call.session
+    const { backlog } = this.lanes
+    if (backlog.room === undefined || client.retry !== undefined) return false
+    const mayPublish = command.mayWrite || command.name === 'exec'
+    const waits = command.spread?.kind === 'publish' ? !client.isLane : mayPublish && backlog.isPublisher(client)
+    if (waits) call.server.defer(command, call, backlog.room)
+    return waits
   }
 
   /** Routes a script or transaction again after `refusal` has found that it needs more than its shard. */
@@ -334,7 +346,7 @@ export class Router implements CommandRouter {
     const { arguments: args } = call
     const slots = slotsOfKeys(command, args)
     const { spansShards } = this.#crossShard
-    if (spansShards) this.#scripts.remember(command, args)
+    if (spansShards) this.#scripts.share(command, args)
     if (slots.length === 0) return this.#crossShard.hasOneShard && this.#toLeader(command, call, 0, 0)
     const mayRepeat = isOneSlot(slots)
       ? this.#placement.isCluster && isOn(this.#options.limits, 'keepBlocked')
@@ -393,8 +405,9 @@ export class Router implements CommandRouter {
     }
     const args = forwarder.retain(call.arguments)
     const crossShard = this.#crossShard
+    if (needsUser && !crossShard.spansShards) this.#scripts.remember(command, args)
     const write = (to: Lane, its: Sink): void => {
-      if (needsUser && crossShard.spansShards) this.#scripts.sendAhead(command, args, to)
+      if (needsUser) this.#scripts.sendAhead(command, args, to)
       to.send(args, its)
     }
     const divide =

@@ -18,8 +18,13 @@ export class SharedScripts {
     this.#lanes = lanes
   }
 
-  /** Caches the script of an EVAL here and, the first time, on the other servers. */
+  /** Keeps the source of an EVAL that runs elsewhere, for a later EVALSHA. */
   remember({ name }: Command, args: Arguments): void {
+    if (name === 'eval' || name === 'eval_ro') this.#scripts.keep(args.copy(1))
+  }
+
+  /** Caches the script of an EVAL here and, the first time, on the other servers. */
+  share({ name }: Command, args: Arguments): void {
     const script = name === 'eval' || name === 'eval_ro' ? cacheScript(this.#scripts, args.copy(1)) : undefined
     if (script !== undefined && !this.#sent.has(script)) this.#lanes.broadcast((lane) => this.#sendOnce(script, lane))
   }
@@ -27,7 +32,7 @@ export class SharedScripts {
   /** Sends the script of an EVALSHA ahead of it. */
   sendAhead({ name }: Command, args: Arguments, lane: Lane): void {
     const script = name.startsWith('evalsha') ? this.#scripts.find(args.text(1)) : undefined
-    if (script !== undefined) this.#sendOnce(script, lane)
+    if (script !== undefined && this.#lanes.hasFifthVersion) this.#sendOnce(script, lane)
   }
 
   #sendOnce(script: Script, lane: Lane): void {

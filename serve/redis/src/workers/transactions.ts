@@ -86,7 +86,7 @@ export class RoutedTransactions {
     if ((spread.kind === 'all' || spread.kind === 'cursor') && !mayUseAll)
       throw crossShard.refusal(call, allShardsError(command))
     const slots = slotsOfKeys(command, call.arguments)
-    if (spansShards && command.group !== 'orbit') scripts.remember(command, call.arguments)
+    if (spansShards && command.group !== 'orbit') scripts.share(command, call.arguments)
     else if (!isOneSlot(slots) && argumentsPerKey(command, call.arguments) === 0)
       throw crossShard.refusal(call, crossSlot)
     this.#admit(call.session, slots)
@@ -109,13 +109,14 @@ export class RoutedTransactions {
     client.watched = undefined
     const denial = denialOf(call, transaction)
     if (denial !== undefined) throw new CommandError(denial)
+    if (needsUser && !crossShard.spansShards)
+      for (const queued of transaction.commands) scripts.remember(queued.command, queued.arguments)
     if (shard === undefined) {
       crossShard.answer(client, () => crossShard.exec(client, slots[0], transaction, watched))
       return true
     }
     const write = (to: Lane, sink: Sink): void => {
-      if (crossShard.spansShards)
-        for (const queued of transaction.commands) scripts.sendAhead(queued.command, queued.arguments, to)
+      if (needsUser) for (const queued of transaction.commands) scripts.sendAhead(queued.command, queued.arguments, to)
       if (watched !== undefined)
         to.sendWords([laneCommand, 'WATCHED', ...[...watched].flat().map(String)], discardReply)
       to.sendWords(['MULTI'], discardReply)
