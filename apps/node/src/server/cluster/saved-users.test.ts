@@ -1,7 +1,7 @@
 /** The golden records of a save, and of what a node has seen. tests/cluster/users.model.test.ts covers their use. */
 
 import assert from 'node:assert/strict'
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
@@ -40,9 +40,37 @@ test('a file that changes while its node is down is new, unless the node has als
   assert.equal(await isOutdatedAfterStart('user ada on', 'user ada on'), false)
   assert.equal(await isOutdatedAfterStart('user bob on', 'user ada on'), false)
   assert.equal(await isOutdatedAfterStart('user ada on\nuser eve on', 'user eve on'), true)
-  // Release 0.7.0 wrote no record, so the order of the file and the save is unknown until the next edit.
+  // Without the record, the order of the file and the save is unknown until the next edit.
   rmSync(join(folder, 'cluster/users-seen'))
   assert.equal(await isOutdatedAfterStart('user bob on', 'user ada on'), true)
   assert.equal(await isOutdatedAfterStart('user bob on', 'user ada on'), true)
   assert.equal(await isOutdatedAfterStart('user bob on\n# checked', 'user ada on'), false)
+})
+
+test('a file that was edited after a save on release 0.7.0 is the newer, unless it only brings users back', async (t) => {
+  const saved = 'user default off\nuser ada on\nuser bob on'
+  for (const [text, savedAfterMs, isOutdated] of [
+    ['user ada on', -1000, false],
+    ['user ada on\nuser bob off', -1000, false],
+    ['user ada on\nuser eve on\nuser ivy on', -1000, false],
+    ['user ada on\nuser bob on\nuser eve on', -1000, true],
+    ['user ada on', 1000, true],
+  ] as const) {
+    const folder = mkdtempSync(join(tmpdir(), 'orbit-users-'))
+    t.after(() => rmSync(folder, { recursive: true }))
+    mkdirSync(join(folder, 'cluster'))
+    const path = join(folder, 'users.acl')
+    writeFileSync(path, text)
+    const time = statSync(path).ctimeMs + savedAfterMs
+    const shared = { read: () => ({ text: JSON.stringify({ time, sha256: digestOf(saved) }), version: 1 }) }
+    // The second start finds the record, and keeps the verdict although the users in force have changed.
+    for (const inForce of [saved, `${saved}\nuser max on`]) {
+      let stop = async (): Promise<void> => {}
+      const worker = { config: { get: () => folder }, index: 0, onStop: (release: typeof stop) => (stop = release) }
+      const saves = new SavedUsers({ shared } as never, worker as never, { path, read: () => text } as never)
+      saves.migrate(inForce)
+      assert.equal(saves.isOutdated(path, text), isOutdated, text)
+      await stop()
+    }
+  }
 })

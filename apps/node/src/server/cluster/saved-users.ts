@@ -9,7 +9,7 @@
  */
 
 import { createHash } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { readFileSync, statSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import type { UserSaves, UsersFile } from '@orbitkv/access'
 import { Mutex } from '@orbitkv/base'
@@ -54,6 +54,7 @@ export class SavedUsers implements UserSaves {
   readonly #worker: WorkerContext
   readonly #file: UsersFile | undefined
   readonly #writes = new Mutex()
+  readonly #hadRecord: boolean
   #seen: UsersSeen
 
   /** Only worker 0 reloads, so the other workers use nothing but `record`. */
@@ -61,11 +62,30 @@ export class SavedUsers implements UserSaves {
     this.#shared = shared
     this.#worker = worker
     this.#file = file
-    this.#seen = readUsersSeen(worker.config) ?? { file: '', save: digestOf(''), noticed: digestOf(''), stored: '' }
+    const seen = readUsersSeen(worker.config)
+    this.#hadRecord = seen !== undefined
+    this.#seen = seen ?? { file: '', save: digestOf(''), noticed: digestOf(''), stored: '' }
     if (worker.index !== 0) return
     this.#noteFile(file && peek(file))
     this.noticeSave()
     worker.onStop(() => this.#writes.run(async () => {}))
+  }
+
+  /**
+   * Release 0.7.0 kept no record, and took a file for the newer if it had changed after the save. The first record of its
+   * directory keeps that verdict, unless the file may be a fresh copy from before a deletion: it has every user in force, and more.
+   */
+  migrate(usersInForce: string): void {
+    const save = this.#shared.read(document)?.text
+    if (this.#hadRecord || this.#file === undefined || save === undefined) return
+    const text = peek(this.#file)
+    if (text === undefined) return
+    const changedMs = statSync(this.#file.path, { throwIfNoEntry: false })?.ctimeMs ?? 0
+    if (changedMs < (JSON.parse(save) as { time: number }).time) return
+    const listed = namesIn(text)
+    const inForce = namesIn(usersInForce)
+    if (listed.size > inForce.size && [...inForce].every((name) => listed.has(name))) return
+    this.#write({ ...this.#seen, save: this.#seen.noticed })
   }
 
   async record(path: string, text: string): Promise<void> {
@@ -117,6 +137,10 @@ export class SavedUsers implements UserSaves {
       )
     })
   }
+}
+
+function namesIn(users: string): Set<string> {
+  return new Set(['default', ...Array.from(users.matchAll(/^\s*user\s+(\S+)/gim), ([, name]) => name)])
 }
 
 export function digestOf(text: string): string {

@@ -3,6 +3,7 @@
 import type { AccessRegistry, SharedUsers } from '@orbitkv/access'
 import { hasCode, KiB, OrbitError, second } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
+import { clusterVersions } from '@orbitkv/routing'
 import type { WorkerContext } from '../component.ts'
 import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
 import { clusterHandle } from './handle.ts'
@@ -24,8 +25,10 @@ const compareMs = 10 * second
  * first changed. From then on, the coordinator's copy replaces them.
  */
 export function shareInCluster(registry: AccessRegistry, node: ClusterNode, worker: WorkerContext): SharedUsers {
-  const { region } = worker.shared(clusterHandle)
+  const { region, lastVersion } = worker.shared(clusterHandle)
   const saves = new SavedUsers(node, worker, registry.file)
+  if (worker.index === 0 && lastVersion === clusterVersions.fifth)
+    saves.migrate(node.shared.read(usersDocument)?.text ?? registry.current.text)
   let digest = ''
   let digestedVersion = -1
   const receive = (): void => {

@@ -46,6 +46,7 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
   const busyMsMax = worker.config.get('cluster.stuck_timeout')
   worker.onStop(onProgress(() => node.reportProgress(busyMsMax)))
   worker.shared(clusterHandle).node = node
+  worker.shared(clusterHandle).lastVersion = options.host.router.clusterVersion
   const region = new Region(node, { ...options, primary: configuredPeers(worker.config, 'region.primary') })
   worker.onStop(() => region.stop())
   worker.shared(clusterHandle).region = region
