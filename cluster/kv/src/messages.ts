@@ -169,11 +169,15 @@ export interface Scan extends InIndex {
   readonly reverse: boolean
   readonly limit: number
   readonly keysOnly: boolean
+  /** From cluster version 7: all pages read the revision of the first, but judge expiry by the present time. */
+  readonly fixed?: { readonly user: string; readonly mayReadPast: boolean }
 }
 
 export interface Page<Item = Entry> {
   readonly entries: readonly Item[]
   readonly hasMore: boolean
+  /** On the first page of a fixed scan, the revision that each shard holds for the later ones. */
+  readonly revisions?: readonly (readonly [shard: number, revision: number])[]
 }
 
 export interface Change {
@@ -248,6 +252,8 @@ export interface KeyspaceState {
   readonly valueCodec?: string | undefined
   readonly indexes?: readonly (IndexIdentity & {
     readonly isBuilt: boolean
+    /** Set while a unique index is built in place of another version that was unique too. */
+    readonly isRebuilding?: boolean
     readonly source?: number
     readonly filledTo?: string
   })[]

@@ -78,7 +78,7 @@ export function ownsKey(shard: Shard, bytes: Uint8Array, start = 0, end: number 
   return shard.ownership === undefined || shard.owns(slotOf(bytes, start, end))
 }
 
-export function mergePages(pages: readonly Page[], { reverse, limit }: Scan): Page {
+export function mergePages(pages: readonly Page[], { reverse, limit, fixed }: Scan): Page {
   const direction = reverse ? -1 : 1
   const sorted = pages.flatMap((page) => page.entries).sort((a, b) => direction * compareKeys(a.key, b.key))
   // Past the last entry of a truncated page, keys of that shard could be missing.
@@ -90,5 +90,6 @@ export function mergePages(pages: readonly Page[], { reverse, limit }: Scan): Pa
     bytes += entry.key.length + entry.value.length
     if (entries.length === limit || bytes >= replyBytesMax || truncatedAt.has(entry)) break
   }
-  return { entries, hasMore: truncatedAt.size > 0 || entries.length < sorted.length }
+  const hasMore = truncatedAt.size > 0 || entries.length < sorted.length
+  return { entries, hasMore, ...(fixed && { revisions: pages.flatMap((page) => page.revisions ?? []) }) }
 }

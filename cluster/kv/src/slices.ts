@@ -3,9 +3,11 @@
  * a promise.
  */
 
-import { type At, latest, published, readTogether } from '@orbitkv/engine'
+import { andThen } from '@orbitkv/base'
+import { type At, engineErrors, latest, published, readTogether } from '@orbitkv/engine'
 import { TimeSlice } from '@orbitkv/runtime'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
+import { holdRevision, renewHold } from './held-revisions.ts'
 import { type Entry, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
 import { rangeAfter } from './ranges.ts'
 import { historyPage, scanPage } from './reads.ts'
@@ -18,12 +20,33 @@ const historyPartSize = 256
 const coldHistoryPartSize = 8
 
 export function scanInSlices(shard: Shard, scan: Scan, at: At): Page | Promise<Page> {
+  const { fixed } = scan
+  if (fixed === undefined) return readScan(shard, scan, at)
   const { store } = shard
-  if (scan.limit <= partSize) return readPart(shard, () => scanPage(shard, scan, at))
-  const first = readPart(shard, () => scanPage(shard, { ...scan, limit: partSize }, at))
-  const revision = at === latest ? store.owner.revision : at === published ? store.publishedRevision : at
+  if (at >= 0) {
+    if (renewHold(shard, fixed.user, at) || fixed.mayReadPast) return readScan(shard, scan, at)
+    throw engineErrors.compacted({ what: 'revision', asked: at, oldest: store.publishedRevision })
+  }
+  const revision = revisionOf(shard, at)
+  holdRevision(shard, fixed.user, revision)
+  return andThen(readScan(shard, scan, at), async (page): Promise<Page> => {
+    // A new leader could give the number of an uncommitted revision to other writes.
+    if (revision > store.publishedRevision) await shard.commit()
+    return { ...page, revisions: [[shard.id, revision]] }
+  })
+}
+
+function revisionOf({ store }: Shard, at: At): number {
+  return at === latest ? store.owner.revision : at === published ? store.publishedRevision : at
+}
+
+function readScan(shard: Shard, scan: Scan, at: At): Page | Promise<Page> {
+  const { store } = shard
+  if (scan.limit <= partSize && scan.fixed === undefined) return readPart(shard, () => scanPage(shard, scan, at))
   // A read at a revision expires keys by that revision's time, but a read of the newest state must use the present.
-  const nowMs = at < 0 ? store.owner.now() : 0
+  const nowMs = at < 0 || scan.fixed !== undefined ? store.owner.now() : 0
+  const first = readPart(shard, () => scanPage(shard, { ...scan, limit: Math.min(scan.limit, partSize) }, at, nowMs))
+  const revision = revisionOf(shard, at)
   return completePage(shard, first, { limit: scan.limit, revision }, (last, limit) => {
     const range = rangeAfter(scan.range, last.key, scan.reverse)
     return scanPage(shard, { ...scan, range, limit: Math.min(limit, partSize) }, revision, nowMs)

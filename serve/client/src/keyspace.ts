@@ -66,6 +66,8 @@ import type {
 import { watchChanges } from './watch.ts'
 import { checkDelete, checkPut, RemoteWriter } from './writer.ts'
 
+const fixedScansMax = 3
+
 type Change<Value> = (value: Value | undefined) => Value | undefined
 
 export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
@@ -122,6 +124,24 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   readonly getManyAsync: KeyspaceReader<Key, Value>['getMany'] = (keys, options) => this.getMany(keys, options)
   readonly hasAsync: KeyspaceReader<Key, Value>['has'] = (key, options) => this.has(key, options)
   readonly rangeAsync: KeyspaceReader<Key, Value>['range'] = (options) => this.range(options)
+
+  /**
+   * Gives `scan` the cursor that reads each shard at one revision, so that it meets each record once. If the server
+   * cannot keep those revisions, the last attempt reads each page from the present state.
+   */
+  async atFixedRevisions<Result>(scan: (start: Pick<RangeOptions, 'cursor'>) => Promise<Result>): Promise<Result> {
+    for (let attempt = 0; attempt < fixedScansMax && this.raw instanceof RemoteWriter; attempt++) {
+      try {
+        return await scan({ cursor: 'fixed' })
+      } catch (error) {
+        const { code } = Object(error)
+        // An older server does not know that cursor.
+        if (code === 'kv.bad_token') break
+        if (!/\.(compacted|not_yet|cross_shard)$/.test(code)) throw error
+      }
+    }
+    return scan({})
+  }
 
   encodeRange(options: TypedRange<Key> & ReadOptions): RangeOptions {
     const bounds = encodedBounds(this.codecs.key, options, toBytes)

@@ -69,6 +69,7 @@ export class WritePath {
   readonly meter: ReadMeter
   readonly randomUint32: RandomUint32
   readonly gate: CommitGate
+  readonly history: History
   readonly assertOpen: () => void
   readonly leases: StoreLeases
   readonly keyspaces: Keyspaces
@@ -96,6 +97,7 @@ export class WritePath {
     this.meter = options.meter
     this.randomUint32 = options.randomUint32
     this.gate = options.gate
+    this.history = options.history
     this.assertOpen = options.assertOpen
     this.queue = new WriteQueue(this.engine, (changes) => this.load(changes))
     this.uncommitted = new Uncommitted(this.engine)

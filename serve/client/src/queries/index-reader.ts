@@ -17,11 +17,12 @@ import {
   exactly,
   type Positioned,
   pageOf,
+  sampledRecords,
 } from '@orbitkv/store/typed-queries'
 import { toLatin1, warnOfIgnored } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
 import { RemoteTransaction } from '../transaction.ts'
-import type { Entry, ReadBytes, ReadOptions } from '../types.ts'
+import type { Entry, RangeOptions, ReadBytes, ReadOptions } from '../types.ts'
 import { readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
@@ -60,11 +61,31 @@ export class IndexReader<Key, Value> {
   async count(options: IndexKeyRange & ReadOptions = {}): Promise<number> {
     checkListing(options, readOptionNames)
     await this.#indexes.prepareRead(this.#index, options)
-    if (this.#reader.raw instanceof RemoteTransaction || this.#indexes.unconfirmed.has(this.#index.id))
-      return countOf(this.range(options))
+    if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
     const { limit = Number.MAX_SAFE_INTEGER } = options
-    const range = { ...readOptionsOf(options), ...entryRange(options), limit, keysOnly: true }
-    return countOf(this.#entries.range(range))
+    return this.#reader.atFixedRevisions(async (start) => {
+      const range = { ...readOptionsOf(options), ...entryRange(options), ...start }
+      return (
+        (await this.#countVerified(range, limit)) ?? countOf(this.#entries.range({ ...range, limit, keysOnly: true }))
+      )
+    })
+  }
+
+  /** Counts the entries that their records produce. Returns undefined once the index's function is beyond doubt. */
+  async #countVerified(range: RangeOptions, limit: number): Promise<number | undefined> {
+    const index = this.#index
+    const { declaration } = this.#reader
+    if (!declaration.isInDoubt(index) || limit === 0) return undefined
+    const check = new EntryCheck(index, 'fixed')
+    let count = 0
+    for await (const found of this.#entries.scan(range, Math.min(limit, sampledRecords)) as AsyncIterable<IndexEntry>) {
+      if (!check.admits(found.key, found.key.subarray(found.keyOffset), false, found.value))
+        declaration.noteMismatch(index)
+      else if (++count === limit) break
+      declaration.noteCompared(index, found)
+      if (!declaration.isInDoubt(index)) return undefined
+    }
+    return count
   }
 
   page(options: IndexKeyRange & ReadOptions & PageCursor = {}): Promise<TypedPage<Key, Value>> {
@@ -93,7 +114,7 @@ export class IndexReader<Key, Value> {
       if (record && check.admits(found.key, key, isOwn, record.value)) {
         yield [found.key, this.#reader.decodeEntry(record)]
         if (++count === limit) return
-      } else if (!isOwn) index.warnOfChange()
+      } else if (!isOwn) this.#reader.declaration.noteMismatch(index)
     }
   }
 

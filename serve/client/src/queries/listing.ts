@@ -18,7 +18,7 @@ export function count<Key, Value>(
   options: TypedRange<Key> & ReadOptions = {},
 ): Promise<number> {
   checkListing(options, readOptionNames)
-  return countOf(keysOf(reader, options))
+  return reader.atFixedRevisions((start) => countOf(keysOf(reader, { ...options, ...start })))
 }
 
 export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: TypedRange<Key> = {}): Promise<number> {

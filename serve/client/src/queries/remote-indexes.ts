@@ -18,7 +18,6 @@ import {
 import { scopeOf } from '../batcher.ts'
 import type { Declaration } from '../declaration.ts'
 import { encodeBytes, toLatin1 } from '../encoding.ts'
-import { clientErrors } from '../errors.ts'
 import { RemoteReader } from '../reader.ts'
 import type { Entry, RangeOptions, ReadOptions } from '../types.ts'
 
@@ -59,8 +58,6 @@ export function indexesOf(declaration: Declaration): RemoteIndexes {
 
 export class RemoteIndexes {
   readonly records: RemoteReader
-  /** The ids of the indexes that the server has recorded with another source text. Their entries may be stale. */
-  readonly unconfirmed: Set<string> = new Set()
   readonly #declaration: Declaration
   readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
   /** The running builds, by index name and version. */
@@ -189,7 +186,7 @@ export class RemoteIndexes {
   async #resume(index: DeclaredIndex, description: Description, isAwaited: boolean): Promise<void> {
     const copies = copiesOf(index, description)
     const isChanged = copies.some((copy) => (copy?.source ?? index.source) !== index.source)
-    if (isChanged) this.unconfirmed.add(index.id)
+    if (isChanged) this.#declaration.noteOtherSource(index)
     if (copies.length === 0 || copies.some((copy) => !copy?.isBuilt)) {
       if (!description.mayChange && !isAwaited) return
       const id = JSON.stringify(index.identity)
@@ -203,20 +200,20 @@ export class RemoteIndexes {
     try {
       for await (const [records] of this.#steps(index, range)) {
         const { shards } = await this.#send({ action: 'check', index: referenceOf(index), records })
-        if (shards.some(({ lacksEntries }) => lacksEntries)) return index.warnOfChange()
+        if (shards.some(({ lacksEntries }) => lacksEntries)) return this.#declaration.noteMismatch(index)
       }
       const check = new EntryCheck(index, 'fixed')
       for await (const found of this.#entriesOf(index).range({ ...range, ...strong })) {
         const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
-        if (!check.admits(found.key, key, false, found.value)) return index.warnOfChange()
+        if (!check.admits(found.key, key, false, found.value)) return this.#declaration.noteMismatch(index)
       }
     } catch (error) {
-      if (hasCode(error, 'store.index_failed')) return index.warnOfChange()
+      if (hasCode(error, 'store.index_failed')) return this.#declaration.noteMismatch(index)
       throw error
     }
     if (!isFull) return
     await this.#send({ action: 'finish', index: referenceOf(index), source: index.source })
-    this.unconfirmed.delete(index.id)
+    this.#declaration.noteConfirmed(index)
   }
 
   async #build(index: DeclaredIndex, copies: readonly (StoredIndex | undefined)[]): Promise<void> {
@@ -274,16 +271,8 @@ export class RemoteIndexes {
     }
   }
 
-  async #send(request: object, options: ReadOptions = strong): Promise<Description> {
-    try {
-      return await this.#declaration.remote.transport.read(
-        { method: 'POST', path: '/v1/keyspace', body: { ...request, keyspace: this.#declaration.keyspace } },
-        options,
-      )
-    } catch (error) {
-      if (!hasCode(error, 'http.no_such_route')) throw error
-      throw clientErrors.unsupported({ what: 'an index', needs: 'a newer server on every node' }, error)
-    }
+  #send(request: object, options: ReadOptions = strong): Promise<Description> {
+    return this.#declaration.send(request, options)
   }
 }
 

@@ -6,7 +6,7 @@
  */
 
 import { compareKeys } from '@orbitkv/bytes'
-import { copyKey, type Keyspace, published, type Range, type RecordView } from '@orbitkv/engine'
+import { type At, copyKey, type Keyspace, published, type Range, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkKnownOptions, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
@@ -14,8 +14,8 @@ import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-
 import { entryRange, exactly } from './declared-index.ts'
 import { EntryCheck } from './entry-check.ts'
 import { noKeyspace } from './keyspaces.ts'
-import { checkListing, countOf, pageOf } from './listing.ts'
-import { decodedKey, decodedValue, isExpired, type Reading } from './reading.ts'
+import { checkListing, pageOf } from './listing.ts'
+import { countAtOneRevision, decodedKey, decodedValue, isExpired, type Reading } from './reading.ts'
 import { keyOfEntry, type StoreIndex, storedEntryOf } from './store-index.ts'
 import type { IndexReader, IndexReads, TypedEntry } from './types.ts'
 
@@ -210,20 +210,26 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
 
   async count(options: IndexKeyRange = {}): Promise<number> {
     checkListing(options)
+    const range = entryRange(options)
+    return countAtOneRevision(this.reading.state, (at) => this.#count(range, options.limit, at))
+  }
+
+  async #count(range: Range, limit: number | undefined, at: At): Promise<number> {
     const { engine, state, keyspace } = this.reading
     const index = this.storeIndex
     // Entries can be counted without their values only if the declared function is known to have made them.
-    if (!index.isOfDeclaredFunction) return countOf(this.rangeAsync(options))
-    const range = { ...entryRange(options), at: state.at }
+    const { isOfDeclaredFunction } = index
     let count = 0
     this.assertReadable()
     const { id } = index.record
-    for await (const entry of engine.rangeAsync(id, range)) {
-      if (count === options.limit) break
+    for await (const entry of engine.rangeAsync(id, { ...range, at })) {
+      if (count === limit) break
       const stored = storedEntryOf(entry)
-      const record = await engine.getAsync(keyspace.record.id, stored.key, state.at)
+      const record = await engine.getAsync(keyspace.record.id, stored.key, at)
       this.assertReadable()
-      if (this.isLive(record) && index.belongsTo(stored, record)) count++
+      if (!this.isLive(record)) continue
+      if (isOfDeclaredFunction ? index.belongsTo(stored, record) : index.yields(stored.key, record, stored.entry))
+        count++
     }
     if (state.at === published) this.assertReadable(id)
     return count

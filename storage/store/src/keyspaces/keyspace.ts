@@ -40,7 +40,15 @@ import { DeclaredIndex } from './declared-index.ts'
 import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
 import { checkClearing, checkListing, clearAll, countOf, pageOf } from './listing.ts'
-import { declaredIndex, decodedValue, isExpired, type State, stateNow, typedEntry } from './reading.ts'
+import {
+  countAtOneRevision,
+  declaredIndex,
+  decodedValue,
+  isExpired,
+  type State,
+  stateNow,
+  typedEntry,
+} from './reading.ts'
 import { validated } from './schema.ts'
 import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './typed-codec.ts'
 import { TypedReader } from './typed-reader.ts'
@@ -101,7 +109,11 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     const declared = indexes.map(([indexName, index]) => new DeclaredIndex(name, options, indexName, index))
     const keyspace = keyspaces.open(name, options.key.name, declared)
     checkValueCodec(name, keyspace.record.valueCodec, options.value.name)
-    const state = stateNow({ now: () => host.now(), assertReadable: () => keyspaces.assertReadable() })
+    const state = stateNow({
+      now: () => host.now(),
+      assertReadable: () => keyspaces.assertReadable(),
+      pin: () => host.history.pin(host.engine.publishedRevision, 'snapshot', 'count'),
+    })
     super({
       engine: host.engine,
       meter: host.meter,
@@ -139,10 +151,13 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
 
   async count(options: TypedRange<Key> = {}): Promise<number> {
     checkListing(options)
-    return countOf(
-      this.scan(
-        () => this.toRange(options),
-        () => undefined,
+    const range = this.toRange(options)
+    return countAtOneRevision(this.reading.state, (at) =>
+      countOf(
+        this.scan(
+          () => ({ ...range, at }),
+          () => undefined,
+        ),
       ),
     )
   }

@@ -38,6 +38,7 @@ export type KeyspaceHost = Pick<
   | 'meter'
   | 'clock'
   | 'gate'
+  | 'history'
   | 'now'
   | 'expiry'
   | 'assertOpen'

@@ -1,7 +1,9 @@
 /** Shared by the keyspace readers: the state that they read, and the decoding of records. Internal to this package. */
 
+import { hasCode } from '@orbitkv/base'
 import { type At, type Engine, published, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
+import type { Pin } from '../history.ts'
 import type { ReadMeter } from '../read-meter.ts'
 import type { NamedKeyspace } from './keyspaces.ts'
 import { shown } from './schema.ts'
@@ -15,6 +17,8 @@ export interface State {
   now(): number
   /** Throws if the state can no longer be read. */
   assertReadable(): void
+  /** Keeps the present revision readable. Only a state that follows later writes has this method. */
+  pin?(): Pin
 }
 
 type Codecs<Key, Value> = Pick<KeyspaceOptions<Key, Value>, 'key' | 'value'>
@@ -43,7 +47,23 @@ export function declaredIndex(
 
 /** A `State` that always reads the store's newest committed data. */
 export function stateNow(state: Omit<State, 'at'>): State {
-  return { at: published, now: () => state.now(), assertReadable: () => state.assertReadable() }
+  return { ...state, at: published }
+}
+
+/** Counts at one revision. If the store takes that revision away, as its limits on pins allow, it counts the live state. */
+export async function countAtOneRevision(state: State, count: (at: At) => Promise<number>): Promise<number> {
+  state.assertReadable()
+  let pin: Pin | undefined
+  try {
+    pin = state.pin?.()
+    const counted = pin && (await count(pin.revision))
+    if (counted !== undefined && pin?.failure === undefined) return counted
+  } catch (error) {
+    if (!hasCode(error, 'engine.compacted')) throw error
+  } finally {
+    pin?.release()
+  }
+  return count(state.at)
 }
 
 export function isExpired(state: State, { expiresAt }: RecordView): boolean {

@@ -1,0 +1,60 @@
+/**
+ * Reads the page of a range that a cursor names.
+ *
+ * - `k.KEY` continues after a key, in the state that the request asks for.
+ * - `fixed` starts a scan that reads each shard at one revision.
+ * - `k.KEY~REVISIONS` continues such a scan.
+ */
+
+import { formatPosition, KvSession, kvErrors, type Page, parsePosition, rangeAfter, type Scan } from '@orbitkv/kv'
+import { clusterVersions, type Router } from '@orbitkv/routing'
+import { type CallRequest, sessionOptionsOf, withSession } from './common.ts'
+
+export interface CursorPage extends Page {
+  cursorAfter(key: Uint8Array): string
+}
+
+export async function readPage(
+  router: Router,
+  request: CallRequest,
+  whole: Scan,
+  cursor: string | undefined,
+): Promise<CursorPage> {
+  if (cursor === undefined || cursor === 'fixed') {
+    const page = await withSession(router, request, (session) => session.scan(whole))
+    const mayFix = request.query.snapshot === undefined && router.clusterVersion >= clusterVersions.seventh
+    // Most scans have one page, and need no hold. The others read their first page again.
+    if (cursor === 'fixed' && page.hasMore && mayFix) return readFixedPage(router, request, whole, undefined)
+    return { ...page, cursorAfter: cursorOfKey }
+  }
+  const [place, revisions, ...rest] = cursor.split('~')
+  const key = Buffer.from(place.slice(2), 'base64url')
+  if (cursorOfKey(key) !== place || rest.length > 0) throw kvErrors.bad_token({ name: 'cursor' })
+  const scan = { ...whole, range: rangeAfter(whole.range, key, whole.reverse) }
+  return revisions === undefined
+    ? readPage(router, request, scan, undefined)
+    : readFixedPage(router, request, scan, revisions)
+}
+
+async function readFixedPage(
+  router: Router,
+  request: CallRequest,
+  scan: Scan,
+  given: string | undefined,
+): Promise<CursorPage> {
+  const { caller, query } = request
+  // An older shard would serve any revision, without asking for a hold.
+  if (query.snapshot !== undefined || router.clusterVersion < clusterVersions.seventh)
+    throw kvErrors.bad_token({ name: 'cursor' })
+  const snapshot = given === undefined ? undefined : parsePosition(given, 'cursor')
+  const session = new KvSession(router, { ...sessionOptionsOf(request), snapshot })
+  const fixed = { user: caller.user.name, mayReadPast: caller.mayRun('orbit.at') }
+  const page = await session.scan({ ...scan, fixed })
+  request.replyHeaders['orbit-session'] = session.token
+  const revisions = given ?? formatPosition(router.slots, new Map(page.revisions))
+  return { ...page, cursorAfter: (key) => `${cursorOfKey(key)}~${revisions}` }
+}
+
+function cursorOfKey(key: Uint8Array): string {
+  return `k.${Buffer.from(key).toString('base64url')}`
+}
