@@ -27,6 +27,7 @@ import {
 } from './messages.ts'
 import { formatPosition, formatSession, type Position, partsWith, revisionOfShard } from './position.ts'
 import { mergePages, slotOfKey, slotOfRange, slotOfRead, type Target, targetsOf } from './ranges.ts'
+import { type Revisions, takeSnapshot } from './snapshot.ts'
 import { type StoredGrant, slotOfToken } from './tokens.ts'
 
 export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'acknowledgement' | 'timeoutMs'> {
@@ -132,15 +133,31 @@ export class KvSession {
     return this.#onShardOf(key, (target) => this.#read(target, { kind: 'history', key, limit, at }))
   }
 
-  /** Returns a token for the revisions of the shards that hold `range`, now or at `time` (Unix ms). It pins nothing. */
+  /**
+   * Returns a token for the revisions of the shards that hold `range`, now or at `time` (Unix ms). It pins nothing. Each shard
+   * answers separately, so the caller must validate what it reads from several, or else use `wholeSnapshot`.
+   */
   async snapshot(range: KeyRange, time?: number): Promise<string> {
+    return formatPosition(...(await this.#revisions(slotOfRange(range), time, this.#options.timeoutMs)))
+  }
+
+  /** Like `snapshot`, but with all or nothing of each transaction. If that cannot be had, it says so instead of failing. */
+  async wholeSnapshot(range: KeyRange, time?: number): Promise<{ token: string; isWhole: boolean }> {
     const slot = slotOfRange(range)
+    const separately = (timeoutMs: number | undefined) => this.#revisions(slot, time, timeoutMs)
+    const { timeoutMs } = this.#options
+    const { position, isWhole } = await takeSnapshot(this.#router, { slot, time, timeoutMs, separately })
+    for (const { shard, revision } of position) this.#note(shard, revision)
+    return { token: position.map(({ first, last, revision }) => `${first}-${last}.${revision}`).join(), isWhole }
+  }
+
+  #revisions(slot: number | undefined, time: number | undefined, withinMs: number | undefined): Promise<Revisions> {
     const ask = async (to: TimedTarget, lastSlot: number) =>
       [to.shard, await this.#callLeader<number>(to, { kind: 'revision', time, slot, lastSlot })] as const
     return this.#router.withSlotMap(async (map, timeoutMs) => {
       const revisions = targetsOf(map, slot).map((to) => ask({ ...to, timeoutMs }, map.lastSlotOf(to.shard)))
-      return formatPosition(map, new Map(await Promise.all(revisions)))
-    }, this.#options.timeoutMs)
+      return [map, new Map(await Promise.all(revisions))]
+    }, withinMs)
   }
 
   /** A lease exists on every shard under the same id, so that any key can be attached to it. */

@@ -58,6 +58,10 @@ export class Router {
     this.#clock = clock
   }
 
+  get clock(): Clock {
+    return this.#clock
+  }
+
   get slots(): SlotMap {
     return this.locator.slots
   }

@@ -54,6 +54,8 @@ export interface Service<Request = unknown> {
    * has read an uncommitted change or the leader has no lease.
    */
   isRead?(request: Request): boolean
+  /** Whether the reply leaves at once, because it says nothing that its caller relies on before a later call confirms it. */
+  isProvisional?(request: Request): boolean
   /**
    * Whether `call` may be abandoned at a miss and repeated after the load. It must then change nothing in memory before
    * its first write or `Loads.forbidRestart`. If a request is not restartable, its disk reads block the thread unless

@@ -166,7 +166,7 @@ class Request {
   #needsCommit(): boolean {
     const { owner, publishedRevision } = this.#shard.store
     const { request, consistency, minRevision } = this.#call
-    if (consistency !== 'strong') return false
+    if (consistency !== 'strong' || this.service.isProvisional?.(request) === true) return false
     const isRead = minRevision <= publishedRevision && this.service.isRead?.(request) === true
     return !mayLeave(owner, holdOf(owner, this.#mark, isRead))
   }

@@ -4,6 +4,7 @@
  * 1. A transaction collects its votes (transaction.ts). The coordinator's own work and the decision are then one batch.
  * 2. A transaction that is neither running here nor has a decision never commits (presumed abort).
  *    One that has a decision in the store always does, whatever `decide` throws.
+ * 3. While a snapshot has paused the shard's gate, it takes no decision that another shard would have to apply.
  */
 
 import { assert } from '@orbitkv/base'
@@ -22,6 +23,7 @@ import {
   isDecided,
   readDecisions,
 } from './records.ts'
+import type { SnapshotGate } from './snapshots/gate.ts'
 import { Transaction } from './transaction.ts'
 
 const retryMs = 500
@@ -31,6 +33,7 @@ export class Coordinator {
   readonly #idPrefix: string
   readonly #admission: Admission
   readonly #parts: PreparedParts
+  readonly #gate: SnapshotGate
   #count = 0
   /** Transactions that may still commit, or that have a decision record. */
   readonly #known = new Set<string>()
@@ -41,13 +44,17 @@ export class Coordinator {
   #applied: string[] = []
   readonly #appliedRevisions = new Map<number, number>()
 
-  constructor(shard: Shard, idPrefix: string, parts: PreparedParts) {
+  constructor(shard: Shard, idPrefix: string, parts: PreparedParts, gate: SnapshotGate) {
+    this.#gate = gate
     this.#parts = parts
     this.#shard = shard
     this.#idPrefix = idPrefix
     this.#admission = new Admission(shard.clock)
     this.#unsent = readDecisions(shard.store.owner)
-    for (const { id } of this.#unsent) this.#known.add(id)
+    for (const { id } of this.#unsent) {
+      this.#known.add(id)
+      gate.noteDecided(id)
+    }
   }
 
   async run<Work, VoteValue, Value, Result>(plan: Plan<Work, VoteValue, Value>): Promise<Outcome<Value, Result>> {
@@ -77,23 +84,27 @@ export class Coordinator {
       const votes = (await transaction.collectVotes()) as Vote<VoteValue>[]
       const { prepared, checked } = transaction
       const participants = [...prepared.keys()]
-      await loadAndRun(this.#shard, () => {
+      const decide = (): 'paused' | undefined => {
         assert(this.#known.has(id), 'a transaction that was reported as aborted is not decided')
         const canCommit = votes.every((vote) => vote.canCommit)
+        if (canCommit && participants.length > 0 && !this.#gate.isOpen) return 'paused'
         // A restore must not show this write without the deletions that let its checks pass.
         const records = canCommit
           ? [decisionChange(id, participants), ...dependencyChanges(owner, new Map([...checked, ...prepared]))]
           : undefined
         try {
           decision = plan.decide(votes, records)
-          if (!decision.isCommitted) return
+          if (!decision.isCommitted) return undefined
         } catch (error) {
           if (!isDecided(owner, id)) throw error
           this.#shard.reportError(error)
         }
         assert(isDecided(owner, id), 'the decision is written with the work of the coordinator')
         decided = { id, participants, revision: owner.revision }
-      })
+        if (participants.length > 0) this.#gate.noteDecided(id)
+        return undefined
+      }
+      while ((await loadAndRun(this.#shard, decide)) === 'paused') await this.#gate.opened
     } finally {
       if (decided === undefined) this.#known.delete(id)
       transaction.end(decided === undefined ? 'aborted' : 'decided')
@@ -130,6 +141,7 @@ export class Coordinator {
       await this.#shard.sync()
       const replies = await Promise.all(participants.map(send))
       this.#applied.push(id)
+      this.#gate.noteApplied(id)
       for (const [i, shard] of participants.entries()) {
         this.#appliedRevisions.set(shard, Math.max(replies[i].value.revision, this.#appliedRevisions.get(shard) ?? 0))
       }

@@ -1,7 +1,10 @@
-/** Two-phase commit across shards, and consistent cuts for backups and replicas. */
+/** Two-phase commit across shards, snapshots of all shards, and consistent cuts for backups and replicas. */
 
 export { abortUndecided, consistentCut, resolveTransactions } from './cut.ts'
 export { transactionErrors } from './errors.ts'
 export type { Ask, Decision, Outcome, Part, Participant, Plan, Vote } from './protocol.ts'
 export { dependenciesOf, dependencyOf, preparedKeyspace, readDecisions, readPrepared } from './records.ts'
 export { checkSize, coordinate, type TransactionServiceOptions, transactionService } from './service.ts'
+export type { SlotRevisions } from './snapshots/messages.ts'
+export { wholeStateBefore } from './snapshots/past.ts'
+export { wholeStateNow } from './snapshots/present.ts'

@@ -9,14 +9,15 @@ import {
   engineErrors,
   keyspaceTable,
   putChange,
+  type RecordView,
 } from '@orbitkv/engine'
 import type { ShardOwner, Store } from '@orbitkv/store'
 import { decode, encode } from '@orbitkv/transport'
 import type { Prepare } from './protocol.ts'
 
 export const preparedKeyspace = keyspaceTable.transactions.prepared
-const decisionKeyspace = keyspaceTable.transactions.decisions
-const dependencyKeyspace = keyspaceTable.transactions.dependencies
+export const decisionKeyspace = keyspaceTable.transactions.decisions
+export const dependencyKeyspace = keyspaceTable.transactions.dependencies
 const version = 1
 const chunkIndexBytes = 4
 
@@ -48,7 +49,7 @@ export function isPrepared(owner: ShardOwner, id: string): boolean {
 export function readPrepared(owner: ShardOwner): Prepared[] {
   const chunksById = new Map<string, Uint8Array[]>()
   for (const record of owner.range(preparedKeyspace, {})) {
-    const id = Buffer.from(copyKey(record).subarray(0, -chunkIndexBytes)).toString()
+    const id = idOfChunk(record)
     const chunks = chunksById.get(id) ?? []
     chunks.push(copyValue(record))
     chunksById.set(id, chunks)
@@ -58,6 +59,10 @@ export function readPrepared(owner: ShardOwner): Prepared[] {
     id,
     chunks: chunks.length,
   }))
+}
+
+export function idOfChunk(record: RecordView): string {
+  return Buffer.from(copyKey(record).subarray(0, -chunkIndexBytes)).toString()
 }
 
 export function decisionChange(id: string, participants: readonly number[]): Change {
@@ -73,11 +78,15 @@ export function isDecided(owner: ShardOwner, id: string): boolean {
 }
 
 export function readDecisions(owner: ShardOwner): Decided[] {
-  return Array.from(owner.range(decisionKeyspace, {}), (record) => ({
+  return Array.from(owner.range(decisionKeyspace, {}), decisionOf)
+}
+
+export function decisionOf(record: RecordView): Decided {
+  return {
     id: Buffer.from(copyKey(record)).toString(),
     participants: decodeValue<number[]>(Buffer.from(copyValue(record))),
     revision: record.revision,
-  }))
+  }
 }
 
 /** Returns the changes that record a dependency on these revisions of other shards, unless one is already recorded. */

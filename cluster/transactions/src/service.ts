@@ -9,6 +9,10 @@ import { randomId } from '@orbitkv/transport'
 import { Coordinator } from './coordinator.ts'
 import { PreparedParts } from './participant.ts'
 import { type Message, type Outcome, type Plan, serviceName } from './protocol.ts'
+import { SnapshotGate } from './snapshots/gate.ts'
+import type { SnapshotMessage } from './snapshots/messages.ts'
+import { SnapshotTaker } from './snapshots/taker.ts'
+import { readTrace } from './snapshots/trace.ts'
 
 export interface TransactionServiceOptions {
   readonly randomUint32: RandomUint32
@@ -51,18 +55,25 @@ function serviceOf(shard: Shard): TransactionService {
   throw routingErrors.no_such_service({ shard: shard.id, service: serviceName })
 }
 
-class TransactionService implements Service<Message> {
+class TransactionService implements Service<Message | SnapshotMessage> {
   readonly coordinator: Coordinator
   readonly valueBytesMax: number
+  readonly #shard: Shard
   readonly #parts: PreparedParts
+  readonly #gate: SnapshotGate
+  readonly #taker: SnapshotTaker
 
   constructor(shard: Shard, { randomUint32, valueBytesMax = defaultLimits.valueBytesMax }: TransactionServiceOptions) {
     this.valueBytesMax = valueBytesMax
     this.#parts = new PreparedParts(shard, valueBytesMax)
-    this.coordinator = new Coordinator(shard, randomId(randomUint32).slice(0, 16), this.#parts)
+    const idPrefix = randomId(randomUint32).slice(0, 16)
+    this.#shard = shard
+    this.#gate = new SnapshotGate(shard)
+    this.#taker = new SnapshotTaker(shard, idPrefix)
+    this.coordinator = new Coordinator(shard, idPrefix, this.#parts, this.#gate)
   }
 
-  call(message: Message): unknown {
+  call(message: Message | SnapshotMessage): unknown {
     switch (message.kind) {
       case 'prepare':
         return this.#parts.prepare(message)
@@ -77,11 +88,37 @@ class TransactionService implements Service<Message> {
         return this.#parts.abort(message)
       case 'inquire':
         return this.coordinator.aborted(message.ids)
+      case 'snapshot':
+        return this.#taker.take()
+      case 'look':
+        return this.#gate.look()
+      case 'pause':
+        return this.#gate.pause(message.id, message.limitMs)
+      case 'close':
+        return this.#gate.close(message.id)
+      case 'open':
+        return this.#gate.open(message.id)
+      case 'trace':
+        return readTrace(this.#shard, message)
     }
   }
 
-  isRead({ kind }: Message): boolean {
-    return kind === 'check'
+  isRead({ kind }: Message | SnapshotMessage): boolean {
+    return kind === 'check' || kind === 'look' || kind === 'open' || kind === 'trace'
+  }
+
+  /** `open` confirms the other two steps of a gate, and every shard has confirmed its revision in a snapshot. */
+  isProvisional({ kind }: Message | SnapshotMessage): boolean {
+    return kind === 'pause' || kind === 'close' || kind === 'snapshot'
+  }
+
+  drain(): void {
+    this.stop()
+  }
+
+  stop(): void {
+    this.#taker.stop()
+    this.#gate.stop()
   }
 
   tick(): void {

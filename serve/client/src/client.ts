@@ -1,5 +1,6 @@
 /** `connect`, and the client that it returns. */
 
+import { warnOnce } from '@orbitkv/base'
 import { portableClock } from '@orbitkv/runtime/portable'
 import { type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
@@ -148,9 +149,12 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
     refuseOption(options, 'revision', 'revisions are per shard')
     warnOfIgnored(options, 'snapshot')
     if (typeof at === 'string') return new RemoteSnapshot(this.remote, at)
-    if (at === undefined || at instanceof Date)
-      return RemoteSnapshot.take(this.remote, { time: at?.getTime() }, options)
-    throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
+    if (at !== undefined && !(at instanceof Date))
+      throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
+    const snapshot = await RemoteSnapshot.take(this.remote, { time: at?.getTime() }, options)
+    if (snapshot.isWhole === false)
+      warnOnce('ORBIT_SNAPSHOT_NOT_WHOLE', 'a snapshot may show part of a transaction; check isWhole')
+    return snapshot
   }
 
   watch(options: WatchOptions = {}): Watch<WatchChange<ReadBytes>> {

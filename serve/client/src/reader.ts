@@ -160,18 +160,24 @@ export class RemoteReader extends BaseReader {
 
 export class RemoteSnapshot extends RemoteReader implements Snapshot {
   readonly token: string
+  readonly isWhole: boolean | undefined
   #isClosed = false
 
-  static async take(remote: Remote, query: Query, options: CallOptions): Promise<RemoteSnapshot> {
+  static async take(remote: Remote, given: Query, options: CallOptions): Promise<RemoteSnapshot> {
+    // A snapshot without bounds is whole if that can be had in time, so the server must know how long the caller waits.
+    const { timeout } = remote.transport.readQuery({ timeout: options.timeout })
+    const query: Query = (given.key ?? given.gte) === undefined ? { ...given, timeout } : given
     const call: ApiCall = { method: 'GET', path: '/v1/snapshot', query, key: query.key as Bytes | undefined }
-    return new RemoteSnapshot(remote, (await remote.transport.call<{ snapshot: string }>(call, options)).snapshot)
+    const { snapshot, whole } = await remote.transport.call<{ snapshot: string; whole?: boolean }>(call, options)
+    return new RemoteSnapshot(remote, snapshot, whole)
   }
 
-  constructor(remote: Remote, token: string) {
+  constructor(remote: Remote, token: string, isWhole?: boolean) {
     super(remote, scopeOf(undefined, token), () => {
       if (this.#isClosed) throw clientErrors.closed({ what: 'snapshot' })
     })
     this.token = token
+    this.isWhole = isWhole
   }
 
   close(): void {

@@ -5,6 +5,9 @@ import { slotCount, slotOf } from '@orbitkv/routing/slots'
 import { type Remote, RemoteSnapshot } from './reader.ts'
 import type { CallOptions, Query } from './types.ts'
 
+/** How long a transaction waits for a snapshot of all shards if it reads only some, since one of the others may be down. */
+const optionalSnapshotMs = 1000
+
 export class ShardSnapshots {
   readonly #remote: Remote
   readonly #options: CallOptions
@@ -13,6 +16,7 @@ export class ShardSnapshots {
   readonly #slotsRead = new Set<number>()
   #hasReadRange = false
   #slotsCovered = 0
+  #isWhole = false
   readonly #extensions = new Mutex()
 
   constructor(remote: Remote, options: CallOptions) {
@@ -21,15 +25,24 @@ export class ShardSnapshots {
   }
 
   /**
-   * Whether the reads so far are serializable without validation, which holds if they touch only one slot or the store
-   * has only one shard. Reading from a single shard out of several is not enough: that shard may have applied
+   * Whether the reads so far are serializable without validation, which holds if they come from a whole snapshot, touch
+   * only one slot, or the store has only one shard.
+   * Reading from a single shard out of several is not enough: that shard may have applied
    * transactions on different slots in a different order than the other shards did.
    */
   get isSerializable(): boolean {
     return (
+      this.#isWhole ||
       (!this.#hasReadRange && this.#slotsRead.size <= 1) ||
       (this.#parts.length === 1 && this.#slotsCovered === slotCount)
     )
+  }
+
+  /** Starts to take one snapshot of all shards for the reads that follow. If that fails, they take their own as usual. */
+  takeWhole(earlier: ShardSnapshots): void {
+    const options = { ...this.#options }
+    if (earlier.#slotsCovered < slotCount) options.timeout = optionalSnapshotMs
+    this.#extend({}, () => false, options).catch(() => {})
   }
 
   ofKey(key: Uint8Array): Promise<RemoteSnapshot> {
@@ -51,10 +64,11 @@ export class ShardSnapshots {
    * Takes any snapshots that `bounds` still needs, and returns the combined snapshot. Calls run one at a time, so that
    * concurrent reads of a shard share one snapshot.
    */
-  #extend(bounds: Query, isCovered: () => boolean): Promise<RemoteSnapshot> {
+  #extend(bounds: Query, isCovered: () => boolean, options: CallOptions = this.#options): Promise<RemoteSnapshot> {
     return this.#extensions.run(async () => {
       if (!isCovered()) {
-        const { token } = await RemoteSnapshot.take(this.#remote, bounds, this.#options)
+        const { token, isWhole } = await RemoteSnapshot.take(this.#remote, bounds, options)
+        this.#isWhole = isWhole === true && this.#slotsCovered === 0
         for (const part of token.split(',')) {
           const [first, last] = slotsOf(part)
           if (this.#covers(first)) continue

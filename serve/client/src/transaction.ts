@@ -1,6 +1,8 @@
 /**
  * Optimistic transactions. Reads come from a snapshot of each shard and writes are buffered. The commit is one conditional request,
  * which succeeds only if every key and range that was read is unchanged. The server holds no state in between.
+ *
+ * After a run that only read has conflicted, the next reads one state of all shards, and needs no commit unless it writes.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -52,9 +54,10 @@ export async function transact<Result>(
   const { retries, transport } = remote
   const call = { ack, timeout, signal }
   let deadlineMs: number | undefined
+  let conflicted: Execution | undefined
   try {
     for (let attempt = 1; ; attempt++) {
-      const tx = new Execution(remote, call)
+      const tx = new Execution(remote, call, conflicted)
       let conflict: Condition | undefined
       let result: Result | undefined
       try {
@@ -70,6 +73,7 @@ export async function transact<Result>(
       }
       conflict ??= await tx.commit(attempt === 1 && attempts > 1)
       if (conflict === undefined) return result as Result
+      conflicted = tx
       if (attempt >= attempts && clock.monotonic() >= (deadlineMs ?? 0)) throw conflictAfter(attempt)
       const isQueued = await retries.enter(call, queueOf(conflict))
       // The queue of another client can win many times in a row, so the default limit becomes one of time.
@@ -101,9 +105,10 @@ class Execution {
   /** The reads and writes in the raw keys, and in each keyspace and index. */
   readonly #parts = new Map<string, RemoteTransaction>()
 
-  constructor(remote: Remote, options: TransactOptions) {
+  constructor(remote: Remote, options: TransactOptions, conflicted: Execution | undefined) {
     this.options = options
     this.snapshots = new ShardSnapshots(remote, options)
+    if (conflicted !== undefined && conflicted.#operations.length === 0) this.snapshots.takeWhole(conflicted.snapshots)
     this.remote = remote
   }
 
@@ -117,7 +122,7 @@ class Execution {
   /** Resolves to the read that conflicted, if any. With `mayGiveWay`, so does one for which other transactions queue. */
   async commit(mayGiveWay: boolean): Promise<Condition | undefined> {
     const { retries } = this.remote
-    const operations = [...this.#parts.values()].flatMap((part) => [...part.writes.values()])
+    const operations = this.#operations
     if (operations.length === 0) return this.check()
     const queued = mayGiveWay && !retries.isEmpty && this.#conditions.find((read) => retries.mustJoin(queueOf(read)))
     return queued || this.#send(operations)
@@ -126,6 +131,10 @@ class Execution {
   /** Resolves to a read that is known to have changed, if the function may have seen an inconsistent state. */
   async check(): Promise<Condition | undefined> {
     return this.snapshots.isSerializable ? undefined : this.#send([])
+  }
+
+  get #operations(): Operation[] {
+    return [...this.#parts.values()].flatMap((part) => [...part.writes.values()])
   }
 
   get #conditions(): Condition[] {
@@ -235,7 +244,9 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   async *#stored(options: RangeOptions, expected: number): AsyncIterable<Entry<ReadBytes>> {
     const whole = intervalOf(options)
     // The entries of an index are on every shard, whatever hash tag their bytes may seem to have.
-    const bounds = this.#keyspace?.index ? {} : { gte: fromLatin1(whole.gte), lt: whole.lt && fromLatin1(whole.lt) }
+    const bounds = this.#keyspace?.index
+      ? { gte: '' }
+      : { gte: fromLatin1(whole.gte), lt: whole.lt && fromLatin1(whole.lt) }
     const snapshot = await this.#execution.snapshots.ofRange(bounds)
     const { timeout, signal } = this.#execution.options
     const read: RangeRead = { walked: whole, count: 0, snapshot: snapshot.token }

@@ -169,6 +169,11 @@ export interface Reader {
 /** A read-only view, fixed at one revision of each shard. It is readable while the server retains those revisions. */
 export interface Snapshot extends Reader, Disposable {
   readonly token: string
+  /**
+   * Whether it is known to have all or nothing of each transaction. Undefined if it was opened from a token, or if the
+   * server is older than 0.9.0.
+   */
+  readonly isWhole?: boolean | undefined
   /** Fetches one page of a range. */
   page(options?: RangeOptions): Promise<Page<ReadBytes>>
   /** Refuses further reads. The snapshot holds nothing on the server. */

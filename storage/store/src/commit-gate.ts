@@ -5,12 +5,18 @@
  * Invariant: every waiter is called exactly once, and never with success after its leader has stepped down.
  */
 
-import { InFlightMap } from '@orbitkv/base'
+import { assert, InFlightMap } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
 import type { Committer, Done } from './committer.ts'
 import { storeErrors } from './errors.ts'
 import type { AckLevel, CommitPolicy, Role } from './replication/types.ts'
 import type { Durability } from './types.ts'
+
+/** See `ShardOwner.holdLaterReplies`. */
+interface ReplyHold {
+  readonly revision: number
+  readonly waiters: Parameters<CommitGate['settle']>[]
+}
 
 export class CommitGate {
   role: Role
@@ -24,6 +30,7 @@ export class CommitGate {
   readonly #path: string
   #policy: CommitPolicy | undefined
   readonly #pending = new InFlightMap<Done, Done>()
+  #hold: ReplyHold | undefined
 
   constructor(engine: Engine, local: Committer, path: string) {
     this.#engine = engine
@@ -39,12 +46,27 @@ export class CommitGate {
 
   /** Whether a reply based on the latest state may be sent without waiting. */
   get settled(): boolean {
-    return this.#engine.publishedPosition === this.#engine.appendedPosition && this.isLocal
+    return this.#engine.publishedPosition === this.#engine.appendedPosition && this.isLocal && !this.#isHeld
   }
 
-  /** Whether this replica is known to have every committed write. */
+  /** Whether this replica is known to have every committed write, and may show them. */
   get isCurrent(): boolean {
-    return this.role === 'leader' && (this.#policy === undefined || this.#policy.hasLease?.() === true)
+    return this.role === 'leader' && (this.#policy === undefined || this.#policy.hasLease?.() === true) && !this.#isHeld
+  }
+
+  get #isHeld(): boolean {
+    return this.#hold !== undefined && this.#engine.appendedRevision > this.#hold.revision
+  }
+
+  holdLaterReplies(): () => void {
+    assert(this.#hold === undefined, 'replies have one hold at a time')
+    const hold: ReplyHold = { revision: this.#engine.appendedRevision, waiters: [] }
+    this.#hold = hold
+    return () => {
+      if (this.#hold !== hold) return
+      this.#hold = undefined
+      for (const [durability, done, , level] of hold.waiters) this.settle(durability, done, false, level)
+    }
   }
 
   get waiting(): number {
@@ -58,6 +80,7 @@ export class CommitGate {
   /** Calls `done` once everything appended so far has committed. For `now`, see `Committer.settle`. */
   settle(durability: Durability, done: Done, now: boolean, level: AckLevel = 'quorum'): void {
     if (this.role !== 'leader') done(storeErrors.not_leader({ path: this.#path }))
+    else if (this.#isHeld) this.#hold?.waiters.push([durability, done, now, level])
     else if (this.#policy === undefined) this.#local.settle(durability, done, now)
     else {
       const once: Done = (error) => this.#pending.take(once)?.(error)
@@ -82,7 +105,9 @@ export class CommitGate {
     this.role = 'follower'
     this.tenure++
     this.#policy = undefined
+    const held = this.#hold?.waiters.map(([, done]) => done) ?? []
+    this.#hold = undefined
     const lost = storeErrors.leadership_lost({ path: this.#path })
-    for (const done of [...this.#local.suspend(), ...this.#pending.list().map(([once]) => once)]) done(lost)
+    for (const done of [...this.#local.suspend(), ...this.#pending.list().map(([once]) => once), ...held]) done(lost)
   }
 }

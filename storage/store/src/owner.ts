@@ -218,6 +218,12 @@ export class StoreOwner implements ShardOwner {
     this.#uncommitted.holdReads()
   }
 
+  holdLaterReplies(): () => void {
+    this.#writes.queue.drain()
+    this.endBatch()
+    return this.#writes.gate.holdLaterReplies()
+  }
+
   settle(done: (error?: Error) => void, durability?: Durability, level?: AckLevel): void {
     this.#writes.queue.drain()
     this.#writes.settleReplies(done, durability, level)

@@ -478,6 +478,11 @@ export interface ShardOwner extends Owner, CommittedReads, Loader {
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined
   /** For a leader: see `Engine.scanFiles`. The scan includes keys that have expired but are not deleted yet. */
   scanFiles?(keyspace: Keyspace): ScanStep | undefined
+  /**
+   * Ends the current revision, and keeps later ones from callers until the returned function is called. Writes still run,
+   * but after the first of them `settle` waits, and `settled` and `isCurrent` are false. The caller limits the time.
+   */
+  holdLaterReplies?(): () => void
   /** Iterates over the committed batches after a retained revision. See `Log.changes`. */
   changes(afterRevision: number): IterableIterator<CommittedBatch>
 }

@@ -137,14 +137,21 @@ function snapshotRoute(router: Router): Route {
     method: 'GET',
     path: '/v1/snapshot',
     name: 'snapshot',
-    summary: 'Get a token for reading each shard at one revision',
+    summary: 'Get a token for reading one state of all shards',
     query: v.strictObject({ ...callQuery, ...boundFields, time: v.optional(queryInteger(0, timeMsMax)) }),
-    reply: v.object({ snapshot: v.string() }),
+    reply: v.object({ snapshot: v.string(), whole: v.optional(v.boolean()) }),
     async handle(request) {
       const { caller, query } = request
       caller.authorize('orbit.at')
-      const snapshot = await withSession(router, request, (session) => session.snapshot(toKeyRange(query), query.time))
-      return { json: { snapshot } }
+      const range = toKeyRange(query)
+      const json = await withSession(router, request, async (session) => {
+        // The transactions of every released client ask in these two ways. They validate their reads, and must not pay for more.
+        const isForTransaction = (query.key ?? query.gte) !== undefined && query.time === undefined
+        if (isForTransaction) return { snapshot: await session.snapshot(range) }
+        const { token, isWhole } = await session.wholeSnapshot(range, query.time)
+        return { snapshot: token, whole: isWhole }
+      })
+      return { json }
     },
   })
 }

@@ -1,0 +1,75 @@
+/**
+ * Chooses the revisions of a snapshot: one state of all shards if that can be had in time, and otherwise the revision that
+ * each shard names by itself. So a snapshot fails only if a shard cannot name one. See docs/decisions/snapshots.md.
+ */
+
+import { clusterVersions, type Router, type SlotMap } from '@orbitkv/routing'
+import { type SlotRevisions, wholeStateBefore, wholeStateNow } from '@orbitkv/transactions'
+
+export type Revisions = readonly [map: SlotMap, byShard: ReadonlyMap<number, number>]
+
+interface SnapshotRequest {
+  /** The only slot that will be read, if there is only one. */
+  readonly slot: number | undefined
+  readonly time: number | undefined
+  readonly timeoutMs: number | undefined
+  /** Asks each shard for its revision. */
+  readonly separately: (timeoutMs: number | undefined) => Promise<Revisions>
+}
+
+interface ChosenState {
+  readonly position: SlotRevisions
+  readonly isWhole: boolean
+}
+
+/** Clients of 0.8.0 and earlier name no timeout, and give up an attempt after five seconds. */
+const searchMsDefault = 4000
+const searchMsMax = 10_000
+/** The share of the search after which the shards are also asked separately, so that an answer is ready at its end. */
+const fallbackShare = 0.25
+
+export async function takeSnapshot(router: Router, request: SnapshotRequest): Promise<ChosenState> {
+  const { slot, time, timeoutMs, separately } = request
+  const isUpgraded = router.clusterVersion >= clusterVersions.seventh
+  if (isUpgraded && time === undefined && slot === undefined && router.slots.shards.length > 1)
+    return presentState(router, request)
+  const startedMs = router.clock.monotonic()
+  const [map, revisions] = await separately(timeoutMs)
+  if (revisions.size === 1 || !isUpgraded)
+    return { position: positionOf(map, revisions), isWhole: revisions.size === 1 }
+  const leftMs = timeoutMs && Math.max(1, Math.floor(startedMs + timeoutMs - router.clock.monotonic()))
+  // The only shard has just been split.
+  if (time === undefined) return presentState(router, { ...request, timeoutMs: leftMs })
+  const whole = await wholeStateBefore(router, { map, time, revisions }, leftMs ?? searchMsDefault)
+  return { position: positionOf(map, whole ?? revisions), isWhole: whole !== undefined }
+}
+
+async function presentState(router: Router, { timeoutMs, separately }: SnapshotRequest): Promise<ChosenState> {
+  const deadlineMs = router.clock.monotonic() + (timeoutMs ?? searchMsMax)
+  const searchMs = Math.min(timeoutMs ?? searchMsDefault, searchMsMax)
+  const delayMs = Math.floor(fallbackShare * searchMs)
+  let fallback: Promise<Revisions> | undefined
+  let hasFallback = false
+  const timer = router.clock.after(delayMs, () => {
+    fallback = separately(timeoutMs && timeoutMs - delayMs)
+    const noteAnswer = (): void => {
+      hasFallback = true
+    }
+    fallback.then(noteAnswer, () => {})
+  })
+  const found = await wholeStateNow(router, searchMs).finally(() => timer.cancel())
+  if (found !== undefined) return { position: found, isWhole: true }
+  const wasShardDown = fallback !== undefined && !hasFallback
+  const position = positionOf(...(await (fallback ?? separately(timeoutMs))))
+  // A failover has outlasted the search, so another is likely to succeed.
+  const leftMs = Math.min(delayMs, deadlineMs - router.clock.monotonic())
+  const later = wasShardDown ? await wholeStateNow(router, leftMs) : undefined
+  return { position: later ?? position, isWhole: later !== undefined }
+}
+
+function positionOf(map: SlotMap, revisions: ReadonlyMap<number, number>): SlotRevisions {
+  return map.ranges.flatMap((range) => {
+    const revision = revisions.get(range.shard)
+    return revision === undefined ? [] : { ...range, revision }
+  })
+}
