@@ -73,6 +73,25 @@ export const brokenWideRules: Readonly<Record<string, readonly [found: RegExp, .
   ],
 }
 
+/** Breaks of the protocol of docs/decisions/snapshots.md, each with what a history of snapshot-run.ts then shows. */
+export const brokenSnapshotRules: Readonly<Record<string, readonly [found: RegExp, ...Edit]>> = {
+  'shards-answer-separately': [
+    /half a transfer|not serializable/,
+    'snapshots/taker.ts',
+    'revision !== undefined && revision === second.answers[i]',
+    'true',
+  ],
+  'decisions-are-not-awaited': [/half a transfer|not serializable/, 'snapshots/gate.ts', 'this.#unapplied.add(id)', ''],
+  'closed-gate-holds-no-reply': [/not serializable/, 'snapshots/gate.ts', 'owner.holdLaterReplies?.()', '() => {}'],
+  'expired-gate-is-confirmed': [
+    /half a transfer|not serializable/,
+    'snapshots/gate.ts',
+    'state.id !== id) return undefined',
+    'state.id !== id) return this.#shard.store.owner.revision',
+  ],
+  'past-ignores-unapplied-parts': [/half a transfer/, 'snapshots/past.ts', 'endsOfParts.get(other)?.get(id) ?? 0', '0'],
+}
+
 /** Breaks of the Redis server's part in those rules. */
 export const brokenRedisRules: Readonly<Record<string, readonly Edit[]>> = {
   'redis-ignores-locks': [['workers/lock-waits.ts', 'locks.isEmpty', 'true']],
@@ -233,7 +252,9 @@ export function prepareGuards(
 
 /** Call before the cluster's code is imported. */
 export function breakRule(name: string): void {
-  const wide = Object.entries(brokenWideRules).map(([rule, [, ...edit]]): [string, Edit[]] => [rule, [edit]])
+  const wide = Object.entries({ ...brokenWideRules, ...brokenSnapshotRules }).map(
+    ([rule, [, ...edit]]): [string, Edit[]] => [rule, [edit]],
+  )
   const rules = { ...brokenRules, ...brokenTransactionRules, ...brokenRedisRules, ...Object.fromEntries(wide) }
   const edits = rules[name]
   assert.ok(edits, `--break must be one of ${Object.keys(rules).join(', ')}`)

@@ -1,0 +1,52 @@
+/** Connects the real client and routes to a simulated cluster. It gives every client of the process the simulated clock. */
+
+import assert from 'node:assert/strict'
+import type { TestContext } from 'node:test'
+import { AccessRegistry, Catalogue } from '@orbitkv/access'
+import { clientErrors } from '@orbitkv/client'
+import type { connectWith } from '@orbitkv/client/connect'
+import { addStandardRoutes, Caller, Dispatcher, HttpApi } from '@orbitkv/http'
+import type { Router } from '@orbitkv/routing'
+import { portableClock } from '@orbitkv/runtime/portable'
+import type { SimulatedCluster } from '@orbitkv/simulation'
+
+type MockTracker = TestContext['mock']
+type Platform = Parameters<typeof connectWith>[0]
+
+const commands = ['get', 'set', 'del', 'orbit.range', 'orbit.at']
+
+/** Hands each request to the routes of a random machine, and loses some replies. */
+export function platformOf(mock: MockTracker, { clock, random, machines }: SimulatedCluster): Platform {
+  mock.method(portableClock, 'monotonic', () => clock.monotonic())
+  mock.method(portableClock, 'after', (ms: number, run: () => void) => clock.after(ms, run))
+  mock.method(portableClock, 'sleep', () => clock.sleep(random.between(1, 100)))
+  mock.method(portableClock, 'defer', queueMicrotask)
+  const access = new AccessRegistry(new Catalogue(commands.map((name) => ({ name, classes: [], isOpen: false }))))
+  const options = { access, clock, onError: assert.ifError }
+  const login = { caller: () => new Caller(access, clock, { headers: {}, socket: {} }) }
+  const dispatchers = new WeakMap<Router, Dispatcher>()
+  function dispatcherOf(router: Router): Dispatcher {
+    if (dispatchers.has(router)) return dispatchers.get(router)!
+    const api = new HttpApi(options)
+    addStandardRoutes(api, router, {
+      version: '1',
+      nodes: () => [],
+      notReady: () => undefined,
+      metrics: async () => [],
+    })
+    return dispatchers.set(router, new Dispatcher(api.routes, options)).get(router)!
+  }
+  const open: ReturnType<Platform['http']>['open'] = async (url, { body = '', ...request }) => {
+    const incoming = { ...request, login, readBody: () => Buffer.from(body), onClose() {} }
+    const reply = await random
+      .pick(machines)
+      .request((router) => dispatcherOf(router).dispatch(incoming))
+      .catch(() => undefined)
+    if (reply === undefined || random.chance(40)) throw clientErrors.connection_lost({ url, reason: 'a fault' })
+    async function* chunks(): AsyncIterable<Uint8Array> {
+      yield Buffer.from(reply?.body ?? '')
+    }
+    return { status: reply.status, session: reply.headers['orbit-session'], chunks: chunks() }
+  }
+  return { http: () => ({ open, close() {} }), openSocket: () => assert.fail('the transport is HTTP') }
+}
