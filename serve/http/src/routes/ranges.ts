@@ -1,7 +1,7 @@
 /** Paged reads of key ranges and key histories, and snapshots. The server keeps no state between pages. */
 
 import { compileGlob, type Glob } from '@orbitkv/bytes'
-import { type Entry, kvErrors, rangeAfter, toKeyRange } from '@orbitkv/kv'
+import { type Entry, kvErrors, toKeyRange } from '@orbitkv/kv'
 import type { Router } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
 import * as v from 'valibot'
@@ -20,6 +20,7 @@ import {
   toJsonEntry,
   withSession,
 } from './common.ts'
+import { readPage } from './cursors.ts'
 import { authorizeIndex, indexName } from './indexes.ts'
 
 const pageQuery = { limit: v.optional(queryInteger(1, 10_000), '100'), cursor: v.optional(v.string()) }
@@ -70,21 +71,13 @@ function rangeRoute(router: Router): Route {
       const inIndex = name === undefined ? undefined : { index: { name, version, isPartial } }
       if (inIndex !== undefined) authorizeIndex(router, request.caller, keyspace)
       else authorizeRange(request.caller, 'orbit.range', whole, keyspace)
-      const range = cursor === undefined ? whole : rangeAfter(whole, keyOfCursor(cursor), reverse)
-      const page = await withSession(router, request, (session) =>
-        session.scan({
-          range,
-          limit: glob === undefined ? limit : matchedKeysMax,
-          reverse,
-          keysOnly,
-          keyspace,
-          ...inIndex,
-        }),
-      )
+      const scanned = glob === undefined ? limit : matchedKeysMax
+      const scan = { range: whole, limit: scanned, reverse, keysOnly, keyspace, ...inIndex }
+      const page = await readPage(router, request, scan, cursor)
       const found = glob === undefined ? page.entries : await matching(page.entries, glob, request.slice)
       const last = found.length > limit ? found[limit - 1] : page.hasMore ? page.entries.at(-1) : undefined
       const entries = await mapInSlices(found.slice(0, limit), request.slice, (entry) => toJsonEntry(entry, keysOnly))
-      return { json: { entries, cursor: last === undefined ? null : cursorOfKey(last.key) } }
+      return { json: { entries, cursor: last === undefined ? null : page.cursorAfter(last.key) } }
     },
   })
 }
@@ -92,16 +85,6 @@ function rangeRoute(router: Router): Route {
 async function matching(entries: readonly Entry[], glob: Glob, slice: TimeSlice): Promise<Entry[]> {
   const isMatch = await mapInSlices(entries, slice, ({ key }) => glob.matches(key, 0, key.length))
   return entries.filter((_, index) => isMatch[index])
-}
-
-function cursorOfKey(key: Uint8Array): string {
-  return `k.${Buffer.from(key).toString('base64url')}`
-}
-
-function keyOfCursor(cursor: string): Uint8Array {
-  const key = Buffer.from(cursor.slice(2), 'base64url')
-  if (cursorOfKey(key) !== cursor) throw kvErrors.bad_token({ name: 'cursor' })
-  return key
 }
 
 function historyRoute(router: Router): Route {
