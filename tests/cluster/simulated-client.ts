@@ -1,7 +1,6 @@
 /** Connects the real client and routes to a simulated cluster. It gives every client of the process the simulated clock. */
 
 import assert from 'node:assert/strict'
-import type { TestContext } from 'node:test'
 import { AccessRegistry, Catalogue } from '@orbitkv/access'
 import { clientErrors } from '@orbitkv/client'
 import type { connectWith } from '@orbitkv/client/connect'
@@ -10,17 +9,18 @@ import type { Router } from '@orbitkv/routing'
 import { portableClock } from '@orbitkv/runtime/portable'
 import type { SimulatedCluster } from '@orbitkv/simulation'
 
-type MockTracker = TestContext['mock']
 type Platform = Parameters<typeof connectWith>[0]
 
 const commands = ['get', 'set', 'del', 'orbit.range', 'orbit.at']
 
 /** Hands each request to the routes of a random machine, and loses some replies. */
-export function platformOf(mock: MockTracker, { clock, random, machines }: SimulatedCluster): Platform {
-  mock.method(portableClock, 'monotonic', () => clock.monotonic())
-  mock.method(portableClock, 'after', (ms: number, run: () => void) => clock.after(ms, run))
-  mock.method(portableClock, 'sleep', () => clock.sleep(random.between(1, 100)))
-  mock.method(portableClock, 'defer', queueMicrotask)
+export function platformOf({ clock, random, machines }: SimulatedCluster): Platform {
+  Object.assign(portableClock, {
+    monotonic: () => clock.monotonic(),
+    after: (ms: number, run: () => void) => clock.after(ms, run),
+    sleep: () => clock.sleep(random.between(1, 100)),
+    defer: queueMicrotask,
+  })
   const access = new AccessRegistry(new Catalogue(commands.map((name) => ({ name, classes: [], isOpen: false }))))
   const options = { access, clock, onError: assert.ifError }
   const login = { caller: () => new Caller(access, clock, { headers: {}, socket: {} }) }
@@ -40,7 +40,8 @@ export function platformOf(mock: MockTracker, { clock, random, machines }: Simul
     const incoming = { ...request, login, readBody: () => Buffer.from(body), onClose() {} }
     const reply = await random
       .pick(machines)
-      .request((router) => dispatcherOf(router).dispatch(incoming))
+      // A node that has not learned its cluster's version is not ready, and gets no requests.
+      .request(async (router) => (router.clusterVersion > 1 ? dispatcherOf(router).dispatch(incoming) : undefined))
       .catch(() => undefined)
     if (reply === undefined || random.chance(40)) throw clientErrors.connection_lost({ url, reason: 'a fault' })
     async function* chunks(): AsyncIterable<Uint8Array> {

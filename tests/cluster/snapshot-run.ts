@@ -8,7 +8,6 @@
  */
 
 import assert from 'node:assert/strict'
-import { mock } from 'node:test'
 import { OrbitError, Random } from '@orbitkv/base'
 import { checkLists, type HistoryTransaction, type ListOperation } from '@orbitkv/checker'
 import { connectWith } from '@orbitkv/client/connect'
@@ -19,8 +18,8 @@ import { transactionService } from '@orbitkv/transactions'
 import { asDatabase, type ClientDatabase, jsonOf, type Snapshot, u64, utf8 } from 'orbitkv/client'
 import { platformOf } from './simulated-client.ts'
 
-const healthyMs = 500
-const lateMs = 1500
+const healthyMs = 300
+const lateMs = 800
 const faultMs = 1500
 const opening = 10_000
 const accountNames = Array.from({ length: 12 }, (_, i) => `account-${i}`)
@@ -57,7 +56,7 @@ export async function snapshotRun(seed: number): Promise<RunResult> {
   const scenario = async (): Promise<undefined> => {
     await cluster.untilHealthy()
     const options = { transport: 'http', timeout: 60_000, reconnect: 'always' } as const
-    const db = asDatabase(await connectWith(platformOf(mock, cluster))('http://127.0.0.1', options))
+    const db = asDatabase(await connectWith(platformOf(cluster))('http://127.0.0.1', options))
     workload = new ReportWorkload(cluster, db, weather)
     await workload.open()
     await workload.runDuring(worsen())
@@ -67,7 +66,6 @@ export async function snapshotRun(seed: number): Promise<RunResult> {
     await db.close()
   }
   const error = await cluster.run(scenario).catch((thrown: Error) => thrown)
-  mock.reset()
   return {
     trace: cluster.trace,
     answered: workload?.reports ?? 0,
@@ -132,7 +130,7 @@ class ReportWorkload {
     const client = async (pauseMs: number, ...steps: (() => Promise<unknown>)[]): Promise<void> => {
       while (!isDone) {
         await random.pick(steps)().catch(this.#excuse)
-        await clock.sleep(random.below(this.#weather.phase === 'faulty' ? pauseMs + 150 : pauseMs))
+        await clock.sleep(random.below(this.#weather.phase === 'faulty' ? pauseMs + 400 : pauseMs))
       }
     }
     await Promise.all([

@@ -16,7 +16,7 @@ import { platformOf } from '../cluster/simulated-client.ts'
 import { Program } from './programs.ts'
 
 for (const seed of seedsFor('typed cluster', { kept: [], fresh: 1 })) {
-  test(`a program gets the results of a Map through failovers and splits, seed ${seed}`, async (t) => {
+  test(`a program gets the results of a Map through failovers and splits, seed ${seed}`, async () => {
     const services = [transactionService({ randomUint32: () => cluster.random.uint32() }), kvService()]
     const cluster: SimulatedCluster = new SimulatedCluster({ seed, services, shards: 2, missShare: 0.05 })
     const { clock, random, admin } = cluster
@@ -31,7 +31,7 @@ for (const seed of seedsFor('typed cluster', { kept: [], fresh: 1 })) {
     await cluster.run(async () => {
       await cluster.untilHealthy()
       const options = { transport: 'http', timeout: 120_000, reconnect: 'always' } as const
-      const db = asDatabase(await connectWith(platformOf(t.mock, cluster))('http://127.0.0.1', options))
+      const db = asDatabase(await connectWith(platformOf(cluster))('http://127.0.0.1', options))
       const program = new Program(seed, { sleep: (ms) => clock.sleep(ms), beforeStep })
       await program.fill(db)
       await program.run(db, 80)

@@ -30,15 +30,15 @@ const fallbackShare = 0.25
 
 export async function takeSnapshot(router: Router, request: SnapshotRequest): Promise<ChosenState> {
   const { slot, time, timeoutMs, separately } = request
-  const isUpgraded = router.clusterVersion >= clusterVersions.seventh
-  if (isUpgraded && time === undefined && slot === undefined && router.slots.shards.length > 1)
+  const isUpgraded = (): boolean => router.clusterVersion >= clusterVersions.seventh
+  if (isUpgraded() && time === undefined && slot === undefined && router.slots.shards.length > 1)
     return presentState(router, request)
   const startedMs = router.clock.monotonic()
   const [map, revisions] = await separately(timeoutMs)
-  if (revisions.size === 1 || !isUpgraded)
+  if (revisions.size === 1 || !isUpgraded())
     return { position: positionOf(map, revisions), isWhole: revisions.size === 1 }
   const leftMs = timeoutMs && Math.max(1, Math.floor(startedMs + timeoutMs - router.clock.monotonic()))
-  // The only shard has just been split.
+  // This node has just joined, or the only shard has just been split.
   if (time === undefined) return presentState(router, { ...request, timeoutMs: leftMs })
   const whole = await wholeStateBefore(router, { map, time, revisions }, leftMs ?? searchMsDefault)
   return { position: positionOf(map, whole ?? revisions), isWhole: whole !== undefined }
