@@ -20,7 +20,8 @@ type Host = readonly [world: typeof World, options: object]
 async function timelineOf(t: TestContext, seed: number, dialect: Dialect, halves: Host[]): Promise<unknown[]> {
   const { clock, disk } = new World(t)
   const timeline = new Timeline(clock)
-  const cancelledBeat = dialect === '0.7.0' && seed % 3 === 0 ? (seed >> 4) & 3 : -1
+  const isCancellable = dialect === '0.7.0' || dialect === 'strict 0.8.0'
+  const cancelledBeat = isCancellable && seed % 3 === 0 ? (seed >> 4) & 3 : -1
   const reports: unknown[] = []
   let world: World | undefined
   for (const [half, [HostWorld, options]] of halves.entries()) {
@@ -44,7 +45,7 @@ async function timelineOf(t: TestContext, seed: number, dialect: Dialect, halves
     }
     reports.push(...world.errors.map((error) => Object(error).code))
   }
-  if (dialect !== '0.7.0') assert.deepEqual(reports, [])
+  if (!isCancellable) assert.deepEqual(reports, [])
   return [...(await timeline.read(world!, 'a')), ...reports]
 }
 
@@ -55,12 +56,13 @@ const comparisons = [
   ['0.6.0', 'children of 0.6.0', { children: 'wait' }, 10],
   ['0.7.0', '0.7.0', {}, 14],
   ['0.8.0', '0.7.0', {}, 14],
+  ['0.8.0', 'strict 0.8.0', { strict: true }, 14],
 ] as const
 
 for (const [release, dialect, options, fresh] of comparisons) {
   test(`generated runs of ${dialect} behave as on ${release}, and go on after an upgrade`, async (t) => {
     const { World: Released } = await import(join(checkoutOf(releases[release]), 'products/actors/src/world-suite.ts'))
-    const old: Host = [Released, {}]
+    const old: Host = [Released, dialect === 'strict 0.8.0' ? options : {}]
     const present: Host = [World, options]
     for (const seed of seedsFor(`runs of ${dialect}`, { kept: [], fresh })) {
       await t.test(`seed ${seed}`, async (t) => {

@@ -130,12 +130,17 @@ const operations = {
 
 type Kinds = readonly (keyof typeof operations)[]
 
-export type Dialect = '0.5.0' | '0.6.0' | 'children of 0.6.0' | '0.7.0' | 'present' | 'strict'
+export type Dialect = '0.5.0' | '0.6.0' | 'children of 0.6.0' | '0.7.0' | 'strict 0.8.0' | 'present' | 'strict'
 
 const basic: Kinds = ['sleep', 'timeout', 'step']
 
 const concurrent: Kinds = ['all', 'inTime', 'tooLate', 'outlasting', 'awaitedLate', 'neverAwaited']
 const branches: Kinds = [...basic, 'effects', 'effects', 'child', 'inTime', 'tooLate']
+
+const strict = {
+  method: ['effects', 'child', 'all', 'all', 'queue', 'saga', 'outlasting', 'awaitedLate'],
+  branches: [...basic, 'effects', 'effects', 'child', 'inTime'],
+} as const
 
 /** A release's dialect has what that release did right. */
 const dialects: Record<Dialect, { readonly method: Kinds; readonly branches: Kinds }> = {
@@ -147,10 +152,8 @@ const dialects: Record<Dialect, { readonly method: Kinds; readonly branches: Kin
   },
   '0.7.0': { method: ['effects', 'count', 'hold', 'aroundSteps', 'aroundSleep', ...concurrent], branches },
   present: { method: ['effects', 'count', 'aroundSteps', ...concurrent], branches },
-  strict: {
-    method: ['effects', 'child', 'all', 'all', 'queue', 'saga', 'outlasting', 'awaitedLate'],
-    branches: [...basic, 'effects', 'effects', 'child', 'inTime'],
-  },
+  'strict 0.8.0': strict,
+  strict,
 }
 
 async function perform(scope: Scope, kinds: Kinds, count: number): Promise<unknown[]> {
@@ -178,7 +181,11 @@ export function timedTypes(outside: Surroundings) {
       for (const late of scope.late) values.push(await late())
       ctx.emit('result', JSON.stringify(values))
     } finally {
-      await ctx.step('end', () => outside.note(ctx.id, 'end'), dialect === 'strict' ? { cancellable: false } : {})
+      await ctx.step(
+        'end',
+        () => outside.note(ctx.id, 'end'),
+        dialect.startsWith('strict') ? { cancellable: false } : {},
+      )
     }
   }
   const methods = {
