@@ -90,7 +90,7 @@ export class Activation {
   get waits(): WaitsReply {
     const { holder, waiters } = this.mailbox
     const callers = waiters.flatMap(({ who, isResuming }) => (isResuming ? [] : (who.job.origin?.chain.at(-1) ?? [])))
-    const awaited = this.turns.flatMap(({ callees, stays }) => [...callees, ...(stays?.children ?? [])])
+    const awaited = this.turns.flatMap(({ callees, stored }) => [...callees, ...(stored?.stays?.children ?? [])])
     return {
       awaited,
       callees: holder?.turn === undefined || holder.turn.isReentrant ? [] : [...holder.turn.callees],

@@ -133,7 +133,7 @@ export class Activations implements ActivationOwner {
     this.isDraining = true
     this.environment.owner.beginTurn()
     for (const attempt of this.#attempts()) {
-      attempt.turn?.stays?.release()
+      attempt.turn?.stored?.stays?.release()
       if (attempt.job.mark !== undefined && !attempt.hasStarted)
         attempt.abort(routingErrors.unavailable({ shard: this.environment.shard.id }))
     }

@@ -17,18 +17,17 @@ import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import { type Instance, TurnLost, type TurnResult } from '../code.ts'
 import { digest } from '../digest.ts'
-import type { HookName, HostedType } from '../hosted-type.ts'
-import { labelOf, type Outcome, resultOf } from '../protocol.ts'
+import type { HookName } from '../hosted-type.ts'
+import { type Outcome, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
 import { currentChild, stayMsForStep } from './child-stays.ts'
-import { deadlock } from './deadlocks.ts'
-import { deleteActor } from './effects.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
-import type { AttemptMark, Guard, Job } from './job.ts'
+import type { AttemptMark, Job } from './job.ts'
+import { assertNoCycle, assertRoom, hostedTypeOf, isRefusal } from './job-checks.ts'
 import type { Permits } from './permits.ts'
 import { ShardTurn } from './turn.ts'
-import { Parked, writeOutcome } from './writes.ts'
+import { Parked, writeDeletion, writeOutcome, writeRecordOnly } from './writes.ts'
 
 export type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
 
@@ -139,11 +138,11 @@ export class Attempt {
     const actor = activation.label
     if (turn !== undefined) {
       const { timeoutMs } = turn
-      turn.stays?.check()
-      if (turn.holdsSteps && activation.mailbox.waiters.length === 0) turn.ring(true)
+      turn.stored?.stays?.check()
+      if (turn.stored?.holdsSteps && activation.mailbox.waiters.length === 0) turn.ring(true)
       const runningMs = turn.runningMs(nowMs)
       // The step may be waiting for its parent through a client or HTTP, where its call looks like anyone else's.
-      if (turn.isChild && runningMs >= stayMsForStep(turn.stepTimeoutMsMin))
+      if (turn.stored?.isChild && runningMs >= stayMsForStep(turn.stored.stepTimeoutMsMin))
         this.#environment.runs.onWaiting(activation.address, this.runId)
       if (runningMs >= timeoutMs)
         this.#interrupt?.(actorErrors.deadline_exceeded({ actor, method: turn.method, timeoutMs }))
@@ -204,7 +203,8 @@ export class Attempt {
   *#steps(): Steps<string> {
     const { activation, job } = this
     try {
-      if (job.kind === 'hook' && job.method === '') return yield* attempts(() => this.#recordOnly(job.guard))
+      if (job.kind === 'hook' && job.method === '')
+        return yield* attempts(() => writeRecordOnly(this.#environment, job.guard))
       if (job.access === 'subscribe' && (yield* this.#runBesideOthers())) return ''
       if (!activation.mailbox.tryLock(this)) {
         // Waiting for the disk here would let later jobs overtake this one. The check is repeated under the lock.
@@ -218,7 +218,7 @@ export class Attempt {
       }
       const recorded = job.guard && (yield* this.#findOutcome())
       if (recorded !== undefined) return resultOf(recorded)
-      if (job.kind === 'delete') return yield* attempts(() => this.#delete(job.guard))
+      if (job.kind === 'delete') return yield* attempts(() => writeDeletion(this, job.guard))
       if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* this.#deactivate()
       yield* this.#admit()
       return yield* this.#run()
@@ -229,14 +229,6 @@ export class Attempt {
       this.releasePermit()
       activation.mailbox.leave(this)
     }
-  }
-
-  /** A job without code, such as the news of a child's end, neither waits for the lock nor activates the actor. */
-  #recordOnly(guard: Guard | undefined): string {
-    const batch = new Batch(this.#environment)
-    if (guard?.find() === undefined) guard?.recordResult(batch, '')
-    batch.write()
-    return ''
   }
 
   #findOutcome(): Steps<Outcome | undefined> {
@@ -261,30 +253,19 @@ export class Attempt {
 
   #enqueue(): Promise<void> {
     const { activation, job } = this
-    const { config, shard } = this.#environment
-    const chain = job.origin?.chain ?? []
-    const index = chain.findIndex((actor) => labelOf(actor) === activation.label)
-    // Calling back into an actor of the call chain deadlocks only if that actor still awaits a nested call. Its method
-    // may already have returned without awaiting this one.
-    if (index >= 0 && activation.waits.callees.length > 0) throw deadlock(chain.slice(index))
-    const isLimited = !activation.mailbox.holder?.waitsOnlyForDisk
-    if (isLimited && activation.mailbox.waiters.length >= config.mailboxMax) {
-      throw actorErrors.mailbox_full({ actor: activation.label, max: config.mailboxMax })
-    }
-    if (isLimited && activation.owner.totals.bytes + job.args.length > mailboxBytesMax) {
-      throw actorErrors.overloaded({ max: mailboxBytesMax, what: 'bytes of waiting calls' })
-    }
-    this.#waitingSinceMs = shard.clock.monotonic()
+    assertNoCycle(activation, job)
+    if (!activation.mailbox.holder?.waitsOnlyForDisk) assertRoom(activation, job, activation.mailbox.waiters.length)
+    this.#waitingSinceMs = this.#environment.shard.clock.monotonic()
     this.callingChild = currentChild.getStore()
     const locked = activation.mailbox.wait(this, false)
-    activation.mailbox.holder?.turn?.stays?.check()
+    activation.mailbox.holder?.turn?.stored?.stays?.check()
     return locked
   }
 
   *#admit(): Steps {
     const { activation, job } = this
     const { mark } = job
-    const type = this.#hostedType()
+    const type = hostedTypeOf(activation, job)
     if (mark && (yield* attempts(() => mark.isMarked()))) throw this.#interrupted('its node stopped or lost the shard')
     this.#permits = activation.owner.permitsOf(type)
     if (!this.#permits.tryTake(this)) yield* this.#awaitPermit(this.#permits)
@@ -335,7 +316,7 @@ export class Attempt {
         const recorded =
           current === instance && restarts === 0 && job.run === undefined ? undefined : yield* this.#findOutcome()
         if (recorded !== undefined) return resultOf(recorded)
-        if (job.kind === 'method') this.#hostedType()
+        if (job.kind === 'method') hostedTypeOf(activation, job)
         else if (!current.type.hasHook(job.method as HookName))
           return yield* attempts(() => writeOutcome(this, job, undefined, noChanges))
         return yield* this.#runTurn(current, job)
@@ -431,7 +412,7 @@ export class Attempt {
     if (job.kind === 'hook' && job.method === 'onActivate') this.#mayHaveCreated = stored === undefined
     this.turn = turn
     try {
-      const isTraced = turn.isChild && !this.#environment.registry.isIsolated
+      const isTraced = turn.stored?.isChild && !this.#environment.registry.isIsolated
       const started =
         rested?.wake(this) ??
         (isTraced ? currentChild.run(activation.label, () => turn.run(instance, stored)) : turn.run(instance, stored))
@@ -470,27 +451,13 @@ export class Attempt {
     }
   }
 
-  #delete(guard: Guard | undefined): string {
-    const { activation } = this
-    const { records, registry } = this.#environment
-    const result = String(records.has('states', activation.address.prefix))
-    const batch = new Batch(this.#environment)
-    guard?.recordResult(batch, result)
-    deleteActor(batch, this.#environment, activation.address, registry.find(activation.address.type))
-    batch.write()
-    activation.writes++
-    activation.onDeleted(this)
-    activation.close()
-    return result
-  }
-
   /**
    * Records the failure and throws it. If a duplicate of the job already has an outcome, that outcome is used instead.
    */
   *#fail(error: unknown): Steps<string> {
     const { guard, mark } = this.job
     resume(this.#environment)
-    if (this.#isRefusal(error)) {
+    if (!this.#hasReachedOut && isRefusal(this.activation, this.job, error)) {
       if (this.#mayHaveCreated) yield* this.#undoCreation()
       if (guard !== undefined) this.#environment.order.onUnrecorded(guard.identity)
       throw error
@@ -521,18 +488,7 @@ export class Attempt {
       records.has('states', address.prefix) && records.count('deadLetters', address.range()) === 0
     if (!(yield* attempts(isNew))) return
     yield* this.#deactivate()
-    yield* attempts(() => this.#delete(undefined))
-  }
-
-  /**
-   * Whether an external call failed before `authorize` had allowed it. Such a caller must not be able to store data.
-   */
-  #isRefusal(error: unknown): boolean {
-    const { access, method } = this.job
-    if (access !== 'call' || this.#hasReachedOut || !(error instanceof OrbitError)) return false
-    const isGuarded = this.#environment.registry.find(this.activation.address.type)?.hasHook('authorize') === true
-    const isBadArgument = error.code === 'actors.invalid' && String(error.details.what).endsWith(` of ${method}`)
-    return isGuarded && (error.code === 'actors.forbidden' || isBadArgument)
+    yield* attempts(() => writeDeletion(this, undefined))
   }
 
   #setMark(mark: AttemptMark, isMarked: boolean): void {
@@ -541,19 +497,6 @@ export class Attempt {
     mark.setMark(batch, isMarked)
     batch.write()
     this.#isMarked = isMarked
-  }
-
-  /**
-   * Returns the actor's type, after checking that it has the job's method. For a message or reminder, a missing method
-   * is a retryable error, so that it waits until the method is deployed.
-   */
-  #hostedType(): HostedType {
-    const { activation, job } = this
-    const type = this.#environment.registry.get(activation.address.type)
-    if (job.kind !== 'method' || type.hasMethod(job.method)) return type
-    if (job.mark !== undefined) throw actorErrors.not_deployed({ actor: activation.label, method: job.method })
-    type.assertMethod(job.method)
-    return type
   }
 }
 

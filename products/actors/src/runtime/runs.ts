@@ -124,12 +124,12 @@ export class Runs {
 
   /** Whether the run has stayed for a child since its last checkpoint. */
   hasStayed(actor: ActorName, id: string): boolean {
-    return this.#attemptOf(actor, id)?.turn?.stays !== undefined
+    return this.#attemptOf(actor, id)?.turn?.stored?.stays !== undefined
   }
 
   onPhase(actor: ActorName, id: string, phase: RunPhase): void {
-    const turn = this.#attemptOf(actor, id)?.turn
-    if (turn !== undefined) turn.phase = phase
+    const run = this.#attemptOf(actor, id)?.turn?.stored
+    if (run !== undefined) run.phase = phase
   }
 
   /** Retries the failed run that a nested call has become, once for each retry of its parent. */
@@ -154,7 +154,7 @@ export class Runs {
     if (isUrgent) attempt?.abort(reason)
     else if (turn !== undefined) {
       const { checkpoints } = turn
-      turn.stays?.release()
+      turn.stored?.stays?.release()
       this.#environment.shard.clock.after(cancelGraceMs, () => {
         if (attempt?.turn !== turn || turn.checkpoints !== checkpoints) return
         if (turn.callees.length > 0 || turn.isStaying || turn.isAtCheckpoint) this.interrupt(actor, id, reason, false)

@@ -31,11 +31,9 @@ import {
   type NestedCall,
   noProgress,
   type Progress,
-  type RunStart,
   runMarker,
 } from '../journal-types.ts'
-import { type ActorName, type CallRequest, type Idempotency, labelOf } from '../protocol.ts'
-import type { RunRules } from '../rules.ts'
+import { type ActorName, type CallRequest, labelOf } from '../protocol.ts'
 import { misuse } from '../runner/entry-requests.ts'
 import { Batch } from '../storage/batch.ts'
 import { readJournal } from '../storage/journal.ts'
@@ -43,14 +41,15 @@ import type { Run } from '../storage/records.ts'
 import type { Activation } from './activation.ts'
 import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
+import { CallKeys } from './call-keys.ts'
 import { ChildStays } from './child-stays.ts'
-import { assertSendable, type Environment, hasFormat4, resume, sendCall } from './environment.ts'
+import { assertSendable, type Environment, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
 import { CallInputs } from './key-patterns.ts'
 import { describeRuns } from './run-reads.ts'
-import { phaseOf, type RunPhase } from './run-states.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
 import { TurnOutput } from './turn-output.ts'
+import { TurnRun } from './turn-run.ts'
 import { Parked, writeCheckpoint } from './writes.ts'
 
 /**
@@ -75,15 +74,9 @@ export class ShardTurn implements TurnHost {
   /** How long its code may run until the next checkpoint. */
   timeoutMs: number
   isFormat4: boolean
-  /** Whether it continues a run for which a parent may stay. */
-  isChild = false
-  repeats: Run['repeats']
-  phase: RunPhase = 'active'
-  /** Whether a step that is due waits for the running ones, and then for the calls in the mailbox. */
-  holdsSteps = false
   isAtCheckpoint = false
-  /** Its stays for children since the last checkpoint. */
-  stays: ChildStays | undefined
+  /** Present once the turn of a stored run has read its journal. */
+  stored: TurnRun | undefined
   #attempt: Attempt
   readonly #activation: Activation
   readonly #environment: Environment
@@ -99,27 +92,11 @@ export class ShardTurn implements TurnHost {
   /** The activation's write count when the turn was last suspended, to detect writes by other calls. */
   #writes = 0
   #output: TurnOutput | undefined
-  #journal: RunStart | undefined
-  /** Present in a stored run. */
-  #rules: RunRules | undefined
-  /** For a stored run: the names of its entries, and the timeouts of its running steps. */
-  #names: string[] | undefined
-  #steps: Map<number, number> | undefined
-  /** The text of the last state that it has stored in a journal of format 4. */
-  #baseText: string | undefined
-  /** How many of the times and calls since its last checkpoint are stored. */
-  #storedProgress = 0
-  #storingProgress: Promise<unknown> | undefined
-  /** Set while the method of a wide run rests at a checkpoint. It resolves to whether a later attempt continues it. */
-  #rest: PromiseWithResolvers<boolean> | undefined
   /** Answers `untilDue`, or is true if the next call has its answer already. */
   #alarm: ((isDue: boolean) => void) | boolean = false
-  /** The run as this turn has left it, if it may have stalled. */
+  /** The run as this turn has left or created it, if it may have stalled. */
   #parked: Run | undefined
-  /** How many times each distinct nested call has been made, so that identical calls get different idempotency keys. */
-  #nestedCounts: Map<string, number> | undefined
-  /** The nested calls whose replies are kept for long, until this turn has committed. */
-  #unacknowledged: { readonly target: ActorName; readonly key: string }[] | undefined
+  #callKeys: CallKeys | undefined
 
   constructor(attempt: Attempt, type: HostedType, job: Job) {
     this.type = type
@@ -142,11 +119,7 @@ export class ShardTurn implements TurnHost {
   }
 
   get isStaying(): boolean {
-    return this.stays !== undefined && this.stays.count > 0
-  }
-
-  get stepTimeoutMsMin(): number {
-    return Math.min(...(this.#steps?.values() ?? []))
+    return (this.stored?.stays?.count ?? 0) > 0
   }
 
   get isReentrant(): boolean {
@@ -164,8 +137,7 @@ export class ShardTurn implements TurnHost {
 
   run(instance: Instance, stored: StoredState | undefined): TurnResult | RunningTurn {
     const { kind, method, args, caller, connection, access } = this.#job
-    const run = this.#journal
-    this.#journal = undefined
+    const run = this.stored?.takeJournal()
     this.#instance = instance
     this.wasCurrent = !this.isOutdated
     const started = instance.run(
@@ -191,19 +163,19 @@ export class ShardTurn implements TurnHost {
 
   /** Continues a resting turn in a later attempt of its run. */
   wake(attempt: Attempt): RunningTurn {
-    assert(this.#rest !== undefined && this.#running !== undefined, 'only a resting turn is woken')
+    assert(this.stored?.rest !== undefined && this.#running !== undefined, 'only a resting turn is woken')
     this.#attempt = attempt
     this.#job = attempt.job
     this.#isEnded = false
     this.#startedMs = this.#checkedAtMs = this.#environment.shard.clock.monotonic()
-    this.#rest.resolve(true)
-    this.#rest = this.#parked = undefined
+    this.stored.rest.resolve(true)
+    this.stored.rest = this.#parked = undefined
     return this.#running
   }
 
   /** Ends the method of a resting turn. Its run goes on by replay. */
   dismiss(): void {
-    this.#rest?.resolve(false)
+    this.stored?.rest?.resolve(false)
     this.#running?.abort(new Parked(''))
   }
 
@@ -224,11 +196,11 @@ export class ShardTurn implements TurnHost {
 
   /** Ends the turn. `reason` is given if the code has not returned. */
   end(reason?: unknown): void {
-    if (!this.#isEnded && reason !== undefined && this.#rest === undefined) this.#running?.abort(reason)
-    this.stays?.release()
+    if (!this.#isEnded && reason !== undefined && this.stored?.rest === undefined) this.#running?.abort(reason)
+    this.stored?.stays?.release()
     this.#isEnded = true
-    this.#steps?.clear()
-    this.#output?.end(this.#steps)
+    this.stored?.steps.clear()
+    this.#output?.end(this.stored?.steps)
     this.ring(false)
   }
 
@@ -270,7 +242,7 @@ export class ShardTurn implements TurnHost {
       return
     }
     this.#output ??= new TurnOutput(this.#activation)
-    this.#output.send(this.runId(), text, step, step === undefined ? undefined : this.#names?.[step])
+    this.#output.send(this.runId(), text, step, step === undefined ? undefined : this.stored?.names[step])
   }
 
   runId(): string {
@@ -290,12 +262,11 @@ export class ShardTurn implements TurnHost {
 
   async checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
     this.isAtCheckpoint = true
-    this.stays?.release()
-    this.stays = undefined
+    this.stored?.endStays()
     try {
       for (let next = checkpoint; ; next = { ...checkpoint, ...noProgress }) {
         const continuation = await this.#passCheckpoint(next)
-        if (continuation !== undefined || !(await this.#rest?.promise)) return continuation
+        if (continuation !== undefined || !(await this.stored?.rest?.promise)) return continuation
       }
     } catch (error) {
       if (!this.#isEnded) this.#attempt.abort(error)
@@ -347,13 +318,14 @@ export class ShardTurn implements TurnHost {
     if (depth === actorLimits.callDepthMax) {
       throw actorErrors.too_large({ what: 'the chain of nested calls', max: depth, unit: 'calls' })
     }
-    const idempotency = this.#idempotencyOf(call)
+    this.#callKeys ??= new CallKeys(this.#activation, this)
+    const idempotency = this.#callKeys.idempotencyOf(this.#job, call)
     const parent = signal === undefined ? undefined : { type, id, run: this.runId(), signal }
     const origin = {
       chain: this.isReentrant ? chain : [...chain, { type, id }],
       depth: depth + 1,
       ...(parent && { parent }),
-      ...(parent && this.#rules?.staysCancelled && this.phase !== 'active' && { isCancelled: true }),
+      ...(parent && this.stored?.rules.staysCancelled && this.stored.phase !== 'active' && { isCancelled: true }),
     }
     const { traceparent, tracestate, traceHops } = this.#job
     const trace = { traceparent, tracestate, traceHops }
@@ -363,10 +335,7 @@ export class ShardTurn implements TurnHost {
     this.#attempt.releasePermit()
     try {
       const result = await (call.stays ? this.#stay(request, place) : this.#send(request, progress))
-      if (idempotency !== undefined && idempotency.retainMs > actorLimits.nestedReceiptMs && result !== runMarker) {
-        this.#unacknowledged ??= []
-        this.#unacknowledged.push({ target, key: idempotency.key })
-      }
+      if (result !== runMarker) this.#callKeys.onReply(target, idempotency)
       return result
     } catch (error) {
       const isAhead = hasCode(error, 'actors.unknown_method') && registry.find(target.type)?.hasMethod(method)
@@ -381,10 +350,7 @@ export class ShardTurn implements TurnHost {
 
   /** Call it after the write from which on the nested calls that have returned cannot be repeated. */
   acknowledgeCalls(): void {
-    if (this.#job.guard === undefined) return
-    for (const { target, key } of this.#unacknowledged?.splice(0) ?? []) {
-      this.#environment.acknowledgements.addCall(target, digest(key))
-    }
+    if (this.#job.guard !== undefined) this.#callKeys?.acknowledge()
   }
 
   suspend(): void {
@@ -392,7 +358,7 @@ export class ShardTurn implements TurnHost {
     this.wasSuspended = true
     this.#writes = this.#activation.writes
     this.#activation.mailbox.leave(this.#attempt)
-    if (this.holdsSteps) this.ring(true)
+    if (this.stored?.holdsSteps) this.ring(true)
   }
 
   async resume(yields = false): Promise<{ stored: StoredState | undefined } | undefined> {
@@ -421,24 +387,19 @@ export class ShardTurn implements TurnHost {
     const { address } = this.#activation
     const header = records.get('runs', address.key(this.runId()))?.header
     if (header === undefined) throw actorErrors.run_cancelled({ actor: this.#activation.label, run: this.runId() })
-    this.#journal = readJournal(records, address, this.runId(), header)
-    this.#names = this.#journal.entries.map(({ name }) => name)
-    this.#steps = new Map()
-    this.repeats = header.repeats
-    this.phase = phaseOf(header)
-    this.#rules = this.type.rulesOfRun(header.rules)
-    this.isChild = header.receipt?.parent !== undefined
+    this.stored = new TurnRun(this.type, header, readJournal(records, address, this.runId(), header))
     this.isFormat4 &&= header.pages === undefined
-    for (const one of this.#journal.observations) if (one.kind === 'state' && !one.kept) this.#baseText = one.text
   }
 
   /** Of the calls that a run sends together, only the first has `progress`. */
   async #send(request: CallRequest, progress: Progress | undefined): Promise<string> {
     const { shard, owner } = this.#environment
     if (progress !== undefined && !this.isFormat4) {
-      this.#storingProgress = new Promise((resolve) => resolve(loadAndRun(shard, () => this.#storeProgress(progress))))
+      this.#run.storingProgress = new Promise((resolve) =>
+        resolve(loadAndRun(shard, () => this.#storeProgress(progress))),
+      )
     }
-    if (this.#storingProgress !== undefined) await this.#storingProgress
+    if (this.stored?.storingProgress !== undefined) await this.stored.storingProgress
     await (owner.settled ? undefined : shard.commit())
     const mayRepeat = (): boolean => !this.#activation.owner.isDraining
     try {
@@ -453,11 +414,11 @@ export class ShardTurn implements TurnHost {
 
   /** A retry of this run tries each failed child again, so each has a place of its own among the last calls. */
   #stay(request: CallRequest, place: string): Promise<string> {
-    if (this.phase === 'cancelling') return Promise.resolve(runMarker)
+    if (this.#run.phase === 'cancelling') return Promise.resolve(runMarker)
     // A wait would give the code after the child a timeout of its own.
     this.#runningMs = 0
-    this.stays ??= new ChildStays(this.#activation, this.type.timeoutMs)
-    return this.stays.stay(request).catch((error: unknown) => {
+    this.#run.stays ??= new ChildStays(this.#activation, this.type.timeoutMs)
+    return this.#run.stays.stay(request).catch((error: unknown) => {
       this.#job.run?.lastCalls.onCall(`${place} ${request.idempotency!.key}`, digest(request.idempotency!.key))
       throw error
     })
@@ -469,7 +430,7 @@ export class ShardTurn implements TurnHost {
     const wide = this.#environment.runs.wide.find(address, this.runId())
     if (mayStall) this.#parked = parked.run
     if (wide && parked.run && this.#job.run && !owner.isDraining) {
-      this.#rest = Promise.withResolvers()
+      this.#run.rest = Promise.withResolvers()
       wide.turn = this
     }
     this.#attempt.abort(parked)
@@ -477,32 +438,31 @@ export class ShardTurn implements TurnHost {
 
   #storeProgress({ times, sent }: Progress): void {
     this.#enter()
-    if (times.length + sent.length === this.#storedProgress) return
+    if (times.length + sent.length === this.#run.storedProgress) return
     const batch = new Batch(this.#environment)
     StoredRun.find(this.#environment, batch, this.#activation.address, this.runId())?.update({ times, sent })
     batch.write()
-    this.#storedProgress = times.length + sent.length
+    this.#run.storedProgress = times.length + sent.length
   }
 
   async #passCheckpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
     const { shard } = this.#environment
-    const steps = this.#steps
     let written = await this.#write(checkpoint, true)
-    if (written?.isHeld && steps?.size === 0) written = await this.#yield(checkpoint, written)
+    if (written?.isHeld && this.#run.steps.size === 0) written = await this.#yield(checkpoint, written)
     if (written === undefined) return undefined
-    assert(steps !== undefined, 'only the turn of a stored run goes on after a checkpoint')
+    const { steps, rules } = this.#run
     const { outcomes, starts, isAlone, dueAt } = written
     const mayUnlock = steps.size === 0
     for (const { index, timeoutMs } of starts) steps.set(index, timeoutMs)
     // The code enforces the deadlines of steps that run beside others, so that one's timeout does not interrupt the rest.
     const slackMs = isAlone ? 0 : deadlineSlackMs
     this.timeoutMs = steps.size === 0 ? this.type.timeoutMs : Math.max(...steps.values()) + slackMs
-    this.holdsSteps = written.isHeld === true
+    this.#run.holdsSteps = written.isHeld === true
     if (starts.length > 0) {
       // A step may act outside, so its start must be committed. Meanwhile other calls have their turn.
       if (mayUnlock) this.suspend()
       await shard.commit()
-      if (mayUnlock) await this.resume(this.#rules?.yieldsToCalls)
+      if (mayUnlock) await this.resume(rules.yieldsToCalls)
     }
     return loadAndRun(shard, () => {
       this.#enter()
@@ -512,7 +472,7 @@ export class ShardTurn implements TurnHost {
 
   /** Lets the waiting calls run, and then starts the steps that are due. Those have not begun if one of the calls cancels the run. */
   async #yield(checkpoint: Checkpoint, { outcomes }: Advance): Promise<Advance | undefined> {
-    this.holdsSteps = false
+    this.#run.holdsSteps = false
     this.suspend()
     await this.resume(true)
     const activity = outcomes.length > 0 ? 'ready' : checkpoint.activity
@@ -522,8 +482,8 @@ export class ShardTurn implements TurnHost {
 
   /** Resolves to undefined if the run is parked. */
   async #write(checkpoint: Checkpoint, mayYield: boolean): Promise<Advance | undefined> {
-    const { requests, ends } = checkpoint
-    const base = checkpoint.base?.text === this.#baseText ? undefined : checkpoint.base
+    const { requests } = checkpoint
+    const base = checkpoint.base?.text === this.stored?.baseText ? undefined : checkpoint.base
     const written = await loadAndRun(this.#environment.shard, () => {
       this.#enter()
       if (this.#attempt.isAborted) throw this.#ended
@@ -533,15 +493,17 @@ export class ShardTurn implements TurnHost {
       if (continuation instanceof Parked) this.#park(continuation, checkpoint)
       return continuation
     })
-    this.#names?.push(...requests.map(({ name }) => name))
+    this.stored?.names.push(...requests.map(({ name }) => name))
     if (written instanceof Parked) return undefined
-    if (requests.length > 0) this.#baseText = checkpoint.base?.text
-    for (const { index } of ends) this.#steps?.delete(index)
-    this.#output?.end(this.#steps)
+    this.stored?.onPassed(checkpoint)
+    this.#output?.end(this.stored?.steps)
     this.#runningMs = 0
-    this.#storedProgress = 0
-    this.#storingProgress = undefined
     return written
+  }
+
+  get #run(): TurnRun {
+    assert(this.stored !== undefined, 'only the turn of a stored run has steps, children and progress')
+    return this.stored
   }
 
   get #ended(): Error {
@@ -552,29 +514,5 @@ export class ShardTurn implements TurnHost {
   #enter(): void {
     if (this.#isEnded) throw this.#ended
     resume(this.#environment)
-  }
-
-  /**
-   * Derives a nested call's idempotency key. If the turn runs again, its nested calls get the same keys and so their
-   * recorded replies. Reads need this too: a different reply could change the arguments of later calls, which would
-   * then take effect a second time.
-   */
-  #idempotencyOf({ target, method: called, args, place, count: given }: NestedCall): Idempotency | undefined {
-    const { shard, uniqueKey } = this.#environment
-    const { guard, mark, method } = this.#job
-    const isRetried = mark !== undefined && hasFormat4(shard)
-    const retainMs = isRetried ? this.type.retriedMs(method) : (guard?.retainMs ?? actorLimits.nestedReceiptMs)
-    // A job without a guard is never rerun after a nested call. Only a cluster's router can then repeat the nested
-    // call, so a standalone store (epoch 0) needs no key.
-    if (guard === undefined) return shard.epoch === 0 ? undefined : { key: uniqueKey(), retainMs, isAutomatic: true }
-    const call = `${labelOf(target)} ${called} ${args}`
-    const name = digest(place === undefined ? call : `${place} ${call}`)
-    this.#nestedCounts ??= new Map()
-    const count = given ?? (this.#nestedCounts.get(name) ?? 0) + 1
-    this.#nestedCounts.set(name, count)
-    const key = `\0${this.#activation.label}\0${guard.identity}\0${name}\0${count}`
-    if (place === undefined || this.isFormat4) return { key, retainMs }
-    this.#job.run?.lastCalls.onCall(place, digest(key))
-    return { key, retainMs, round: this.repeats?.calls.includes(digest(key)) ? this.repeats.round : undefined }
   }
 }

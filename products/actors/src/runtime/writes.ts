@@ -1,5 +1,5 @@
 /**
- * The two writes of a turn: its outcome, and a checkpoint of its run. Each is one batch, with the changes that the
+ * The writes of an attempt: its outcome, and a checkpoint of its run. Each is one batch, with the changes that the
  * method has made and the record that keeps them from being made again.
  */
 
@@ -11,9 +11,9 @@ import { labelOf, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import type { Run } from '../storage/records.ts'
 import type { Attempt } from './attempt.ts'
-import { addChanges } from './effects.ts'
+import { addChanges, deleteActor } from './effects.ts'
 import { assertSendable, type Environment, hasFormat4 } from './environment.ts'
-import type { Job } from './job.ts'
+import type { Guard, Job } from './job.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
 import type { ShardTurn } from './turn.ts'
 
@@ -99,11 +99,32 @@ export function writeCheckpoint(
   if (checkpoint.ends.some(({ outcome }) => 'error' in outcome)) run.repeatCalls(job.run!.lastCalls.keys)
   const continuation = run.advance(checkpoint, tenure, turn.type.timeoutMs)
   write(attempt, batch, turn, checkpoint.changes)
-  turn.repeats = run.header.repeats
-  turn.phase = run.phase
+  turn.stored?.onWritten(run.header)
   // Otherwise a step or a reply that this checkpoint does not have may still need its nested calls.
   if (checkpoint.activity === 'idle' && !run.entries.hasFailures) turn.acknowledgeCalls()
   return continuation ?? new Parked(runMarker + runId, run.header)
+}
+
+/** A job without code, such as the news of a child's end, neither waits for the lock nor activates the actor. */
+export function writeRecordOnly(environment: Environment, guard: Guard | undefined): string {
+  const batch = new Batch(environment)
+  if (guard?.find() === undefined) guard?.recordResult(batch, '')
+  batch.write()
+  return ''
+}
+
+export function writeDeletion(attempt: Attempt, guard: Guard | undefined): string {
+  const { activation } = attempt
+  const { environment, address } = activation
+  const result = String(environment.records.has('states', address.prefix))
+  const batch = new Batch(environment)
+  guard?.recordResult(batch, result)
+  deleteActor(batch, environment, address, environment.registry.find(address.type))
+  batch.write()
+  activation.writes++
+  activation.onDeleted(attempt)
+  activation.close()
+  return result
 }
 
 function batchOf(environment: Environment, { traceparent, tracestate, traceHops = 0 }: Job): Batch {

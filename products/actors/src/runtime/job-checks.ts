@@ -1,0 +1,51 @@
+/** The reasons for which an actor refuses a job without running its method. */
+
+import { OrbitError } from '@orbitkv/base'
+import { actorErrors } from '../api/errors.ts'
+import { actorLimits } from '../api/limits.ts'
+import type { HostedType } from '../hosted-type.ts'
+import { labelOf } from '../protocol.ts'
+import type { Activation } from './activation.ts'
+import { deadlock } from './deadlocks.ts'
+import type { Job } from './job.ts'
+
+const { mailboxBytesMax } = actorLimits
+
+/**
+ * Calling back into an actor of the call chain deadlocks only if that actor still awaits a nested call. Its method may already have
+ * returned without awaiting this one.
+ */
+export function assertNoCycle(activation: Activation, { origin }: Job): void {
+  const chain = origin?.chain ?? []
+  const index = chain.findIndex((actor) => labelOf(actor) === activation.label)
+  if (index >= 0 && activation.waits.callees.length > 0) throw deadlock(chain.slice(index))
+}
+
+/** Throws unless the job may wait behind this many others. */
+export function assertRoom({ environment, label, owner }: Activation, { args }: Job, waiting: number): void {
+  const { mailboxMax } = environment.config
+  if (waiting >= mailboxMax) throw actorErrors.mailbox_full({ actor: label, max: mailboxMax })
+  if (owner.totals.bytes + args.length > mailboxBytesMax) {
+    throw actorErrors.overloaded({ max: mailboxBytesMax, what: 'bytes of waiting calls' })
+  }
+}
+
+/**
+ * Returns the actor's type, after checking that it has the job's method. For a message or reminder, a missing method
+ * is a retryable error, so that it waits until the method is deployed.
+ */
+export function hostedTypeOf({ environment, address, label }: Activation, job: Job): HostedType {
+  const type = environment.registry.get(address.type)
+  if (job.kind !== 'method' || type.hasMethod(job.method)) return type
+  if (job.mark !== undefined) throw actorErrors.not_deployed({ actor: label, method: job.method })
+  type.assertMethod(job.method)
+  return type
+}
+
+/** Whether an external call failed before `authorize` had allowed it. Such a caller must not be able to store data. */
+export function isRefusal({ environment, address }: Activation, { access, method }: Job, error: unknown): boolean {
+  if (access !== 'call' || !(error instanceof OrbitError)) return false
+  const isGuarded = environment.registry.find(address.type)?.hasHook('authorize') === true
+  const isBadArgument = error.code === 'actors.invalid' && String(error.details.what).endsWith(` of ${method}`)
+  return isGuarded && (error.code === 'actors.forbidden' || isBadArgument)
+}

@@ -1,0 +1,72 @@
+/** What the shard's half of a turn knows of the stored run that it continues. The turn of a plain call or a hook has none. */
+
+import type { HostedType } from '../hosted-type.ts'
+import type { Checkpoint, RunStart } from '../journal-types.ts'
+import type { RunRules } from '../rules.ts'
+import type { Run } from '../storage/records.ts'
+import type { ChildStays } from './child-stays.ts'
+import { phaseOf, type RunPhase } from './run-states.ts'
+
+export class TurnRun {
+  readonly rules: RunRules
+  /** Whether a parent may stay for it. */
+  readonly isChild: boolean
+  /** The names of its entries. */
+  readonly names: string[]
+  /** The timeouts of its running steps. */
+  readonly steps = new Map<number, number>()
+  /** The header as of the last checkpoint. A cancellation may have changed the phase since. */
+  header: Run
+  phase: RunPhase
+  /** Whether a step that is due waits for the running ones, and then for the calls in the mailbox. */
+  holdsSteps = false
+  /** Its stays for children since the last checkpoint. */
+  stays: ChildStays | undefined
+  /** The text of the last state that it has stored in a journal of format 4. */
+  baseText: string | undefined
+  /** How many of the times and calls since its last checkpoint are stored. */
+  storedProgress = 0
+  storingProgress: Promise<unknown> | undefined
+  /** Set while the method of a wide run rests at a checkpoint. It resolves to whether a later attempt continues it. */
+  rest: PromiseWithResolvers<boolean> | undefined
+  #journal: RunStart | undefined
+
+  constructor(type: HostedType, header: Run, journal: RunStart) {
+    this.rules = type.rulesOfRun(header.rules)
+    this.isChild = header.receipt?.parent !== undefined
+    this.names = journal.entries.map(({ name }) => name)
+    this.header = header
+    this.phase = phaseOf(header)
+    this.#journal = journal
+    for (const one of journal.observations) if (one.kind === 'state' && !one.kept) this.baseText = one.text
+  }
+
+  get stepTimeoutMsMin(): number {
+    return Math.min(...this.steps.values())
+  }
+
+  /** The journal may be large, so it is kept only until the method starts. */
+  takeJournal(): RunStart | undefined {
+    const journal = this.#journal
+    this.#journal = undefined
+    return journal
+  }
+
+  endStays(): void {
+    this.stays?.release()
+    this.stays = undefined
+  }
+
+  onWritten(header: Run): void {
+    this.header = header
+    this.phase = phaseOf(header)
+  }
+
+  /** Call it when the turn goes on after a checkpoint. */
+  onPassed({ requests, ends, base }: Checkpoint): void {
+    if (requests.length > 0) this.baseText = base?.text
+    for (const { index } of ends) this.steps.delete(index)
+    this.storedProgress = 0
+    this.storingProgress = undefined
+  }
+}
