@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { root, temporaryFolder } from '../support/files.ts'
-import { breaksOf, declarationsOf, lineOf } from './declarations.ts'
+import { breaksOf, declarationsOf, entryPoints, exportsOf, lineOf, withProject } from './declarations.ts'
 import { changedDeclarations } from './differences.ts'
 import { namesOf, packageExports, released } from './surface.ts'
 
@@ -35,6 +35,31 @@ test('the declarations of the public entry points match the release, member by m
   const unexplained = breaks.filter((line) => !accepted.some((start) => line.startsWith(start)))
   const unused = accepted.filter((start) => !breaks.some((line) => line.startsWith(start)))
   assert.deepEqual({ unexplained, unused }, { unexplained: [], unused: [] })
+})
+
+test('`export *` from any two entry points meets no new name with two declarations', () => {
+  const entries = entryPoints(root)
+  const clashes: Record<string, string> = {}
+  withProject(root, entries, (project) => {
+    const modules = [...entries].map(([entry, file]) => ({ entry, symbols: new Map(exportsOf(project, file)) }))
+    for (const [index, one] of modules.entries()) {
+      for (const { entry, symbols } of modules.slice(index + 1)) {
+        const names = [...one.symbols].flatMap(([name, { id }]) => ((symbols.get(name)?.id ?? id) === id ? [] : name))
+        if (names.length > 0) clashes[`${one.entry} and ${entry}`] = names.sort().join(' ')
+      }
+    }
+  })
+  // Releases gave these names different meanings. The list takes no new ones.
+  assert.deepEqual(clashes, {
+    'orbitkv and orbitkv/client':
+      'BatchBuilder Bytes DeleteOptions Entry ExpiryOptions KeyspaceBatch KeyspaceOptions KeyspaceReader ' +
+      'KeyspaceTransaction Leases MergeOptions PutOptions RangeOptions ReadOptions Reader Snapshot SnapshotOptions ' +
+      'TransactOptions Transaction TypedKeyspace Watch WatchChange WatchOptions WriteOptions asDatabase',
+    'orbitkv and orbitkv/records': 'Snapshot u32 u64',
+    'orbitkv/actors and orbitkv/records': 'QueryOptions',
+    'orbitkv/client and orbitkv/orders': 'ReadOptions',
+    'orbitkv/client and orbitkv/records': 'Query Snapshot u32 u64',
+  })
 })
 
 test('canary: changes that break a program are found, and compatible ones are not', (context) => {

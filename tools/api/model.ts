@@ -62,7 +62,9 @@ class ItemReader {
   }
 
   add(symbol: TypeSymbol, name: string, entry: string, isExported: boolean): Item {
-    const known = this.#items.get(symbol)
+    // A page has one section for each name.
+    const isNamesake = (item: Item) => !isExported && item.isExported && item.entry === entry && item.name === name
+    const known = this.#items.get(symbol) ?? [...this.#items.values()].find(isNamesake)
     if (known !== undefined) return known
     const member = this.#read(name, symbol, this.#nodesOf(symbol))
     const { checker } = this.#project

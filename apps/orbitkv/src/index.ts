@@ -76,7 +76,6 @@ export type {
   PutOptions,
   RangeOptions,
   Reader,
-  ReadOptions,
   SchemaIssue,
   SchemaResult,
   Snapshot,
@@ -153,6 +152,7 @@ export {
 } from './database.ts'
 export { exportStore } from './engines.ts'
 export { type OpenOptions, open } from './open.ts'
+export type { ReadOptions } from './read-options.ts'
 export { type RepairOptions, repairStore } from './repair.ts'
 export type { Store } from './store.ts'
 export { removeWarmFiles, type TierOptions, tiersOf } from './tiering.ts'

@@ -40,7 +40,6 @@ export type {
   OrderRef,
   OrderState,
   Placement,
-  ReadOptions,
   Reduction,
   RemoteOrders,
   Result,
@@ -56,6 +55,7 @@ export type {
 } from '@orbitkv/orders'
 export { clickHouseArchive, openOrders, parquetArchiveAt as parquetArchive } from '@orbitkv/orders'
 export type { PlainError } from '@orbitkv/routing'
+export type { ReadOptions } from './read-options.ts'
 
 /**
  * Connects to the gRPC port of a server, or of any nodes of a cluster. The result has the calls of the embedded order
