@@ -99,8 +99,8 @@ scenario('a dormant leader that freezes is missed and replaced as soon as a busy
     silentTicks = Math.max(silentTicks, Math.min(...followers.map((replica) => replica.silentTicks)))
     await cluster.clock.sleep(10)
   }
-  // An election timeout, the interval of the heartbeats, and the stagger of the second voter.
-  assert.ok(silentTicks <= 20 + 5 + 2, `after ${silentTicks} ticks`)
+  // An election timeout and the interval of the heartbeats. The wait for an overdue heartbeat adds nothing.
+  assert.ok(silentTicks <= 20 + 5, `after ${silentTicks} ticks`)
   await put(a, ['key'])
   leader.running!.process.resume()
 })

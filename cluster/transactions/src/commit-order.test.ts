@@ -9,6 +9,7 @@ import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { type Shard, ShardHost } from '@orbitkv/shard'
 import { EngineStore, storeConfig } from '@orbitkv/store'
 import { coordinate, transactionService } from './index.ts'
+import { dependenciesOf } from './records.ts'
 
 const slots = SlotMap.even(2)
 const config = { segmentBytes: 65_536, zeroAheadBytes: 8192, reserveBytes: 0 }
@@ -44,7 +45,7 @@ async function twoShards(context: TestContext) {
     context.after(() => store.close())
     host.attach(id, store)
   }
-  return { clock, disks, applied, transact: (...order: number[]) => router.call(order[0], 'parts', order) }
+  return { host, clock, disks, applied, transact: (...order: number[]) => router.call(order[0], 'parts', order) }
 }
 
 for (const [title, slowShard, appliedMeanwhile] of [
@@ -67,4 +68,20 @@ test('transactions that name their shards in opposite orders do not deadlock', a
   const { clock, applied, transact } = await twoShards(context)
   await Promise.all([transact(0, 1), transact(1, 0), clock.advanceAwaiting(10_000)])
   assert.equal(applied.length, 4)
+})
+
+test('a decision depends on the revision at which another shard was only checked', async (context) => {
+  const { host, clock } = await twoShards(context)
+  const [coordinator, checked] = [host.shard(0)!, host.shard(1)!]
+  await checked.store.put('released', 'value')
+  const partOn = (id: number) => new Map([[id, { slots: [slots.lastSlotOf(id)], work: 'key' }]])
+  const committed = coordinate(coordinator, {
+    service: 'parts',
+    parts: partOn(0),
+    checks: partOn(1),
+    acknowledgement: 'quorum',
+    decide: (_, records) => ({ isCommitted: true, value: coordinator.store.owner.write(records!) }),
+  })
+  await Promise.all([committed, clock.advanceAwaiting(200)])
+  assert.deepEqual([...dependenciesOf(coordinator.store)], [[1, checked.store.owner.revision]])
 })

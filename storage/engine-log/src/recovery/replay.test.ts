@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { KiB, MiB, Random, seedsFor } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { deleteChange, putChange } from '@orbitkv/engine'
+import { deleteChange, deleteRangeChange, putChange } from '@orbitkv/engine'
 import { encodeRecord, LogRecord } from '@orbitkv/log'
 import { type MemoryShare, realClock } from '@orbitkv/runtime'
 import { closeCrashed } from '../crashed-engine-suite.ts'
@@ -88,6 +88,24 @@ describe('opening in order', () => {
     engine.retain(engine.publishedRevision)
     await engine.compact('all')
     workload.assertHeldBy(engine)
+    await engine.close()
+  })
+
+  test('deleting the first new key of a run spares an older key with the same first bytes', async () => {
+    const put = (key: string) => putChange(0, encodeText(key), encodeText('value'))
+    const disk = new BlankingDisk()
+    const writer = await open(disk, 0)
+    // A deleted range ends the run of new keys before it.
+    const older = [put('a'), put('long prefix, old'), put('y'), put('z'), deleteRangeChange(0, encodeText('z'))]
+    for (const change of [...older, put('long prefix, new'), deleteChange(0, encodeText('long prefix, new'))])
+      writer.append({ changes: [change], revision: writer.appendedRevision + 1, time: 0 })
+    writer.publish(await writer.sync())
+    await writer.close()
+    const engine = await open(disk, 0)
+    assert.deepEqual(
+      Array.from(engine.range(0, {}), ({ revision }) => revision),
+      [1, 2, 3],
+    )
     await engine.close()
   })
 
