@@ -6,13 +6,15 @@ import { renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { temporaryFolder } from '../tests/support/files.ts'
-import { affectedFolders, affectedTests, changedFiles } from './changes.mjs'
-import { coreTests, isCore } from './core-tests.mjs'
+import { affectedFolders, affectedTests, changedFiles, describeLeft } from './changes.mjs'
+import { recordedSeconds } from './shards.mjs'
 import { findTests, isSlow } from './suite.mjs'
 import { workspacePackages } from './toolchain.mjs'
 
 const tests = findTests({ slow: true })
-const foldersOf = (paths: string[]) => [...new Set(paths.map((path) => path.split('/', 2).join('/')))]
+const tidy = tests.filter((path) => path.startsWith('tools/tidy/'))
+const addedBy = (...changed: string[]) => affectedTests(tests, changed).selected.filter((path) => !tidy.includes(path))
+const secondsOf = (paths: string[]) => paths.reduce((sum, path) => sum + recordedSeconds(path), 0)
 
 test('committed, uncommitted, untracked and moved files have changed; ignored files and newer commits of main have not', (t) => {
   const { path } = temporaryFolder(t)
@@ -38,37 +40,49 @@ test('committed, uncommitted, untracked and moved files have changed; ignored fi
   assert.throws(() => changedFiles('missing', path), /git cannot compare with missing/)
 })
 
-test('every entry of the core tests names a test, and they run without a change', () => {
-  for (const start of Object.values(coreTests).flat())
-    assert.ok(
-      tests.some((path) => path.startsWith(start)),
-      start,
-    )
-  assert.deepEqual(affectedTests(tests, []), tests.filter(isCore))
+test('the tidy rules always run, and a changed test adds only itself', () => {
+  assert.deepEqual(affectedTests(tests, []), { selected: tidy, left: [] })
+  for (const path of ['tests/cluster/wide.test.ts', 'tests/life/life.test.ts', 'cluster/shard/src/locks.test.ts'])
+    assert.deepEqual(addedBy(path), [path])
 })
 
-test('a change to a package adds all of its tests', () => {
-  const wanted = tests.filter((path) => isCore(path) || path.startsWith('serve/grpc/'))
-  assert.deepEqual(affectedTests(tests, ['serve/grpc/src/index.ts']), wanted)
+test('a source file selects its package and its nearest users, and the others are reported', () => {
+  const changed = 'cluster/transactions/src/coordinator.ts'
+  const selected = addedBy(changed)
+  const { left } = affectedTests(tests, [changed])
+  for (const path of tests.filter((path) => path.startsWith('cluster/transactions/')))
+    assert.ok(selected.includes(path), path)
+  assert.ok(selected.includes('tests/cluster/wide.test.ts'))
+  assert.ok(secondsOf(selected) <= 800)
+  assert.ok(![...selected, ...left].some((path) => /^(foundation|storage)\//.test(path)))
+  assert.match(describeLeft(left), /\d+ files that the change can affect: .*tests\/cli \(\d+\)/)
+})
+
+test('a file selects the tests that are nearest to it', () => {
+  for (const [changed, wanted] of [
+    ['cluster/member/src/supervisor.ts', 'cluster/simulation/src/fleet.test.ts'],
+    ['storage/engine-log/src/recovery/new-keys.ts', 'storage/engine-log/src/recovery/key-run.test.ts'],
+    ['products/actors/src/runtime/run-states.ts', 'products/actors/src/run-control.test.ts'],
+    ['tests/hosts/recipes.ts', 'tests/actors/guide.test.ts'],
+    ['fixtures/log-v1/some.bin', 'storage/engine-log/src/golden.test.ts'],
+    ['docs/api/orders.md', 'tools/api/pages.test.ts'],
+  ])
+    assert.ok(addedBy(changed).includes(wanted), changed)
 })
 
 test('a change selects no package with a longer name', () => {
   assert.deepEqual(affectedFolders(['storage/engine/src/some.test.ts', 'storage/engine/README.md']), ['storage/engine'])
 })
 
-test('a change to the lockfile selects every package', () => {
+test('a change to the lockfile affects every package', () => {
   assert.equal(affectedFolders(['package-lock.json']).length, workspacePackages().length + 2)
-  assert.deepEqual(
-    affectedTests(tests, ['package-lock.json']),
-    tests.filter((path) => isCore(path) || !isSlow(path)),
-  )
+  const affected = Object.values(affectedTests(tests, ['package-lock.json'])).flat()
+  for (const path of tests) assert.ok(isSlow(path) || affected.includes(path), path)
 })
 
-test('a changed page or fixture selects the tests that read it', () => {
-  assert.ok(
-    foldersOf(affectedTests(tests, ['docs/redis-compatibility.md']).filter((path) => !isCore(path))).includes(
-      'serve/redis',
-    ),
-  )
-  assert.ok(affectedTests(tests, ['fixtures/log-v1/some.bin']).some((path) => /^storage.*golden/.test(path)))
+test('a page selects the tests that read it, in either tier, and little else', () => {
+  const selected = addedBy('docs/actors.md')
+  assert.ok(selected.includes('tests/actors/guide.test.ts'))
+  assert.ok(selected.length < 10, selected.join())
+  assert.ok(addedBy('docs/redis-compatibility.md').some((path) => path.startsWith('serve/redis/')))
 })

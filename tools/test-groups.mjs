@@ -10,6 +10,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { dividedTests } from './tiers.mjs'
 import { root } from './toolchain.mjs'
 
 /** Larger groups save little more, and leave cores idle at the end of a run. */
@@ -26,6 +27,7 @@ const needsOwnProcess = [
 
 /**
  * Divides files into groups, in order. The tests in tests/ stay alone, because their children live until they exit.
+ * The simulated lives have no children.
  * @param {readonly string[]} files
  * @returns {string[][]}
  */
@@ -36,8 +38,8 @@ export function groupTests(files) {
   const newest = new Map()
   for (const path of files) {
     const text = readFileSync(join(root, path), 'utf8')
-    const isAlone = path.startsWith('tests/') || needsOwnProcess.some((pattern) => pattern.test(text))
-    const key = isAlone ? path : packageOf(path)
+    const isAlone = /^tests\/(?!life\/)/.test(path) || needsOwnProcess.some((pattern) => pattern.test(text))
+    const key = isAlone ? path : `${packageOf(path)} ${dividedTests.includes(path)}`
     const group = newest.get(key)
     if (group !== undefined && group.length < groupFilesMax) group.push(path)
     else {
@@ -58,6 +60,8 @@ export function writeGroup(group, path) {
     "import { createRequire } from 'node:module'",
     "import { describe } from 'node:test'",
     `import ${JSON.stringify(new URL('free-hooks.mjs', import.meta.url))}`,
+    `import { divideVariants } from ${JSON.stringify(new URL('variants.mjs', import.meta.url))}`,
+    dividedTests.includes(group[0]) ? 'divideVariants()' : '',
     `process.env.TEST_PACKAGE = ${JSON.stringify(`${pathToFileURL(join(root, packageOf(group[0])))}/`)}`,
     `const load = createRequire(${JSON.stringify(join(root, 'package.json'))})`,
     // The tests of a file join its suite only if the file is loaded synchronously.

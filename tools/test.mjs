@@ -7,9 +7,9 @@
  *   npm run test:all  (--all)       both tiers, with new seeds
  *   npm test -- storage/engine-log  the tests of both tiers whose path contains this text
  *   npm test -- --shard=2/3         the second third of both tiers, without types and lint
- *   npm test -- --record-times      both tiers, and records each file's time for --shard
+ *   npm test -- --record-times      records each file's time in the last run of each tier, for --shard and --check
  *   npm run test:unit  (--unit)     every test but the slow ones in tests/, without types and lint
- *   npm run check  (--check)        types, the tests of core-tests.mjs, and the lint and tests of what has changed
+ *   npm run check  (--check)        types, and the lint and nearest tests of what has changed
  *   npm run check -- --since=HEAD~3 the same for the changes since a commit other than main
  *
  * Every step runs even if one before it failed, so that one run shows every failure; the exit code is 0 only
@@ -20,13 +20,14 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { build } from './build.mjs'
-import { affectedFolders, affectedTests, changedFiles } from './changes.mjs'
+import { affectedFolders, affectedTests, changedFiles, describeLeft } from './changes.mjs'
 import { installTestServers, setup } from './setup.mjs'
-import { recordTimes, shardOf } from './shards.mjs'
+import { keepTimes, recordTimes, shardOf } from './shards.mjs'
 import { describeSkips, unexpectedSkips } from './skips.mjs'
 import { addTotals, fillCompileCache, findTests, formatTotals, noTotals, onDisk, runTests } from './suite.mjs'
 import { writeTestBundles } from './test-bundles.mjs'
-import { tierOf } from './tiers.mjs'
+import { needsBuild } from './test-sources.mjs'
+import { dividedTests, tierOf } from './tiers.mjs'
 import { pinnedNode, root, run, runTool, ToolError, toolEnvironment } from './toolchain.mjs'
 
 await runTool(async () => {
@@ -40,24 +41,33 @@ await runTool(async () => {
   const shard = args.find((arg) => arg.startsWith('--shard='))
   const known = ['--all', '--check', '--unit', '--system', '--record-times', since, shard]
   for (const flag of flags) if (!known.includes(flag)) throw new ToolError(`unknown flag ${flag}`)
-  if (flags.has('--record-times') && args.length > 1) throw new ToolError('--record-times needs a run of all tests')
+  if (flags.has('--record-times')) {
+    if (args.length > 1) throw new ToolError('--record-times takes no other argument')
+    recordTimes()
+    return 0
+  }
 
   const changed = isOfChanges ? changedFiles(since?.slice('--since='.length)) : undefined
   const found = findTests({ slow: !isFast || isOfChanges, ...(filter === undefined ? {} : { filter }) })
-  const selected = changed ? affectedTests(found, changed) : found
+  const { selected, left } = changed ? affectedTests(found, changed) : { selected: found, left: [] }
   if (selected.length === 0) throw new ToolError(`no test file has "${filter}" in its path`)
   const share = shard === undefined ? selected : shardOf(selected, shard.slice('--shard='.length))
   const tier = args.length === 0 ? 'quick' : flags.has('--system') && filter === undefined ? 'system' : undefined
-  const files = share.filter((path) => tier === undefined || tierOf(path) === tier)
+  // A single seed leaves nothing to divide.
+  const divided = process.env.ORBIT_SEED === undefined ? dividedTests : []
+  const files = share.filter((path) => tier === undefined || tierOf(path) === tier || divided.includes(path))
+  const variants = { TEST_TIER: divided.length === 0 ? '' : changed ? 'quick' : (tier ?? '') }
   const needsSystem = !isFast && files.some((path) => tierOf(path) === 'system')
-  const hasStaticChecks = filter === undefined && shard === undefined && !flags.has('--unit') && tier !== 'system'
+  const isOfPages = changed?.every((path) => path.endsWith('.md'))
+  const hasStaticChecks =
+    !isOfPages && filter === undefined && shard === undefined && !flags.has('--unit') && tier !== 'system'
   const folders = changed ? affectedFolders(changed) : ['.']
   if (changed) console.log(`test: ${changed.length} changed files affect ${folders.join(', ') || 'no package'}`)
   const linted = [...folders, ...(changed ?? []).filter((path) => existsSync(join(root, path)))]
   const seeds = flags.has('--all') && { TEST_SEEDS: 'new' }
 
   // Thousands of lines for the tests that pass would hide the progress.
-  const isQuiet = tier !== undefined && process.env.CI !== 'true'
+  const isQuiet = (tier !== undefined || isOfChanges) && process.env.CI !== 'true'
 
   /** @type {string[]} */
   const failures = []
@@ -96,7 +106,7 @@ await runTool(async () => {
     await setup({ forTests: !isFast, dist: false })
     const steps = await Promise.all([
       // Only the system tier uses the built packages.
-      needsSystem ? buildStep() : [],
+      needsSystem || files.some(needsBuild) ? buildStep() : [],
       hasStaticChecks ? staticChecks(linted) : [],
     ])
     failures.push(...steps.flat())
@@ -106,11 +116,13 @@ await runTool(async () => {
   } finally {
     if (!(await servers)) failures.push('installing servers')
   }
-  await runPass('tests', files, {})
+  await runPass('tests', files, variants)
+  const changedDivided = divided.filter((path) => changed?.includes(path))
+  await runPass('further variants of the changed tests', changedDivided, { TEST_TIER: 'system' })
   if (!isFast && tier !== 'quick')
     await runPass('tests on the plain JavaScript disk', onDisk(share), { ORBIT_NATIVE: '0' })
 
-  if (flags.has('--record-times')) recordTimes(msByFile)
+  if (tier !== undefined && shard === undefined) keepTimes(tier, msByFile)
   for (const line of describeSkips(skips, 'skipped')) console.log(line)
   if (process.env.CI === 'true' && unexpected.length > 0) {
     for (const line of describeSkips(unexpected, 'error: unexpected skip')) console.log(line)
@@ -123,6 +135,7 @@ await runTool(async () => {
     skips.length === 0 ? 'all passed' : `${totals.passed} passed, and ${skips.length} tests or suites were skipped`
   console.log(`test: ${failures.length === 0 ? success : `failed: ${failures.join(', ')}`}`)
   console.log(formatTotals(totals))
+  if (changed) console.log(`test: ${describeLeft(left)}`)
   if (tier === 'quick') console.log('test: `npm run test:system` runs the other tests, with real servers and a browser')
   return failures.length === 0 ? 0 : 1
 })

@@ -11,7 +11,7 @@ import { shardOf } from './shards.mjs'
 import { describeSkips, unexpectedSkips } from './skips.mjs'
 import { findTests, isSlow, onDisk, testVariables } from './suite.mjs'
 import { groupTests, writeGroup } from './test-groups.mjs'
-import { quickTests, systemTests, tierOf } from './tiers.mjs'
+import { dividedTests, quickTests, systemTests, tierOf } from './tiers.mjs'
 import { root } from './toolchain.mjs'
 
 test('a second path filter is rejected', () => {
@@ -51,7 +51,24 @@ test('every test file of the repository is in a tier, and continuous integration
   const unused = (starts: readonly string[], files: string[]) =>
     starts.filter((start) => !files.some((path) => path.startsWith(start)))
   assert.deepEqual([...unused(Object.values(quickTests).flat(), quick), ...unused(systemTests, system)], [])
+  assert.deepEqual(unused(dividedTests, quick), [])
   assert.match(readFileSync(join(root, '.ci/run'), 'utf8'), /^npm test .*\nnpm run test:system /m)
+})
+
+test('each variant runs in exactly one tier, and the quick tier has every test that is not repeated', () => {
+  const namesIn = (tier: string) => {
+    const { stdout } = runFile(`import { divideVariants } from '${new URL('variants.mjs', import.meta.url)}'
+      process.env.TEST_TIER = '${tier}'
+      divideVariants()
+      const divided = await import('node:test')
+      const declare = (name) => divided.test('case ' + name, () => {})
+      declare('a')
+      declare('b')
+      for (let seed = 0; seed < 9; seed++) declare(seed)
+      for (const name of 'xy') test.describe(name, () => void declare(name))`)
+    return Array.from(stdout.matchAll(/case (\w)/g), ([, name]) => name).join('')
+  }
+  assert.deepEqual(['', 'quick', 'system'].map(namesIn), ['ab012345678xy', 'ab07x', '1234568y'])
 })
 
 test('slow files run first', () => {
@@ -130,7 +147,7 @@ test('every file is in one group, with files of its own package that leave their
   const shared = groups.filter((group) => group.length > 1)
   for (const group of shared) assert.equal(new Set(group.map((path) => path.split('/', 2).join())).size, 1)
   assert.ok(shared.flat().includes('storage/engine-log/src/sorted/compaction.model.test.ts'))
-  assert.ok(!shared.flat().some(isSlow))
+  assert.ok(!shared.flat().some((path) => isSlow(path) && !path.startsWith('tests/life/')))
   for (const path of ['foundation/base/src/random.test.ts', 'storage/objects/src/sdk-missing.test.ts'])
     assert.ok(files.includes(path) && !shared.flat().includes(path), path)
 })

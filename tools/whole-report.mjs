@@ -4,6 +4,7 @@
 import asyncHooks from 'node:async_hooks'
 import { pathToFileURL } from 'node:url'
 import { isMainThread } from 'node:worker_threads'
+import { dividedTests } from './tiers.mjs'
 
 // Tests pass their flags to child processes, which must not load this file.
 process.execArgv = process.execArgv.filter((flag) => !flag.endsWith(import.meta.url))
@@ -24,5 +25,7 @@ if (isMainThread) {
     process.exitCode = 1
   }
   process.once('exit', fail)
-  void import(pathToFileURL(process.argv[1] ?? '').href).finally(() => process.off('exit', fail))
+  const main = pathToFileURL(process.argv[1] ?? '').href
+  if (dividedTests.some((path) => main.endsWith(`/${path}`))) (await import('./variants.mjs')).divideVariants()
+  void import(main).finally(() => process.off('exit', fail))
 }

@@ -39,6 +39,8 @@ for (const [fix, [{ violation }]] of Object.entries(revertedFixes)) {
   })
 }
 
-test('with every fix in place, the drills pass', async () => {
-  for (const drill of Object.values(drills)) assert.ifError((await simulateLife(1, [], drill)).failure)
-})
+for (const [fix, drill] of Object.entries(drills)) {
+  test(`with every fix in place, the drill of ${fix} passes`, async () => {
+    assert.ifError((await simulateLife(1, [], drill)).failure)
+  })
+}
