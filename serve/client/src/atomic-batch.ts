@@ -1,6 +1,6 @@
 /** Implements `client.batch()`, which collects writes and then commits them atomically. */
 
-import { type Written, writeAtomically, writeInTurn } from './atomic-write.ts'
+import { writeAtomically } from './atomic-write.ts'
 import { deleteOperation, type NamedKeyspace, type Operation, putOperation, warnOfIgnored } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { Remote } from './reader.ts'
@@ -43,9 +43,7 @@ export class AtomicBatch implements BatchBuilder {
     this.#assertOpen()
     this.#isCommitted = true
     warnOfIgnored(options, 'commit')
-    const operations = this.#operations
-    const write = (): Promise<Written> => writeAtomically(this.#remote, { operations }, options)
-    return (await writeInTurn(this.#remote, operations, options, write)).revision
+    return (await writeAtomically(this.#remote, { operations: this.#operations }, options)).revision
   }
 
   #assertOpen(): void {

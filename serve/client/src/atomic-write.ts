@@ -2,6 +2,7 @@
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { decodeBytes, type JsonBytes, type NamedKeyspace, type Operation } from './encoding.ts'
+import type { WriteKind } from './key-turns.ts'
 import type { Remote } from './reader.ts'
 import type { WriteOptions } from './types.ts'
 
@@ -23,8 +24,14 @@ export interface Written {
   readonly failed?: Condition
 }
 
+/** Commits a transaction, after this client's earlier writes of its keys. One that has read nothing is a batch. */
+export function writeAtomically(remote: Remote, write: AtomicWrite, options: WriteOptions = {}): Promise<Written> {
+  const send = (): Promise<Written> => writeNow(remote, write, options)
+  return writeInTurn(remote, write.operations, options, send, write.conditions?.length ? 'commit' : undefined)
+}
+
 /** Adds the entries of any declared indexes, and sends the write. */
-export function writeAtomically(
+export function writeNow(
   remote: Remote,
   write: AtomicWrite,
   options: WriteOptions | undefined,
@@ -33,15 +40,15 @@ export function writeAtomically(
   return remote.loadQueries().then(({ writeIndexed }) => writeIndexed(remote, write, options))
 }
 
-/** Runs a write that has indexes after this client's earlier ones of the same keys, and any other write at once. */
+/** Runs a write after this client's earlier ones of the same keys. */
 export function writeInTurn(
   remote: Remote,
   operations: readonly Operation[],
   options: WriteOptions,
   write: () => Promise<Written>,
+  kind: WriteKind = hasIndexes(remote, operations) ? 'indexed' : 'batch',
 ): Promise<Written> {
-  if (!hasIndexes(remote, operations)) return write()
-  return remote.turns.run(operations, write, options.signal, remote.transport.timeoutOf(options))
+  return remote.turns.run(kind, operations, write, options.signal, remote.transport.timeoutOf(options))
 }
 
 function hasIndexes({ declarations }: Remote, operations: readonly Operation[]): boolean {

@@ -107,8 +107,8 @@ export class Batch {
     signal.addEventListener('abort', caller.onAbort)
   }
 
-  /** Sends the batch, with retries. Resolves once every operation has succeeded or failed. */
-  async send(lanes: Lanes): Promise<void> {
+  /** Sends the batch, with retries. Calls `onEnd` once every operation has ended, before the last callers resume. */
+  async send(lanes: Lanes, onEnd: () => void): Promise<void> {
     const transport = this.#transport
     const { isWrite, hasKeys, timeoutMs } = this.#options
     this.#isPacked = transport.isUpgraded && !hasKeys
@@ -116,9 +116,10 @@ export class Batch {
     this.#sequence = taken && `${transport.id}.${taken.lane}.${taken.sequence}`
     const isRepeatable = !isWrite || hasKeys || transport.retriesWrites
     try {
-      await retry((attempt) => this.#attempt(attempt, isRepeatable), { timeoutMs, isRepeatable, signal: undefined })
+      await retry((attempt) => this.#attempt(attempt, isRepeatable, onEnd), { timeoutMs, isRepeatable, signal: undefined })
     } catch (error) {
       for (const index of this.#openIndexes()) this.#take(index)?.reject(error)
+      onEnd()
     }
     if (taken !== undefined) lanes.release(taken.lane)
   }
@@ -127,7 +128,7 @@ export class Batch {
    * Sends the unfinished operations and settles those that get a final result. If any should be retried, throws its
    * error, preferring an error that leaves the outcome unknown.
    */
-  async #attempt(attempt: Attempt, isRepeatable: boolean): Promise<void> {
+  async #attempt(attempt: Attempt, isRepeatable: boolean, onEnd: () => void): Promise<void> {
     for (let open = this.#openIndexes(); open.length > 0; open = this.#openIndexes()) {
       const results = await (this.#isPacked ? this.#sendPacked(open, attempt) : this.#sendJson(open, attempt))
       if (results.length !== open.length) throw clientErrors.bad_reply({ status: 200 })
@@ -152,6 +153,7 @@ export class Batch {
       this.#hasColdReads ||= hasColdReads
       if (failure !== undefined) throw failure
     }
+    onEnd()
   }
 
   async #sendPacked(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {

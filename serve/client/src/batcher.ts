@@ -1,10 +1,16 @@
-/** Groups the single-key operations issued in one event loop iteration into one batch per shard and set of options. */
+/**
+ * Groups the single-key operations issued in one event loop iteration into one batch per shard and set of options.
+ *
+ * A write of a key that is still being written joins the earlier write's batch if that has not been sent. Otherwise it joins
+ * a batch that follows the earlier write's turn (key-turns.ts), together with the other writes that wait for that turn.
+ */
 
 import { KiB } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { type PackedOperation, type PackedResult, packedOperationsMax } from '@orbitkv/wire'
 import { Batch, type BatchOptions, Lanes } from './batch.ts'
 import { checkBytes, checkOptions, type NamedKeyspace } from './encoding.ts'
+import { endOf, hashOf, type KeyTurns, type Turn } from './key-turns.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Transport } from './transport.ts'
 import type { Bytes, ReadOptions, WriteOptions } from './types.ts'
@@ -30,7 +36,52 @@ type Options = ReadOptions & WriteOptions & { readonly at?: unknown; readonly du
 /** The batches being filled for one set of options, indexed by slot range (see `Nodes.rangeOf`). */
 interface Group {
   readonly options: BatchOptions
-  readonly batches: (Batch | undefined)[]
+  readonly batches: (BatchTurn | undefined)[]
+  /** Caches `optionsNameOf`. */
+  optionsName?: string
+}
+
+class BatchTurn implements Turn {
+  readonly batch: Batch
+  readonly group: Group
+  /** The hashes of the keys that it writes. */
+  readonly hashes: number[] = []
+  readonly #turns: KeyTurns | undefined
+  #isSent = false
+  #ended: Promise<void> | undefined
+  #onEnd: (() => void) | undefined
+
+  constructor(batch: Batch, group: Group, turns: KeyTurns | undefined) {
+    this.batch = batch
+    this.group = group
+    this.#turns = turns
+  }
+
+  /** Few batches have a follower, so the promise is made on demand. Nobody can find a turn that has ended. */
+  get ended(): Promise<void> {
+    this.#ended ??= new Promise((resolve) => {
+      this.#onEnd = resolve
+    })
+    return this.#ended
+  }
+
+  send(lanes: Lanes): void {
+    this.#isSent = true
+    void this.batch.send(lanes, () => {
+      this.#turns?.end(this, this.hashes)
+      this.#onEnd?.()
+    })
+  }
+
+  hasRoom(bytes: number): boolean {
+    return !this.#isSent && this.batch.size < packedOperationsMax && this.batch.bytes + bytes <= batchBytesMax
+  }
+}
+
+/** It leaves out the trace, or the traced writes of one key would each need a round trip. */
+function optionsNameOf(group: Group): string {
+  group.optionsName ??= JSON.stringify({ ...group.options, traceparent: undefined })
+  return group.optionsName
 }
 
 export class Batcher {
@@ -38,7 +89,9 @@ export class Batcher {
   readonly #lanes = new Lanes()
   readonly #reads = new Map<string, Group>()
   readonly #writes = new Map<string, Group>()
-  #unsent: Batch[] = []
+  #unsent: BatchTurn[] = []
+  /** The batches that wait for each turn, by their options and slot range. */
+  readonly #followers = new WeakMap<Turn, Map<string, BatchTurn>>()
   /** The size of the last write batch. The next one preallocates this much, so that its buffer seldom has to grow. */
   #lastWriteBytes = 0
 
@@ -48,13 +101,14 @@ export class Batcher {
 
   /**
    * Adds a copy of the operation to a batch and resolves to its result. It creates only one promise, because promises
-   * account for much of the cost of a call.
+   * account for much of the cost of a call. A write needs `turns`.
    */
   run<Result>(
     operation: PackedOperation<Bytes>,
     scope: Scope,
     options: Options = noOptions,
     decode?: (result: PackedResult) => Result,
+    turns?: KeyTurns,
   ): Promise<Result> {
     return new Promise((resolve, reject) => {
       const transport = this.#transport
@@ -67,13 +121,13 @@ export class Batcher {
       const group = this.#groupFor(op !== 'get', scope, options)
       const idempotencyKey = group.options.hasKeys ? transport.idempotencyKey(options) : undefined
       transport.beginCall()
-      this.#batchFor(group, key, key.length + (value?.length ?? 0)).add(operation, {
-        resolve,
-        reject,
-        decode,
-        idempotencyKey,
-        signal,
-      })
+      const hash = turns === undefined ? 0 : hashOf(scope.keyspace, key)
+      const last = turns?.last.get(hash)
+      const turn = this.#turnFor(group, key, key.length + (value?.length ?? 0), last, turns)
+      turn.batch.add(operation, { resolve, reject, decode, idempotencyKey, signal })
+      if (turns === undefined || turn === last) return
+      turns.last.set(hash, turn)
+      turn.hashes.push(hash)
     })
   }
 
@@ -99,25 +153,35 @@ export class Batcher {
     return group
   }
 
-  #batchFor({ options, batches }: Group, key: Bytes, bytes: number): Batch {
+  #turnFor(group: Group, key: Bytes, bytes: number, last: Turn | undefined, turns: KeyTurns | undefined): BatchTurn {
+    if (last instanceof BatchTurn && last.hasRoom(bytes) && optionsNameOf(last.group) === optionsNameOf(group)) return last
+    const { options, batches } = group
     const { nodes } = this.#transport
     const slot = nodes.hasShards ? slotOfKey(key) : 0
     const range = nodes.rangeOf(slot)
-    const open = batches[range]
-    if (open !== undefined && open.size < packedOperationsMax && open.bytes + bytes <= batchBytesMax) return open
-    const batch = new Batch(this.#transport, options, slot, bytes + (options.isWrite ? this.#lastWriteBytes : 0))
-    batches[range] = batch
-    this.#unsent.push(batch)
-    return batch
+    const followers = last && this.#followers.get(last)
+    const open = last === undefined ? batches[range] : followers?.get(range + optionsNameOf(group))
+    if (open?.hasRoom(bytes)) return open
+    const expectedBytes = bytes + (options.isWrite && last === undefined ? this.#lastWriteBytes : 0)
+    const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, turns)
+    if (last === undefined) {
+      batches[range] = turn
+      this.#unsent.push(turn)
+    } else {
+      this.#followers.set(last, (followers ?? new Map()).set(range + optionsNameOf(group), turn))
+      // The callers of the earlier write may write again at once, so the batch stays open for this iteration.
+      void endOf([last], options.timeoutMs)?.then(() => clock.defer(() => turn.send(this.#lanes)))
+    }
+    return turn
   }
 
   readonly #flush = (): void => {
     const batches = this.#unsent
     this.#unsent = []
     for (const group of this.#writes.values())
-      this.#lastWriteBytes = Math.min(group.batches.at(-1)?.bytes ?? 0, batchBytesMax)
+      this.#lastWriteBytes = Math.min(group.batches.at(-1)?.batch.bytes ?? 0, batchBytesMax)
     this.#reads.clear()
     this.#writes.clear()
-    for (const batch of batches) void batch.send(this.#lanes)
+    for (const batch of batches) batch.send(this.#lanes)
   }
 }

@@ -1,50 +1,85 @@
 /**
- * Orders a client's writes that take several requests: merges, and writes to keyspaces with indexes. Those of one key run
- * one at a time, in the order of their calls, so that they neither conflict with each other nor overtake each other.
+ * Orders a client's writes of each key. Requests can overtake each other on separate connections, in retries and while they
+ * wait for locks, so a write starts only once the earlier writes of its keys have ended. Puts and deletes that share a
+ * request share a turn (batcher.ts).
+ *
+ * Invariant: a turn waits only for earlier turns. Two keys with the same hash therefore cause a needless wait at worst.
  */
 
 import { raceAbort } from '@orbitkv/base'
 import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
-import { decodeBytes, type Operation, toLatin1 } from './encoding.ts'
+import { decodeBytes, type NamedKeyspace, type Operation, toBytes } from './encoding.ts'
+import type { Bytes } from './types.ts'
+
+/** A `batch` is one request, and an `indexed` write or a `merge` takes several. A `commit` ends a transaction. */
+export type WriteKind = 'batch' | 'indexed' | 'merge' | 'commit'
+
+export interface Turn {
+  readonly kind?: WriteKind
+  /** It never rejects. */
+  readonly ended: Promise<unknown>
+}
 
 export class KeyTurns {
-  /** For each key, the end of its last write. These promises never reject. */
-  readonly #ends = new Map<string, Promise<unknown>>()
+  /** The last turn of each key that is being written, by `hashOf`. */
+  readonly last: Map<number, Turn> = new Map()
+  /** The turns with requests that the transport has not seen yet, and for which it would not delay its closing. */
+  readonly #unsent = new Set<Turn>()
 
   /** Starts `write` once the earlier writes of its keys have ended, or after `waitMsMax`. */
   run<Result>(
+    kind: WriteKind,
     keys: readonly Pick<Operation, 'keyspace' | 'key'>[],
     write: () => Promise<Result>,
     signal: AbortSignal | null | undefined,
     waitMsMax?: number,
   ): Promise<Result> {
-    const names = keys.map(({ keyspace, key }) => JSON.stringify([keyspace?.name, toLatin1(decodeBytes(key))]))
-    const earlier = names.flatMap((name) => this.#ends.get(name) ?? [])
-    const turn = endOf(earlier, waitMsMax)
+    const hashes = keys.map(({ keyspace, key }) => hashOf(keyspace, typeof key === 'string' ? key : decodeBytes(key)))
+    // A transaction would conflict with every merge and transaction that it waited for.
+    const earlier = hashes
+      .flatMap((hash) => this.last.get(hash) ?? [])
+      .filter((turn) => kind !== 'commit' || turn.kind !== 'merge')
+    const start = endOf(earlier, waitMsMax)
     const abort = (): void => signal?.throwIfAborted()
-    const written = turn === undefined ? write() : raceAbort(turn, signal ?? undefined, abort).then(write)
-    const forget = (): void => {
-      for (const name of names) if (this.#ends.get(name) === end) this.#ends.delete(name)
-    }
+    const written = start === undefined ? write() : raceAbort(start, signal ?? undefined, abort).then(write)
+    const end = (): void => this.end(turn, hashes)
     // A write that is aborted while it waits must not let the next one start early.
-    const end: Promise<void> = written.then(forget, () => turn?.then(forget) ?? forget())
-    for (const name of names) this.#ends.set(name, end)
+    const turn: Turn = { kind, ended: written.then(end, () => start?.then(end) ?? end()) }
+    if (kind !== 'commit') for (const hash of hashes) this.last.set(hash, turn)
+    if (start !== undefined || kind === 'indexed' || kind === 'merge') this.#unsent.add(turn)
     return written
   }
 
-  /** Resolves once the present writes have ended, or after `waitMsMax`. Returns undefined if there are none. */
+  end(turn: Turn, hashes: readonly number[]): void {
+    this.#unsent.delete(turn)
+    for (const hash of hashes) if (this.last.get(hash) === turn) this.last.delete(hash)
+  }
+
+  /** Resolves once the writes with unsent requests have ended, or after `waitMsMax`. Returns undefined if there are none. */
   drain(waitMsMax: number): Promise<void> | undefined {
-    return endOf([...this.#ends.values()], waitMsMax)
+    return endOf([...this.#unsent], waitMsMax)
   }
 }
 
-function endOf(writes: readonly Promise<unknown>[], waitMsMax: number | undefined): Promise<void> | undefined {
-  if (writes.length === 0) return undefined
+export function endOf(turns: readonly Turn[], waitMsMax: number | undefined): Promise<void> | undefined {
+  if (turns.length === 0) return undefined
   return new Promise((resolve) => {
     const timer = waitMsMax === undefined ? undefined : clock.after(waitMsMax, resolve, awaited)
-    void Promise.all(writes).then(() => {
+    void Promise.all(turns.map(({ ended }) => ended)).then(() => {
       timer?.cancel()
       resolve()
     })
   })
+}
+
+/** FNV-1a, cut to a small integer. Text has the hash of its bytes. */
+export function hashOf(keyspace: NamedKeyspace | undefined, key: Bytes): number {
+  const isText = typeof key === 'string'
+  let hash = keyspace === undefined ? 0x811c9dc5 : hashOf(undefined, keyspace.name)
+  for (let at = 0; at < key.length; at++) {
+    const unit = isText ? key.charCodeAt(at) : key[at]
+    if (isText && unit > 0x7f) return hashOf(keyspace, toBytes(key, 'key'))
+    hash = Math.imul(hash ^ unit, 0x01000193)
+  }
+  return hash >> 1
 }

@@ -17,7 +17,7 @@ import {
   validated,
 } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
-import { type Written, writeAtomically, writeInTurn } from './atomic-write.ts'
+import { type Written, writeInTurn, writeNow } from './atomic-write.ts'
 import { scopeOf } from './batcher.ts'
 import { Declaration } from './declaration.ts'
 import {
@@ -254,7 +254,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const bytes = new Uint8Array(toBytes(this.codecs.key.encode(key), 'key'))
     const run = (): Promise<Value | undefined> => this.#merge(key, bytes, change, options)
     transport.requireUpgraded('a typed keyspace')
-    return turns.run([{ keyspace: this.#keyspace, key: encodeBytes(bytes, 'key') }], run, options.signal)
+    return turns.run('merge', [{ keyspace: this.#keyspace, key: encodeBytes(bytes, 'key') }], run, options.signal)
   }
 
   async increment(key: Key, by?: Value & (number | bigint), options?: MergeOptions): Promise<Value> {
@@ -313,7 +313,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
               keepExpiry: true,
             }
       const conditions = [{ keyspace, key: encodeBytes(bytes, 'key'), revision: entry?.revision ?? 0 }]
-      if ((await writeAtomically(this.#remote, { conditions, operations: [operation] }, call)).failed === undefined)
+      if ((await writeNow(this.#remote, { conditions, operations: [operation] }, call)).failed === undefined)
         return value
       if (clock.monotonic() >= deadlineMs) throw conflictAfter(attempts)
       await clock.sleep(backoffMs(attempts))

@@ -11,7 +11,7 @@ export class RemoteWriter extends RemoteReader {
     try {
       const ifRevision = checkPut(options)
       const { ttl, lease } = options
-      return this.remote.batcher.run({ op: 'put', key, value, ttl, lease, ifRevision }, this.scope, options)
+      return this.remote.batcher.run({ op: 'put', key, value, ttl, lease, ifRevision }, this.scope, options, undefined, this.remote.turns)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -19,7 +19,7 @@ export class RemoteWriter extends RemoteReader {
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
     const ifRevision = checkDelete(options)
-    return this.remote.batcher.run({ op: 'delete', key, ifRevision }, this.scope, options)
+    return this.remote.batcher.run({ op: 'delete', key, ifRevision }, this.scope, options, undefined, this.remote.turns)
   }
 }
 
