@@ -151,6 +151,8 @@ export interface Write {
   readonly conditions: readonly Condition[]
   readonly mutations: readonly Mutation[]
   readonly idempotency?: Idempotency | undefined
+  /** How long the reply to a merge may wait for a transaction (contests.ts). An older shard ignores it. */
+  readonly giveWayMs?: number
 }
 
 export interface WriteResult {

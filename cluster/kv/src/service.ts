@@ -15,6 +15,7 @@ import {
 } from '@orbitkv/shard'
 import { keyspacesOf, suppliedUpdates } from '@orbitkv/store'
 import type { Participant, Vote } from '@orbitkv/transactions'
+import { type AttemptOutcome, giveWay, noteAttempt } from './contests.ts'
 import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
@@ -115,13 +116,21 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   }
 
   vote(work: Work): Vote<Findings> {
-    return vote(this.#shard, work)
+    const cast = vote(this.#shard, work)
+    // A part that only reads is never applied.
+    this.#noteAttempt(work, !cast.canCommit ? 'lost' : work.mutations.length > 0 ? 'undecided' : 'won')
+    return cast
   }
 
   apply(work: Work, records: readonly Change[]): void {
     const changes = changesOf(this.#shard, work)
     append(this.#shard.store.owner, [...changes, ...records])
     this.#announce(changes)
+    this.#noteAttempt(work, 'won')
+  }
+
+  #noteAttempt({ conditions, mutations }: Work, outcome: AttemptOutcome): void {
+    noteAttempt(this.#shard, outcome, conditions.map(([, condition]) => condition), mutations)
   }
 
   /** Deletes the keys of slots that the shard does not own, and their index entries. The Redis service sweeps collections. */
@@ -185,7 +194,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       case 'get':
         return entryOf(request, findRecord(store.owner, request, this.#state(request.at, call)))
       case 'write':
-        return this.#write(request)
+        return this.#writeGivingWay(request, call)
       case 'writes': {
         const { outcomes, changes } = applyWriteGroup(store.owner, request.writes, request.lane)
         this.#announce(changes)
@@ -243,6 +252,17 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     const { result, changes } = applyWrite(this.#shard, write)
     this.#announce(changes)
     return result
+  }
+
+  #writeGivingWay(write: Write, { acknowledgement }: Call): WriteResult | Promise<WriteResult> {
+    const shard = this.#shard
+    const { conditions, mutations, giveWayMs } = write
+    const result = this.#write(write)
+    if (!giveWayMs || mutations.length === 0) return result
+    const hasWon = result.failedCondition < 0
+    noteAttempt(shard, hasWon ? 'won' : 'lost', conditions, mutations)
+    const pause = hasWon ? giveWay(shard, mutations, giveWayMs) : undefined
+    return pause === undefined ? result : Promise.all([shard.commit(acknowledgement), pause]).then(() => result)
   }
 
   #announce(changes: readonly Change[]): void {

@@ -57,6 +57,7 @@ export {
 export type * from './leases/types.ts'
 export type * from './replication/types.ts'
 export { EngineStore, type EngineStoreOptions } from './store.ts'
+export { ContestedKeys } from './transactions/contested-keys.ts'
 export { type Transaction, type TransactOptions, transactionLimits } from './transactions/types.ts'
 export * from './types.ts'
 export { countUserKeys } from './user-keys.ts'

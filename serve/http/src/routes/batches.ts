@@ -204,8 +204,9 @@ function transactionRoute(router: Router): Route {
         // The entries are conditional on the record's revision.
         caller.authorize('get', accessKeyOf(mutation.keyspace, mutation.key))
       }
+      const giveWayMs = Math.floor((request.query.timeout ?? 0) / 4)
       const { revision, deleted, failedCondition } = await withSession(router, request, (session) =>
-        session.write({ kind: 'write', conditions, mutations: body.operations, idempotency: idempotencyOf(request) }),
+        session.write({ kind: 'write', conditions, mutations: body.operations, idempotency: idempotencyOf(request), giveWayMs }),
       )
       if (failedCondition >= 0) throw kvErrors.condition_failed({ index: failedCondition, found: revision })
       return { json: { revision, deleted } }

@@ -253,11 +253,11 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
           [putChange(deletion.keyspace, deletion.key, this.#encoded(key, after), lifetime)],
           writing,
         )
-        return after
-      }
-      if (live !== undefined) await this.#host.commit([deletion], writing)
+      } else if (live !== undefined) await this.#host.commit([deletion], writing)
       else await this.#host.settle(writing)
-      return undefined
+      const pause = this.#host.transactions.giveWay(deletion)
+      if (pause !== undefined) await pause
+      return after
     }
     return { deletion: this.#deleteChange(key), durability: writing.durability, write }
   }

@@ -16,6 +16,7 @@ import { storeErrors } from '../errors.ts'
 import { checkFunction, checkKnownOptions, checkSignal, optionNames } from '../options.ts'
 import type { Durability } from '../types.ts'
 import type { WritePath } from '../write-path.ts'
+import { ContestedKeys } from './contested-keys.ts'
 import { hashOf, ReadWriteSet } from './read-write-set.ts'
 import { RetryQueues } from './retry-queues.ts'
 import { SeparateWrites } from './separate-writes.ts'
@@ -56,6 +57,7 @@ const AsyncFunction = (async () => {}).constructor
 export class Transactions {
   readonly #options: TransactionsOptions
   readonly #retries: RetryQueues<number>
+  readonly #contested: ContestedKeys
   readonly #separateWrites = new SeparateWrites()
   readonly #spare: ReadWriteSet[] = []
   /** Skips some conflict checks, for tests that must detect the anomalies. */
@@ -68,6 +70,7 @@ export class Transactions {
     this.#unsound = unsound
     this.#options = options
     this.#retries = new RetryQueues(options.clock)
+    this.#contested = new ContestedKeys(options.clock)
   }
 
   get open(): number {
@@ -88,6 +91,11 @@ export class Transactions {
   assertOutside(): void {
     if (this.#runsAlone) throw storeErrors.inside_transaction()
     this.#separateWrites.note()
+  }
+
+  /** What a merge of this key must await before it returns, so that a transaction that has conflicted gets its turn. */
+  giveWay({ keyspace, key, keyStart, keyEnd }: Change): Promise<void> | undefined {
+    return this.#contested.isEmpty ? undefined : this.#contested.giveWay(hashOf(keyspace, key, keyStart, keyEnd))
   }
 
   transact<Result>(run: Run<Result>, options: TransactOptions = {}): Promise<Result> {
@@ -257,6 +265,8 @@ export class Transactions {
   /** Drives an asynchronous transaction to completion, retrying after conflicts. */
   async #runAsync<Result>(call: Call<Result>, first: StoreTransaction, running: PromiseLike<Result>): Promise<Result> {
     let outcome = await this.#outcomeOf(call, first, running, call.attempts > 1)
+    if ('result' in outcome) return outcome.result
+    const lostKeys = new Set<number>()
     const watched = { hasWrittenSeparately: false }
     let lastLane: number | undefined
     try {
@@ -265,6 +275,8 @@ export class Transactions {
         if (watched.hasWrittenSeparately)
           warnOnce('ORBIT_SEPARATE_WRITE', `a transaction keeps conflicting, and ${separateWritesText}`)
         if (attempt > call.attempts) throw conflictAfter(call.attempts, watched.hasWrittenSeparately)
+        lostKeys.add(outcome.conflictLane)
+        for (const key of lostKeys) this.#contested.noteConflict(key)
         // Wait for the conflicting write to commit. Until then, the next attempt would not see it.
         await this.#settled('none', undefined)
         // A key's queue holds up that key's writers. It cannot help a transaction that conflicts on another key each time,
@@ -283,6 +295,7 @@ export class Transactions {
       return outcome.result
     } finally {
       this.#retries.leave(call)
+      for (const key of lostKeys) this.#contested.end(key)
     }
   }
 
