@@ -1,0 +1,46 @@
+/** Opens a database embedded, or on a server with one or three shards, for the tests of concurrent callers. */
+
+import type { TestContext } from 'node:test'
+import { openShards, serve } from '@orbitkv/http/suite'
+import type { Router } from '@orbitkv/routing'
+import { asDatabase, type Database, open } from 'orbitkv'
+import { connect } from 'orbitkv/client'
+import { temporaryFolder } from '../support/files.ts'
+
+export const placeNames = ['Embedded', 'One shard', 'Several shards'] as const
+
+export interface Place {
+  readonly db: Database
+  /** A second client, or the same embedded store. */
+  readonly other: Database
+  readonly router?: Router
+}
+
+export async function openPlace(t: TestContext, name: (typeof placeNames)[number]): Promise<Place> {
+  if (name === 'Embedded') {
+    const db = asDatabase(await open(temporaryFolder(t).path, { reserveBytes: 0 }))
+    t.after(() => db.close())
+    return { db, other: db }
+  }
+  const shards = await openShards(t, name === 'One shard' ? 1 : 3)
+  const { url } = await serve(t, shards)
+  const options = { timeout: 60_000, attemptTimeout: 30_000 }
+  const db = asDatabase(await connect(url, options))
+  const other = asDatabase(await connect(url, options))
+  t.after(() => Promise.all([db.close(), other.close()]))
+  return { db, other, router: shards.router }
+}
+
+/** Passes each request with a body that a client makes to `around`. Returns the function that ends that. */
+export function interceptRequests(
+  t: TestContext,
+  client: object,
+  around: (send: () => Promise<unknown>) => Promise<unknown>,
+): () => void {
+  const { api } = client as { api: { send(request: { method: string }, ...rest: unknown[]): Promise<unknown> } }
+  const send = api.send.bind(api)
+  const { mock } = t.mock.method(api, 'send', (...call: Parameters<typeof send>) =>
+    call[0].method === 'POST' ? around(() => send(...call)) : send(...call),
+  )
+  return () => mock.restore()
+}
