@@ -130,7 +130,12 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   }
 
   #noteAttempt({ conditions, mutations }: Work, outcome: AttemptOutcome): void {
-    noteAttempt(this.#shard, outcome, conditions.map(([, condition]) => condition), mutations)
+    noteAttempt(
+      this.#shard,
+      outcome,
+      conditions.map(([, condition]) => condition),
+      mutations,
+    )
   }
 
   /** Deletes the keys of slots that the shard does not own, and their index entries. The Redis service sweeps collections. */

@@ -31,11 +31,7 @@ export function writeAtomically(remote: Remote, write: AtomicWrite, options: Wri
 }
 
 /** Adds the entries of any declared indexes, and sends the write. */
-export function writeNow(
-  remote: Remote,
-  write: AtomicWrite,
-  options: WriteOptions | undefined,
-): Promise<Written> {
+export function writeNow(remote: Remote, write: AtomicWrite, options: WriteOptions | undefined): Promise<Written> {
   if (!hasIndexes(remote, write.operations)) return sendWrite(remote, write, options)
   return remote.loadQueries().then(({ writeIndexed }) => writeIndexed(remote, write, options))
 }

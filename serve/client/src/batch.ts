@@ -116,7 +116,11 @@ export class Batch {
     this.#sequence = taken && `${transport.id}.${taken.lane}.${taken.sequence}`
     const isRepeatable = !isWrite || hasKeys || transport.retriesWrites
     try {
-      await retry((attempt) => this.#attempt(attempt, isRepeatable, onEnd), { timeoutMs, isRepeatable, signal: undefined })
+      await retry((attempt) => this.#attempt(attempt, isRepeatable, onEnd), {
+        timeoutMs,
+        isRepeatable,
+        signal: undefined,
+      })
     } catch (error) {
       for (const index of this.#openIndexes()) this.#take(index)?.reject(error)
       onEnd()

@@ -154,7 +154,8 @@ export class Batcher {
   }
 
   #turnFor(group: Group, key: Bytes, bytes: number, last: Turn | undefined, turns: KeyTurns | undefined): BatchTurn {
-    if (last instanceof BatchTurn && last.hasRoom(bytes) && optionsNameOf(last.group) === optionsNameOf(group)) return last
+    if (last instanceof BatchTurn && last.hasRoom(bytes) && optionsNameOf(last.group) === optionsNameOf(group))
+      return last
     const { options, batches } = group
     const { nodes } = this.#transport
     const slot = nodes.hasShards ? slotOfKey(key) : 0

@@ -1,9 +1,9 @@
 /** What a client has declared of one typed keyspace. The code that uses its indexes is loaded on first use. */
 
-import { hasCode, KiB } from '@orbitkv/base'
+import { hasCode, KiB, raceAbort } from '@orbitkv/base'
 import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-codec'
 import type { DeclaredIndex } from '@orbitkv/store/typed-queries'
-import type { NamedKeyspace } from './encoding.ts'
+import type { JsonBytes, NamedKeyspace } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { Description } from './queries/remote-indexes.ts'
 import type { Remote } from './reader.ts'
@@ -19,6 +19,8 @@ export class Declaration {
   readonly keyspace: NamedKeyspace
   /** For each index, the keyspace definition that declared it last. */
   readonly indexes: Map<string, KeyspaceDefinition<unknown, unknown, string>> = new Map()
+  /** The last rebuild of each unique index that this client has taken part in, by the index's name. */
+  readonly rebuilds: Map<string, Promise<void>> = new Map()
   /** The value codecs that were compared with the stored one, and whether each has written. */
   readonly #codecs = new Map<string, boolean>()
   /** For each index that was built from another source text, the bytes of records that counts must still compare with it. */
@@ -37,6 +39,23 @@ export class Declaration {
     } catch (error) {
       if (!hasCode(error, 'http.no_such_route')) throw error
       throw clientErrors.unsupported({ what: 'an index', needs: 'a newer server on every node' }, error)
+    }
+  }
+
+  /** The server finds a duplicate only among the entries that exist, so a new unique value waits for its index's rebuild. */
+  async awaitRebuilds(
+    updates: readonly { readonly name: string; readonly before: JsonBytes[]; readonly after: JsonBytes[] }[],
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    for (const { name, before, after } of updates) {
+      const rebuild = this.rebuilds.get(name)
+      if (rebuild === undefined || after.length === 0 || JSON.stringify(before) === JSON.stringify(after)) continue
+      // After a failed build, writes must be able to correct the records.
+      await raceAbort(
+        rebuild.catch(() => {}),
+        signal ?? undefined,
+        () => signal?.throwIfAborted(),
+      )
     }
   }
 

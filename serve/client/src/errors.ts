@@ -38,3 +38,8 @@ export class ServerError extends OrbitError {
     this.details = details
   }
 }
+
+/** Gives an error that the client has found the form in which the server would report it. */
+export function asServerError(status: number, { code, message, retry, details }: OrbitError): ServerError {
+  return new ServerError({ status, code, message, retry, details })
+}

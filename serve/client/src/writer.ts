@@ -11,7 +11,13 @@ export class RemoteWriter extends RemoteReader {
     try {
       const ifRevision = checkPut(options)
       const { ttl, lease } = options
-      return this.remote.batcher.run({ op: 'put', key, value, ttl, lease, ifRevision }, this.scope, options, undefined, this.remote.turns)
+      return this.remote.batcher.run(
+        { op: 'put', key, value, ttl, lease, ifRevision },
+        this.scope,
+        options,
+        undefined,
+        this.remote.turns,
+      )
     } catch (error) {
       return Promise.reject(error)
     }

@@ -196,7 +196,7 @@ export class WritePath {
   commit(changes: readonly Change[], options: WriteOptions, expected?: number): Promise<number> {
     this.assertOpen()
     const durability = this.durabilityOf(options)
-    if (this.queue.isNeeded) return this.#commitInTurn(changes, durability, expected)
+    if (this.queue.isNeeded || this.keyspaces.hasRebuilds) return this.#commitInTurn(changes, durability, expected)
     return this.#commit(changes, durability, expected)
   }
 
@@ -221,14 +221,17 @@ export class WritePath {
   inTurn<Result>(changes: readonly Change[], durability: Durability, write: Write<Result>): Promise<Result> {
     // A write from inside a synchronous transaction must fail, not wait.
     if (this.transactions.runsAlone) return write(changes)
-    if (durability === 'always' || this.#options.deferUnsyncedWrites) return this.queue.run(changes, write)
+    if (durability === 'always' || this.#options.deferUnsyncedWrites)
+      return this.queue.run(changes, write, this.keyspaces.awaitRebuilds(changes))
     // A write that needs no sync is visible after one microtask, and a program that does not await it relies on that.
     this.queue.drain()
     return write(changes)
   }
 
-  /** Loads what appending the changes would read. Returns undefined if that is in memory. Never rejects. */
+  /** Loads or builds what appending the changes would read. Returns undefined if that is in memory. Never rejects. */
   load(changes: readonly Change[]): Promise<void> | undefined {
+    const rebuilt = this.keyspaces.awaitRebuilds(changes)
+    if (rebuilt !== undefined) return rebuilt
     return this.engine.mayMiss ? load(1, () => this.#readForWrite(this.#complete(changes, this.now()))) : undefined
   }
 

@@ -45,16 +45,16 @@ export class WriteQueue {
     return !this.#isWriting && (this.#queued.length > 0 || (!Loads.mayMiss && this.#engine.mayMiss))
   }
 
-  /** Runs a write in its turn. The caller may reuse the changes' buffers once this returns. */
-  run<Result>(changes: readonly Change[], write: Write<Result>): Promise<Result> {
-    if (!this.isNeeded) return write(changes)
+  /** Runs a write in its turn, and if possible after `ready`. The caller may reuse the changes' buffers once this returns. */
+  run<Result>(changes: readonly Change[], write: Write<Result>, ready?: Promise<void>): Promise<Result> {
+    if (ready === undefined ? !this.isNeeded : this.#isWriting) return write(changes)
     if (Loads.mayMiss || this.#queued.length >= queuedWritesMax || this.#queuedBytes >= queuedBytesMax) {
       this.drain()
       return write(changes)
     }
     const loads = new Loads()
-    const isFirst = this.#queued.length === 0
-    if (isFirst) {
+    const mayStart = this.#queued.length === 0 && ready === undefined
+    if (mayStart) {
       const result = loads.attempt(() => this.#call(write, changes))
       if (result !== missed) return result
     }
@@ -64,7 +64,7 @@ export class WriteQueue {
       const queued = { changes: copies, bytes, write, loads, resolve, isLoading: false }
       this.#queued.push(queued)
       this.#queuedBytes += bytes
-      const loaded = isFirst ? loads.wait() : this.#load(copies)
+      const loaded = mayStart ? loads.wait() : (ready ?? this.#load(copies))
       if (loaded !== undefined) this.#resumeAfter(loaded, queued)
     }) as Promise<Result>
   }

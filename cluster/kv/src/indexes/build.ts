@@ -86,9 +86,10 @@ function describe(owner: ShardOwner, { name }: NamedKeyspace): KeyspaceState {
       unique,
       multiEntry,
     })),
-    indexes: indexes.map(({ record: { id: _id, of: _of, cursor: _cursor, builtAt, ...rest } }) => ({
+    indexes: indexes.map(({ record: { id: _id, of: _of, cursor: _cursor, builtAt, ...rest }, isRebuilding }) => ({
       ...rest,
       isBuilt: builtAt !== undefined,
+      ...(isRebuilding && { isRebuilding }),
     })),
   }
 }

@@ -10,7 +10,7 @@ import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { indexErrors } from '@orbitkv/store/typed-queries'
 import { type AtomicWrite, sendWrite, type Written } from '../atomic-write.ts'
 import { decodeBytes, encodeBytes, type JsonBytes, type Operation, toBase64 } from '../encoding.ts'
-import { ServerError } from '../errors.ts'
+import { asServerError } from '../errors.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
 import { conflictAfter } from '../transaction.ts'
@@ -28,10 +28,6 @@ export async function writeOne(
   const written = await writeIndexed(remote, { conditions, operations: [operation] }, options)
   if (written.failed === undefined) return written
   throw asServerError(412, indexErrors.conflict({ found: written.revision, expected: revision }))
-}
-
-function asServerError(status: number, { code, message, retry, details }: OrbitError): ServerError {
-  return new ServerError({ status, code, message, retry, details })
 }
 
 export async function writeIndexed(remote: Remote, write: AtomicWrite, options: WriteOptions = {}): Promise<Written> {
@@ -106,6 +102,7 @@ async function withEntries(
     before: toJson(replaced && index.storedKeysOf(key, replaced.value)),
     after: toJson(value && index.keysOf(key, value)),
   }))
+  await declaration.awaitRebuilds(updates, signal)
   return { ...operation, indexed: { replaces: replaced?.revision ?? 0, updates } }
 }
 

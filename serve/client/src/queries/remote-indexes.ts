@@ -29,6 +29,7 @@ const strong = { consistency: 'strong' } as const
 
 interface StoredIndex extends IndexIdentity {
   readonly isBuilt: boolean
+  readonly isRebuilding?: boolean
   readonly source?: number
   /** The last key that the build has sent, in hex. */
   readonly filledTo?: string
@@ -192,6 +193,7 @@ export class RemoteIndexes {
       const id = JSON.stringify(index.identity)
       const build = this.#builds.get(id) ?? this.#build(index, copies).finally(() => this.#builds.delete(id))
       this.#builds.set(id, build)
+      if (copies.some((copy) => copy?.isRebuilding)) this.#declaration.rebuilds.set(index.identity.name, build)
       await build
       if (!isChanged) return
     }

@@ -206,7 +206,13 @@ function transactionRoute(router: Router): Route {
       }
       const giveWayMs = Math.floor((request.query.timeout ?? 0) / 4)
       const { revision, deleted, failedCondition } = await withSession(router, request, (session) =>
-        session.write({ kind: 'write', conditions, mutations: body.operations, idempotency: idempotencyOf(request), giveWayMs }),
+        session.write({
+          kind: 'write',
+          conditions,
+          mutations: body.operations,
+          idempotency: idempotencyOf(request),
+          giveWayMs,
+        }),
       )
       if (failedCondition >= 0) throw kvErrors.condition_failed({ index: failedCondition, found: revision })
       return { json: { revision, deleted } }

@@ -5,6 +5,9 @@
  * a crash the build resumes from the last complete slice. Concurrent writes maintain their own entries on both sides of
  * the cursor. A slice changes no user data and creates no revision.
  *
+ * A write that adds a value to a unique index during its rebuild needs the entries of all records. It waits for the rebuild,
+ * or calls `finishNow` if it cannot wait.
+ *
  * Invariant: an index is readable from the revision of its last slice, and only once that slice has committed.
  */
 
@@ -15,6 +18,7 @@ import {
   attempts,
   copyKey,
   gather,
+  Loads,
   latest,
   published,
   type Range,
@@ -39,7 +43,15 @@ const retryMs = 1000
 /** Compares one range of records or of entries, and returns its last key. */
 type Slice = (range: Range) => { last: Uint8Array | undefined; agrees: boolean }
 
+export interface Rebuild extends PromiseWithResolvers<void> {
+  readonly keyspace: NamedKeyspace
+}
+
 export class IndexBuilder {
+  /** The rebuilds of unique indexes that are making progress. Each promise resolves when that is no longer so. */
+  readonly rebuilds: Map<StoreIndex, Rebuild> = new Map()
+  /** For a directory record, that of the next slice, if that slice has been appended. */
+  readonly #appended = new WeakMap<IndexRecord, IndexRecord>()
   readonly #host: KeyspaceHost
   readonly #writePending: (keyspace: NamedKeyspace) => void
   readonly #stopping = new AbortController()
@@ -55,13 +67,38 @@ export class IndexBuilder {
 
   start(keyspace: NamedKeyspace, index: StoreIndex): void {
     index.failure = undefined
+    this.#noteRebuild(keyspace, index)
     index.building ??= this.#build(keyspace, index)
       .catch((error: unknown) => {
         index.failure = isError(error) ? error : new Error(String(error))
       })
       .finally(() => {
         index.building = undefined
+        this.#endRebuild(index)
       })
+  }
+
+  /** Appends the remaining slices of a rebuild without yielding. The background build commits them, or reports the failure. */
+  finishNow(keyspace: NamedKeyspace, index: StoreIndex): void {
+    this.#endRebuild(index)
+    try {
+      Loads.outside(() => {
+        this.#writePending(keyspace)
+        for (let next = this.#next(index); next.builtAt === undefined; next = this.#next(index)) index.record = next
+      })
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+    }
+  }
+
+  #noteRebuild(keyspace: NamedKeyspace, index: StoreIndex): void {
+    if (index.isRebuilding && !this.rebuilds.has(index))
+      this.rebuilds.set(index, { keyspace, ...Promise.withResolvers<void>() })
+  }
+
+  #endRebuild(index: StoreIndex): void {
+    this.rebuilds.get(index)?.resolve()
+    this.rebuilds.delete(index)
   }
 
   /** Resolves once the index is built. Resumes a failed build. */
@@ -167,13 +204,17 @@ export class IndexBuilder {
     while (isWanted() && index.record.builtAt === undefined) {
       try {
         this.#writePending(keyspace)
-        const record = await retryCold(() => (isWanted() ? this.#slice(index) : undefined))
+        const record = await retryCold(() => (isWanted() ? this.#next(index) : undefined))
         if (record === undefined) return
         // A slice lost in a power cut is redone, so only the last one needs to wait for a sync.
         await this.#host.settle(record.builtAt === undefined ? { durability: 'interval' } : {})
-        // The index has another id if it was dropped meanwhile.
-        if (index.record.id === record.id) index.record = record
+        // Meanwhile the index may have been dropped or reloaded, or `finishNow` may have advanced it.
+        if (this.#appended.get(index.record) === record) index.record = record
+        this.#noteRebuild(keyspace, index)
       } catch (error) {
+        this.#appended.delete(index.record)
+        // The writes that free space or correct a record must not wait for this build.
+        this.#endRebuild(index)
         if (!(error instanceof OrbitError) || error.retry !== 'later') throw error
         if (error.code.endsWith('full')) {
           const problem = `the build of the index ${index.record.name} of ${index.keyspace} waits for space (${error.code})`
@@ -183,6 +224,12 @@ export class IndexBuilder {
       }
       await clock.turn()
     }
+  }
+
+  #next(index: StoreIndex): IndexRecord {
+    const record = this.#appended.get(index.record) ?? this.#slice(index)
+    this.#appended.set(index.record, record)
+    return record
   }
 
   /** Appends the next slice, and returns the index's updated directory record. */

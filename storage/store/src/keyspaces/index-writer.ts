@@ -111,6 +111,11 @@ export class IndexWriter {
     }
   }
 
+  /** Whether the batch adds an entry to the index. */
+  addsTo(index: StoreIndex): boolean {
+    return [...this.#entries.values()].some((entry) => entry.isPut && entry.index === index)
+  }
+
   /**
    * Throws `store.not_unique` if two live primary keys would have the same index key in a unique index. Call it after
    * adding all changes.

@@ -7,6 +7,7 @@
  * write.
  */
 
+import { OrbitError } from '@orbitkv/base'
 import { type Change, deleteRangeChange, type Keyspace, Loads, latest, published } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { WritePath } from '../write-path.ts'
@@ -19,7 +20,7 @@ import {
   keyspaceChange,
   readDirectory,
 } from './directory.ts'
-import { IndexBuilder } from './index-builder.ts'
+import { IndexBuilder, type Rebuild } from './index-builder.ts'
 import { IndexWriter } from './index-writer.ts'
 import { StaleEntries } from './stale-entries.ts'
 import { StoreIndex } from './store-index.ts'
@@ -148,6 +149,7 @@ export class Keyspaces implements KeyspaceDirectory {
     for (const record of records) {
       const index = known.find((one) => one.record.name === record.name) ?? this.#newIndex(keyspace, record)
       index.record = record
+      index.replaced = keyspace.dropped.get(record.name)
       keyspace.indexes.push(index)
     }
     for (const index of known) if (index.declared !== undefined) this.#declare(keyspace, index.declared, index)
@@ -274,6 +276,7 @@ export class Keyspaces implements KeyspaceDirectory {
   ): StoreIndex {
     const { id: of } = keyspace.record
     let index = keyspace.indexes.find(({ record }) => record.name === wanted.name)
+    const replaced = index?.record ?? keyspace.dropped.get(wanted.name)
     if (index !== undefined && !isSameIndex(index.record, wanted)) {
       keyspace.unwritten = [...keyspace.unwritten, ...dropChanges(index.record)]
       keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
@@ -287,6 +290,7 @@ export class Keyspaces implements KeyspaceDirectory {
       keyspace.dormant.delete(wanted.name)
       index = reused ?? (dormant && isSameIndex(dormant.record, wanted) ? dormant : this.#newIndex(keyspace, record))
       index.record = record
+      index.replaced = replaced
       keyspace.indexes.push(index)
       keyspace.unwritten = [...keyspace.unwritten, indexChange(index.record)]
       this.#needsCompletion.set(of, keyspace)
@@ -359,9 +363,38 @@ export class Keyspaces implements KeyspaceDirectory {
     }
   }
 
-  /** Adds directory records and index updates to a batch. If it throws, nothing has changed. */
+  get hasRebuilds(): boolean {
+    return this.#builder.rebuilds.size > 0
+  }
+
+  /** Resolves once `complete` can check a batch without finishing a rebuild. Returns undefined if it can now. */
+  awaitRebuilds(changes: readonly Change[]): Promise<void> | undefined {
+    const needed = this.hasRebuilds && !this.#isMerging ? this.#rebuildsFor(changes) : []
+    return needed.length === 0 ? undefined : Promise.all(needed.map(([, { promise }]) => promise)).then(() => {})
+  }
+
+  /** The rebuilds of the unique indexes to which a batch adds a value. */
+  #rebuildsFor(changes: readonly Change[]): [StoreIndex, Rebuild][] {
+    return [...this.#builder.rebuilds].filter(([index, { keyspace }]) => {
+      if (!index.isRebuilding || !keyspace.indexes.includes(index)) return false
+      const writer = new IndexWriter(this.host.engine, this.host.now())
+      try {
+        for (const change of changes) if (change.keyspace === index.record.of) writer.add(change, [index])
+      } catch (error) {
+        Loads.throwIfMissed()
+        // The write meets the same error, and reports it.
+        if (!(error instanceof OrbitError)) throw error
+        return false
+      }
+      return writer.addsTo(index)
+    })
+  }
+
+  /** Adds directory records and index updates to a batch. If it throws, no user data has changed. */
   complete(changes: readonly Change[], now: number): readonly Change[] {
     if (this.#isMerging) throw storeErrors.inside_merge()
+    if (this.hasRebuilds)
+      for (const [index, { keyspace }] of this.#rebuildsFor(changes)) this.#builder.finishNow(keyspace, index)
     // If the previous batch was refused, its directory records were never written. Forget that they were in progress.
     if (this.#beingWritten.length > 0) this.#beingWritten = []
     if (this.#needsCompletion.size === 0 || !changes.some(({ keyspace }) => this.#needsCompletion.has(keyspace)))

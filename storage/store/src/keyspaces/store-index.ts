@@ -11,7 +11,7 @@
 import { equalBytes } from '@orbitkv/bytes'
 import { type Change, copyKey, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
-import { type DeclaredIndex, indexEntry } from './declared-index.ts'
+import { type DeclaredIndex, type IndexIdentity, indexEntry } from './declared-index.ts'
 import type { IndexRecord } from './directory.ts'
 
 type StoredValue = Pick<RecordView, 'bytes' | 'valueStart' | 'valueBytes'>
@@ -29,6 +29,8 @@ export class StoreIndex {
   declared: DeclaredIndex | undefined
   /** The error that stopped the build. */
   failure: Error | undefined
+  /** The index that had this name before. */
+  replaced: IndexIdentity | undefined
   /** The running build, if any. */
   building: Promise<void> | undefined
   /** The comparison of the declared function with the stored entries. */
@@ -51,6 +53,14 @@ export class StoreIndex {
   /** Whether an entry is that of this record, and not left over from an earlier record with the same key. */
   belongsTo({ entry, key, revision }: StoredEntry, record: RecordView): boolean {
     return record.createRevision <= revision || (this.declared !== undefined && this.yields(key, record, entry))
+  }
+
+  /** Whether an earlier version has kept values unique, which this one cannot do until it has the entries of all records. */
+  get isRebuilding(): boolean {
+    const { record, replaced } = this
+    return (
+      record.builtAt === undefined && record.unique && replaced?.unique === true && replaced.version !== record.version
+    )
   }
 
   /** False while the source text of the declared function differs from the one that is recorded. */
