@@ -341,6 +341,15 @@ export interface State {
   gatherMiss?(keyspace: Keyspace, key: Uint8Array, start: number, end: number): boolean
   /** The revision that deleted a key, while that is its newest change and history retains it. */
   deletedAt?(keyspace: Keyspace, key: Uint8Array): number | undefined
+  /**
+   * Lists, in short steps, the keys that existed at the retained revision `at` and were overwritten or deleted by `until`.
+   * Pass 0 as the first `cursor`, and then that of each result until it has none. A range at `at` would instead sort all
+   * keys that were deleted since, in one step.
+   */
+  replacedKeys?(
+    query: { readonly keyspaces: readonly Keyspace[]; readonly at: number; readonly until: number },
+    cursor: number,
+  ): { readonly keys: readonly (readonly [Keyspace, Uint8Array])[]; readonly cursor: number | undefined }
   /** Like `get`, but reads from disk without blocking the event loop. The caller owns the record. */
   getAsync(keyspace: Keyspace, key: Uint8Array, at?: At): Promise<RecordView | undefined>
   /**
