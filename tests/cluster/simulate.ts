@@ -1,12 +1,13 @@
 /**
  * Runs the drills and simulated seeds, and stops at the first failure.
  *
- *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed | --redis | --wide] [--workers] [--keep-going]
+ *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed | --redis | --wide | --old-copies] [--workers] [--keep-going]
  *
  * With --transactions the seeds run transactions across shards while shards split, and no drills. With --mixed every
  * second seed does. With --sickness some nodes stay sick, and the seeds assert progress; there are no drills either.
  * With --redis the seeds run Redis commands and transactions on several workers, without drills.
  * With --wide they run wide transactions and races for unique values, with late and repeated messages, without drills.
+ * With --old-copies one node's disk is put back from a snapshot amid the other faults, without drills.
  * With --drills TEXT only the drills run whose name contains that text.
  * With --workers there are two shards, and each start of a node has one to three workers.
  */
@@ -24,6 +25,7 @@ const { values } = parseArgs({
     sickness: { type: 'boolean' },
     redis: { type: 'boolean' },
     wide: { type: 'boolean' },
+    'old-copies': { type: 'boolean' },
     workers: { type: 'boolean' },
     mixed: { type: 'boolean' },
     'keep-going': { type: 'boolean' },
@@ -32,7 +34,7 @@ const { values } = parseArgs({
   },
 })
 if (values.break !== undefined) breakRule(values.break)
-const { randomRun, sicknessRun, transactionRun } = await import('@orbitkv/simulation')
+const { oldCopyRun, randomRun, sicknessRun, transactionRun } = await import('@orbitkv/simulation')
 const redis = values.redis ? await import('./redis-run.ts') : undefined
 const wide = values.wide ? await import('./wide-run.ts') : undefined
 const { drills, runDrill } = await import('./drills.ts')
@@ -53,7 +55,7 @@ async function runDrills<Drill>(
   }
 }
 
-if (!values.transactions && !values.sickness && !values.redis && !values.wide) {
+if (!values.transactions && !values.sickness && !values.redis && !values.wide && !values['old-copies']) {
   await runDrills(drills, runDrill)
   await runDrills(lockDrills, runLockDrill)
 }
@@ -71,6 +73,7 @@ const events = {
   retriedSplits: 'tried again',
   recoveries: 'RECOVER',
   wrongClocks: 'the clock differs',
+  oldCopies: 'is an old copy',
   flips: 'FLIP',
   damaged: 'is damaged',
   patches: 'patched the log',
@@ -82,7 +85,8 @@ const options = values.workers ? { shards: 2, workers: [1, 2, 2, 3] } : {}
 const totals: Record<string, number> = { operations: 0 }
 for (let seed = first; seed <= last; seed++) {
   const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)
-  const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : randomRun
+  const registerRun = values['old-copies'] ? oldCopyRun : randomRun
+  const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : registerRun
   const { trace, answered, failure } = await (redis?.redisRun ?? wide?.wideRun ?? run)(seed, options)
   if (values.trace) console.log(trace.join('\n'))
   if (failure !== undefined) {

@@ -103,6 +103,11 @@ export interface SharedRecord {
   readonly sequence: number
 }
 
+/** How far a data directory is known to have come. Its name is the directory's identity. */
+export interface CounterRecord {
+  readonly count: number
+}
+
 /** The record under each key `KIND/NAME`. */
 export interface Records {
   readonly cluster: ClusterRecord
@@ -110,6 +115,7 @@ export interface Records {
   readonly live: LiveRecord
   readonly shards: ShardRecord
   readonly shared: SharedRecord
+  readonly counters: CounterRecord
 }
 
 export type Kind = keyof Records
@@ -127,6 +133,7 @@ const requiredFields: Readonly<Record<Kind, Readonly<Record<string, string>>>> =
   live: { directory: 'string', address: 'string' },
   shards: { epoch: 'number', election: 'string', members: 'array', learners: 'array' },
   shared: { text: 'string', sequence: 'number' },
+  counters: { count: 'number' },
 }
 
 export function encodeRecord(record: Records[Kind]): string {

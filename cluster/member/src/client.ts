@@ -42,9 +42,9 @@ export class ClusterClient {
       clusterVersion: () => versionOfCluster(this.metadata.cluster),
     })
     this.metadata.onChange((keys) => {
-      // Most changes are to the records of shards that are already planned, and cannot affect the plan.
-      const isPlanned = (key: string): boolean => this.#plan.has(shardOfKey(key) ?? -1)
-      if (!keys?.every(isPlanned)) this.#isPlanChecked = false
+      // Most changes are to the records of shards that are already planned, or to counters, and cannot affect the plan.
+      const keepsPlan = (key: string): boolean => key.startsWith('counters/') || this.#plan.has(shardOfKey(key) ?? -1)
+      if (!keys?.every(keepsPlan)) this.#isPlanChecked = false
     })
   }
 

@@ -189,8 +189,15 @@ export class Membership {
       await metadata.swap('nodes', node, stored, { ...stored, opening: { starts, progress } })
   }
 
-  /** Creates or joins the cluster. Retries while the coordinator is down or the id's last lease has yet to expire. */
-  async join(endpoints: NodeRecord['endpoints'], signal: AbortSignal | undefined): Promise<void> {
+  /**
+   * Creates or joins the cluster. Retries while the coordinator is down or the id's last lease has yet to expire. Worker 0
+   * runs `checkDirectory` before it lets the others join.
+   */
+  async join(
+    endpoints: NodeRecord['endpoints'],
+    signal: AbortSignal | undefined,
+    checkDirectory: () => Promise<void>,
+  ): Promise<void> {
     const { clock, joinTimeoutMs } = this.#options
     if (!this.#isRegistrar) await this.#workers.untilJoined(signal)
     const startedMs = clock.monotonic()
@@ -198,7 +205,7 @@ export class Membership {
     this.#endpoints = endpoints
     for (;;) {
       try {
-        return await (this.#isRegistrar ? this.#tryJoin() : this.#tryFollow())
+        return await (this.#isRegistrar ? this.#tryJoin(checkDirectory) : this.#tryFollow())
       } catch (error) {
         if (hasCode(error, 'cluster.duplicate_node') && ++duplicates > renewalsPerLease + 3) throw error
         const isTransient = error instanceof OrbitError && error.retry === 'later'
@@ -312,7 +319,7 @@ export class Membership {
     await this.#lastSave
   }
 
-  async #tryJoin(): Promise<void> {
+  async #tryJoin(checkDirectory: () => Promise<void>): Promise<void> {
     const { seed, path } = this.#options
     const { metadata } = this.#client
     await metadata.watch()
@@ -323,6 +330,7 @@ export class Membership {
     this.#bindTo(config.id)
     await this.#claimId()
     await this.#save()
+    await checkDirectory()
     this.#run ??= nextRun(metadata.get('nodes', this.state.node)?.run, this.#options.clock.now())
     await this.#register()
     // If this is the last node to join or be upgraded, it raises the version without waiting for a renewal.

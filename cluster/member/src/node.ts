@@ -4,7 +4,7 @@
  */
 
 import { AssertionError, assert, hasCode } from '@orbitkv/base'
-import type { NodeEndpoint, NodeRecord } from '@orbitkv/coordination'
+import type { NodeEndpoint } from '@orbitkv/coordination'
 import {
   dormantTicks,
   electionTicks,
@@ -17,15 +17,7 @@ import {
   replicaMethods,
   replicationErrors,
 } from '@orbitkv/replication'
-import {
-  type Call,
-  clusterVersions,
-  type Endpoint,
-  type Locator,
-  routingErrors,
-  SlotMap,
-  type SlotMapData,
-} from '@orbitkv/routing'
+import { type Call, clusterVersions, type Endpoint, type Locator, routingErrors, SlotMap } from '@orbitkv/routing'
 import { type Connection, every, type Timer } from '@orbitkv/runtime'
 import { loadAndRun, readOwnership } from '@orbitkv/shard'
 import { serveCopies } from './admin/copies.ts'
@@ -36,6 +28,7 @@ import { quotaSharesOf } from './capacity.ts'
 import { ClusterClient, isNamedIn, shardOfKey, voterNodes } from './client.ts'
 import { conditionMethod, mergeConditions, type NodeCondition, replicaConditions } from './condition.ts'
 import { mergeDescriptions, type NodeDescription } from './description.ts'
+import { DirectoryCounter } from './directory-counter.ts'
 import { waitFor } from './election.ts'
 import { GuardedClock } from './guarded-clock.ts'
 import { NodeHealth } from './health/node-health.ts'
@@ -54,22 +47,10 @@ import { type SourceRequest, sourceMethod } from './split/source.ts'
 import { Splitter } from './split/splitter.ts'
 import { StepLimit } from './step-limit.ts'
 import { Supervisor } from './supervisor.ts'
+import { type Topology, topologyOf } from './topology.ts'
 import { Warnings } from './warnings.ts'
 import type { ReplicaState } from './worker-state.ts'
 import { NodeThrottle, Workers } from './workers.ts'
-
-export interface Topology {
-  readonly id: string
-  readonly self: string
-  readonly slots: SlotMapData
-  readonly nodes: readonly (Pick<NodeRecord, 'id' | 'zone' | 'state' | 'endpoints'> & { readonly live: boolean })[]
-  readonly shards: readonly {
-    readonly id: number
-    readonly epoch: number
-    readonly leader: string | undefined
-    readonly replicas: readonly string[]
-  }[]
-}
 
 const fatalCodes = ['cluster.node_removed', 'cluster.duplicate_node', 'cluster.node_too_old']
 
@@ -94,6 +75,7 @@ export class ClusterNode implements Locator {
   readonly #heartbeats: Heartbeats
   readonly #watch: PeerWatch
   readonly #membership: Membership
+  readonly #counter: DirectoryCounter
   readonly #balancer: LeaderBalancer
   readonly #throttle: NodeThrottle
   readonly #tickMs: number
@@ -144,6 +126,13 @@ export class ClusterNode implements Locator {
     this.#warnings = new Warnings(options.report)
     this.workers = new Workers(options, this.client.peers)
     this.#membership = new Membership(options, this.client, this.workers, (error) => this.#warn(error))
+    this.#counter = new DirectoryCounter(options, {
+      metadata: this.client.metadata,
+      workers: this.workers,
+      replicas: this.#supervisors,
+      directory: () => this.#membership.state.directory,
+      onError: (error) => this.#warn(error),
+    })
     this.#balancer = new LeaderBalancer(this.client, options, this.workers)
     this.#throttle = new NodeThrottle(options.clock, options.moveBytesPerSecond, this.workers.state)
     this.#tickMs = options.electionTimeoutMs / electionTicks
@@ -284,7 +273,7 @@ export class ClusterNode implements Locator {
       for (const shard of shards) if (this.workers.owns(shard)) await this.#supervisor(shard).open()
       return this.workers.listen(signal)
     })
-    await this.#membership.join(endpoints, signal)
+    await this.#membership.join(endpoints, signal, () => this.#counter.start())
     this.client.metadata.onChange((keys) => {
       this.#membership.noteChange()
       this.#topology = undefined
@@ -311,6 +300,7 @@ export class ClusterNode implements Locator {
     const { clock } = this.#options
     const steps = [
       this.#membership.leave({ isClean: true }),
+      this.#counter.raise(),
       ...Array.from(this.#supervisors.values(), (one) => one.handOver()),
     ]
     await waitFor(clock, steps, deadlineMs)
@@ -327,6 +317,7 @@ export class ClusterNode implements Locator {
     await this.client.close()
     await this.health.close()
     await (this.#restoring ?? this.#restoreStateFiles())
+    await this.#counter.close()
     await this.#membership.close().catch(() => {})
     await Promise.all(Array.from(this.#supervisors.values(), (supervisor) => supervisor.close()))
   }
@@ -340,16 +331,7 @@ export class ClusterNode implements Locator {
   }
 
   topology(): Topology {
-    if (this.#topology !== undefined) return this.#topology
-    const { metadata, config, plan } = this.client
-    const nodes = [...metadata.all('nodes').values()]
-      .filter(({ state }) => state !== 'removed')
-      .map(({ id, zone, state, endpoints }) => ({ id, zone, state, endpoints, live: this.client.isLive(id) }))
-    const shards = Array.from(plan.keys(), (id) => {
-      const record = metadata.get('shards', id)
-      return { id, epoch: record?.epoch ?? 0, leader: this.#leaderOf(id), replicas: record ? voterNodes(record) : [] }
-    })
-    this.#topology = { id: config.id, self: this.nodeId, slots: config.slots, nodes, shards }
+    this.#topology ??= topologyOf(this.client, this.nodeId, (shard) => this.#leaderOf(shard))
     return this.#topology
   }
 
@@ -536,11 +518,13 @@ export class ClusterNode implements Locator {
 
   async #restoreStateFiles(): Promise<void> {
     await this.#membership.restoreState()
+    await this.#counter.restoreState()
     for (const { replica } of this.#supervisors.values()) await replica.restoreState()
     this.#restoring = undefined
   }
 
   async #renew(): Promise<void> {
+    this.#counter.tick(this.#membership.isConnected)
     if (this.#isRenewing) return
     this.#isRenewing = true
     try {

@@ -1,8 +1,8 @@
 /**
  * What the workers of a node tell each other through shared memory. Each cell has one writer, except the counters.
  *
- *   u32 cluster version | u32 bytes moved | u32 reports of progress | u32 peer port of each worker
- *   u32 verdict of each worker | u8 flags of each shard id
+ *   u32 cluster version | u32 bytes moved | u32 reports of progress | u32 reports of writes
+ *   u32 peer port of each worker | u32 verdict of each worker | u8 flags of each shard id
  */
 
 /** A worker's view of its replica of a shard, as of its last tick. */
@@ -17,7 +17,8 @@ export interface ReplicaState {
 const versionCell = 0
 const bytesMovedCell = 1
 const progressCell = 2
-const firstPortCell = 3
+const writesCell = 3
+const firstPortCell = 4
 const shardIdCount = 2 ** 16
 const flags = { healthy: 1, hosted: 2, withLeader: 4, withoutLeader: 8 }
 
@@ -53,6 +54,11 @@ export class WorkerState {
   /** Counts reports of progress from the opening of replicas, and returns the total of all workers. */
   addOpeningProgress(reports: number): number {
     return Atomics.add(this.#cells, progressCell, reports) + reports
+  }
+
+  /** Counts the reports that a worker's replicas have changed, and returns the total of all workers. */
+  addWriteReports(reports: number): number {
+    return Atomics.add(this.#cells, writesCell, reports) + reports
   }
 
   /** 0 until that worker listens. */

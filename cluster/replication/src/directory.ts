@@ -16,7 +16,7 @@ import { entriesOf } from '@orbitkv/log'
 import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { compareEntries, type Entry, type Fence, unbounded } from './core/epochs.ts'
-import type { ReplicaId } from './core/quorum.ts'
+import { type ReplicaId, votersOf } from './core/quorum.ts'
 import { DamagedStore, survey } from './damaged-store.ts'
 import type { ReplicaContext } from './protocol.ts'
 import { readStateFile, restoreStateFile, writeStateFile } from './state-file.ts'
@@ -119,6 +119,20 @@ export class ReplicaDirectory {
     await this.#noteLoss(log.isEndCertain ? store.head : this.#unknownEnd(log.last.epoch))
     this.#context.report('warn', 'replica is damaged and will be rebuilt from its peers', { reason })
     return store
+  }
+
+  /**
+   * Records what an old copy may have forgotten: any entry and any fence up to the epoch of the shard's record. A replica
+   * that is no longer a voter needs only the fence, so that it cannot help a deposed leader.
+   */
+  async markOldCopy(record: Fence | undefined): Promise<void> {
+    if (this.id === '') return
+    if (record === undefined || record.members.length === 0) return this.#noteLoss(anything)
+    const isVoter = votersOf(record).includes(this.id)
+    if (isVoter) await this.#noteLoss({ epoch: Math.max(record.epoch, this.fence.epoch), position: unbounded })
+    // Only its old fence shows that a copy is not part of the shard's present history.
+    const isOfHistory = isVoter || this.fence.epoch >= (record.forcedAt ?? 1)
+    if (isOfHistory && record.epoch > this.fence.epoch) await this.setFence(record)
   }
 
   /** Puts replica.json back while the store is open, since the replica would lose its identity without it. */

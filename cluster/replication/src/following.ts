@@ -1,7 +1,8 @@
 /** What a follower knows of its leader, and how long that leader has been silent. */
 
 import { dormantTicks } from './core/progress.ts'
-import type { ReplicaId } from './core/quorum.ts'
+import { nodeOf, type ReplicaId } from './core/quorum.ts'
+import type { ReplicaContext } from './protocol.ts'
 
 /** A follower reports that it has a leader until a heartbeat is this many ticks overdue. */
 const overdueTicksMax = 2
@@ -33,5 +34,18 @@ export class Following {
     if (!this.#isDormant || this.silentTicks >= dormantTicks + overdueTicksMax) return false
     this.silentTicks++
     return true
+  }
+}
+
+/** The chunks of the snapshot that a leader has offered. */
+export async function* fetchSnapshot(
+  { call, node }: ReplicaContext,
+  leader: ReplicaId,
+  transfer: string,
+): AsyncGenerator<Uint8Array> {
+  for (;;) {
+    const chunk = await call(nodeOf(leader), 'chunk', node, transfer)
+    if (chunk === undefined) return
+    yield chunk
   }
 }

@@ -26,7 +26,7 @@ import { nodeOf, type ReplicaId, votersOf } from './core/quorum.ts'
 import { DamagedStore } from './damaged-store.ts'
 import { ReplicaDirectory } from './directory.ts'
 import { replicationErrors } from './errors.ts'
-import { Following } from './following.ts'
+import { Following, fetchSnapshot } from './following.ts'
 import { Hosting } from './hosting.ts'
 import { Leader } from './leader.ts'
 import {
@@ -173,6 +173,17 @@ export class Replica implements ReplicaProtocol {
     return this.#mutex.run(async () => {
       const reason = this.#damaged?.reason
       if (reason !== undefined && this.epoch === 0) await this.#reopen(() => this.#directory.abandon(reason))
+    })
+  }
+
+  /** Call this if the directory is an old copy, with the shard's current record. Its log and its fence may have gone back. */
+  doubt(record: Fence | undefined): Promise<void> {
+    return this.#mutex.run(async () => {
+      this.#endRole()
+      this.#ledEpoch = undefined
+      await this.#hold.waitOut(this.#directory.holdMs)
+      await this.#directory.markOldCopy(record)
+      this.#hosting.update()
     })
   }
 
@@ -387,7 +398,7 @@ export class Replica implements ReplicaProtocol {
   async install(election: string, transfer: string): Promise<number> {
     const following = this.#following
     if (following?.election !== election) throw this.#notReady()
-    const staged = await this.#directory.stage(this.#fetchSnapshot(following.leader, transfer))
+    const staged = await this.#directory.stage(fetchSnapshot(this.#context, following.leader, transfer))
     return this.#mutex.run(async () => {
       if (following !== this.#following) {
         await this.#directory.remove(staged)
@@ -486,15 +497,6 @@ export class Replica implements ReplicaProtocol {
     this.#context.report('info', 'repaired the replica', {})
     // Opening does not read every file, so a scrub looks for further damage.
     if (!damaged.mayBeTorn) this.store.verify().catch(() => {})
-  }
-
-  async *#fetchSnapshot(leader: ReplicaId, transfer: string): AsyncGenerator<Uint8Array> {
-    const { call, node } = this.#context
-    for (;;) {
-      const chunk = await call(nodeOf(leader), 'chunk', node, transfer)
-      if (chunk === undefined) return
-      yield chunk
-    }
   }
 
   /** False if the replica is at this fence already. */

@@ -132,15 +132,18 @@ function flip(cluster: SimulatedCluster, machine: Machine): void {
   for (const place of cluster.flips.flipAtRandom(machine)) cluster.note(`FLIP ${machine.name}: ${place}`)
 }
 
-/** Injects faults for a while, then heals the cluster. Call inside `run`, once the cluster is healthy. */
-export async function injectFaults(cluster: SimulatedCluster, durationMs: number): Promise<void> {
+/**
+ * Injects faults for a while, except those whose names match `without`, then heals the cluster. Call inside `run`, once
+ * the cluster is healthy.
+ */
+export async function injectFaults(cluster: SimulatedCluster, durationMs: number, without?: RegExp): Promise<void> {
   const { clock, streams, machines, initial } = cluster
   const random = streams.schedule
   const all: Readonly<Record<string, Fault>> = { ...faults, ...operatorFaults(cluster) }
   // Each run draws on a subset, so that some runs repeat a few faults often.
   let names = Object.keys(all).filter((name) => name === 'isolate' || random.chance(2))
   const excluded = random.chance(3) ? 'bit flip' : 'wipe'
-  names = names.filter((name) => !name.startsWith(excluded))
+  names = names.filter((name) => !name.startsWith(excluded) && !without?.test(name))
   const endMs = clock.monotonic() + durationMs
   while (clock.monotonic() < endMs) {
     const name = random.pick(names)

@@ -1,0 +1,140 @@
+/** Nodes that start from an old snapshot of their disk, and the ordinary events that must not look like that. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import type { SimulatedCluster } from './cluster.ts'
+import { oldCopyRun, snapshotDisk, unnoticedMsMax } from './old-copies.ts'
+import { present, put, scenario, scenarios } from './scenario-suite.ts'
+
+const keys = Array.from({ length: 8 }, (_, index) => `invoice:${index}`)
+
+function simulate(...[name, ...rest]: Parameters<typeof scenario>): void {
+  scenario(name, ...rest)
+  test(name, scenarios.get(name))
+  scenarios.delete(name)
+}
+
+function noticed({ trace }: SimulatedCluster): number {
+  return trace.filter((line) => line.includes('is an old copy')).length
+}
+
+for (const evidence of ['a start', 'a stop', 'writes']) {
+  simulate(
+    `a copy from before ${evidence} waits for the node that has the writes, even if it starts twice`,
+    async (cluster, intact, reverted, behind) => {
+      const { clock } = cluster
+      await behind.stop()
+      await clock.sleep(unnoticedMsMax)
+      if (evidence === 'a start') reverted.crash('keep-all')
+      const putBack = snapshotDisk(reverted)
+      reverted.start()
+      for (const key of keys) await put(intact, [key])
+      if (evidence === 'writes') await clock.sleep(unnoticedMsMax)
+      intact.crash('keep-all')
+      if (evidence === 'a stop') await reverted.stop()
+      putBack()
+      behind.start()
+      for (let starts = 0; starts < 2; starts++) {
+        reverted.crash('drop-all')
+        reverted.start()
+        await clock.sleep(6000)
+        assert.deepEqual([cluster.leaderOf(0)?.name, cluster.leaderOf(1)?.name], [undefined, undefined])
+      }
+      intact.start()
+      await cluster.verify()
+      assert.deepEqual([await present(reverted, keys), noticed(cluster)], [keys, 1])
+    },
+    { shards: 2, workers: [2] },
+  )
+}
+
+simulate('an old copy and the leader need no third node', async (cluster, leader, reverted, gone) => {
+  const putBack = snapshotDisk(reverted)
+  await gone.stop()
+  await put(leader, keys)
+  await reverted.stop()
+  putBack()
+  await cluster.clock.sleep(5000)
+  reverted.start()
+  await cluster.clock.sleep(5000)
+  assert.deepEqual([await present(reverted, keys), noticed(cluster)], [keys, 1])
+})
+
+simulate(
+  'an old copy does not follow a leader that it has helped to depose',
+  async (cluster, deposed, reverted, other) => {
+    const { clock } = cluster
+    const putBack = snapshotDisk(reverted)
+    deposed.blocked.add('coordinator')
+    deposed.running!.process.pause()
+    await clock.sleep(5000)
+    await put(other, keys)
+    await clock.sleep(unnoticedMsMax)
+    other.crash('keep-all')
+    reverted.crash('keep-all')
+    putBack()
+    reverted.start()
+    await clock.sleep(3000)
+    deposed.running!.process.resume()
+    await assert.rejects(put(deposed, ['in the old epoch']))
+    cluster.heal()
+    await cluster.verify()
+    assert.deepEqual(await present(deposed, keys), keys)
+  },
+)
+
+for (const nodes of [1, 3]) {
+  simulate(
+    `all of ${nodes} nodes are put back together, and need no operator`,
+    async (cluster, leader) => {
+      await put(leader, keys)
+      const snapshots = cluster.machines.map(snapshotDisk)
+      await put(leader, ['later'])
+      for (const machine of cluster.machines) await machine.stop()
+      cluster.checksInvariants = false
+      for (const putBack of snapshots) putBack()
+      cluster.heal()
+      await cluster.verify()
+      assert.deepEqual([await present(leader, [...keys, 'later']), noticed(cluster)], [keys, nodes])
+    },
+    { nodes },
+  )
+}
+
+for (const event of ['an outage of the coordinator', 'a restore of the coordinator', 'a full disk']) {
+  simulate(`after ${event} and a power cut, two of three nodes serve`, async (cluster, leader, second, third) => {
+    const { coordinator, clock } = cluster
+    const { revision } = coordinator
+    coordinator.isDown = event.includes('outage')
+    for (const key of keys) await put(leader, [key]).then(() => clock.sleep(1500))
+    for (const machine of cluster.machines) machine.crash('drop-all')
+    coordinator.isDown = false
+    if (event.includes('restore')) coordinator.restore(revision)
+    if (event.includes('full')) second.setFreeBytes(0)
+    second.start()
+    third.start()
+    await clock.sleep(3000)
+    second.repairDisk()
+    await clock.sleep(5000)
+    assert.deepEqual([await present(second, keys), noticed(cluster)], [keys, 0])
+  })
+}
+
+simulate('a node raises its counter about every 5 seconds, and never while it is idle', async (cluster, leader) => {
+  const { coordinator, clock } = cluster
+  const before = coordinator.revision
+  for (let count = 0; count < 100; count++) await put(leader, keys).then(() => clock.sleep(200))
+  await clock.sleep(unnoticedMsMax)
+  const { revision } = coordinator
+  assert.ok(revision - before >= 3 * 3 && revision - before <= 3 * 7, `${revision - before} writes`)
+  const { directorySyncs } = leader.disk.counts
+  await clock.sleep(30_000)
+  assert.deepEqual([coordinator.revision, leader.disk.counts.directorySyncs], [revision, directorySyncs])
+})
+
+for (const seed of seedsFor('old copies', { kept: [], fresh: 4 })) {
+  test(`an old copy amid random faults loses no write (seed ${seed})`, async () => {
+    assert.ifError((await oldCopyRun(seed)).failure)
+  })
+}
