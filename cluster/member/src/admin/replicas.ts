@@ -17,7 +17,7 @@ export async function raiseReplicas(client: ClusterClient, replicas: number): Pr
   })
 }
 
-export function fewerReplicasText(kept: number, wanted: number): string {
-  const remedy = `with ${wanted} nodes up, run orbit cluster rebalance --replicas ${wanted}`
+export function fewerReplicasText(kept: number, wanted: number, possible: number = wanted): string {
+  const remedy = `with ${possible} nodes up, run orbit cluster rebalance --replicas ${possible}`
   return `cluster.replicas is ${wanted}, but the cluster keeps only ${kept} of each shard; ${remedy}`
 }

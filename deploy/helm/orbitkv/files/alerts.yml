@@ -78,7 +78,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.kind }}"
       - alert: OrbitNodeWarning
-        expr: orbit_node_warning{kind=~"other-directory|backups-lost"} > 0
+        expr: orbit_node_warning{kind=~"other-directory|backups-lost|replica-kept|few-replicas"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -26,6 +26,7 @@ import { renewClusterCertificates } from '../cluster/certificates.ts'
 import { clientOptions, configuredPeers } from '../cluster/connect.ts'
 import { clusterHandle } from '../cluster/handle.ts'
 import { clusterMetrics } from '../cluster/metrics.ts'
+import { fewReplicaWarnings, keptReplicaWarnings } from '../cluster/replica-warnings.ts'
 import { findSeed } from '../cluster/seed.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
@@ -52,7 +53,10 @@ export async function start(worker: WorkerContext, memory: SharedArrayBuffer): P
   worker.shared(clusterHandle).region = region
   await region.join(worker.signal)
   extendHttp(worker, node)
-  if (worker.index === 0) logJoin(worker, node)
+  if (worker.index === 0) {
+    logJoin(worker, node)
+    watchReplicas(worker, node, options.path)
+  }
   return {
     async joined(listeners) {
       const own = listeners.map(({ redisWorker }, index) => [endpointName('redisWorker', index), redisWorker])
@@ -72,6 +76,14 @@ function logJoin({ config, logger }: WorkerContext, node: ClusterNode): void {
   const wanted = config.get('cluster.replicas')
   const isAsked = nodes > replicas || config.effective('cluster.replicas').origin.kind !== 'default'
   if (isAsked && wanted > replicas) logger.log('warn', fewerReplicasText(replicas, wanted))
+}
+
+function watchReplicas(worker: WorkerContext, { client }: ClusterNode, path: string): void {
+  worker.shared(nodeWarnings).sources.push(async () => {
+    const nodes = [...client.metadata.all('nodes').values()].filter(({ state, lost }) => state === 'active' && !lost)
+    const counts = { kept: client.config.replicas, wanted: worker.config.get('cluster.replicas'), nodes: nodes.length }
+    return [...fewReplicaWarnings(counts), ...(await keptReplicaWarnings(path))]
+  })
 }
 
 function extendHttp(worker: WorkerContext, node: ClusterNode): void {

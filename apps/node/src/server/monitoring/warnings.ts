@@ -11,7 +11,16 @@ import { channelOver, type PeerPorts } from '../workers/ports.ts'
 
 export { sharePortMesh as share } from '../workers/ports.ts'
 
-const warningKinds = ['users', 'settings', 'other-directory', 'backups-lost', 'writes-refused', 'disk-high'] as const
+const warningKinds = [
+  'users',
+  'settings',
+  'other-directory',
+  'backups-lost',
+  'writes-refused',
+  'disk-high',
+  'replica-kept',
+  'few-replicas',
+] as const
 
 export interface Warning {
   readonly kind: (typeof warningKinds)[number]

@@ -45,7 +45,9 @@ export function statusLines(status: ClusterStatus, { isTerminal }: { readonly is
     ...table([['SHARD', 'HEALTH', 'EPOCH', 'REVISION', 'LEADER', 'FOLLOWERS'], ...shardRows], [2, 3]),
     ...notes,
     ...problemLines(status),
-    ...nodes.flatMap(({ id, warnings = [] }) => warnings.map((text) => `node ${id}: warning: ${text}`)),
+    ...nodes.flatMap(({ id, warnings = [] }) =>
+      warnings.filter((text) => !notes.includes(text)).map((text) => `node ${id}: warning: ${text}`),
+    ),
   ]
   if (!isLarge(status)) return [...heading, ...listing]
   const summary = [...heading, ...summaryLines(status), ...notes]
