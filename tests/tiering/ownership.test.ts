@@ -165,6 +165,26 @@ test('repair leaves the lost elements of a collection, whose header counts them'
   await original.close()
 })
 
+test('repair deletes no key for a target without a trace of the store, unless the bucket is declared lost', async (t) => {
+  const { root, data, open, original } = await setUp(t)
+  await original.close()
+  const openMistyped = () => openTiered(data, { coldTarget: join(root, 'mistyped') })
+  // The first attempt must leave no trace for the second.
+  for (let attempt = 0; attempt < 2; attempt++) {
+    const store = await openMistyped()
+    assert.notDeepEqual((await tiersOf(store).repair()).losses, [])
+    await assert.rejects(tiersOf(store).repair({ deleteKeys: true }), { code: 'tier.no_trace' })
+    await store.close()
+  }
+  const intact = await open(data)
+  await assertWhole(intact)
+  await intact.close()
+  const store = await openMistyped()
+  await tiersOf(store).repair({ deleteKeys: true, bucketLost: true })
+  assert.equal(store.has(keyOf(1)), false)
+  await store.close()
+})
+
 test('repair does not delete a lost key that is written again meanwhile', async (t) => {
   const { coldTarget, original } = await setUp(t)
   rmSync(join(coldTarget, 'cold'), { recursive: true })

@@ -13,6 +13,10 @@ export const tierErrors = defineErrors('tier', {
     retry: 'no',
     text: 'the cold tier lacks the object {object}, which {path} points to; set the earlier bucket again, or copy its objects over',
   },
+  no_trace: {
+    retry: 'no',
+    text: '{where} has no trace of {path}, so no key was deleted; check the cold target, and if the bucket is really gone, add --bucket-lost or bucketLost',
+  },
   bad_claim: {
     retry: 'later',
     text: '{key} in {where} is damaged ({reason}), so no cold object is deleted; open its store, which rewrites it, or delete it if that store is gone',

@@ -55,6 +55,8 @@ export class Ownership {
   readonly #options: OwnershipOptions
   readonly #renewals = new Mutex()
   #hasReadOwnClaim = false
+  /** Whether the bucket is known to have had this store's claim or one of its objects. */
+  #hasTrace = false
 
   constructor(catalog: Catalog, storage: ColdStorage, options: OwnershipOptions) {
     this.catalog = catalog
@@ -72,6 +74,7 @@ export class Ownership {
     this.catalog.objects[id] = object
     await this.save()
     await this.#storage.put(id, body)
+    this.#hasTrace = true
     object.checksum = crc32c(0, body, 0, body.length)
     object.unreferencedAt = undefined
     await this.save()
@@ -88,6 +91,16 @@ export class Ownership {
       throw tierErrors.wrong_bucket({ path: this.#options.path, object: objectKey(referenced[0]) })
   }
 
+  /** Whether the store needs objects, but the bucket has neither one of its objects nor its claim. */
+  async isStranger(): Promise<boolean> {
+    await this.#readOwnClaim()
+    if (this.#hasTrace) return false
+    const objects = objectsOf(this.catalog)
+    if (objects.every(([, { unreferencedAt, isDamaged }]) => unreferencedAt !== undefined || isDamaged)) return false
+    for (const [id] of objects) this.#hasTrace ||= await this.#storage.has(id)
+    return !this.#hasTrace
+  }
+
   /** Writes the claim, or deletes it once the store has no objects. */
   renew(): Promise<void> {
     const { disk, path, clock } = this.#options
@@ -95,8 +108,10 @@ export class Ownership {
     return this.#renewals.run(async () => {
       const isEmpty = (): boolean => objectsOf(catalog).length === 0
       if (isEmpty() && !catalog.hasClaim) return
-      await this.#readOwnClaim()
+      const isStranger = await this.isStranger()
       applyCopyMarks(disk, path, catalog)
+      // A claim would protect nothing there, and would make a mistyped target look like the right one.
+      if (isStranger) return
       const hasClaim = !isEmpty()
       catalog.hasClaim = true
       await (hasClaim
@@ -161,7 +176,9 @@ export class Ownership {
     const { catalog } = this
     const claim = await readClaim(this.#storage, catalog.owner).catch((error: unknown) => {
       if (!hasCode(error, 'tier.bad_claim')) throw error
+      this.#hasTrace = true
     })
+    this.#hasTrace ||= claim !== undefined
     for (const [id, object] of Object.entries(claim?.objects ?? {})) {
       catalog.objects[id] ??= { ...object, ...catalog.borrowed[id], bytes: object.bytes }
       delete catalog.borrowed[id]

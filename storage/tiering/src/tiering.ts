@@ -88,9 +88,10 @@ export interface StoreTiers {
   claim(): Promise<TierStatus>
   /**
    * Rebuilds corrupt tiering files, and lists the keys whose cold values are lost. `deleteKeys` deletes those keys, except
-   * for elements of collections.
+   * for elements of collections. It fails with `tier.no_trace` if the cold target has nothing of this store, unless
+   * `bucketLost` confirms that the bucket is gone.
    */
-  repair(options?: { readonly deleteKeys?: boolean }): Promise<TierRepair>
+  repair(options?: { readonly deleteKeys?: boolean; readonly bucketLost?: boolean }): Promise<TierRepair>
   /** For servers: lets later passes delete the objects that only expired backups and removed replicas needed. */
   retain(retention: Retention): void
 }
@@ -230,7 +231,7 @@ class StoreTiering implements Tiering, StoreTiers {
     }
   }
 
-  async repair({ deleteKeys = false } = {}): Promise<TierRepair> {
+  async repair({ deleteKeys = false, bucketLost = false } = {}): Promise<TierRepair> {
     const { disk, path, clock } = this.#options
     this.#assertWritable()
     const rebuilt = tierFaults(disk, path).map(({ file }) => file)
@@ -248,6 +249,8 @@ class StoreTiering implements Tiering, StoreTiers {
       }
       losses = await this.#findLosses()
       if (!deleteKeys || losses.length === 0) return
+      if (!bucketLost && (await ownership.isStranger()))
+        throw tierErrors.no_trace({ path, where: (await this.#storage.open()).where })
       assert(this.#options.deleteKeys !== undefined, 'a writable store can delete keys')
       await this.#options.deleteKeys(losses.flatMap(({ keys }) => keys))
       for (const [id, object] of known()) if (losses.some((loss) => loss.object === id)) object.isDamaged = true

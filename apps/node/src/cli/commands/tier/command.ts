@@ -35,6 +35,11 @@ export const tierCommand: Command = {
       help: 'With release: a time (ISO 8601). Declares that older backups are no longer needed, nor is any copy or original of the store that has not run since then.',
     },
     { name: 'delete-keys', kind: 'switch', help: 'With repair: delete the keys whose cold values are lost.' },
+    {
+      name: 'bucket-lost',
+      kind: 'switch',
+      help: 'With --delete-keys: delete them even if the bucket has no trace of the store.',
+    },
     ...commonFlags,
   ],
   examples: [{ line: 'orbit tier status --data ./data', does: 'show the bytes in each tier' }],

@@ -21,6 +21,8 @@ export async function tier(context: Context): Promise<number> {
   for (const [flag, other] of Object.entries({ to: 'move', before: 'release', 'delete-keys': 'repair' })) {
     if (args.typed(flag) && action !== other) throw cliErrors.flag_needs_flag({ flag: `--${flag}`, other })
   }
+  if (args.typed('bucket-lost') && !args.on('delete-keys'))
+    throw cliErrors.flag_needs_flag({ flag: '--bucket-lost', other: '--delete-keys' })
   const run = actions[action](context)
   const root = config.get('persistence.mmap.data_dir')
   const stores = []
@@ -67,7 +69,7 @@ const release: Action = (context) => {
 const repair: Action = (context) => (path) =>
   runOn(context, path, async (tiers) => {
     const deleteKeys = context.args.on('delete-keys')
-    const { rebuilt, losses } = await tiers.repair({ deleteKeys })
+    const { rebuilt, losses } = await tiers.repair({ deleteKeys, bucketLost: context.args.on('bucket-lost') })
     const lost = losses.flatMap(({ object, keys }) => keys.map((key) => ({ object, ...key })))
     const keys = lost.filter(({ keyspace }) => !isCollectionKeyspace(keyspace))
     const elements = lost.length - keys.length
