@@ -51,7 +51,7 @@ test('a directory that cannot be written names its setting, and keeps its error 
   assert.match(stderr, /archive\.parquet in .*orders\.toml names .*below, which cannot be written/)
 })
 
-for (const backend of ['mmap', 'btree']) {
+for (const backend of ['mmap', 'btree', 'lsm_tree', 'rocksdb']) {
   test(`on ${backend}, commands that run as root leave every file to the store's owner`, { skip }, async (t) => {
     const folder = temporaryFolder(t).path
     const pathsOf = (name: string): string[] =>
@@ -62,7 +62,27 @@ for (const backend of ['mmap', 'btree']) {
     await orbitOk(['put', '--data', 'data', 'key', 'value'], { folder, env: { ORBIT_PERSISTENCE_BACKEND: backend } })
     assert.deepEqual(strangers('data'), [])
 
-    const log = pathsOf('data').find((path) => path.endsWith('.log') && statSync(path).isFile())!
+    const conversions = [backend === 'mmap' ? 'rocksdb' : 'mmap', backend].map((to) => `convert --to ${to}`)
+    for (const line of [
+      'stats',
+      'get key',
+      'scan',
+      'verify',
+      'export keys.ndjson',
+      'backup --to backups',
+      'compact',
+      ...conversions,
+      'put key again',
+    ]) {
+      await orbitOk([...line.split(' '), '--data', 'data'], { folder })
+      assert.deepEqual(strangers('data'), [], line)
+    }
+    mkdirSync(join(folder, 'restored'))
+    chownSync(join(folder, 'restored'), owner, owner)
+    await orbitOk(['restore', '--from', 'backups', '--data', 'restored'], { folder })
+    assert.deepEqual(strangers('restored'), [])
+
+    const log = pathsOf('data').find((path) => /log-00.*\.log$/.test(path) && statSync(path).isFile())!
     writeFileSync(log, readFileSync(log).fill(1, 8, 12))
     await orbitOk(['repair', '--data', 'data'], { folder })
     assert.deepEqual([...strangers('data'), ...strangers('data.repaired')], [])

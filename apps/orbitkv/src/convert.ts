@@ -9,7 +9,7 @@ import { rm } from 'node:fs/promises'
 import { defineErrors } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import { type Engine, engineErrors, type RecordView, stepsAsync } from '@orbitkv/engine'
-import { importLogStore, readCommitMark } from '@orbitkv/log'
+import { importLogStore, readCommitMark, readManifest } from '@orbitkv/log'
 import { dataDirectoryNames, hasStore, lockPath, logDirectoryOf, manifestName, manifestPath } from '@orbitkv/log/layout'
 import {
   type Disk,
@@ -112,7 +112,15 @@ async function convertAt(disk: Disk, path: string, options: ConvertOptions): Pro
     // The source's index may have filled the memory, which is a common reason to convert.
     const fitted = fitToShare(values, shareOfBudget(memoryLeftBytes(), 1), 1)
     try {
-      await build(staging, fitted, { disk, source, replica, records: counted('copy', recordsOf(source, inAnyOrder)) })
+      // Backups are filed under the id, so the jobs that verify, prune and restore them need no change.
+      const { storeId } = readManifest(disk, manifestPath(path), from)
+      await build(staging, fitted, {
+        disk,
+        source,
+        replica,
+        storeId,
+        records: counted('copy', recordsOf(source, inAnyOrder)),
+      })
       const copy = await openEngine(staging, fitted, { disk, replica, createIfMissing: false })
       try {
         for await (const _ of counted('verify', recordsOf(copy, false)));
@@ -169,7 +177,10 @@ export async function finishConversion(disk: Disk, path: string, warmDirectory?:
 export async function build(
   path: string,
   values: OpenValues,
-  { source, ...rest }: { disk: Disk; source: Engine; replica: boolean; records: AsyncIterable<RecordView> },
+  {
+    source,
+    ...rest
+  }: { disk: Disk; source: Engine; replica: boolean; storeId?: string; records: AsyncIterable<RecordView> },
 ): Promise<void> {
   const base = { position: source.publishedPosition, revision: source.publishedRevision, time: source.publishedTime }
   const options = { ...rest, base, clock: realClock, randomUint32: realRandomUint32 }

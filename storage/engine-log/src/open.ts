@@ -4,6 +4,7 @@ import type { Engine } from '@orbitkv/engine'
 import {
   type EngineOptions,
   ensureCommitMark,
+  isNewerSorted,
   Log,
   lockPath,
   logDirectoryOf,
@@ -12,6 +13,7 @@ import {
   readCommitMark,
   runAtOnce,
   runInSlices,
+  setAside,
   shardDirectoryOf,
   syncStoreDirectories,
   WatermarkPublisher,
@@ -67,7 +69,11 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
       await syncStoreDirectories(disk, path)
-      for (const orphan of [...leftovers, ...orphans]) await disk.discard(orphan)
+      const unused = [...leftovers, ...orphans]
+      // One newer file shows that no crash explains them. The others may then hold the rest of that newer state.
+      if (leftovers.some((file) => isNewerSorted(disk, file, engine.appendedRevision)))
+        await setAside(disk, path, unused)
+      else for (const file of unused) await disk.discard(file)
       await keepCheckpoint(disk, shard, checkpointFile)
       await log.start(cut, unsynced, segmentIndexOf(index, memory))
       await log.finish()

@@ -15,7 +15,8 @@ export function lsmTable(settings: Readonly<Partial<LsmConfig>> = {}, sizes?: Ls
   const config = lsmConfig.parse({ ...settings })
   return async (context) => {
     const manifest = context.readOnly ? inspect(context) : await recover(context)
-    return new LsmTree(context, config, manifest, sizes ?? config)
+    const tree = new LsmTree(context, config, manifest, sizes ?? config)
+    return context.readOnly ? Object.assign(tree, { unlistedFiles: () => unlistedFiles(context, manifest) }) : tree
   }
 }
 
@@ -34,13 +35,16 @@ async function recover(context: TableContext): Promise<Manifest> {
   // A killed process may have renamed the manifest without syncing, and the previous manifest lists different files.
   await disk.syncDirectory(directory)
   const manifest = readComplete(context)
-  const live = new Set(filesOf(manifest.runs).map(({ name }) => name))
-  for (const name of disk.list(directory)) {
-    if (isSortedFile(name) ? !live.has(name) : name.startsWith(`${manifestName}.`))
-      await disk.discard(`${directory}/${name}`)
-  }
+  for (const file of unlistedFiles(context, manifest)) await disk.discard(file)
+  for (const name of disk.list(directory))
+    if (name.startsWith(`${manifestName}.`)) await disk.discard(`${directory}/${name}`)
   await copyManifest(disk, directory, manifest)
   return manifest
+}
+
+function unlistedFiles({ disk, directory }: TableContext, { runs }: Manifest): string[] {
+  const live = new Set(filesOf(runs).map(({ name }) => name))
+  return disk.list(directory).flatMap((name) => (isSortedFile(name) && !live.has(name) ? `${directory}/${name}` : []))
 }
 
 function isNew({ disk, directory }: TableContext): boolean {

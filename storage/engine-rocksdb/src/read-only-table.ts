@@ -17,6 +17,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { readOnlyTable } from '@orbitkv/engine-table'
+import { fileBytes } from '@orbitkv/runtime'
 import type { Entries } from './cursor.ts'
 import {
   assertManifestReadable,
@@ -51,10 +52,24 @@ export function openReadOnly(binding: Binding, context: TableContext): Table {
     {
       ...readsOf((range) => iterate(db, range, (error) => rocksdbError(directory, error))),
       verify: (pace = () => clock.turn()) => verifyFiles(binding, context, pace),
+      unlistedFiles: () => unlistedFiles(db, context, diskBytes[0]! + diskBytes[1]!),
       close: async () => db.close(),
     },
     diskBytes[0]! + diskBytes[1]!,
   )
+}
+
+/** RocksDB lists its files only as text. That list is trusted only if the sizes of its files add up to `liveBytes`. */
+function unlistedFiles(db: RocksDatabase, { disk, directory }: TableContext, liveBytes: number): string[] {
+  const listed = (db.getDBProperty('rocksdb.sstables') ?? '').matchAll(/^(?: (?=\d+:)|blob_file_number: )(\d+)/gm)
+  const live = new Set(Array.from(listed, ([, number]) => Number(number)))
+  const unlisted: string[] = []
+  let listedBytes = 0
+  for (const name of disk.list(directory).filter((one) => /^\d+\.(sst|blob)$/.test(one))) {
+    if (live.has(Number.parseInt(name, 10))) listedBytes += fileBytes(disk, `${directory}/${name}`)
+    else unlisted.push(`${directory}/${name}`)
+  }
+  return listedBytes === liveBytes ? unlisted : []
 }
 
 export function openFiles(binding: Binding, files: DatabaseFiles): RocksDatabase {

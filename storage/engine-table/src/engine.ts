@@ -517,7 +517,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     } finally {
       this.#log.close()
       await this.stored.table.close().finally(() => {
-        if (this.#readOnly === undefined) handOver(this.#options.disk, tableDirectoryOf(this.#options.path))
+        handOver(this.#options.disk, tableDirectoryOf(this.#options.path))
         this.#options.lock.release()
       })
     }

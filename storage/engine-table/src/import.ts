@@ -3,7 +3,7 @@
 import { MiB } from '@orbitkv/base'
 import { type OpenTable, TableBatch } from '@orbitkv/engine'
 import { finishImport, type ImportOptions, prepareImport, tableDirectoryOf } from '@orbitkv/log'
-import { makeDurableDirectory } from '@orbitkv/runtime'
+import { handOver, makeDurableDirectory } from '@orbitkv/runtime'
 import { scratchKey, section, setKeyOf } from './keys.ts'
 import { copyMeta, countsOf, StoredVersions } from './stored.ts'
 import { putVersion, versionOf } from './version.ts'
@@ -37,6 +37,7 @@ export async function importTableStore(
     await table.flush()
   } finally {
     await table.close()
+    handOver(disk, directory)
   }
   await finishImport(path, options, { storeId, backend, sorted: [] })
 }

@@ -32,6 +32,7 @@ export function withLongKeys(table: Table): Table {
     compact: (garbageBytes) => table.compact(garbageBytes),
     ...(table.verify && { verify: table.verify.bind(table) }),
     neededFiles: () => table.neededFiles?.() ?? [],
+    unlistedFiles: () => table.unlistedFiles?.() ?? [],
     stats: () => table.stats(),
     close: () => table.close(),
   }

@@ -9,6 +9,7 @@ import {
   type EngineOptions,
   ensureCommitMark,
   findLostEnd,
+  hasStraySegment,
   Log,
   type LogSettings,
   lockPath,
@@ -24,6 +25,7 @@ import {
   segmentHeaderBytes,
   segmentManifestPath,
   segmentNumberOf,
+  setAside,
   shardDirectoryOf,
   stageSegmentManifest,
   syncStoreDirectories,
@@ -61,6 +63,8 @@ type Recovery = Omit<TableEngineOptions, 'directory' | 'summaries'> &
     readonly inspect: boolean
     /** False for an inspection, and for a reader that has no permission to write. */
     readonly mayWrite: boolean
+    /** Present if files of the table were set aside. The log segments that do not continue the log then join them. */
+    readonly keepOrphans: ((files: readonly string[]) => Promise<void>) | undefined
   }
 
 /**
@@ -85,16 +89,20 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     // read-only first.
     if (!mayWrite || base.position > 0) table = await openReadOnly(options.openTable, context, base.position)
     if (table !== undefined && !mayWrite && !inspect) table = unwrittenTable(table, context)
+    let keepOrphans: Recovery['keepOrphans']
     if (mayWrite) {
+      const doubtful = table === undefined ? [] : doubtfulFiles(disk, path, table)
       await table?.close()
       table = undefined
       for (const name of dataDirectoryNames) await makeDirectoryOffLoop(disk, `${path}/${name}`)
       await syncStoreDirectories(disk, path)
+      if (doubtful.length > 0) keepOrphans = await setAside(disk, path, doubtful)
     }
     table ??= await new ReserveFile(disk, logDirectoryOf(path), config.reserveBytes, config.reserveDirectory).spendOn(
       () => options.openTable(context),
     )
-    if (!isReader) handOver(disk, tableDirectoryOf(path))
+    // A library makes files even for a reader.
+    if (mayWrite) handOver(disk, tableDirectoryOf(path))
     const stored = new StoredVersions(table)
     const isReplica = readCommitMark(disk, logDirectoryOf(path)) !== undefined
     let readOnly = isReplica && !replica ? 'it is a replica; write through its cluster' : undefined
@@ -107,6 +115,7 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
         ...recovery,
         inspect,
         mayWrite,
+        keepOrphans,
         log,
         ...(progress === undefined ? {} : { progress }),
       })
@@ -116,6 +125,7 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
   } catch (error) {
     log?.close()
     await Promise.allSettled([table?.close()])
+    if (mayWrite) handOver(disk, tableDirectoryOf(path))
     lock.release()
     throw error
   }
@@ -138,6 +148,12 @@ async function openReadOnly(openTable: OpenTable, context: TableContext, positio
     await table.close()
     throw error
   }
+}
+
+/** The table's unlisted files, if the log suggests that they belong to a later state of the store. */
+function doubtfulFiles(disk: Disk, path: string, table: Table): string[] {
+  const { position } = new StoredVersions(table).meta
+  return hasStraySegment(disk, logDirectoryOf(path), position) ? (table.unlistedFiles?.() ?? []) : []
 }
 
 /** The table must hold every batch that was removed from the log. */
@@ -210,7 +226,9 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   if (faults.length === 0 && mayWrite) {
     if (engine.appendedPosition < meta.position) return restartLog(options)
     const stale = disk.list(log.directory).filter((name) => (segmentNumberOf(name) ?? logStart) < logStart)
-    for (const orphan of [...stale.map((name) => `${log.directory}/${name}`), ...orphans]) await disk.discard(orphan)
+    for (const name of stale) await disk.discard(`${log.directory}/${name}`)
+    if (options.keepOrphans !== undefined) await options.keepOrphans(orphans)
+    else for (const orphan of orphans) await disk.discard(orphan)
     await log.start(cut, unsynced)
     await log.finish()
   } else if (engine.appendedPosition < meta.position) engine.recoverBase(meta)

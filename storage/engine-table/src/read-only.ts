@@ -7,7 +7,7 @@ const noBytes = new Uint8Array(0)
 
 /** With no methods given, it is an empty table, as for a directory in which none was created yet. */
 export function readOnlyTable(
-  reads: Partial<Pick<Table, 'get' | 'cursor' | 'verify' | 'close'>> = {},
+  reads: Partial<Pick<Table, 'get' | 'cursor' | 'verify' | 'close' | 'unlistedFiles'>> = {},
   diskBytes = 0,
 ): Table {
   const refuse = (): never => {

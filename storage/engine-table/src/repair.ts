@@ -20,6 +20,7 @@ import {
   logDirectoryOf,
   type Manifest,
   type RepairReport,
+  rewrittenManifest,
   type SegmentManifest,
   salvageLog,
   shardDirectoryOf,
@@ -67,7 +68,7 @@ export async function salvageTableStore(path: string, options: SalvageTableOptio
     await table?.close()
   }
   if (target === undefined) return salvaged
-  await writeManifest(disk, target, manifest)
+  await writeManifest(disk, target, rewrittenManifest(manifest, realRandomUint32))
   const engine = await openTableEngine(target, { ...options, createIfMissing: false })
   const { faults } = await engine.verify().finally(() => engine.close())
   assert(faults.length === 0, `the repaired store is valid: ${faults[0]?.file} ${faults[0]?.problem}`)

@@ -158,6 +158,10 @@ export interface FilesHold {
   readonly position: number
   readonly revision: number
   readonly time: number
+  /** The offset of that batch in the last log segment, if it is still in the log. */
+  readonly batchOffset?: number | undefined
+  /** Changes with each repair and conversion of the store. */
+  readonly rewriteId?: string | undefined
   /** The oldest revision in the files, and a time at which it was current. */
   readonly oldest: { readonly revision: number; readonly time: number }
   /** The histories that the files have been through, oldest first. The store adds them. */

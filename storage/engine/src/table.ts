@@ -212,6 +212,8 @@ export interface Table {
   verify?(pace?: Pace): Promise<VerifyReport>
   /** The files without which the table would not open whole. */
   neededFiles?(): NeededFile[]
+  /** Of a read-only table: the paths of the data files that opening it for writing would remove. */
+  unlistedFiles?(): string[]
   stats(): TableStats
   /** Stops background work and closes the files. It need not flush. */
   close(): Promise<void>

@@ -9,6 +9,7 @@ import type { FilesHold, HeldFile } from '@orbitkv/engine'
 import { type Disk, memoryBytesPerStore, readOrZeros } from '@orbitkv/runtime'
 import { segmentFileName, shardDirectoryOf } from './layout.ts'
 import type { Log } from './log.ts'
+import { rewriteIdOf } from './manifest.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
 import type { BatchHead } from './segments/scan.ts'
 import { decodeHeader, type Segment } from './segments/segment.ts'
@@ -44,10 +45,12 @@ export function dropsCopied({ kind }: HeldFile, totalBytes: number): boolean {
 export class HeldFiles {
   readonly #source: HoldSource
   readonly #held = new Map<string, Held>()
+  readonly #rewriteId: string | undefined
   #isEnded = false
 
   constructor(source: HoldSource) {
     this.#source = source
+    this.#rewriteId = rewriteIdOf(source.disk, source.path)
   }
 
   /**
@@ -77,7 +80,8 @@ export class HeldFiles {
     const release = async (some: readonly HeldFile[] = files): Promise<void> => {
       for (const file of some) if (left.delete(file) && !this.#isEnded) await this.#release(file.path)
     }
-    return { storeId, files, contents, position, revision, time, oldest, release }
+    const identity = { storeId, rewriteId: this.#rewriteId, batchOffset: isInLog ? newest.head.offset : undefined }
+    return { ...identity, files, contents, position, revision, time, oldest, release }
   }
 
   /** Removes a file that the store no longer uses, now or when its last holder releases it. */

@@ -14,6 +14,8 @@ export {
   openManifest,
   prepareFolder,
   readManifest,
+  rewriteIdOf,
+  rewrittenManifest,
   syncStoreDirectories,
   writeManifest,
 } from './manifest.ts'
@@ -35,6 +37,7 @@ export { type RestoredState, type RestoreStoreOptions, restoreStore, storeFilePa
 export type { UnsyncedTail } from './recovery/rewrite-tail.ts'
 export { salvageLog } from './recovery/salvage-log.ts'
 export { Scrub, scrubJob } from './recovery/scrub.ts'
+export { hasStraySegment, isNewerSorted, setAside } from './recovery/set-aside.ts'
 export { runAtOnce, runInSlices, type Steps } from './recovery/steps.ts'
 export { describeFaults, verifyLog } from './recovery/verify.ts'
 export { readEpochs } from './replication/epochs.ts'

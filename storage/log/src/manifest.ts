@@ -5,6 +5,7 @@
  */
 
 import { dirname } from 'node:path'
+import { hasCode } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, shardsFileName } from '@orbitkv/engine'
 import { type Disk, diskErrors, makeDurableDirectory, readOrZeros, replaceFile, stagedPathOf } from '@orbitkv/runtime'
@@ -29,6 +30,8 @@ export interface Manifest {
   readonly shards: number
   /** The name of the storage backend. Absent for `mmap`. */
   readonly backend?: string | undefined
+  /** A random id of the last repair or conversion. Both keep `storeId`, but reuse the names of files for other contents. */
+  readonly rewriteId?: string | undefined
 }
 
 /** The format version of a manifest that names a backend. It makes older versions refuse such a store. */
@@ -91,6 +94,11 @@ export function newStoreId(randomUint32: () => number): string {
   return Array.from({ length: 4 }, () => randomUint32().toString(16).padStart(8, '0')).join('')
 }
 
+/** The manifest for the repaired or converted copy of a store. */
+export function rewrittenManifest(manifest: Manifest, randomUint32: () => number): Manifest {
+  return { ...manifest, rewriteId: newStoreId(randomUint32) }
+}
+
 export async function writeManifest(disk: Disk, path: string, manifest: Manifest): Promise<void> {
   const format = manifest.backend === undefined ? manifest.format : backendFormatVersion
   const bytes = encodeText(`${JSON.stringify({ ...manifest, format }, undefined, 2)}\n`)
@@ -100,6 +108,16 @@ export async function writeManifest(disk: Disk, path: string, manifest: Manifest
 /** The backend of the store in a directory; undefined if there is no store. */
 export function backendOf(disk: Disk, path: string): string | undefined {
   return hasStore(disk, path) ? (readAnyManifest(disk, manifestPath(path)).backend ?? 'mmap') : undefined
+}
+
+/** Undefined also if the manifest is lost or damaged, since a repair has to open such a store. */
+export function rewriteIdOf(disk: Disk, path: string): string | undefined {
+  try {
+    return hasStore(disk, path) ? readAnyManifest(disk, manifestPath(path)).rewriteId : undefined
+  } catch (error) {
+    if (!hasCode(error, 'engine.corrupt')) throw error
+    return undefined
+  }
 }
 
 export function readManifest(disk: Disk, path: string, wanted = 'mmap'): Manifest {
@@ -136,7 +154,7 @@ function parse(text: string): Manifest | undefined {
   } catch {
     return undefined
   }
-  const { format, storeId, createdAt, shards, backend } = (value ?? {}) as Partial<Manifest>
+  const { format, storeId, createdAt, shards, backend, rewriteId } = (value ?? {}) as Partial<Manifest>
   const isValid =
     Number.isInteger(format) &&
     typeof storeId === 'string' &&
@@ -150,6 +168,7 @@ function parse(text: string): Manifest | undefined {
         createdAt: Number(createdAt),
         shards: shards as number,
         ...(backend && { backend }),
+        ...(typeof rewriteId === 'string' && { rewriteId }),
       }
     : undefined
 }

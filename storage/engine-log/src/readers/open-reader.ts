@@ -33,12 +33,12 @@ const stepMs = 5
 export async function openReader(path: string, options: OpenReaderOptions): Promise<ReadOnlyEngine> {
   const { disk, clock, randomUint32 } = options
   await prepareFolder(disk, path, false)
-  const { storeId } = readManifest(disk, manifestPath(path))
+  const { storeId, rewriteId } = readManifest(disk, manifestPath(path))
   const registration = options.inspect ? undefined : registerReader({ disk, path, randomUint32 })
   const watermark = new WatermarkReader(disk, path)
   // Scrubbing is the writer's job.
   const config = { ...options.config, scrubBytesPerSecond: 0 }
-  const reader = { ...options, path, config, storeId, watermark, registration }
+  const reader = { ...options, path, config, storeId, rewriteId, watermark, registration }
   let state: ReaderState | undefined
   try {
     let startedMs = clock.monotonic()

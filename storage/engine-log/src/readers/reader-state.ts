@@ -3,13 +3,15 @@
  * its files open, so segments that the writer's compaction removes stay readable for its lifetime.
  */
 
-import type { Fault } from '@orbitkv/engine'
+import { engineErrors, type Fault } from '@orbitkv/engine'
 import {
+  hasStore,
   Log,
   lockPath,
   logDirectoryOf,
   type PublishedWatermark,
   readSegmentManifest,
+  rewriteIdOf,
   runAtOnce,
   runInSlices,
   type SegmentManifest,
@@ -33,6 +35,7 @@ export interface ReaderOptions {
   readonly path: string
   readonly config: LogConfig
   readonly storeId: string
+  readonly rewriteId?: string | undefined
   readonly randomUint32: RandomUint32
   readonly watermark: WatermarkReader
   readonly inspect?: boolean
@@ -96,7 +99,8 @@ export async function loadInSlices(
   if (state === undefined) return undefined
   let isComplete: boolean | undefined = false
   try {
-    isComplete = state.faults.length === 0 && (await runInSlices(catchUp(state, watermark), slices))
+    isComplete =
+      state.faults.length === 0 && !isRewritten(options) && (await runInSlices(catchUp(state, watermark), slices))
   } finally {
     if (isComplete !== true) await state.close()
   }
@@ -123,8 +127,17 @@ export function isWriterAlive({ disk, path }: Pick<ReaderOptions, 'disk' | 'path
   return disk.isLocked(lockPath(path))
 }
 
-function readManifestOf({ disk, path, storeId }: ReaderOptions): SegmentManifest {
-  return readSegmentManifest(disk, shardDirectoryOf(path), storeId)
+function readManifestOf(options: ReaderOptions): SegmentManifest {
+  const { disk, path, storeId } = options
+  const contents = readSegmentManifest(disk, shardDirectoryOf(path), storeId)
+  if (!isRewritten(options)) return contents
+  throw engineErrors.corrupt({ file: path, offset: 0, problem: 'it was converted or repaired; open it again' })
+}
+
+/** A conversion keeps the store's id, and moves the store's manifest last. */
+function isRewritten({ disk, path, rewriteId }: ReaderOptions): boolean {
+  if (!hasStore(disk, path)) return hasStore(disk, `${path}/convert`)
+  return (rewriteIdOf(disk, path) ?? rewriteId) !== rewriteId
 }
 
 export class ReaderState {

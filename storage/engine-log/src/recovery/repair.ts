@@ -27,6 +27,7 @@ import {
   lockSource,
   logDirectoryOf,
   type RepairReport,
+  rewrittenManifest,
   type Salvage,
   type SortedEntry,
   salvageLog,
@@ -96,7 +97,7 @@ export async function repairStore(
     await stageSegmentManifest(disk, shardDirectoryOf(options.target), storeId, next)
     await commitSegmentManifest(disk, shardDirectoryOf(options.target))
     await disk.syncDirectory(logDirectoryOf(options.target))
-    await writeManifest(disk, options.target, manifest)
+    await writeManifest(disk, options.target, rewrittenManifest(manifest, realRandomUint32))
     const repaired = await openLogEngine(options.target, { disk, clock, config, createIfMissing: false })
     try {
       if (lost.length > 0) await recoverDeletes(repaired, { disk, clock, path, config, storeId, lock })

@@ -7,7 +7,7 @@ import { align8, largeBuffer } from '@orbitkv/bytes'
 import { Change, type RecordView } from '@orbitkv/engine'
 import { type Clock, type Disk, makeDurableDirectory, type RandomUint32 } from '@orbitkv/runtime'
 import { logDirectoryOf, segmentFileName, shardDirectoryOf } from '../layout.ts'
-import { newStoreId, writeManifest } from '../manifest.ts'
+import { newStoreId, rewrittenManifest, writeManifest } from '../manifest.ts'
 import { createCommitMark } from '../replication/commit-mark.ts'
 import { commitSegmentManifest, type LogBase, type SortedEntry, stageSegmentManifest } from '../segment-manifest.ts'
 import { formatVersion, segmentHeaderBytes, sortedFooterBytes } from '../segments/format.ts'
@@ -23,6 +23,8 @@ export interface ImportOptions {
   /** Position, revision and time of the last batch that the records reflect. */
   readonly base: LogBase
   readonly replica: boolean
+  /** The id of the store that the new one replaces. Default: a new id. */
+  readonly storeId?: string | undefined
 }
 
 /** Creates an `mmap` store in a directory that does not exist yet. */
@@ -64,15 +66,15 @@ export async function importLogStore(path: string, options: ImportOptions & { se
 }
 
 /** Makes the directories, and resolves to the new store's id. */
-export async function prepareImport(path: string, { disk, randomUint32 }: ImportOptions): Promise<string> {
+export async function prepareImport(path: string, { disk, randomUint32, storeId }: ImportOptions): Promise<string> {
   for (const directory of [path, shardDirectoryOf(path), logDirectoryOf(path)])
     await makeDurableDirectory(disk, directory)
-  return newStoreId(randomUint32)
+  return storeId ?? newStoreId(randomUint32)
 }
 
 export async function finishImport(
   path: string,
-  { disk, clock, base, replica }: ImportOptions,
+  { disk, clock, base, replica, randomUint32, storeId: keptId }: ImportOptions,
   store: { storeId: string; backend: string | undefined; sorted: readonly SortedEntry[] },
 ): Promise<void> {
   const { storeId, backend, sorted } = store
@@ -80,7 +82,8 @@ export async function finishImport(
   await stageSegmentManifest(disk, shardDirectoryOf(path), storeId, contents)
   await commitSegmentManifest(disk, shardDirectoryOf(path))
   if (replica) await createCommitMark(disk, logDirectoryOf(path), base.position)
-  await writeManifest(disk, path, { format: formatVersion, storeId, createdAt: clock.now(), shards: 1, backend })
+  const manifest = { format: formatVersion, storeId, createdAt: clock.now(), shards: 1, backend }
+  await writeManifest(disk, path, keptId === undefined ? manifest : rewrittenManifest(manifest, randomUint32))
 }
 
 /** Encodes records of any engine in the log's format. */
