@@ -11,6 +11,11 @@ export async function share(
   clock: Clock,
   routes: SharingOptions['routes'],
 ): Promise<void> {
+  async function compact(keepHistory: boolean): Promise<{ before: number; after: number }> {
+    const before = dataBytesOf(store.stats())
+    await store.compact({ keepHistory })
+    return { before, after: dataBytesOf(store.stats()) }
+  }
   const jobs = {
     backup: ({ target, ...options }: BackupOptions & { target: string }) => store.backup(target, options),
     verify: () => store.verify(),
@@ -18,11 +23,8 @@ export async function share(
       const stats = store.stats()
       return { ...stats, keysLive: countUserKeys(store), recordsLive: stats.keysLive }
     },
-    async compact() {
-      const before = dataBytesOf(store.stats())
-      await store.compact()
-      return { before, after: dataBytesOf(store.stats()) }
-    },
+    compact: () => compact(false),
+    compactKeepingHistory: () => compact(true),
   }
   store.beforeClosing(await shareStore(store, { directory, clock, jobs, routes }))
 }

@@ -208,7 +208,12 @@ const compact: Command = {
     'With --compression zstd or store.compression, all data is compressed; otherwise all data is decompressed.',
   ],
   operands: [],
-  flags: [dataFlag, compressionFlag, ...commonFlags],
+  flags: [
+    dataFlag,
+    compressionFlag,
+    { name: 'keep-history', kind: 'switch', help: "Keep the history that the store's settings retain." },
+    ...commonFlags,
+  ],
   examples: [
     { line: 'orbit compact --data ./data', does: 'compact ./data, which must be closed or shared' },
     { line: 'orbit compact --compression zstd', does: 'compact and compress ./data' },

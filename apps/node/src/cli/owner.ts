@@ -6,7 +6,7 @@ import type { Client, ServerError } from 'orbitkv/client'
 import type { Context } from './context.ts'
 import { stoppedError } from './interrupts.ts'
 
-type Job = 'backup' | 'compact' | 'stats' | 'verify'
+type Job = 'backup' | 'compact' | 'compactKeepingHistory' | 'stats' | 'verify'
 
 /** Connects to the owner if `refusal` says that the directory is in use, and the owner shares it. Otherwise throws `refusal`. */
 export async function connectToOwner({ config }: Context, refusal: unknown): Promise<Client> {

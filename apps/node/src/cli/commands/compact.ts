@@ -1,4 +1,4 @@
-/** `orbit compact`: rewrites a data directory in key order, without garbage and without history. */
+/** `orbit compact`: rewrites a data directory in key order, without garbage and by default without history. */
 
 import { formatBytes } from '@orbitkv/base'
 import { etcdShard } from '@orbitkv/routing'
@@ -13,6 +13,9 @@ import { askOwner } from '../owner.ts'
 
 export async function compact(context: Context): Promise<number> {
   const { output, json } = context
+  const keepsHistory = context.args.on('keep-history')
+  // An older owner would ignore an option and drop the history, but it refuses a job that it does not know.
+  const job = keepsHistory ? 'compactKeepingHistory' : 'compact'
   checkOutdatedStore(context)
   const directory = await readDirectory(context.config)
   const { path } = directory
@@ -20,18 +23,19 @@ export async function compact(context: Context): Promise<number> {
     if (shard === directory.stores[0].shard) warnOfLosses(context)
     const before = dataBytesOf(store.stats())
     // Keep the history of the etcd shard. Only a Compact request from an etcd client may discard it.
-    await store.compact({ keepHistory: shard === etcdShard })
+    await store.compact({ keepHistory: keepsHistory || shard === etcdShard })
     return { before, after: dataBytesOf(store.stats()) }
-  }).catch(async (error) => [await askOwner<{ before: number; after: number }>(context, error, 'compact')])
+  }).catch(async (error) => [await askOwner<{ before: number; after: number }>(context, error, job)])
   const [bytesBefore, bytesAfter] = [total(sizes, 'before'), total(sizes, 'after')]
   if (json) await output.json({ path, bytesBefore, bytesAfter })
   else await output.lines([`${path}: ${formatBytes(bytesBefore)} before, ${formatBytes(bytesAfter)} after`])
   return exitCodes.ok.code
 }
 
-function warnOfLosses({ config, notes }: Context): void {
+function warnOfLosses({ args, config, notes }: Context): void {
   const isCompressed = optionsFromRecord(config).compression === 'zstd'
   const ofCompression = 'the store uses compression, and compact decompresses it; to keep it, add --compression zstd'
-  for (const warning of [historyWarning(config, 'compact'), isCompressed && ofCompression])
+  const ofHistory = !args.on('keep-history') && historyWarning(config, 'compact')
+  for (const warning of [ofHistory && `${ofHistory}; to keep it, add --keep-history`, isCompressed && ofCompression])
     if (warning) notes.line(`${notes.styles.bold('warning')}: ${warning}`)
 }

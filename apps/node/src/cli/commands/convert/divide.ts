@@ -7,7 +7,7 @@ import { type Backend, divideStore } from 'orbitkv'
 import { storeSettings } from '../../../config/keys.ts'
 import { storeOptions } from '../../../config/store-options.ts'
 import { assertNotClusterNode } from '../../../directory/cluster.ts'
-import { optionsFromRecord, storeRecord } from '../../../directory/recorded.ts'
+import { compressionWarning, optionsFromRecord, storeRecord } from '../../../directory/recorded.ts'
 import { createShardsFile, markShardsCreated, shardPath } from '../../../directory/sharded.ts'
 import { readDirectory, total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -46,6 +46,8 @@ export async function divide(context: Context): Promise<number> {
   await markShardsCreated(disk, into)
   await createShardsFile(disk, into, { workers: 1, shards, now: clock.now() })
   await updateSettingsRecord(disk, into, { options: storeRecord(config)?.options ?? {} })
+  const ofCompression = compressionWarning(config, reports[0].to, into)
+  if (ofCompression !== undefined) context.notes.line(ofCompression)
   if (context.json) {
     await output.json({
       path: into,
@@ -55,6 +57,7 @@ export async function divide(context: Context): Promise<number> {
   } else {
     await output.lines([
       `${output.styles.good('copied')}: ${path} to ${counted(shards, 'shard')} in ${into}, ${counted(total(reports, 'records'), 'record')} verified`,
+      'it has a new id: give it a new backup target, or add --store ID to the jobs that verify and prune backups',
       `serve it with: orbit serve --data ${into} --workers ${shards}`,
     ])
   }

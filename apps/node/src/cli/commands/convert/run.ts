@@ -8,7 +8,7 @@ import { type Backend, type ConvertReport, convert as convertStore } from 'orbit
 import { storeSettings } from '../../../config/keys.ts'
 import { storeOptions } from '../../../config/store-options.ts'
 import { hasTiers } from '../../../config/tier-keys.ts'
-import { historyWarning, optionsFromRecord } from '../../../directory/recorded.ts'
+import { compressionWarning, historyWarning, optionsFromRecord } from '../../../directory/recorded.ts'
 import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -42,6 +42,8 @@ export async function convert(context: Context): Promise<number> {
     const done = `${output.styles.good('converted')}: ${path} from ${report.from} to ${backend}, ${counted(report.records, 'record')} verified`
     await output.lines([report.from === backend ? `${path} already uses ${backend}` : done])
   }
+  const ofCompression = stores.some(({ from }) => from !== backend) && compressionWarning(config, backend, root)
+  if (ofCompression) notes.line(`${notes.styles.bold('warning')}: ${ofCompression}`)
   if (json) await output.json({ path: root, backend, stores })
   else await output.lines([`serve it with: orbit serve --data ${root} --backend ${backend}`])
   return exitCodes.ok.code
