@@ -67,6 +67,8 @@ export interface RestoreOptions extends RepositoryOptions {
    * Default: the newest state.
    */
   readonly at?: number | Date
+  /** The backup to restore, by the `sequence` that `store.backup` returned or `orbit backup list` shows. */
+  readonly backup?: number
   /** Selects a store, if the repository holds backups of several. */
   readonly storeId?: string
   /** The disk and clock to use instead of the real ones. */
@@ -82,8 +84,10 @@ interface Environment {
 /** Restores a store from a backup repository into a new or empty directory. Fails with the same errors as `Store.backup`. */
 export async function restore(source: string, path: string, options: RestoreOptions = {}): Promise<RestoreReport> {
   checkOptions(options)
-  const { at, storeId, progress, disk = realDisk(), clock = realClock } = options
+  const { at, backup, storeId, progress, disk = realDisk(), clock = realClock } = options
   const moment = momentOf(at)
+  if (backup !== undefined && (!Number.isSafeInteger(backup) || at !== undefined))
+    throw badArgument('backup', 'the number of a backup, without the option at', backup)
   const location = resolvePath(disk, path)
   const repository = await openRepository(source, options, { disk, clock }, true)
   try {
@@ -95,6 +99,8 @@ export async function restore(source: string, path: string, options: RestoreOpti
       randomUint32: realRandomUint32,
       path: location,
       moment,
+      sequence: backup,
+      onWarning: (warning) => warnOnce('ORBIT_BACKUP_DIVERGED', `in ${repository.where}, ${warning}`),
       ...(storeId === undefined ? {} : { storeId }),
       ...(progress === undefined ? {} : { progress }),
     })

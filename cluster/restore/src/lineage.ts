@@ -58,9 +58,12 @@ export class Lineage {
   readonly slots: SlotMapData | undefined
   readonly target: BackupTarget
   readonly set: BackupSet
+  readonly #moment: Moment
   readonly #loaded = new Map<string, unknown>()
 
-  constructor(target: BackupTarget, set: BackupSet) {
+  /** With `moment`, each store is seen without the backups of a repair or an old copy that came later. */
+  constructor(target: BackupTarget, set: BackupSet, moment?: Moment) {
+    this.#moment = moment
     this.slots = newestSlotsOf(set)
     this.target = target
     this.set = set
@@ -69,7 +72,9 @@ export class Lineage {
   listings(shard: number): StoreListing[] {
     return this.#once(`stores of ${shard}`, () => {
       const members = this.set.members.filter((member) => member.shard === shard)
-      return Promise.all(members.map((one) => StoreListing.read(this.target.at(one.directory), one.storeId)))
+      return Promise.all(
+        members.map((one) => StoreListing.read(this.target.at(one.directory), one.storeId, this.#moment)),
+      )
     })
   }
 

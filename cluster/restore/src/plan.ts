@@ -1,6 +1,6 @@
 /** Asks a lineage for paths (path.ts), and reads from the target what the answers need. */
 
-import { backupErrors, type Moment, retryMisses } from '@orbitkv/backup'
+import { backupErrors, type Moment, resolveMoment, retryMisses, StoreListing } from '@orbitkv/backup'
 import { OrbitError } from '@orbitkv/base'
 import { highestCut } from '@orbitkv/regions'
 import { serviceShardMin } from '@orbitkv/routing'
@@ -38,12 +38,30 @@ export function checkSet(set: BackupSet, moment: Moment, where: string): void {
   if (missing !== undefined) throw backupErrors.shard_missing({ where, shard: missing })
 }
 
+/** Like `resolveMoment`, for a set. Each store numbers its own backups, so a set of several takes no `sequence`. */
+export async function resolveSetMoment(
+  { repository, set, moment }: RestoreSource,
+  sequence: number | undefined,
+  warn: (warning: string) => void,
+): Promise<Moment> {
+  if (set.members.length > 1 && sequence !== undefined)
+    throw backupErrors.needs_time({ where: repository.where, directory: set.members.at(-1)!.directory })
+  if (set.members.length > 1 && moment !== undefined) return moment
+  let resolved = moment
+  for (const { directory, storeId } of set.members) {
+    const vault = repository.at(directory)
+    const onWarning = (warning: string): void => warn(directory === '' ? warning : `${directory}: ${warning}`)
+    resolved = await resolveMoment(await StoreListing.read(vault, storeId), { vault, moment, sequence, onWarning })
+  }
+  return resolved
+}
+
 /** Plans the restore of a shard of the set. Resolves to undefined if it is not `required` and has no such backup. */
 export async function planStore(
   { repository, set, moment, ignoresChildren }: RestoreSource,
   shard: number,
   required: readonly number[],
-  lineage: Lineage = new Lineage(repository, set),
+  lineage: Lineage = new Lineage(repository, set, moment),
 ): Promise<PlannedStore | undefined> {
   if (set.members.every((member) => member.shard !== shard)) return undefined
   const path = await retryMisses(() =>

@@ -45,7 +45,11 @@ export class PlannedShard {
   readonly #lineage: Lineage
   #tail: BackupTail | undefined
 
-  constructor(source: RestoreSource, shard: number, lineage: Lineage = new Lineage(source.repository, source.set)) {
+  constructor(
+    source: RestoreSource,
+    shard: number,
+    lineage: Lineage = new Lineage(source.repository, source.set, source.moment),
+  ) {
     this.#lineage = lineage
     this.shard = shard
     this.base = slotMapOf(source.set) ?? SlotMap.even(1)

@@ -18,9 +18,11 @@ import type { Clock, Disk } from '@orbitkv/runtime'
 import { UpkeepJob } from '@orbitkv/runtime'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
+import { findDivergence } from './divergence.ts'
 import { backupErrors } from './errors.ts'
 import {
   type BackupKind,
+  type Divergence,
   formatVersion,
   isComplete,
   type Manifest,
@@ -100,6 +102,7 @@ class Backup {
   readonly #startedAt: number
   /** The requested kind, or `full` if an object of the existing chain turns out to be lost. */
   #kind: BackupKind
+  #divergence: Divergence | undefined
   #coldObjects: readonly HeldColdObject[] | undefined = []
 
   constructor(hold: BackupHold, options: BackupOptions) {
@@ -119,7 +122,8 @@ class Backup {
       const because = chain.sequence === 0 ? 'there is no earlier backup' : 'the last backup is incomplete'
       return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : because)
     }
-    const how = continuation(disk, newest.end, this.#hold)
+    const how = continuation(disk, chain, this.#hold)
+    if (how === 'diverged') this.#divergence = await findDivergence(disk, this.#hold, chain.manifests, this.#startedAt)
     const isIdle = kind === 'archive' && how === 'follows' && !this.#hasNewLog(newest)
     if (isIdle) return { manifest: undefined, because: '', chain }
     // The target may have been emptied since the chain was read. What is added to it then could never be restored.
@@ -137,6 +141,8 @@ class Backup {
       }
       return this.#make(chain, 'full', how, lost === undefined ? '' : `${lost} is missing or damaged`)
     }
+    if (newest.rewriteId !== this.#hold.rewriteId)
+      return this.#make(chain, 'full', 'gap', 'the store was repaired, converted or put back since the last backup')
     if (how === 'diverged')
       return this.#make(chain, 'full', 'gap', 'the log of the store has diverged from the last backup')
     if (kind === 'incremental') return this.#make(chain, 'incremental', how, '')
@@ -288,6 +294,8 @@ class Backup {
       kind,
       chain: kind === 'full' ? sequence : (chain.newestFull?.sequence ?? sequence),
       follows: how === 'follows',
+      ...(this.#divergence && { divergence: this.#divergence }),
+      ...(hold.rewriteId !== undefined && { rewriteId: hold.rewriteId }),
       startedAt: this.#startedAt,
       finishedAt: this.#options.clock.now(),
       end: logEndOf(this.#options.disk, hold),

@@ -2,8 +2,10 @@
 
 import { crc32c } from '@orbitkv/bytes'
 import type { FilesHold } from '@orbitkv/engine'
+import { batchHeader, batchHeaderBytes } from '@orbitkv/log'
 import { type Disk, readOrZeros, withFile } from '@orbitkv/runtime'
 import {
+  fileId,
   fileName,
   isComplete,
   type LogEnd,
@@ -11,6 +13,7 @@ import {
   manifestKey,
   type Piece,
   rangePrefixes,
+  sealedLengths,
   sequenceOf,
 } from './manifest.ts'
 import { PieceIndex } from './pieces.ts'
@@ -145,25 +148,38 @@ export async function findLostPiece(
   return repository.findAbsent(unseen)
 }
 
-export function continuation(disk: Disk, before: LogEnd, hold: FilesHold): Continuation {
-  if (before.position > hold.position) return 'diverged'
+export function continuation(disk: Disk, chain: Chain, hold: FilesHold): Continuation {
+  const { end: before, rewriteId } = chain.newest!
+  if (rewriteId !== hold.rewriteId || before.position > hold.position) return 'diverged'
+  // A repair by release 0.8.0 or earlier shows only in the lengths of the segments.
+  const sealed = sealedLengths(chain.newestComplete)
+  if (hold.files.some((file) => (sealed.get(fileId(file)) ?? file.bytes) !== file.bytes)) return 'diverged'
   const { base } = hold.contents
   const file = hold.files.find(({ kind, number }) => kind === 'log' && number === before.segment)
   if (file === undefined) {
     if (base.position > before.position) return 'gap'
-    const isSame = base.position < before.position || base.revision === before.revision
+    const isSame = base.position === before.position && base.revision === before.revision && base.time === before.time
     return isSame ? 'follows' : 'diverged'
   }
-  if (file.seed !== before.seed || file.bytes < before.bytes) return 'diverged'
+  if (file.seed !== before.seed || file.bytes < before.bytes || !hasBatch(disk, file.path, before)) return 'diverged'
   return tailChecksum(disk, file.path, before.bytes) === before.tail ? 'follows' : 'diverged'
 }
 
+/** Two histories may end with the same large value, so the tail alone does not identify a batch. */
+function hasBatch(disk: Disk, path: string, { batchOffset, position, time }: LogEnd): boolean {
+  if (batchOffset === undefined) return true
+  const header = Buffer.alloc(batchHeaderBytes)
+  withFile(disk, path, (file) => readOrZeros(file, header, 0, header.length, batchOffset))
+  const field = (offset: number): number => Number(header.readBigUInt64LE(offset))
+  return field(batchHeader.position) === position && field(batchHeader.time) === time
+}
+
 /** The end of the log in a set of pinned files. */
-export function logEndOf(disk: Disk, { files, position, revision, time }: FilesHold): LogEnd {
+export function logEndOf(disk: Disk, { files, position, revision, time, batchOffset }: FilesHold): LogEnd {
   const last = files.findLast(({ kind }) => kind === 'log')
   if (last === undefined) return { position, revision, time, segment: 0, seed: 0, bytes: 0, tail: 0 }
   const { number: segment, seed, path, bytes } = last
-  return { position, revision, time, segment, seed, bytes, tail: tailChecksum(disk, path, bytes) }
+  return { position, revision, time, segment, seed, bytes, tail: tailChecksum(disk, path, bytes), batchOffset }
 }
 
 function tailChecksum(disk: Disk, path: string, end: number): number {

@@ -26,6 +26,7 @@ export const backupErrors = defineErrors('backup', {
   },
   none: { retry: 'no', text: 'there is no backup in {where}' },
   no_such_store: { retry: 'no', text: 'there is no backup of {store} in {where}; it has {stores}' },
+  no_such_backup: { retry: 'no', text: 'there is no backup {sequence} in {where}; see `orbit backup list`' },
   which_store: {
     retry: 'no',
     text: '{where} has backups of several stores ({stores}); choose one with --store ID or storeId',

@@ -5,6 +5,7 @@ export { Chain, findLostPiece } from './chain.ts'
 export { CheckPace } from './check-pace.ts'
 export { parseKey } from './cipher.ts'
 export { type BackupConfig, backupConfig } from './config.ts'
+export { divergenceOf } from './divergence.ts'
 export { backupErrors } from './errors.ts'
 export { StoreListing } from './listing.ts'
 export { historyOf, type LogPart, parsePart, partsAfter, writePart } from './log-parts.ts'
@@ -49,6 +50,7 @@ export {
   type RestoreOptions,
   type RestoreReport,
   releaseDirectory,
+  resolveMoment,
   restore,
   restoreSettings,
   type StagedRestore,

@@ -4,9 +4,10 @@
  * Invariant: an answer depends on the target alone, and never on what earlier questions have read.
  */
 
+import { lastSequenceFor } from './history-choice.ts'
 import type { LogPart } from './log-parts.ts'
-import { isComplete, type Manifest, manifestKey, type StoreBackups, type Unreadable } from './manifest.ts'
-import { Miss } from './miss.ts'
+import { isComplete, type Manifest, manifestKey, type StoreBackups, sequenceOf, type Unreadable } from './manifest.ts'
+import { Miss, retryMisses } from './miss.ts'
 import { holds, type Moment } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
 
@@ -18,16 +19,24 @@ export class StoreListing {
   readonly #storeId: string
   readonly #manifests = new Map<string, Manifest>()
   readonly #unreadable = new Map<string, Unreadable>()
+  #sequenceMax = Number.POSITIVE_INFINITY
 
   private constructor(repository: BackupRepository, storeId: string) {
     this.#repository = repository
     this.#storeId = storeId
   }
 
-  static async read(repository: BackupRepository, storeId: string): Promise<StoreListing> {
+  /** With `moment`, it leaves out the manifests of the histories that began after that restore point. */
+  static async read(repository: BackupRepository, storeId: string, moment?: Moment): Promise<StoreListing> {
     const listing = new StoreListing(repository, storeId)
     await listing.#list()
+    await listing.limitTo(moment)
     return listing
+  }
+
+  async limitTo(moment: Moment): Promise<void> {
+    this.#sequenceMax = await retryMisses(() => lastSequenceFor(this, moment))
+    this.#setKeys(this.keys)
   }
 
   /** The last manifests, which tell how far the store's backups reach and name all its histories. */
@@ -88,8 +97,12 @@ export class StoreListing {
     return { ...this.select(keys), all: () => this.all() }
   }
 
+  #setKeys(keys: readonly string[]): void {
+    this.keys = keys.filter((key) => sequenceOf(key) <= this.#sequenceMax)
+  }
+
   async #list(): Promise<void> {
-    this.keys = await this.#repository.manifestKeys(this.#storeId)
+    this.#setKeys(await this.#repository.manifestKeys(this.#storeId))
     this.parts = await this.#repository.parts(this.#storeId)
   }
 

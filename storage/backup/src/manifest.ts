@@ -45,6 +45,16 @@ export interface LogEnd {
   readonly bytes: number
   /** The CRC-32C of the last bytes before the end, at most 4096. */
   readonly tail: number
+  /** The offset at which the batch starts. Release 0.8.0 and earlier omit it. */
+  readonly batchOffset?: number | undefined
+}
+
+/** Where a store's history leaves that of its earlier backups, after a repair, a conversion or the return of an old copy. */
+export interface Divergence {
+  /** The first time at which the new history is known to have been live: its first own write, or else its first backup. */
+  readonly time: number
+  /** The time of its last write from before the previous backup. The two histories share no later one. */
+  readonly sharedUntil: number
 }
 
 /** What a shard owned and needed of other shards at a revision, which a backup's log may no longer show. */
@@ -64,6 +74,10 @@ export interface Manifest {
   readonly chain: number
   /** Whether its log continues the previous manifest's without a gap. */
   readonly follows: boolean
+  /** In a full backup whose log contradicts the previous manifest. Release 0.8.0 and earlier omit it. */
+  readonly divergence?: Divergence | undefined
+  /** That of the store's `orbit.json`, if it has one. */
+  readonly rewriteId?: string | undefined
   /** In Unix milliseconds. */
   readonly startedAt: number
   readonly finishedAt: number
@@ -221,6 +235,12 @@ export function fileName({ kind, number }: Pick<BackedUpFile, 'kind' | 'number'>
 /** Identifies a file uniquely, even if its name is reused. */
 export function fileId({ kind, number, seed }: Omit<BackedUpFile, 'bytes'>): string {
   return `${kind}-${number}-${seed}`
+}
+
+/** The lengths of a backup's log segments that can no longer grow, by `fileId`. */
+export function sealedLengths(manifest: Manifest | undefined): Map<string, number> {
+  const sealed = manifest?.files.filter(({ kind, number }) => kind === 'log' && number < manifest.end.segment)
+  return new Map(sealed?.map((file) => [fileId(file), file.bytes]))
 }
 
 function digits(sequence: number): string {

@@ -20,13 +20,20 @@ import {
   type Manifest,
   type Piece,
   type StoreBackups,
+  sealedLengths,
   sequenceOf,
 } from './manifest.ts'
 import { PieceIndex } from './pieces.ts'
 import { ReadResults } from './read-results.ts'
 
-/** A restore point: a revision, a time in Unix milliseconds, or undefined for the newest state. */
-export type Moment = { readonly revision: number } | { readonly time: number } | undefined
+/**
+ * A restore point: a revision, a time in Unix milliseconds, or undefined for the newest state. `sequenceMax` is the last
+ * manifest of the history whose revision is meant (history-choice.ts).
+ */
+export type Moment =
+  | { readonly revision: number; readonly sequenceMax?: number }
+  | { readonly time: number }
+  | undefined
 
 export interface PlannedFile {
   readonly file: BackedUpFile
@@ -275,7 +282,11 @@ function filesOf(
   const index = new PieceIndex(pieces.filter((piece) => results.lossOf(piece) === undefined))
   const lostManifest = unreadable.find(({ key }) => isUsed(sequenceOf(key)))
   const files: PlannedFile[] = []
-  for (const file of [...base.files.filter(({ kind }) => kind !== 'log'), ...logFiles(taken, base.contents.logStart)]) {
+  const earlier = manifests.filter(
+    (one) => isComplete(one) && one.chain === base.chain && one.sequence <= base.sequence,
+  )
+  const logs = asFirstCopied(logFiles(taken, base.contents.logStart), earlier, index)
+  for (const file of [...base.files.filter(({ kind }) => kind !== 'log'), ...logs]) {
     const cover = index.cover(file)
     if (cover.end < file.bytes) {
       const [loss] = pieces.flatMap((piece) => (fileId(piece) === fileId(file) && results.lossOf(piece)) || [])
@@ -289,6 +300,18 @@ function filesOf(
   }
   const gap = findGap(files, base.contents.base.position, last.end.position, results)
   return gap === undefined ? files : (lostManifest?.error ?? backupErrors.log_gap({ ...gap, where }))
+}
+
+/**
+ * After a repair, release 0.8.0 and earlier listed a rewritten log segment with its new length, but did not copy it again.
+ * The pieces hold the segment as it was before the damage, which has the same positions.
+ */
+function asFirstCopied(logs: readonly BackedUpFile[], chain: readonly Manifest[], index: PieceIndex): BackedUpFile[] {
+  const lengths = new Map(chain.toReversed().flatMap((manifest) => [...sealedLengths(manifest)]))
+  return logs.map((file) => {
+    const bytes = lengths.get(fileId(file))
+    return bytes === undefined ? file : { ...file, bytes: Math.max(bytes, index.cover({ ...file, bytes }).end) }
+  })
 }
 
 /** The first range of positions in `(start, end]` that the log lacks. Undefined until all its pieces have been read. */

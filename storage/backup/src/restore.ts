@@ -14,6 +14,7 @@ import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFi
 import { createRestoredCatalog } from '@orbitkv/tiering'
 import { appendParts, download } from './download.ts'
 import { backupErrors } from './errors.ts'
+import { describeAbandoned, momentOfBackup, momentOfRevision } from './history-choice.ts'
 import { StoreListing } from './listing.ts'
 import { retryMisses } from './miss.ts'
 import { type Moment, planRestore, type RestorePlan } from './plan.ts'
@@ -36,6 +37,10 @@ export interface RestoreOptions {
   /** A directory that is empty or does not exist. */
   readonly path: string
   readonly moment?: Moment
+  /** The number of the backup to restore, in place of `moment`. */
+  readonly sequence?: number | undefined
+  /** Called if the newest state lacks the writes of an earlier history. */
+  readonly onWarning?: (warning: string) => void
   /** Selects a store, if the repository holds several. */
   readonly storeId?: string
   /** How far above the highest backed-up revision the restored store continues. */
@@ -67,13 +72,27 @@ export interface StagedRestore {
 }
 
 export async function restore(options: RestoreOptions): Promise<RestoreReport> {
-  const { vault, moment } = options
+  const { vault } = options
   const storeId = await pickStore(vault, options.storeId)
   const listing = await StoreListing.read(vault, storeId)
+  const moment = await resolveMoment(listing, options)
+  await listing.limitTo(moment)
   const plan = await retryMisses(() => planRestore(listing.newest(), moment, vault.where))
-  const report = await (await stageRestore(plan, options)).finish()
+  const report = await (await stageRestore(plan, { ...options, moment })).finish()
   await restoreSettings(options.disk, options.path, plan)
   return report
+}
+
+/** Turns what a user has asked for into a restore point in one of the store's histories. */
+export async function resolveMoment(
+  listing: StoreListing,
+  { vault, moment, sequence, onWarning }: Pick<RestoreOptions, 'vault' | 'moment' | 'sequence' | 'onWarning'>,
+): Promise<Moment> {
+  if (sequence !== undefined) return retryMisses(() => momentOfBackup(listing, sequence, vault.where))
+  if (moment !== undefined && 'revision' in moment) return retryMisses(() => momentOfRevision(listing, moment.revision))
+  if (moment === undefined && onWarning !== undefined)
+    for (const warning of await retryMisses(() => describeAbandoned(listing))) onWarning(warning)
+  return moment
 }
 
 /** Gives a restored data directory the record of settings that its backup has. No store needs one, so this cannot fail. */

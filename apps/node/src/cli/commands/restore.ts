@@ -23,6 +23,9 @@ export async function restore(context: Context): Promise<number> {
   if (config.get('persistence.backend') === 'memory') throw cliErrors.memory_backend()
   const path = config.get('persistence.mmap.data_dir')
   const moment = momentOf(args.text('at'))
+  const sequence = args.number('backup')
+  const rival = sequence === undefined ? undefined : ['at', 'cluster'].find((name) => args.typed(name))
+  if (rival !== undefined) throw cliErrors.flags_conflict({ first: '--backup', second: `--${rival}` })
   if (args.typed('cluster')) return (await import('./backup/restore-cluster.ts')).restoreCluster(context, moment)
   const stray = clusterServeFlags.find(({ name }) => args.typed(name))
   if (stray !== undefined)
@@ -38,7 +41,18 @@ export async function restore(context: Context): Promise<number> {
   const onWarning = (warning: string): number => warnings.push(warning)
   const stores = await pickSet(repository, args.text('store'))
     .then((set) =>
-      restoreSet({ repository, set, moment, path, clock, open, onLoss, onWarning, progress: progress.update }),
+      restoreSet({
+        repository,
+        set,
+        moment,
+        sequence,
+        path,
+        clock,
+        open,
+        onLoss,
+        onWarning,
+        progress: progress.update,
+      }),
     )
     .finally(() => repository.close())
   progress.finish()

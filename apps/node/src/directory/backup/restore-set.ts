@@ -6,7 +6,7 @@
 
 import { rm } from 'node:fs/promises'
 import { type RestoreReport, releaseDirectory } from '@orbitkv/backup'
-import { type Loss, type RestoreSource, restoreDirectory } from '@orbitkv/restore'
+import { type Loss, type RestoreSource, resolveSetMoment, restoreDirectory } from '@orbitkv/restore'
 import { SlotMap } from '@orbitkv/routing'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
@@ -14,6 +14,8 @@ import { createShardsFile, markShardsCreated } from '../sharded.ts'
 import type { StoreLocation } from '../stores.ts'
 
 export interface RestoreSetOptions extends RestoreSource {
+  /** The number of the backup to restore, in place of `moment`. */
+  readonly sequence?: number | undefined
   readonly path: string
   readonly clock: Clock
   readonly open: (location: StoreLocation) => Promise<Store>
@@ -29,7 +31,8 @@ export async function restoreSet(options: RestoreSetOptions): Promise<RestoredSt
   const disk = realDisk()
   const remove = (directory: string): Promise<void> => rm(directory, { recursive: true, force: true })
   const machine = { disk, clock, randomUint32: realRandomUint32, remove }
-  const { stores, losses, warnings, slots } = await restoreDirectory({ ...options, machine })
+  const moment = await resolveSetMoment(options, options.sequence, (warning) => options.onWarning?.(warning))
+  const { stores, losses, warnings, slots } = await restoreDirectory({ ...options, moment, machine })
   for (const loss of losses) options.onLoss?.(loss)
   for (const warning of warnings) options.onWarning?.(warning)
   if (slots === undefined) return stores

@@ -96,6 +96,12 @@ export const restoreCommand: Command = {
       default: 'the latest state',
       help: 'A time with a time zone, such as 2026-11-21T12:00:00Z, or a revision of a single store.',
     },
+    {
+      name: 'backup',
+      kind: 'count',
+      value: 'NUMBER',
+      help: 'A backup of a single store, by its number in `orbit backup list`.',
+    },
     { name: 'cluster', kind: 'switch', help: "Restore this node's part of a new cluster." },
     ...clusterServeFlags,
     keyFileFlag,

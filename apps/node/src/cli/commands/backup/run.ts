@@ -1,6 +1,6 @@
 /** `orbit backup`: makes, lists, verifies and prunes backups. */
 
-import { findOverdue, isComplete, type LogPart, type Manifest, type Overdue } from '@orbitkv/backup'
+import { divergenceOf, findOverdue, isComplete, type LogPart, type Manifest, type Overdue } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
 import { type BackupSet, listSets, pickSet, pruneSet } from '@orbitkv/restore'
 import { Repository } from '../../../directory/backup/repository.ts'
@@ -81,7 +81,14 @@ function tableOf(manifests: readonly Manifest[], parts: readonly LogPart[]): str
   ])
   const timeMax = [...manifests, ...parts].reduce((latest, { end }) => Math.max(latest, end.time), 0)
   const heading = ['', 'kind', 'made', 'revisions', 'copied']
-  return [...table([heading, ...rows], [0, 4]), `up to ${timeText(timeMax) ?? 'the beginning'}`]
+  const changes = manifests.flatMap((one, index) => {
+    const earlier = manifests.slice(Math.max(0, index - 2), index)
+    const divergence = one.kind === 'full' ? divergenceOf(one, earlier) : undefined
+    return divergence
+      ? `backup ${one.sequence} does not continue the one before, and applies from ${timeText(divergence.time)}`
+      : []
+  })
+  return [...table([heading, ...rows], [0, 4]), ...changes, `up to ${timeText(timeMax) ?? 'the beginning'}`]
 }
 
 async function prune(context: Context, repository: Repository): Promise<number> {

@@ -1,0 +1,83 @@
+/**
+ * Finds where a store's history leaves that of its backups. Spec: docs/formats/backup-v1.md
+ *
+ * Example: a store is copied at 1:00 and backed up at 9:00. The copy is put back, takes a write at 11:00 and is backed up at
+ * 12:00. The two histories share the writes until 1:00, and the new one is live from 11:00.
+ */
+
+import { KiB } from '@orbitkv/base'
+import type { FilesHold, HeldFile } from '@orbitkv/engine'
+import { batchHeader, batchHeaderBytes, batchMagic, segmentHeaderBytes } from '@orbitkv/log'
+import { type Disk, readOrZerosAsync } from '@orbitkv/runtime'
+import { historyOf } from './log-parts.ts'
+import type { Divergence, Manifest } from './manifest.ts'
+
+const readBytes = 256 * KiB
+
+/** For a backup that starts at `now`, and whose log does not continue `earlier`. It reads at most one whole segment. */
+export async function findDivergence(
+  disk: Disk,
+  { files, contents }: FilesHold,
+  earlier: readonly Manifest[],
+  now: number,
+): Promise<Divergence> {
+  const liveUntil = lastSeenLive(earlier)
+  let time = now
+  for (const file of files.filter(({ kind }) => kind === 'log').reverse()) {
+    let sharedUntil: number | undefined
+    for await (const written of batchTimes(disk, file)) {
+      if (written > liveUntil) {
+        time = Math.min(time, written)
+        break
+      }
+      sharedUntil = written
+    }
+    if (sharedUntil !== undefined) return { time, sharedUntil }
+  }
+  return boundedBy(contents.base.time, liveUntil, time)
+}
+
+/**
+ * The divergence with which a full backup starts, if any. For a manifest that records none, it is what the manifests
+ * alone show. A forced recovery is none, because it has revisions of its own.
+ */
+export function divergenceOf(full: Manifest, earlier: readonly Manifest[]): Divergence | undefined {
+  const previous = earlier.at(-1)
+  if (previous === undefined || historyOf(full.histories ?? []) > historyOf(previous.histories ?? [])) return undefined
+  if (full.divergence !== undefined) return full.divergence
+  if (full.follows || (full.contents?.base.position ?? 0) > previous.end.position) return undefined
+  return boundedBy(full.end.time, lastSeenLive(earlier), full.startedAt)
+}
+
+/** If the only known write is later than the old history, the new one may have begun at any time since. */
+function boundedBy(writtenAt: number, liveUntil: number, timeMax: number): Divergence {
+  const time = writtenAt > liveUntil ? Math.min(liveUntil + 1, timeMax) : timeMax
+  return { time, sharedUntil: Math.min(writtenAt, liveUntil) }
+}
+
+/** The archive before the last manifest may have been made beside it, and reach further. */
+function lastSeenLive(manifests: readonly Manifest[]): number {
+  return Math.max(...manifests.slice(-2).flatMap(({ startedAt, end }) => [startedAt, end.time]))
+}
+
+/** Ends early at damage, which the copy then reports. */
+async function* batchTimes(disk: Disk, { path, bytes }: HeldFile): AsyncGenerator<number> {
+  const file = disk.open(path, 'read')
+  const buffer = Buffer.alloc(readBytes)
+  try {
+    for (let offset = segmentHeaderBytes; offset < bytes; ) {
+      const length = await readOrZerosAsync(file, buffer, 0, Math.min(readBytes, bytes - offset), offset)
+      if (length < batchHeaderBytes) return
+      let at = 0
+      while (at + batchHeaderBytes <= length) {
+        const batchBytes = buffer.readUInt32LE(at + batchHeader.batchBytes)
+        if (buffer.readUInt32LE(at + batchHeader.magic) !== batchMagic || batchBytes < batchHeaderBytes) return
+        yield Number(buffer.readBigUInt64LE(at + batchHeader.time))
+        at += batchBytes
+      }
+      offset += at
+    }
+  } finally {
+    file.close()
+  }
+}

@@ -1,0 +1,91 @@
+/**
+ * Chooses among the histories in one store's backups, which use the same revisions for different writes. A restore from an
+ * earlier history sees none of the later manifests, so no later event changes its result. Each function may throw a `Miss`.
+ */
+
+import { OrbitError } from '@orbitkv/base'
+import { divergenceOf } from './divergence.ts'
+import { backupErrors } from './errors.ts'
+import type { StoreListing } from './listing.ts'
+import { type Divergence, isComplete, type Manifest, sequenceOf } from './manifest.ts'
+import { type Moment, planRestore } from './plan.ts'
+
+/** The last manifest of one history, and the full backup that starts the next. */
+export interface HistoryChange extends Divergence {
+  readonly last: Manifest
+  readonly next: Manifest
+}
+
+/** Newest first, back to the first chain that was complete at `since`. It reads both ends of each chain. */
+export function* historyChanges(listing: StoreListing, since = 0): Generator<HistoryChange> {
+  for (let end = listing.keys.length - 1; end > 0; end--) {
+    const start = listing.chainStart(end)
+    const next = start <= end ? listing.at(start) : undefined
+    if (next === undefined) continue
+    if (next.finishedAt < since) return
+    end = start
+    if (next.follows) continue
+    const earlier = listing.select(listing.keys.slice(Math.max(0, start - 2), start)).manifests
+    const divergence = divergenceOf(next, earlier)
+    if (divergence !== undefined) yield { ...divergence, last: earlier.at(-1)!, next }
+  }
+}
+
+/** The number of the last manifest that a restore to this point may use. */
+export function lastSequenceFor(listing: StoreListing, moment: Moment): number {
+  let sequenceMax = Number.POSITIVE_INFINITY
+  if (moment === undefined) return sequenceMax
+  if ('revision' in moment) return moment.sequenceMax ?? sequenceMax
+  for (const { time, sharedUntil, last, next } of historyChanges(listing, moment.time)) {
+    // A list names a backup by the time at which it finished.
+    if (moment.time === next.finishedAt || (moment.time >= time && moment.time !== last.finishedAt)) break
+    // The later history may have a shared state that the earlier backups lack.
+    const isShared = moment.time <= sharedUntil || last.end.time <= sharedUntil
+    if (!isShared || canPlan(listing, next.sequence - 1, moment)) sequenceMax = next.sequence - 1
+  }
+  return sequenceMax
+}
+
+/** The restore point of the backup with this number. Throws `backup.no_such_backup`, or the read error of its manifest. */
+export function momentOfBackup(listing: StoreListing, sequence: number, where: string): Moment {
+  let index = listing.keys.findIndex((key) => sequenceOf(key) === sequence)
+  if (index < 0) throw backupErrors.no_such_backup({ sequence, where })
+  const manifest = listing.at(index)
+  if (manifest === undefined) throw listing.select([listing.keys[index]]).unreadable[0].error
+  // An archive may need the pieces that the next incremental backup has inherited.
+  while (listing.at(index)?.kind === 'archive' && listing.at(index + 1)?.follows) index++
+  return { revision: manifest.end.revision, sequenceMax: sequenceOf(listing.keys[index]) }
+}
+
+/** A user's revision means the newest backup that ends with it, if there is one, and otherwise the newest history with it. */
+export function momentOfRevision(listing: StoreListing, revision: number): Moment {
+  const changes = [...historyChanges(listing)]
+  if (changes.every(({ last }) => last.end.revision < revision)) return { revision }
+  const named = listing.all().manifests.findLast((one) => isComplete(one) && one.end.revision === revision)
+  const change = named && changes.findLast(({ next }) => next.sequence > named.sequence)
+  const sequenceMax = change && change.next.sequence - 1
+  return sequenceMax !== undefined && canPlan(listing, sequenceMax, { revision })
+    ? { revision, sequenceMax }
+    : { revision }
+}
+
+/** Says of each abandoned history that it has writes which the next one lacks. */
+export function describeAbandoned(listing: StoreListing): string[] {
+  return [...historyChanges(listing)]
+    .filter(({ last, sharedUntil }) => last.end.time > sharedUntil)
+    .map(
+      ({ last, next }) =>
+        `backup ${next.sequence} was made of an older copy of the store, and lacks writes that backup ${last.sequence} has; ` +
+        `to get those, restore the state at ${new Date(last.finishedAt).toISOString()}`,
+    )
+}
+
+function canPlan(listing: StoreListing, sequenceMax: number, moment: Moment): boolean {
+  try {
+    planRestore(listing.select(listing.keys.filter((key) => sequenceOf(key) <= sequenceMax)), moment, '')
+    return true
+  } catch (error) {
+    if (!(error instanceof OrbitError)) throw error
+    return false
+  }
+}

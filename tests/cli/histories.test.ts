@@ -1,0 +1,64 @@
+/** Commands on a store that is converted, compacted or put back from an old copy. */
+
+import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import { type TestContext, test } from 'node:test'
+import { day } from '@orbitkv/base'
+import { open } from 'orbitkv'
+import { temporaryFolder } from '../support/files.ts'
+import { orbit, preferThisProcess } from '../support/orbit.ts'
+
+preferThisProcess()
+
+function setUp(t: TestContext) {
+  const folder = temporaryFolder(t).path
+  async function run(line: string, code = 0): Promise<{ stdout: string; stderr: string }> {
+    const result = await orbit(line.split(' '), { folder })
+    assert.equal(result.code, code, `${line}: ${result.stderr}`)
+    return result
+  }
+  return { folder, data: `${folder}/data`, run }
+}
+
+test('the backups of an old copy hide no earlier backup', async (t) => {
+  const { folder, data, run } = setUp(t)
+  await run('put order old --data data')
+  fs.cpSync(data, `${folder}/copy`, { recursive: true })
+  await run('put order new --data data')
+  const { finishedAt } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
+  await run('backup --data copy --to backups')
+  assert.match((await run('backup list --to backups')).stdout, /backup 10000 does not continue the one before/)
+  assert.match((await run('restore --from backups --data newest')).stderr, new RegExp(`lacks writes.*${finishedAt}`))
+  for (const [index, flag] of [`--at ${finishedAt}`, '--backup 1'].entries()) {
+    assert.equal((await run(`restore --from backups --data r${index} ${flag}`)).stderr, '')
+    assert.equal((await run(`get order --data r${index}`)).stdout.trim(), 'new')
+  }
+  assert.match((await run('restore --from backups --data none --backup 2', 4)).stderr, /backup\.no_such_backup/)
+  await run('restore --from backups --data none --backup 1 --at 1', 2)
+})
+
+test('a conversion warns of lost compression, and backup jobs go on with or without --store', async (t) => {
+  const { data, run } = setUp(t)
+  const store = await open(data, { compression: 'zstd' })
+  await store.put('key', 'value')
+  await store.close()
+  const { store: id } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
+  assert.match((await run('convert --data data --to lsm_tree')).stderr, /does not use the store's zstd/)
+  assert.match((await run('convert --data data --to mmap')).stderr, /run orbit compact --compression zstd/)
+  for (const action of ['now', 'verify', 'prune']) await run(`backup ${action} --data data --to backups`)
+  assert.match((await run(`backup verify --to backups --store ${id}`)).stdout, /2 backups/)
+})
+
+for (const share of [false, true]) {
+  test(`compact --keep-history keeps the history of a ${share ? 'shared' : 'closed'} store`, async (t) => {
+    const { data, run } = setUp(t)
+    let store = await open(data, { historyMs: day, share })
+    const at = await store.put('key', 'old')
+    await store.put('key', 'new')
+    if (!share) await store.close()
+    assert.equal((await run('compact --data data --keep-history')).stderr, '')
+    if (!share) store = await open(data, { historyMs: day })
+    assert.equal(new TextDecoder().decode(store.get('key', { at })), 'old')
+    await store.close()
+  })
+}
