@@ -92,7 +92,7 @@ export function typeOf(value: unknown): string {
 }
 
 /** Any JSON value. Use `jsonOf` to give the values a type. */
-export const json: Codec<Json> = jsonOf<Json>()
+export const json: Codec<Json> = /* @__PURE__ */ jsonOf<Json>()
 
 /** The interface that `msgpack` needs from a library, such as `new Packr()` from msgpackr. */
 export interface MessagePack {
