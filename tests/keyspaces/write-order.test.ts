@@ -6,6 +6,7 @@ import { Random, seedsFor } from '@orbitkv/base'
 import { collect, openShards, serve } from '@orbitkv/http/suite'
 import { realClock } from '@orbitkv/runtime'
 import { type ConnectOptions, clientErrors, connect, utf8 } from 'orbitkv/client'
+import { eventually } from '../support/wait.ts'
 import { interceptRequests } from './places.ts'
 
 async function start(t: TestContext, options: ConnectOptions = {}) {
@@ -32,7 +33,7 @@ for (const seed of seedsFor('write order', { kept: [], fresh: 2 })) {
     const expected: unknown[] = []
     for (let step = 0; step < 200; step++) {
       const [key, other, value] = [random.pick(keys), random.pick(keys), `${step}`]
-      const kind = random.pick(['put', 'put', 'batch', 'merge', 'delete'])
+      const kind = random.pick(['put', 'put', 'batch', 'batch', 'batch', 'merge', 'delete'])
       if (kind === 'delete') {
         found.push(texts.delete(key))
         expected.push(model.delete(key))
@@ -90,6 +91,30 @@ test('overlapping puts of one key share requests, even from different traces', a
     revisions.toSorted((a, b) => a - b),
   )
   assert.equal(server.replies.filter((route) => route === 'packedWrite').length, 4)
+})
+
+test('batches with a common key are in flight together, and one that arrives early is sent again', async (t) => {
+  const { db, server } = await start(t)
+  const values = ['1', '2', '3', '4']
+  for (const [key, requests] of [
+    ['in order', 4],
+    ['reversed', 7],
+  ] as const) {
+    const held: (() => Promise<void>)[] = []
+    const restore = interceptRequests(
+      t,
+      db,
+      (send) => new Promise((resolve, reject) => held.push(() => send().then(resolve, reject))),
+    )
+    server.replies.length = 0
+    const commits = values.map((value) => db.batch().put(key, value).commit())
+    await eventually(() => held.length === values.length)
+    restore()
+    for (const send of key === 'reversed' ? held.toReversed() : held) await send()
+    await Promise.all(commits)
+    assert.equal(server.replies.filter((route) => route !== 'cluster').length, requests)
+    assert.equal((await collect(db.history(key))).map(({ value }) => Buffer.from(value)).join(), '4,3,2,1')
+  }
 })
 
 test('close waits for the writes that wait for their turn', async (t) => {

@@ -21,16 +21,29 @@ export function receiptOf(write: Write): Receipt | undefined {
   return write.idempotency && write.mutations.length > 0 ? new Receipt(write, write.idempotency) : undefined
 }
 
+/** Refuses a write that has overtaken an earlier one. The refusal gets no receipt, so the write can be sent again. */
+export function assertInOrder(owner: Owner, { after = [] }: Write): void {
+  for (const { key, idempotency } of after) {
+    if (owner.get(receiptKeyspace, receiptKeyOf(key, idempotency), 0, keyBytes) === undefined)
+      throw kvErrors.condition_failed({ index: 'after', found: 0 })
+  }
+}
+
+function receiptKeyOf(firstKey: Uint8Array, idempotency: Idempotency): Buffer {
+  const key = Buffer.alloc(keyBytes)
+  key.writeUInt16BE(slotOf(firstKey, 0, firstKey.length))
+  hash('sha256', idempotency.key, 'buffer').copy(key, 2)
+  return key
+}
+
 export class Receipt {
-  readonly #key = Buffer.alloc(keyBytes)
+  readonly #key: Buffer
   readonly #fingerprint: Buffer
   readonly #retainMs: number
 
   /** The write must have at least one mutation. */
   constructor(write: Write, idempotency: Idempotency) {
-    const { key } = write.mutations[0]
-    this.#key.writeUInt16BE(slotOf(key, 0, key.length))
-    hash('sha256', idempotency.key, 'buffer').copy(this.#key, 2)
+    this.#key = receiptKeyOf(write.mutations[0].key, idempotency)
     this.#fingerprint = fingerprintOf(write)
     this.#retainMs = idempotency.retainMs
   }

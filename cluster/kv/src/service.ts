@@ -37,7 +37,7 @@ import {
 } from './messages.ts'
 import { ownsKey, slotOfRead } from './ranges.ts'
 import { beforeDeletion, entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
-import { receiptOf } from './receipt.ts'
+import { assertInOrder, receiptOf } from './receipt.ts'
 import { historyInSlices, partSize, scanInSlices } from './slices.ts'
 import { runTokenRequest } from './tokens.ts'
 import { WatchTable } from './watch-table.ts'
@@ -155,6 +155,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   #admit(request: KvRequest, call: Call): unknown {
     const shard = this.#shard
     const { locks } = shard
+    if (request.kind === 'write') assertInOrder(shard.store.owner, request)
     const slots = request.kind === 'write' ? slotsOf(request) : (call.slots ?? [])
     if (request.kind === 'write' && !this.#ownsAll(slots)) {
       return writeAcrossShards(shard, request, call.acknowledgement, (work, records) => this.apply(work, records))

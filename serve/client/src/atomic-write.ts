@@ -2,7 +2,8 @@
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { decodeBytes, type JsonBytes, type NamedKeyspace, type Operation } from './encoding.ts'
-import type { WriteKind } from './key-turns.ts'
+import type { ReceiptName } from './key-turns.ts'
+import { slotOfKey } from './nodes.ts'
 import type { Remote } from './reader.ts'
 import type { WriteOptions } from './types.ts'
 
@@ -15,6 +16,7 @@ export interface Condition {
 export interface AtomicWrite {
   readonly conditions?: readonly Condition[]
   readonly operations: readonly Operation[]
+  readonly after?: readonly ReceiptName[] | undefined
 }
 
 export interface Written {
@@ -26,25 +28,33 @@ export interface Written {
 
 /** Commits a transaction, after this client's earlier writes of its keys. One that has read nothing is a batch. */
 export function writeAtomically(remote: Remote, write: AtomicWrite, options: WriteOptions = {}): Promise<Written> {
-  const send = (): Promise<Written> => writeNow(remote, write, options)
-  return writeInTurn(remote, write.operations, options, send, write.conditions?.length ? 'commit' : undefined)
+  const { transport, turns } = remote
+  const { conditions, operations } = write
+  const kind = conditions?.length ? 'commit' : hasIndexes(remote, operations) ? 'indexed' : 'batch'
+  const receipt = kind === 'batch' ? receiptFor(remote, operations, options) : undefined
+  const send = (after?: readonly ReceiptName[]): Promise<Written> =>
+    receipt === undefined
+      ? writeNow(remote, write, options)
+      : sendWrite(remote, { ...write, after }, options, { 'idempotency-key': receipt.idempotencyKey })
+  return turns.run(kind, operations, send, options.signal, transport.timeoutOf(options), receipt)
+}
+
+/** Batches across shards wait for each other's locks anyway, and a caller's own key may name the receipt of an older call. */
+function receiptFor(
+  { transport }: Remote,
+  operations: readonly Operation[],
+  options: WriteOptions,
+): ReceiptName | undefined {
+  const { nodes } = transport
+  const ranges = new Set(operations.map(({ key }) => nodes.hasShards && nodes.rangeOf(slotOfKey(decodeBytes(key)))))
+  const idempotencyKey = ranges.size === 1 && options.idempotencyKey === undefined && transport.idempotencyKey(options)
+  return idempotencyKey ? { key: operations[0].key, idempotencyKey } : undefined
 }
 
 /** Adds the entries of any declared indexes, and sends the write. */
 export function writeNow(remote: Remote, write: AtomicWrite, options: WriteOptions | undefined): Promise<Written> {
   if (!hasIndexes(remote, write.operations)) return sendWrite(remote, write, options)
   return remote.loadQueries().then(({ writeIndexed }) => writeIndexed(remote, write, options))
-}
-
-/** Runs a write after this client's earlier ones of the same keys. */
-export function writeInTurn(
-  remote: Remote,
-  operations: readonly Operation[],
-  options: WriteOptions,
-  write: () => Promise<Written>,
-  kind: WriteKind = hasIndexes(remote, operations) ? 'indexed' : 'batch',
-): Promise<Written> {
-  return remote.turns.run(kind, operations, write, options.signal, remote.transport.timeoutOf(options))
 }
 
 function hasIndexes({ declarations }: Remote, operations: readonly Operation[]): boolean {

@@ -3,18 +3,31 @@
  * wait for locks, so a write starts only once the earlier writes of its keys have ended. Puts and deletes that share a
  * request share a turn (batcher.ts).
  *
+ * Batches with a common key would then take a sync each. A batch behind other batches therefore starts early, and names their
+ * receipts. Its shard refuses it unless it has them all, and only then does the batch wait for their ends.
+ *
  * Invariant: a turn waits only for earlier turns. Two keys with the same hash therefore cause a needless wait at worst.
  */
 
-import { raceAbort } from '@orbitkv/base'
+import { hasCode, raceAbort } from '@orbitkv/base'
 import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
-import { decodeBytes, type NamedKeyspace, type Operation, toBytes } from './encoding.ts'
+import { decodeBytes, type JsonBytes, type NamedKeyspace, type Operation, toBytes } from './encoding.ts'
 import type { Bytes } from './types.ts'
 
 /** A `batch` is one request, and an `indexed` write or a `merge` takes several. A `commit` ends a transaction. */
 export type WriteKind = 'batch' | 'indexed' | 'merge' | 'commit'
 
+/** Names the record that a shard keeps of a write that it has applied. */
+export interface ReceiptName {
+  /** The write's first key. */
+  readonly key: JsonBytes
+  readonly idempotencyKey: string
+}
+
 export interface Turn {
+  readonly receipt?: ReceiptName | undefined
+  /** Resolves when its request is sent. Undefined if that happened at once. */
+  sent?: Promise<unknown> | undefined
   readonly kind?: WriteKind
   /** It never rejects. */
   readonly ended: Promise<unknown>
@@ -30,21 +43,33 @@ export class KeyTurns {
   run<Result>(
     kind: WriteKind,
     keys: readonly Pick<Operation, 'keyspace' | 'key'>[],
-    write: () => Promise<Result>,
+    write: (after?: readonly ReceiptName[]) => Promise<Result>,
     signal: AbortSignal | null | undefined,
     waitMsMax?: number,
+    receipt?: ReceiptName,
   ): Promise<Result> {
     const hashes = keys.map(({ keyspace, key }) => hashOf(keyspace, typeof key === 'string' ? key : decodeBytes(key)))
     // A transaction would conflict with every merge and transaction that it waited for.
-    const earlier = hashes
-      .flatMap((hash) => this.last.get(hash) ?? [])
-      .filter((turn) => kind !== 'commit' || turn.kind !== 'merge')
+    const earlier = [...new Set(hashes.flatMap((hash) => this.last.get(hash) ?? []))].filter(
+      (turn) => kind !== 'commit' || turn.kind !== 'merge',
+    )
     const start = endOf(earlier, waitMsMax)
     const abort = (): void => signal?.throwIfAborted()
-    const written = start === undefined ? write() : raceAbort(start, signal ?? undefined, abort).then(write)
+    const writeAt = (moment: Promise<unknown> | undefined, after?: readonly ReceiptName[]): Promise<Result> =>
+      moment === undefined ? write() : raceAbort(moment, signal ?? undefined, abort).then(() => write(after))
+    const receipts = earlier.flatMap((turn) => turn.receipt ?? [])
+    const isEarly = start !== undefined && receipt !== undefined && receipts.length === earlier.length
+    const sent = isEarly ? Promise.race([start, Promise.all(earlier.map((turn) => turn.sent))]) : start
+    const retryInTurn = (error: unknown): Promise<Result> => {
+      // An older server refuses the request as malformed.
+      if (!hasCode(error, 'kv.condition_failed') && !hasCode(error, 'http.bad_request')) throw error
+      turn.sent = start
+      return writeAt(start)
+    }
+    const written = isEarly ? writeAt(sent, receipts).catch(retryInTurn) : writeAt(start)
     const end = (): void => this.end(turn, hashes)
     // A write that is aborted while it waits must not let the next one start early.
-    const turn: Turn = { kind, ended: written.then(end, () => start?.then(end) ?? end()) }
+    const turn: Turn = { kind, receipt, sent, ended: written.then(end, () => start?.then(end) ?? end()) }
     if (kind !== 'commit') for (const hash of hashes) this.last.set(hash, turn)
     if (start !== undefined || kind === 'indexed' || kind === 'merge') this.#unsent.add(turn)
     return written

@@ -17,7 +17,7 @@ import {
   validated,
 } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
-import { type Written, writeInTurn, writeNow } from './atomic-write.ts'
+import { type Written, writeNow } from './atomic-write.ts'
 import { scopeOf } from './batcher.ts'
 import { Declaration } from './declaration.ts'
 import {
@@ -210,9 +210,9 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
 
   #writeIndexed(operation: Operation, ifRevision: number | undefined, options: WriteOptions): Promise<Written> {
     const remote = this.#remote
-    return writeInTurn(remote, [operation], options, async () =>
-      (await remote.loadQueries()).writeOne(remote, operation, ifRevision, options),
-    )
+    const write = async (): Promise<Written> =>
+      (await remote.loadQueries()).writeOne(remote, operation, ifRevision, options)
+    return remote.turns.run('indexed', [operation], write, options.signal, remote.transport.timeoutOf(options))
   }
 
   async count(options?: TypedRange<Key> & ReadOptions): Promise<number> {

@@ -5,6 +5,7 @@ import {
   accessKeyOf,
   type Condition,
   type Get,
+  type Idempotency,
   type InKeyspace,
   kvErrors,
   type Mutation,
@@ -13,7 +14,7 @@ import {
   toKeyRange,
   type Write,
 } from '@orbitkv/kv'
-import { CallOrigin, fromPlainError, type Router } from '@orbitkv/routing'
+import { CallOrigin, clusterVersions, fromPlainError, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
@@ -41,6 +42,7 @@ import { authorizeIndex, indexedField, indexReference, requireIndexes } from './
 const operationsMax = 10_000
 /** Range conditions are checked in one step, which blocks the shard. */
 const rangeKeysMax = 250_000
+const earlierWritesMax = 256
 
 const keyFields = { key: bytes, ...keyspaceField }
 const rangeFields = {
@@ -184,6 +186,7 @@ function transactionRoute(router: Router): Route {
         [],
       ),
       operations: v.pipe(v.array(mutationSchema), v.maxLength(operationsMax, tooMany('writes'))),
+      after: v.optional(v.pipe(v.array(v.strictObject({ key: bytes, idempotencyKey })), v.maxLength(earlierWritesMax))),
     }),
     jsonValues: {
       max: 100 * operationsMax,
@@ -204,6 +207,13 @@ function transactionRoute(router: Router): Route {
         // The entries are conditional on the record's revision.
         caller.authorize('get', accessKeyOf(mutation.keyspace, mutation.key))
       }
+      const after = body.after?.map((one) => ({
+        key: one.key,
+        idempotency: idempotencyOf(request, one.idempotencyKey) as Idempotency,
+      }))
+      // An older shard would ignore the condition.
+      if (after !== undefined && router.clusterVersion < clusterVersions.seventh)
+        throw kvErrors.condition_failed({ index: 'after', found: 0 })
       const giveWayMs = Math.floor((request.query.timeout ?? 0) / 4)
       const { revision, deleted, failedCondition } = await withSession(router, request, (session) =>
         session.write({
@@ -212,6 +222,7 @@ function transactionRoute(router: Router): Route {
           mutations: body.operations,
           idempotency: idempotencyOf(request),
           giveWayMs,
+          ...(after && { after }),
         }),
       )
       if (failedCondition >= 0) throw kvErrors.condition_failed({ index: failedCondition, found: revision })
