@@ -43,6 +43,7 @@ import { RangeCursor } from './ordered/range-cursor.ts'
 import { RecordGuard } from './record-guard.ts'
 import { LostKeys } from './recovery/lost-keys.ts'
 import { checkIndexes } from './versions/check-indexes.ts'
+import { type ReplacedKeys, replacedKeys } from './versions/replaced-keys.ts'
 import type { KeyspaceIndex, VersionIndex } from './versions/version-index.ts'
 import type { VersionReader } from './versions/version-reader.ts'
 import { deadBit } from './versions/versions.ts'
@@ -153,6 +154,11 @@ export abstract class LogState {
     this.assertOpen()
     if (this.index.trust.failsLookups) this.index.trust.assertTrusted()
     return this.#guarded(() => this.index.trust.run('refuse', () => this.#reader.deletedAt(keyspace, key)))
+  }
+
+  replacedKeys(...args: Parameters<ReplacedKeys>): ReturnType<ReplacedKeys> {
+    this.assertOpen()
+    return this.#guarded(() => replacedKeys(this.index, ...args))
   }
 
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {

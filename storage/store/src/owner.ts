@@ -82,6 +82,10 @@ export class StoreOwner implements ShardOwner {
     return this.#engine.deletedAt?.(keyspace, key)
   }
 
+  get replacedKeys(): Engine['replacedKeys'] {
+    return this.#engine.replacedKeys?.bind(this.#engine)
+  }
+
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
     this.#engine.prefetch(keyspace, bytes, spans, count)
   }

@@ -8,6 +8,7 @@ import type {
   At,
   Change,
   CommittedBatch,
+  Engine,
   EngineStats,
   FilesHold,
   Health,
@@ -476,6 +477,8 @@ export interface ShardOwner extends Owner, CommittedReads, Loader {
    * the delete is no longer in the retained history.
    */
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined
+  /** Undefined if the backend lacks `Engine.replacedKeys`. */
+  readonly replacedKeys?: Engine['replacedKeys']
   /** For a leader: see `Engine.scanFiles`. The scan includes keys that have expired but are not deleted yet. */
   scanFiles?(keyspace: Keyspace): ScanStep | undefined
   /**
