@@ -10,6 +10,7 @@ import { region } from './region.ts'
 import { failover, reads, rebuild, stall, writes } from './replication.ts'
 import { restore } from './restore.ts'
 import { shards } from './shards.ts'
+import { snapshots, sums } from './snapshots.ts'
 import { split } from './split.ts'
 import { bytesForOpen, runTransactions, transactionSenders } from './transactions.ts'
 import { workers } from './workers.ts'
@@ -37,6 +38,8 @@ const parts = {
   stall,
   mixed,
   transactions,
+  snapshots,
+  sums,
   split,
   shards,
   workers,

@@ -22,7 +22,7 @@ interface ChosenState {
   readonly isWhole: boolean
 }
 
-/** Clients of 0.8.0 and earlier name no timeout, and give up an attempt after five seconds. */
+/** Clients of 0.8.0 and earlier may name no timeout, and then give up an attempt after five seconds. */
 const searchMsDefault = 4000
 const searchMsMax = 10_000
 /** The share of the search after which the shards are also asked separately, so that an answer is ready at its end. */

@@ -1,4 +1,4 @@
-/** The scenarios of ../scenarios, and the golden bytes of cluster version 6. */
+/** The scenarios of ../scenarios and snapshots/scenarios, and the golden bytes of cluster versions 6 and 7. */
 
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -8,9 +8,9 @@ import { encode } from '@orbitkv/transport'
 import { preparedChanges } from './records.ts'
 import { Scenario } from './scenario-suite.ts'
 
-const folder = join(import.meta.dirname, '../scenarios')
+const folders = ['../scenarios', 'snapshots/scenarios'].map((path) => join(import.meta.dirname, path))
 
-for (const name of readdirSync(folder)) {
+for (const [folder, name] of folders.flatMap((one) => readdirSync(one).map((file) => [one, file]))) {
   test(`scenario ${name}`, async (context) => {
     const scenario = new Scenario()
     await scenario.open()
@@ -37,6 +37,17 @@ test('the messages of cluster version 6 have their golden bytes', async (context
   for (const command of commands) await scenario.run(command)
   for (const kind of ['reserve', 'release', 'prepare', 'check']) {
     const golden = readFileSync(join(import.meta.dirname, `../../../fixtures/cluster-v6/${kind}.bin`))
+    assert.deepEqual(encode(scenario.sent(kind)), golden, kind)
+  }
+})
+
+test('the messages of cluster version 7 have their golden bytes', async (context) => {
+  const scenario = new Scenario()
+  await scenario.open()
+  context.after(() => scenario.close())
+  for (const command of ['noise', 'snapshot S', 'moment', 'past P']) await scenario.run(command)
+  for (const kind of ['snapshot', 'look', 'pause', 'close', 'open', 'trace']) {
+    const golden = readFileSync(join(import.meta.dirname, `../../../fixtures/cluster-v7/${kind}.bin`))
     assert.deepEqual(encode(scenario.sent(kind)), golden, kind)
   }
 })

@@ -26,9 +26,8 @@ export class ShardSnapshots {
 
   /**
    * Whether the reads so far are serializable without validation, which holds if they come from a whole snapshot, touch
-   * only one slot, or the store has only one shard.
-   * Reading from a single shard out of several is not enough: that shard may have applied
-   * transactions on different slots in a different order than the other shards did.
+   * only one slot, or the store has only one shard. Reading from a single shard out of several is not enough: that
+   * shard may have applied transactions on different slots in a different order than the other shards did.
    */
   get isSerializable(): boolean {
     return (

@@ -16,7 +16,7 @@
  * 3. No gate is paused unless every shard has just answered.
  * 4. After it has used the gates, the taker rests, so that they are open for most of the time.
  *
- * ../../scenarios/snapshot-*.txt have more examples.
+ * ./scenarios has more examples.
  */
 
 /// <reference lib="es2024.promise" />
