@@ -2,7 +2,13 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { brokenRedisRules, brokenRules, brokenTransactionRules, brokenWideRules } from './broken-rules.ts'
+import {
+  brokenRedisRules,
+  brokenRules,
+  brokenSnapshotRules,
+  brokenTransactionRules,
+  brokenWideRules,
+} from './broken-rules.ts'
 import { simulate } from './simulate-process.ts'
 
 const lostCommit = /the leader of epoch \d+ lacks committed position/
@@ -38,5 +44,11 @@ for (const rule of Object.keys({ ...brokenRules, ...brokenTransactionRules, ...b
 for (const [rule, [found]] of Object.entries(brokenWideRules)) {
   test(`canary: ${rule} is caught in a wide history`, () => {
     assert.match(simulate('--wide', '--seeds=30', '--break', rule), found)
+  })
+}
+
+for (const [rule, [found]] of Object.entries(brokenSnapshotRules)) {
+  test(`canary: ${rule} is caught in a history with snapshots`, () => {
+    assert.match(simulate('--snapshots', '--seeds=30', '--break', rule), found)
   })
 }

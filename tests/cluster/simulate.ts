@@ -1,13 +1,14 @@
 /**
  * Runs the drills and simulated seeds, and stops at the first failure.
  *
- *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed | --redis | --wide | --old-copies] [--workers] [--keep-going]
+ *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed | --redis | --wide | --snapshots | --old-copies] [--workers] [--keep-going]
  *
  * With --transactions the seeds run transactions across shards while shards split, and no drills. With --mixed every
  * second seed does. With --sickness some nodes stay sick, and the seeds assert progress; there are no drills either.
  * With --redis the seeds run Redis commands and transactions on several workers, without drills.
  * With --wide they run wide transactions and races for unique values, with late and repeated messages, without drills.
  * With --old-copies one node's disk is put back from a snapshot amid the other faults, without drills.
+ * With --snapshots they run snapshots, counts and read-only transactions beside writers, without drills.
  * With --drills TEXT only the drills run whose name contains that text.
  * With --workers there are two shards, and each start of a node has one to three workers.
  */
@@ -24,6 +25,7 @@ const { values } = parseArgs({
     transactions: { type: 'boolean' },
     sickness: { type: 'boolean' },
     redis: { type: 'boolean' },
+    snapshots: { type: 'boolean' },
     wide: { type: 'boolean' },
     'old-copies': { type: 'boolean' },
     workers: { type: 'boolean' },
@@ -37,6 +39,7 @@ if (values.break !== undefined) breakRule(values.break)
 const { oldCopyRun, randomRun, sicknessRun, transactionRun } = await import('@orbitkv/simulation')
 const redis = values.redis ? await import('./redis-run.ts') : undefined
 const wide = values.wide ? await import('./wide-run.ts') : undefined
+const snapshots = values.snapshots ? await import('./snapshot-run.ts') : undefined
 const { drills, runDrill } = await import('./drills.ts')
 const { lockDrills, runLockDrill } = await import('./lock-drills.ts')
 
@@ -55,7 +58,7 @@ async function runDrills<Drill>(
   }
 }
 
-if (!values.transactions && !values.sickness && !values.redis && !values.wide && !values['old-copies']) {
+if (!values.transactions && !values.sickness && !values.redis && !values.wide && !snapshots && !values['old-copies']) {
   await runDrills(drills, runDrill)
   await runDrills(lockDrills, runLockDrill)
 }
@@ -87,7 +90,10 @@ for (let seed = first; seed <= last; seed++) {
   const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)
   const registerRun = values['old-copies'] ? oldCopyRun : randomRun
   const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : registerRun
-  const { trace, answered, failure } = await (redis?.redisRun ?? wide?.wideRun ?? run)(seed, options)
+  const { trace, answered, failure } = await (redis?.redisRun ?? wide?.wideRun ?? snapshots?.snapshotRun ?? run)(
+    seed,
+    options,
+  )
   if (values.trace) console.log(trace.join('\n'))
   if (failure !== undefined) {
     console.log(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)

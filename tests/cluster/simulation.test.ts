@@ -19,6 +19,10 @@ test('wide transactions are strictly serializable, and unique values stay unique
   assert.match(simulate('--wide', '--seeds=3'), /^seeds 1 to 3 passed/m)
 })
 
+test('snapshots and reports are strictly serializable', () => {
+  assert.match(simulate('--snapshots', '--seeds=3'), /^seeds 1 to 3 passed/m)
+})
+
 test('a seed replays exactly', async () => assert.deepEqual(await randomRun(2), await randomRun(2)))
 
 test('a seed draws the same faults when the nodes draw more ids', async () => {
