@@ -133,7 +133,7 @@ export class SnapshotGate {
         this.#waiters.delete(waiter)
         resolve(waiter.unapplied.size === 0)
       }
-      const timer = this.#shard.clock.after(limitMs, end)
+      const timer = this.#shard.clock.after(limitMs, end, awaited)
       const waiter: Waiter = { unapplied: new Set(this.#unapplied), end }
       this.#waiters.add(waiter)
     })
