@@ -89,6 +89,7 @@ export interface TurnStart {
   readonly run?: RunStart | undefined
   /** Whether a journal must have format 4, because some node of the cluster knows no later one. */
   readonly isFormat4?: true | undefined
+  readonly isShared?: true | undefined
 }
 
 export interface RunningTurn {
@@ -100,6 +101,14 @@ export interface RunningTurn {
   readonly isHeldUp: boolean
   /** Aborts `ctx.signal` and ends the context. `finished` need not settle afterwards. */
   abort(reason: unknown): void
+  /** Call it just before `abort`. */
+  watchStep?(index: number): StepWatch
+}
+
+export interface StepWatch {
+  /** Settles once the function of the aborted step has settled, or its process has ended. */
+  readonly finished: Promise<unknown>
+  abort?(reason: unknown): void
 }
 
 /** The turn's process exited, or was blocked by another actor's code. The turn can run again in a new instance. */
@@ -142,7 +151,7 @@ export type RunChange =
       readonly keepsFailed?: boolean
     }
   | { readonly kind: 'signal'; readonly run: string; readonly name: string; readonly value: string }
-  | { readonly kind: 'cancel'; readonly run: string }
+  | { readonly kind: 'cancel'; readonly run: string; readonly keepsFailed?: boolean }
 
 export type KeyEntry = readonly [key: string, text: string]
 

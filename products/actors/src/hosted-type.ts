@@ -38,6 +38,8 @@ export interface TypeManifest extends TypeInfo, RetryPolicy, RuleOptions {
   readonly oldestVersion: number
   readonly internal: boolean | readonly string[]
   readonly reentrant: boolean | readonly string[]
+  readonly exclusive?: readonly string[] | undefined
+  readonly shared?: readonly string[] | undefined
   readonly timeoutMs: number
   readonly eventsMax: number
   readonly errors: 'all' | 'public'
@@ -56,6 +58,8 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
     hooks: hookNames.filter((name) => definition[name] !== undefined),
     internal: definition.internal ?? false,
     reentrant: definition.reentrant ?? false,
+    exclusive: definition.exclusive,
+    shared: definition.shared,
     timeoutMs: definition.timeout ?? 30 * second,
     eventsMax: definition.eventsMax ?? 1000,
     errors: definition.errors ?? 'all',
@@ -115,6 +119,14 @@ export class HostedType {
   isReentrant(method: string): boolean {
     const { reentrant } = this.manifest
     return typeof reentrant === 'boolean' ? reentrant : reentrant.includes(method)
+  }
+
+  isExclusive(method: string): boolean {
+    return this.manifest.exclusive?.includes(method) === true
+  }
+
+  isShared(method: string): boolean {
+    return this.manifest.shared?.includes(method) === true
   }
 
   /** The rules of a run that has recorded this name. */

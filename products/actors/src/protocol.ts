@@ -73,6 +73,8 @@ export interface Origin {
   readonly stayMs?: number | undefined
   /** The parent is strict and cancelled, so the call fails instead of becoming a run. An older node ignores it. */
   readonly isCancelled?: boolean | undefined
+  /** The places of the exclusive methods that wait for this call, also through children. An older node ignores it. */
+  readonly holders?: readonly string[] | undefined
 }
 
 /** A run that waits without memory if its call becomes a run. The reply is then `runMarker`, and `signal` follows at the end. */

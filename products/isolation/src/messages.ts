@@ -79,6 +79,8 @@ export interface CodeLocation {
 
 export type Work =
   | { readonly kind: 'turn'; readonly instance: number; readonly start: TurnStart; readonly now: number }
+  /** Ends when a step of this task, which is aborted next, has settled. */
+  | { readonly kind: 'watch'; readonly origin: Origin; readonly step: number }
   | { readonly kind: 'view'; readonly start: ViewStart }
   | { readonly kind: 'authorize'; readonly start: AuthorizeStart }
   | { readonly kind: 'error'; readonly actor: ActorName; readonly method: string; readonly error: RemoteError }

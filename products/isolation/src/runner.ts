@@ -191,6 +191,13 @@ export class Runner {
     this.#settle(task)?.reject(reason)
   }
 
+  watchStep(task: number, step: number): Pick<Task, 'finished'> {
+    const origin = this.#tasks.get(task)?.origin
+    return origin === undefined
+      ? { finished: Promise.resolve() }
+      : this.start({ kind: 'watch', origin, step }, origin, {})
+  }
+
   retire(): void {
     this.isRetired = true
     this.#stopIfUnused()
@@ -408,6 +415,10 @@ class RunnerTask<Value> implements Task<Value> {
 
   abort(reason: unknown): void {
     this.#runner.abort(this.#id, reason)
+  }
+
+  watchStep(index: number): Pick<Task, 'finished'> {
+    return this.#runner.watchStep(this.#id, index)
   }
 }
 

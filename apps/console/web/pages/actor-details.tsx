@@ -7,6 +7,7 @@ import type { Run } from './actor-runs.tsx'
 export interface Details {
   readonly running: readonly { method: string; durationMs: number }[]
   readonly runs?: readonly Run[]
+  readonly heldBy?: Run['heldBy']
   readonly connectionCount: number
   readonly connections: readonly { caller?: unknown; since: number }[]
   readonly keys: readonly { key: string; bytes: number; preview: string }[]

@@ -27,6 +27,7 @@ export interface Run {
   readonly error?: string
   readonly endedAt?: number
   readonly result?: unknown
+  readonly heldBy?: { readonly method: string; readonly run?: string }
 }
 
 const resultCharsMax = 2000
@@ -59,7 +60,7 @@ export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onC
   )
   const progress =
     run.endedAt === undefined
-      ? { 'Waits for': waitOf(run) }
+      ? { 'Waits for': waitOf(run), ...holderFact(run.heldBy, id) }
       : { Ended: dateTime(run.endedAt), Result: JSON.stringify(run.result)?.slice(0, resultCharsMax) ?? '–' }
   const rows = steps.map((step, index) => [
     `${stepCount - steps.length + index + 1}. ${step.kind === 'step' ? step.name : `${step.kind} ${step.name}`}`,
@@ -77,7 +78,14 @@ export function ActorRun({ run, path, onChanged }: { run: Run; path: string; onC
   )
 }
 
-export function waitOf({ status, step }: Run): string {
+export function holderFact(holder: Run['heldBy'], shownRun?: string): Record<string, string> {
+  if (holder === undefined) return {}
+  const { method, run } = holder
+  return { 'Actor held by': run === undefined ? method : run === shownRun ? 'this run' : `${method} (run ${run})` }
+}
+
+export function waitOf({ id, status, step, heldBy }: Run): string {
+  if (heldBy !== undefined && heldBy.run !== id) return 'earlier exclusive methods'
   if (status !== 'waiting' || step?.status !== 'waiting') return '–'
   const what = {
     step: `the next attempt of ${step.name}`,

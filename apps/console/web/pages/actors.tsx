@@ -19,7 +19,7 @@ import { link, type Params, queryString, usePages, useQuery } from '../hooks.ts'
 import { total, useMetrics } from '../metrics.ts'
 import { ActorCall } from './actor-call.tsx'
 import { ActorDetails, type Details } from './actor-details.tsx'
-import { ActorRun } from './actor-runs.tsx'
+import { ActorRun, holderFact } from './actor-runs.tsx'
 import { DeadLetters } from './dead-letters.tsx'
 import { ChosenRun, RunList } from './run-list.tsx'
 
@@ -146,6 +146,7 @@ function ActorDetail({ title, path, chosen }: { title: string; path: string; cho
                 Keys: integer(keys),
                 Mailbox: integer(mailbox),
                 Outbox: integer(outbox),
+                ...holderFact(details?.heldBy),
               }}
             />
             {exists ? (

@@ -137,10 +137,12 @@ export interface ActorInfo {
 
 /** What an actor holds and does. Each list has at most 100 entries, and a `preview` is the start of a JSON text. */
 export interface ActorDetails {
-  /** The methods and hooks in progress. Several run only if they are reentrant. */
+  /** The methods and hooks in progress. Several run only if they are reentrant or shared. */
   readonly running: { readonly method: string; readonly durationMs: number; readonly run?: string }[]
   /** Absent from a node of an older release. */
   readonly runs?: RunInfo[]
+  /** The exclusive method that holds the actor, and its run if it has become one. */
+  readonly heldBy?: RunInfo['heldBy']
   readonly connectionCount: number
   readonly connections: ConnectionInfo[]
   readonly keys: { readonly key: string; readonly bytes: number; readonly preview: string }[]

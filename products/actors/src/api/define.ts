@@ -40,6 +40,8 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   methods: checkFunctions,
   views: checkFunctions,
   strict: checkBoolean,
+  exclusive: checkStrictList,
+  shared: (value, definition) => checkStrictList(value, definition) ?? checkShared(definition),
   children: (value) => unless(value === 'wait', 'must be wait'),
   version: checkInteger(1, 2 ** 31),
   migrations: checkMigrations,
@@ -148,6 +150,19 @@ function checkMethodNames(names: readonly string[], { methods }: ActorDefinition
 function checkAllOrSomeMethods(value: unknown, definition: ActorDefinition<unknown>): string | undefined {
   if (Array.isArray(value)) return checkMethodNames(value, definition)
   return unless(typeof value === 'boolean', 'must be a boolean or a list of methods')
+}
+
+function checkStrictList(value: unknown, definition: ActorDefinition<unknown>): string | undefined {
+  if (!Array.isArray(value) || value.some((name) => typeof name !== 'string')) return 'must be a list of methods'
+  return checkMethodNames(value, definition) ?? unless(definition.strict === true, 'needs strict: true')
+}
+
+function checkShared({ shared = [], exclusive = [], methods }: ActorDefinition<unknown>): string | undefined {
+  for (const name of shared) {
+    if (exclusive.includes(name)) return `names ${name}, which is also exclusive`
+    if (methods[name].constructor.name === 'AsyncFunction') return `names ${name}, which is not synchronous`
+  }
+  return undefined
 }
 
 function checkRetry(value: unknown, definition: ActorDefinition<unknown>): string | undefined {

@@ -18,6 +18,10 @@ export const actorErrors = defineErrors('actors', {
     retry: 'no',
     text: 'reentrant {method} of {actor} made changes, then waited while another call made its own; make changes after the last wait',
   },
+  read_only: {
+    retry: 'no',
+    text: 'shared method {method} of {actor} may not {what}; do that in a method that is not shared; nothing was changed',
+  },
   call_ended: { retry: 'no', text: 'the context of {method} of {actor} was used after the call had ended' },
   idempotency_mismatch: { retry: 'no', text: 'this idempotency key was already used for a different call to {actor}' },
   newer_state: {

@@ -121,6 +121,11 @@ export interface RunSummary {
   readonly step?: StepInfo | undefined
   /** Why the run has failed. */
   readonly error?: string | undefined
+  /**
+   * For an exclusive run: the method that holds the actor, and its run if it has become one. That is either this run, or the one for
+   * which the queue waits. Listings and `ctx.runs` leave it out.
+   */
+  readonly heldBy?: { readonly method: string; readonly run?: string | undefined } | undefined
 }
 
 export interface RunInfo extends RunSummary {

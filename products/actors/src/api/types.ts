@@ -271,6 +271,16 @@ export interface ActorDefinition<
    * stream is authenticated again. A run keeps the rules with which it began. Default: false.
    */
   readonly strict?: boolean
+  /**
+   * The methods that never overlap each other on one actor, from their first line to their end, through steps, waits and restarts.
+   * They wait in order of arrival. It needs `strict`.
+   */
+  readonly exclusive?: readonly string[]
+  /**
+   * The methods that run at once, even during a step. They are synchronous and read the committed state. They may call `ctx.notify`
+   * and `ctx.cancelRun`, and any other change fails with `actors.read_only`. It needs `strict`.
+   */
+  readonly shared?: readonly string[]
   /** With `wait`, a run commits and lets other calls run while it awaits a child. `strict` includes this. */
   readonly children?: 'wait'
   /** The version of the state's schema. Default: 1. */

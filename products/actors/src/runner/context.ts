@@ -69,7 +69,7 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
         const reads = Array.isArray(keys)
           ? keys.map((key) => checkId(key, 'a key'))
           : [keyRangeOf(keys as KeyListOptions)]
-        return turn.journal.load(turn.host.loadKeys(reads))
+        return turn.start.isShared ? undefined : turn.journal.load(turn.host.loadKeys(reads))
       },
     }
   }
@@ -117,6 +117,9 @@ export class Context implements ActorContext<unknown>, RunContext, RandomContext
     const { instance } = this.#turn
     const run = checkId(id, 'the id of a run')
     if (!this.#turn.isReplaying) instance.type.assertMethod(method)
+    if (!this.#turn.isReplaying && instance.type.isShared(method)) {
+      throw actorErrors.bad_argument({ name: 'the method of a run', expected: 'one that is not shared' })
+    }
     const text = encodeArguments(args)
     this.#turn.changeRun({ kind: 'start', run, method, args: text, keepsFailed: !replace }, text)
   }

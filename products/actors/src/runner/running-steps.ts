@@ -58,6 +58,8 @@ export class RunningSteps {
   readonly running = new Set<RunningStep>()
   readonly ended: EndedStep[] = []
   alone: RunningStep | undefined
+  /** By index: resolves when the function of the step's latest attempt has settled, even after the end of the turn. */
+  settlements: Map<number, Promise<void>> | undefined
   readonly #turn: RunnerTurn
   readonly #onEnd: () => void
   #started: WeakSet<RunningStep> | undefined
@@ -158,10 +160,12 @@ export class RunningSteps {
       this.#seenState = this.#turn.stateText
       if (this.#seenState !== before) step.hasChanged = step.isTied = true
     }
-    result.then(
+    const settled = result.then(
       (value) => this.#succeed(step, value),
       (error: unknown) => this.#fail(step, error),
     )
+    this.settlements ??= new Map()
+    this.settlements.set(step.index, settled)
   }
 
   /** Throws `actors.call_ended` in a step that has failed or timed out. */

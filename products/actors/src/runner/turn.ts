@@ -7,6 +7,7 @@
  */
 
 import { hash } from 'node:crypto'
+import { once } from 'node:events'
 import { isAsyncFunction } from 'node:util/types'
 import { hasCode } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
@@ -42,6 +43,7 @@ import { createsActor, PendingEffects, type Selection } from './pending-effects.
 import { Recording } from './recording.ts'
 import { Rejections } from './rejections.ts'
 import type { RunningStep } from './running-steps.ts'
+import { readOnly, sharedResult } from './shared.ts'
 
 export class RunnerTurn implements KeySource {
   readonly instance: LocalInstance
@@ -65,6 +67,7 @@ export class RunnerTurn implements KeySource {
   #seed: string | undefined
   #draws = 0
   #lifetime: AbortController | undefined
+  #aborted: Promise<unknown> | undefined
   #pauses: Pauses | undefined
   #reject: ((error: unknown) => void) | undefined
 
@@ -86,6 +89,7 @@ export class RunnerTurn implements KeySource {
 
   get journal(): Journal {
     this.assertRunning()
+    if (this.start.isShared) throw readOnly(this, 'take a step, wait or call an actor')
     this.#journal ??= new Journal(this)
     return this.#journal
   }
@@ -109,7 +113,7 @@ export class RunnerTurn implements KeySource {
   }
 
   get isReentrant(): boolean {
-    return !this.start.isHook && this.instance.type.isReentrant(this.start.method)
+    return !this.start.isHook && !this.start.isShared && this.instance.type.isReentrant(this.start.method)
   }
 
   get isUnlocked(): boolean {
@@ -190,6 +194,10 @@ export class RunnerTurn implements KeySource {
         run === undefined
           ? code(this.#context, ...values)
           : this.rejections.follow(() => code(this.#context, ...values))
+      if (this.start.isShared && isThenable(value)) {
+        Promise.resolve(value).catch(() => {})
+        throw readOnly(this, 'return a promise')
+      }
       if (hasSchemas && isThenable(value) && !isAsyncFunction(code)) this.#recordArguments(values)
       if (isThenable(value) || run !== undefined) return this.#finishLater(value)
       this.#journal?.calls.send()
@@ -371,7 +379,14 @@ export class RunnerTurn implements KeySource {
       this.#end(reason)
       if (this.#journal?.mayStall) this.#reportStall(pending).catch(() => {})
     }
-    return { finished, isHeldUp: false, abort }
+    return { finished, isHeldUp: false, abort, watchStep: (index) => ({ finished: this.#untilSettled(index) }) }
+  }
+
+  async #untilSettled(index: number): Promise<void> {
+    // The step may still begin until the turn is aborted.
+    if (!this.#isEnded) this.#aborted ??= once(this.signal, 'abort')
+    await this.#aborted
+    await this.#journal?.steps.settlements?.get(index)
   }
 
   /** A method that settles after its turn was waiting for an outside promise, unless it only reacts to `ctx.signal`. */
@@ -410,6 +425,7 @@ export class RunnerTurn implements KeySource {
   /** The changes made so far. With `isStored`, the actor gets a state record even if nothing has changed. */
   #changes(result: string, isStored: boolean): TurnResult {
     this.assertRunning()
+    if (this.start.isShared) return sharedResult(this, result, this.#effects?.finish())
     this.#journal?.state?.held.assertNothingLost()
     const { deletesActor } = this
     const running = this.start.run && this.#journal?.steps.running

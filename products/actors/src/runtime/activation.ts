@@ -56,6 +56,8 @@ export class Activation {
   newer: Activation | undefined
   #grantedAt = 0
   #jobs = 0
+  /** How many of `#attempts` are shared. */
+  #sharedCount = 0
   /** The attempts that have become asynchronous, with their results. */
   #attempts: Map<Attempt, Promise<string>> | undefined
   #byIdentity: Map<string, Attempt> | undefined
@@ -76,9 +78,9 @@ export class Activation {
     return [...(this.#attempts?.values() ?? [])]
   }
 
-  /** The methods and hooks in progress. */
+  /** The methods and hooks in progress, apart from the shared ones, for which nothing waits. */
   get turns(): ShardTurn[] {
-    return [...this.attempts].flatMap(({ turn }) => turn ?? [])
+    return [...this.attempts].flatMap(({ turn }) => (turn === undefined || turn.isShared ? [] : turn))
   }
 
   get lease(): ActorLease {
@@ -87,9 +89,20 @@ export class Activation {
     return { node, shard: shard.id, epoch: shard.epoch, grantedAt: this.#grantedAt, expiresAt }
   }
 
+  /** The number of attempts that wait for the lock or for an exclusive method. */
+  get waiterCount(): number {
+    return this.mailbox.waiters.length + (this.environment.runs.exclusive.find(this.address)?.waiters.size ?? 0)
+  }
+
+  /** The waiting attempts that have not started. */
+  get newcomers(): Attempt[] {
+    const queued = this.environment.runs.exclusive.find(this.address)?.waiters ?? []
+    return [...this.mailbox.waiters.flatMap(({ who, isResuming }) => (isResuming ? [] : who)), ...queued]
+  }
+
   get waits(): WaitsReply {
-    const { holder, waiters } = this.mailbox
-    const callers = waiters.flatMap(({ who, isResuming }) => (isResuming ? [] : (who.job.origin?.chain.at(-1) ?? [])))
+    const { holder } = this.mailbox
+    const callers = this.newcomers.flatMap(({ job }) => job.origin?.chain.at(-1) ?? [])
     const awaited = this.turns.flatMap(({ callees, stored }) => [...callees, ...(stored?.stays?.children ?? [])])
     return {
       awaited,
@@ -121,6 +134,22 @@ export class Activation {
     if (attempt === undefined || attempt.isFailing || attempt.isAborted || attempt.job.owner !== owner) return false
     attempt.abort(actorErrors.cancelled({ actor: this.label, method: attempt.job.method }))
     return true
+  }
+
+  /** The instance in which a shared method can run without the lock. After a reload, that is the old one while it is busy. */
+  sharedInstance(method: string): Instance | undefined {
+    const { instance, isActive } = this
+    if (!isActive || !instance?.type.isShared(method)) return undefined
+    const isBusy = this.mailbox.holder !== undefined || this.mailbox.isPaused
+    return instance.status === 'current' || (instance.status === 'outdated' && isBusy) ? instance : undefined
+  }
+
+  /** The shared methods in the mailbox have waited only for this. */
+  onActivated(): void {
+    this.isActive = true
+    this.environment.observer?.onActivation(this.address.type)
+    if (this.#sharedCount === 0) return
+    for (const attempt of this.newcomers) if (attempt.isShared && !attempt.hasStarted) this.mailbox.leave(attempt)
   }
 
   /** Call it after the write that deletes the actor. */
@@ -178,8 +207,7 @@ export class Activation {
     let result: string | Promise<string>
     this.#jobs++
     try {
-      // Suspended reentrant calls are not in the mailbox, but each holds a copy of the state, so limit them too.
-      if ((this.#attempts?.size ?? 0) - this.mailbox.waiters.length > config.mailboxMax) {
+      if (this.#attempts !== undefined && this.#countBeside(attempt, this.#attempts.size) > config.mailboxMax) {
         throw actorErrors.mailbox_full({ actor: this.label, max: config.mailboxMax })
       }
       result = registry.isIsolated || hasCaller(job) ? attempt.start() : inEmptyContext(() => attempt.start())
@@ -198,10 +226,20 @@ export class Activation {
     return result
   }
 
+  /**
+   * Suspended reentrant calls and shared ones are not in the mailbox, but each holds a copy of the state, so each kind has its limit.
+   * A shared call in this process can only be waiting for the disk.
+   */
+  #countBeside({ isShared }: Attempt, total: number): number {
+    if (isShared) return this.environment.registry.isIsolated ? this.#sharedCount : 0
+    return total - this.waiterCount - this.#sharedCount
+  }
+
   #track(attempt: Attempt, result: Promise<string>): void {
     const { guard } = attempt.job
     this.#attempts ??= new Map()
     this.#attempts.set(attempt, result)
+    if (attempt.isShared) this.#sharedCount++
     if (guard !== undefined && !this.#byIdentity?.has(guard.identity)) {
       this.#byIdentity ??= new Map()
       this.#byIdentity.set(guard.identity, attempt)
@@ -213,7 +251,7 @@ export class Activation {
     const { observer, shard, owner, recentCalls } = this.environment
     const { kind, method, guard } = attempt.job
     const durationMs = shard.clock.monotonic() - startedMs
-    this.#attempts?.delete(attempt)
+    if (this.#attempts?.delete(attempt) && attempt.isShared) this.#sharedCount--
     if (guard !== undefined && this.#byIdentity?.get(guard.identity) === attempt)
       this.#byIdentity.delete(guard.identity)
     if (kind === 'method') observer?.onCall(this.address.type, error === undefined, durationMs)

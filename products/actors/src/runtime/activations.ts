@@ -60,9 +60,10 @@ export class Activations implements ActivationOwner {
   isIdle(runCallees: readonly string[]): boolean {
     const pending = [...this.#pending]
     const waiting = new Set(runCallees.length === 0 ? [] : [...runCallees, ...pending.map(({ label }) => label)])
-    const waits = ({ turn }: Attempt): boolean =>
-      turn !== undefined &&
-      (turn.isStaying || (turn.callees.length > 0 && turn.callees.every((callee) => waiting.has(labelOf(callee)))))
+    const waits = ({ turn, place }: Attempt): boolean =>
+      place?.wake !== undefined ||
+      (turn !== undefined &&
+        (turn.isStaying || (turn.callees.length > 0 && turn.callees.every((callee) => waiting.has(labelOf(callee))))))
     return pending.every(({ mailbox, attempts }) => {
       const running = mailbox.holder === undefined ? [...attempts] : [mailbox.holder]
       return running.length > 0 && running.every(waits)
@@ -118,7 +119,7 @@ export class Activations implements ActivationOwner {
     const nowMs = shard.clock.monotonic()
     for (const activation of this.#pending) {
       for (const attempt of activation.attempts) attempt.tick(nowMs)
-      if (activation.mailbox.waiters.length > 0) this.#deadlocks.check(activation, nowMs)
+      if (activation.waiterCount > 0) this.#deadlocks.check(activation, nowMs)
     }
     for (let count = 0; count < deactivationsPerTickMax; count++) {
       const oldest = this.#oldest

@@ -5,13 +5,14 @@
  *
  * Invariant: a turn starts and writes only while its attempt holds the lock. The lock is released when the write is
  * appended to the log, not when it commits. That is safe because the shard host delays each reply until the commit.
+ * A shared method needs no lock, since it writes only what an operator may. An exclusive one also needs its place (exclusive-queue.ts).
  *
  * The steps are generators that yield a promise only when they must wait, so an embedded call usually creates no
  * promise. Those that use the store are `attempts`, which wait for the disk under the lock, so jobs keep their order. The
  * user's code is never part of one, and runs once.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import { attempts } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -23,8 +24,9 @@ import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
 import { currentChild, stayMsForStep } from './child-stays.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
+import type { Place } from './exclusive-queue.ts'
 import type { AttemptMark, Job } from './job.ts'
-import { assertNoCycle, assertRoom, hostedTypeOf, isRefusal } from './job-checks.ts'
+import { assertNoCycle, assertRoom, hostedTypeOf, isExclusiveJob, isRefusal, isSharedJob } from './job-checks.ts'
 import type { Permits } from './permits.ts'
 import { ShardTurn } from './turn.ts'
 import { Parked, writeDeletion, writeOutcome, writeRecordOnly } from './writes.ts'
@@ -45,6 +47,8 @@ const backlogMs = 500
 export class Attempt {
   readonly activation: Activation
   readonly job: Job
+  readonly isShared: boolean
+  place: Place | undefined
   /** Whether a duplicate of the job arrived meanwhile or is likely to, or its turn was restarted. */
   hasCopies = false
   /** Whether the attempt has acquired the actor's lock and a concurrency permit. */
@@ -64,6 +68,8 @@ export class Attempt {
   #mayHaveCreated = false
   /** Whether its method failed after a nested call or a wait. The error may then be another actor's refusal. */
   #hasReachedOut = false
+  /** Resolves once the steps that the cancellation of an exclusive run has aborted have settled or timed out. */
+  #abortedSteps: Promise<unknown> | undefined
   #aborted: { readonly reason: unknown } | undefined
   /** Rejects the promise that the attempt is currently waiting for. */
   #interrupt: ((reason: unknown) => void) | undefined
@@ -72,6 +78,7 @@ export class Attempt {
     this.activation = activation
     this.job = job
     this.#environment = activation.environment
+    this.isShared = isSharedJob(this.#environment.registry.find(activation.address.type), job)
   }
 
   /** Identifies the job across all of its runs. */
@@ -142,7 +149,7 @@ export class Attempt {
       if (turn.stored?.holdsSteps && activation.mailbox.waiters.length === 0) turn.ring(true)
       const runningMs = turn.runningMs(nowMs)
       // The step may be waiting for its parent through a client or HTTP, where its call looks like anyone else's.
-      if (turn.stored?.isChild && runningMs >= stayMsForStep(turn.stored.stepTimeoutMsMin))
+      if (turn.stored?.isChild && runningMs >= stayMsForStep(Math.min(...turn.stored.stepTimeouts)))
         this.#environment.runs.onWaiting(activation.address, this.runId)
       if (runningMs >= timeoutMs)
         this.#interrupt?.(actorErrors.deadline_exceeded({ actor, method: turn.method, timeoutMs }))
@@ -151,7 +158,8 @@ export class Attempt {
       const timeoutMs = this.#environment.registry.find(activation.address.type)?.timeoutMs ?? Infinity
       if (this.waitedMs(nowMs) < timeoutMs || activation.mailbox.holder?.waitsOnlyForDisk) return
       const error = actorErrors.busy({ actor, timeoutMs })
-      this.#environment.onFailure(activation.address, job.method, error)
+      // A message, reminder or run keeps its place, however long the holder takes.
+      if (!(job.mark && this.place)) this.#environment.onFailure(activation.address, job.method, error)
       this.abort(error)
     }
   }
@@ -202,21 +210,29 @@ export class Attempt {
 
   *#steps(): Steps<string> {
     const { activation, job } = this
+    const { mailbox } = activation
+    let isPostponed = false
     try {
       if (job.kind === 'hook' && job.method === '')
         return yield* attempts(() => writeRecordOnly(this.#environment, job.guard))
       if (job.access === 'subscribe' && (yield* this.#runBesideOthers())) return ''
-      if (!activation.mailbox.tryLock(this)) {
+      const shared = this.isShared ? yield* this.#runShared() : undefined
+      if (shared !== undefined) return shared
+      if (!mailbox.tryLock(this)) {
         // Waiting for the disk here would let later jobs overtake this one. The check is repeated under the lock.
         const { done, value: recorded } = this.#findOutcome().next()
         if (done && recorded !== undefined) return resultOf(recorded)
-        yield this.#enqueue()
-        // The predecessor may have left the mailbox without running.
-        const { predecessor } = job
-        if (predecessor !== undefined)
-          yield* attempts(() => this.#environment.order.assertKnown(activation.address, predecessor))
+        // In the mailbox it would hold back the steps of the very run for which it has to wait.
+        const isBehindRun = done && mailbox.holder?.job.run?.isExclusive && mailbox.waiters.length === 0
+        if (isBehindRun && isExclusiveJob(activation, job)) yield* this.#takePlace()
+        else yield this.#enqueue()
+        yield* this.#checkPredecessor()
       }
-      const recorded = job.guard && (yield* this.#findOutcome())
+      let recorded = job.guard && (yield* this.#findOutcome())
+      if (!recorded && !this.place && isExclusiveJob(activation, job) && (yield* this.#takePlace())) {
+        yield* this.#checkPredecessor()
+        recorded = yield* this.#findOutcome()
+      }
       if (recorded !== undefined) return resultOf(recorded)
       if (job.kind === 'delete') return yield* attempts(() => writeDeletion(this, job.guard))
       if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* this.#deactivate()
@@ -224,11 +240,56 @@ export class Attempt {
       return yield* this.#run()
     } catch (error) {
       if (error instanceof Parked) return error.result
+      isPostponed = job.mark !== undefined && (hasCode(error, 'actors.busy') || hasCode(error, 'actors.overloaded'))
       return yield* this.#fail(error)
     } finally {
       this.releasePermit()
-      activation.mailbox.leave(this)
+      this.place?.queue.leave(this.place, isPostponed)
+      mailbox.leave(this)
     }
+  }
+
+  /** The predecessor may have left the mailbox without running. */
+  *#checkPredecessor(): Steps {
+    const { predecessor } = this.job
+    if (predecessor) yield* attempts(() => this.#environment.order.assertKnown(this.activation.address, predecessor))
+  }
+
+  /** Ends with the lock, once no other exclusive method holds the actor. Returns whether other jobs may have run meanwhile. */
+  *#takePlace(): Steps<boolean> {
+    const { mailbox, address } = this.activation
+    const queue = yield* attempts(() => this.#environment.runs.exclusive.of(address))
+    this.place = queue.enter(this)
+    const held = this.place && queue.wait(this.place)
+    this.#waitingSinceMs ??= this.#environment.shard.clock.monotonic()
+    if (held !== undefined) {
+      mailbox.leave(this)
+      yield held
+    }
+    if (!mailbox.tryLock(this)) yield mailbox.wait(this, false)
+    return held !== undefined
+  }
+
+  /** Returns undefined if it has taken the lock instead, because the actor must be activated first. */
+  *#runShared(): Steps<string | undefined> {
+    const { activation, job } = this
+    for (let restarts = 0; activation.mailbox.holder !== this; ) {
+      const instance = activation.sharedInstance(job.method)
+      if (instance === undefined) {
+        if (!activation.mailbox.tryLock(this)) yield this.#enqueue()
+        continue
+      }
+      const recorded = job.guard && (yield* this.#findOutcome())
+      if (recorded !== undefined) return resultOf(recorded)
+      yield* this.#admit()
+      try {
+        return yield* this.#runTurn(instance, job)
+      } catch (error) {
+        if (!(error instanceof TurnLost)) throw error
+        if (restarts++ === restartsMax) throw this.#interrupted('other actors kept ending its process')
+      }
+    }
+    return undefined
   }
 
   #findOutcome(): Steps<Outcome | undefined> {
@@ -266,9 +327,10 @@ export class Attempt {
     const { activation, job } = this
     const { mark } = job
     const type = hostedTypeOf(activation, job)
-    if (mark && (yield* attempts(() => mark.isMarked()))) throw this.#interrupted('its node stopped or lost the shard')
-    this.#permits = activation.owner.permitsOf(type)
-    if (!this.#permits.tryTake(this)) yield* this.#awaitPermit(this.#permits)
+    if (mark && !this.#isMarked && (yield* attempts(() => mark.isMarked())))
+      throw this.#interrupted('its node stopped or lost the shard')
+    if (!this.isShared) this.#permits = activation.owner.permitsOf(type)
+    if (this.#permits?.tryTake(this) === false) yield* this.#awaitPermit(this.#permits)
     if (job.predecessor !== undefined) {
       this.hasCopies ||= this.waitedMs(this.#environment.shard.clock.monotonic()) >= backlogMs
     }
@@ -353,7 +415,7 @@ export class Attempt {
 
   *#activate(): Steps<Instance> {
     const { activation } = this
-    const { shard, observer } = this.#environment
+    const { shard } = this.#environment
     // Run the old instance's `onDeactivate`, unless suspended reentrant calls may still be using its `ctx.memory`.
     if (activation.isActive && activation.turns.length === 0) {
       try {
@@ -366,8 +428,7 @@ export class Attempt {
     }
     const instance = activation.open()
     if (instance.type.hasHook('onActivate')) yield* this.#runTurn(instance, this.#hook('onActivate'))
-    activation.isActive = true
-    observer?.onActivation(activation.address.type)
+    activation.onActivated()
     return instance
   }
 
@@ -412,6 +473,10 @@ export class Attempt {
     if (job.kind === 'hook' && job.method === 'onActivate') this.#mayHaveCreated = stored === undefined
     this.turn = turn
     try {
+      if (turn.isShared && this.#environment.registry.isIsolated) {
+        yield turn.pinRevision()
+        if (activation.instance !== instance) throw new TurnLost({ mayHaveRun: false })
+      }
       const isTraced = turn.stored?.isChild && !this.#environment.registry.isIsolated
       const started =
         rested?.wake(this) ??
@@ -421,6 +486,7 @@ export class Attempt {
       this.turn = undefined
       return job.access === 'subscribe' ? '' : yield* attempts(() => writeOutcome(this, job, turn, outcome))
     } catch (error) {
+      if (job.run?.isExclusive && hasCode(error, 'actors.run_cancelled')) this.#abortedSteps = turn.watchSteps()
       turn.end(error)
       this.#hasReachedOut ||= turn.hasCalled || turn.wasSuspended
       // A call without an idempotency key must take effect at most once. Its nested calls may have committed, so it
@@ -465,6 +531,11 @@ export class Attempt {
     if (guard === undefined) throw error
     this.isFailing = true
     this.#aborted = this.#waitingSinceMs = undefined
+    if (this.#abortedSteps !== undefined) {
+      this.releasePermit()
+      this.activation.mailbox.leave(this)
+      yield this.#abortedSteps
+    }
     if (!isFailure(error)) {
       if (mark !== undefined) yield* attempts(() => this.#setMark(mark, false))
       throw error

@@ -32,16 +32,18 @@ export class DeadlockDetector {
 
   check(activation: Activation, nowMs: number): void {
     if (this.#probes === probesMax || nowMs - (this.#probedAtMs.get(activation) ?? -probeAfterMs) < probeAfterMs) return
-    const { waiters } = activation.mailbox
-    const suspects = waiters.filter(({ who }) => who.job.origin?.chain.length && who.waitedMs(nowMs) >= probeAfterMs)
+    const suspects = activation.newcomers.filter(
+      (who) => who.job.origin?.chain.length && who.waitedMs(nowMs) >= probeAfterMs,
+    )
     if (suspects.length === 0) return
     const { type, id } = activation.address
     const probe = async (): Promise<void> => {
       const cycle = await this.#findCycle([{ actor: { type, id }, ...activation.waits }], new Set())
       if (cycle === undefined || victimOf(cycle) !== activation.label) return
       const caller = labelOf(cycle[cycle.length - 1].actor)
-      const waiter = suspects.find(({ who }) => who.job.origin?.chain.some((actor) => labelOf(actor) === caller))
-      if (waiter !== undefined && waiters.includes(waiter)) waiter.who.abort(deadlock(cycle.map(({ actor }) => actor)))
+      const waiter = suspects.find((who) => who.job.origin?.chain.some((actor) => labelOf(actor) === caller))
+      if (waiter !== undefined && activation.newcomers.includes(waiter))
+        waiter.abort(deadlock(cycle.map(({ actor }) => actor)))
     }
     this.#probedAtMs.set(activation, nowMs)
     this.#probes++

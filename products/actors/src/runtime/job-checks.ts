@@ -1,4 +1,4 @@
-/** The reasons for which an actor refuses a job without running its method. */
+/** What an actor checks before it runs a job's method: the lists that name the method, and the reasons to refuse the job. */
 
 import { OrbitError } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
@@ -10,6 +10,17 @@ import { deadlock } from './deadlocks.ts'
 import type { Job } from './job.ts'
 
 const { mailboxBytesMax } = actorLimits
+
+export function isExclusiveJob({ environment, address }: Activation, { kind, method, run }: Job): boolean {
+  return (
+    run?.isExclusive ?? (kind === 'method' && environment.registry.find(address.type)?.isExclusive(method) === true)
+  )
+}
+
+/** A run that began before its method was listed goes on as a run. */
+export function isSharedJob(type: HostedType | undefined, { kind, method, run }: Job): boolean {
+  return kind === 'method' && run === undefined && type?.isShared(method) === true
+}
 
 /**
  * Calling back into an actor of the call chain deadlocks only if that actor still awaits a nested call. Its method may already have

@@ -56,7 +56,7 @@ export interface Job extends Trace {
   /** Present for a message, a reminder or `onDisconnect`: no caller waits for it, and its attempts are counted. */
   readonly mark?: AttemptMark | undefined
   /** Present for a turn of a stored run. */
-  readonly run?: { readonly id: string; readonly lastCalls: LastCalls } | undefined
+  readonly run?: { readonly id: string; readonly lastCalls: LastCalls; readonly isExclusive: boolean } | undefined
   readonly origin?: Origin | undefined
   /** The result of `authenticate`, as JSON text. */
   readonly caller?: string | undefined

@@ -22,6 +22,11 @@ export interface MailboxTotals {
 /** The approximate memory of a waiting call, apart from its arguments. */
 const waiterBytes = 1024
 
+export function countWaiter(totals: MailboxTotals, job: Job, sign: number): void {
+  totals.calls += sign
+  totals.bytes += sign * (job.args.length + waiterBytes)
+}
+
 export class Mailbox<Who extends Entrant> {
   holder: Who | undefined
   readonly waiters: Waiter<Who>[] = []
@@ -88,8 +93,6 @@ export class Mailbox<Who extends Entrant> {
   }
 
   #count({ who, isResuming }: Waiter<Who>, sign: number): void {
-    if (isResuming) return
-    this.#totals.calls += sign
-    this.#totals.bytes += sign * (who.job.args.length + waiterBytes)
+    if (!isResuming) countWaiter(this.#totals, who.job, sign)
   }
 }

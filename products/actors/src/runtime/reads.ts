@@ -60,6 +60,8 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
   const nowMs = environment.shard.clock.monotonic()
   const reminders = records.range('timers', { ...address.range(reminderTag), limit: inspectedMax })
   const letters = records.range('deadLetters', { ...address.range(), reverse: true, limit: inspectedMax })
+  const exclusive = request.time === undefined ? environment.runs.exclusive : undefined
+  const runs = describeRuns(records, address, inspectedMax, inspectedStepsMax)
   return {
     type: address.type,
     id: address.id,
@@ -69,7 +71,7 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
     version: stored?.header,
     keys: records.count('keys', address.range()),
     outbox: records.count('outbox', address.range()),
-    mailbox: activation?.mailbox.waiters.length ?? 0,
+    mailbox: activation?.waiterCount ?? 0,
     lease: activation?.isActive ? activation.lease : undefined,
     reminders: firstPage(reminders).map(({ key, header, text }) => {
       const name = key.toString('utf8', address.prefix.length + reminderTag.length)
@@ -83,6 +85,8 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
         )
         .slice(0, inspectedMax),
       recentCalls: request.time === undefined ? environment.recentCalls.of(labelOf(address)) : [],
+      runs: runs.map((run) => ({ ...run, ...exclusive?.describe(address, run.id) })),
+      ...exclusive?.describe(address),
       ...storedDetails(records, address),
     },
   }
@@ -93,7 +97,6 @@ function storedDetails(records: Records, address: ActorAddress): Omit<ActorDetai
   const suffixOf = (key: Buffer): string => key.toString('utf8', address.prefix.length)
   const previewOf = (text: string): string => storedAsJson(text).slice(0, previewChars)
   return {
-    runs: describeRuns(records, address, inspectedMax, inspectedStepsMax),
     connectionCount: records.count('connections', address.range()),
     connections: firstPage(records.range('connections', range)).map(({ key, header, text }) => ({
       id: suffixOf(key),

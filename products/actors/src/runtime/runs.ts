@@ -18,6 +18,8 @@ import type { Stored, Timer as StoredTimer } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import type { Attempt } from './attempt.ts'
 import { type Environment, resume } from './environment.ts'
+import { ExclusiveQueues, isExclusiveRun, runIdentity } from './exclusive-queue.ts'
+import { sleepInQueue } from './exclusive-runs.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import { LastCalls } from './last-calls.ts'
 import { interruptions } from './open-entries.ts'
@@ -49,6 +51,7 @@ interface Caller {
 export class Runs {
   readonly wide = new WideRuns()
   readonly reservations = new Reservations()
+  readonly exclusive: ExclusiveQueues
   readonly #activations: Activations
   readonly #environment: Environment
   /** By actor and run. */
@@ -59,6 +62,7 @@ export class Runs {
   constructor(activations: Activations) {
     this.#activations = activations
     this.#environment = activations.environment
+    this.exclusive = new ExclusiveQueues(this.#environment)
   }
 
   /** The labels of the actors for whose runs a method or step in progress waits. */
@@ -72,7 +76,11 @@ export class Runs {
     const { shard, records, registry } = environment
     const stored = await loadAndRun(shard, () => {
       const found = records.get('runs', address.key(id))
-      if (found?.header.failure === undefined) return found
+      if (found?.header.failure === undefined) {
+        let isAsleep = false
+        if (found?.header.queuedAs !== undefined) this.#change(address, id, (run) => (isAsleep = sleepInQueue(run)))
+        return isAsleep ? undefined : found
+      }
       this.#change(address, id, (run) => run.expire())
       return undefined
     })
@@ -177,10 +185,17 @@ export class Runs {
     const address = new ActorAddress(request)
     if (action === 'get') {
       const stored = records.get('runs', address.key(id))
-      return stored && describeRun(records, address, id, stored.header, Infinity)
+      return (
+        stored && {
+          ...describeRun(records, address, id, stored.header, Infinity),
+          ...this.exclusive.describe(address, id),
+        }
+      )
     }
     if (action === 'find') {
-      return findRun(records, address, id, 'runs', Infinity) ?? findRun(records, address, id, 'finishedRuns', Infinity)
+      const found = findRun(records, address, id, 'runs', Infinity)
+      if (found !== undefined) return { ...found, ...this.exclusive.describe(address, id) }
+      return findRun(records, address, id, 'finishedRuns', Infinity)
     }
     const job: Job = { kind: 'method', method: 'run()', args: JSON.stringify([id, action]) }
     const receipt = idempotency && new Receipt(records, address, job, idempotency)
@@ -220,6 +235,7 @@ export class Runs {
     for (const callers of this.#callers.values())
       for (const caller of callers) caller.answer(caller.isParent ? waitForSignal : leftRunning())
     this.wide.clear()
+    this.exclusive.stop()
   }
 
   /** A message or reminder that is cancelled becomes a dead letter, since nobody waits for its outcome. */
@@ -300,9 +316,9 @@ class NextTurn implements Guard, AttemptMark {
     this.#address = address
     this.#id = id
     this.#sequence = sequence
-    this.identity = `run ${sequence}`
+    this.identity = runIdentity(stored.header)
     this.dueAt = dueAt
-    const run = { id, lastCalls: new LastCalls() }
+    const run = { id, lastCalls: new LastCalls(), isExclusive: isExclusiveRun(environment, address, stored.header) }
     this.job = {
       kind: 'method',
       method,

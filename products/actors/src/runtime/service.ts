@@ -272,14 +272,16 @@ export class ActorService implements Service<ActorRequest> {
     return ['resend', 'drop', 'run'].includes(request.kind) ? labelOf(request as ActorName) : undefined
   }
 
-  /** Whether a method or step waits for a run, while its deadline approaches. */
+  /** Whether a method, a step or a queued call waits for a run, while its deadline approaches. */
   get isAwaitingRun(): boolean {
+    if (this.#runs.exclusive.callees.length > 0) return true
     return this.#runs.callees.length > 0 && !this.#activations.isIdle([])
   }
 
   /** Whether nothing is running, being delivered or due. */
   get isIdle(): boolean {
-    return this.#activations.isIdle(this.#runs.callees) && this.#scheduler.isIdle(this.#activations.backgroundJobs)
+    const callees = [...this.#runs.callees, ...this.#runs.exclusive.callees]
+    return this.#activations.isIdle(callees) && this.#scheduler.isIdle(this.#activations.backgroundJobs)
   }
 
   /**

@@ -25,11 +25,16 @@ import { addMessage } from '../storage/outbox.ts'
 import type { Run, Stored } from '../storage/records.ts'
 import { addDeadLetter, retryDelayMs } from './dead-letters.ts'
 import type { Environment } from './environment.ts'
+import { isExclusiveRun } from './exclusive-queue.ts'
+import { senderOfChildEnd, wakeNextInQueue } from './exclusive-runs.ts'
 import { interruptions, OpenEntries, type StepFilter } from './open-entries.ts'
 import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
 import { phaseOf, type RunPhase, runAfter } from './run-states.ts'
 
-type NewRun = Pick<Run, 'method' | 'version' | 'rules' | 'caller' | 'connection' | 'receipt' | 'seed'>
+type NewRun = Pick<
+  Run,
+  'method' | 'version' | 'rules' | 'caller' | 'connection' | 'receipt' | 'seed' | 'isExclusive' | 'holders'
+>
 type Signal = Stored<'signals'> & { readonly key: Buffer }
 
 /**
@@ -59,6 +64,10 @@ export class StoredRun {
   readonly address: ActorAddress
   readonly id: string
   header: Run
+  /** Whether this batch creates it. */
+  isNew = false
+  /** Whether this batch finds it behind another exclusive run. */
+  isAsleepInQueue = false
   readonly #args: string
   #entries: OpenEntries | undefined
   #change: 'none' | 'updated' | 'removed' = 'none'
@@ -106,19 +115,22 @@ export class StoredRun {
     }
     const created = new StoredRun(environment, batch, address, id, { header, text: args })
     if (previous !== undefined && 'result' in (previous.#outcome ?? {})) created.#signals = previous.#signals.splice(0)
+    created.isNew = true
     created.wake(batch.now)
     return created
   }
 
   /**
    * Whether the run has ended in this batch with a cancellation of which its method knows nothing. It then counts as cancelled, and
-   * must not start anew under its id. Unless it is strict, one that came during its compensation is ignored.
+   * must not start anew under its id. Unless it is strict, one that came during its compensation is ignored. An exclusive run
+   * never starts anew after a cancellation.
    */
   static cancelsRestart(batch: Batch, address: ActorAddress, id: string): boolean {
     const ended = runsOfBatch.get(batch)?.get(`${labelOf(address)}\0${id}`)
     if (ended === undefined || !('result' in (ended.#outcome ?? {}))) return false
     const isCancelledAgain = ended.phase === 'cancelledAgain' && ended.rules.staysCancelled
-    if (ended.phase !== 'cancelling' && !isCancelledAgain) return false
+    const isFinal = ended.phase !== 'active' && ended.isExclusive
+    if (ended.phase !== 'cancelling' && !isCancelledAgain && !isFinal) return false
     ended.#outcome = { error: toPlainError(ended.cancellation) }
     return true
   }
@@ -127,7 +139,7 @@ export class StoredRun {
   static deleteAll(environment: Environment, batch: Batch, address: ActorAddress): void {
     for (const key of environment.records.keys(keyspaces.runs, address.range())) {
       const run = StoredRun.find(environment, batch, address, key.toString('utf8', address.prefix.length))
-      run?.end({ error: toPlainError(run.cancellation) })
+      if (run !== undefined) run.#close({ error: toPlainError(run.cancellation) })
     }
     for (const run of runsOfBatch.get(batch)?.values() ?? []) run.#outcome = undefined
     deleteFinishedRuns(environment.records, batch, address)
@@ -164,6 +176,10 @@ export class StoredRun {
     return phaseOf(this.header)
   }
 
+  get isExclusive(): boolean {
+    return isExclusiveRun(this.environment, this.address, this.header)
+  }
+
   get cancellation(): OrbitError {
     return actorErrors.run_cancelled({ actor: labelOf(this.address), run: this.id })
   }
@@ -177,6 +193,11 @@ export class StoredRun {
   isWaitingSince({ sequence, pages }: Run): boolean {
     const { header } = this
     return header.sequence === sequence && header.pages === pages && header.failure === undefined && !this.#isDue
+  }
+
+  /** Reads another run of the actor, in the same batch. */
+  sibling(id: string): StoredRun | undefined {
+    return StoredRun.find(this.environment, this.batch, this.address, id)
   }
 
   /** Adds a checkpoint to the journal. */
@@ -202,7 +223,7 @@ export class StoredRun {
     }
     for (const one of observations) if (one.kind === 'outcome') entries.close(one.index)
     for (const [index, request] of requests.entries()) entries.add(stepCount + index, request)
-    this.update({ stepCount: stepCount + requests.length, journalBytes })
+    this.update({ stepCount: stepCount + requests.length, journalBytes, queuedAs: undefined })
     if (requests.some(({ kind }) => kind !== 'step'))
       batch.afterWrite(() => this.environment.runs.onWaiting(address, id))
     if (activity !== 'failing') this.update({ times: undefined, sent: undefined })
@@ -262,6 +283,7 @@ export class StoredRun {
       const kept = receipt?.parent === undefined ? undefined : receipt
       this.update({ failure: { message: error.message, letter }, receipt: kept })
       this.wake(batch.now + messageMs)
+      wakeNextInQueue(this)
     }
   }
 
@@ -277,9 +299,8 @@ export class StoredRun {
   }
 
   end(outcome: Outcome): void {
-    this.#outcome = outcome
-    this.#answer(outcome)
-    this.#remove()
+    this.#close(outcome)
+    wakeNextInQueue(this)
   }
 
   /** Deletes a failed run once its dead letter has expired. */
@@ -300,7 +321,7 @@ export class StoredRun {
       header: { time: batch.now },
       text,
     })
-    if (this.entries.with('waiting').some(([, step]) => step.kind === 'signal' && step.name === name)) this.#rouse()
+    if (this.entries.with('waiting').some(([, step]) => step.kind === 'signal' && step.name === name)) this.rouse()
   }
 
   /**
@@ -320,7 +341,7 @@ export class StoredRun {
       this.update(runAfter(this.header, 'cancel'))
       this.batch.afterWrite(() => runs.onPhase(this.address, this.id, this.phase))
       if (!this.isCancelling) return
-      this.#rouse()
+      this.rouse()
     }
     const isUrgent = isOver || this.entries.with('running').length > 0
     this.batch.afterWrite(() => runs.interrupt(this.address, this.id, cancellation, isUrgent))
@@ -347,6 +368,7 @@ export class StoredRun {
     // Unless a step gets another outcome, the method makes these calls again. A retry may give them other arguments.
     const expected = repeatsStep ? undefined : this.header.sent?.map((call) => ({ ...call, isOrdered: false }))
     this.update({ failure: undefined, interruptions: 0, sent: expected })
+    if (this.isExclusive) this.update({ isExclusive: true, queuedAs: this.batch.nextSequence() })
     this.wake(this.batch.now)
     return true
   }
@@ -360,6 +382,13 @@ export class StoredRun {
   wake(dueAt: number, delays = 0): void {
     this.update({ isRunning: undefined })
     this.batch.setTimer(this.#timerKey, dueAt === Infinity ? undefined : { dueAt, delays, run: this.id })
+  }
+
+  /** Tells the run's turn that an entry may end, or starts a turn. The timer stays due while a turn lasts. */
+  rouse(): void {
+    if (this.header.failure !== undefined) return
+    if (!this.#isDue || this.batch.setsTimer(this.#timerKey)) this.wake(this.batch.now)
+    this.batch.afterWrite(() => this.environment.runs.nudge(this.address, this.id))
   }
 
   retryAt(attempts: number, error: OrbitError): number {
@@ -393,18 +422,17 @@ export class StoredRun {
     }
   }
 
-  /** Tells the run's turn that an entry may end, or starts a turn. The timer stays due while a turn lasts. */
-  #rouse(): void {
-    if (this.header.failure !== undefined) return
-    if (!this.#isDue || this.batch.setsTimer(this.#timerKey)) this.wake(this.batch.now)
-    this.batch.afterWrite(() => this.environment.runs.nudge(this.address, this.id))
-  }
-
   /** The idempotency key of a step. */
   #keyOf(index: number): string {
     const { sequence, startedAt } = this.header
     const key = digest(`${labelOf(this.address)} ${this.id} ${sequence} ${startedAt} ${index + 1}`)
     return Buffer.from(key, 'base64').toString('hex')
+  }
+
+  #close(outcome: Outcome): void {
+    this.#outcome = outcome
+    this.#answer(outcome)
+    this.#remove()
   }
 
   #answer(outcome: Outcome): void {
@@ -417,7 +445,11 @@ export class StoredRun {
       else batch.put('receipts', key, { fingerprint }, outcome.result, retainMs)
       if (parent !== undefined) {
         const args = JSON.stringify([parent.run, parent.signal])
-        addMessage(batch, environment.records, address, { target: parent, method: childMessage, args })
+        addMessage(batch, environment.records, senderOfChildEnd(this, parent), {
+          target: parent,
+          method: childMessage,
+          args,
+        })
       }
     }
     batch.afterWrite(() => environment.runs.onEnded(address, this.id, outcome))
@@ -447,7 +479,11 @@ export class StoredRun {
     const isListed = batch.clusterVersion >= clusterVersions.fifth
     const isWide = this.#change !== 'removed' && this.header.failure === undefined && this.entries.isWide
     const cached = isWide ? { sequence: this.header.sequence, entries: this.entries.all } : undefined
-    batch.afterWrite(() => this.environment.runs.wide.onWritten(address, id, cached))
+    batch.afterWrite(() => {
+      const { wide, exclusive } = this.environment.runs
+      wide.onWritten(address, id, cached)
+      exclusive.find(address)?.onWritten(id, this.header, this.#change === 'removed')
+    })
     if (this.#change === 'removed') {
       if (isListed && this.#outcome !== undefined) addFinishedRun(this, this.#outcome)
       if (this.#signals.length > 0) this.#reportSignals()
@@ -456,7 +492,8 @@ export class StoredRun {
     for (const { key, header, text } of this.#signals) batch.put('signals', key, header, text)
     if (this.#change === 'none') return
     const { entries } = this
-    const isWaiting = entries.with('waiting').length > 0 && entries.with('running').length === 0
+    const isWaiting =
+      this.isAsleepInQueue || (entries.with('waiting').length > 0 && entries.with('running').length === 0)
     if (isListed) relist(this, this.header.failure ? 'failed' : isWaiting ? 'waiting' : 'running')
     if (this.header.pages !== undefined) this.update({ open: entries.indexes })
     batch.put('runs', address.key(id), this.header, this.#args)
@@ -475,7 +512,7 @@ export function changeRuns(
   environment: Environment,
   batch: Batch,
   address: ActorAddress,
-  { version, rules }: HostedType,
+  type: HostedType,
   changes: readonly RunChange[],
 ): void {
   let stopped: string | undefined
@@ -486,16 +523,12 @@ export function changeRuns(
     if (change.kind === 'start') {
       if (change.keepsFailed && run?.header.failure)
         throw actorErrors.run_failed({ actor: labelOf(address), run: change.run })
-      StoredRun.create(
-        environment,
-        batch,
-        address,
-        change.run,
-        { method: change.method, version, rules: rules.name },
-        change.args,
-      )
-    } else if (change.kind === 'cancel') run?.cancel()
-    else if (run !== undefined) run.signal(change.name, change.value)
+      const header = { method: change.method, version: type.version, rules: type.rules.name }
+      const created = StoredRun.create(environment, batch, address, change.run, header, change.args)
+      if (created.isExclusive) created.update({ isExclusive: true, queuedAs: created.header.sequence })
+    } else if (change.kind === 'cancel') {
+      if (!(change.keepsFailed && run?.header.failure)) run?.cancel()
+    } else if (run !== undefined) run.signal(change.name, change.value)
     else throw actorErrors.no_such_run({ actor: labelOf(address), run: change.run })
   }
 }

@@ -1,5 +1,7 @@
 /** What the shard's half of a turn knows of the stored run that it continues. The turn of a plain call or a hook has none. */
 
+import type { Shard } from '@orbitkv/shard'
+import type { RunningTurn } from '../code.ts'
 import type { HostedType } from '../hosted-type.ts'
 import type { Checkpoint, RunStart } from '../journal-types.ts'
 import type { RunRules } from '../rules.ts'
@@ -13,8 +15,8 @@ export class TurnRun {
   readonly isChild: boolean
   /** The names of its entries. */
   readonly names: string[]
-  /** The timeouts of its running steps. */
-  readonly steps = new Map<number, number>()
+  /** Its running steps. `begunMs` is absent until a step's function may have begun. */
+  readonly steps = new Map<number, { readonly timeoutMs: number; begunMs?: number }>()
   /** The header as of the last checkpoint. A cancellation may have changed the phase since. */
   header: Run
   phase: RunPhase
@@ -41,8 +43,24 @@ export class TurnRun {
     for (const one of journal.observations) if (one.kind === 'state' && !one.kept) this.baseText = one.text
   }
 
-  get stepTimeoutMsMin(): number {
-    return Math.min(...this.steps.values())
+  get stepTimeouts(): number[] {
+    return Array.from(this.steps.values(), ({ timeoutMs }) => timeoutMs)
+  }
+
+  /** Resolves when each running step has settled or timed out, or the shard has stopped. */
+  async watchSteps(running: RunningTurn, { clock, signal }: Shard): Promise<void> {
+    const stopped = Promise.withResolvers<unknown>()
+    signal.addEventListener('abort', stopped.resolve)
+    const watches = Array.from(this.steps, async ([index, { timeoutMs, begunMs }]) => {
+      if (begunMs === undefined || signal.aborted) return
+      const watch = running.watchStep?.(index)
+      const late = Promise.withResolvers<void>()
+      const timer = clock.after(Math.max(0, begunMs + timeoutMs - clock.monotonic()), late.resolve)
+      await Promise.race([watch?.finished, late.promise, stopped.promise]).finally(() => timer.cancel())
+      watch?.abort?.(new Error('the step is no longer awaited'))
+    })
+    await Promise.allSettled(watches)
+    signal.removeEventListener('abort', stopped.resolve)
   }
 
   /** The journal may be large, so it is kept only until the method starts. */

@@ -37,7 +37,7 @@ import { type ActorName, type CallRequest, labelOf } from '../protocol.ts'
 import { misuse } from '../runner/entry-requests.ts'
 import { Batch } from '../storage/batch.ts'
 import { readJournal } from '../storage/journal.ts'
-import type { Run } from '../storage/records.ts'
+import { Records, type Run } from '../storage/records.ts'
 import type { Activation } from './activation.ts'
 import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
@@ -45,6 +45,7 @@ import { CallKeys } from './call-keys.ts'
 import { ChildStays } from './child-stays.ts'
 import { assertSendable, type Environment, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
+import { isSharedJob } from './job-checks.ts'
 import { CallInputs } from './key-patterns.ts'
 import { describeRuns } from './run-reads.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
@@ -61,6 +62,7 @@ export class ShardTurn implements TurnHost {
   readonly type: HostedType
   readonly method: string
   readonly isRun: boolean
+  readonly isShared: boolean
   /** The targets of its nested calls in flight. */
   readonly callees: ActorName[] = []
   /** Whether the actor has a state record. */
@@ -81,6 +83,9 @@ export class ShardTurn implements TurnHost {
   readonly #activation: Activation
   readonly #environment: Environment
   #job: Job
+  /** What the method reads. */
+  #records: Records
+  #snapshot: { close(): void } | undefined
   #instance: Instance | undefined
   #running: RunningTurn | undefined
   /** Present if the store may have to read from disk. */
@@ -106,6 +111,8 @@ export class ShardTurn implements TurnHost {
     this.#activation = attempt.activation
     this.#environment = attempt.activation.environment
     this.#job = job
+    this.#records = this.#environment.records
+    this.isShared = isSharedJob(type, job)
     this.timeoutMs = type.timeoutMs
     this.isFormat4 = this.#environment.shard.router.clusterVersion < clusterVersions.fifth
   }
@@ -135,6 +142,22 @@ export class ShardTurn implements TurnHost {
     return keyReads.preload(this.#activation, this.method, this.#inputs)
   }
 
+  /**
+   * A shared method in another process reads its keys while others commit, so it reads the revision of its state. That can be read
+   * only once it is committed.
+   */
+  async pinRevision(): Promise<void> {
+    const { shard, owner } = this.#environment
+    this.#snapshot = shard.store.snapshot()
+    this.#records = new Records(owner, owner.revision)
+    if (!owner.settled) await shard.commit()
+  }
+
+  /** Call it just before `end`. */
+  watchSteps(): Promise<void> | undefined {
+    return this.#running && this.stored?.watchSteps(this.#running, this.#environment.shard)
+  }
+
   run(instance: Instance, stored: StoredState | undefined): TurnResult | RunningTurn {
     const { kind, method, args, caller, connection, access } = this.#job
     const run = this.stored?.takeJournal()
@@ -151,6 +174,7 @@ export class ShardTurn implements TurnHost {
         stored,
         run,
         isFormat4: this.isFormat4 || undefined,
+        isShared: this.isShared || undefined,
       },
       this,
     )
@@ -199,6 +223,8 @@ export class ShardTurn implements TurnHost {
     if (!this.#isEnded && reason !== undefined && this.stored?.rest === undefined) this.#running?.abort(reason)
     this.stored?.stays?.release()
     this.#isEnded = true
+    this.#snapshot?.close()
+    this.#snapshot = undefined
     this.stored?.steps.clear()
     this.#output?.end(this.stored?.steps)
     this.ring(false)
@@ -213,13 +239,13 @@ export class ShardTurn implements TurnHost {
   getKey(_: string, key: string): string {
     this.#enter()
     this.#environment.keyReads.note(this.type.name, this.method, key, this.#inputs)
-    return getKey(this.#environment.records, this.#activation.address, key)
+    return getKey(this.#records, this.#activation.address, key)
   }
 
   listKeys(_: string, range: KeyRange): KeyEntry[] {
     this.#enter()
     this.#environment.keyReads.note(this.type.name, this.method, range, this.#inputs)
-    return listKeys(this.#environment.records, this.#activation.address, range)
+    return listKeys(this.#records, this.#activation.address, range)
   }
 
   connections(): string {
@@ -229,7 +255,7 @@ export class ShardTurn implements TurnHost {
 
   reminders(name?: string): [string, ReminderChange][] {
     this.#enter()
-    return [...readReminders(this.#environment.records, this.#activation.address, name)]
+    return [...readReminders(this.#records, this.#activation.address, name)]
   }
 
   stream(text: string, step?: number): void {
@@ -251,13 +277,13 @@ export class ShardTurn implements TurnHost {
 
   runs(): RunSummary[] {
     this.#enter()
-    const runs = describeRuns(this.#environment.records, this.#activation.address, actorLimits.runsMax, 1)
+    const runs = describeRuns(this.#records, this.#activation.address, actorLimits.runsMax, 1)
     return runs.map(({ steps: _, ...summary }) => summary)
   }
 
   async loadKeys(reads: readonly (string | KeyRange)[]): Promise<void> {
     this.#enter()
-    await load(reads.length, (index) => readKeys(this.#environment.records, this.#activation.address, reads[index]))
+    await load(reads.length, (index) => readKeys(this.#records, this.#activation.address, reads[index]))
   }
 
   async checkpoint(checkpoint: Checkpoint): Promise<Continuation | undefined> {
@@ -321,9 +347,11 @@ export class ShardTurn implements TurnHost {
     this.#callKeys ??= new CallKeys(this.#activation, this)
     const idempotency = this.#callKeys.idempotencyOf(this.#job, call)
     const parent = signal === undefined ? undefined : { type, id, run: this.runId(), signal }
+    const holders = this.#holders
     const origin = {
       chain: this.isReentrant ? chain : [...chain, { type, id }],
       depth: depth + 1,
+      ...(holders && { holders }),
       ...(parent && { parent }),
       ...(parent && this.stored?.rules.staysCancelled && this.stored.phase !== 'active' && { isCancelled: true }),
     }
@@ -453,10 +481,10 @@ export class ShardTurn implements TurnHost {
     const { steps, rules } = this.#run
     const { outcomes, starts, isAlone, dueAt } = written
     const mayUnlock = steps.size === 0
-    for (const { index, timeoutMs } of starts) steps.set(index, timeoutMs)
+    for (const { index, timeoutMs } of starts) steps.set(index, { timeoutMs })
     // The code enforces the deadlines of steps that run beside others, so that one's timeout does not interrupt the rest.
     const slackMs = isAlone ? 0 : deadlineSlackMs
-    this.timeoutMs = steps.size === 0 ? this.type.timeoutMs : Math.max(...steps.values()) + slackMs
+    this.timeoutMs = steps.size === 0 ? this.type.timeoutMs : Math.max(...this.#run.stepTimeouts) + slackMs
     this.#run.holdsSteps = written.isHeld === true
     if (starts.length > 0) {
       // A step may act outside, so its start must be committed. Meanwhile other calls have their turn.
@@ -466,7 +494,9 @@ export class ShardTurn implements TurnHost {
     }
     return loadAndRun(shard, () => {
       this.#enter()
-      return { outcomes, starts, isAlone, dueAt, stored: this.readState() }
+      const stored = this.readState()
+      for (const { index, timeoutMs } of starts) steps.set(index, { timeoutMs, begunMs: shard.clock.monotonic() })
+      return { outcomes, starts, isAlone, dueAt, stored }
     })
   }
 
@@ -499,6 +529,14 @@ export class ShardTurn implements TurnHost {
     this.#output?.end(this.stored?.steps)
     this.#runningMs = 0
     return written
+  }
+
+  get #holders(): readonly string[] | undefined {
+    const { place } = this.#attempt
+    const callers = this.#job.origin?.holders ?? this.stored?.header.holders
+    return place === undefined
+      ? callers
+      : [...(callers ?? []), place.queue.tokenOf(place)].slice(-actorLimits.callDepthMax)
   }
 
   get #run(): TurnRun {

@@ -38,8 +38,8 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   const { guard } = job
   const { result, state, effects, deletesActor } = outcome
   assertSendable(environment.shard.router, result)
-  // While the turn was suspended, a duplicate of the job may have finished.
-  const recorded = turn?.wasSuspended && !guard?.isOwnWork ? guard?.find() : undefined
+  // While the turn did not hold the lock, a duplicate of the job may have finished.
+  const recorded = (turn?.wasSuspended || turn?.isShared) && !guard?.isOwnWork ? guard?.find() : undefined
   if (recorded !== undefined) return resultOf(recorded)
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
   const batch = batchOf(environment, job)
@@ -77,13 +77,23 @@ export function writeCheckpoint(
   let run: StoredRun
   if (job.run !== undefined) run = StoredRun.find(environment, batch, address, runId)!
   else {
-    const { parent, isCancelled } = job.origin ?? {}
+    const { parent, isCancelled, holders } = job.origin ?? {}
     if (parent !== undefined && isCancelled)
       throw actorErrors.run_cancelled({ actor: labelOf(parent), run: parent.run })
     const receipt = guard?.recordRun?.(batch, runId)
     if (receipt === undefined) guard?.recordResult(batch, '')
     const { version, rules } = turn.type
-    const header = { method, version, rules: rules.name, caller, connection, receipt, seed: checkpoint.seed }
+    const header = {
+      method,
+      version,
+      rules: rules.name,
+      caller,
+      connection,
+      receipt,
+      seed: checkpoint.seed,
+      holders,
+      isExclusive: attempt.place !== undefined || undefined,
+    }
     run = StoredRun.create(environment, batch, address, runId, header, args)
   }
   if (checkpoint.earlyResults !== undefined) {
@@ -139,7 +149,7 @@ function write(attempt: Attempt, batch: Batch, turn: ShardTurn | undefined, chan
   const { activation } = attempt
   const { environment, address } = activation
   const { state, effects, deletesActor } = changes
-  assert(activation.mailbox.holder === attempt, 'a turn writes under the lock')
+  assert(activation.mailbox.holder === attempt || turn?.isShared === true, 'only a shared turn writes without the lock')
   if (turn !== undefined) addChanges(batch, environment, address, turn, changes)
   batch.write()
   if (state !== undefined || deletesActor || effects?.keys.length) activation.writes++

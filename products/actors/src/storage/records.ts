@@ -57,6 +57,12 @@ export interface Run {
   readonly version: number
   /** Absent if a release before 0.8.0 began the run. */
   readonly rules?: RulesName | undefined
+  /** The run has a place in its actor's queue of exclusive methods, even if its method is no longer listed. */
+  readonly isExclusive?: true | undefined
+  /** Orders it in that queue, from its start or retry until its next checkpoint. */
+  readonly queuedAs?: number | undefined
+  /** `Origin.holders` of the call that began it. */
+  readonly holders?: readonly string[] | undefined
   readonly startedAt: number
   readonly caller?: string | undefined
   readonly connection?: string | undefined

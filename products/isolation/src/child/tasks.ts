@@ -112,6 +112,8 @@ export class Tasks {
         if (work.kind === 'view') task.end({ value: this.#registry.view(work.start, task) })
         else if (work.kind === 'authorize') task.end({ value: this.#registry.authorize(work.start, task) })
         else if (work.kind === 'authenticate') task.follow(this.#registry.authenticate(work.type, work.input))
+        else if (work.kind === 'watch')
+          task.follow(Promise.resolve(this.running.get(work.origin.task)?.watchStep(work.step)))
         else if (work.kind === 'error') {
           task.follow(this.#registry.reportError(work.actor, work.method, fromRemoteError(work.error)))
         } else {
@@ -130,6 +132,7 @@ export class Tasks {
     if (work.kind === 'view')
       return { task, type: work.start.type, id: '*', method: work.start.view ?? 'the migration' }
     if (work.kind === 'authorize') return { task, type: work.start.type, id: work.start.id, method: 'authorize' }
+    if (work.kind === 'watch') return { ...work.origin, task }
     if (work.kind === 'error') return { task, ...work.actor, method: 'onError' }
     if (work.kind === 'authenticate') return { task, type: work.type, id: '*', method: 'authenticate' }
     const { type, id } = this.#instance(work.instance).actor
@@ -180,6 +183,10 @@ class Task implements TurnHost {
     const failure = failureOf(error, this.origin, this.origin.method)
     this.end({ error: toRemoteError(failure) })
     this.#turn?.abort(failure)
+  }
+
+  watchStep(index: number): Promise<unknown> | undefined {
+    return this.#turn?.watchStep?.(index).finished
   }
 
   /** Cancels the task without sending an answer, because the server has abandoned it. */

@@ -28,7 +28,15 @@ export const statuses: Statuses = {
   ).concat(codes('run_cancelled', 'run_exists', 'no_such_run', 'still_running', 'diverged')),
   410: codes('events_expired'),
   413: codes('too_large'),
-  422: codes('method_failed', 'step_failed', 'not_json', 'idempotency_mismatch', 'bad_module', 'bad_definition'),
+  422: codes(
+    'method_failed',
+    'step_failed',
+    'read_only',
+    'not_json',
+    'idempotency_mismatch',
+    'bad_module',
+    'bad_definition',
+  ),
   429: codes('mailbox_full', 'out_of_order', 'outbox_full'),
 }
 

@@ -11,7 +11,7 @@ import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { type Action, type Outcome, parseArgument, printable, required, tableOf } from './action.ts'
 import { deadLetters, purge, reload, settle } from './repair.ts'
-import { changeRun, findRuns, showRun, summaryOf } from './runs.ts'
+import { changeRun, findRuns, holderOf, showRun, summaryOf } from './runs.ts'
 
 const actions: Readonly<Record<string, Action>> = {
   list,
@@ -97,6 +97,7 @@ function rowsOf(info: ActorInfo): (string | number)[][] {
     ['keys', info.keys],
     ['mailbox', info.mailbox],
     ['outbox', info.outbox],
+    ...(details?.heldBy ? [['held by', holderOf(details.heldBy)]] : []),
     ...(details?.running ?? []).map(({ method, durationMs, run }) => [
       'running',
       `${method} for ${Math.round(durationMs)} ms${run === undefined ? '' : `, as run ${run}`}`,

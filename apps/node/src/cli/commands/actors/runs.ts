@@ -69,7 +69,19 @@ export function changeRun(how: 'cancel' | 'retry' | 'signal'): Action {
   }
 }
 
-export function summaryOf({ id, method, status, step, error }: Omit<ShownRun, 'steps'>): string {
+export function summaryOf(run: Omit<ShownRun, 'steps'>): string {
+  const { id, method, heldBy } = run
+  if (heldBy === undefined) return progressOf(run)
+  return heldBy.run === id
+    ? `${progressOf(run)}; it holds the actor`
+    : `${id}: ${method}, queued; the actor is held by ${holderOf(heldBy)}`
+}
+
+export function holderOf({ method, run }: NonNullable<ShownRun['heldBy']>): string {
+  return run === undefined ? method : `${method} (run ${run})`
+}
+
+function progressOf({ id, method, status, step, error }: Omit<ShownRun, 'steps'>): string {
   if (error !== undefined || step === undefined || status === 'done')
     return `${id}: ${method}, ${status}${error ? `: ${error}` : ''}`
   const until = step.status === 'waiting' && step.until !== undefined ? ` until ${timeOf(step.until)}` : ''

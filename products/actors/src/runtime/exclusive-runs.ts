@@ -1,0 +1,54 @@
+/**
+ * The stored side of exclusive-queue.ts. A run that is queued behind another run needs no memory, and sleeps until that one wakes it.
+ *
+ * Invariant: the batch in which an exclusive run ends or fails makes the actor's first queued run due. That run waits in memory for the
+ * calls, messages and reminders before it, since a restart forgets their places.
+ */
+
+import { day } from '@orbitkv/base'
+import type { ActorName } from '../protocol.ts'
+import { ActorAddress, peerSuffix } from '../storage/keys.ts'
+import type { StoredRun } from './stored-run.ts'
+
+/** A node of a release before 0.9.0 wakes no queued run. */
+const recheckMs = day
+const scannedMessagesMax = 100
+
+/** Returns false if no other run is ahead of this queued one. */
+export function sleepInQueue(run: StoredRun): boolean {
+  const [first = run.id] = run.environment.runs.exclusive.of(run.address).runs()
+  if (first === run.id) return false
+  const ahead = run.sibling(first)
+  // It has to wake this run even if a deploy takes its method off the list again.
+  if (!ahead?.header.isExclusive) ahead?.update({ isExclusive: true })
+  run.isAsleepInQueue = true
+  run.wake(run.batch.now + recheckMs)
+  return true
+}
+
+/** Call it once a run has ended or failed in its batch. */
+export function wakeNextInQueue(run: StoredRun): void {
+  if (!run.isExclusive) return
+  for (const id of run.environment.runs.exclusive.of(run.address).runs()) {
+    const next = run.sibling(id)
+    if (next === undefined || next.header.failure !== undefined) continue
+    // A run that this batch has started under the same id is at the end of the queue.
+    if (next.isNew) continue
+    if (next.header.queuedAs !== undefined) next.rouse()
+    else if (!next.header.isExclusive) next.update({ isExclusive: true })
+    return
+  }
+}
+
+/**
+ * The sender of the message that tells a parent of its child's end. An earlier message for an exclusive method may be waiting for that
+ * very parent, so the news then takes a channel of its own. No type has this name, and the same id keeps it on the child's shard.
+ */
+export function senderOfChildEnd({ environment, address }: StoredRun, parent: ActorName): ActorAddress {
+  const type = environment.registry.find(parent.type)
+  if (type?.manifest.exclusive === undefined) return address
+  const range = { ...address.range(peerSuffix(parent)), limit: scannedMessagesMax }
+  const methods = Array.from(environment.records.range('outbox', range), ({ header }) => header.method)
+  const mayWait = methods.length === scannedMessagesMax || methods.some((method) => type.isExclusive(method))
+  return mayWait ? new ActorAddress({ type: `${address.type}()`, id: address.id }) : address
+}
