@@ -1,5 +1,6 @@
 /** Embedded actors: runs the actor service as a single shard on a store in this process. */
 
+import { warnOnce } from '@orbitkv/base'
 import { type Endpoint, routingErrors } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { hostStore } from '@orbitkv/shard'
@@ -43,10 +44,12 @@ export async function embedActors<OwnStore extends Store>(
     ...settings,
     registry,
     onDeadLetter: onError,
+    onParked: (what) => warnOnce('actors.not_deployed', `${what} are waiting, because these actors do not define it`),
     // The other failures reach a caller or end as dead letters.
     onFailure(_, method, error) {
       const { code, details } = error
-      const isInDoubt = code === 'actors.run_cancelled' && details.isInDoubt
+      const isInDoubt =
+        (code === 'actors.run_cancelled' && details.isInDoubt) || (code === 'actors.call_in_doubt' && details.step)
       const isLoss = losses.includes(code) || details.reminder !== undefined || isInDoubt
       if (method === 'onDisconnect' || method === 'onError' || isLoss) onError(error)
     },

@@ -23,6 +23,8 @@ export interface RunStart extends Progress {
   readonly unseen: readonly number[]
   /** How many of the entries were recorded in format 4. */
   readonly format4Count?: number
+  /** Whether its calls need `NestedCall.ordinal`. */
+  readonly hasFormerKeys?: boolean
 }
 
 /** What a run has done since its last checkpoint. It is stored before each nested call outside a step. */
@@ -107,6 +109,10 @@ export interface NestedCall extends OutgoingMessage {
   /** In a stored run: where the call is made, and its number among the identical calls there. */
   readonly place?: string
   readonly count?: number
+  /** Its number among the identical calls since the start of the method, which is how a plain call counts. */
+  readonly ordinal?: number
+  /** The index of the step that makes it. */
+  readonly step?: number
   /** If the callee becomes a run, the reply is `runMarker`, and the caller gets this signal when that run ends. */
   readonly signal?: string | undefined
   /** The callee has become a run, and the caller stays for it. See runtime/child-stays.ts. */

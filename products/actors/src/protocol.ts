@@ -30,6 +30,11 @@ export interface Idempotency {
    * the call changed nothing. Only at cluster version 5.
    */
   readonly round?: number | undefined
+  /**
+   * The key under which an interrupted attempt may have made this call, before its method had become a run. If the callee knows that
+   * key, the call is a repetition. An older node ignores it.
+   */
+  readonly formerKey?: string | undefined
 }
 
 /** The sender of an external request. */

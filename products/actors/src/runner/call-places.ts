@@ -9,9 +9,10 @@
 
 import type { OutgoingMessage } from '../code.ts'
 import { digest } from '../digest.ts'
-import { childSignal, type NestedCall } from '../journal-types.ts'
+import { childSignal, type NestedCall, type Observation } from '../journal-types.ts'
 import { labelOf } from '../protocol.ts'
 import type { BegunEntries } from './begun-entries.ts'
+import type { RunningStep } from './running-steps.ts'
 
 export interface IdentifiedCall {
   readonly message: NestedCall
@@ -59,12 +60,36 @@ export class CallPlaces {
   }
 }
 
+/**
+ * Numbers a run's calls as a plain call does. An interrupted attempt of its job may have made more of them before its first entry, if
+ * its branches got their replies in another order. The journal is counted and not the replay, since changed code may leave out a call.
+ */
+export class CallOrdinals {
+  /** By the number of the call in the journal. */
+  readonly all: number[] = []
+  readonly #counts = new Map<string, number>()
+
+  constructor(observations: readonly Observation[]) {
+    for (const one of observations) if (one.kind === 'call') this.add(one.callee, one.digest)
+  }
+
+  add(callee: string, argsDigest = ''): void {
+    const ordinal = (this.#counts.get(callee + argsDigest) ?? 0) + 1
+    this.#counts.set(callee + argsDigest, ordinal)
+    this.all.push(ordinal)
+  }
+}
+
+export function placedInStep(message: OutgoingMessage, { index, callCounts }: RunningStep): NestedCall {
+  return { ...placed(message, `${index + 1} true`, callCounts), step: index }
+}
+
 export function calleeOf({ method, target }: OutgoingMessage): string {
   return `a call of ${method} of ${labelOf(target)}`
 }
 
 /** Numbers a call among the identical ones in its place. */
-export function placed(message: OutgoingMessage, place: string, counts: Map<string, number>): NestedCall {
+function placed(message: OutgoingMessage, place: string, counts: Map<string, number>): NestedCall {
   const name = digest(`${calleeOf(message)} ${message.args}`)
   const count = (counts.get(name) ?? 0) + 1
   counts.set(name, count)

@@ -31,7 +31,7 @@ import {
 } from '../journal-types.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
 import { BegunEntries } from './begun-entries.ts'
-import { calleeOf, type IdentifiedCall, placed } from './call-places.ts'
+import { calleeOf, type IdentifiedCall, placedInStep } from './call-places.ts'
 import { describe, misuse } from './entry-requests.ts'
 import { NestedCalls, type PendingCall, settle } from './nested-calls.ts'
 import { Replay } from './replay.ts'
@@ -126,7 +126,7 @@ export class Journal {
   call(message: OutgoingMessage): Promise<unknown> {
     const step = this.steps.current
     if (step !== undefined) {
-      const reply = this.#turn.host.call(placed(message, `${step.index + 1} true`, step.callCounts))
+      const reply = this.#turn.host.call(placedInStep(message, step))
       return this.wait(reply.then(decodeValue, (error) => Promise.reject(this.#turn.rejections.own(error))))
     }
     const promise: WatchedPromise<unknown> = new WatchedPromise(

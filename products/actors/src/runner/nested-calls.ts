@@ -2,10 +2,11 @@
 
 import { toPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
+import { digest } from '../digest.ts'
 import { type NestedCall, runMarker } from '../journal-types.ts'
 import { type Outcome, resultOf } from '../protocol.ts'
 import type { BegunEntries } from './begun-entries.ts'
-import { CallPlaces, calleeOf } from './call-places.ts'
+import { CallOrdinals, CallPlaces, calleeOf } from './call-places.ts'
 import type { RecordedCall } from './replay.ts'
 import { SentCalls } from './sent-calls.ts'
 import { stayFor } from './stays.ts'
@@ -28,6 +29,7 @@ export class NestedCalls {
   count = 0
   /** Present in a stored run. */
   readonly places: CallPlaces | undefined
+  readonly #ordinals: CallOrdinals | undefined
   readonly #turn: RunnerTurn
   readonly #onReply: () => void
   /** The calls that an earlier turn has made too, and whose replies the method has not seen. */
@@ -42,6 +44,7 @@ export class NestedCalls {
 
   constructor(turn: RunnerTurn, entries: BegunEntries, onReply: () => void) {
     this.places = turn.start.run && new CallPlaces(entries, turn.start.isFormat4 === true)
+    if (turn.start.run?.hasFormerKeys) this.#ordinals = new CallOrdinals(turn.start.run.observations)
     this.#turn = turn
     this.#onReply = onReply
     this.#times = [...(turn.start.run?.times ?? [])]
@@ -77,6 +80,7 @@ export class NestedCalls {
     const call = { ...Promise.withResolvers<string>(), message: { ...message, ...recorded?.message }, followsEntry }
     if (recorded === undefined) {
       this.#turn.recording.add({ kind: 'call', callee: calleeOf(message), message }, message.args.length)
+      this.#ordinals?.add(calleeOf(message), digest(message.args))
     }
     const id = recorded?.id ?? this.count++
     const mayRepeat = this.#sent.expectsMore && !followsEntry
@@ -118,7 +122,7 @@ export class NestedCalls {
         this.#onReply()
       }
       this.inFlight++
-      const sent = turn.host.call(message, progress)
+      const sent = turn.host.call(this.#ordinals ? { ...message, ordinal: this.#ordinals.all[id] } : message, progress)
       progress = undefined
       const reply =
         turn.start.run === undefined

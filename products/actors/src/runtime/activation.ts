@@ -116,7 +116,8 @@ export class Activation {
    * created if the actor is idle and the method is synchronous and runs in this process.
    */
   submit(job: Job): string | Promise<string> {
-    const first = job.guard && this.#byIdentity?.get(job.guard.identity)
+    const { guard } = job
+    const first = guard && (this.#byIdentity?.get(guard.identity) ?? this.#byIdentity?.get(guard.formerIdentity ?? ''))
     if (first === undefined || first.job.guard?.fingerprint !== job.guard?.fingerprint) return this.#start(job)
     first.hasCopies = true
     if (job.streamId !== undefined) this.environment.onJoined(this.address, job.streamId, first.runId)

@@ -153,7 +153,11 @@ export class Attempt {
         this.#environment.runs.onWaiting(activation.address, this.runId)
       if (runningMs >= timeoutMs)
         this.#interrupt?.(actorErrors.deadline_exceeded({ actor, method: turn.method, timeoutMs }))
-      else if (runningMs >= markAfterMs && job.mark !== undefined) this.#setMark(job.mark, true)
+      else if (runningMs >= markAfterMs && job.mark !== undefined) {
+        this.#setMark(job.mark, true)
+        const calls = job.run?.stepCalls
+        if (calls?.hasUnstored) this.#environment.runs.change(activation.address, this.runId, (run) => calls.store(run))
+      }
     } else if (this.#waitingSinceMs !== undefined) {
       const timeoutMs = this.#environment.registry.find(activation.address.type)?.timeoutMs ?? Infinity
       if (this.waitedMs(nowMs) < timeoutMs || activation.mailbox.holder?.waitsOnlyForDisk) return
@@ -244,7 +248,7 @@ export class Attempt {
       return yield* this.#fail(error)
     } finally {
       this.releasePermit()
-      this.place?.queue.leave(this.place, isPostponed)
+      this.place?.queue.leave(this.place, isPostponed && !this.hasStarted)
       mailbox.leave(this)
     }
   }

@@ -26,7 +26,7 @@ export class CallKeys {
     this.#turn = turn
   }
 
-  idempotencyOf(job: Job, { target, method, args, place, count: given }: NestedCall): Idempotency | undefined {
+  idempotencyOf(job: Job, { target, method, args, place, count: given, ordinal }: NestedCall): Idempotency | undefined {
     const { shard, uniqueKey } = this.#activation.environment
     const { type, isFormat4, stored } = this.#turn
     const { guard, mark } = job
@@ -41,10 +41,13 @@ export class CallKeys {
     const count = given ?? (this.#counts.get(name) ?? 0) + 1
     this.#counts.set(name, count)
     const key = this.#keyOf(guard.identity, name, count)
+    if (guard.formerIdentity) return { key, retainMs, formerKey: this.#keyOf(guard.formerIdentity, name, count) }
     if (place === undefined || isFormat4) return { key, retainMs }
     job.run?.lastCalls.onCall(place, digest(key))
-    const repeats = stored?.header.repeats
-    return { key, retainMs, round: repeats?.calls.includes(digest(key)) ? repeats.round : undefined }
+    const { repeats, calledAs } = stored?.header ?? {}
+    const round = repeats?.calls.includes(digest(key)) ? repeats.round : undefined
+    if (calledAs === undefined || ordinal === undefined) return { key, retainMs, round }
+    return { key, retainMs, round, formerKey: this.#keyOf(calledAs, digest(call), ordinal) }
   }
 
   onReply(target: ActorName, idempotency: Idempotency | undefined): void {

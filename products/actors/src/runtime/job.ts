@@ -6,6 +6,7 @@ import type { Origin, Outcome, Trace } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { RunReceipt } from '../storage/records.ts'
 import type { LastCalls } from './last-calls.ts'
+import type { StepCalls } from './step-calls.ts'
 
 /**
  * Deduplicates a job, so that it takes effect once. `find` is checked before the job runs, and again just before its
@@ -14,6 +15,8 @@ import type { LastCalls } from './last-calls.ts'
 export interface Guard {
   /** Identifies the job across all its attempts. The idempotency keys of its nested calls are derived from this. */
   readonly identity: string
+  /** The digest of its `Idempotency.formerKey`. An interrupted attempt may have run, or made nested calls, under that identity. */
+  readonly formerIdentity?: string | undefined
   /**
    * A second job with the same identity and fingerprint is a duplicate, and shares the result of the attempt in
    * progress.
@@ -48,6 +51,16 @@ export interface AttemptMark {
   setMark(batch: Batch, isMarked: boolean): void
 }
 
+/** What one attempt knows of its stored run, and needs in order to record a failure. */
+export interface RunJob {
+  readonly id: string
+  readonly isExclusive: boolean
+  readonly lastCalls: LastCalls
+  readonly stepCalls: StepCalls
+  /** The steps that are stored as running for a last attempt, and whose functions have certainly not begun. */
+  unbegun?: readonly number[] | undefined
+}
+
 export interface Job extends Trace {
   readonly kind: 'method' | 'hook' | 'delete'
   readonly method: string
@@ -56,7 +69,7 @@ export interface Job extends Trace {
   /** Present for a message, a reminder or `onDisconnect`: no caller waits for it, and its attempts are counted. */
   readonly mark?: AttemptMark | undefined
   /** Present for a turn of a stored run. */
-  readonly run?: { readonly id: string; readonly lastCalls: LastCalls; readonly isExclusive: boolean } | undefined
+  readonly run?: RunJob | undefined
   readonly origin?: Origin | undefined
   /** The result of `authenticate`, as JSON text. */
   readonly caller?: string | undefined

@@ -139,6 +139,22 @@ export class OpenEntries {
     this.#move(index, 'start', { until: undefined })
   }
 
+  /** Undoes the start of a step whose function has not begun. */
+  takeBack(index: number): void {
+    this.#move(index, 'backOff')
+  }
+
+  isLastAttempt({ attempts, attemptsMax }: Step): boolean {
+    const { environment, address, header } = this.#run
+    return (
+      attempts + 1 >= (attemptsMax ?? environment.registry.find(address.type)?.attemptsOf(header.method) ?? Infinity)
+    )
+  }
+
+  setCalls(index: number, calls: Step['calls']): void {
+    this.#set(index, { calls })
+  }
+
   /** Fails the pending entries with the run's cancellation, except for the steps that are not cancellable. */
   cancel(): void {
     const { cancellation } = this.#run
@@ -166,8 +182,9 @@ export class OpenEntries {
 
   /** Counts a failed attempt of a running step. */
   failStep(index: number, cause: OrbitError, isFinal = cause.details.terminal === true, isUnstorable = false): void {
-    const { environment, address, header, batch } = this.#run
-    const { name, attemptsMax, attempts: earlier, isOnce, retryDelayMs, isSpent } = this.#entries.get(index)!.header
+    const { address, batch } = this.#run
+    const step = this.#entries.get(index)!.header
+    const { name, attempts: earlier, isOnce, retryDelayMs, isSpent } = step
     const { reason = cause.message, publicData } = cause.details
     const code = cause.code === 'actors.method_failed' ? cause.details.code : cause.code
     const isInDoubt = interruptions.includes(cause.code)
@@ -185,9 +202,8 @@ export class OpenEntries {
     })
     const error = toPlainError(failure)
     const attempts = earlier + 1
-    const allowed = attemptsMax ?? environment.registry.find(address.type)?.attemptsOf(header.method)
     if (this.#run.isCancelling) this.#move(index, 'backOff', { isInDoubt: isOnce })
-    else if (isFinal || attempts >= (allowed ?? Infinity)) this.#end(index, 'giveUp', { error }, { attempts })
+    else if (isFinal || this.isLastAttempt(step)) this.#end(index, 'giveUp', { error }, { attempts })
     else {
       const ownMs = retryDelayMs && backoffMs(earlier, retryDelayMs, Math.max(retryDelayMs, minute))
       const until = ownMs === undefined ? this.#run.retryAt(attempts, cause) : batch.now + ownMs
@@ -199,7 +215,7 @@ export class OpenEntries {
     const { environment, address, header, batch } = this.#run
     const { isOnce } = this.#entries.get(index)!.header
     if ('result' in outcome) {
-      this.#end(index, 'succeed', outcome, { isSpent: undefined })
+      this.#end(index, 'succeed', outcome, { isSpent: undefined, calls: undefined })
       return
     }
     const error = fromPlainError(outcome.error)

@@ -20,6 +20,7 @@ function fingerprintOf({ method, args }: Job, caller: string | undefined): strin
 
 export class Receipt implements Guard {
   readonly identity: string
+  readonly formerIdentity: string | undefined
   readonly fingerprint: string
   readonly retainMs: number
   readonly isOptional: boolean
@@ -33,9 +34,10 @@ export class Receipt implements Guard {
     records: Records,
     address: ActorAddress,
     job: Job,
-    { key, retainMs, isAutomatic, round = 0 }: Idempotency,
+    { key, retainMs, isAutomatic, round = 0, formerKey }: Idempotency,
   ) {
     this.identity = digest(key)
+    this.formerIdentity = formerKey && digest(formerKey)
     this.#records = records
     this.#address = address
     this.#key = address.key(this.identity)
@@ -48,13 +50,9 @@ export class Receipt implements Guard {
   }
 
   find(): Outcome | undefined {
-    const stored = this.#records.get('receipts', this.#key)
-    if (stored === undefined || (stored.header.readIn ?? Infinity) < this.round) return undefined
-    const { fingerprint, error, run } = stored.header
-    // A receipt from before an upgrade, or from before the type had `callerId`, names the whole caller.
-    const isSame = fingerprint === this.fingerprint || fingerprint === fingerprintOf(this.#job, this.#job.caller)
-    if (isSame) return error === undefined ? { result: run === undefined ? stored.text : runMarker + run } : { error }
-    return { error: toPlainError(actorErrors.idempotency_mismatch({ actor: labelOf(this.#address) })) }
+    const outcome = this.#outcomeAt(this.#key)
+    if (outcome !== undefined || this.formerIdentity === undefined) return outcome
+    return this.#outcomeAt(this.#address.key(this.formerIdentity))
   }
 
   recordResult(batch: Batch, result: string, isRead = false): void {
@@ -72,6 +70,7 @@ export class Receipt implements Guard {
       retainMs,
       owner: this.#job.owner,
       parent: this.#job.origin?.parent,
+      isNested: (this.#job.origin && !this.#job.origin.parent) || undefined,
       round: this.round,
     }
   }
@@ -83,5 +82,15 @@ export class Receipt implements Guard {
   recordFailure(batch: Batch, error: OrbitError): void {
     if (this.#job.origin !== undefined) return
     batch.put('receipts', this.#key, { fingerprint: this.fingerprint, error: toPlainError(error) }, '', this.retainMs)
+  }
+
+  #outcomeAt(key: Buffer): Outcome | undefined {
+    const stored = this.#records.get('receipts', key)
+    if (stored === undefined || (stored.header.readIn ?? Infinity) < this.round) return undefined
+    const { fingerprint, error, run } = stored.header
+    // A receipt from before an upgrade, or from before the type had `callerId`, names the whole caller.
+    const isSame = fingerprint === this.fingerprint || fingerprint === fingerprintOf(this.#job, this.#job.caller)
+    if (isSame) return error === undefined ? { result: run === undefined ? stored.text : runMarker + run } : { error }
+    return { error: toPlainError(actorErrors.idempotency_mismatch({ actor: labelOf(this.#address) })) }
   }
 }

@@ -20,7 +20,7 @@ import type { Attempt } from './attempt.ts'
 import { type Environment, resume } from './environment.ts'
 import { ExclusiveQueues, isExclusiveRun, runIdentity } from './exclusive-queue.ts'
 import { sleepInQueue } from './exclusive-runs.ts'
-import type { AttemptMark, Guard, Job } from './job.ts'
+import type { AttemptMark, Guard, Job, RunJob } from './job.ts'
 import { LastCalls } from './last-calls.ts'
 import { interruptions } from './open-entries.ts'
 import { Receipt } from './receipt.ts'
@@ -28,6 +28,7 @@ import { Reservations } from './reservations.ts'
 import { describeRun, findRun } from './run-reads.ts'
 import type { RunPhase } from './run-states.ts'
 import { postponementMs } from './scheduler.ts'
+import { StepCalls } from './step-calls.ts'
 import { runSource, StoredRun } from './stored-run.ts'
 import { WideRuns } from './wide-runs.ts'
 
@@ -78,10 +79,10 @@ export class Runs {
       const found = records.get('runs', address.key(id))
       if (found?.header.failure === undefined) {
         let isAsleep = false
-        if (found?.header.queuedAs !== undefined) this.#change(address, id, (run) => (isAsleep = sleepInQueue(run)))
+        if (found?.header.queuedAs !== undefined) this.change(address, id, (run) => (isAsleep = sleepInQueue(run)))
         return isAsleep ? undefined : found
       }
-      this.#change(address, id, (run) => run.expire())
+      this.change(address, id, (run) => run.expire())
       return undefined
     })
     if (stored === undefined) return 'done'
@@ -96,7 +97,7 @@ export class Runs {
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
       const postpone = (run: StoredRun): void => run.postpone(postponementMs(timer.delays), timer.delays + 1)
-      await loadAndRun(shard, () => turn.hasFailed || turn.find() !== undefined || this.#change(address, id, postpone))
+      await loadAndRun(shard, () => turn.hasFailed || turn.find() !== undefined || this.change(address, id, postpone))
     }
     return 'done'
   }
@@ -142,7 +143,7 @@ export class Runs {
 
   /** Retries the failed run that a nested call has become, once for each retry of its parent. */
   retryChild(address: ActorAddress, { identity, fingerprint, round }: Receipt): void {
-    this.#change(address, digest(`${identity} ${fingerprint}`), (run) => {
+    this.change(address, digest(`${identity} ${fingerprint}`), (run) => {
       const { receipt } = run.header
       if (receipt?.parent === undefined || (receipt.round ?? 0) >= round) return
       run.update({ receipt: { ...receipt, round } })
@@ -176,7 +177,7 @@ export class Runs {
     const { records } = this.#environment
     const id = records.get('receipts', address.key(identity))?.header.run
     const receipt = id === undefined ? undefined : records.get('runs', address.key(id))?.header.receipt
-    return receipt !== undefined && receipt.owner === owner && this.#change(address, id!, (run) => run.cancel())
+    return receipt !== undefined && receipt.owner === owner && this.change(address, id!, (run) => run.cancel())
   }
 
   manage(request: RunRequest): RunInfo | FoundRun | undefined | boolean {
@@ -223,10 +224,19 @@ export class Runs {
     if (!source?.startsWith(runSource)) return false
     const id = source.slice(runSource.length)
     if (records.get('runs', address.key(id))?.header.failure?.letter === letter) {
-      return this.#change(address, id, (run) => (request.kind === 'resend' ? run.retry() : run.cancel()))
+      return this.change(address, id, (run) => (request.kind === 'resend' ? run.retry() : run.cancel()))
     }
     if (request.kind === 'drop') return false
     throw actorErrors.bad_argument({ name: 'the dead letter', expected: 'that of a run which has not been replaced' })
+  }
+
+  /** Changes a run in a batch of its own. Returns whether it exists. */
+  change(address: ActorAddress, id: string, change: (run: StoredRun) => void): boolean {
+    const batch = new Batch(this.#environment)
+    const run = StoredRun.find(this.#environment, batch, address, id)
+    if (run !== undefined) change(run)
+    batch.write()
+    return run !== undefined
   }
 
   /** Releases the callers. One that has an idempotency key asks the next leader. */
@@ -249,14 +259,6 @@ export class Runs {
   #attemptOf(actor: ActorName, id: string): Attempt | undefined {
     const attempts = [...(this.#activations.find(actor)?.attempts ?? [])]
     return attempts.find((attempt) => attempt.hasStarted && attempt.runId === id)
-  }
-
-  #change(address: ActorAddress, id: string, change: (run: StoredRun) => void): boolean {
-    const batch = new Batch(this.#environment)
-    const run = StoredRun.find(this.#environment, batch, address, id)
-    if (run !== undefined) change(run)
-    batch.write()
-    return run !== undefined
   }
 
   #endOf(
@@ -302,7 +304,7 @@ class NextTurn implements Guard, AttemptMark {
   readonly identity: string
   readonly dueAt: number
   readonly isOwnWork = true
-  readonly job: Job
+  readonly job: Job & { readonly run: RunJob }
   /** Whether its failure has been recorded, which also sets the timer. */
   hasFailed = false
   readonly #environment: Environment
@@ -318,7 +320,12 @@ class NextTurn implements Guard, AttemptMark {
     this.#sequence = sequence
     this.identity = runIdentity(stored.header)
     this.dueAt = dueAt
-    const run = { id, lastCalls: new LastCalls(), isExclusive: isExclusiveRun(environment, address, stored.header) }
+    const run = {
+      id,
+      lastCalls: new LastCalls(),
+      stepCalls: new StepCalls(),
+      isExclusive: isExclusiveRun(environment, address, stored.header),
+    }
     this.job = {
       kind: 'method',
       method,
@@ -352,8 +359,12 @@ class NextTurn implements Guard, AttemptMark {
 
   recordFailure(batch: Batch, error: OrbitError): void {
     const run = this.#runIn(batch)
-    if (!interruptions.includes(error.code)) run?.repeatCalls(this.job.run!.lastCalls.keys)
-    run?.recordFailure(error)
+    const { lastCalls, stepCalls, unbegun } = this.job.run
+    if (run !== undefined) {
+      if (!interruptions.includes(error.code)) run.repeatCalls(lastCalls.keys)
+      for (const [index] of run.entries.with('running')) stepCalls.onEnd(run, index, false)
+      run.recordFailure(error, unbegun)
+    }
     batch.afterWrite(() => {
       this.hasFailed = true
     })

@@ -46,6 +46,10 @@ export type Tenure = 'stays' | 'yields' | 'finishes' | 'leaves'
 export interface Advance extends Omit<Continuation, 'stored'> {
   /** Whether a step is due, and has not started only because the turn yields. */
   readonly isHeld?: boolean
+  /** Whether an interruption would fail one of `starts` for good. */
+  readonly hasLastAttempt?: boolean
+  /** Whether the turn has already waited for the commit of `starts`. */
+  readonly isCommitted?: boolean
 }
 
 export const runSource = 'run '
@@ -258,15 +262,19 @@ export class StoredRun {
     }
     const dueAt = isOn ? entries.dueAt(awaited, isHeld || tenure === 'finishes' ? () => false : mayBegin) : Infinity
     const isAlone = activity === 'idle' && entries.indexes.length === 1
-    return { outcomes, starts, isAlone, isHeld, dueAt: dueAt === Infinity ? undefined : dueAt }
+    const hasLastAttempt = !isHeld && due.some(([, step]) => entries.isLastAttempt(step))
+    return { outcomes, starts, isAlone, isHeld, hasLastAttempt, dueAt: dueAt === Infinity ? undefined : dueAt }
   }
 
   /** Counts a failed turn against the steps that were running, or else fails the run. */
-  recordFailure(error: OrbitError): void {
+  recordFailure(error: OrbitError, unbegun: readonly number[] = []): void {
     const { entries, batch } = this
     const running = entries.with('running')
     const isEntangled = error.code === 'actors.entangled_steps'
-    for (const [index] of running) entries.failStep(index, error, isEntangled || undefined)
+    for (const [index] of running) {
+      if (unbegun.includes(index)) entries.takeBack(index)
+      else entries.failStep(index, error, isEntangled || undefined)
+    }
     if (running.length > 0 && !isEntangled) {
       this.wake(entries.indexes.length > 1 ? batch.now : (entries.with('waiting').at(0)?.[1].until ?? batch.now))
     } else if (error.code === 'actors.run_cancelled' && error.details.run === this.id) {
@@ -279,8 +287,8 @@ export class StoredRun {
       const given = { source: runSource + this.id, method, args: this.#args }
       const letter = addDeadLetter(this.environment, batch, this.address, given, error)
       this.#answer({ error: toPlainError(error) })
-      // A parent that is retried gets the outcome of this run's retry.
-      const kept = receipt?.parent === undefined ? undefined : receipt
+      // A calling run that is retried gets the outcome of this run's retry.
+      const kept = receipt?.parent || receipt?.isNested ? receipt : undefined
       this.update({ failure: { message: error.message, letter }, receipt: kept })
       this.wake(batch.now + messageMs)
       wakeNextInQueue(this)
@@ -336,6 +344,8 @@ export class StoredRun {
     const isOver = failure !== undefined || !hasBegun || !registry.find(this.address.type)?.hasMethod(method)
     if (isOver) {
       this.#dropLetter()
+      // The recorded reply stays that of the failure.
+      if (failure !== undefined && this.header.receipt?.isNested) this.update({ receipt: undefined })
       this.end({ error: toPlainError(cancellation) })
     } else {
       this.update(runAfter(this.header, 'cancel'))

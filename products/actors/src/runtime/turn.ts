@@ -43,7 +43,7 @@ import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
 import { CallKeys } from './call-keys.ts'
 import { ChildStays } from './child-stays.ts'
-import { assertSendable, type Environment, resume, sendCall } from './environment.ts'
+import { assertSendable, type Environment, isFailure, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
 import { isSharedJob } from './job-checks.ts'
 import { CallInputs } from './key-patterns.ts'
@@ -336,7 +336,7 @@ export class ShardTurn implements TurnHost {
   }
 
   async call(call: NestedCall, progress?: Progress): Promise<string> {
-    const { target, method, args, place = '', signal } = call
+    const { target, method, args, place = '', signal, step } = call
     const { registry } = this.#environment
     const { type, id } = this.#activation.address
     const { chain = [], depth = 0 } = this.#job.origin ?? {}
@@ -358,6 +358,7 @@ export class ShardTurn implements TurnHost {
     const { traceparent, tracestate, traceHops } = this.#job
     const trace = { traceparent, tracestate, traceHops }
     const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, ...trace }
+    const forget = step === undefined ? undefined : this.#job.run?.stepCalls.onCall(step, call, idempotency!.key)
     this.hasCalled = true
     if (!call.stays) this.callees.push(target)
     this.#attempt.releasePermit()
@@ -366,6 +367,7 @@ export class ShardTurn implements TurnHost {
       if (result !== runMarker) this.#callKeys.onReply(target, idempotency)
       return result
     } catch (error) {
+      if (isFailure(error)) forget?.()
       const isAhead = hasCode(error, 'actors.unknown_method') && registry.find(target.type)?.hasMethod(method)
       const isAboutCall = isAhead && Object(error).details.name === method
       throw isAboutCall ? actorErrors.not_deployed({ actor: labelOf(target), method }) : error
@@ -467,9 +469,7 @@ export class ShardTurn implements TurnHost {
   #storeProgress({ times, sent }: Progress): void {
     this.#enter()
     if (times.length + sent.length === this.#run.storedProgress) return
-    const batch = new Batch(this.#environment)
-    StoredRun.find(this.#environment, batch, this.#activation.address, this.runId())?.update({ times, sent })
-    batch.write()
+    this.#environment.runs.change(this.#activation.address, this.runId(), (run) => run.update({ times, sent }))
     this.#run.storedProgress = times.length + sent.length
   }
 
@@ -477,10 +477,11 @@ export class ShardTurn implements TurnHost {
     const { shard } = this.#environment
     let written = await this.#write(checkpoint, true)
     if (written?.isHeld && this.#run.steps.size === 0) written = await this.#yield(checkpoint, written)
+    if (written?.hasLastAttempt && this.#run.steps.size === 0) written = await this.#startLast(checkpoint, written)
     if (written === undefined) return undefined
     const { steps, rules } = this.#run
     const { outcomes, starts, isAlone, dueAt } = written
-    const mayUnlock = steps.size === 0
+    const mayUnlock = steps.size === 0 && !written.hasLastAttempt
     for (const { index, timeoutMs } of starts) steps.set(index, { timeoutMs })
     // The code enforces the deadlines of steps that run beside others, so that one's timeout does not interrupt the rest.
     const slackMs = isAlone ? 0 : deadlineSlackMs
@@ -489,22 +490,44 @@ export class ShardTurn implements TurnHost {
     if (starts.length > 0) {
       // A step may act outside, so its start must be committed. Meanwhile other calls have their turn.
       if (mayUnlock) this.suspend()
-      await shard.commit()
+      if (!written.isCommitted) await shard.commit()
       if (mayUnlock) await this.resume(rules.yieldsToCalls)
     }
     return loadAndRun(shard, () => {
       this.#enter()
       const stored = this.readState()
       for (const { index, timeoutMs } of starts) steps.set(index, { timeoutMs, begunMs: shard.clock.monotonic() })
+      this.#job.run!.unbegun = undefined
       return { outcomes, starts, isAlone, dueAt, stored }
     })
   }
 
+  /**
+   * A step that is stored as running is in doubt after an interruption. So the start of a last attempt commits under the lock. If
+   * other calls want their turn first, it is taken back until they have had it.
+   */
+  async #startLast(checkpoint: Checkpoint, written: Advance): Promise<Advance | undefined> {
+    const { shard, runs } = this.#environment
+    const { mailbox, address } = this.#activation
+    if (mailbox.waiters.length === 0) await shard.commit()
+    if (mailbox.waiters.length === 0) return { ...written, isCommitted: true }
+    await loadAndRun(shard, () => {
+      this.#enter()
+      if (this.#attempt.isAborted) throw this.#ended
+      runs.change(address, this.runId(), ({ entries }) => {
+        for (const { index } of written.starts) entries.takeBack(index)
+      })
+    })
+    return this.#yield(checkpoint, written)
+  }
+
   /** Lets the waiting calls run, and then starts the steps that are due. Those have not begun if one of the calls cancels the run. */
-  async #yield(checkpoint: Checkpoint, { outcomes }: Advance): Promise<Advance | undefined> {
+  async #yield(checkpoint: Checkpoint, { outcomes, starts }: Advance): Promise<Advance | undefined> {
     this.#run.holdsSteps = false
     this.suspend()
-    await this.resume(true)
+    // Other calls have as long as during the commit of any other start.
+    if (starts.length > 0) await this.#environment.shard.commit()
+    await this.resume(this.#run.rules.yieldsToCalls)
     const activity = outcomes.length > 0 ? 'ready' : checkpoint.activity
     const next = await this.#write({ ...checkpoint, ...noProgress, activity }, false)
     return next && { ...next, outcomes: [...outcomes, ...next.outcomes] }

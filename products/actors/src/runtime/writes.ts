@@ -95,6 +95,7 @@ export function writeCheckpoint(
       isExclusive: attempt.place !== undefined || undefined,
     }
     run = StoredRun.create(environment, batch, address, runId, header, args)
+    if (turn.hasCalled && !turn.isFormat4) run.update({ calledAs: guard?.identity })
   }
   if (checkpoint.earlyResults !== undefined) {
     for (const early of checkpoint.earlyResults) run.entries.keepResult(early)
@@ -107,9 +108,11 @@ export function writeCheckpoint(
   const tenure = job.run === undefined ? 'leaves' : mustLeave ? 'finishes' : yields ? 'yields' : 'stays'
   run.append(checkpoint, turn.isFormat4)
   if (checkpoint.ends.some(({ outcome }) => 'error' in outcome)) run.repeatCalls(job.run!.lastCalls.keys)
+  for (const { index, outcome } of checkpoint.ends) job.run?.stepCalls.onEnd(run, index, 'result' in outcome)
   const continuation = run.advance(checkpoint, tenure, turn.type.timeoutMs)
   write(attempt, batch, turn, checkpoint.changes)
   turn.stored?.onWritten(run.header)
+  if (job.run && continuation?.hasLastAttempt) job.run.unbegun = continuation.starts.map(({ index }) => index)
   // Otherwise a step or a reply that this checkpoint does not have may still need its nested calls.
   if (checkpoint.activity === 'idle' && !run.entries.hasFailures) turn.acknowledgeCalls()
   return continuation ?? new Parked(runMarker + runId, run.header)

@@ -73,6 +73,7 @@ export function readJournal(records: Records, address: ActorAddress, id: string,
     observations: earlier === 0 ? later : [...fromFormat4(records.range('observations', range), earlier), ...later],
     unseen: openOf(run).filter((index) => entries[index].outcome !== undefined),
     format4Count: earlier,
+    hasFormerKeys: run.calledAs !== undefined,
     times: run.times ?? [],
     sent: run.sent ?? [],
   }

@@ -63,6 +63,8 @@ export interface Run {
   readonly queuedAs?: number | undefined
   /** `Origin.holders` of the call that began it. */
   readonly holders?: readonly string[] | undefined
+  /** The identity of the job that became this run, if that made nested calls. See `Idempotency.formerKey`. */
+  readonly calledAs?: string | undefined
   readonly startedAt: number
   readonly caller?: string | undefined
   readonly connection?: string | undefined
@@ -101,6 +103,8 @@ export interface RunReceipt {
   readonly retainMs: number
   readonly owner?: string | undefined
   readonly parent?: Parent | undefined
+  /** Another actor has called it without being its parent, as a step does. */
+  readonly isNested?: true | undefined
   /** The latest round of the parent's retries that has reached this run. */
   readonly round?: number | undefined
 }
@@ -118,6 +122,8 @@ export interface Step extends Omit<StepInfo, 'error' | 'preview'> {
   readonly isInDoubt?: boolean | undefined
   /** Its work has succeeded, but its result could not be stored. */
   readonly isSpent?: boolean | undefined
+  /** The nested calls of its unsuccessful attempts. See runtime/step-calls.ts. */
+  readonly calls?: readonly (readonly [callee: string, key: string])[] | undefined
   readonly error?: PlainError | undefined
 }
 

@@ -1,0 +1,137 @@
+/** An interruption or a retry neither loses nor doubles the work of a run, and what cannot be prevented is reported. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { defineActor, TerminalError } from './api/index.ts'
+import { hang, job, runWorld } from './run-suite.ts'
+import { Counter, outcomeOf, scripted, World } from './world-suite.ts'
+
+for (const strict of [false, true]) {
+  for (const options of [{ once: true }, { attempts: 1 }]) {
+    test(`only a step that has begun is in doubt, ${JSON.stringify({ strict, ...options })}`, async (t) => {
+      const { type, script } = scripted({ strict })
+      const world = new World(t)
+      const { actors, changeLeader } = await world.host([type])
+      const begun: string[] = []
+      const doubted: string[] = []
+      const send = script(async (ctx) => {
+        const work = (): unknown => begun.push(ctx.run.id) && world.clock.sleep(100)
+        await ctx.step('send', work, options).catch(() => doubted.push(ctx.run.id))
+      })
+      const ids = [...'abcdefgh']
+      await actors
+        .get(type, 'a')
+        .run(script((ctx) => ids.map((id) => ctx.start(id, { method: 'run', args: [send] })).length))
+      await world.pass(250)
+      changeLeader()
+      await world.pass(1500)
+      assert.deepEqual([begun.toSorted(), doubted], [ids, [begun[2]]])
+    })
+  }
+
+  for (const isCalleeInterrupted of [false, true]) {
+    test(`a branch's calls before the first step take effect once, ${JSON.stringify({ strict, isCalleeInterrupted })}`, async (t) => {
+      const { type, script } = scripted({ strict })
+      const world = new World(t)
+      const { actors, changeLeader } = await world.host([type, Counter])
+      let isFirst = true
+      const check = script(() => isFirst && hang())
+      const debit = script(async (ctx) => {
+        if ((await ctx.call(Counter, 'wallet').add(1)) === 3 && isFirst && isCalleeInterrupted) await hang()
+      })
+      const buy = script(async (ctx) => {
+        const label = ctx
+          .call(type, 'address')
+          .run(check)
+          .then(() => ctx.step('label', () => {}))
+        label.catch(() => {})
+        for (let n = 0; n < 4; n++) await ctx.call(type, 'bank').run(debit)
+        await label
+        await ctx.sleep(100)
+        await ctx.call(type, 'bank').run(debit)
+      })
+      const click = () => outcomeOf(actors.get(type, 'a', { idempotencyKey: 'click' }).run(buy))
+      void click()
+      await world.pass(10)
+      isFirst = false
+      changeLeader()
+      const [reply] = await Promise.all([click(), world.pass(1000)])
+      assert.deepEqual([reply, await actors.get(Counter, 'wallet').read()], [undefined, 5])
+    })
+  }
+
+  test(`a retried run gets the result of the retried run that its step has called, strict: ${strict}`, async (t) => {
+    const { world, type, script, start, runs, outcome } = await runWorld(t, { strict, attempts: 2 })
+    let tries = 0
+    const refund = script((ctx) =>
+      ctx.step('pay', () => (++tries > 1 ? 'paid' : Promise.reject(new TerminalError('down')))),
+    )
+    await start((ctx) => ctx.step('refund', () => ctx.call(type, 'b').run(refund)))
+    await world.pass(500)
+    const failed = (await runs().list({ status: 'failed' })).runs
+    assert.deepEqual([failed.length, tries], [2, 1])
+    for (const run of failed) await runs().retry(run)
+    assert.deepEqual([await outcome(), tries], ['paid', 2])
+  })
+}
+
+test('a call that arrives while the start of a once step commits still runs before it', async (t) => {
+  const { world, call, script, runs } = await runWorld(t)
+  const log: string[] = []
+  const send = script((ctx) => ctx.step('send', () => log.push('step'), { once: true }))
+  const started = call((ctx) => ctx.start('job', { method: 'run', args: [send] }))
+  const { owner } = world.actors.store
+  const write = owner.write.bind(owner)
+  const onStart = t.mock.method(owner, 'write', (...changes: Parameters<typeof write>) => {
+    onStart.mock.restore()
+    queueMicrotask(() => void call(() => log.push('call')))
+    return write(...changes)
+  })
+  await Promise.all([started, world.pass(1)])
+  assert.deepEqual([log, (await runs().find(job))?.status], [['call', 'step'], 'done'])
+})
+
+for (const [amounts, expected] of [
+  [[[1], [2]], 1],
+  [[[1], [2], [2]], 1],
+  [[[1], [1, 2]], 0],
+  [[[1], [2, 1]], 0],
+] as const) {
+  for (const fault of ['throws', 'throws beside a sleep', 'loses its leader']) {
+    test(`a step that ${fault} and calls with ${JSON.stringify(amounts)} gets ${expected} reports`, async (t) => {
+      const codes: string[] = []
+      const { type, script } = scripted({
+        onError: (...given: unknown[]) => codes.push(...given.map((one) => Object(one).code)),
+      })
+      const world = new World(t)
+      const { actors, changeLeader } = await world.host([type, Counter])
+      const left = [...amounts]
+      const refund = script(async (ctx) => {
+        const step = ctx.step('refund', async () => {
+          for (const amount of left.shift()!) await ctx.call(Counter, 'ann').add(amount)
+          if (left.length === 0) return
+          if (fault === 'loses its leader') await world.clock.sleep(250).then(changeLeader)
+          throw new Error('try again')
+        })
+        await Promise.all([step, fault === 'throws beside a sleep' && ctx.sleep(1000)])
+      })
+      await actors.get(type, 'a').run(script((ctx) => ctx.start('job', { method: 'run', args: [refund] })))
+      await world.pass(1500)
+      assert.equal(await actors.runs.get(job), undefined)
+      assert.equal(codes.filter((code) => code === 'actors.call_in_doubt').length, expected)
+    })
+  }
+}
+
+test('embedded actors warn of a run whose method is gone, which goes on when the method is back', async (t) => {
+  const { world, start, restart, outcome } = await runWorld(t)
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  await start((ctx) => ctx.sleep(100).then(() => 'woken'))
+  await world.downtime(200, [defineActor({ name: 's', state: () => ({}), methods: {} })])
+  assert.match(
+    JSON.stringify(warn.mock.calls.map((call) => call.arguments)),
+    /runs of method run of type s.*actors.not_deployed/,
+  )
+  await restart()
+  assert.equal(await outcome(), 'woken')
+})
