@@ -17,6 +17,7 @@ import { Lobby } from './golden-v2.ts'
 import { Hall } from './golden-v3.ts'
 import { outside, Purchase } from './golden-v4.ts'
 import { Courier, Parcel } from './golden-v5.ts'
+import { Desk } from './golden-v5-queue.ts'
 import { optionsByRules, workerOf } from './golden-v5-rules.ts'
 import { Counter, take } from './harness.ts'
 
@@ -141,4 +142,13 @@ test('the runs of format 5 keep their stored rules', async (t) => {
   const lastStep = async () => (await runs.get({ type: 'default', actor: 'a', id: 'work' }))?.steps[2]
   await eventually(() => clock.advanceAwaiting(0).then(async () => (await lastStep())?.status === 'waiting'))
   assert.notEqual(await runs.get({ type: 'wait', actor: 'a', id: 'work' }), undefined)
+})
+
+test('the queued runs of format 5 keep their order', async (t) => {
+  const clock = new SimulatedClock(goldenTime + 1000)
+  const actors = await openActors(copyOfFixture(t, 'actors-v5-queue'), { actors: [Desk], store: { clock } })
+  t.after(() => actors.close())
+  await actors.runs.signal({ type: 'desk', actor: 'a', id: 'c' }, 'go')
+  await eventually(() => clock.advanceAwaiting(0).then(async () => (await runsOf(actors).count()).done === 3))
+  assert.deepEqual((await actors.inspect(Desk, 'a')).state, { served: 'cba' })
 })

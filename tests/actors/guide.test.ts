@@ -4,9 +4,11 @@ import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, type TestContext, test } from 'node:test'
-import { TerminalError } from 'orbitkv/actors'
-import { testActors } from 'orbitkv/actors/testing'
-import { projectOf, saveRecipes } from '../hosts/recipes.ts'
+import { setImmediate } from 'node:timers/promises'
+import { day } from '@orbitkv/base'
+import { defineActor, TerminalError } from 'orbitkv/actors'
+import { type TestActors, testActors } from 'orbitkv/actors/testing'
+import { projectOf, recipesOf, replaced, saveRecipes } from '../hosts/recipes.ts'
 import { root } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -15,6 +17,13 @@ mkdirSync(join(root, '.cache'), { recursive: true })
 const folder = mkdtempSync(join(root, '.cache/guide-'))
 after(() => rmSync(folder, { recursive: true }))
 saveRecipes('actor-runs.md', folder)
+const imports = `import { mail } from './services.ts'\nconst console = { log: mail }, charge = mail\n`
+const payment = recipesOf('actors.md', 'ts').find((text) => text.includes('async pay'))
+writeFileSync(join(folder, 'orders.ts'), imports + recipesOf('actor-runs.md', 'ts')[0])
+writeFileSync(
+  join(folder, 'pay.ts'),
+  `${imports}export const Till = { name: 'till', strict: true, state: () => ({}), ${payment} }`,
+)
 const names = ['book', 'release', 'mail'].map((name) => `export const ${name} = (...args) => services.${name}(...args)`)
 writeFileSync(join(folder, 'services.ts'), ['export const services = {}, sessions = {}', ...names].join('\n'))
 const { services, sessions } = await import(join(folder, 'services.ts'))
@@ -23,6 +32,35 @@ async function open(t: TestContext, file: string) {
   const actors = await testActors({ actors: Object.values(await import(join(folder, file))) })
   t.after(() => actors.close())
   return actors
+}
+
+function twice(call: () => Promise<unknown>): Promise<unknown> {
+  return Promise.all([call(), call()])
+}
+
+async function turns(count: number): Promise<void> {
+  for (let turn = 0; turn < count; turn++) await setImmediate()
+}
+
+/** Begins an example twice at once, and cancels it twice at once: after no turn of the event loop, after one, and so on. */
+async function cancelEverywhere(
+  actors: TestActors,
+  type: string,
+  begin: (id: string) => Promise<unknown>,
+  isComplete: (id: string) => Promise<boolean>,
+): Promise<void> {
+  for (let point = 0; ; point++) {
+    assert.ok(point < 200, 'the example never completes')
+    const id = `${point}`
+    await twice(() => begin(id))
+    const settled = actors.settle()
+    await turns(point)
+    await twice(() => actors.call(type, id, 'cancel'))
+    services.onCancelled?.()
+    await settled.then(() => actors.settle())
+    assert.deepEqual((await actors.inspect(type, id)).details?.runs, [])
+    if (await isComplete(id)) return assert.ok(point > 0)
+  }
 }
 
 test('the show sells a seat once, remembers it, and passes its own test', async (t) => {
@@ -57,12 +95,9 @@ test('the fan-out sends no further mail after Cancel', async (t) => {
   await eventually(() => mails.length === 3)
   mails[0]()
   await eventually(() => mails.length === 4)
-  const cancelled = actors.call('campaign', 'a', 'cancel')
-  for (const [index, end] of [...mails.entries()]) {
-    end()
-    await eventually(async () => Object((await actors.inspect('campaign', 'a')).state).sent === index + 1)
-  }
-  await cancelled
+  await actors.call('campaign', 'a', 'cancel')
+  for (const end of mails) end()
+  assert.equal(await actors.call('campaign', 'a', 'progress'), 1)
   await actors.settle()
   assert.deepEqual(
     [mails.length, await actors.runs.get({ type: 'campaign', actor: 'a', id: 'mailAll' })],
@@ -81,4 +116,111 @@ test('the room keeps a guest, renews no idle session, and ends its stream after 
   sessions.find = () => undefined
   await Promise.all([guest.next(), assert.rejects(user.next(), { code: 'actors.unauthenticated' }), post()])
   assert.equal(renewals, 1)
+})
+
+test('the room gives two guests with equal headers different names', async (t) => {
+  const actors = await open(t, 'room.ts')
+  await Promise.all([actors.connect('room', 'a').ready, actors.connect('room', 'a').ready])
+  assert.equal(new Set((await actors.call('room', 'a', 'names')) as string[]).size, 2)
+})
+
+test('a double click on pay charges once', async (t) => {
+  const actors = await open(t, 'pay.ts')
+  let charges = 0
+  services.mail = () => `receipt ${++charges}`
+  await Promise.all([twice(() => actors.call('till', 'a', 'pay', [30])), actors.settle()])
+  assert.deepEqual([charges, await actors.call('till', 'a', 'receipt')], [1, 'receipt 1'])
+})
+
+test('the order is paid exactly if it was charged, wherever it is cancelled', async (t) => {
+  const actors = await open(t, 'orders.ts')
+  const log: string[] = []
+  let statusAtCancel: Promise<unknown>
+  services.mail = (what: string) => turns(3).then(() => log.push(what))
+  async function place(id: string): Promise<void> {
+    services.onCancelled = () => (statusAtCancel = actors.call('order', id, 'status'))
+    await actors.call('order', id, 'place', [30])
+    await actors.call('order', id, 'approve')
+  }
+  t.after(() => delete services.onCancelled)
+  await cancelEverywhere(actors, 'order', place, async (id) => {
+    assert.deepEqual(log.splice(0), (await actors.call('order', id, 'status')) === 'paid' ? ['charging'] : [])
+    return (await statusAtCancel) === 'paid'
+  })
+  await twice(() => place('whole'))
+  await actors.advance(8 * day)
+  assert.deepEqual(log, ['charging', 'mailing'])
+})
+
+test('the saga leaves all parts booked or none, wherever it is cancelled', async (t) => {
+  const actors = await open(t, 'trip.ts')
+  let booked: string[] = []
+  services.book = (_: string, part: string) => turns(6).then(() => booked.push(part))
+  services.release = (_: string, part: string) => (booked = booked.filter((other) => other !== part))
+  await cancelEverywhere(
+    actors,
+    'trip',
+    (id) => actors.call('trip', id, 'begin'),
+    async (id) => {
+      await turns(6)
+      const isBooked = (await actors.call('trip', id, 'status')) === 'booked'
+      assert.deepEqual(booked.splice(0), isBooked ? ['flight', 'hotel', 'car'] : [])
+      return isBooked
+    },
+  )
+})
+
+test('the campaign begins no mail after Cancel, wherever that comes', async (t) => {
+  const source = recipesOf('actor-runs.md', 'ts').find((text) => text.startsWith('// campaign.ts'))!
+  writeFileSync(join(folder, 'short-pages.ts'), replaced(source, '100', '4'))
+  const actors = await open(t, 'short-pages.ts')
+  const people = [...'abcdefghij']
+  const log: string[] = []
+  services.mail = (person: string) => log.push(person) && turns(2)
+  services.onCancelled = () => log.push('cancelled')
+  await cancelEverywhere(
+    actors,
+    'campaign',
+    (id) => actors.call('campaign', id, 'begin', [people]),
+    async (id) => {
+      assert.deepEqual(log, [...people.slice(0, log.length - 1), 'cancelled'])
+      log.length = 0
+      return (await actors.call('campaign', id, 'progress')) === people.length
+    },
+  )
+})
+
+test('the campaign mails each of 5,000 people once', async (t) => {
+  const actors = await open(t, 'campaign.ts')
+  const people = Array.from({ length: 5000 }, (_, n) => `person${n}@example.com`)
+  const mailed: string[] = []
+  services.mail = (person: string) => void mailed.push(person)
+  await twice(() => actors.call('campaign', 'a', 'begin', [people]))
+  // One `settle` waits for 30 s, which a loaded machine may exceed.
+  for (let before = -1; before < mailed.length; ) {
+    before = mailed.length
+    await actors.settle().catch((error) => assert.equal(error.code, 'actors.not_settled'))
+  }
+  assert.deepEqual([mailed, await actors.call('campaign', 'a', 'progress'), actors.errors], [people, 5000, []])
+})
+
+test('a test of the application can wait while calls and reminders are queued behind a sleeping holder', async (t) => {
+  const Desk = defineActor({
+    name: 'desk',
+    strict: true,
+    state: () => ({ served: 0 }),
+    exclusive: ['serve'],
+    methods: {
+      serve: (ctx) => ctx.sleep(day).then(() => ++ctx.state.served),
+      begin(ctx) {
+        ctx.start('serve')
+        ctx.remind('serve', { after: 1 })
+      },
+    },
+  })
+  const actors = await testActors({ actors: [Desk] })
+  t.after(() => actors.close())
+  await actors.get(Desk, 'a').begin()
+  await Promise.all([assert.rejects(actors.get(Desk, 'a').serve(), { code: 'actors.busy' }), actors.advance(3 * day)])
+  assert.deepEqual((await actors.inspect(Desk, 'a')).state, { served: 2 })
 })

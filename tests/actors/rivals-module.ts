@@ -1,0 +1,43 @@
+/** The actor module of rivals.test.ts. It kills its own process after `STEPS_PER_PROCESS` steps of the generated programs. */
+
+import { setTimeout } from 'node:timers/promises'
+import { rivalTypes } from '@orbitkv/actors/suite'
+import { defineActor } from 'orbitkv/actors'
+
+let steps = 0
+
+export const { Till, Helper } = rivalTypes({
+  beatMs: 10,
+  delay: (ms) => setTimeout(ms),
+  onStep() {
+    if (++steps === Number(process.env.STEPS_PER_PROCESS)) process.kill(process.pid, 'SIGKILL')
+  },
+})
+
+const log: string[] = []
+
+export const Video = defineActor({
+  name: 'video',
+  strict: true,
+  state: () => ({ n: 0 }),
+  exclusive: ['convert'],
+  shared: ['log', 'cancel', 'isWhole'],
+  methods: {
+    begin(ctx) {
+      for (const id of ['first', 'second']) ctx.start(id, { method: 'convert' })
+    },
+    log: () => log,
+    cancel: (ctx, id: string) => ctx.cancelRun(id),
+    count: (ctx) => ctx.keys.set('n', ++ctx.state.n),
+    isWhole: (ctx) => ctx.state.n === (ctx.keys.get('n') ?? 0),
+    async convert(ctx) {
+      async function work({ signal }: { signal: AbortSignal }): Promise<void> {
+        log.push('begun')
+        await setTimeout(600_000, undefined, { signal }).catch(() => setTimeout(500))
+        log.push('settled')
+      }
+      await ctx.step('convert', work, { timeout: 600_000 }).catch(String)
+      await ctx.step('tidy', () => log.push('tidied'), { cancellable: false })
+    },
+  },
+})

@@ -1,0 +1,87 @@
+/** Exclusive and shared methods on a server. `ORBIT_FUZZ_SEEDS=500` runs that many generated programs. */
+
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { setTimeout } from 'node:timers/promises'
+import { compareRivals } from '@orbitkv/actors/suite'
+import { seedsFor } from '@orbitkv/base'
+import { actorsOf, createClient } from 'orbitkv/client'
+import { launch, noChromium, openPage } from '../console/browser.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { orbitOk, startServer } from '../support/orbit.ts'
+import { freePort } from '../support/ports.ts'
+import { eventually } from '../support/wait.ts'
+
+const module = join(import.meta.dirname, 'rivals-module.ts')
+const env = { ORBIT_SERVER_WORKERS: '1', STEPS_PER_PROCESS: '150' }
+
+test('rivals never overlap through kills, stops and reloads', async (t) => {
+  const args = ['--data', temporaryFolder(t).path, '--http-port', `${await freePort()}`, '--actors', module]
+  let server = await startServer(args, { env })
+  const { url } = server.listeners.http
+  const client = createClient(url, { timeout: 120_000 })
+  const seeds = new Set(seedsFor('served rivals', { kept: [], fresh: 40 }))
+  const faults = ['SIGKILL', 'reload', 'SIGTERM'] as const
+  let disturbed = Promise.resolve()
+  let ended = 0
+  async function disturb(fault: (typeof faults)[number]): Promise<void> {
+    if (fault === 'reload') await orbitOk(['actors', 'reload', '--url', url])
+    else server = await server.stop(fault).then(() => startServer(args, { env }))
+  }
+  const ask: Parameters<typeof compareRivals>[2] = async (request) => {
+    for (let tries = 0; ; tries++) {
+      try {
+        return await request(actorsOf(client))
+      } catch (error) {
+        if (tries === 10 || !/^(client|routing)\.|^actors\.busy/.test(Object(error).code)) throw error
+        await disturbed
+      }
+    }
+  }
+  const queue = seeds.values()
+  const interval = Math.ceil(seeds.size / 4)
+  async function work(): Promise<void> {
+    for (const seed of queue) {
+      await compareRivals(seed, { beatMs: 20, delay: (ms) => setTimeout(ms) }, ask)
+      const round = ++ended / interval
+      if (Number.isInteger(round) && ended < seeds.size)
+        disturbed = disturbed.then(() => disturb(faults[(round - 1) % 3]))
+    }
+  }
+  try {
+    await Promise.all(Array.from({ length: 10 }, work))
+  } finally {
+    await client.close()
+    await disturbed.finally(() => server.stop())
+  }
+})
+
+test('an operator sees the holder, a shared method reads one state, and Cancel reaches a long step', async (t) => {
+  const server = await startServer(['--data', temporaryFolder(t).path, '--http-port', '0', '--actors', module], { env })
+  const { url } = server.listeners.http
+  const client = createClient(url, { timeout: 120_000 })
+  const call = (method: string, ...args: unknown[]) => actorsOf(client).call('video', 'a', method, args)
+  const command = async (...words: string[]) => (await orbitOk(['actors', ...words, '--url', url])).stdout
+  try {
+    for (let n = 0; n < 30; n++) assert.equal((await Promise.all([call('count'), call('isWhole')]))[1], true)
+    await call('begin')
+    await eventually(async () => String(await call('log')) === 'begun')
+    assert.match(await command('run', 'video', 'a', 'second'), /queued; the actor is held by convert \(run first\)/)
+    assert.match(await command('inspect', 'video', 'a'), /held by +convert \(run first\).*it holds the actor/s)
+    if (!noChromium) {
+      const browser = await launch()
+      t.after(() => browser.close())
+      const { page, problems } = await openPage(browser, `${url}/#/actors?type=video&id=a`)
+      await page.getByText('earlier exclusive methods').first().waitFor()
+      await page.getByText('this run', { exact: true }).waitFor()
+      assert.deepEqual(problems, [])
+    }
+    await call('cancel', 'first')
+    await eventually(async () => Object(await call('log')).length === 4)
+    assert.deepEqual(await call('log'), ['begun', 'settled', 'tidied', 'begun'])
+  } finally {
+    await client.close()
+    await server.stop('SIGKILL')
+  }
+})
