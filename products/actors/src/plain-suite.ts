@@ -6,7 +6,7 @@ import type { Actors } from './api/index.ts'
 import { type Context, initialState, type Outside, programTypes, type RuleSet } from './programs-suite.ts'
 
 export * from './programs-suite.ts'
-export { compareRivals, rivalTypes } from './rivals-suite.ts'
+export { compareRivals, type Rival, rivalTypes } from './rivals-suite.ts'
 export { beatMs, type Dialect, Timeline, timedTypes } from './timeline-suite.ts'
 export { World } from './world-suite.ts'
 
