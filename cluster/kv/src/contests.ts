@@ -4,6 +4,7 @@
  */
 
 import { crc32 } from 'node:zlib'
+import { awaited } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { ContestedKeys } from '@orbitkv/store'
 import type { Condition, Keyed, Mutation } from './messages.ts'
@@ -39,7 +40,7 @@ export function giveWay(shard: Shard, mutations: readonly Mutation[], waitMsMax:
   const pause = contests?.isEmpty === false && isMerge(mutations) ? contests.giveWay(hashOf(mutations[0])) : undefined
   if (pause === undefined) return undefined
   return new Promise((resolve) => {
-    const timer = shard.clock.after(waitMsMax, resolve)
+    const timer = shard.clock.after(waitMsMax, resolve, awaited)
     void pause.then(() => {
       timer.cancel()
       resolve()
