@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
+import { compareEveryMiss, smallSegments } from '@orbitkv/engine/suite'
 import { defineActor, runsOf, TerminalError } from './api/index.ts'
 import { hang, job } from './run-suite.ts'
 import { gate, outcomeOf, type Script, World } from './world-suite.ts'
@@ -251,4 +252,20 @@ test('a shared method passes the hooks for access, and any write in it fails the
   await call('peek', (ctx) => ctx.notify('job', 'go', 'went'))
   await world.pass(0)
   assert.equal((await find())?.result, 'went')
+})
+
+test('the order of exclusive methods does not depend on which read misses', async (t) => {
+  const misses = await compareEveryMiss(async () => {
+    const { world, type, call, start, note, log } = await open(t, {}, { store: smallSegments })
+    await start((ctx) => ctx.waitFor('go').then(note('holder')))
+    await start(note('run'), 'queued')
+    await world.open([type], { store: smallSegments })
+    const calls = () => [call('hold', note(1)), call('hold', note(2)), call('peek', (ctx) => ctx.notify('job', 'go'))]
+    return {
+      stores: [world.actors.store],
+      act: () => Promise.all([...calls(), world.pass(200)]),
+      observe: async () => assert.deepEqual(log, ['holder', 'run', 1, 2]),
+    }
+  })
+  assert.ok(misses > 0)
 })

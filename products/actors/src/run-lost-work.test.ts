@@ -75,6 +75,19 @@ for (const strict of [false, true]) {
   })
 }
 
+test('a stop leaves the queued once steps to the next start', async (t) => {
+  const { world, call, script, restart } = await runWorld(t, { strict: true })
+  let sent = 0
+  const send = script((ctx) => ctx.step('send', () => world.clock.sleep(100).then(() => sent++), { once: true }))
+  await call((ctx) => [...'abcde'].map((id) => ctx.start(id, { method: 'run', args: [send] })).length)
+  await world.pass(150)
+  await Promise.all([world.actors.close(), world.clock.advanceAwaiting(50)])
+  assert.equal(sent, 2)
+  await restart()
+  await world.pass(500)
+  assert.deepEqual([sent, world.errors], [5, []])
+})
+
 test('a call that arrives while the start of a once step commits still runs before it', async (t) => {
   const { world, call, script, runs } = await runWorld(t)
   const log: string[] = []
