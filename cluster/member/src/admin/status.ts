@@ -77,6 +77,9 @@ export interface ClusterStatus {
 export async function clusterStatus(client: ClusterClient): Promise<ClusterStatus> {
   const conditions = await askConditions(client)
   const claims = await Promise.all(Array.from(client.plan.keys(), (shard) => askLeader(client, shard)))
+  // A caller that goes on to read the records must not find them older than this status.
+  if (claims.some(({ id, epoch }) => epoch > (client.metadata.get('shards', id)?.epoch ?? 0)))
+    await client.metadata.refresh()
   const { id, size, replicas, split } = client.config
   const { health, shards, unservedSlots, ...backups } = summarize(client, claims, conditions)
   // A node of a healthy cluster is within its peers' reach, and so only busy.
