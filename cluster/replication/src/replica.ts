@@ -179,9 +179,8 @@ export class Replica implements ReplicaProtocol {
   /** Call this if the directory is an old copy, with the shard's current record. Its log and its fence may have gone back. */
   doubt(record: Fence | undefined): Promise<void> {
     return this.#mutex.run(async () => {
-      this.#endRole()
       this.#ledEpoch = undefined
-      await this.#hold.waitOut(this.#directory.holdMs)
+      await this.#leaveEpoch()
       await this.#directory.markOldCopy(record)
       this.#hosting.update()
     })
@@ -509,11 +508,15 @@ export class Replica implements ReplicaProtocol {
       // The shard did not start from this copy. Its epochs belong to another log, so truncation cannot repair it.
       if (this.epoch === 0 && this.#lastEntry().position > 0) await this.#startOver(() => this.#directory.destroy())
     }
-    this.#endRole()
-    await this.#hold.waitOut(this.#directory.holdMs)
+    await this.#leaveEpoch()
     await this.#directory.setFence(fence)
     this.#hosting.update()
     return true
+  }
+
+  #leaveEpoch(): Promise<void> {
+    this.#endRole()
+    return this.#hold.waitOut(this.#directory.holdMs)
   }
 
   #follow(leader: ReplicaId, election: string): void {
