@@ -81,7 +81,7 @@ export async function sumBesideKills(cluster: TestCluster, count: number, kills:
   }
   const work = [
     ...Array.from({ length: 4 }, () => repeat(() => ledger.transfer(sums.transfers++))),
-    ...Array.from({ length: 4 }, () => repeat(() => atSnapshot().then(judge))),
+    ...Array.from({ length: 12 }, () => repeat(() => atSnapshot().then(judge))),
     repeat(() => office.transact(totalOf).then(judge)),
     kill(),
   ]
