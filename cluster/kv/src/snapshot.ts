@@ -49,21 +49,20 @@ async function presentState(router: Router, { timeoutMs, separately }: SnapshotR
   const searchMs = Math.min(timeoutMs ?? searchMsDefault, searchMsMax)
   const delayMs = Math.floor(fallbackShare * searchMs)
   let fallback: Promise<Revisions> | undefined
-  let hasFallback = false
+  let answeredMs = Number.NEGATIVE_INFINITY
   const timer = router.clock.after(delayMs, () => {
     fallback = separately(timeoutMs && timeoutMs - delayMs)
     const noteAnswer = (): void => {
-      hasFallback = true
+      answeredMs = router.clock.monotonic()
     }
     fallback.then(noteAnswer, () => {})
   })
   const found = await wholeStateNow(router, searchMs).finally(() => timer.cancel())
   if (found !== undefined) return { position: found, isWhole: true }
-  const wasShardDown = fallback !== undefined && !hasFallback
   const position = positionOf(...(await (fallback ?? separately(timeoutMs))))
-  // A failover has outlasted the search, so another is likely to succeed.
-  const leftMs = Math.min(delayMs, deadlineMs - router.clock.monotonic())
-  const later = wasShardDown ? await wholeStateNow(router, leftMs) : undefined
+  // The time that the fallback has waited, as for a failover, is added to the search.
+  const endMs = Math.min(answeredMs + searchMs - delayMs, deadlineMs)
+  const later = await wholeStateNow(router, endMs - router.clock.monotonic())
   return { position: later ?? position, isWhole: later !== undefined }
 }
 

@@ -152,8 +152,7 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
     if (at !== undefined && !(at instanceof Date))
       throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
     const snapshot = await RemoteSnapshot.take(this.remote, { time: at?.getTime() }, options)
-    if (snapshot.isWhole === false)
-      warnOnce('ORBIT_SNAPSHOT_NOT_WHOLE', 'a snapshot may show part of a transaction; check isWhole')
+    if (snapshot.isWhole === false) warnOnce('ORBIT_SNAPSHOT_NOT_WHOLE', 'a snapshot may have part of a transaction')
     return snapshot
   }
 

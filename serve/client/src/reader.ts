@@ -28,6 +28,14 @@ import type {
 } from './types.ts'
 
 const pageEntriesMax = 1000
+/** A failover can outlast one request's search for a whole snapshot. */
+const searchesMax = 5
+
+interface SnapshotReply {
+  readonly snapshot: string
+  readonly whole?: boolean
+  readonly retry?: boolean
+}
 
 export interface Remote {
   readonly transport: Transport
@@ -163,13 +171,16 @@ export class RemoteSnapshot extends RemoteReader implements Snapshot {
   readonly isWhole: boolean | undefined
   #isClosed = false
 
-  static async take(remote: Remote, given: Query, options: CallOptions): Promise<RemoteSnapshot> {
-    // A snapshot without bounds is whole if that can be had in time, so the server must know how long the caller waits.
-    const { timeout } = remote.transport.readQuery({ timeout: options.timeout })
-    const query: Query = (given.key ?? given.gte) === undefined ? { ...given, timeout } : given
-    const call: ApiCall = { method: 'GET', path: '/v1/snapshot', query, key: query.key as Bytes | undefined }
-    const { snapshot, whole } = await remote.transport.call<{ snapshot: string; whole?: boolean }>(call, options)
-    return new RemoteSnapshot(remote, snapshot, whole)
+  static async take(remote: Remote, query: Query, options: CallOptions): Promise<RemoteSnapshot> {
+    // The server searches for a whole snapshot, so it must know how long a request may take.
+    const timeout = remote.transport.readQuery({ timeout: options.timeout }).timeout as number
+    const call: ApiCall = { method: 'GET', path: '/v1/snapshot', query: { ...query, timeout }, key: query.key as Bytes }
+    let reply = await remote.transport.call<SnapshotReply>(call, options)
+    let searches = Math.min(searchesMax, remote.transport.timeoutOf(options) / timeout)
+    while (reply.retry && --searches >= 1)
+      reply = await remote.transport.call<SnapshotReply>(call, { ...options, timeout }).catch(() => reply)
+    options.signal?.throwIfAborted()
+    return new RemoteSnapshot(remote, reply.snapshot, reply.whole)
   }
 
   constructor(remote: Remote, token: string, isWhole?: boolean) {

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type TestContext, test } from 'node:test'
 import { collect, openShards, serve, textOf } from '@orbitkv/http/suite'
+import { routingErrors } from '@orbitkv/routing'
 import { clientOf, testBoth } from './client-suite.ts'
 import type { Reader } from './types.ts'
 
@@ -103,4 +104,18 @@ test('a report may read more keys than a commit can validate', async (t) => {
   const keys = [...pair, ...Array.from({ length: 9999 }, (_, i) => `absent-${i}`)]
   const values = await db.transact((tx) => tx.getMany(keys))
   assert.deepEqual(values.filter(Boolean).map(textOf), ['1', '1'])
+})
+
+test('if a search for a whole snapshot fails, the client asks up to five times', async (t) => {
+  const shards = await openShards(t, 3)
+  const server = await serve(t, shards)
+  const db = await clientOf(t, server.url, { timeout: 200_000 })
+  const call = shards.router.call.bind(shards.router)
+  let failuresLeft = 7
+  shards.router.call = async (shard, service, request, options) => {
+    if (Object(request).kind === 'snapshot' && failuresLeft-- > 0) throw routingErrors.unavailable({ shard })
+    return call(shard, service, request, options)
+  }
+  assert.deepEqual([(await db.snapshot()).isWhole, failuresLeft], [false, 2])
+  assert.equal((await db.snapshot()).isWhole, true)
 })

@@ -2,7 +2,7 @@
 
 import { compileGlob, type Glob } from '@orbitkv/bytes'
 import { type Entry, kvErrors, toKeyRange } from '@orbitkv/kv'
-import type { Router } from '@orbitkv/routing'
+import { clusterVersions, type Router } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
 import * as v from 'valibot'
 import { httpErrors } from '../errors.ts'
@@ -122,7 +122,7 @@ function snapshotRoute(router: Router): Route {
     name: 'snapshot',
     summary: 'Get a token for reading one state of all shards',
     query: v.strictObject({ ...callQuery, ...boundFields, time: v.optional(queryInteger(0, timeMsMax)) }),
-    reply: v.object({ snapshot: v.string(), whole: v.optional(v.boolean()) }),
+    reply: v.object({ snapshot: v.string(), whole: v.optional(v.boolean()), retry: v.optional(v.boolean()) }),
     async handle(request) {
       const { caller, query } = request
       caller.authorize('orbit.at')
@@ -132,7 +132,9 @@ function snapshotRoute(router: Router): Route {
         const isForTransaction = (query.key ?? query.gte) !== undefined && query.time === undefined
         if (isForTransaction) return { snapshot: await session.snapshot(range) }
         const { token, isWhole } = await session.wholeSnapshot(range, query.time)
-        return { snapshot: token, whole: isWhole }
+        // Only a lack of time keeps an upgraded cluster from finding a whole present.
+        const retry = !isWhole && query.time === undefined && router.clusterVersion >= clusterVersions.seventh
+        return { snapshot: token, whole: isWhole, ...(retry && { retry }) }
       })
       return { json }
     },
