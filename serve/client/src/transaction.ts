@@ -30,9 +30,6 @@ import { backoffMs } from './retry.ts'
 import { ShardSnapshots } from './shard-snapshots.ts'
 import type { Bytes, Entry, ExpiryOptions, RangeOptions, ReadBytes, Transaction, TransactOptions } from './types.ts'
 
-/** The server's limit for one commit. */
-const conditionsMax = 10_000
-
 /** A range of keys. This file holds keys as Latin-1 strings, which sort in the same order as their bytes. */
 interface Interval {
   gte: string
@@ -126,10 +123,7 @@ class Execution {
   async commit(mayGiveWay: boolean): Promise<Condition | undefined> {
     const { retries } = this.remote
     const operations = this.#operations
-    if (operations.length === 0) {
-      // Reads that are too many to validate count as a conflict, so that the next run takes a whole snapshot.
-      return (mayGiveWay && !this.snapshots.isSerializable && this.#conditions[conditionsMax]) || this.check()
-    }
+    if (operations.length === 0) return this.check()
     const queued = mayGiveWay && !retries.isEmpty && this.#conditions.find((read) => retries.mustJoin(queueOf(read)))
     return queued || this.#send(operations)
   }
