@@ -3,8 +3,9 @@
 /** Converts bytes to a string with one character per byte. Such strings sort in the same order as their bytes. */
 export function toLatin1(bytes: Uint8Array): string {
   let text = ''
+  // Spreading the bytes would take several times as long.
   for (let start = 0; start < bytes.length; start += 4096)
-    text += String.fromCharCode(...bytes.subarray(start, start + 4096))
+    text += String.fromCharCode.apply(0, bytes.subarray(start, start + 4096) as unknown as number[])
   return text
 }
 
