@@ -60,12 +60,14 @@ export function writeGroup(group, path) {
     "import { createRequire } from 'node:module'",
     "import { describe } from 'node:test'",
     `import ${JSON.stringify(new URL('free-hooks.mjs', import.meta.url))}`,
-    `import { divideVariants } from ${JSON.stringify(new URL('variants.mjs', import.meta.url))}`,
+    `import { divideVariants, importSuites } from ${JSON.stringify(new URL('variants.mjs', import.meta.url))}`,
     dividedTests.includes(group[0]) ? 'divideVariants()' : '',
     `process.env.TEST_PACKAGE = ${JSON.stringify(`${pathToFileURL(join(root, packageOf(group[0])))}/`)}`,
     `const load = createRequire(${JSON.stringify(join(root, 'package.json'))})`,
-    // The tests of a file join its suite only if the file is loaded synchronously.
-    `for (const file of ${JSON.stringify(group)}) describe(file, () => void load(\`./\${file}\`))`,
+    // The tests of a file join its suite only if the file is loaded synchronously, which the lives' support files prevent.
+    group[0].startsWith('tests/life/')
+      ? `await importSuites(${JSON.stringify(group)})`
+      : `for (const file of ${JSON.stringify(group)}) describe(file, () => void load(\`./\${file}\`))`,
   ]
   writeFileSync(path, lines.join('\n'))
 }

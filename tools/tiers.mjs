@@ -77,6 +77,7 @@ export const dividedTests = [
   'tests/actors/simulation.test.ts',
   'tests/cluster/canaries.test.ts',
   'tests/cluster/recovery-guards.test.ts',
+  'tests/cluster/simulation.test.ts',
   'tests/life/disasters.test.ts',
   'tests/life/life.test.ts',
   'tests/life/recovery-cut.test.ts',

@@ -5,9 +5,25 @@ import { test } from 'node:test'
 import { openLogStore, type RunResult, randomRun } from '@orbitkv/simulation'
 import { simulate } from './simulate-process.ts'
 
-test('the drills and 30 seeds pass', () => assert.match(simulate('--seeds=30'), /^seeds 1 to 30 passed/m))
+function assertPassed(first: number, last: number, ...flags: string[]): void {
+  const output = simulate(...flags, `--first=${first}`, `--seeds=${last - first + 1}`)
+  assert.match(output, new RegExp(`^seeds ${first} to ${last} passed`, 'm'))
+}
 
-test('each sickness is endured', () => assert.match(simulate('--sickness', '--seeds=8'), /^seeds 1 to 8 passed/m))
+for (const [first, last, drills] of [
+  [1, 4, ''],
+  [5, 30, 'no drill'],
+] as const) {
+  test(`${drills || 'the drills'} and seeds ${first} to ${last} pass`, () =>
+    assertPassed(first, last, `--drills=${drills}`))
+}
+
+for (const [first, last] of [
+  [1, 2],
+  [3, 8],
+]) {
+  test(`sicknesses ${first} to ${last} are endured`, () => assertPassed(first, last, '--sickness'))
+}
 
 test('a leader is not blamed when its appends stall the link to a node that loses large packets', () => {
   assert.match(simulate('--sickness', '--first=11', '--seeds=1'), /^seeds 11 to 11 passed/m)

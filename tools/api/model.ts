@@ -62,8 +62,8 @@ class ItemReader {
   }
 
   add(symbol: TypeSymbol, name: string, entry: string, isExported: boolean): Item {
-    // A page has one section for each name.
-    const isNamesake = (item: Item) => !isExported && item.isExported && item.entry === entry && item.name === name
+    // One exported type stands for the options of the store's and the orders' reads.
+    const isNamesake = (item: Item) => !isExported && item.isExported && item.name === name && name === 'ReadOptions'
     const known = this.#items.get(symbol) ?? [...this.#items.values()].find(isNamesake)
     if (known !== undefined) return known
     const member = this.#read(name, symbol, this.#nodesOf(symbol))

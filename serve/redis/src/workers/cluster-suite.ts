@@ -54,8 +54,13 @@ export class TestCluster {
   readonly #onCutOff = new Map<string, () => void>()
 
   /** The servers named in `workers` are the workers of one node. */
-  static async start(context: TestContext, seed = 1, workers: readonly string[] = []): Promise<TestCluster> {
-    const cluster = new TestCluster(seed)
+  static async start(
+    context: TestContext,
+    seed = 1,
+    workers: readonly string[] = [],
+    cutsOneIn = 2,
+  ): Promise<TestCluster> {
+    const cluster = new TestCluster(seed, cutsOneIn)
     for (const name of [...replicas, 'c']) await cluster.#addNode(name, workers)
     cluster.elect(0, 'a')
     cluster.elect(1, 'b')
@@ -63,8 +68,8 @@ export class TestCluster {
     return cluster
   }
 
-  constructor(seed: number) {
-    this.network = new SimulatedNetwork({ clock: this.clock, seed })
+  constructor(seed: number, cutsOneIn: number) {
+    this.network = new SimulatedNetwork({ clock: this.clock, seed, cutsOneIn })
   }
 
   readonly pass = (ms: number): Promise<void> => this.clock.advanceAwaiting(ms)

@@ -16,7 +16,8 @@ const ways = {
 }
 
 async function start(t: TestContext) {
-  const cluster = await TestCluster.start(t)
+  // Frequent cuts would grind a long transfer into single bytes.
+  const cluster = await TestCluster.start(t, 1, [], 100)
   const [publisher, subscriber] = [await cluster.connect('a'), await cluster.connect('c')]
   const settings = ['notify-keyspace-events', 'E$', 'client-output-buffer-limit', 'pubsub 20000 0 0']
   assert.equal(await publisher.call('CONFIG', 'SET', ...settings), '+OK\r\n')
