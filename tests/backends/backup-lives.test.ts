@@ -126,7 +126,7 @@ class Life {
   }
 
   convert(): Promise<unknown> {
-    return convert(this.#data, { ...settings, backend: this.#random.pick(backends) })
+    return convert(this.#data, { ...settings, backend: this.#random.pick(backends), keepId: true })
   }
 
   async restore(): Promise<void> {

@@ -37,16 +37,30 @@ test('the backups of an old copy hide no earlier backup', async (t) => {
   await run('restore --from backups --data none --backup 1 --at 1', 2)
 })
 
-test('a conversion warns of lost compression, and backup jobs go on with or without --store', async (t) => {
+test('a conversion warns of lost compression, and with --keep-id backup jobs go on', async (t) => {
   const { data, run } = setUp(t)
   const store = await open(data, { compression: 'zstd' })
   await store.put('key', 'value')
   await store.close()
   const { store: id } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
-  assert.match((await run('convert --data data --to lsm_tree')).stderr, /does not use the store's zstd/)
-  assert.match((await run('convert --data data --to mmap')).stderr, /run orbit compact --compression zstd/)
+  assert.match((await run('convert --data data --to lsm_tree --keep-id')).stderr, /does not use the store's zstd/)
+  assert.match((await run('convert --data data --to mmap --keep-id')).stderr, /run orbit compact --compression zstd/)
   for (const action of ['now', 'verify', 'prune']) await run(`backup ${action} --data data --to backups`)
   assert.match((await run(`backup verify --to backups --store ${id}`)).stdout, /2 backups/)
+})
+
+test('a converted copy and its original keep their backups apart in one target', async (t) => {
+  const { folder, data, run } = setUp(t)
+  await run('put owner original --data data')
+  fs.cpSync(data, `${folder}/copy`, { recursive: true })
+  const { stderr } = await run('convert --data copy --to lsm_tree')
+  await run('put owner copy --data copy')
+  const { store: id } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
+  await run('backup --data copy --to backups')
+  await run(`restore --from backups --store ${id} --data restored`)
+  assert.equal((await run('get owner --data restored')).stdout.trim(), 'original')
+  assert.match(stderr, /new id.*--store ID/)
+  await run('convert --data data --shards 2 --into divided --keep-id', 2)
 })
 
 for (const share of [false, true]) {

@@ -43,6 +43,11 @@ export interface ConvertOptions extends Partial<OpenValues> {
    * locally.
    */
   readonly tiering?: TierOptions | undefined
+  /**
+   * Keeps the store's id, under which its backups are filed. Do not set it for a copy whose original stays in use, because
+   * their backups would mix. Default: false, which gives the store a new id.
+   */
+  readonly keepId?: boolean | undefined
   readonly progress?: (step: 'copy' | 'verify', recordsDone: number, recordsTotal: number) => void
   /** Cancels the conversion, which leaves the store unchanged. */
   readonly signal?: AbortSignal
@@ -69,7 +74,7 @@ export async function convert(path: string, options: ConvertOptions): Promise<Co
 }
 
 async function convertAt(disk: Disk, path: string, options: ConvertOptions): Promise<ConvertReport> {
-  const { progress, signal, tiering, ...settings } = options
+  const { progress, signal, tiering, keepId, ...settings } = options
   const to = checkBackend(String(settings.backend))
   if (to === 'memory') throw convertErrors.not_durable({ path })
   const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
@@ -112,13 +117,11 @@ async function convertAt(disk: Disk, path: string, options: ConvertOptions): Pro
     // The source's index may have filled the memory, which is a common reason to convert.
     const fitted = fitToShare(values, shareOfBudget(memoryLeftBytes(), 1), 1)
     try {
-      // Backups are filed under the id, so the jobs that verify, prune and restore them need no change.
-      const { storeId } = readManifest(disk, manifestPath(path), from)
       await build(staging, fitted, {
         disk,
         source,
         replica,
-        storeId,
+        ...(keepId === true && { storeId: readManifest(disk, manifestPath(path), from).storeId }),
         records: counted('copy', recordsOf(source, inAnyOrder)),
       })
       const copy = await openEngine(staging, fitted, { disk, replica, createIfMissing: false })

@@ -11,6 +11,7 @@ import { convert, open } from './index.ts'
 
 const changes: Record<string, (path: string) => unknown> = {
   converted: (path) => convert(path, { backend: 'lsm_tree', reserveBytes: 0 }),
+  'converted with its id': (path) => convert(path, { backend: 'lsm_tree', reserveBytes: 0, keepId: true }),
   'replaced by a copy': (path) => {
     renameSync(path, `${path}.old`)
     cpSync(`${path}.old`, path, { recursive: true })
@@ -20,6 +21,7 @@ const changes: Record<string, (path: string) => unknown> = {
 // A reader of a table holds the store's lock, so nothing can convert that store.
 const cases = [
   ['mmap', 'converted'],
+  ['mmap', 'converted with its id'],
   ...(['mmap', 'lsm_tree', 'btree', 'rocksdb'] as const).map((backend) => [backend, 'replaced by a copy'] as const),
 ] as const
 

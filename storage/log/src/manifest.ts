@@ -30,7 +30,7 @@ export interface Manifest {
   readonly shards: number
   /** The name of the storage backend. Absent for `mmap`. */
   readonly backend?: string | undefined
-  /** A random id of the last repair or conversion. Both keep `storeId`, but reuse the names of files for other contents. */
+  /** A random id of the last repair or conversion that kept `storeId`. Both reuse the names of files for other contents. */
   readonly rewriteId?: string | undefined
 }
 

@@ -134,7 +134,7 @@ function readManifestOf(options: ReaderOptions): SegmentManifest {
   throw engineErrors.corrupt({ file: path, offset: 0, problem: 'it was converted or repaired; open it again' })
 }
 
-/** A conversion keeps the store's id, and moves the store's manifest last. */
+/** A conversion may keep the store's id, and moves the store's manifest last. */
 function isRewritten({ disk, path, rewriteId }: ReaderOptions): boolean {
   if (!hasStore(disk, path)) return hasStore(disk, `${path}/convert`)
   return (rewriteIdOf(disk, path) ?? rewriteId) !== rewriteId

@@ -21,6 +21,11 @@ export const convertCommand: Command = {
       choices: ['mmap', 'lsm_tree', 'rocksdb', 'btree'],
       help: 'The backend to convert to.',
     },
+    {
+      name: 'keep-id',
+      kind: 'switch',
+      help: "With --to: keep the store's id, so that backup jobs need no change. Not for a copy whose original stays in use.",
+    },
     { name: 'shards', kind: 'count', value: 'N', min: 1, max: 256, help: 'The number of shards of the copy.' },
     { name: 'into', kind: 'text', value: 'DIR', completes: 'folder', help: 'The new directory for --shards.' },
     ...commonFlags,

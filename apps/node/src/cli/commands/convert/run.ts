@@ -22,6 +22,8 @@ const depthMax = 4
 
 export async function convert(context: Context): Promise<number> {
   const { args, config, output, notes, json } = context
+  const rival = args.on('keep-id') && ['shards', 'into'].find((name) => args.typed(name))
+  if (rival) throw cliErrors.flags_conflict({ first: '--keep-id', second: `--${rival}` })
   const warning = historyWarning(config, 'convert')
   if (warning !== undefined && !args.typed('into')) notes.line(`${notes.styles.bold('warning')}: ${warning}`)
   if (args.typed('shards') || args.typed('into')) return divide(context)
@@ -44,6 +46,8 @@ export async function convert(context: Context): Promise<number> {
   }
   const ofCompression = stores.some(({ from }) => from !== backend) && compressionWarning(config, backend, root)
   if (ofCompression) notes.line(`${notes.styles.bold('warning')}: ${ofCompression}`)
+  if (!json && !args.on('keep-id') && stores.some(({ path, from }) => path === root && from !== backend))
+    notes.line('note: the store has a new id; if it keeps its backup target, verify, prune and restore need --store ID')
   if (json) await output.json({ path: root, backend, stores })
   else await output.lines([`serve it with: orbit serve --data ${root} --backend ${backend}`])
   return exitCodes.ok.code
@@ -67,6 +71,7 @@ async function convertOne(context: Context, path: string, backend: Backend): Pro
       ...optionsFromRecord(config),
       backend,
       tiering,
+      keepId: args.on('keep-id'),
       progress,
     })
   } catch (error) {
