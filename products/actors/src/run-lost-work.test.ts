@@ -60,6 +60,24 @@ for (const strict of [false, true]) {
     })
   }
 
+  test(`a call after a sleep does not get the reply to a failed attempt's cleanup, strict: ${strict}`, async (t) => {
+    const { world, type, script, call } = await runWorld(t, { strict })
+    const totals: number[] = []
+    const work = script(async (ctx) => {
+      const counter = ctx.call(Counter, 'visits')
+      try {
+        await counter.read()
+        if (totals.length === 0) throw new Error('try again')
+        await ctx.sleep(100)
+      } finally {
+        totals.push(await counter.add(1))
+      }
+    })
+    await call((ctx) => ctx.send(type, 'b').run(work))
+    await world.pass(3000)
+    assert.deepEqual(totals, [1, 2])
+  })
+
   test(`a retried run gets the result of the retried run that its step has called, strict: ${strict}`, async (t) => {
     const { world, type, script, start, runs, outcome } = await runWorld(t, { strict, attempts: 2 })
     let tries = 0
