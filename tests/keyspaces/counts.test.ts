@@ -109,7 +109,7 @@ test('a cursor shows the past only to a user who may read it', async (t) => {
     await assert.rejects(db.page({ cursor: bad }), { code: 'kv.bad_token' })
 })
 
-test('a minified function costs a bounded download, and one that disagrees stays in doubt', async (t) => {
+test('a minified function downloads each record once, and one that disagrees anywhere counts correctly', async (t) => {
   const { db, client } = await start(t, 1)
   let decoded = 0
   const decode: Codec<string>['decode'] = (bytes, offset, length) => {
@@ -125,6 +125,7 @@ test('a minified function costs a bounded download, and one that disagrees stays
   await tickets.index('byStatus').ready()
 
   const minified = ticketsOf(await client(), (x) => x.slice(0, 4)).index('byStatus')
+  assert.equal(await minified.count(), 300)
   decoded = 0
   for (let round = 0; round < 10; round++) assert.equal(await minified.count(), 300)
   assert.ok(decoded < 200, `${decoded} values were decoded`)
@@ -132,4 +133,15 @@ test('a minified function costs a bounded download, and one that disagrees stays
   t.mock.method(process, 'emitWarning', () => {})
   const changed = ticketsOf(await client(), (_, id) => (id % 100 === 5 ? undefined : 'open')).index('byStatus')
   for (let round = 0; round < 2; round++) assert.equal(await changed.count(), 297)
+
+  const late = ticketsOf(await client(), (x, id) => (id === 299 || x.endsWith('!') ? undefined : 'open')).index(
+    'byStatus',
+  )
+  assert.equal(await late.count(), 299)
+  assert.equal(await late.count({ limit: 1, reverse: true }), 1)
+  assert.equal(await late.count({ limit: 0 }), 0)
+  await tickets.delete(299)
+  assert.equal(await late.count(), 299)
+  await tickets.put(200, 'open!')
+  assert.equal(await late.count(), 298)
 })

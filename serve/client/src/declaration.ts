@@ -1,9 +1,9 @@
 /** What a client has declared of one typed keyspace. The code that uses its indexes is loaded on first use. */
 
-import { hasCode, KiB, raceAbort } from '@orbitkv/base'
+import { hasCode, raceAbort } from '@orbitkv/base'
 import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-codec'
 import type { DeclaredIndex } from '@orbitkv/store/typed-queries'
-import type { JsonBytes, NamedKeyspace } from './encoding.ts'
+import { type JsonBytes, type NamedKeyspace, toLatin1 } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { Description } from './queries/remote-indexes.ts'
 import type { Remote } from './reader.ts'
@@ -11,8 +11,7 @@ import type { Entry, ReadOptions } from './types.ts'
 
 /** No call waits for the comparison of codecs, but `close` does. */
 const describeMsMax = 1000
-/** A minifier also changes a function's source text, so the function is trusted once it has agreed with this much data. */
-const comparedBytesMax = 256 * KiB
+const matchedBytesMax = 8_000_000
 
 export class Declaration {
   readonly remote: Remote
@@ -21,10 +20,12 @@ export class Declaration {
   readonly indexes: Map<string, KeyspaceDefinition<unknown, unknown, string>> = new Map()
   /** The last rebuild of each unique index that this client has taken part in, by the index's name. */
   readonly rebuilds: Map<string, Promise<void>> = new Map()
+  /** The ids of the indexes that the server has recorded with another source text. Their entries may be stale. */
+  readonly unconfirmed: Set<string> = new Set()
   /** The value codecs that were compared with the stored one, and whether each has written. */
   readonly #codecs = new Map<string, boolean>()
-  /** For each index that was built from another source text, the bytes of records that counts must still compare with it. */
-  readonly #bytesToCompare = new Map<string, number>()
+  /** The names of the entries of those indexes that counts have found to match their records. */
+  readonly #matched = new Set<string>()
 
   constructor(remote: Remote, keyspace: NamedKeyspace) {
     this.remote = remote
@@ -59,26 +60,16 @@ export class Declaration {
     }
   }
 
-  /** Whether a count must compare the index's entries with their records. */
-  isInDoubt({ id }: DeclaredIndex): boolean {
-    return (this.#bytesToCompare.get(id) ?? 0) > 0
+  /** Whether an entry can be counted without its record's value. */
+  isTrusted(index: DeclaredIndex, entry: Entry): boolean {
+    return !this.unconfirmed.has(index.id) || this.#matched.has(nameOf(index, entry))
   }
 
-  noteOtherSource({ id }: DeclaredIndex): void {
-    if (!this.#bytesToCompare.has(id)) this.#bytesToCompare.set(id, comparedBytesMax)
-  }
-
-  noteCompared({ id }: DeclaredIndex, { key, value }: Entry): void {
-    this.#bytesToCompare.set(id, (this.#bytesToCompare.get(id) ?? 0) - key.length - value.length)
-  }
-
-  noteMismatch(index: DeclaredIndex): void {
-    if (this.#bytesToCompare.has(index.id)) this.#bytesToCompare.set(index.id, Infinity)
-    index.warnOfChange()
-  }
-
-  noteConfirmed({ id }: DeclaredIndex): void {
-    this.#bytesToCompare.delete(id)
+  noteMatch(index: DeclaredIndex, entry: Entry): void {
+    const name = nameOf(index, entry)
+    // The names of a keyspace have similar lengths, so this estimates their memory.
+    if (this.#matched.size * name.length > matchedBytesMax) this.#matched.clear()
+    this.#matched.add(name)
   }
 
   /** Warns if the keyspace has another value codec. The server records that of the first writer. */
@@ -94,4 +85,9 @@ export class Declaration {
       // An older server has no such route, and the program's own calls report an outage.
       .catch(() => {})
   }
+}
+
+/** An entry has the revision of its record, so each write of the record gives it a new name. */
+function nameOf(index: DeclaredIndex, entry: Entry): string {
+  return entry.revision + index.id + toLatin1(entry.key)
 }

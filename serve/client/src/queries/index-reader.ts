@@ -17,15 +17,17 @@ import {
   exactly,
   type Positioned,
   pageOf,
-  sampledRecords,
 } from '@orbitkv/store/typed-queries'
 import { toLatin1, warnOfIgnored } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
+import type { RemoteReader } from '../reader.ts'
 import { RemoteTransaction } from '../transaction.ts'
 import type { Entry, RangeOptions, ReadBytes, ReadOptions } from '../types.ts'
 import { readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
+
+const countedPageMax = 1000
 
 export class IndexReader<Key, Value> {
   readonly #reader: TypedReader<Key, Value>
@@ -63,27 +65,35 @@ export class IndexReader<Key, Value> {
     await this.#indexes.prepareRead(this.#index, options)
     if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
     const { limit = Number.MAX_SAFE_INTEGER } = options
-    return this.#reader.atFixedRevisions(async (start) => {
-      const range = { ...readOptionsOf(options), ...entryRange(options), ...start }
-      return (
-        (await this.#countVerified(range, limit)) ?? countOf(this.#entries.range({ ...range, limit, keysOnly: true }))
-      )
-    })
+    return this.#reader.atFixedRevisions((start) =>
+      this.#count({ ...readOptionsOf(options), ...entryRange(options), ...start }, limit),
+    )
   }
 
-  /** Counts the entries that their records produce. Returns undefined once the index's function is beyond doubt. */
-  async #countVerified(range: RangeOptions, limit: number): Promise<number | undefined> {
+  /** Counts the entries that their records produce. A page needs no values if all its entries are trusted. */
+  async #count(range: RangeOptions, limit: number): Promise<number> {
     const index = this.#index
     const { declaration } = this.#reader
-    if (!declaration.isInDoubt(index) || limit === 0) return undefined
     const check = new EntryCheck(index, 'fixed')
     let count = 0
-    for await (const found of this.#entries.scan(range, Math.min(limit, sampledRecords)) as AsyncIterable<IndexEntry>) {
-      if (!check.admits(found.key, found.key.subarray(found.keyOffset), false, found.value))
-        declaration.noteMismatch(index)
-      else if (++count === limit) break
-      declaration.noteCompared(index, found)
-      if (!declaration.isInDoubt(index)) return undefined
+    for (let { cursor } = range, isKnown = true, expected = limit; count < limit; expected *= 2) {
+      const keysOnly: boolean = isKnown
+      const page = await (this.#entries as RemoteReader).page({
+        ...range,
+        cursor,
+        limit: Math.min(expected, countedPageMax),
+        keysOnly,
+      })
+      isKnown = page.entries.every((found) => declaration.isTrusted(index, found))
+      if (keysOnly && !isKnown) continue
+      for (const found of page.entries as readonly Entry[] as readonly IndexEntry[]) {
+        if (isKnown || check.admits(found.key, found.key.subarray(found.keyOffset), false, found.value)) {
+          if (!isKnown) declaration.noteMatch(index, found)
+          if (++count === limit) return count
+        } else index.warnOfChange()
+      }
+      cursor = page.cursor
+      if (!cursor) break
     }
     return count
   }
@@ -114,7 +124,7 @@ export class IndexReader<Key, Value> {
       if (record && check.admits(found.key, key, isOwn, record.value)) {
         yield [found.key, this.#reader.decodeEntry(record)]
         if (++count === limit) return
-      } else if (!isOwn) this.#reader.declaration.noteMismatch(index)
+      } else if (!isOwn) index.warnOfChange()
     }
   }
 

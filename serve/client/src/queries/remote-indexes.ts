@@ -187,7 +187,7 @@ export class RemoteIndexes {
   async #resume(index: DeclaredIndex, description: Description, isAwaited: boolean): Promise<void> {
     const copies = copiesOf(index, description)
     const isChanged = copies.some((copy) => (copy?.source ?? index.source) !== index.source)
-    if (isChanged) this.#declaration.noteOtherSource(index)
+    if (isChanged) this.#declaration.unconfirmed.add(index.id)
     if (copies.length === 0 || copies.some((copy) => !copy?.isBuilt)) {
       if (!description.mayChange && !isAwaited) return
       const id = JSON.stringify(index.identity)
@@ -202,20 +202,20 @@ export class RemoteIndexes {
     try {
       for await (const [records] of this.#steps(index, range)) {
         const { shards } = await this.#send({ action: 'check', index: referenceOf(index), records })
-        if (shards.some(({ lacksEntries }) => lacksEntries)) return this.#declaration.noteMismatch(index)
+        if (shards.some(({ lacksEntries }) => lacksEntries)) return index.warnOfChange()
       }
       const check = new EntryCheck(index, 'fixed')
       for await (const found of this.#entriesOf(index).range({ ...range, ...strong })) {
         const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
-        if (!check.admits(found.key, key, false, found.value)) return this.#declaration.noteMismatch(index)
+        if (!check.admits(found.key, key, false, found.value)) return index.warnOfChange()
       }
     } catch (error) {
-      if (hasCode(error, 'store.index_failed')) return this.#declaration.noteMismatch(index)
+      if (hasCode(error, 'store.index_failed')) return index.warnOfChange()
       throw error
     }
     if (!isFull) return
     await this.#send({ action: 'finish', index: referenceOf(index), source: index.source })
-    this.#declaration.noteConfirmed(index)
+    this.#declaration.unconfirmed.delete(index.id)
   }
 
   async #build(index: DeclaredIndex, copies: readonly (StoredIndex | undefined)[]): Promise<void> {
