@@ -23,6 +23,7 @@ interface Cached extends Entry {
 type Listener = (keys?: readonly string[]) => void
 
 const updateAttemptsMax = 20
+const deletionLeaseMs = 60_000
 const clusterKey = 'cluster/config'
 
 export class Metadata {
@@ -159,6 +160,15 @@ export class Metadata {
     this.#apply([{ key, value, revision }])
     this.#texts.set(record, value)
     return record
+  }
+
+  /** Deletes a directory's counter, unless it has just changed. A coordinator deletes keys only with their lease. */
+  async deleteCounter(directory: string): Promise<void> {
+    const counter = this.get('counters', directory)
+    if (counter === undefined) return
+    const lease = await this.#coordinator.grant(deletionLeaseMs)
+    await this.swap('counters', directory, counter, counter, lease)
+    await this.#coordinator.revoke(lease)
   }
 
   /** Throws `coordinator.too_large` unless the coordinator would take this record, also with `spareBytes` more. */

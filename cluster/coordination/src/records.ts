@@ -187,7 +187,7 @@ const comparisons: { readonly [K in Kind]?: (found: Records[K], known: Records[K
 
 /**
  * Whether `found` predates `known`. It compares contents, because revisions repeat after etcd is restored.
- * Only `live` records are ever deleted, so a missing record of any other kind counts as older.
+ * Only `live` records and counters are ever deleted, so a missing record of any other kind counts as older.
  */
 export function isOlder<K extends Kind>(
   kind: K,

@@ -127,7 +127,7 @@ export class DirectoryCounter {
   #update({ isForced = false } = {}): Promise<void> {
     const { metadata, workers, directory, onError } = this.#context
     const update = async (): Promise<void> => {
-      if (this.#count === undefined) return
+      if (this.#count === undefined || metadata.get('nodes', this.#options.nodeId)?.state === 'removed') return
       // A virtual machine that is reverted together with its memory does not start again.
       await this.#doubtIfBehind()
       const stored = metadata.get('counters', directory())

@@ -31,6 +31,7 @@ export async function removeNode(client: ClusterClient, node: string): Promise<v
     if (!isQuorum(record, others)) throw clusterErrors.majority_lost({ shard, nodes: voterNodes(record).join(', ') })
   }
   await setState(client, node, 'removed')
+  await client.metadata.deleteCounter(client.metadata.get('nodes', node)!.directory)
 }
 
 /** The shards that have a voting replica on a node. */
