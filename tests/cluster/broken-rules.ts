@@ -62,7 +62,7 @@ export const brokenWideRules: Readonly<Record<string, readonly [found: RegExp, .
   'ranges-are-not-locked': [
     /range empty|not serializable/,
     'src/locks.ts',
-    'ranges.length > 0 ? spans',
+    'ranges.length > 0 ? { hasAllSlots: isOfAll, ranges }',
     'true ? undefined',
   ],
   'check-ignores-locks': [

@@ -139,6 +139,7 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     await run(0, 'drain', 'n3')
     await n3.wipe()
     await eventually(() => run(0, 'remove', 'n3'))
+    await run(0, 'rebalance', '--replicas', '3')
     await run(0, 'status', '--wait', '2m')
     await assertKeys(n4)
     assert.deepEqual(await ask(n4, 'ACL', 'USERS'), ['ada', 'default'])

@@ -167,7 +167,8 @@ test('the surroundings of a cluster change', { skip }, async (t) => {
         async change() {
           await untilHealthy()
           const files = remove('**/{*.log,*.json,committed}')
-          assert.equal(files.length, 3 + 9 * 4)
+          // Each node has node.json and counter.json, and each replica has four files.
+          assert.equal(files.length, 3 * 2 + 9 * 4)
           await eventually(() => files.every((file) => fs.existsSync(file)))
         },
       },

@@ -99,10 +99,10 @@ for (const obstacle of ['a shard that it does not read is down', 'the cluster is
   })
 }
 
-test('a report may read more keys than a commit can validate', async (t) => {
+test('a snapshot may read more keys than a commit can validate', async (t) => {
   const { db } = await start(t)
   const keys = [...pair, ...Array.from({ length: 9999 }, (_, i) => `absent-${i}`)]
-  const values = await db.transact((tx) => tx.getMany(keys))
+  const values = await (await db.snapshot()).getMany(keys)
   assert.deepEqual(values.filter(Boolean).map(textOf), ['1', '1'])
 })
 
