@@ -109,7 +109,9 @@ class Backup {
     this.#hold = hold
     this.#options = options
     this.#kind = options.kind
-    this.#startedAt = options.clock.now()
+    // Cold objects are released once their marker is older than every scheduled backup, and the clock may have jumped since.
+    const markedAt = options.isScheduled ? hold.cold?.markedAt : undefined
+    this.#startedAt = Math.min(options.clock.now(), markedAt ?? Number.POSITIVE_INFINITY)
   }
 
   async run(): Promise<BackupReport> {

@@ -22,6 +22,7 @@ export async function markCopied(hold: FilesHold, options: MarkOptions): Promise
     const cold = {
       objects: () => objectsInUse(options),
       keep: () => writeMark(keepMarkName, options),
+      markedAt: options.time,
     }
     return { ...hold, cold }
   } catch (error) {

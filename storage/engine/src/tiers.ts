@@ -35,6 +35,8 @@ export interface TieredHold extends FilesHold {
      * files will be needed, as with a manual backup.
      */
     keep(): Promise<void>
+    /** The time of the marker that protects the objects. */
+    readonly markedAt?: number
   }
 }
 
