@@ -32,6 +32,11 @@ import { resolveTiers, type TierOptions, withTiering } from './tiering.ts'
 const lockPollMs = 25
 
 export interface OpenOptions extends Partial<OpenValues> {
+  /**
+   * Makes probable mistakes errors, such as an unknown option, an undefined prefix or a merge that returns nothing, and reads
+   * each range at one revision (docs/strict.md). Default: false.
+   */
+  readonly strict?: boolean
   /** If false, opening fails unless the store exists. Default: true. */
   readonly createIfMissing?: boolean
   /**
@@ -138,6 +143,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
     createIfMissing,
     share: _share,
     waitForLock: _,
+    strict = false,
     readOnly = false,
     replica = false,
     syncOnLoop = true,
@@ -156,7 +162,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
     const found = path === '' ? 'an empty string' : String(path)
     throw storeErrors.bad_argument({ name: 'path', expected: 'a directory path', found })
   }
-  for (const [name, flag] of Object.entries({ replica, syncOnLoop, deferUnsyncedWrites })) {
+  for (const [name, flag] of Object.entries({ strict, replica, syncOnLoop, deferUnsyncedWrites })) {
     if (typeof flag !== 'boolean')
       throw storeErrors.bad_argument({ name, expected: 'true or false', found: String(flag) })
   }
@@ -218,6 +224,7 @@ async function openNow(path: string, options: OpenOptions): Promise<EmbeddedStor
           path,
           clock,
           config,
+          strict,
           valueBytesMax,
           randomUint32,
           syncOnLoop,

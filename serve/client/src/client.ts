@@ -94,6 +94,7 @@ export function asDatabase(client: Client): ClientDatabase {
 }
 
 class RemoteClient extends RemoteWriter implements ClientDatabase {
+  readonly isStrict: boolean
   readonly api: Api
   readonly leases: Leases
   readonly tokens: Tokens
@@ -110,6 +111,7 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
       },
       scopeOf(undefined),
     )
+    this.isStrict = transport.isStrict
     this.api = transport
     this.leases = remoteLeases(transport)
     this.tokens = remoteTokens(transport)

@@ -62,6 +62,7 @@ const write = [...call, 'ack', 'idempotencyKey']
 const read = [...call, 'consistency', 'session']
 const knownOptions = {
   connect: [
+    'strict',
     'username',
     'password',
     'token',

@@ -58,6 +58,7 @@ export class Transport implements Api {
   readonly retriesWrites: boolean
   /** Whether every node is new enough to support the packed (binary) batch routes and typed keyspaces. */
   isUpgraded = false
+  readonly isStrict: boolean
   readonly #options: ConnectOptions
   readonly #credentials: Credentials
   readonly #attemptMs: number
@@ -85,6 +86,10 @@ export class Transport implements Api {
     if (![undefined, 'always'].includes(options.reconnect)) {
       throw clientErrors.bad_argument({ name: 'reconnect', expected: 'always' })
     }
+    if (![undefined, true, false].includes(options.strict)) {
+      throw clientErrors.bad_argument({ name: 'strict', expected: 'true or false' })
+    }
+    this.isStrict = options.strict === true
     warnOfIgnored(options, 'connect')
     const urls = parseUrls(texts)
     this.retriesWrites = options.retryWrites !== false

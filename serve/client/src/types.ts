@@ -33,6 +33,11 @@ export type SharedTlsOptions = {
 }
 
 export interface ConnectOptions {
+  /**
+   * Makes probable mistakes errors, such as an unknown option, an undefined prefix or a merge that returns nothing, and reads
+   * each range at one revision of each shard (docs/strict.md). Default: false.
+   */
+  readonly strict?: boolean
   /** The user to log in as. By default, the username and password come from the first URL. */
   readonly username?: string
   readonly password?: string
@@ -356,6 +361,8 @@ export interface Client extends Reader, AsyncDisposable {
    * indexes, pass the client to `asDatabase`.
    */
   keyspace<Key, Value>(name: string, options: KeyspaceOptions<Key, Value>): TypedKeyspace<Key, Value>
+  /** Whether the client was made with `strict`. */
+  readonly isStrict?: boolean
   readonly leases: Leases
   readonly tokens: Tokens
   /** An opaque token that covers this client's reads and writes so far. See `ReadOptions.session`. */

@@ -55,6 +55,7 @@ export {
   namedKeyspaceMin,
 } from './keyspaces.ts'
 export type * from './leases/types.ts'
+export { checkOptionNames } from './options.ts'
 export type * from './replication/types.ts'
 export { EngineStore, type EngineStoreOptions } from './store.ts'
 export { ContestedKeys } from './transactions/contested-keys.ts'

@@ -1,4 +1,4 @@
-/** Validates the arguments and options that callers pass to the store. Internal to this package. */
+/** Validates the arguments and options that callers pass to a store, a client or a product. */
 
 import { warnOnce } from '@orbitkv/base'
 import { argumentErrors } from './argument-errors.ts'
@@ -23,22 +23,35 @@ export const optionNames = {
   index: ['by', 'unique', 'version', 'multiEntry'],
 } as const
 
-/** Like `checkOptions`, and warns once of each option that `call` ignores. */
-export function checkKnownOptions(options: unknown, known: readonly string[], call: string): void {
+/** Leaving one of these out selects more keys, or drops a condition. So does the `key` of a watch. */
+const narrowingNames = [...optionNames.bounds, 'prefix', 'range', 'min', 'max', 'ifRevision', 'ifAbsent']
+
+/** Combines `checkOptions` and `checkOptionNames`. */
+export function checkKnownOptions(options: unknown, known: readonly string[], call: string, isStrict?: boolean): void {
   checkOptions(options)
-  warnOfUnknown(options, known, call)
+  checkOptionNames(options, known, call, isStrict)
 }
 
-export function warnOfUnknown(options: unknown, known: readonly string[], call: string): void {
+/**
+ * Warns once of each option that `call` ignores. A strict handle refuses such an option instead, and also a prefix, a
+ * bound or a condition that is undefined.
+ */
+export function checkOptionNames(options: unknown, known: readonly string[], call: string, isStrict?: boolean): void {
   if (typeof options !== 'object') return
   for (const name in options) {
-    if (known.includes(name) || Object(options)[name] === undefined) continue
-    warnOnce(
-      'ORBIT_UNKNOWN_OPTION',
-      `${call} ignores the option ${JSON.stringify(name)}; it takes ${known.join(', ') || 'none'}`,
-    )
+    const isUndefined = options[name as keyof object] === undefined
+    if (!known.includes(name)) {
+      const takes = known.join(', ') || 'none'
+      if (isStrict) throw argumentErrors.unknown_option({ call, name, takes })
+      if (isUndefined) continue
+      warnOnce('ORBIT_UNKNOWN_OPTION', `${call} ignores the option ${JSON.stringify(name)}; it takes ${takes}`)
+    } else if (isStrict && isUndefined && (narrowingNames.includes(name) || (call === 'watch' && name === 'key'))) {
+      throw argumentErrors.undefined_option({ call, name })
+    }
   }
 }
+
+export { checkOptionNames as warnOfUnknown }
 
 export function checkFunction(given: unknown, name: string): void {
   if (typeof given === 'function') return

@@ -76,6 +76,8 @@ export interface EngineStoreOptions {
   readonly syncOnLoop?: boolean
   /** Whether writes that need no sync may wait in the write queue too. Default: false. */
   readonly deferUnsyncedWrites?: boolean
+  /** Whether probable mistakes of the caller are errors (docs/strict.md). Default: false. */
+  readonly strict?: boolean
   /** This store's share of the process's memory budget. It is released when the store closes. */
   readonly memory?: MemoryShare | undefined
   /** The source of random numbers. Default: an unpredictable one. */
@@ -86,6 +88,7 @@ export interface EngineStoreOptions {
 
 export class EngineStore extends StoreReader implements Store {
   readonly path: string
+  readonly isStrict: boolean
   readonly valueBytesMax: number
   readonly owner: StoreOwner
   readonly #config: StoreConfig
@@ -114,6 +117,7 @@ export class EngineStore extends StoreReader implements Store {
     const assertOpen = (): void => this.assertReadable()
     const parts = { engine, clock, config, committer, gate, history, compactor, space, watches, assertOpen }
     this.path = path
+    this.isStrict = options.strict === true
     this.valueBytesMax = options.valueBytesMax ?? defaultLimits.valueBytesMax
     this.#config = config
     this.#memory = options.memory

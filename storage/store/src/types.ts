@@ -204,6 +204,8 @@ interface ApplicationStore extends Reader, AsyncDisposable {
   /** The newest revision that readers see. */
   readonly publishedRevision: number
   readonly health: Health
+  /** Whether the store was opened with `strict`. */
+  readonly isStrict?: boolean
   /** The maximum size of a value. */
   readonly valueBytesMax: number
   /**

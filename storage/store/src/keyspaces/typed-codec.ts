@@ -11,7 +11,7 @@ import type { StandardSchema, TypedRange } from './codec-types.ts'
 import type { KeyspaceWatchOptions } from './database-types.ts'
 import { shown } from './schema.ts'
 
-export { optionNames, warnOfUnknown } from '../options.ts'
+export { checkOptionNames, optionNames, warnOfUnknown } from '../options.ts'
 export { RetryQueues } from '../transactions/retry-queues.ts'
 export type { KeyspaceOptions, StandardSchema, TypedEntry, TypedRange } from './codec-types.ts'
 export type * from './database-types.ts'
