@@ -48,6 +48,7 @@ async function checkContract(coordinator: Coordinator): Promise<void> {
   await coordinator.swap({ key: 'c', expected: undefined, value: '3' })
   const changes = await coordinator.list(created + 1)
   assert.deepEqual([changes.entries.map(text), changes.revision, changes.count], [['4 c=3'], created + 4, 2])
+  assert.deepEqual([await coordinator.retains?.(created), await coordinator.retains?.(created + 5)], [true, false])
 }
 
 test('the model of etcd', async () => {
@@ -202,7 +203,9 @@ test('a full etcd refuses even a swap that cannot match, until the steps of the 
 
   const [steps] = readFileSync(join(root, 'docs/cluster.md'), 'utf8').match(/^etcdctl compact[^`]*/m)!
   const env = { ...process.env, ETCDCTL_ENDPOINTS: urls[0], ETCDCTL_COMMAND_TIMEOUT: '60s' }
+  assert.equal(await coordinator.retains?.(1), true)
   execFileSync('sh', ['-ec', steps], { env, stdio: 'pipe' })
+  assert.equal(await coordinator.retains?.(1), false)
   assert.equal(await testWrite(), undefined)
   assert.ok(await coordinator.swap({ key: 'small', expected: undefined, value: '1' }))
 })

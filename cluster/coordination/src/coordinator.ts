@@ -29,6 +29,8 @@ export interface Coordinator {
   swap(swap: Swap): Promise<number | undefined>
   /** Reports the changes after `revision` until the watch breaks or the caller calls the returned function. */
   watch(revision: number, onEntries: (entries: readonly Entry[]) => void, onBreak: () => void): () => void
+  /** Whether a past revision has not been compacted. Only a direct connection can tell. */
+  retains?(revision: number): Promise<boolean>
   grant(ttlMs: number): Promise<string>
   /** False if the lease has expired. */
   renew(lease: string): Promise<boolean>

@@ -28,6 +28,7 @@ const readAttemptsMin = 2
 /** Every member gives these answers, and the connection still serves reads and watches. */
 const sizeErrors = /database space exceeded|request is too large|message larger than max/
 const accessErrors = /authentication failed|permission denied|user name is empty/
+const goneErrors = /required revision (has been compacted|is a future revision)/
 /** A longer value is not sent for comparison, so that a record may take nearly all of etcd's limit on a request. */
 const comparedLengthMax = 16 * KiB
 
@@ -107,6 +108,13 @@ class EtcdCoordinator implements EtcdClient {
       stream.write({ create_request: { ...this.#range, start_revision: revision + 1 } })
     }, fail)
     return cancel
+  }
+
+  retains(revision: number): Promise<boolean> {
+    const range = { key: this.#range.key, revision }
+    const onError = (error: Error): boolean | Promise<never> =>
+      goneErrors.test(error.message) ? false : Promise.reject(error)
+    return this.#call((client) => client.kv.range(range).then(() => true, onError), readAttemptsMin)
   }
 
   async grant(ttlMs: number): Promise<string> {

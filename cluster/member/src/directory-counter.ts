@@ -7,10 +7,11 @@
  * 2. A directory that is behind stays so until the replicas of all workers are durably in doubt.
  * 3. Every write to a replica is followed by a raise. An idle node writes nothing.
  * 4. A raise that fails stops neither a start nor a write. It is tried again after the usual interval.
+ * 5. Raises do not fill a coordinator that nobody compacts: they become rare once its history is long.
  */
 
 import { hasCode, Mutex, second } from '@orbitkv/base'
-import type { Metadata } from '@orbitkv/coordination'
+import type { Coordinator, Metadata } from '@orbitkv/coordination'
 import type { EpochStart } from '@orbitkv/engine'
 import { type Fence, type Replica, readStateFile, restoreStateFile, writeStateFile } from '@orbitkv/replication'
 import type { NodeOptions } from './options.ts'
@@ -20,8 +21,16 @@ import type { Workers } from './workers.ts'
 const intervalMsMin = 4 * second
 /** Every node's watch receives every raise, so a large cluster limits them to two a second in total. */
 const intervalMsPerNode = 500
+/** This many raises take about 50 MB of etcd's quota. With compaction every hour, it retains at most 7,200. */
+const retainedRevisionsMax = 250_000
+/** While the coordinator retains more revisions than that, only one of this many intervals ends with a raise. */
+const intervalsPerSlowRaise = 200
+const uncompactedText =
+  'etcd keeps a long history, so an old copy of this node may go unnoticed; turn on its automatic compaction'
 
 export interface CounterContext {
+  /** The direct connection. */
+  readonly coordinator: Coordinator
   readonly metadata: Metadata
   readonly workers: Workers
   /** This worker's replicas, by shard. */
@@ -47,7 +56,10 @@ export class DirectoryCounter {
   #progress = 0
   /** When the next raise is due. Undefined while none is needed. */
   #dueMs: number | undefined
-  #raising: Promise<void> | undefined
+  /** Whether raises are rare, because the coordinator's history is long. */
+  #isSlow = false
+  #slowIntervals = 0
+  #raising: Promise<unknown> | undefined
 
   constructor(options: NodeOptions, context: CounterContext) {
     this.#options = options
@@ -77,9 +89,19 @@ export class DirectoryCounter {
     this.#dueMs ??= nowMs + Math.max(intervalMsMin, intervalMsPerNode * metadata.all('live').size)
     if (!isConnected || this.#raising !== undefined || (nowMs < this.#dueMs && !this.#isBehind)) return
     this.#dueMs = undefined
-    this.#raising = this.#update().finally(() => {
+    const isSkipped = this.#isSlow && !this.#isBehind && ++this.#slowIntervals % intervalsPerSlowRaise !== 0
+    const raised = isSkipped ? undefined : this.#update()
+    this.#raising = Promise.all([raised, this.#checkHistory().catch(this.#context.onError)]).finally(() => {
       this.#raising = undefined
     })
+  }
+
+  async #checkHistory(): Promise<void> {
+    const { coordinator, metadata } = this.#context
+    const revision = metadata.completeRevision - retainedRevisionsMax
+    const isSlow = revision > 0 && (await coordinator.retains?.(revision)) === true
+    if (isSlow && !this.#isSlow) this.#options.report('warn', uncompactedText, {})
+    this.#isSlow = isSlow
   }
 
   /** Raises the count even if nothing was written. It never rejects. */

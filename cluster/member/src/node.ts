@@ -127,6 +127,7 @@ export class ClusterNode implements Locator {
     this.workers = new Workers(options, this.client.peers)
     this.#membership = new Membership(options, this.client, this.workers, (error) => this.#warn(error))
     this.#counter = new DirectoryCounter(options, {
+      coordinator: given.coordinator,
       metadata: this.client.metadata,
       workers: this.workers,
       replicas: this.#supervisors,

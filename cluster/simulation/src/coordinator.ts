@@ -14,6 +14,8 @@ export class SimulatedCoordinator {
   isFull = false
   /** Whether one message in twenty takes up to 300 ms. */
   hasSlowMessages = true
+  /** The oldest revision that it retains. Watches are not affected. */
+  compactedTo = 0
   readonly #clock: Clock
   readonly #random: Random
   readonly #leases = new Map<string, { ttlMs: number; timer?: Timer }>()
@@ -39,6 +41,12 @@ export class SimulatedCoordinator {
     const restored = this.#current().flatMap(({ lease }) => lease ?? [])
     for (const lease of [...this.#leases.keys(), ...restored]) this.#expire(lease)
     for (const notify of this.#watchers) notify()
+  }
+
+  /** Adds revisions that change no record. */
+  skip(count: number): void {
+    for (let left = count; left > 0; left--)
+      this.#history.push({ key: 'other', value: undefined, revision: this.revision + 1 })
   }
 
   /** Deletes a key, as an operator might by mistake. */
@@ -72,6 +80,7 @@ export class SimulatedCoordinator {
     return {
       list: (after) => call(() => this.#list(after)),
       swap: (swap) => write(() => this.#swap(swap)),
+      retains: (revision) => call(() => this.compactedTo <= revision && revision <= this.revision),
       grant: (ttlMs) => write(() => this.#grant(ttlMs)),
       renew: (lease) => call(() => this.#renew(lease)),
       revoke: (lease) => call(() => this.#expire(lease)),

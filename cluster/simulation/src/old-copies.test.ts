@@ -133,6 +133,25 @@ simulate('a node raises its counter about every 5 seconds, and never while it is
   assert.deepEqual([coordinator.revision, leader.disk.counts.directorySyncs], [revision, directorySyncs])
 })
 
+simulate(
+  'raises become rare while nobody compacts a long history, and the node warns once',
+  async (cluster, leader) => {
+    const { coordinator, clock } = cluster
+    const raisesIn = async (seconds: number): Promise<number> => {
+      const before = coordinator.revision
+      for (let count = 0; count < seconds; count++) await put(leader, ['key']).then(() => clock.sleep(1000))
+      return coordinator.revision - before
+    }
+    coordinator.skip(250_000)
+    await raisesIn(15)
+    assert.equal(await raisesIn(30), 0)
+    assert.equal(cluster.trace.filter((line) => line.includes('etcd keeps a long history')).length, 3)
+
+    coordinator.compactedTo = coordinator.revision
+    assert.ok((await raisesIn(30)) >= 3 * 3)
+  },
+)
+
 for (const seed of seedsFor('old copies', { kept: [], fresh: 4 })) {
   test(`an old copy amid random faults loses no write (seed ${seed})`, async () => {
     assert.ifError((await oldCopyRun(seed)).failure)
