@@ -60,6 +60,25 @@ for (const strict of [false, true]) {
     })
   }
 
+  test(`a call after branches and a sleep does not get the reply to a failed attempt's cleanup, strict: ${strict}`, async (t) => {
+    const { world, type, script, call } = await runWorld(t, { strict })
+    const totals: number[] = []
+    const work = script(async (ctx) => {
+      const counter = ctx.call(Counter, 'visits')
+      try {
+        await counter.read()
+        if (totals.length === 0) throw new Error('try again')
+        await Promise.all([counter.read(), ctx.step('label', () => {})])
+        await ctx.sleep(100)
+      } finally {
+        totals.push(await counter.add(1))
+      }
+    })
+    await call((ctx) => ctx.send(type, 'b').run(work))
+    await world.pass(3000)
+    assert.deepEqual(totals, [1, 2])
+  })
+
   test(`a call after a sleep does not get the reply to a failed attempt's cleanup, strict: ${strict}`, async (t) => {
     const { world, type, script, call } = await runWorld(t, { strict })
     const totals: number[] = []

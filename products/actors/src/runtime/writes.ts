@@ -95,9 +95,10 @@ export function writeCheckpoint(
       isExclusive: attempt.place !== undefined || undefined,
     }
     run = StoredRun.create(environment, batch, address, runId, header, args)
-    // If every branch is at an entry, an earlier attempt can have made further calls only on another path, as in a `catch`.
-    if (turn.hasCalled && !turn.isFormat4 && checkpoint.activity !== 'idle') run.update({ calledAs: guard?.identity })
+    if (turn.hasCalled && !turn.isFormat4) run.update({ calledAs: guard?.identity })
   }
+  // Once every branch is at an entry, an earlier attempt can have made further calls only on another path, as in a `catch`.
+  if (checkpoint.activity === 'idle' && run.header.calledAs !== undefined) run.update({ calledAs: undefined })
   if (checkpoint.earlyResults !== undefined) {
     for (const early of checkpoint.earlyResults) run.entries.keepResult(early)
     write(attempt, batch, turn, checkpoint.changes)

@@ -63,7 +63,7 @@ export interface Run {
   readonly queuedAs?: number | undefined
   /** `Origin.holders` of the call that began it. */
   readonly holders?: readonly string[] | undefined
-  /** The identity of the job that became this run, if that made nested calls and had a busy branch. See `Idempotency.formerKey`. */
+  /** The identity of the job that became this run, if that made nested calls, until no branch is busy. See `Idempotency.formerKey`. */
   readonly calledAs?: string | undefined
   readonly startedAt: number
   readonly caller?: string | undefined
