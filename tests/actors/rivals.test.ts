@@ -7,6 +7,7 @@ import { setTimeout } from 'node:timers/promises'
 import { compareRivals } from '@orbitkv/actors/suite'
 import { seedsFor } from '@orbitkv/base'
 import { actorsOf, createClient } from 'orbitkv/client'
+import { missingEtcd, TestCluster } from '../cluster/harness.ts'
 import { launch, noChromium, openPage } from '../console/browser.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { orbitOk, startServer } from '../support/orbit.ts'
@@ -16,19 +17,15 @@ import { eventually } from '../support/wait.ts'
 const module = join(import.meta.dirname, 'rivals-module.ts')
 const env = { ORBIT_SERVER_WORKERS: '1', STEPS_PER_PROCESS: '150' }
 
-test('rivals never overlap through kills, stops and reloads', async (t) => {
-  const args = ['--data', temporaryFolder(t).path, '--http-port', `${await freePort()}`, '--actors', module]
-  let server = await startServer(args, { env })
-  const { url } = server.listeners.http
-  const client = createClient(url, { timeout: 120_000 })
-  const seeds = new Set(seedsFor('served rivals', { kept: [], fresh: 40 }))
-  const faults = ['SIGKILL', 'reload', 'SIGTERM'] as const
-  let disturbed = Promise.resolve()
+/** Runs the generated programs, and calls `disturb` three times among them. */
+async function compareAmid(
+  urls: string[],
+  seeds: Set<number>,
+  disturb: (round: number) => Promise<unknown>,
+): Promise<void> {
+  const client = createClient(urls, { timeout: 120_000 })
+  let disturbed: Promise<unknown> = Promise.resolve()
   let ended = 0
-  async function disturb(fault: (typeof faults)[number]): Promise<void> {
-    if (fault === 'reload') await orbitOk(['actors', 'reload', '--url', url])
-    else server = await server.stop(fault).then(() => startServer(args, { env }))
-  }
   const ask: Parameters<typeof compareRivals>[2] = async (request) => {
     for (let tries = 0; ; tries++) {
       try {
@@ -45,16 +42,35 @@ test('rivals never overlap through kills, stops and reloads', async (t) => {
     for (const seed of queue) {
       await compareRivals(seed, { beatMs: 20, delay: (ms) => setTimeout(ms) }, ask)
       const round = ++ended / interval
-      if (Number.isInteger(round) && ended < seeds.size)
-        disturbed = disturbed.then(() => disturb(faults[(round - 1) % 3]))
+      if (Number.isInteger(round) && ended < seeds.size) disturbed = disturbed.then(() => disturb((round - 1) % 3))
     }
   }
   try {
     await Promise.all(Array.from({ length: 10 }, work))
   } finally {
     await client.close()
-    await disturbed.finally(() => server.stop())
+    await disturbed
   }
+}
+
+test('rivals never overlap through kills, stops and reloads', async (t) => {
+  const args = ['--data', temporaryFolder(t).path, '--http-port', `${await freePort()}`, '--actors', module]
+  let server = await startServer(args, { env })
+  const { url } = server.listeners.http
+  const faults = ['SIGKILL', 'reload', 'SIGTERM'] as const
+  await compareAmid([url], new Set(seedsFor('served rivals', { kept: [], fresh: 40 })), async (round) => {
+    const fault = faults[round]
+    if (fault === 'reload') await orbitOk(['actors', 'reload', '--url', url])
+    else server = await server.stop(fault).then(() => startServer(args, { env }))
+  }).finally(() => server.stop())
+})
+
+test('rivals never overlap through a failover of three real nodes', { skip: missingEtcd }, async (t) => {
+  const cluster = await new TestCluster(t, { args: ['--actors', module], env }).start()
+  const urls = cluster.nodes.map(({ url }) => url)
+  await compareAmid(urls, new Set(seedsFor('clustered rivals', { kept: [], fresh: 20 })), async (round) => {
+    if (round === 0) await cluster.nodes[0].kill()
+  })
 })
 
 test('an operator sees the holder, a shared method reads one state, and Cancel reaches a long step', async (t) => {
