@@ -37,6 +37,27 @@ test('the backups of an old copy hide no earlier backup', async (t) => {
   await run('restore --from backups --data none --backup 1 --at 1', 2)
 })
 
+test('once one shard of an old copy has taken a write, a time selects that copy on every shard', async (t) => {
+  const { folder, run } = setUp(t)
+  const keys = [...'abcd']
+  const putAll = async (value: string): Promise<void> => {
+    for (const key of keys) await run(`put ${key} ${value} --data data`)
+  }
+  await run('put a old --data single')
+  await run('convert --data single --shards 2 --into data')
+  await putAll('old')
+  fs.cpSync(`${folder}/data`, `${folder}/copy`, { recursive: true })
+  await putAll('abandoned')
+  await run('backup --data data --to backups')
+  await run('put a new --data copy')
+  const time = new Date().toISOString()
+  await run('backup --data copy --to backups')
+  await run(`restore --from backups --data restored --at ${time}`)
+  const values = []
+  for (const key of keys) values.push((await run(`get ${key} --data restored`)).stdout.trim())
+  assert.deepEqual(values, ['new', 'old', 'old', 'old'])
+})
+
 test('a conversion warns of lost compression, and with --keep-id backup jobs go on', async (t) => {
   const { data, run } = setUp(t)
   const store = await open(data, { compression: 'zstd' })

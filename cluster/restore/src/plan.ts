@@ -1,6 +1,6 @@
 /** Asks a lineage for paths (path.ts), and reads from the target what the answers need. */
 
-import { backupErrors, type Moment, resolveMoment, retryMisses, StoreListing } from '@orbitkv/backup'
+import { backupErrors, type Moment, momentOfTime, resolveMoment, retryMisses, StoreListing } from '@orbitkv/backup'
 import { OrbitError } from '@orbitkv/base'
 import { highestCut } from '@orbitkv/regions'
 import { serviceShardMin } from '@orbitkv/routing'
@@ -46,7 +46,13 @@ export async function resolveSetMoment(
 ): Promise<Moment> {
   if (set.members.length > 1 && sequence !== undefined)
     throw backupErrors.needs_time({ where: repository.where, directory: set.members.at(-1)!.directory })
-  if (set.members.length > 1 && moment !== undefined) return moment
+  if (set.members.length > 1 && moment !== undefined) {
+    if (!('time' in moment)) return moment
+    const listings = await Promise.all(
+      set.members.map((one) => StoreListing.read(repository.at(one.directory), one.storeId)),
+    )
+    return retryMisses(() => momentOfTime(listings, moment.time))
+  }
   let resolved = moment
   for (const { directory, storeId } of set.members) {
     const vault = repository.at(directory)

@@ -56,7 +56,7 @@ function boundedBy(writtenAt: number, liveUntil: number, timeMax: number): Diver
 }
 
 /** The archive before the last manifest may have been made beside it, and reach further. */
-function lastSeenLive(manifests: readonly Manifest[]): number {
+export function lastSeenLive(manifests: readonly Manifest[]): number {
   return Math.max(...manifests.slice(-2).flatMap(({ startedAt, end }) => [startedAt, end.time]))
 }
 

@@ -1,7 +1,7 @@
 /**
  * The golden backups in fixtures/backup-v1: a full, an incremental and an archive backup, plain and encrypted. They must
  * verify, and restore every point. `ORBIT_WRITE_GOLDEN=1` writes them, once per format version, and
- * `ORBIT_WRITE_GOLDEN=parts` writes fixtures/backup-log-v1.
+ * `ORBIT_WRITE_GOLDEN=parts` writes fixtures/backup-log-v1, and `ORBIT_WRITE_GOLDEN=diverged` the backups of an old copy.
  */
 
 import assert from 'node:assert/strict'
@@ -79,6 +79,46 @@ test('log parts of version 1 restore every state, and none that is damaged or lo
   await vault.objects.delete(middle)
   await assert.rejects(restore({ ...options, path: '/newest' }), { code: 'backup.log_gap' })
 })
+
+const divergedDirectory = new URL('../backup-v1-diverged/', goldenDirectory)
+if (process.env.ORBIT_WRITE_GOLDEN === 'diverged') await writeDiverged()
+
+test('the backups of a store and of its old copy restore the state that was live at each time', async () => {
+  const fixture = new Fixture({ random: new Random(1) })
+  load(fixture.targetDisk, new URL('plain/', divergedDirectory), '/target')
+  const { vault, disk, clock, random } = fixture
+  const storeId = await pickStore(vault, undefined)
+  assert.deepEqual((await verifyBackups(vault, storeId)).faults, [])
+  const [, { divergence, end }] = await vault.manifests(storeId)
+  assert.deepEqual([Object.keys(divergence ?? {}), typeof end.batchOffset], [['time', 'sharedUntil'], 'number'])
+  for (const { time, state } of JSON.parse(readFileSync(new URL('states.json', divergedDirectory), 'utf8'))) {
+    const path = `/restored-${time}`
+    await restore({ vault, disk, clock, randomUint32: () => random.uint32(), path, moment: { time } })
+    const store = await fixture.openAt(path)
+    assertSameState(stateOf(store), new Map(state), `at ${time}`)
+    await store.close()
+  }
+})
+
+/** Two fixtures with the same seed make the same store, so one that has written less is an old copy of the other. */
+async function writeDiverged(): Promise<void> {
+  const [original, copy] = [2, 2].map((seed) => new Fixture({ random: new Random(seed) }))
+  Object.assign(copy, { vault: original.vault })
+  await original.open()
+  await original.writes(6)
+  await original.backUp('full')
+  await copy.open()
+  await copy.writes(3)
+  copy.clock.advance(60_000)
+  await copy.writes(2)
+  await copy.backUp('incremental')
+  await Promise.all([original.store.close(), copy.store.close()])
+  save(original.targetDisk, '/target', new URL('plain/', divergedDirectory))
+  const live = [...original.history.slice(1), ...copy.history.slice(-2)]
+  const lastAtEachTime = live.filter(({ time }, index) => time !== live[index + 1]?.time)
+  const golden = lastAtEachTime.map(({ time, state }) => ({ time, state: [...state] }))
+  writeFileSync(new URL('states.json', divergedDirectory), `${JSON.stringify(golden)}\n`)
+}
 
 async function writeParts(): Promise<void> {
   const fixture = new Fixture({ random: new Random(2) })

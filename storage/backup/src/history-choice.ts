@@ -4,7 +4,7 @@
  */
 
 import { OrbitError } from '@orbitkv/base'
-import { divergenceOf } from './divergence.ts'
+import { divergenceOf, lastSeenLive } from './divergence.ts'
 import { backupErrors } from './errors.ts'
 import type { StoreListing } from './listing.ts'
 import { type Divergence, isComplete, type Manifest, sequenceOf } from './manifest.ts'
@@ -14,6 +14,8 @@ import { type Moment, planRestore } from './plan.ts'
 export interface HistoryChange extends Divergence {
   readonly last: Manifest
   readonly next: Manifest
+  /** The last time at which the earlier history is known to have been live. */
+  readonly liveUntil: number
 }
 
 /** Newest first, back to the first chain that was complete at `since`. It reads both ends of each chain. */
@@ -27,7 +29,7 @@ export function* historyChanges(listing: StoreListing, since = 0): Generator<His
     if (next.follows) continue
     const earlier = listing.select(listing.keys.slice(Math.max(0, start - 2), start)).manifests
     const divergence = divergenceOf(next, earlier)
-    if (divergence !== undefined) yield { ...divergence, last: earlier.at(-1)!, next }
+    if (divergence !== undefined) yield { ...divergence, last: earlier.at(-1)!, next, liveUntil: lastSeenLive(earlier) }
   }
 }
 
@@ -36,14 +38,28 @@ export function lastSequenceFor(listing: StoreListing, moment: Moment): number {
   let sequenceMax = Number.POSITIVE_INFINITY
   if (moment === undefined) return sequenceMax
   if ('revision' in moment) return moment.sequenceMax ?? sequenceMax
-  for (const { time, sharedUntil, last, next } of historyChanges(listing, moment.time)) {
+  for (const { time, sharedUntil, last, next, liveUntil } of historyChanges(listing, moment.time)) {
     // A list names a backup by the time at which it finished.
     if (moment.time === next.finishedAt || (moment.time >= time && moment.time !== last.finishedAt)) break
+    if ((moment.putBackAt ?? 0) > liveUntil && canPlan(listing, sequenceMax, moment)) break
     // The later history may have a shared state that the earlier backups lack.
     const isShared = moment.time <= sharedUntil || last.end.time <= sharedUntil
     if (!isShared || canPlan(listing, next.sequence - 1, moment)) sequenceMax = next.sequence - 1
   }
   return sequenceMax
+}
+
+/**
+ * The restore point of a time for the shards of one directory. They are put back together, so once one of them has taken a write
+ * as an old copy, the others are old copies too, even before their own first writes.
+ */
+export function momentOfTime(listings: readonly StoreListing[], time: number): Moment {
+  const changesSince = (since: number): HistoryChange[] => listings.flatMap((one) => [...historyChanges(one, since)])
+  const pending = changesSince(time).filter((change) => change.time > time && change.liveUntil < time)
+  if (pending.length === 0) return { time }
+  const earlier = changesSince(Math.min(...pending.map(({ liveUntil }) => liveUntil)))
+  const times = earlier.filter((change) => isAbandoning(change) && change.time <= time).map((change) => change.time)
+  return times.length === 0 ? { time } : { time, putBackAt: Math.max(...times) }
 }
 
 /** The restore point of the backup with this number. Throws `backup.no_such_backup`, or the read error of its manifest. */
@@ -72,12 +88,16 @@ export function momentOfRevision(listing: StoreListing, revision: number): Momen
 /** Says of each abandoned history that it has writes which the next one lacks. */
 export function describeAbandoned(listing: StoreListing): string[] {
   return [...historyChanges(listing)]
-    .filter(({ last, sharedUntil }) => last.end.time > sharedUntil)
+    .filter(isAbandoning)
     .map(
       ({ last, next }) =>
         `backup ${next.sequence} was made of an older copy of the store, and lacks writes that backup ${last.sequence} has; ` +
         `to get those, restore the state at ${new Date(last.finishedAt).toISOString()}`,
     )
+}
+
+function isAbandoning({ last, sharedUntil }: HistoryChange): boolean {
+  return last.end.time > sharedUntil
 }
 
 function canPlan(listing: StoreListing, sequenceMax: number, moment: Moment): boolean {

@@ -7,6 +7,7 @@ export { parseKey } from './cipher.ts'
 export { type BackupConfig, backupConfig } from './config.ts'
 export { divergenceOf } from './divergence.ts'
 export { backupErrors } from './errors.ts'
+export { momentOfTime } from './history-choice.ts'
 export { StoreListing } from './listing.ts'
 export { historyOf, type LogPart, parsePart, partsAfter, writePart } from './log-parts.ts'
 export {

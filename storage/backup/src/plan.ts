@@ -28,11 +28,11 @@ import { ReadResults } from './read-results.ts'
 
 /**
  * A restore point: a revision, a time in Unix milliseconds, or undefined for the newest state. `sequenceMax` is the last
- * manifest of the history whose revision is meant (history-choice.ts).
+ * manifest of the history whose revision is meant, and `putBackAt` is when another shard was live as an old copy (history-choice.ts).
  */
 export type Moment =
   | { readonly revision: number; readonly sequenceMax?: number }
-  | { readonly time: number }
+  | { readonly time: number; readonly putBackAt?: number }
   | undefined
 
 export interface PlannedFile {
