@@ -40,7 +40,7 @@ export interface TlsOptions {
   readonly certificate: string
   /** The private key, in PEM. */
   readonly key: string
-  /** The CAs trusted to sign the peer's certificate, in PEM. Defaults to the system's list. */
+  /** The CAs trusted to sign the peer's certificate, in PEM. Defaults to the system's list; an empty text trusts nobody. */
   readonly authorities?: string
   readonly clients: ClientCertificates
 }
@@ -101,7 +101,8 @@ function checked(options: TlsOptions): TlsOptions {
 function contextOf({ certificate, key, authorities }: TlsOptions): tls.SecureContextOptions {
   // Node's flags (--tls-min-v1.3) may raise the minimum version, but not lower it.
   const minVersion = loadTls().DEFAULT_MIN_VERSION === 'TLSv1.3' ? 'TLSv1.3' : 'TLSv1.2'
-  return { cert: certificate, key, minVersion, ...(authorities === undefined ? {} : { ca: authorities }) }
+  // Node takes an empty text for no option at all, and would trust its default authorities.
+  return { cert: certificate, key, minVersion, ...(authorities === undefined ? {} : { ca: authorities || [] }) }
 }
 
 class TlsListener implements Listener {
