@@ -38,6 +38,9 @@ const packageFolder = dirname(dirname(fileURLToPath(import.meta.url)))
 const source = join(packageFolder, 'src', 'main.ts')
 const built = join(packageFolder, 'dist', 'main.js')
 
+// Without a listener, SIGUSR1 opens Node's debugger, which has no login. src/main.ts does the same.
+process.on('SIGUSR1', () => {})
+
 // Until a server has read its settings, it cannot know whether SIGHUP means a reload. src/cli/interrupts.ts ends this.
 if (process.argv[2] === 'serve') {
   const ignore = () => {}

@@ -12,6 +12,9 @@ import { onStopRequest } from './server/stop-request.ts'
 const parentCheckMs = 250
 const undoMsMax = 1000
 
+// Without a listener, SIGUSR1 opens Node's debugger, which has no login. Node's --inspect still opens it.
+process.on('SIGUSR1', () => {})
+
 const interrupts = new Interrupts()
 const { npm_lifecycle_event: npmEvent, npm_lifecycle_script: npmScript = '' } = process.env
 const isNpmChild = npmEvent === 'npx' || /\borbit\b/.test(npmScript)

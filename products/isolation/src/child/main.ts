@@ -24,7 +24,8 @@ let isTracing = false
 let tracedTask: number | undefined
 
 // A terminal or service manager signals the whole group, but the server needs its runners while it drains or reloads.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {})
+// SIGUSR1 would open Node's debugger, which has no login.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR1']) process.on(signal, () => {})
 process.on('unhandledRejection', (error) => onStray(error, 'unhandled rejection'))
 process.on('uncaughtException', (error) => onStray(error, 'uncaught exception'))
 process.exit = (code) => {
