@@ -19,6 +19,7 @@ export {
 } from './disk.ts'
 export { isTemporary, isUnreadable } from './disk-failure.ts'
 export { DiskMonitor, type DiskProgress } from './disk-monitor.ts'
+export { diskSpace } from './disk-space.ts'
 export { type DiskProblem, diskProblem } from './disk-verdict.ts'
 export { makeDirectoryOffLoop, makeDurableDirectory } from './durable-directory.ts'
 export { commitFile, replaceFile, stagedPathOf, writeFileSynced } from './durable-file.ts'

@@ -9,6 +9,7 @@ import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import type { Disk, DiskFile, DiskLock, OpenMode } from './disk.ts'
 import { diskFailure, isErrno } from './disk-failure.ts'
+import { diskSpace } from './disk-space.ts'
 import { diskErrors } from './errors.ts'
 import { openBriefly, openFilesLeft, reserveDescriptor } from './open-files.ts'
 import { inheritOwner } from './ownership.ts'
@@ -133,10 +134,7 @@ export abstract class RealFolders implements Disk {
   }
 
   freeBytes(path: string): number {
-    return attempt('look-up', path, () => {
-      const { bavail, bsize } = fs.statfsSync(path)
-      return bavail * bsize
-    })
+    return attempt('look-up', path, () => diskSpace(path, fs.statfsSync(path)).freeBytes)
   }
 }
 

@@ -9,7 +9,7 @@ import { statfsSync } from 'node:fs'
 import { OrbitError } from '@orbitkv/base'
 import type { MachineResources } from '@orbitkv/metrics'
 import { type Family, type MetricsPage, startMetrics } from '@orbitkv/metrics'
-import { type Clock, memoryBytes, type Network } from '@orbitkv/runtime'
+import { type Clock, diskSpace, memoryBytes, type Network } from '@orbitkv/runtime'
 import { endpointOf } from '../config/endpoint.ts'
 import type { Configuration } from '../config/load.ts'
 import type { Logger } from './log.ts'
@@ -65,8 +65,7 @@ export function machineResources(folder: string | undefined): MachineResources {
 /** NaN if the folder is gone or its disk has failed. The other metrics report that, so they must still be collected. */
 function freeBytesOf(folder: string): number {
   try {
-    const { bavail, bsize } = statfsSync(folder)
-    return bavail * bsize
+    return diskSpace(folder, statfsSync(folder)).freeBytes
   } catch {
     return Number.NaN
   }

@@ -3,6 +3,7 @@
 import { statfs } from 'node:fs/promises'
 import { minute, type OrbitError } from '@orbitkv/base'
 import { type Family, nodeGauge } from '@orbitkv/metrics'
+import { diskSpace } from '@orbitkv/runtime'
 import type { Component, WorkerContext } from '../component.ts'
 import { nodeWarnings, type Warning } from './warnings.ts'
 
@@ -19,14 +20,11 @@ export function start(worker: WorkerContext): Component {
   sources.push(async () => {
     const path = config.get('persistence.mmap.data_dir')
     // The restart test reports a directory that is gone.
-    const { blocks, bfree, bavail, bsize } = await statfs(path).catch(() => ({
-      blocks: 0,
-      bfree: 0,
-      bavail: 0,
-      bsize: 0,
-    }))
-    const usedBytes = (blocks - bfree) * bsize
-    const totalBytes = usedBytes + bavail * bsize
+    const { usedBytes, freeBytes } = await statfs(path).then(
+      (stats) => diskSpace(path, stats),
+      () => ({ usedBytes: 0, freeBytes: 0 }),
+    )
+    const totalBytes = usedBytes + freeBytes
     families = [
       nodeGauge('orbit_disk_used_bytes', 'Space that any files take on the disk of the data directory.', usedBytes),
       nodeGauge('orbit_disk_total_bytes', 'That space, and what is free for the server.', totalBytes),
