@@ -49,6 +49,7 @@ export class HostedShard implements Shard {
   readonly services = new Map<string, Service>()
   /** Takes no new calls. */
   isDraining = false
+  durability: Shard['durability']
   #ownership: Ownership | undefined
   #ownershipRevision: number
   #isSweeping = false
@@ -207,7 +208,7 @@ export class HostedShard implements Shard {
         else reject(this.signal.aborted ? this.signal.reason : error)
       }
       if (acknowledgement === 'sync') this.store.owner.settle(done, 'always')
-      else this.store.owner.settle(done, undefined, acknowledgement)
+      else this.store.owner.settle(done, this.durability, acknowledgement)
     })
   }
 }

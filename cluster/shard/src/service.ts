@@ -29,6 +29,8 @@ export interface Shard extends ShardRole {
   readonly locks: SlotLocks
   /** The host counts the `slots` of each call; a service that has keys samples them. */
   readonly load: LoadMeter
+  /** Set this to sync every commit, even where the store acknowledges writes before it syncs them. */
+  durability?: 'always' | undefined
   owns(slot: number): boolean
   /** Another service of this shard, if it runs. */
   service(name: string): Service | undefined

@@ -22,7 +22,7 @@ export function settingsOf(server: ServerView, limits: RedisLimits, shards: Shar
   const { timings } = server
   const { monitor, slowLog } = timings
   const settings = new Map<string, Setting>(Object.entries(inertSettings()))
-  settings.set('appendfsync', syncSetting(server))
+  settings.set('appendfsync', syncSetting(server, shards))
   for (const [name, limit] of compactSettings) {
     settings.set(name, {
       get: () => server.compactLimits[limit],
@@ -94,7 +94,8 @@ const syncs: ReadonlyMap<string, Durability> = new Map([
   ['no', 'none'],
 ])
 
-function syncSetting(server: ServerView): Setting {
+/** `always` also applies to the shards' other protocols. A weaker value leaves those at the store's own level. */
+function syncSetting(server: ServerView, shards: Shards): Setting {
   return {
     get: () => {
       const durability = server.gate.durability ?? server.info().store.durability
@@ -103,9 +104,10 @@ function syncSetting(server: ServerView): Setting {
     change: (text) => {
       const durability = syncs.get(text.toLowerCase())
       if (durability === undefined) return `argument(s) must be one of the following: ${[...syncs.keys()].join(', ')}`
-      return () => {
+      return shards.configure('durability', ({ hosted }) => () => {
         server.gate.durability = durability
-      }
+        if (hosted !== undefined) hosted.durability = durability === 'always' ? durability : undefined
+      })
     },
   }
 }
