@@ -54,7 +54,9 @@ export class Catalogue {
   readonly #families = new Map<string, number[]>()
   readonly #containers = new Set<string>()
 
-  constructor(entries: Iterable<CatalogueEntry>) {
+  /** Rules may also name the `absent` commands, which other servers have. Such a rule has no effect, and is not kept. */
+  constructor(entries: Iterable<CatalogueEntry>, absent: readonly string[] = []) {
+    for (const name of absent) this.#families.set(name, [])
     for (const { name, classes, isOpen, usesChannels = false, partOf } of entries) {
       assert(!this.#numbers.has(name), `the command ${name} is registered once`)
       const number = this.#numbers.size

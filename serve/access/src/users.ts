@@ -5,6 +5,7 @@
  * logged in as it if it needs no password.
  */
 
+import { hasCode } from '@orbitkv/base'
 import type { Catalogue } from './catalogue.ts'
 import { accessErrors } from './errors.ts'
 import { blanks } from './text.ts'
@@ -166,8 +167,10 @@ export class Users {
     try {
       for (const rule of joinSelectors(rules)) applyTo(user, rule)
     } catch (error) {
-      // Report only the reason, because the rule itself may contain a password.
-      return (error as { details?: { reason?: string } }).details?.reason ?? (error as Error).message
+      const { cause, details, message } = error as Error & { details?: { reason?: string; rule?: string } }
+      // Any other rule may contain a password, so only its reason is reported.
+      if (hasCode(cause, 'access.unknown_command')) return `${details?.reason}. The rule is '${details?.rule}'`
+      return details?.reason ?? message
     }
     users.set(name, user)
     return undefined

@@ -60,17 +60,21 @@ const actorRight: CatalogueEntry = {
   partOf: 'eval',
 }
 
+/** The commands of Redis 7.0 to 7.4 that this server lacks. An ACL file of Redis may name them. */
+const absentCommands = [
+  'asking cluster|myshardid failover fcall fcall_ro migrate psync replconf restore-asking sync',
+  'hexpire hexpireat hexpiretime hpersist hpexpire hpexpireat hpexpiretime hpttl httl',
+].flatMap((line) => line.split(' '))
+
 /** The commands that access rules can name. */
 export function catalogueOf(commands: Iterable<Command>): Catalogue {
-  return new Catalogue([
-    ...Array.from(commands, (command) => ({
-      name: command.fullName,
-      classes: categoriesOf(command),
-      isOpen: command.flags.includes('no_auth'),
-      usesChannels: usesChannels(command),
-    })),
-    actorRight,
-  ])
+  const entries = Array.from(commands, (command) => ({
+    name: command.fullName,
+    classes: categoriesOf(command),
+    isOpen: command.flags.includes('no_auth'),
+    usesChannels: usesChannels(command),
+  }))
+  return new Catalogue([...entries, actorRight], absentCommands)
 }
 
 /** Rate limits do not apply to the commands with which an administrator finds and ends an overload. */
