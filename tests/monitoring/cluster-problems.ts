@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { mkdirSync, renameSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { hour } from '@orbitkv/base'
@@ -124,6 +124,28 @@ test('the alerts of a cluster', { skip: missingEtcd || noPromtool || noSickDisk 
 })
 
 const metricsOf = ({ id, ports }: TestNode) => scrape({ [id]: `http://127.0.0.1:${ports.metrics}/metrics` })
+
+test('a cluster that has grown, and a replica that was set aside', { skip: missingEtcd || noPromtool }, async (t) => {
+  const cluster = await new TestCluster(t, { size: 1, env: { ORBIT_CLUSTER_SHARDS: '1' } }).start()
+  const [node] = cluster.nodes
+  const untilWarning = (kind: string, value: number) =>
+    eventually(async () => {
+      const series = await metricsOf(node)
+      return highest(series, new RegExp(`^orbit_node_warning.*"${kind}"`)) === value ? series : undefined
+    })
+  await (await cluster.addNode()).start()
+  assertFires(['OrbitNodeWarning/few-replicas'], await untilWarning('few-replicas', 1))
+  const [, ...remedy] = /orbit cluster (rebalance) (--replicas) (\d)/.exec(node.output)!
+  assert.equal((await cluster.command(...remedy)).code, 0)
+  await untilWarning('few-replicas', 0)
+
+  // The drills of recovery show that a node leaves such a directory.
+  const kept = join(node.data, 'cluster/replicas/0.kept-0123456789abcdef')
+  mkdirSync(kept)
+  assertFires(['OrbitNodeWarning/replica-kept'], await untilWarning('replica-kept', 1))
+  rmdirSync(kept)
+  await untilWarning('replica-kept', 0)
+})
 
 test('a standby that follows nothing', { skip: missingEtcd || noPromtool }, async (t) => {
   const { primary, standby } = await startRegions(t, 1, 0)

@@ -268,6 +268,18 @@ test('load beyond the thresholds, and copies that fail', { skip: longRunOnly }, 
   })
 })
 
+test('clients that keep being rejected', { skip: longRunOnly }, async (t) => {
+  const server = await serve(t, [], { folder: temporaryFolder(t).path, env: { ORBIT_REDIS_CLIENTS_MAX: '1' } })
+  await server.redis.ping()
+  const series = await eventually(async () => {
+    await orbit(['get', 'key', '--url', server.url])
+    const now = await server.metrics()
+    return highest(now, /^orbit_node_warning.*clients-refused/) > 0 ? now : undefined
+  })
+  assertFires(['OrbitNodeWarning/clients-refused'], series)
+  assert.deepEqual(await server.status(), ['healthy', ''])
+})
+
 test('a certificate that is about to expire', { skip: longRunOnly }, async (t) => {
   const folder = temporaryFolder(t).path
   const { certificateFile, keyFile } = makeAuthority(folder, 'ours').issue('localhost')

@@ -54,6 +54,10 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: 'there is no store in {path}; name another directory with --data, or a server with --url',
   },
+  store_required: {
+    retry: 'no',
+    text: 'there is no store in {path}, and {setting} is false; mount its volume, restore a backup, or set it to true to start empty',
+  },
   no_backup_target: {
     retry: 'no',
     text: 'no backup target is set; name it with {flag} TARGET, or set backup.target in orbit.toml',

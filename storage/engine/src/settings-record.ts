@@ -45,6 +45,8 @@ export interface SettingsRecord {
   readonly httpUrl?: string | undefined
   /** A target that has held backups of the store, without credentials. */
   readonly backupTarget?: string | undefined
+  /** The users that a server has deleted although its ACL file lists them. */
+  readonly deletedUsers?: readonly string[] | undefined
 }
 
 const formatVersion = 1
@@ -60,10 +62,11 @@ export function readSettingsRecord(disk: Disk, directory: string): SettingsRecor
       readOrZeros(file, bytes, 0, bytes.length, 0)
       return decodeText(bytes)
     })
-    const { format, options, redisUrl, httpUrl, backupTarget } = JSON.parse(text) ?? {}
+    const { format, options, redisUrl, httpUrl, backupTarget, deletedUsers } = JSON.parse(text) ?? {}
     if (format !== formatVersion || typeof options !== 'object' || options === null) return undefined
     const texts = Object.entries({ redisUrl, httpUrl, backupTarget }).filter(([, value]) => typeof value === 'string')
-    return { options, ...Object.fromEntries(texts) }
+    const users = Array.isArray(deletedUsers) && { deletedUsers: deletedUsers.map(String) }
+    return { options, ...Object.fromEntries(texts), ...users }
   } catch (error) {
     if (error instanceof OrbitError || error instanceof SyntaxError) return undefined
     throw error

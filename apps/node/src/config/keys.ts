@@ -78,6 +78,10 @@ const ownKeys = [
     choice({ default: 'memory_mapped', choices: ['memory_mapped'], why: 'the engine that this section configures' }),
   ),
   configKey('persistence.mmap.data_dir', folderSetting(), { aliases: ['ORBIT_DATA_DIR'] }),
+  configKey(
+    'persistence.mmap.create_if_missing',
+    flag({ default: true, why: 'if false, the server does not start without an existing store, on any backend' }),
+  ),
   configKey('persistence.mmap.sync_mode', syncModeSetting()),
   configKey(
     fileSizePath,

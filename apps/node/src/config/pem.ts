@@ -1,5 +1,6 @@
-/** Reads the certificates and keys that a configuration names. */
+/** Reads and parses the certificates and keys that a configuration names. */
 
+import type { X509Certificate } from 'node:crypto'
 import { cliErrors } from '../errors.ts'
 import { readOperatorFile, whyUnreadable } from './operator-file.ts'
 
@@ -14,4 +15,46 @@ export function readPem(path: string): string {
 
 export function unreadablePem(path: string, error: unknown): Error {
   return cliErrors.tls_file({ path, reason: whyUnreadable(error) }, error)
+}
+
+export interface Bundle {
+  /** The certificates that are valid. */
+  readonly certificates: readonly X509Certificate[]
+  /** Why the text is unusable as a whole. Node ignores what it cannot parse, and would then refuse peers. */
+  readonly fault: string | undefined
+  /** Whether the only fault is a last certificate that has no end. */
+  readonly isCut: boolean
+}
+
+/** Parses a chain or a CA bundle. */
+export function parseBundle(pem: string): Bundle {
+  const { X509Certificate } = process.getBuiltinModule('node:crypto')
+  const blocks = pem.match(/-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*-----END [^-]*-----/g) ?? []
+  const certificates: X509Certificate[] = []
+  let fault = blocks.length === 0 ? 'the file has no PEM certificate' : undefined
+  for (const [index, block] of blocks.entries()) {
+    try {
+      certificates.push(new X509Certificate(block))
+    } catch {
+      fault ??= `certificate ${index + 1} of the file is not valid`
+    }
+  }
+  const isCut = fault === undefined && pem.split(/^-----BEGIN/m).length > pem.split(/^-----END [^-]*-----/m).length
+  return { certificates, fault: isCut ? 'the last certificate of the file is incomplete' : fault, isCut }
+}
+
+export interface Expiry {
+  readonly subject: string
+  readonly timeMs: number
+}
+
+/** The certificate that expires first. One that has been reissued does not count while its successor is there too. */
+export function firstExpiry(certificates: readonly X509Certificate[]): Expiry | undefined {
+  const latest = new Map<string, Expiry>()
+  for (const { subject = '', publicKey, validTo } of certificates) {
+    const identity = `${subject} ${publicKey.export({ type: 'spki', format: 'pem' })}`
+    const timeMs = Math.max(Date.parse(validTo), latest.get(identity)?.timeMs ?? 0)
+    latest.set(identity, { subject: subject.replaceAll('\n', ', '), timeMs })
+  }
+  return [...latest.values()].sort((a, b) => a.timeMs - b.timeMs)[0]
 }

@@ -73,7 +73,7 @@ const rules: readonly Rule[] = [
     }),
   ),
   {
-    keys: /^persistence\.mmap\.data_dir$/,
+    keys: /^persistence\.mmap\.(data_dir|create_if_missing)$/,
     isUnused: (valueOf) => valueOf('persistence.backend') === 'memory',
     reason: 'the memory backend keeps no data on disk',
   },

@@ -27,7 +27,11 @@ export function accessRegistry(worker: WorkerContext): AccessRegistry {
   const { config, logger, index } = worker
   const registry = createAccessRegistry({ ...accessOf(config, { marks: true }), clients: clientTableOptions(worker) })
   const auditPath = config.get('access.audit_file')
-  if (auditPath !== '') registry.audit.write = auditFile(auditPath, worker)
+  if (auditPath !== '') {
+    const file = auditFile(auditPath, worker)
+    registry.audit.write = file
+    worker.shared(nodeWarnings).sources.push(file.warnings)
+  }
   if (index === 0) {
     const path = registry.file?.path
     if (path !== undefined && !existsSync(path))

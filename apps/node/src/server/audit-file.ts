@@ -9,9 +9,10 @@
 import { appendFileSync } from 'node:fs'
 import type { AuditEntry } from '@orbitkv/access'
 import { startOwnThread } from '@orbitkv/runtime'
-import { whyUnreadable } from '../config/operator-file.ts'
+import { stateOf, whyUnreadable } from '../config/operator-file.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
+import type { Warning } from './monitoring/warnings.ts'
 
 const ownerOnly = { mode: 0o600 }
 const waitMsMax = 100
@@ -20,11 +21,16 @@ const stopWaitMsMax = 5000
 /** Entries beyond this many are lost, and counted. */
 const pendingMax = 10_000
 
+export interface AuditFile {
+  (entry: AuditEntry, nowMs: number): void
+  warnings(): Promise<Warning[]>
+}
+
 /**
  * Returns a function that appends one audit entry. Throws if the file is not writable at startup. Later write failures
  * are logged, and do not fail requests.
  */
-export function auditFile(path: string, { logger, onStop }: WorkerContext): (entry: AuditEntry, nowMs: number) => void {
+export function auditFile(path: string, { logger, onStop }: WorkerContext): AuditFile {
   try {
     appendFileSync(path, '', ownerOnly)
   } catch (error) {
@@ -39,10 +45,14 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): (ent
   const pending = new Int32Array(new SharedArrayBuffer(4))
   // The start of the thread counts as an entry. Otherwise the first actions would run before they are on record.
   pending[0] = 1
+  /** The number of entries in a row that the thread could not write. */
+  const failures = new Int32Array(new SharedArrayBuffer(4))
   const file = new URL(import.meta.url.endsWith('.ts') ? './audit-thread.ts' : './audit-thread.js', import.meta.url)
   let isRunning = true
-  const thread = startOwnThread(file, { workerData: { path, pending, ...ownerOnly } }, (cause) => {
+  let hasDied = false
+  const thread = startOwnThread(file, { workerData: { path, pending, failures, ...ownerOnly } }, (cause) => {
     if (isRunning) report(cause)
+    hasDied = isRunning
     isRunning = false
   })
   thread.on('message', report).unref()
@@ -61,7 +71,7 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): (ent
     void thread.terminate()
   })
   let dropped = 0
-  return (entry, nowMs) => {
+  const write = (entry: AuditEntry, nowMs: number): void => {
     if (Atomics.load(pending, 0) >= pendingMax) {
       if (dropped++ === 0) report(new Error('its disk does not respond'))
       return
@@ -71,4 +81,16 @@ export function auditFile(path: string, { logger, onStop }: WorkerContext): (ent
     dropped = 0
     if (!isBehind) catchUp(waitMsMax)
   }
+  let failed = { count: 0, state: '' }
+  /** A failure also ends when the file changes, since another worker may write the next entry. */
+  const isFailing = async (): Promise<boolean> => {
+    if (hasDied || Atomics.load(pending, 0) >= pendingMax) return true
+    const count = Atomics.load(failures, 0)
+    if (count > 0 && count === failed.count) return failed.state === (await stateOf(path))
+    failed = { count, state: count === 0 ? '' : await stateOf(path) }
+    return count > 0
+  }
+  const text = `the audit log ${path} loses entries; make it writable, and the next entry ends this warning`
+  const warnings = async (): Promise<Warning[]> => ((await isFailing()) ? [{ kind: 'audit-failing', text }] : [])
+  return Object.assign(write, { warnings })
 }

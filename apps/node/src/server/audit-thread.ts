@@ -3,7 +3,12 @@
 import { appendFileSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
 
-const { path, mode, pending } = workerData as { path: string; mode: number; pending: Int32Array }
+const { path, mode, pending, failures } = workerData as {
+  path: string
+  mode: number
+  pending: Int32Array
+  failures: Int32Array
+}
 let lost = 0
 
 parentPort!.on('message', ({ entry, dropped }: { entry: object; dropped: number }) => {
@@ -17,6 +22,7 @@ parentPort!.on('message', ({ entry, dropped }: { entry: object; dropped: number 
   } catch (error) {
     if (lost++ === 0) parentPort!.postMessage(error)
   }
+  Atomics.store(failures, 0, lost)
   countDown()
 })
 countDown()

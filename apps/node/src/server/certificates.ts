@@ -2,7 +2,7 @@
  * Renews certificates when their files change. The files are polled, because not every file system sends
  * change notifications.
  *
- * Invariant: files that are unreadable, invalid or expired leave the previous certificates in use.
+ * Invariant: files that are unreadable, invalid or expired leave the previous certificates in use. That includes the CA bundle.
  */
 
 import { X509Certificate } from 'node:crypto'
@@ -10,6 +10,7 @@ import { statSync } from 'node:fs'
 import { messageOf, second } from '@orbitkv/base'
 import { createTlsNetwork, type Timer, type TlsOptions } from '@orbitkv/runtime'
 import { whyUnreadable } from '../config/operator-file.ts'
+import { type Bundle, firstExpiry, parseBundle } from '../config/pem.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
 import { onReload } from './reload.ts'
@@ -27,7 +28,7 @@ export interface CertificateSource {
   use(options: TlsOptions): void
 }
 
-/** When each of a worker's certificates expires, by name. Get it with `worker.shared(certificatesInUse)`. */
+/** When the first certificate of each chain and its CA bundle expires, by name. Get it with `worker.shared(certificatesInUse)`. */
 export function certificatesInUse(): Map<string, number> {
   return new Map()
 }
@@ -36,6 +37,14 @@ export function certificatesInUse(): Map<string, number> {
 export function certificateProblems(): Map<string, { readonly text: string; readonly paths: readonly string[] }> {
   return new Map()
 }
+
+/** What is wrong with a worker's CA bundles, by name, although a start would accept them. Get it with `worker.shared`. */
+export function bundleFaults(): Map<string, string> {
+  return new Map()
+}
+
+/** Node reads a CA bundle up to its first fault, so a start with this one would still admit some peers. */
+class PartlyUsable extends Error {}
 
 export class CertificateRenewal {
   readonly #worker: WorkerContext
@@ -55,7 +64,7 @@ export class CertificateRenewal {
     if (this.#hasExpired(current)) worker.logger.log('warn', `the ${source.name} have expired; renew them`)
     this.#timer = worker.clock.after(pollMs, () => this.#poll())
     worker.onStop(() => this.#timer.cancel())
-    this.#noteExpiry()
+    this.#noteCurrent()
     onReload(worker, () => {
       this.#timer.cancel()
       this.#fingerprint = this.#loggedFailure = ''
@@ -68,6 +77,12 @@ export class CertificateRenewal {
     // This throws if the key does not match its certificate.
     if (this.#current.certificate !== '') createTlsNetwork(next)
     if (this.#hasExpired(next) && !this.#hasExpired(this.#current)) throw cliErrors.tls_expired({ time: validTo(next) })
+    const [bundle, bundleInUse] = [bundleOf(next), bundleOf(this.#current)]
+    if (bundle?.fault === undefined) return
+    const reason = `the CA bundle is unusable: ${bundle.fault}`
+    // A fault that the bundle in use has too must not keep the other files from being renewed.
+    if (bundle.certificates.length === 0 && bundleInUse?.certificates.length !== 0) throw new Error(reason)
+    if (bundleInUse?.fault === undefined) throw new PartlyUsable(reason)
   }
 
   use(next: TlsOptions, fingerprint: string = fingerprintOf(this.#source.paths())): void {
@@ -75,12 +90,20 @@ export class CertificateRenewal {
     this.#current = next
     this.#fingerprint = fingerprint
     this.#loggedFailure = ''
-    this.#noteExpiry()
+    this.#noteCurrent()
   }
 
-  #noteExpiry(): void {
-    if (this.#current.certificate === '') return
-    this.#worker.shared(certificatesInUse).set(this.#source.name, Date.parse(validTo(this.#current)))
+  #noteCurrent(): void {
+    const { name } = this.#source
+    const bundle = bundleOf(this.#current)
+    const faults = this.#worker.shared(bundleFaults)
+    if (bundle?.fault === undefined) faults.delete(name)
+    else faults.set(name, `the CA bundle of the ${name} may admit too few peers: ${bundle.fault}; correct it`)
+    const expiry = firstExpiry([
+      ...parseBundle(this.#current.certificate).certificates,
+      ...(bundle?.certificates ?? []),
+    ])
+    if (expiry !== undefined) this.#worker.shared(certificatesInUse).set(name, expiry.timeMs)
   }
 
   /** A failed reload is tried again at each poll, because a correction need not change the files themselves. */
@@ -101,7 +124,9 @@ export class CertificateRenewal {
       this.use(next, fingerprint)
       logger.tell('info', `reloaded the ${name}`)
     } catch (error) {
-      problems.set(name, { text: `restore the ${name}: ${messageOf(error)}`, paths })
+      const text = `restore the ${name}: ${messageOf(error)}`
+      if (error instanceof PartlyUsable) this.#worker.shared(bundleFaults).set(name, text)
+      else problems.set(name, { text, paths })
       const failure = `${fingerprint} ${messageOf(error)}`
       if (failure === this.#loggedFailure) return
       this.#loggedFailure = failure
@@ -112,6 +137,11 @@ export class CertificateRenewal {
   #hasExpired(options: TlsOptions): boolean {
     return options.certificate !== '' && Date.parse(validTo(options)) < this.#worker.clock.now()
   }
+}
+
+/** Undefined if no peer is verified. */
+function bundleOf({ authorities, clients }: TlsOptions): Bundle | undefined {
+  return clients === 'none' || authorities === undefined ? undefined : parseBundle(authorities)
 }
 
 function validTo({ certificate = '' }: Pick<TlsOptions, 'certificate'>): string {

@@ -35,3 +35,15 @@ export function localUrl(config: Configuration, scheme: string, { host, port }: 
   const local = scheme === 'rediss' || scheme === 'https' ? config.get('cluster.advertise') || 'localhost' : '127.0.0.1'
   return listenerAt(scheme, { host: host === '0.0.0.0' || host === '::' ? local : host, port }).url
 }
+
+/** The Redis port that belongs to one worker alone. */
+export function ownRedisPort(config: Configuration, index: number): number {
+  const shared = config.get('redis.port')
+  const first = config.get('server.worker_port')
+  if (first > 0) return first + index
+  if (config.get('cluster.coordinator') === '') return shared === 0 ? 0 : shared + 1 + index
+  // In a cluster, these ports follow the peer ports. If they followed the default `redis.port`, they would collide with
+  // the peer ports on a node with more than ten workers.
+  const peer = config.get('cluster.port')
+  return peer === 0 ? 0 : peer + config.get('server.workers') + index
+}

@@ -12,11 +12,13 @@ import { hasStore } from '@orbitkv/log/layout'
 import { type Clock, type Disk, realDisk } from '@orbitkv/runtime'
 import { type ConfigPath, storeSettings } from '../config/keys.ts'
 import type { Configuration, EffectiveValue, Env } from '../config/load.ts'
+import type { RepositoryOptions } from '../directory/backup/repository.ts'
 import { isClusterNode } from '../directory/cluster.ts'
 import { recordedKeys, serverRecord, validOptions } from '../directory/recorded.ts'
 import { hasShards, readShardsFile, type ShardFolder, shardPath, shardsRefusal } from '../directory/sharded.ts'
 import { cliErrors } from '../errors.ts'
 import type { Warning } from './monitoring/warnings.ts'
+import { type Refusal, settingsRefusal } from './start-refusals.ts'
 
 const dataKey = 'persistence.mmap.data_dir'
 const mappedKey = 'persistence.mmap.max_mapped_size_gb'
@@ -27,7 +29,12 @@ const backendOfOption: Readonly<Record<string, string>> = {
   lsmCompression: 'lsm_tree',
   rocksdbCompression: 'rocksdb',
 }
+const createKey = 'persistence.mmap.create_if_missing'
 const listingMsMax = 10 * second
+/** Every first start waits for this listing, so it gets less time. */
+const firstListingMsMax = 2 * second
+/** The names at the top of a target that holds backups. */
+const backupName = /^(stores|sets|shard-\d+|[\da-f]{32})\//
 
 /** What a directory holds. */
 interface Stored {
@@ -42,11 +49,15 @@ interface Facts extends Stored {
   /** A setting that has lost to another, and names a directory with a store. */
   readonly elsewhere: EffectiveValue | undefined
   readonly isBackupTargetEmpty: boolean
+  /** The server would create a store, although its backup target holds backups. */
+  readonly hasOtherBackups: boolean
 }
 
 export interface Comparison {
-  /** The error with which a start fails, and the setting that causes it. */
-  readonly refusal: { readonly key: ConfigPath; readonly error: Error } | undefined
+  /** Why a start fails on this data directory. */
+  readonly refusal: Refusal | undefined
+  /** Why a start fails for another setting. A running server reports this with a warning, and stays healthy. */
+  readonly settingsRefusal: Refusal | undefined
   readonly warnings: readonly (Warning & { readonly key: ConfigPath })[]
 }
 
@@ -57,12 +68,31 @@ export function compareWithDirectory(config: Configuration): Comparison {
 
 export async function compareWithStored(config: Configuration, env: Env, clock: Clock): Promise<Comparison> {
   const facts = factsOf(config)
-  const hadBackups = facts?.record?.backupTarget === backupTargetOf(config)
-  return compare(config, facts && { ...facts, isBackupTargetEmpty: hadBackups && (await isEmpty(config, env, clock)) })
+  if (facts === undefined || config.get('backup.target') === '') return compare(config, facts)
+  const holds = (isWanted: (key: string) => boolean, msMax: number): Promise<boolean | undefined> =>
+    targetHolds({ config, env, clock }, isWanted, msMax)
+  const hadBackups = facts.record?.backupTarget === backupTargetOf(config)
+  // A node that joins a cluster rightly finds the backups of the others.
+  const isNew = !holdsStore(facts) && config.get('cluster.coordinator') === ''
+  return compare(config, {
+    ...facts,
+    isBackupTargetEmpty: hadBackups && (await holds((key) => key !== 'lost+found/', listingMsMax)) === false,
+    hasOtherBackups: isNew && (await holds((key) => backupName.test(key), firstListingMsMax)) === true,
+  })
+}
+
+/** Throws if the server must not create a store, and has none. */
+export function assertMayStart(config: Configuration): void {
+  if (config.get(createKey)) return
+  const facts = factsOf(config)
+  if (facts !== undefined && !holdsStore(facts))
+    throw cliErrors.store_required({ path: config.get(dataKey), setting: createKey })
 }
 
 function compare(config: Configuration, facts: Facts | undefined): Comparison {
-  if (facts === undefined) return { refusal: undefined, warnings: [] }
+  const isSharded = config.get('server.workers') > 1 || config.get('server.shards') > 1 || facts?.sharded !== undefined
+  const ofSettings = settingsRefusal(config, isSharded)
+  if (facts === undefined) return { refusal: undefined, settingsRefusal: ofSettings, warnings: [] }
   const path = config.get(dataKey)
   const warnings: Comparison['warnings'][number][] = []
   if (facts.elsewhere !== undefined && !holdsStore(facts)) {
@@ -74,19 +104,43 @@ function compare(config: Configuration, facts: Facts | undefined): Comparison {
     const text = `${backupTargetOf(config)} held backups of this store, and was empty at the start; if its volume is not mounted, mount it and restart`
     warnings.push({ kind: 'backups-lost', key: 'backup.target', text })
   }
+  if (facts.hasOtherBackups) {
+    const text = `${path} has no store, so the server starts empty, but ${backupTargetOf(config)} holds backups of another; if the data's volume is not mounted, mount it and restart`
+    warnings.push({ kind: 'other-backups', key: dataKey, text })
+  }
+  if (facts.record?.backupTarget && !isChosen(config, 'backup.target')) {
+    const text = `this store was backed up to ${facts.record.backupTarget}, but backup.target is no longer set; set it, or, to do without backups, set it to "" in the configuration file`
+    warnings.push({ kind: 'backups-off', key: 'backup.target', text })
+  }
   const settings = storeSettings(config.get)
   const backend = facts.backend ?? config.get('persistence.backend')
   for (const [name, value] of Object.entries(validOptions(facts.record))) {
     if (name in backendOfOption && backendOfOption[name] !== backend) continue
     const key = recordedKeys[name as RecordedOption]
-    const { kind, isShownDefault } = config.effective(key).origin
-    const isChosen =
-      kind !== 'default' && !(isShownDefault && config.get(key) === config.effective(key).key.setting.default)
-    if (isChosen || value === settings[name] || (name === 'storedBytesMax' && value === 0)) continue
+    if (isChosen(config, key) || value === settings[name] || (name === 'storedBytesMax' && value === 0)) continue
     const text = `the store was last written with ${name} = ${value}, but a server uses the default, ${settings[name]}; ${remedyOf(config, key, value)}`
     warnings.push({ kind: 'settings', key, text })
   }
-  return { refusal: refusalOf(config, facts), warnings }
+  return { refusal: refusalOf(config, facts), settingsRefusal: ofSettings ?? creationRefusal(config, facts), warnings }
+}
+
+function isChosen(config: Configuration, path: ConfigPath): boolean {
+  const { key, value, origin } = config.effective(path)
+  return origin.kind !== 'default' && !(origin.isShownDefault && value === key.setting.default)
+}
+
+/** Why a start cannot create the store that its directory lacks. */
+function creationRefusal(config: Configuration, stored: Stored): Refusal | undefined {
+  if (holdsStore(stored)) return undefined
+  const path = config.get(dataKey)
+  const isAlone = config.get('cluster.coordinator') === ''
+  const isRocksdb = isAlone && config.get('persistence.backend') === 'rocksdb'
+  const keys: ConfigPath[] = isRocksdb ? [createKey, 'persistence.rocksdb.create_if_missing'] : [createKey]
+  const key = keys.find((one) => !config.get(one))
+  if (key !== undefined) return { key, error: cliErrors.store_required({ path, setting: key }) }
+  const shards = config.get('server.shards')
+  if (!isAlone || shards === 0 || shards >= config.get('server.workers')) return undefined
+  return { key: 'server.workers', error: cliErrors.too_few_shards({ path, shards }) }
 }
 
 /** Names the lines of a configuration file that keep a recorded value. */
@@ -128,7 +182,7 @@ function factsOf(config: Configuration): Facts | undefined {
   const elsewhere = directoryKeys
     .flatMap((key) => withReplaced(config.effective(key)))
     .find(({ value }) => !holdsStore(stored) && value !== '' && holdsStore(storedIn(disk, String(value))))
-  return { ...stored, elsewhere, record: serverRecord(config), isBackupTargetEmpty: false }
+  return { ...stored, elsewhere, record: serverRecord(config), isBackupTargetEmpty: false, hasOtherBackups: false }
 }
 
 function storedIn(disk: Disk, path: string): Stored | undefined {
@@ -156,8 +210,12 @@ export function backupTargetOf(config: Configuration): string {
   return target === '' || target.includes('://') ? valueWithoutSecrets(target) : resolve(target)
 }
 
-/** A target that fails or is slow does not count as empty. The backups themselves report it. */
-function isEmpty(config: Configuration, env: Env, clock: Clock): Promise<boolean> {
+/** Whether the top of the backup target has such a name. Undefined if it fails or is slow, which the backups themselves report. */
+function targetHolds(
+  { config, env, clock }: RepositoryOptions,
+  isWanted: (key: string) => boolean,
+  msMax: number,
+): Promise<boolean | undefined> {
   const stop = new AbortController()
   const list = async (): Promise<boolean> => {
     const { Repository } = await import('../directory/backup/repository.ts')
@@ -165,19 +223,19 @@ function isEmpty(config: Configuration, env: Env, clock: Clock): Promise<boolean
     const repository = await Repository.open({ config, env, clock, workerCount: 1 }, '--to')
     try {
       for await (const key of repository.top.objects.list('', { shallow: true, signal: stop.signal }))
-        if (key !== 'lost+found/') return false
-      return true
+        if (isWanted(key)) return true
+      return false
     } finally {
       repository.close()
     }
   }
   return new Promise((settle) => {
-    const timer = clock.after(listingMsMax, () => {
+    const timer = clock.after(msMax, () => {
       stop.abort()
-      settle(false)
+      settle(undefined)
     })
     void list()
-      .then(settle, () => settle(false))
+      .then(settle, () => settle(undefined))
       .finally(() => timer.cancel())
   })
 }

@@ -9,6 +9,7 @@ import type { Logger } from './log.ts'
 const checkMs = 10 * second
 const clockSkewMsMax = 10 * second
 const damagedMessage = 'the store is damaged; run `orbit verify`'
+const upkeepMessage = /^(cannot write a checkpoint|compaction is stalled|few file descriptors)/
 
 /** The workers, by their loggers, that have said once that direct commits are unavailable. Their stores share a disk. */
 const toldOfFallback = new WeakSet<object>()
@@ -49,6 +50,11 @@ export class StoreWarnings {
     }
     this.#check()
     this.#timer = every(clock, checkMs, () => this.#check())
+  }
+
+  /** The troubles of the store's upkeep that the last check found. Nothing else in the status shows them. */
+  get lasting(): string[] {
+    return [...this.#lastLogged].flatMap(([message, reason]) => (reason && upkeepMessage.test(message) ? message : []))
   }
 
   /** Call this before closing the store. */

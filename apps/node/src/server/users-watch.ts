@@ -15,6 +15,7 @@ import { stateOf } from '../config/operator-file.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
 import type { Warning } from './monitoring/warnings.ts'
+import { listedUsers, openDefaultWarnings } from './open-access.ts'
 import { peek } from './users-file.ts'
 
 const outdated =
@@ -29,6 +30,7 @@ export class UsersWatch {
   readonly #changedNames = new Set<string>()
   #fileState = ''
   #fileText: string | undefined
+  #listed: ReadonlySet<string> | undefined
   /** The users that the file would change. Undefined until they are compared again. */
   #differing: string[] | undefined
 
@@ -44,7 +46,9 @@ export class UsersWatch {
   async warnings(): Promise<Warning[]> {
     const text = passwordWarning(this.#worker.config, this.#registry)
     const ofPassword: Warning[] = text === undefined ? [] : [{ kind: 'users', text }]
-    return [...ofPassword, ...(await this.#fileWarnings())]
+    const ofFile = await this.#fileWarnings()
+    const ofDefault = this.#listed === undefined ? [] : openDefaultWarnings(this.#registry, this.#listed)
+    return [...ofPassword, ...ofFile, ...ofDefault]
   }
 
   /** Does what ACL LOAD does, unless that would undo another node's ACL SAVE. It never rejects. */
@@ -86,6 +90,7 @@ export class UsersWatch {
     if (state !== this.#fileState) {
       this.#fileState = state
       this.#fileText = peek(file)
+      if (this.#fileText !== undefined) this.#listed = listedUsers(this.#fileText)
       this.#differing = undefined
     }
     // The restart test reports a file that is missing or invalid.

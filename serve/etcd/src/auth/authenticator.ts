@@ -32,6 +32,8 @@ export function isLoopback({ address }: Peer): boolean {
 
 export class Authenticator {
   readonly tokens: Tokens
+  /** Called for each request whose certificate gets all rights because it names no user. */
+  onUnlimited: (name: string) => void = () => {}
   readonly #state: State
   readonly #accounts: Accounts
   readonly #registry: AccessRegistry
@@ -65,7 +67,6 @@ export class Authenticator {
 
   /** Identifies the caller and returns its rights. Throws a `Refusal` if the caller cannot be authenticated. */
   rightsOf({ peer, token, startedAt }: Caller): Rights {
-    const accounts = this.#accounts
     const name = peer.certificateName
     if (!this.isRequired) {
       if (name !== undefined || isLoopback(peer)) return Rights.unrestricted
@@ -74,10 +75,17 @@ export class Authenticator {
     }
     if (token) return this.#rightsOfUser(this.tokens.verify(token, startedAt))
     if (name === undefined) throw new Refusal(failures.userEmpty(), '', 'no token and no client certificate')
-    // With etcd authentication off, a client certificate has full access unless its name belongs to a user. Credentials
-    // are required here only because the server has a password, which is meant for Redis and HTTP clients.
-    if (!accounts.isEnabled && !accounts.limitsCertificate(name)) return new Rights(name, true, [])
-    return this.#rightsOfUser(name)
+    if (!this.isUnlimited(name)) return this.#rightsOfUser(name)
+    this.onUnlimited(name)
+    return new Rights(name, true, [])
+  }
+
+  /**
+   * With etcd authentication off, a client certificate has full access unless its name belongs to a user. Credentials
+   * are required then only because the server has a password, which is meant for Redis and HTTP clients.
+   */
+  isUnlimited(certificateName: string): boolean {
+    return this.isRequired && !this.#accounts.isEnabled && !this.#accounts.limitsCertificate(certificateName)
   }
 
   #rightsOfUser(name: string): Rights {

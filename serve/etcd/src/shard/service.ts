@@ -55,6 +55,11 @@ export interface EtcdServiceOptions {
   readonly random?: RandomUint32
   /** Returns the size to which the store can grow, given its current size. Used only for metrics. */
   readonly quotaBytes?: (usedBytes: number) => number
+  /**
+   * Called for each request whose certificate has all rights despite the server's password. `stillHolds` says later whether
+   * that is still so, and may throw as a read of the store does.
+   */
+  readonly onUnlimitedCertificate?: (name: string, stillHolds: () => boolean) => void
 }
 
 /** The state and operations that one call uses. */
@@ -81,7 +86,7 @@ function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> 
   const maintenance = new Maintenance(shard, state)
   const metrics = new StoreMetrics(shard, options.quotaBytes)
   const accounts = new Accounts(state, registry.users)
-  const authenticator = new Authenticator(state, accounts, registry, shard)
+  const authenticator = authenticatorOf(shard, options, state, accounts)
   let userChanges = 0
   const unsubscribe = registry.users.subscribe(() => userChanges++)
   const accessVersion = (): string => `${shard.epoch}.${accounts.revision}.${userChanges}`
@@ -159,18 +164,29 @@ function follow(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest
   return { isRestartable, call: (request) => run(shard, request, () => replicaScope(shard, options, metrics)) }
 }
 
+function authenticatorOf(shard: Shard, options: EtcdServiceOptions, state: State, accounts?: Accounts): Authenticator {
+  const { registry, onUnlimitedCertificate } = options
+  const authenticator = new Authenticator(state, accounts ?? new Accounts(state, registry.users), registry, shard)
+  const stillHolds = (name: string): boolean => {
+    const committed = shard.signal.aborted ? undefined : State.ofReplica(shard.store)
+    return committed !== undefined && authenticatorOf(shard, options, committed).isUnlimited(name)
+  }
+  authenticator.onUnlimited = (name) => onUnlimitedCertificate?.(name, () => stillHolds(name))
+  return authenticator
+}
+
 /**
  * Builds the scope for a read of a replica's committed state. It is rebuilt for each call, because a follower is not
  * notified when the users or the metadata change.
  */
-function replicaScope(shard: Shard, { registry }: EtcdServiceOptions, metrics: StoreMetrics, own?: Maintenance): Scope {
+function replicaScope(shard: Shard, options: EtcdServiceOptions, metrics: StoreMetrics, own?: Maintenance): Scope {
   const state = State.ofReplica(shard.store)
   if (state === undefined) throw failures.noLeader()
   const pages = new PagedReads(shard, state)
   const maintenance = own ?? new Maintenance(shard, state)
   return {
     state,
-    authenticator: new Authenticator(state, new Accounts(state, registry.users), registry, shard),
+    authenticator: authenticatorOf(shard, options, state),
     operations: {
       ...readOperations({ state, pages, maintenance, accessVersion: () => 'unknown' }),
       metrics: () => ({ families: metrics.families(state) }),

@@ -1,8 +1,8 @@
 /** Renews a node's certificates for its peers and for the coordinator when their files change. */
 
-import { X509Certificate } from 'node:crypto'
 import type { TlsOptions } from '@orbitkv/runtime'
 import type { Configuration } from '../../config/load.ts'
+import { parseBundle } from '../../config/pem.ts'
 import { CertificateRenewal } from '../certificates.ts'
 import type { WorkerContext } from '../component.ts'
 import { type Connections, etcdTls, readTls, type TlsPrefix } from './connect.ts'
@@ -24,10 +24,7 @@ export function renewClusterCertificates(worker: WorkerContext, { network, coord
     }
     new CertificateRenewal(worker, source, first)
   }
-  renew('cluster.coordinator', (next) => {
-    if (certificatesIn(next.authorities).length === 0) throw new Error('the CA bundle has no PEM certificate')
-    coordinator.useTls(etcdTls(next))
-  })
+  renew('cluster.coordinator', (next) => coordinator.useTls(etcdTls(next)))
   const faultsAtStart = peerFaults(config)
   for (const fault of worker.index === 0 ? faultsAtStart : [])
     worker.logger.log('warn', `other nodes may refuse cluster.tls_cert_file: ${fault}`)
@@ -44,7 +41,7 @@ export function peerFaults(
   config: Configuration,
   tls: TlsOptions | undefined = readTls(config, 'cluster.tls'),
 ): string[] {
-  const [own] = certificatesIn(tls?.certificate)
+  const [own] = parseBundle(tls?.certificate ?? '').certificates
   if (tls === undefined || own === undefined) return []
   const faults = isSigned(tls) ? [] : ['no authority in cluster.tls_ca_cert_file has signed it']
   for (const [usage, id] of Object.entries(peerUsages))
@@ -55,12 +52,7 @@ export function peerFaults(
   return faults
 }
 
-function isSigned({ certificate, authorities }: TlsOptions): boolean {
-  const signers = certificatesIn(authorities)
-  return certificatesIn(certificate).some((one) => signers.some(({ publicKey }) => one.verify(publicKey)))
-}
-
-function certificatesIn(pem = ''): X509Certificate[] {
-  const blocks = pem.match(/-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*-----END [^-]*-----/g) ?? []
-  return blocks.map((block) => new X509Certificate(block))
+function isSigned({ certificate, authorities = '' }: TlsOptions): boolean {
+  const signers = parseBundle(authorities).certificates
+  return parseBundle(certificate).certificates.some((one) => signers.some(({ publicKey }) => one.verify(publicKey)))
 }

@@ -12,10 +12,13 @@ import { watchModule } from '../actors/module.ts'
 import { checkStoredVersions } from '../actors/stored-versions.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
+import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
 import { tracerHandle } from '../tracer.ts'
 import { channelOver, type PeerPorts } from '../workers/ports.ts'
 
 export { sharePortMesh as share } from '../workers/ports.ts'
+
+const reloadFailed = 'the last reload of the actor module failed, so the old one still runs; correct it, and reload'
 
 export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Component> {
   const { config, clock, host, logger, router } = worker
@@ -96,7 +99,13 @@ function reloader(
 ): () => Promise<TypeInfo[]> {
   const { logger } = worker
   const own = ports.filter((port) => port !== undefined)
-  const peers = own.map((port) => channelOver<'reload', void>(port, () => code.load()))
+  let warnings: Warning[] = []
+  worker.shared(nodeWarnings).sources.push(async () => warnings)
+  const follow = async (): Promise<void> => {
+    await code.load()
+    warnings = []
+  }
+  const peers = own.map((port) => channelOver<'reload', void>(port, follow))
   worker.onStop(() => {
     for (const port of own) port.close()
   })
@@ -106,8 +115,10 @@ function reloader(
       await Promise.all(peers.map((peer) => peer.call('reload')))
     } catch (error) {
       logger.log('warn', 'could not reload the actor module; the old one stays in use', error)
+      warnings = [{ kind: 'old-actors', text: reloadFailed }]
       throw error
     }
+    warnings = []
     const types = code.describe()
     logger.tell('info', 'reloaded the actor module', { types: types.map(({ name }) => name).join(',') })
     return types

@@ -46,7 +46,7 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
       ),
       nodeGauge(
         'orbit_certificate_expiry_seconds',
-        'When each certificate in use expires, in Unix time.',
+        'When the first certificate of a chain in use or of its CA bundle expires, in Unix time.',
         [...worker.shared(certificatesInUse)].map(([use, expiresMs]) => ({
           labels: { use },
           value: expiresMs / 1000,

@@ -17,6 +17,8 @@ import type { Component, ServiceShard, WorkerContext } from '../component.ts'
 import { etcdCluster } from '../etcd-cluster.ts'
 import { checkPortIsFree, listenerAt } from '../listener.ts'
 import { machineResources } from '../metrics.ts'
+import { nodeWarnings, type Warning } from '../monitoring/warnings.ts'
+import { unlimitedCertificateText } from '../open-access.ts'
 import { channelOver, type PeerPorts } from '../workers/ports.ts'
 import { limitYoungGeneration } from '../young-generation.ts'
 
@@ -25,6 +27,7 @@ export { sharePortMesh as share } from '../workers/ports.ts'
 type Server = Awaited<ReturnType<typeof listenEtcd>>
 
 const countsWaitMs = 2000
+const unlimitedNamesMax = 20
 const anyAddress = /^(0\.0\.0\.0|::)$/
 const sizeKeys = ['store.segment_bytes', 'store.zero_ahead_bytes'] as const
 const tlsKeys = ['etcd.tls_cert_file', 'etcd.tls_key_file', 'etcd.tls_ca_cert_file'] as const
@@ -46,7 +49,10 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
   const { config, router, clock } = worker
   const registry = worker.shared(accessRegistry)
   const retentionMs = config.get('etcd.retention_ms')
-  worker.host.register(etcdService({ registry, retentionMs, quotaBytes: (used) => quotaBytes(config, used) }))
+  const onUnlimitedCertificate = warnOfUnlimited(worker)
+  worker.host.register(
+    etcdService({ registry, retentionMs, quotaBytes: (used) => quotaBytes(config, used), onUnlimitedCertificate }),
+  )
   const shardMetrics = (): Family[] => {
     const shard = worker.host.shard(etcdShard)
     return shard === undefined ? [] : storeFamilies(shard.store)
@@ -99,6 +105,27 @@ export function start(worker: WorkerContext, ports: PeerPorts = []): Component {
     },
     drain: async (deadlineMs) => server?.close(deadlineMs),
     metrics: () => [...shardMetrics(), ...metrics.nodeFamilies()],
+  }
+}
+
+/** Warns from a certificate's first request until it is limited. The returned function takes note of such a request. */
+function warnOfUnlimited(worker: WorkerContext): (name: string, stillHolds: () => boolean) => void {
+  const warnings = worker.shared(nodeWarnings)
+  const seen = new Map<string, () => boolean>()
+  const source = async (): Promise<Warning[]> => {
+    try {
+      for (const [name, stillHolds] of seen) if (!stillHolds()) seen.delete(name)
+    } catch {
+      // The store cannot be read now, so the last finding stands.
+    }
+    const fields = { names: [...seen.keys()].join(' ') }
+    return seen.size === 0 ? [] : [{ kind: 'unlimited-certificate', text: unlimitedCertificateText, fields }]
+  }
+  warnings.sources.push(source)
+  return (name, stillHolds) => {
+    const isFirst = seen.size === 0
+    if (seen.has(name) || seen.size < unlimitedNamesMax) seen.set(name, stillHolds)
+    if (isFirst) worker.clock.after(0, () => warnings.refresh(source))
   }
 }
 

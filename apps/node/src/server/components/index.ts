@@ -15,6 +15,8 @@ export function loadComponents(config: Configuration, env: Env): Promise<Compone
     import('../monitoring/problems.ts'),
     import('../monitoring/warnings.ts'),
     import('../monitoring/write-warnings.ts'),
+    import('../monitoring/certificate-warnings.ts'),
+    import('../monitoring/failure-warnings.ts'),
     import('../monitoring/thresholds.ts'),
     config.get('backup.target') !== '' && import('./backup.ts'),
     (config.get('data_tiering.cold_bucket') || config.get('data_tiering.warm_directory')) !== '' &&

@@ -22,7 +22,7 @@ import { clusterOf } from '../cluster/handle.ts'
 import { shareInCluster } from '../cluster/users.ts'
 import type { Component, Listeners, WorkerContext, WorkerShare } from '../component.ts'
 import { jobs } from '../jobs.ts'
-import { listenerAt, withPortCheck } from '../listener.ts'
+import { listenerAt, ownRedisPort, withPortCheck } from '../listener.ts'
 import { shareAmongWorkers } from '../shared-users.ts'
 import { requestStop } from '../stop-request.ts'
 import { sharedTls } from '../tls.ts'
@@ -64,7 +64,7 @@ export async function start(worker: WorkerContext, data: RedisShare): Promise<Co
     ? await startSharded(worker, data, () => topology)
     : await hostRedis(worker.host, {
         ...redisOptions(worker),
-        ...(hasOwnPort && { port: ownPort(worker) }),
+        ...(hasOwnPort && { port: ownRedisPort(config, index) }),
         ...(node && { cluster: redisCluster(node, new ClientCount(data.clientCount)) }),
       })
   worker.shared(redisHandle).server = server
@@ -104,7 +104,7 @@ async function startSharded(worker: WorkerContext, data: RedisShare, topology: (
   const clientCount = new ClientCount(data.clientCount)
   const server = await hostRedis(worker.host, {
     ...redisOptions(worker),
-    port: ownPort(worker),
+    port: ownRedisPort(worker.config, worker.index),
     worker: { shard: shards[0]!, topology, connect: (to) => crossing.connect(to), clientCount },
   })
   for (const shard of shards) crossing.addServer(shard, server)
@@ -137,17 +137,6 @@ function redisOptions(worker: WorkerContext): HostedRedisOptions {
 
 function usesSharedPorts({ index }: WorkerContext): boolean {
   return supportsSharedPorts || index === 0
-}
-
-function ownPort({ config, index, layout, workerCount }: WorkerContext): number {
-  const shared = config.get('redis.port')
-  const first = config.get('server.worker_port')
-  if (first > 0) return first + index
-  if (layout.kind !== 'cluster') return shared === 0 ? 0 : shared + 1 + index
-  // In a cluster, these ports follow the peer ports. If they followed the default `redis.port`, they would collide with
-  // the peer ports on a node with more than ten workers.
-  const peer = config.get('cluster.port')
-  return peer === 0 ? 0 : peer + workerCount + index
 }
 
 function topologyOf({ layout, router }: WorkerContext, listeners: readonly Listeners[]): Topology {

@@ -1,22 +1,35 @@
 /** Keeps the data directory's record of settings current. Spec: docs/formats/settings-v1.md */
 
-import { second } from '@orbitkv/base'
+import { Mutex, second } from '@orbitkv/base'
 import { type SettingsRecord, updateSettingsRecord } from '@orbitkv/engine'
 import { everyAsync } from '@orbitkv/runtime'
 import { restorableUpTo } from '@orbitkv/shard'
 import { isInImage } from '../../config/image.ts'
 import { clusterPath } from '../../directory/cluster.ts'
-import { configuredOptions } from '../../directory/recorded.ts'
+import { configuredOptions, serverRecord } from '../../directory/recorded.ts'
+import { accessRegistry } from '../access.ts'
 import type { Component, WorkerContext } from '../component.ts'
+import { DeletedUsers } from '../deleted-users.ts'
 import { localUrl } from '../listener.ts'
+import { nodeWarnings } from '../monitoring/warnings.ts'
 import { backupTargetOf } from '../start-check.ts'
 
-export function start({ config, env, disk, clock, host, logger, layout, index, onStop }: WorkerContext): Component {
+export function start(worker: WorkerContext): Component {
+  const { config, env, disk, clock, host, logger, layout, index, onStop } = worker
   if (index !== 0 || config.get('persistence.backend') === 'memory') return {}
   const root = config.get('persistence.mmap.data_dir')
+  const updates = new Mutex()
   const record = async (fields: Partial<SettingsRecord>): Promise<void> => {
-    const error = await updateSettingsRecord(disk, layout.kind === 'cluster' ? clusterPath(root) : root, fields)
+    const directory = layout.kind === 'cluster' ? clusterPath(root) : root
+    const error = await updates.run(() => updateSettingsRecord(disk, directory, fields))
     if (error !== undefined) logger.log('warn', 'cannot record the settings, so commands will not know them', error)
+  }
+  const registry = worker.shared(accessRegistry)
+  if (registry.file !== undefined && layout.kind !== 'cluster') {
+    const recorded = serverRecord(config)?.deletedUsers ?? []
+    const deleted = new DeletedUsers(registry, registry.file, recorded, (deletedUsers) => record({ deletedUsers }))
+    worker.shared(nodeWarnings).sources.push(() => deleted.warnings())
+    onStop(() => deleted.save().then(() => updates.run(async () => {})))
   }
   let recordedBackups: Promise<void> | undefined
   const recordBackups = async (): Promise<void> => {

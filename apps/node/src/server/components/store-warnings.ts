@@ -1,14 +1,29 @@
-/** Logs the problems of every store that this worker hosts. */
+/** Logs the problems of every store that this worker hosts, and warns of those that last. */
 
 import type { Service, Shard } from '@orbitkv/shard'
 import type { Component, WorkerContext } from '../component.ts'
+import { nodeWarnings } from '../monitoring/warnings.ts'
 import { StoreWarnings } from '../store-warnings.ts'
 
-export function start({ host, logger, serviceShards }: WorkerContext): Component {
+export function start(worker: WorkerContext): Component {
+  const { host, logger, serviceShards } = worker
+  const running = new Set<StoreWarnings>()
+  worker.shared(nodeWarnings).sources.push(async () =>
+    [...new Set([...running].flatMap(({ lasting }) => lasting))].map((trouble) => ({
+      kind: 'upkeep-failing',
+      text: `a store reports "${trouble}"; the log has the reason`,
+    })),
+  )
   const watch = ({ store, clock }: Shard): Service => {
     const warnings = new StoreWarnings({ store, logger, clock })
     warnings.start()
-    return warnings
+    running.add(warnings)
+    return {
+      stop() {
+        running.delete(warnings)
+        warnings.stop()
+      },
+    }
   }
   host.register({ name: 'warnings', onFollowers: true, start: watch })
   for (const { id } of serviceShards)

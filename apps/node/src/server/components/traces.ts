@@ -10,6 +10,7 @@ import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace'
 import { messageOf, minute, second } from '@orbitkv/base'
 import { counter, samplesBy } from '@orbitkv/metrics'
 import { assertPeerVersion } from '@orbitkv/runtime'
+import type { Env } from '../../config/load.ts'
 import { cliErrors } from '../../errors.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
@@ -26,8 +27,7 @@ const flushMsMax = 2 * second
 const packages = ['api', 'sdk-trace', 'resources', 'exporter-trace-otlp-proto'].map((name) => `@opentelemetry/${name}`)
 
 export async function start(worker: WorkerContext): Promise<Component> {
-  if (worker.env.OTEL_SDK_DISABLED?.trim().toLowerCase() === 'true') return {}
-  if (worker.env.OTEL_TRACES_EXPORTER?.trim().toLowerCase() === 'none') return {}
+  if (isTurnedOff(worker.env)) return {}
   const { config, env, logger } = worker
   if (config.get('monitoring.traces.endpoint') !== '') {
     const url = new URL(config.get('monitoring.traces.endpoint'))
@@ -49,19 +49,38 @@ export async function start(worker: WorkerContext): Promise<Component> {
   return exportTo(url, worker).catch((error: unknown) => decline(messageOf(error)))
 }
 
-async function exportTo(url: URL, worker: WorkerContext): Promise<Component> {
-  const { config, clock } = worker
+type Packages = [
+  typeof import('@opentelemetry/api'),
+  Tracing,
+  typeof import('@opentelemetry/resources'),
+  typeof import('@opentelemetry/exporter-trace-otlp-proto'),
+]
+
+async function loadPackages(): Promise<Packages> {
   for (const name of packages) assertPeerVersion(name, import.meta.url)
-  const [api, sdk, { detectResources, envDetector, resourceFromAttributes }, { OTLPTraceExporter }] = await Promise.all(
-    [
-      import('@opentelemetry/api'),
-      loadSdk(),
-      import('@opentelemetry/resources'),
-      import('@opentelemetry/exporter-trace-otlp-proto'),
-    ],
-  ).catch((error: unknown) => {
+  return Promise.all([
+    import('@opentelemetry/api'),
+    loadSdk(),
+    import('@opentelemetry/resources'),
+    import('@opentelemetry/exporter-trace-otlp-proto'),
+  ]).catch((error: unknown) => {
     throw cliErrors.tracing_missing({ reason: messageOf(error).split('\n', 1)[0], names: packages.join(' ') }, error)
   })
+}
+
+/** Throws if tracing is on, and its packages are missing. */
+export async function checkPackages(env: Env): Promise<void> {
+  if (!isTurnedOff(env)) await loadPackages()
+}
+
+function isTurnedOff({ OTEL_SDK_DISABLED: disabled, OTEL_TRACES_EXPORTER: exporter }: Env): boolean {
+  return disabled?.trim().toLowerCase() === 'true' || exporter?.trim().toLowerCase() === 'none'
+}
+
+async function exportTo(url: URL, worker: WorkerContext): Promise<Component> {
+  const { config, clock } = worker
+  const [api, sdk, { detectResources, envDetector, resourceFromAttributes }, { OTLPTraceExporter }] =
+    await loadPackages()
   const counts = new SpanCounts(worker)
   const exporter = counts.afterQueue(new OTLPTraceExporter({ url: url.href, timeoutMillis: exportMsMax }))
   const queue = sdk.newQueue(exporter, { maxQueueSize: queuedSpansMax, scheduledDelayMillis: exportDelayMs })

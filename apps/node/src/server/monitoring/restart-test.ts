@@ -6,21 +6,20 @@
 
 import { accessSync, constants, existsSync } from 'node:fs'
 import { messageOf, second } from '@orbitkv/base'
-import { createAccessRegistry } from '@orbitkv/redis'
 import { everyAsync } from '@orbitkv/runtime'
 import { type Configuration, type Env, faultsLine, loadConfig } from '../../config/load.ts'
 import { stateOf } from '../../config/operator-file.ts'
-import { readPem } from '../../config/pem.ts'
-import { accessOf } from '../access.ts'
 import { certificateProblems } from '../certificates.ts'
 import type { WorkerContext } from '../component.ts'
+import { type FileCheck, fileChecks, pathInUse } from '../file-checks.ts'
 import { compareWithDirectory } from '../start-check.ts'
+import { nodeWarnings, type Warning } from './warnings.ts'
 
 const testMs = 2 * second
 const dataKey = 'persistence.mmap.data_dir'
 
 /** `check` throws if a start would fail. An empty path is not in use. */
-type Need = readonly [name: string, path: string, check: (path: string) => unknown]
+type Need = readonly [name: string, path: string, check: (path: string) => unknown, isWarning?: boolean]
 
 /** Returns a function that gives the cause and the remedy, if there is a problem. Get it with `worker.shared(restartTest)`. */
 export function restartTest(worker: WorkerContext): () => string | undefined {
@@ -28,22 +27,28 @@ export function restartTest(worker: WorkerContext): () => string | undefined {
   let next = config
   const states = new Map<string, string>()
   const problems = new Map<string, string>()
+  const warnings = new Map<string, string>()
   /** A file is not read as long as it is the one with which the server started. */
-  const test = async ([name, path, check]: Need): Promise<void> => {
+  const test = async ([name, path, check, isWarning]: Need): Promise<void> => {
+    const found = isWarning ? warnings : problems
     const state = path && `${path} ${await stateOf(path)}`
     const hasChanged = state !== (states.get(name) ?? (next === config ? state : ''))
     states.set(name, state)
-    if (!hasChanged && !(problems.has(name) && state.endsWith('ENOENT'))) return
+    // A certificate's fault may lie in its key.
+    const mayHaveEnded = found.has(name) && (state.endsWith('ENOENT') || name.endsWith('_cert_file'))
+    if (!hasChanged && !mayHaveEnded) return
     try {
       if (path !== '') await check(path)
-      problems.delete(name)
+      found.delete(name)
     } catch (error) {
-      problems.set(name, `restore ${name}: ${messageOf(error)}`)
+      found.set(name, `restore ${name}: ${messageOf(error)}`)
     }
   }
   const checkConfig = (): void => {
     next = configAfterRestart(config, env)
-    const { refusal } = compareWithDirectory(next)
+    const { refusal, settingsRefusal } = compareWithDirectory(next)
+    if (settingsRefusal === undefined) warnings.delete('settings')
+    else warnings.set('settings', settingsRefusal.error.message)
     if (refusal !== undefined) throw new Error(`${refusal.key}: ${refusal.error.message}`)
   }
   const testAll = async (): Promise<void> => {
@@ -52,6 +57,8 @@ export function restartTest(worker: WorkerContext): () => string | undefined {
   }
   const timer = everyAsync(worker.clock, testMs, testAll)
   worker.onStop(() => timer.cancel())
+  const warningOf = (cause: string): Warning => ({ kind: 'next-start', text: `the next start would fail: ${cause}` })
+  if (worker.index === 0) worker.shared(nodeWarnings).sources.push(async () => [...warnings.values()].map(warningOf))
   return () => {
     const isReplaced = (path: string): boolean =>
       path !== '' && certificateKeys(config).some((key) => config.get(key) === path && next.get(key) !== path)
@@ -61,30 +68,21 @@ export function restartTest(worker: WorkerContext): () => string | undefined {
   }
 }
 
-function needsOf(next: Configuration, { config, env }: WorkerContext): Need[] {
+function needsOf(next: Configuration, { config }: WorkerContext): Need[] {
   const isStored = next.get('persistence.backend') !== 'memory'
-  const checkOrders = async (path: string): Promise<void> => {
-    const [problem] = (await import('../../config/orders-file.ts')).checkOrdersFile(path)
-    if (problem !== undefined) throw new Error(problem)
-  }
-  const checkKey = async (): Promise<unknown> =>
-    (await import('../../directory/backup/repository.ts')).readKey(next, env)
   const checkDirectory = (path: string): void => {
     // A start creates a directory that is new.
     if (path === config.get(dataKey) || existsSync(path))
       accessSync(path, constants.R_OK | constants.W_OK | constants.X_OK)
   }
-  // The renewal of the certificates watches the files that are in use.
-  const isNew = (key: string): boolean =>
-    next.get(key) !== config.get(key) && !next.notes.some((note) => note.key === key)
-  return [
-    ['redis.acl_file', next.get('redis.acl_file'), () => createAccessRegistry(accessOf(next))],
-    ['backup.key_file', next.get('backup.target') && next.get('backup.key_file'), checkKey],
-    ['orders.file', next.get('orders.file'), checkOrders],
-    ['actors.module', next.get('actors.module'), (path) => accessSync(path, constants.R_OK)],
-    ['the data directory, its owner and its mode', isStored ? next.get(dataKey) : '', checkDirectory],
-    ...certificateKeys(next).map((key): Need => [key, isNew(key) ? next.text(key) : '', readPem]),
-  ]
+  // The renewal of the certificates and the audit log watch the files that are in use.
+  const isWatched = ({ key, isWarning }: FileCheck): boolean =>
+    next.get(key) === config.get(key) && (isWarning === true || certificateKeys(next).includes(key))
+  const ofFiles = fileChecks.map((one): Need => {
+    const { key, check, isWarning = false } = one
+    return [key, isWatched(one) ? '' : pathInUse(next, key), (path) => check(path, next), isWarning]
+  })
+  return [...ofFiles, ['the data directory, its owner and its mode', isStored ? next.get(dataKey) : '', checkDirectory]]
 }
 
 function certificateKeys({ values }: Configuration): string[] {

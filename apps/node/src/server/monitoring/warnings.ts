@@ -11,7 +11,7 @@ import { channelOver, type PeerPorts } from '../workers/ports.ts'
 
 export { sharePortMesh as share } from '../workers/ports.ts'
 
-const warningKinds = [
+export const warningKinds = [
   'users',
   'settings',
   'other-directory',
@@ -20,6 +20,22 @@ const warningKinds = [
   'disk-high',
   'replica-kept',
   'few-replicas',
+  'open-default',
+  'user-returned',
+  'unlimited-certificate',
+  'ca-bundle',
+  'certificate-expiring',
+  'audit-failing',
+  'backups-off',
+  'other-backups',
+  'next-start',
+  'old-actors',
+  'upkeep-failing',
+  'clients-refused',
+  'cold-reads-failing',
+  'archive-failing',
+  'dead-letters',
+  'traces-lost',
 ] as const
 
 export interface Warning {
@@ -30,13 +46,18 @@ export interface Warning {
   readonly fields?: Readonly<Record<string, string>>
 }
 
+type Source = () => Promise<readonly Warning[]>
+
 const checkMs = 2 * second
 
 export class NodeWarnings {
   /** Each is asked regularly once the node serves. It must not reject. */
-  readonly sources: (() => Promise<readonly Warning[]>)[] = []
+  readonly sources: Source[] = []
   /** The last findings of each source of every worker. */
   readonly found: Map<string, readonly Warning[]> = new Map()
+
+  /** Asks a source at once, so that the log has its news without delay. It does nothing before the node serves. */
+  refresh: (source: Source) => void = () => {}
 
   get texts(): string[] {
     return [...new Set([...this.found.values()].flat().map(({ text }) => text))]
@@ -66,8 +87,11 @@ export function start(worker: WorkerContext, ports: PeerPorts): Component {
   }
   return {
     joined() {
-      for (const [position, source] of sources.entries()) {
-        const timer = everyAsync(clock, checkMs, async () => publish(`${index} ${position}`, await source()))
+      const ask = async (source: Source): Promise<void> =>
+        publish(`${index} ${sources.indexOf(source)}`, await source())
+      warnings.refresh = (source) => void ask(source)
+      for (const source of sources) {
+        const timer = everyAsync(clock, checkMs, () => ask(source))
         worker.onStop(() => timer.cancel())
       }
     },

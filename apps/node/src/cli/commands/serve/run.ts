@@ -13,7 +13,7 @@ import { makeLogger } from '../../../server/log.ts'
 import { prioritizeEventLoops } from '../../../server/loop-priority.ts'
 import { requestReload } from '../../../server/reload.ts'
 import { startServer } from '../../../server/server.ts'
-import { compareWithStored } from '../../../server/start-check.ts'
+import { assertMayStart, compareWithStored } from '../../../server/start-check.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { announce } from './announce.ts'
@@ -32,6 +32,7 @@ export async function serve(given: Context): Promise<number> {
   for (const warning of unusedKeyWarnings(config.values, env)) logger.log('warn', warning)
   if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
   interrupts.markConfigured()
+  assertMayStart(config)
   const startWarnings = [
     ...generatedWarnings(config.values).map((text) => ({ kind: 'settings' as const, text })),
     ...(await compareWithStored(config, env, clock)).warnings,

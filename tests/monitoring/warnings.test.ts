@@ -1,0 +1,179 @@
+/** Open access and lasting troubles raise a warning, leave the server healthy, and end with the remedy that they name. */
+
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { request } from 'node:https'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
+import { Redis } from 'ioredis'
+import { temporaryFolder } from '../support/files.ts'
+import { orbit, orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
+import { eventually } from '../support/wait.ts'
+
+preferThisProcess()
+
+function place(t: TestContext, env: Record<string, string> = {}) {
+  const folder = temporaryFolder(t).path
+  async function serve(...flags: string[]) {
+    const server = await startServer(flags, { folder, env })
+    t.after(() => server.stop('SIGKILL'))
+    const metrics = async (): Promise<string> => (await fetch(server.listeners.metrics)).text()
+    /** The kinds of warnings and problems, but for those of the machine's own disk. */
+    const raised = async (): Promise<string[]> =>
+      (await metrics()).match(/(?<=^orbit_node_\w+.kind=")(?!disk).*(?=". 1$)/gm) ?? []
+    return {
+      ...server,
+      metrics,
+      raised,
+      client: (login = {}) => new Redis(server.url, { retryStrategy: null, ...login }).on('error', () => {}),
+      warnsOf: (...kinds: string[]) => eventually(async () => assert.deepEqual(await raised(), kinds) ?? true),
+    }
+  }
+  return {
+    folder,
+    serve,
+    write: (name: string, text: string): void => writeFileSync(join(folder, name), text),
+    notes: async () =>
+      (await orbitOk(['config', 'check'], { folder, env })).stdout.match(/^note.*/gm)?.join('\n') ?? '',
+  }
+}
+
+test('an open default user, and a deleted user that a restart brings back', async (t) => {
+  const { serve, write, notes } = place(t, { ORBIT_REDIS_ACL_FILE: 'users.acl' })
+  const listed = (...names: string[]): string => names.map((name) => `user ${name} on >secret ~* +@all\n`).join('')
+  write('users.acl', `${listed('leaver', 'returner')}user app on >secret ~app:* +@all\n`)
+  assert.match(
+    await notes(),
+    /does not list the default user.*\n.*user app is limited to some keys, but may flush all.*$/,
+  )
+  let server = await serve()
+  await server.warnsOf('open-default')
+  assert.equal(await server.client().acl('DELUSER', 'leaver', 'returner', 'app'), 3)
+  write('users.acl', `user default on nopass ~* +@all\n${listed('leaver', 'returner')}`)
+  await server.stop()
+  assert.match(await notes(), /^[^\n]*brings back users.*: leaver returner$/)
+
+  await (await serve()).stop()
+  server = await serve('--shards=1')
+  await server.run.says(/warn .*brings back .*users="leaver returner"/, 'stderr')
+  await server.warnsOf('user-returned')
+  await server.client().multi().acl('DELUSER', 'leaver').acl('SETUSER', 'returner', 'resetpass', '>new').exec()
+  await server.client().acl('SAVE')
+  await server.warnsOf()
+  await server.stop()
+  write(
+    'users.acl',
+    `user default off\n${listed('leaver', 'returner')}user app on >secret ~app:* +@all -flushall -flushdb\n`,
+  )
+  assert.equal(await notes(), '')
+})
+
+test('an ACL file may name the commands of Redis that are absent here, and a misspelt one is named', async (t) => {
+  const env = { ORBIT_REDIS_ACL_FILE: 'users.acl' }
+  const { folder, serve, write } = place(t, env)
+  write(
+    'users.acl',
+    'user app on >one ~* +@all -migrate -failover -flushall\nuser replica on >two +psync +replconf +ping\n',
+  )
+  const { client, stop } = await serve()
+  await assert.rejects(client({ username: 'app', password: 'one' }).flushall(), /NOPERM/)
+  assert.match(String(await client().acl('LIST')), /user replica .* -@all \+ping$/)
+  await stop()
+  write('users.acl', 'user app on >one -flushal\n')
+  assert.match((await orbit(['config', 'check'], { folder, env })).stdout, /line 1: Unknown command.*'-flushal'/)
+})
+
+test('a certificate that names no user, and an authority that expires first', { skip: missingOpenssl() }, async (t) => {
+  const env = {
+    ORBIT_REDIS_REQUIREPASS: 'secret',
+    ORBIT_ETCD_PORT: '0',
+    ORBIT_ETCD_TLS_CERT_FILE: 'server.pem',
+    ORBIT_ETCD_TLS_KEY_FILE: 'own-authority.key',
+    ORBIT_ETCD_TLS_CA_CERT_FILE: 'clients.pem',
+  }
+  const { folder, serve, write, notes } = place(t, env)
+  const authority = makeAuthority(folder, 'own')
+  const forAYear = (name: string): string => {
+    const words = `req -x509 -days 365 -subj /CN=${name} -addext subjectAltName=IP:127.0.0.1 -key`.split(' ')
+    return execFileSync('openssl', [...words, authority.keyFile], { encoding: 'utf8' })
+  }
+  const ca = forAYear('server')
+  write('server.pem', ca)
+  write('clients.pem', authority.certificate)
+  assert.match(await notes(), /CN=own is valid only until.*\n.*has all rights on the etcd API/)
+  const server = await serve()
+  await server.warnsOf('certificate-expiring')
+  const expiry = Number(/^orbit_certificate_expiry_seconds.* (\d+)$/m.exec(await server.metrics())?.[1])
+  assert.ok(expiry < Date.now() / 1000 + 3 * 86_400)
+  write('clients.pem', authority.certificate + forAYear('own'))
+  await server.warnsOf()
+
+  const { certificate: cert, key } = authority.issue('newsletter')
+  const put = (): Promise<number | undefined> =>
+    new Promise((resolve, reject) => {
+      const options = { method: 'POST', ca, cert, key, agent: false }
+      request(`${server.listeners.etcd.url}/v3/kv/put`, options, (reply) => resolve(reply.resume().statusCode))
+        .on('error', reject)
+        .end('{"key":"YQ=="}')
+    })
+  assert.equal(await put(), 200)
+  await server.run.says(/warn .*has all rights.*names=newsletter/, 'stderr')
+  await server.warnsOf('unlimited-certificate')
+  await server.client({ password: 'secret' }).acl('SETUSER', 'newsletter', 'on', '>other', '~*', '+get')
+  await server.warnsOf()
+  assert.equal(await put(), 403)
+})
+
+test('a failing audit log, a lost backup target and a new store beside old backups', async (t) => {
+  const env = { ORBIT_ACCESS_AUDIT_FILE: 'logs/audit.log', ORBIT_BACKUP_TARGET: 'backups' }
+  const { folder, serve, write, notes } = place(t, env)
+  mkdirSync(join(folder, 'logs'))
+  let server = await serve()
+  assert.deepEqual(await server.raised(), [])
+  rmSync(join(folder, 'logs'), { recursive: true })
+  await server.client().acl('SETUSER', 'ada')
+  await server.warnsOf('audit-failing')
+  mkdirSync(join(folder, 'logs'))
+  await server.client().acl('SETUSER', 'bob')
+  await server.warnsOf()
+  assert.match(readFileSync(join(folder, 'logs/audit.log'), 'utf8'), /"lost":/)
+  await orbitOk(['backup', '--url', server.url])
+  await server.stop()
+  assert.equal(await notes(), '')
+
+  renameSync(join(folder, 'data'), join(folder, 'volume'))
+  assert.match(await notes(), /holds backups of another/)
+  server = await serve()
+  await server.warnsOf('other-backups')
+  await server.stop()
+  rmSync(join(folder, 'data'), { recursive: true })
+  renameSync(join(folder, 'volume'), join(folder, 'data'))
+
+  env.ORBIT_BACKUP_TARGET = ''
+  server = await serve()
+  await server.warnsOf('backups-off')
+  await server.stop()
+  assert.match(await notes(), /backup\.target is no longer set/)
+  write('orbit.toml', '[backup]\ntarget = ""\n')
+  assert.equal(await notes(), '')
+})
+
+test('appendfsync always syncs the writes of HTTP on every worker, and a weaker value does not weaken them', async (t) => {
+  for (const [mode, values] of [
+    ['none', { always: true, no: false }],
+    ['always', { no: true }],
+  ] as const) {
+    const { serve } = place(t, { ORBIT_PERSISTENCE_MMAP_SYNC_MODE: mode })
+    const { client, metrics, listeners } = await serve('--http-port=0', `--workers=${mode === 'none' ? 2 : 1}`)
+    const syncs = async (): Promise<number> => Number(/^orbit_syncs_total (\d+)/m.exec(await metrics())?.[1])
+    for (const [value, isSynced] of Object.entries(values)) {
+      await client().config('SET', 'appendfsync', value)
+      const before = await syncs()
+      for (let key = 0; key < 20; key++)
+        await (await fetch(`${listeners.http.url}/v1/kv/${key}`, { method: 'PUT', body: 'v' })).text()
+      assert.equal((await syncs()) - before >= 20, isSynced, `${mode} and ${value}`)
+    }
+  }
+})
