@@ -124,6 +124,18 @@ test('a specific label replaces a common one, and no key is repeated', { skip: n
   }
 })
 
+test('the backup job logs in as backup.user', { skip: noHelm }, async (t) => {
+  const values = JSON.stringify({ backup: { target: 's3://bucket/orbit', user: 'ops@shop' } })
+  const manifests = await tools(temporaryFolder(t).path).helm('template orbit', values)
+  assert.match(manifests, /--url, "redis:\/\/ops%40shop@orbit\./)
+})
+
+test('only an explicit empty target says that backups are off on purpose', { skip: noHelm }, async (t) => {
+  const { helm } = tools(temporaryFolder(t).path)
+  assert.doesNotMatch(await helm('template orbit', '{}'), /target = /)
+  assert.match(await helm('template orbit', JSON.stringify({ config: { backup: { target: '' } } })), /target = ""/)
+})
+
 test('the backup job mounts the volumes that hold its certificates', { skip: noHelm }, async (t) => {
   const files = { tls_cert_file: '/tls/crt', tls_key_file: '/tls/key', tls_ca_cert_file: '/etc/orbit/files/ca' }
   const values = JSON.stringify({

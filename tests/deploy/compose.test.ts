@@ -93,7 +93,7 @@ test('compose forms a cluster, and every dashboard query has data', { skip }, as
   }
   const query = async (expr: string): Promise<number[]> => {
     const search = new URLSearchParams({
-      query: expr.replaceAll('$job', 'orbitkv').replaceAll('$__rate_interval', '1m'),
+      query: expr.replaceAll('$namespace', '').replaceAll('$job', 'orbitkv').replaceAll('$__rate_interval', '1m'),
     })
     const reply = await fetch(`http://${containers.address('prometheus')}:9090/api/v1/query?${search}`)
     const { data } = (await reply.json()) as { data: { result: { value: string[] }[] } }

@@ -102,6 +102,8 @@ backup:
   # An s3://, gs:// or azure:// URL. Empty: no backups.
   target: ""
   schedule: 0 2 * * *
+  # The user as which the job logs in, with the chart's password. Empty: default.
+  user: ""
   # With config.redis.tls_only: the job's CA and client certificate. Empty: the files that the nodes use.
   tls: { caFile: "", certFile: "", keyFile: "" }
 

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { hasDocker, image, type Lab, password } from './lab.ts'
+import { assertStaysQuiet, printMetrics } from './quiet.ts'
 import { hasPassed, manual } from './shell.ts'
 import { startWriter } from './writer.ts'
 
@@ -14,16 +15,13 @@ ${[1, 2, 3].map((n) => `  node-${n}: { image: "${image}", ports: !reset [], ulim
 networks: { default: { internal: ${hasDocker} } }`
 
 export async function compose(t: TestContext, lab: Lab): Promise<void> {
-  const shell = lab.engine.within([], {
-    COMPOSE_FILE: 'source/deploy/compose/compose.yaml:overrides.yaml',
-    COMPOSE_PROJECT_NAME: project,
-    BACKUP_TARGET: '/backups',
-    BACKUP_VOLUME: '',
-  })
-  const follow = (text: string) =>
-    shell.run(
+  const first = lab.engine.within([], { COMPOSE_PROJECT_NAME: project, BACKUP_VOLUME: '' })
+  // A later shell has none of the first one's secrets.
+  const shell = first.within(['env', '-u', 'PASSWORD', '-u', 'CLUSTER_SECRET'])
+  const follow = (text: string, place = shell) =>
+    place.run(
       manual('operating/kubernetes.md', text)
-        .replace(/^export .*\n/m, '')
+        .replace(/(?<=^COMPOSE_FILE=).*/m, 'source/$&:overrides.yaml')
         .replaceAll('orbitkv_', `${project}_`),
     )
   await shell.run('cat > overrides.yaml', overrides)
@@ -32,13 +30,15 @@ export async function compose(t: TestContext, lab: Lab): Promise<void> {
     await shell.run(`set +e; docker kill ${project}-client; docker rm --force --volumes ${project}-client
       docker compose down --volumes`)
   })
-  await follow('export COMPOSE_FILE')
+  await follow('COMPOSE_FILE=', first)
   const place = `docker run -i --name ${project}-client --network ${project}_default --entrypoint env ${image}`
   const urls = [1, 2, 3].map((number) => `http://node-${number}:8080`)
   const writer = startWriter(t, shell.within(place.split(' ')), urls, `default:${password}`)
   await writer.check()
   assert.doesNotMatch(await shell.run('docker compose logs'), /has no effect/)
   if (!hasDocker) await shell.run(`podman healthcheck run ${project}-node-1-1`)
+  const metrics = `for node in node-{1,2,3}; do docker compose exec -T $node ${printMetrics}; done`
+  await assertStaysQuiet(shell, 'docker compose logs --since 5m node-{1,2,3}', metrics)
 
   await shell.run('docker compose kill node-2')
   await writer.check()

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { eventually } from '../../support/wait.ts'
 import { hasDocker, image, type Lab, releasedImage } from './lab.ts'
+import { assertStaysQuiet, printMetrics } from './quiet.ts'
 import { hasPassed, manual } from './shell.ts'
 import { startWriter } from './writer.ts'
 
@@ -92,6 +93,9 @@ export async function helm(t: TestContext, lab: Lab): Promise<void> {
   await settle()
   assert.doesNotMatch(await shell.run(`kubectl logs ${name}-0 -c orbitkv`), /has no effect/)
   for (const line of ['get app:1', 'clients']) await orbit(line)
+  const onNodes = (command: string) => `for pod in ${name}-{0,1,2}; do kubectl ${command}; done`
+  const metrics = onNodes(`exec $pod -c orbitkv -- ${printMetrics}`)
+  await assertStaysQuiet(shell, onNodes('logs $pod -c orbitkv --since 5m'), metrics)
   await tryBadSetting()
   await shell.run('helm rollback db')
   await settle()

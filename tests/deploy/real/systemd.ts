@@ -7,6 +7,7 @@ import type { TestContext } from 'node:test'
 import { root } from '../../support/files.ts'
 import { eventually } from '../../support/wait.ts'
 import { image, type Lab } from './lab.ts'
+import { assertStaysQuiet } from './quiet.ts'
 import { hasPassed } from './shell.ts'
 import { startWriter } from './writer.ts'
 
@@ -52,6 +53,7 @@ export async function systemd(t: TestContext, lab: Lab): Promise<void> {
   const place = shell.within([], { NODE_EXTRA_CA_CERTS: 'machine/etc/orbitkv/server.pem' })
   const writer = startWriter(t, place, ['https://localhost:8443'], `app:${await machine.run('cat ~/app.password')}`)
   await writer.check()
+  await assertStaysQuiet(machine, 'journalctl --unit orbitkv', 'curl -fsS http://127.0.0.1:9479/metrics')
 
   await machine.run('cd /etc/orbitkv; cat > actors.mjs; echo ORBIT_ACTORS_MODULE=$PWD/actors.mjs > environment', actors)
   await machine.run('systemctl restart orbitkv; curl -fsS http://127.0.0.1:9479/readyz')

@@ -1,10 +1,12 @@
 {{- if .Values.backup.target }}
 {{- $name := include "orbitkv.name" . }}
 {{- $ports := include "orbitkv.clientPorts" . | fromYaml }}
-{{- $url := printf "redis://%s.%s.svc:7379" $name .Release.Namespace }}
+{{- $login := "" }}
+{{- with .Values.backup.user }}{{ $login = printf "%s@" (urlquery .) }}{{ end }}
+{{- $url := printf "redis://%s%s.%s.svc:7379" $login $name .Release.Namespace }}
 {{- $files := dict }}
 {{- if not $ports.redis }}
-{{- $url = printf "rediss://%s.%s.svc:%v" $name .Release.Namespace (get $ports "redis-tls") }}
+{{- $url = printf "rediss://%s%s.%s.svc:%v" $login $name .Release.Namespace (get $ports "redis-tls") }}
 {{- $tls := .Values.backup.tls | default dict }}
 {{- $redis := .Values.config.redis }}
 {{- with $tls.caFile | default $redis.tls_ca_cert_file }}{{ $_ := set $files "NODE_EXTRA_CA_CERTS" . }}{{ end }}

@@ -12,7 +12,9 @@
 {{- $peers = append $peers (printf "%s-%d.%s:7390" $name . (include "orbitkv.domain" $)) }}
 {{- end }}
 {{- $cluster := dict "host" "0.0.0.0" "coordinator" $coordinator "peers" $peers "replicas" (int .Values.replicationFactor) "shards" (int .Values.shards) }}
-{{- $config := dict "cluster" $cluster "log" (dict "format" "json") "backup" (dict "target" .Values.backup.target) }}
+{{- $config := dict "cluster" $cluster "log" (dict "format" "json") }}
+{{- /* An empty target would tell a node that has had backups that they are off on purpose. */}}
+{{- with .Values.backup.target }}{{ $_ := set $config "backup" (dict "target" .) }}{{ end }}
 {{- if gt (int .Values.workers) 1 }}
 {{- $_ := set $config "server" (dict "workers" (int .Values.workers) "worker_port" 7700) }}
 {{- end }}
