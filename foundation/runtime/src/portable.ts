@@ -5,8 +5,10 @@ import type { Clock, TimerOptions } from './clock.ts'
 export type { Timer } from './clock.ts'
 export { realRandomUint32 } from './randomness.ts'
 
-// Prefer Node's own functions to the globals, which jsdom and fake timers replace.
-const timers = globalThis.process?.getBuiltinModule?.('node:timers') ?? globalThis
+// Prefer Node's own functions to the globals, which jsdom and fake timers replace. The mock timers of node:test also
+// replace the members of the module, so they are copied.
+const nodeTimers = globalThis.process?.getBuiltinModule?.('node:timers')
+const timers = nodeTimers === undefined ? globalThis : { ...nodeTimers }
 
 /** A copy of `awaited` in clock.ts, which cannot be imported here because it imports Node modules. */
 export const awaited: TimerOptions = { keepsAlive: true }
