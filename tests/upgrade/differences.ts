@@ -140,9 +140,10 @@ export interface Growth {
 /** Failures that change no result, and so correct none. Each is recognized by its error, and printed on every run. */
 export const growth: readonly Growth[] = [
   {
-    what: 'the client has outgrown the size budget of a release before 0.6.0, whose budget is final',
+    what: 'the client has outgrown the size budget of a release before 0.9.0, which has added strict',
     explains: (test, { message = '' }) =>
-      Number(/the bundle has under (\d+) bytes/.exec(test)?.[1]) < 29_300 && /^\d+ bytes$/.test(message),
+      Number(/the bundle has under (\d+) bytes/.exec(test)?.[1]) <= 39_800 &&
+      /^\d+ bytes( at once| for indexes)?$/.test(message),
   },
   {
     what: 'a test that calls every route has no body for the added routes /v1/keyspace and /v1/streams',

@@ -20,7 +20,7 @@ import {
   resolvePath,
   type Timer,
 } from '@orbitkv/runtime'
-import { EngineStore, type EngineStoreOptions, storeErrors } from '@orbitkv/store'
+import { checkOptionNames, EngineStore, type EngineStoreOptions, storeErrors } from '@orbitkv/store'
 import type { Store } from './store.ts'
 
 /** @deprecated Use `RepositoryOptions`. */
@@ -76,6 +76,8 @@ export interface RestoreOptions extends RepositoryOptions {
   readonly clock?: Clock
 }
 
+const repositoryOptions = ['key', 's3', 'progress']
+
 interface Environment {
   readonly disk: Disk
   readonly clock: Clock
@@ -84,6 +86,7 @@ interface Environment {
 /** Restores a store from a backup repository into a new or empty directory. Fails with the same errors as `Store.backup`. */
 export async function restore(source: string, path: string, options: RestoreOptions = {}): Promise<RestoreReport> {
   checkOptions(options)
+  checkOptionNames(options, [...repositoryOptions, 'at', 'backup', 'storeId', 'disk', 'clock'], 'restore')
   const { at, backup, storeId, progress, disk = realDisk(), clock = realClock } = options
   const moment = momentOf(at)
   if (backup !== undefined && (!Number.isSafeInteger(backup) || at !== undefined))
@@ -143,6 +146,7 @@ export class EmbeddedStore extends EngineStore implements Store {
   async backup(target: string, options: BackupOptions = {}): Promise<Backup> {
     this.assertReadable()
     checkOptions(options)
+    checkOptionNames(options, [...repositoryOptions, 'kind', 'bytesPerSecond', 'signal'], 'backup', this.isStrict)
     const running = this.#backUp(target, options)
     this.#running.add(running)
     try {

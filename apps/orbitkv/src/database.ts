@@ -16,6 +16,7 @@ import type {
   IndexKey,
   IndexKeyRange,
   KeyspaceDefinition,
+  KeyspaceEntry,
 } from '@orbitkv/store/typed-codec'
 import type { Store } from './store.ts'
 
@@ -35,15 +36,29 @@ export interface Indexed<IndexName, Index> {
   index(name: IndexName): Index
 }
 
+export interface EmbeddedEntryReads<Key, Value> {
+  /** The value with its revision and expiry, or undefined if the key does not exist. */
+  getEntry(key: Key): KeyspaceEntry<Key, Value> | undefined
+}
+
 export interface EmbeddedKeyspace<Key, Value, IndexName extends string = never>
   extends TypedKeyspace<Key, Value, IndexName>,
+    EmbeddedEntryReads<Key, Value>,
     Pick<DatabaseKeyspace<Key, Value>, 'count' | 'page' | 'clear' | 'watch'> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): EmbeddedIndex<Key, Value>
   /** Returns a reader of this keyspace as of a snapshot. */
-  at(snapshot: Snapshot): Indexed<IndexName, EmbeddedIndex<Key, Value>> & KeyspaceReader<Key, Value, IndexName>
+  at(
+    snapshot: Snapshot,
+  ): Indexed<IndexName, EmbeddedIndex<Key, Value>> &
+    KeyspaceReader<Key, Value, IndexName> &
+    EmbeddedEntryReads<Key, Value>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(tx: Transaction): Indexed<IndexName, EmbeddedIndexReads<Key, Value>> & KeyspaceTransaction<Key, Value, IndexName>
+  in(
+    tx: Transaction,
+  ): Indexed<IndexName, EmbeddedIndexReads<Key, Value>> &
+    KeyspaceTransaction<Key, Value, IndexName> &
+    EmbeddedEntryReads<Key, Value>
 }
 
 /** A store whose keyspaces have the types of counts, pages and watches. It satisfies `Database`. */

@@ -10,6 +10,7 @@ import { lsmConfig } from '@orbitkv/engine-lsm/config'
 import { rocksdbConfig } from '@orbitkv/engine-rocksdb/config'
 import { backendOf, exportSnapshot } from '@orbitkv/log'
 import { type Disk, type MemoryShare, resolvePath } from '@orbitkv/runtime'
+import { checkOptionNames } from '@orbitkv/store'
 import { assertWarmMounted } from '@orbitkv/tiering/warm'
 import { type Backend, backends, type OpenValues, openConfig } from './config.ts'
 import { fixedLsmSizes, lsmSizes } from './memory-budget.ts'
@@ -80,7 +81,9 @@ export async function openEngine(
 }
 
 /** Streams a closed standalone store of any backend in the format of a replica snapshot, for seeding a cluster. */
-export async function* exportStore(path: string, { disk }: { readonly disk: Disk }): AsyncGenerator<Uint8Array> {
+export async function* exportStore(path: string, options: { readonly disk: Disk }): AsyncGenerator<Uint8Array> {
+  checkOptionNames(options, ['disk'], 'exportStore')
+  const { disk } = options
   const values = openConfig.parse({ backend: backendIn(disk, path) })
   const engine = await openEngine(resolvePath(disk, path), values, { disk, createIfMissing: false })
   try {

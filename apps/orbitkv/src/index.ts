@@ -98,7 +98,7 @@ export type {
   WatchOptions,
   WriteOptions,
 } from '@orbitkv/store'
-export { cachedBytes, transactionLimits } from '@orbitkv/store'
+export { cachedBytes, deleteRecord, transactionLimits } from '@orbitkv/store'
 export type {
   Awaitable,
   AwaitIterable,
@@ -113,13 +113,16 @@ export type {
   DatabaseTransaction,
   IndexKey,
   IndexKeyRange,
+  KeepExpiryOption,
   KeyLifetime,
   KeyspaceChange,
   KeyspaceDefinition,
+  KeyspaceEntry,
   KeyspaceIndex,
   KeyspaceWatch,
   KeyspaceWatchOptions,
   PageCursor,
+  TypedLifetime,
   TypedPage,
 } from '@orbitkv/store/typed-codec'
 export type {
@@ -145,6 +148,7 @@ export { type ConvertOptions, type ConvertReport, convert } from './convert.ts'
 export {
   asDatabase,
   type EmbeddedDatabase,
+  type EmbeddedEntryReads,
   type EmbeddedIndex,
   type EmbeddedIndexReads,
   type EmbeddedKeyspace,

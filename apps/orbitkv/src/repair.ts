@@ -5,7 +5,7 @@ import { type RepairOptions as LogRepairOptions, repairStore as repairLogStore }
 import { lockSource, type RepairReport } from '@orbitkv/log'
 import { entriesOf } from '@orbitkv/log/layout'
 import { type Disk, handOver, realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
-import { type DerivedReport, resetDerivedRecords } from '@orbitkv/store'
+import { checkOptionNames, type DerivedReport, resetDerivedRecords } from '@orbitkv/store'
 import { openConfig } from './config.ts'
 import { backendIn, openEngine, tableOf } from './engines.ts'
 import { identifyStore, verifyStore } from './verify.ts'
@@ -21,6 +21,7 @@ export interface RepairOptions extends LogRepairOptions {
  * `engine.not_a_store`.
  */
 export async function repairStore(path: string, options: RepairOptions): Promise<RepairReport> {
+  checkOptionNames(options, ['target', 'dryRun', 'config', 'table', 'disk', 'clock'], 'repairStore')
   const { disk = realDisk() } = options
   const source = resolvePath(disk, path)
   const target = resolvePath(disk, options.target)

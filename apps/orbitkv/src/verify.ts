@@ -32,6 +32,7 @@ export async function verifyStore(path: string, options: VerifyOptions = {}): Pr
 async function verifyAt(disk: Disk, path: string, options: VerifyOptions): Promise<VerifyReport> {
   const {
     disk: _disk,
+    strict: _strict,
     share: _share,
     waitForLock: _wait,
     clock = realClock,

@@ -5,7 +5,7 @@ import { portableClock } from '@orbitkv/runtime/portable'
 import { type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher, scopeOf } from './batcher.ts'
-import { encodePathSegment, refuseOption, warnOfIgnored } from './encoding.ts'
+import { checkNames, encodePathSegment, refuseOption } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { KeyTurns } from './key-turns.ts'
 import { RemoteKeyspace } from './keyspace.ts'
@@ -137,6 +137,7 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
   }
 
   async *history(key: Bytes, options: ReadOptions = {}): AsyncIterable<Entry<ReadBytes>> {
+    checkNames(options, 'get', this.isStrict)
     const path = `/v1/history/${encodePathSegment(key)}`
     let cursor: string | undefined
     do {
@@ -149,17 +150,19 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
   async snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {
     const { at } = options
     refuseOption(options, 'revision', 'revisions are per shard')
-    warnOfIgnored(options, 'snapshot')
+    checkNames(options, 'snapshot', this.isStrict)
     if (typeof at === 'string') return new RemoteSnapshot(this.remote, at)
     if (at !== undefined && !(at instanceof Date))
       throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
     const snapshot = await RemoteSnapshot.take(this.remote, { time: at?.getTime() }, options)
+    // An older server does not say whether a snapshot is whole, but that of a single shard always is.
+    if (this.isStrict && !(snapshot.isWhole ?? !snapshot.token.includes(','))) throw clientErrors.snapshot_not_whole()
     if (snapshot.isWhole === false) warnOnce('ORBIT_SNAPSHOT_NOT_WHOLE', 'a snapshot may have part of a transaction')
     return snapshot
   }
 
   watch(options: WatchOptions = {}): Watch<WatchChange<ReadBytes>> {
-    return watchChanges(this.api, options, undefined, (change) => change)
+    return watchChanges(this.remote.transport, options, undefined, (change) => change)
   }
 
   close(): Promise<void> {
@@ -180,9 +183,11 @@ function remoteTokens(transport: Transport): Tokens {
   }
   return {
     async issue(rules, options = {}) {
+      checkNames(options, 'tokens.issue', transport.isStrict)
       return (await post<{ token: string }>('/v1/tokens', { rules, ttl: options.ttl }, options)).token
     },
     async revoke(token, options) {
+      checkNames(options, 'tokens.revoke', transport.isStrict)
       await post('/v1/tokens/revoke', { token }, options)
     },
   }

@@ -2,7 +2,7 @@
 
 import { isBytes } from '@orbitkv/base'
 import { encodeText, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
-import { optionNames, warnOfUnknown } from '@orbitkv/store/typed-codec'
+import { checkOptionNames, type KeepExpiryOption, keepsExpiry, optionNames } from '@orbitkv/store/typed-codec'
 import { clientErrors } from './errors.ts'
 import type { Bytes, CallOptions, Entry, ExpiryOptions, Query, ReadBytes } from './types.ts'
 
@@ -60,6 +60,7 @@ export function checkOptions(options: CallOptions): void {
 const call = ['timeout', 'signal']
 const write = [...call, 'ack', 'idempotencyKey']
 const read = [...call, 'consistency', 'session']
+const put = [...write, ...optionNames.expiry, 'ifRevision', 'ifAbsent']
 const knownOptions = {
   connect: [
     'strict',
@@ -80,7 +81,8 @@ const knownOptions = {
   ],
   get: read,
   snapshot: [...call, 'at'],
-  put: [...write, ...optionNames.expiry, 'ifRevision', 'ifAbsent'],
+  put,
+  'a typed put': [...put, 'keepExpiry'],
   delete: [...write, 'ifRevision'],
   commit: write,
   merge: [...call, 'ack', ...optionNames.expiry],
@@ -88,11 +90,17 @@ const knownOptions = {
   range: [...read, ...optionNames.range, 'keysOnly', 'cursor'],
   watch: [...call, 'key', 'prefix', 'range', 'from', 'onStatus'],
   'a buffered put': optionNames.expiry,
+  'a buffered typed put': optionNames.typedExpiry,
   'a buffered delete': [],
+  'the range of a watch': optionNames.bounds,
+  'a call of leases': call,
+  'tokens.issue': [...call, 'ttl'],
+  'tokens.revoke': call,
 }
 
-export function warnOfIgnored(options: unknown, call: keyof typeof knownOptions): void {
-  warnOfUnknown(options, knownOptions[call], call)
+/** Warns of the options that a call does not have. A strict client refuses them, and undefined bounds and conditions. */
+export function checkNames(options: unknown, call: keyof typeof knownOptions, isStrict: boolean): void {
+  checkOptionNames(options, knownOptions[call], call, isStrict)
 }
 
 /** Throws if an unsupported option is set, because ignoring it would silently give a different result. */
@@ -154,16 +162,30 @@ export function putOperation(
   keyspace: NamedKeyspace | undefined,
   key: Bytes,
   value: Bytes,
-  options: ExpiryOptions = {},
+  options: ExpiryOptions & KeepExpiryOption = {},
+  isStrict = false,
 ): Operation {
-  warnOfIgnored(options, 'a buffered put')
+  checkNames(options, keyspace ? 'a buffered typed put' : 'a buffered put', isStrict)
   checkExpiry(options)
   const { ttl, lease } = options
-  return { op: 'put', keyspace, key: encodeBytes(key, 'key'), value: encodeBytes(value, 'value'), ttl, lease }
+  const kept = keyspace && keepsExpiry(options) && { keepExpiry: true }
+  return { op: 'put', keyspace, key: encodeBytes(key, 'key'), value: encodeBytes(value, 'value'), ttl, lease, ...kept }
 }
 
-export function deleteOperation(keyspace: NamedKeyspace | undefined, key: Bytes, ignored?: never): Operation {
-  warnOfIgnored(ignored, 'a buffered delete')
+/** The server applies only the last operation of a key, so one with `keepExpiry` takes over what an earlier one has set. */
+export function after(earlier: Operation | undefined, operation: Operation): Operation {
+  if (earlier === undefined || !operation.keepExpiry) return operation
+  const { ttl = earlier.ttl, lease = earlier.lease } = operation
+  return { ...operation, ttl, lease, keepExpiry: earlier.keepExpiry === true }
+}
+
+export function deleteOperation(
+  keyspace: NamedKeyspace | undefined,
+  key: Bytes,
+  ignored?: never,
+  isStrict = false,
+): Operation {
+  checkNames(ignored, 'a buffered delete', isStrict)
   return { op: 'delete', keyspace, key: encodeBytes(key, 'key') }
 }
 

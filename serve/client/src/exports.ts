@@ -12,11 +12,14 @@ export type {
   DatabaseTransaction,
   IndexKey,
   IndexKeyRange,
+  KeepExpiryOption,
   KeyspaceChange,
   KeyspaceDefinition,
   KeyspaceWatch,
+  TypedLifetime,
   TypedPage,
 } from '@orbitkv/store/typed-codec'
+export { deleteRecord } from '@orbitkv/store/typed-codec'
 export { asDatabase, type Connect, type CreateClient } from './client.ts'
 export { encodePathSegment } from './encoding.ts'
 export { clientErrors, ServerError } from './errors.ts'

@@ -8,9 +8,12 @@ import type {
   KeyspaceOptions as EmbeddedOptions,
   IndexKey,
   IndexKeyRange,
+  KeepExpiryOption,
   KeyspaceDefinition,
+  KeyspaceEntry,
   Listing,
   TypedEntry,
+  TypedLifetime,
   TypedRange,
 } from '@orbitkv/store/typed-codec'
 import type {
@@ -18,7 +21,6 @@ import type {
   CallOptions,
   Client,
   DeleteOptions,
-  ExpiryOptions,
   PutOptions,
   ReadOptions,
   Snapshot,
@@ -29,7 +31,7 @@ import type {
   WriteOptions,
 } from './types.ts'
 
-export type { TypedEntry, TypedRange }
+export type { KeyspaceEntry, TypedEntry, TypedRange }
 
 export type KeyspaceOptions<Key, Value> = Omit<EmbeddedOptions<Key, Value>, 'indexes'>
 
@@ -51,7 +53,7 @@ export interface KeyspaceReader<Key, Value> {
 
 export interface KeyspaceBatch<Key, Value> {
   /** Adds a put to the batch. */
-  put(key: Key, value: Value, options?: ExpiryOptions): this
+  put(key: Key, value: Value, options?: TypedLifetime): this
   /** Adds a delete to the batch. A missing key is not an error. */
   delete(key: Key): this
   /** The number of changes in the underlying batch, including those to other keyspaces. */
@@ -62,7 +64,7 @@ export interface KeyspaceBatch<Key, Value> {
 
 export interface KeyspaceTransaction<Key, Value> extends KeyspaceReader<Key, Value> {
   /** Buffers a put until the transaction commits. */
-  put(key: Key, value: Value, options?: ExpiryOptions): void
+  put(key: Key, value: Value, options?: TypedLifetime): void
   /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
 }
@@ -88,7 +90,7 @@ export type TypedChange<Key, Value> = Pick<WatchChange, 'revision' | 'time' | 'l
 export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
   readonly name: string
   /** Writes a key and resolves to its new revision. */
-  put(key: Key, value: Value, options?: PutOptions): Promise<number>
+  put(key: Key, value: Value, options?: PutOptions & KeepExpiryOption): Promise<number>
   /** Deletes a key and resolves to whether it existed. */
   delete(key: Key, options?: DeleteOptions): Promise<boolean>
   /**
@@ -96,8 +98,8 @@ export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
    */
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value>
   /**
-   * Atomically replaces the value with the result of `change`, or deletes the key if the result is undefined. `change`
-   * must be synchronous, and runs again after a conflict with another client.
+   * Atomically replaces the value with the result of `change`, or deletes the key if the result is `deleteRecord`. Undefined
+   * also deletes it, which a strict client refuses. `change` must be synchronous, and runs again after a conflict with another client.
    */
   merge(
     key: Key,
@@ -128,6 +130,11 @@ export interface ClientIndex<Key, Value>
     Listing<Key, Value, IndexKeyRange & ReadOptions>,
     Pick<DatabaseIndex<Key, Value>, 'ready'> {}
 
+export interface ClientEntryReads<Key, Value> {
+  /** Resolves to the value with its revision and expiry, or to undefined if the key does not exist. */
+  getEntry(key: Key, options?: ReadOptions): Promise<KeyspaceEntry<Key, Value> | undefined>
+}
+
 export interface WithIndexes<Key, Value, IndexName> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): ClientIndexReads<Key, Value>
@@ -135,14 +142,17 @@ export interface WithIndexes<Key, Value, IndexName> {
 
 export interface ClientKeyspace<Key, Value, IndexName extends string = never>
   extends TypedKeyspace<Key, Value>,
+    ClientEntryReads<Key, Value>,
     Listing<Key, Value, TypedRange<Key> & ReadOptions>,
     Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'dropIndex'> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): ClientIndex<Key, Value>
   /** Returns a reader of this keyspace as of a snapshot. */
-  at(snapshot: Snapshot): KeyspaceReader<Key, Value> & WithIndexes<Key, Value, IndexName>
+  at(snapshot: Snapshot): KeyspaceReader<Key, Value> & WithIndexes<Key, Value, IndexName> & ClientEntryReads<Key, Value>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(tx: Transaction): KeyspaceTransaction<Key, Value> & WithIndexes<Key, Value, IndexName>
+  in(
+    tx: Transaction,
+  ): KeyspaceTransaction<Key, Value> & WithIndexes<Key, Value, IndexName> & ClientEntryReads<Key, Value>
 }
 
 /** A client whose keyspaces have the types of indexes, counts and pages. It satisfies `Database`. */

@@ -8,7 +8,10 @@ import {
   encodedBounds,
   encodedValue,
   encodedWatch,
+  type KeepExpiryOption,
   type KeyspaceDefinition,
+  type KeyspaceEntry,
+  keepsExpiry,
   merged,
   type PageCursor,
   shown,
@@ -22,6 +25,7 @@ import { scopeOf } from './batcher.ts'
 import { Declaration } from './declaration.ts'
 import {
   checkInteger,
+  checkNames,
   deleteOperation,
   encodeBytes,
   type NamedKeyspace,
@@ -29,7 +33,6 @@ import {
   putOperation,
   refuseOption,
   toBytes,
-  warnOfIgnored,
 } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type {
@@ -75,12 +78,14 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   readonly declaration: Declaration
   readonly codecs: KeyspaceOptions<Key, Value>
   readonly raw: RemoteReader | RemoteTransaction
+  readonly isStrict: boolean
 
   constructor(declaration: Declaration, codecs: KeyspaceOptions<Key, Value>, raw: RemoteReader | RemoteTransaction) {
     this.name = declaration.keyspace.name
     this.declaration = declaration
     this.codecs = codecs
     this.raw = raw
+    this.isStrict = declaration.remote.transport.isStrict
   }
 
   index(name: string): ClientIndex<Key, Value> {
@@ -107,6 +112,11 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
     return bytes && this.decodeValue(key, bytes)
   }
 
+  async getEntry(key: Key, options?: ReadOptions): Promise<KeyspaceEntry<Key, Value> | undefined> {
+    const entry = await this.raw.getEntry(this.codecs.key.encode(key), options)
+    return entry && { ...entry, ...this.decodeEntry(entry) }
+  }
+
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(Value | undefined)[]> {
     if (!Array.isArray(keys)) throw clientErrors.bad_argument({ name: 'keys', expected: 'an array' })
     return Promise.all(keys.map((key) => this.get(key, options)))
@@ -127,12 +137,13 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
 
   /**
    * Gives `scan` the cursor that reads each shard at one revision, so that it meets each record once. If the server
-   * cannot keep those revisions, the last attempt reads each page from the present state.
+   * cannot keep those revisions, the last attempt reads each page from the present state. The ranges of a
+   * strict client fix their own revisions, so its last attempt can fail too.
    */
   async atFixedRevisions<Result>(scan: (start: Pick<RangeOptions, 'cursor'>) => Promise<Result>): Promise<Result> {
     for (let attempt = 0; attempt < fixedScansMax && this.raw instanceof RemoteWriter; attempt++) {
       try {
-        return await scan({ cursor: 'fixed' })
+        return await scan(this.isStrict ? {} : { cursor: 'fixed' })
       } catch (error) {
         const { code } = Object(error)
         // An older server does not know that cursor.
@@ -144,6 +155,7 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   }
 
   encodeRange(options: TypedRange<Key> & ReadOptions): RangeOptions {
+    checkNames(options, 'range', this.isStrict)
     const bounds = encodedBounds(this.codecs.key, options, toBytes)
     const { prefix: _prefix, gt: _gt, gte: _gte, lt: _lt, lte: _lte, ...rest } = options
     return { ...rest, ...bounds }
@@ -178,7 +190,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   readonly #raw: RemoteWriter
 
   constructor(remote: Remote, name: string, options: KeyspaceDefinition<Key, Value, string>) {
-    checkKeyspace(name, options)
+    checkKeyspace(name, options, remote.transport.isStrict)
     const keyspace = { name, keyCodec: options.key.name }
     const raw = new RemoteWriter(remote, scopeOf(keyspace))
     const known = remote.declarations.get(name)
@@ -193,11 +205,14 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     this.#raw = raw
   }
 
-  async put(key: Key, value: Value, options: PutOptions = {}): Promise<number> {
+  async put(key: Key, value: Value, options: PutOptions & KeepExpiryOption = {}): Promise<number> {
     const encoded = this.#encode(key, value)
-    if (this.declaration.indexes.size === 0) return this.#raw.put(...encoded, options)
-    const ifRevision = checkPut(options)
-    const operation = { ...putOperation(this.#keyspace, ...encoded), ttl: options.ttl, lease: options.lease }
+    const keepExpiry = keepsExpiry(options)
+    // The batches of single writes cannot carry `keepExpiry`.
+    if (this.declaration.indexes.size === 0 && !keepExpiry) return this.#raw.put(...encoded, options)
+    const ifRevision = checkPut(options, this.isStrict, 'a typed put')
+    const { ttl, lease } = options
+    const operation = { ...putOperation(this.#keyspace, ...encoded, { keepExpiry }), ttl, lease }
     return (await this.#writeIndexed(operation, ifRevision, options)).revision
   }
 
@@ -205,7 +220,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const encoded = this.codecs.key.encode(key)
     if (this.declaration.indexes.size === 0) return this.#raw.delete(encoded, options)
     const operation = deleteOperation(this.#keyspace, encoded)
-    return (await this.#writeIndexed(operation, checkDelete(options), options)).deleted === 1
+    return (await this.#writeIndexed(operation, checkDelete(options, this.isStrict), options)).deleted === 1
   }
 
   #writeIndexed(operation: Operation, ifRevision: number | undefined, options: WriteOptions): Promise<Written> {
@@ -249,7 +264,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     if (typeof change !== 'function') throw clientErrors.bad_argument({ name: 'change', expected: 'a function' })
     checkInteger('lease', options.lease, 0)
     refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
-    warnOfIgnored(options, 'merge')
+    checkNames(options, 'merge', this.isStrict)
     const { transport, turns } = this.#remote
     const bytes = new Uint8Array(toBytes(this.codecs.key.encode(key), 'key'))
     const run = (): Promise<Value | undefined> => this.#merge(key, bytes, change, options)
@@ -266,8 +281,9 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   watch(options: TypedWatchOptions<Key> = {}): Watch<TypedChange<Key, Value>> {
+    checkNames(options, 'watch', this.isStrict)
     const { key: _key, prefix: _prefix, range: _range, ...rest } = options
-    const raw = { ...rest, ...encodedWatch(this.codecs.key, options, toBytes) }
+    const raw = { ...rest, ...encodedWatch(this.codecs.key, options, toBytes, this.isStrict) }
     return watchChanges(this.#remote.transport, raw, this.#keyspace, (change) => {
       const key = this.decodeKey(change.key)
       return change.kind === 'put' ? { ...change, key, value: this.decodeValue(key, change.value) } : { ...change, key }
@@ -302,7 +318,13 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
         signal: call.signal,
         consistency: 'strong',
       })
-      const made = merged(change, entry && this.decodeValue(key, entry.value))
+      const decode = entry && ((): Value => this.decodeValue(key, entry.value))
+      const made = merged(change, decode?.(), {
+        keyspace: this.name,
+        key,
+        isStrict: this.isStrict,
+        decodeAgain: decode,
+      })
       const value = made === undefined ? undefined : this.#validated(key, made)
       const operation =
         value === undefined
@@ -326,7 +348,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
 
   #encodeValue(key: Key, value: Value): Bytes {
     this.declaration.noteValueCodec(this.codecs.value.name, true)
-    return encodedValue(this.name, this.codecs.value, key, value)
+    return encodedValue(this.name, this.codecs.value, key, value, this.isStrict)
   }
 
   #validated(key: Key, value: Value): Value {

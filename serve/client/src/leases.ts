@@ -4,25 +4,30 @@
 
 import { hasCode } from '@orbitkv/base'
 import { realRandomUint32 } from '@orbitkv/runtime/portable'
-import { checkInteger } from './encoding.ts'
-import type { Api, Leases } from './types.ts'
+import { checkInteger, checkNames } from './encoding.ts'
+import type { Transport } from './transport.ts'
+import type { ApiCall, CallOptions, Leases } from './types.ts'
 
-export function remoteLeases(api: Api): Leases {
+export function remoteLeases(transport: Transport): Leases {
+  function call<Reply>(request: ApiCall, options: CallOptions | undefined): Promise<Reply> {
+    checkNames(options, 'a call of leases', transport.isStrict)
+    return transport.call(request, options)
+  }
   return {
     async grant(ttl, options) {
       const id = (realRandomUint32() >>> 12) * 2 ** 32 + realRandomUint32() + 1
-      await api.call({ method: 'PUT', path: pathOf(id), query: { ttl } }, options)
+      await call({ method: 'PUT', path: pathOf(id), query: { ttl } }, options)
       return id
     },
     async keepAlive(id, options) {
-      return (await api.call<{ ttl: number }>({ method: 'POST', path: `${pathOf(id)}/keepalive` }, options)).ttl
+      return (await call<{ ttl: number }>({ method: 'POST', path: `${pathOf(id)}/keepalive` }, options)).ttl
     },
     async revoke(id, options) {
-      await api.call({ method: 'DELETE', path: pathOf(id) }, options)
+      await call({ method: 'DELETE', path: pathOf(id) }, options)
     },
     async timeLeft(id, options) {
       try {
-        return (await api.call<{ timeLeft: number }>({ method: 'GET', path: pathOf(id) }, options)).timeLeft
+        return (await call<{ timeLeft: number }>({ method: 'GET', path: pathOf(id) }, options)).timeLeft
       } catch (error) {
         if (hasCode(error, 'store.no_such_lease')) return undefined
         throw error

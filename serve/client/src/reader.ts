@@ -8,7 +8,7 @@ import type { RetryQueues } from '@orbitkv/store/typed-codec'
 import type { PackedEntry, PackedResult } from '@orbitkv/wire'
 import { type Batcher, type Scope, scopeOf } from './batcher.ts'
 import type { Declaration } from './declaration.ts'
-import { checkInteger, decodeEntry, type JsonEntry, type NamedKeyspace, toBytes, warnOfIgnored } from './encoding.ts'
+import { checkInteger, checkNames, decodeEntry, type JsonEntry, type NamedKeyspace, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { KeyTurns } from './key-turns.ts'
 import type * as Queries from './queries/index.ts'
@@ -27,7 +27,7 @@ import type {
   Snapshot,
 } from './types.ts'
 
-const pageEntriesMax = 1000
+export const pageEntriesMax = 1000
 /** A failover can outlast one request's search for a whole snapshot. */
 const searchesMax = 5
 
@@ -36,6 +36,13 @@ interface SnapshotReply {
   readonly whole?: boolean
   readonly retry?: boolean
 }
+
+export interface PageOfRange extends Page<ReadBytes> {
+  /** The reader of the next page. */
+  readonly reader: RemoteReader
+}
+
+type IsEnough = (page: Page<ReadBytes>) => boolean
 
 export interface Remote {
   readonly transport: Transport
@@ -100,7 +107,11 @@ export class RemoteReader extends BaseReader {
 
   override get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined> {
     if (this.#assertOpen !== undefined) return super.get(key, options)
-    warnOfIgnored(options, 'get')
+    try {
+      checkNames(options, 'get', this.remote.transport.isStrict)
+    } catch (error) {
+      return Promise.reject(error)
+    }
     return this.remote.batcher.run({ op: 'get', key }, this.scope, options, valueOf)
   }
 
@@ -114,7 +125,7 @@ export class RemoteReader extends BaseReader {
 
   async #readEntry(given: Bytes, options?: ReadOptions, keysOnly?: true): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen?.()
-    warnOfIgnored(options, 'get')
+    checkNames(options, 'get', this.remote.transport.isStrict)
     const key = new Uint8Array(toBytes(given, 'key'))
     const entry = await this.remote.batcher.run<ReadEntry | undefined>(
       { op: 'get', key, keysOnly },
@@ -133,7 +144,7 @@ export class RemoteReader extends BaseReader {
     if (keyspace !== undefined) this.remote.transport.requireUpgraded('a typed keyspace')
     const bounds = { prefix, gt, gte, lt, lte, keyspace: keyspace?.name, keyCodec: keyspace?.keyCodec }
     const { name: index, version: indexVersion, isPartial: partial } = keyspace?.index ?? {}
-    warnOfIgnored(options, 'range')
+    checkNames(options, 'range', this.remote.transport.isStrict)
     return this.readPage(
       {
         path: '/v1/kv',
@@ -147,16 +158,44 @@ export class RemoteReader extends BaseReader {
     return this.scan(options, pageEntriesMax)
   }
 
-  /** Like `range`, for a caller that is likely to stop after `expected` entries. Each further page is twice as long. */
-  async *scan(options: RangeOptions, expected: number): AsyncIterable<Entry<ReadBytes>> {
+  /**
+   * Like `range`, for a caller that is likely to stop after `expected` entries. Each further page is twice as long. A caller
+   * that can tell whether it will stop within a page passes `isEnough`.
+   */
+  async *scan(options: RangeOptions, expected: number, isEnough?: IsEnough): AsyncIterable<Entry<ReadBytes>> {
     checkInteger('limit', options.limit, 0)
+    let reader: RemoteReader = this
     for (let { cursor, limit: left = Number.POSITIVE_INFINITY } = options; left > 0; expected *= 2) {
-      const page = await this.page({ ...options, cursor, limit: Math.min(left, expected, pageEntriesMax) })
+      const limit = Math.min(left, expected, pageEntriesMax)
+      if (limit === left) isEnough = ({ entries }) => entries.length === left
+      const page: PageOfRange = await reader.pageOfRange({ ...options, cursor, limit }, isEnough)
       yield* page.entries
       if (page.cursor === undefined) return
       left -= page.entries.length
       cursor = page.cursor
+      reader = page.reader
     }
+  }
+
+  /**
+   * Fetches the next page of a range. A strict client fixes the revisions with the first page, unless that page is all that
+   * its caller needs, which spares the server a hold.
+   */
+  async pageOfRange(options: RangeOptions, isEnough?: IsEnough): Promise<PageOfRange> {
+    const { remote, scope } = this
+    const { cursor } = options
+    if (!remote.transport.isStrict || scope.snapshot !== undefined || isFixed(cursor))
+      return { ...(await this.page(options)), reader: this }
+    const first = isEnough && (await this.page(options))
+    if (first && (first.cursor === undefined || isEnough(first))) return { ...first, reader: this }
+    const page = await this.page({ ...options, cursor: cursor === undefined ? 'fixed' : `${cursor}~fixed` }).catch(
+      (error) => {
+        if (!hasCode(error, 'kv.bad_token')) throw error
+      },
+    )
+    if (page && (page.cursor === undefined || isFixed(page.cursor))) return { ...page, reader: this }
+    // An older server or cluster cannot hold revisions for a range, so the range depends on its history.
+    return (await RemoteSnapshot.take(remote, {}, options)).in(scope.keyspace).pageOfRange(options)
   }
 
   protected async readPage(call: Omit<ApiCall, 'method'>, options: ReadOptions): Promise<Page<ReadBytes>> {
@@ -202,6 +241,11 @@ export class RemoteSnapshot extends RemoteReader implements Snapshot {
 
 /** The batcher copies each value out of its reply, so no value is in shared memory. */
 type ReadEntry = Omit<PackedEntry, 'value'> & { readonly value: ReadBytes }
+
+/** Whether a cursor names the revisions of its range. */
+function isFixed(cursor: string | undefined): boolean {
+  return String(cursor).includes('~')
+}
 
 function valueOf(result: PackedResult): ReadBytes | undefined {
   return (result as ReadEntry | undefined)?.value

@@ -10,7 +10,9 @@ import { prefixEnd } from '@orbitkv/bytes/portable'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { type Condition, queueOf, writeAtomically } from './atomic-write.ts'
 import {
+  after,
   checkInteger,
+  checkNames,
   decodeBytes,
   deleteOperation,
   encodeBytes,
@@ -22,13 +24,21 @@ import {
   refuseOption,
   toBytes,
   toLatin1,
-  warnOfIgnored,
 } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
 import { BaseReader, type Remote } from './reader.ts'
 import { backoffMs } from './retry.ts'
 import { ShardSnapshots } from './shard-snapshots.ts'
-import type { Bytes, Entry, ExpiryOptions, RangeOptions, ReadBytes, Transaction, TransactOptions } from './types.ts'
+import type {
+  Bytes,
+  Entry,
+  ExpiryOptions,
+  RangeOptions,
+  ReadBytes,
+  ReadOptions,
+  Transaction,
+  TransactOptions,
+} from './types.ts'
 
 /** A range of keys. This file holds keys as Latin-1 strings, which sort in the same order as their bytes. */
 interface Interval {
@@ -50,7 +60,7 @@ export async function transact<Result>(
   const { attempts = 10, ack, timeout, signal } = options
   checkInteger('attempts', attempts, 1, 1000)
   if (typeof run !== 'function') throw clientErrors.bad_argument({ name: 'a transaction', expected: 'a function' })
-  warnOfIgnored(options, 'transact')
+  checkNames(options, 'transact', remote.transport.isStrict)
   const { retries, transport } = remote
   const call = { ack, timeout, signal }
   let deadlineMs: number | undefined
@@ -150,6 +160,7 @@ class Execution {
 export class RemoteTransaction extends BaseReader implements Transaction {
   readonly #execution: Execution
   readonly #keyspace: NamedKeyspace | undefined
+  readonly #isStrict: boolean
   readonly writes: Map<string, Operation> = new Map()
   /** The key of each write, in the order of the calls. */
   readonly written: string[] = []
@@ -160,6 +171,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     super()
     this.#execution = execution
     this.#keyspace = keyspace
+    this.#isStrict = execution.remote.transport.isStrict
   }
 
   in(keyspace: NamedKeyspace): RemoteTransaction {
@@ -168,21 +180,22 @@ export class RemoteTransaction extends BaseReader implements Transaction {
 
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void {
     this.#assertOpen()
-    this.#write(nameOf(key), putOperation(this.#keyspace, key, value, options))
+    this.#write(nameOf(key), putOperation(this.#keyspace, key, value, options, this.#isStrict))
   }
 
   delete(key: Bytes, ignored?: never): void {
     this.#assertOpen()
-    this.#write(nameOf(key), deleteOperation(this.#keyspace, key, ignored))
+    this.#write(nameOf(key), deleteOperation(this.#keyspace, key, ignored, this.#isStrict))
   }
 
   #write(name: string, operation: Operation): void {
-    this.writes.set(name, operation)
+    this.writes.set(name, after(this.writes.get(name), operation))
     this.written.push(name)
   }
 
-  async getEntry(key: Bytes): Promise<Entry<ReadBytes> | undefined> {
+  async getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen()
+    checkNames(options, 'get', this.#isStrict)
     const name = nameOf(key)
     if (this.writes.has(name)) return this.ownEntry(name)
     const snapshot = await this.#execution.snapshots.ofKey(fromLatin1(name))
@@ -202,6 +215,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     this.#assertOpen()
     checkInteger('limit', options.limit, 0)
     refuseOption(options, 'cursor', 'a transaction has no pages')
+    checkNames(options, 'range', this.#isStrict)
     const { limit = Number.POSITIVE_INFINITY, ...unlimited } = options
     if (limit === 0) return
     let count = 0

@@ -8,7 +8,7 @@ import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/porta
 import { headBytesMax, messageBytesMax } from '@orbitkv/wire'
 import { type Channel, jsonOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { Credentials } from './credentials.ts'
-import { checkInteger, encodeQuery, refuseOption, warnOfIgnored } from './encoding.ts'
+import { checkInteger, checkNames, encodeQuery, refuseOption } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
 import type { Link } from './link.ts'
 import { type ClusterReply, Nodes, parseUrls, slotOfKey } from './nodes.ts'
@@ -90,7 +90,7 @@ export class Transport implements Api {
       throw clientErrors.bad_argument({ name: 'strict', expected: 'true or false' })
     }
     this.isStrict = options.strict === true
-    warnOfIgnored(options, 'connect')
+    checkNames(options, 'connect', this.isStrict)
     const urls = parseUrls(texts)
     this.retriesWrites = options.retryWrites !== false
     // A path means a proxy, and the nodes' own addresses would bypass it.

@@ -1,18 +1,20 @@
 /** Watches of the raw keys or of a typed keyspace. */
 
-import { decodeBytes, type JsonEntry, type NamedKeyspace, refuseOption, warnOfIgnored } from './encoding.ts'
+import { checkNames, decodeBytes, type JsonEntry, type NamedKeyspace, refuseOption } from './encoding.ts'
 import { clientErrors } from './errors.ts'
-import type { Api, ReadBytes, Watch, WatchChange, WatchOptions } from './types.ts'
+import type { Transport } from './transport.ts'
+import type { ReadBytes, Watch, WatchChange, WatchOptions } from './types.ts'
 
 export function watchChanges<Change>(
-  api: Api,
+  api: Transport,
   options: WatchOptions,
   keyspace: NamedKeyspace | undefined,
   decode: (change: WatchChange<ReadBytes>) => Change,
 ): Watch<Change> {
   const { key, prefix, range, from } = options
   refuseOption(options, 'previous', 'the HTTP API does not send previous values')
-  warnOfIgnored(options, 'watch')
+  checkNames(options, 'watch', api.isStrict)
+  checkNames(range, 'the range of a watch', api.isStrict)
   if (from !== undefined && (typeof from !== 'string' || !/^[!-~]+$/.test(from))) {
     throw clientErrors.bad_argument({ name: 'from', expected: 'the resumeFrom of a watch or the token of a snapshot' })
   }

@@ -1,6 +1,6 @@
 /** Adds single-key writes to a reader of the latest state, for either the raw keys or one typed keyspace. */
 
-import { checkExpiry, checkInteger, warnOfIgnored } from './encoding.ts'
+import { checkExpiry, checkInteger, checkNames } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { RemoteReader } from './reader.ts'
 import type { Bytes, DeleteOptions, PutOptions } from './types.ts'
@@ -9,7 +9,7 @@ export class RemoteWriter extends RemoteReader {
   /** This method is not `async`, because the extra promises would account for much of its cost. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
-      const ifRevision = checkPut(options)
+      const ifRevision = checkPut(options, this.remote.transport.isStrict, this.scope.keyspace && 'a typed put')
       const { ttl, lease } = options
       return this.remote.batcher.run(
         { op: 'put', key, value, ttl, lease, ifRevision },
@@ -24,23 +24,27 @@ export class RemoteWriter extends RemoteReader {
   }
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
-    const ifRevision = checkDelete(options)
+    const ifRevision = checkDelete(options, this.remote.transport.isStrict)
     return this.remote.batcher.run({ op: 'delete', key, ifRevision }, this.scope, options, undefined, this.remote.turns)
   }
 }
 
 /** Checks the options, and returns the revision that they require. */
-export function checkPut(options: PutOptions): number | undefined {
+export function checkPut(
+  options: PutOptions,
+  isStrict: boolean,
+  call: 'put' | 'a typed put' = 'put',
+): number | undefined {
   const { ifAbsent = false, ifRevision = ifAbsent ? 0 : undefined } = options
   if (ifAbsent && ifRevision !== 0) throw clientErrors.bad_argument({ name: 'ifRevision', expected: '0 with ifAbsent' })
-  warnOfIgnored(options, 'put')
+  checkNames(options, call, isStrict)
   checkExpiry(options)
   checkInteger('ifRevision', ifRevision, 0)
   return ifRevision
 }
 
-export function checkDelete(options: DeleteOptions): number | undefined {
-  warnOfIgnored(options, 'delete')
+export function checkDelete(options: DeleteOptions, isStrict: boolean): number | undefined {
+  checkNames(options, 'delete', isStrict)
   checkInteger('ifRevision', options.ifRevision, 0)
   return options.ifRevision
 }

@@ -21,6 +21,14 @@ export interface Codec<Value> {
   readonly prefixEnd?: (prefix: Uint8Array) => Uint8Array | undefined
 }
 
+/** The `encode` functions that refuse by themselves what their codec would not restore. */
+export const exactEncoders: WeakSet<object> = /* @__PURE__ */ new WeakSet()
+
+export function exact<Value>(codec: Codec<Value>): Codec<Value> {
+  exactEncoders.add(codec.encode)
+  return codec
+}
+
 /** The error for a value that a codec does not support. */
 export function cannotEncode(codec: string, expected: string, value: unknown, cause?: unknown): Error {
   return codecErrors.cannot_encode({ codec, expected, found: describe(value) }, cause)

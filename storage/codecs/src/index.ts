@@ -2,6 +2,7 @@
 
 export type { Codec } from './codec.ts'
 export { codecErrors } from './errors.ts'
+export { encodeExactly, isRestored } from './exact.ts'
 export { isolated } from './isolated.ts'
 export { float64, i32, u32, u64, u64Big } from './numbers.ts'
 export { structured } from './structured.ts'

@@ -3,7 +3,7 @@
  * bits inverted for negative floats.
  */
 
-import { type Codec, cannotDecode, cannotEncode } from './codec.ts'
+import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
 
 /** Scratch space for one number. */
 const scratch = new DataView(new ArrayBuffer(8))
@@ -19,7 +19,7 @@ interface Numbers<Value> {
 }
 
 function numbers<Value>({ name, bytes, expected, accepts, write, read }: Numbers<Value>): Codec<Value> {
-  return {
+  return exact({
     name,
     encode(value) {
       if (!accepts(value)) throw cannotEncode(name, expected, value)
@@ -31,7 +31,7 @@ function numbers<Value>({ name, bytes, expected, accepts, write, read }: Numbers
       for (let i = 0; i < bytes; i++) scratchBytes[i] = source[offset + i]
       return read()
     },
-  }
+  })
 }
 
 /** Integers from 0 to 2^32 - 1, in 4 bytes. */

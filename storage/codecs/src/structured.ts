@@ -6,8 +6,8 @@
  */
 
 import { fromLatin1, toBase64 } from '@orbitkv/bytes/portable'
-import { type Codec, cannotDecode, cannotEncode } from './codec.ts'
-import { textAt, typeOf } from './text.ts'
+import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
+import { isPlain, textAt, typeOf } from './text.ts'
 
 const name = 'structured'
 const marker = '!'
@@ -20,7 +20,7 @@ const expected = 'plain objects, arrays, primitive values, Dates, Maps, Sets and
  * It refuses what it cannot restore, such as an instance of a class. The type is not checked at run time.
  */
 export function structured<Value>(): Codec<Value> {
-  return { name, encode, decode }
+  return exact<Value>({ name, encode, decode })
 }
 
 function encode(whole: unknown): string {
@@ -36,8 +36,7 @@ function encode(whole: unknown): string {
     if (depth > depthMax) throw cannotEncode(name, `at most ${depthMax} levels of nesting, without cycles`, value)
     const type = typeOf(value)
     if (type !== 'Object') return tag(type, partsOf(type, value), depth)
-    const prototype = Object.getPrototypeOf(value)
-    if (prototype !== null && Object.getPrototypeOf(prototype) !== null) throw cannotEncode(name, expected, value)
+    if (!isPlain(value as object)) throw cannotEncode(name, expected, value)
     return mapValues(value as object, (part) => pack(part, depth + 1))
   }
   if (whole === undefined) throw cannotEncode(name, 'a value', whole)

@@ -2,10 +2,10 @@
 
 import { isBytes, warnOnce } from '@orbitkv/base'
 import { decodeText, prefixEnd } from '@orbitkv/bytes/portable'
-import { type Codec, cannotDecode, cannotEncode } from './codec.ts'
+import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
 
 /** Strings, encoded as UTF-8. Keys sort by code point. */
-export const utf8: Codec<string> = {
+export const utf8: Codec<string> = /* @__PURE__ */ exact({
   name: 'utf8',
   encode(value) {
     assertWellFormed('utf8', value)
@@ -13,10 +13,10 @@ export const utf8: Codec<string> = {
   },
   decode: textAt,
   prefixEnd,
-}
+})
 
 /** Raw bytes, stored unchanged. */
-export const bytes: Codec<Uint8Array> = {
+export const bytes: Codec<Uint8Array> = /* @__PURE__ */ exact({
   name: 'bytes',
   encode(value) {
     if (isBytes(value)) return value
@@ -25,17 +25,17 @@ export const bytes: Codec<Uint8Array> = {
   // On a Buffer, `source.slice` would return a view instead of a copy.
   decode: (source, offset, length) => Uint8Array.prototype.slice.call(source, offset, offset + length),
   prefixEnd,
-}
+})
 
 /** A JSON value. */
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json | undefined }
 
 /**
  * A JSON codec for a given type, such as `jsonOf<User>()`. The type is not checked at run time. It warns of a value that
- * JSON would change, such as a Date, a Map or a Set; `structured` keeps those.
+ * JSON would change, such as a Date, a Map or a Set, and a strict store refuses it; `structured` keeps those.
  */
 export function jsonOf<Value>(): Codec<Value> {
-  return { name: 'json', encode: encodeJson, decode: decodeJson }
+  return exact<Value>({ name: 'json', encode: encodeJson, decode: decodeJson })
 }
 
 function encodeJson(value: unknown): string {
@@ -46,7 +46,7 @@ function encodeJson(value: unknown): string {
     throw cannotEncode('json', 'a JSON-serializable value', value, cause)
   }
   if (text === undefined) throw cannotEncode('json', 'a JSON-serializable value', value)
-  if (mayBeLost(value)) warnOfLoss(value)
+  if (mayBeLost(value)) findLosses(value)
   return text
 }
 
@@ -59,31 +59,66 @@ function decodeJson<Value>(source: Uint8Array, offset: number, length: number): 
   }
 }
 
-/** Most members are strings and finite numbers, which this test spares a call of `warnOfLoss`. */
-function mayBeLost(value: unknown): value is object | number {
-  return typeof value === 'object' ? value !== null : typeof value === 'number' && !Number.isFinite(value)
+/** Whether `json` refuses a value that it would change, instead of warning of it. */
+let refusesLosses = false
+
+/** Encodes a value. Meanwhile `json` refuses what it would change, also if another codec calls it. */
+export function refusingLosses<Value>(codec: Codec<Value>, value: Value): Uint8Array | string {
+  const before = refusesLosses
+  refusesLosses = true
+  try {
+    return codec.encode(value)
+  } finally {
+    refusesLosses = before
+  }
+}
+
+/** Most members are strings and finite numbers, which this test spares a call of `findLosses`. */
+function mayBeLost(value: unknown): boolean {
+  return typeof value !== 'string' && typeof value !== 'boolean' && value !== null && !Number.isFinite(value)
 }
 
 /** Visits only what `JSON.stringify` has visited, so it meets no cycle. */
-function warnOfLoss(value: object | number): void {
+function findLosses(value: unknown): void {
+  if (typeof value !== 'object' || value === null) {
+    if (typeof value === 'number' || value === undefined) noteLoss(String(value), value === undefined)
+    else noteLoss(`a ${typeof value}`, true)
+    return
+  }
   const isArray = Array.isArray(value)
-  if (typeof value === 'number') warnOfLost(String(value))
-  else if (!isArray && value.constructor !== Object && typeOf(value) !== 'Object') warnOfLost(`a ${typeOf(value)}`)
-  else if ('toJSON' in value) return
+  if (!isArray && value.constructor !== Object) {
+    if (typeOf(value) !== 'Object') {
+      noteLoss(`a ${typeOf(value)}`)
+      return
+    }
+    if (!isPlain(value)) noteLoss('an instance of a class', true)
+  }
+  if ('toJSON' in value) noteLoss('an object with toJSON', true)
   else if (isArray) {
-    for (const item of value) if (mayBeLost(item)) warnOfLoss(item)
+    for (const item of value) if (mayBeLost(item)) findLosses(item)
   } else {
     for (const name in value) {
       // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 removes this test from a for-in loop, but not Object.hasOwn
       if (!Object.prototype.hasOwnProperty.call(value, name)) continue
       const member: unknown = value[name as keyof object]
-      if (mayBeLost(member)) warnOfLoss(member)
+      // A member that is left out reads as undefined again.
+      if (mayBeLost(member) && member !== undefined) findLosses(member)
     }
   }
 }
 
-function warnOfLost(what: string): void {
-  warnOnce('ORBIT_LOSSY_CODEC', `the codec json does not keep ${what}; convert it, or use the codec structured()`)
+/** A loss that programs often intend gets no warning. */
+function noteLoss(what: string, mayBeIntended = false): void {
+  if (mayBeIntended && !refusesLosses) return
+  const problem = `the codec json does not keep ${what}; convert it, or use the codec structured()`
+  if (refusesLosses) throw new TypeError(problem)
+  warnOnce('ORBIT_LOSSY_CODEC', problem)
+}
+
+/** Whether an object has no class, in any realm. */
+export function isPlain(value: object): boolean {
+  const prototype = Object.getPrototypeOf(value)
+  return prototype === null || Object.getPrototypeOf(prototype) === null
 }
 
 /** The built-in type of a value, such as `Date`, in any realm. Instances of a program's classes have `Object`. */

@@ -18,7 +18,7 @@
 
 import { isBytes } from '@orbitkv/base'
 import { copyBytes, encodeText } from '@orbitkv/bytes/portable'
-import { type Codec, cannotDecode, cannotEncode } from './codec.ts'
+import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
 import { readFloat, writeFloat } from './numbers.ts'
 import { assertWellFormed, textAt } from './text.ts'
 
@@ -56,12 +56,12 @@ export function encodeTuple(elements: readonly TupleElement[]): Uint8Array {
 
 /** A codec for tuples of a given type, such as `tuple<[country: string, age: number]>()`. */
 export function tuple<Elements extends readonly TupleElement[]>(): Codec<Elements> {
-  return {
+  return exact<Elements>({
     name: 'tuple',
     encode: encodeTuple,
     decode: decodeTuple as unknown as Codec<Elements>['decode'],
     prefixEnd: (prefix) => tuplesEnd(prefix),
-  }
+  })
 }
 
 /** The exclusive upper bound of all tuples that start with an encoded tuple. */

@@ -1,11 +1,13 @@
 /** Table definitions: fields laid out in declaration order, the primary key and the indexes. */
 
+import { checkOptionNames } from '@orbitkv/store'
 import { recordsErrors } from './errors.ts'
 import { Field, U16Field, U32Field, U48Field, U53Field } from './fields.ts'
 
 export const cacheLineBytes = 64
 const recordBytesMax = 16_384
 const keyBytesMax = 1024
+const givenOptions = new WeakMap<object, object>()
 
 export type Fields = Readonly<Record<string, Field>>
 export type FieldName<F extends Fields> = keyof F & string
@@ -55,13 +57,23 @@ export function defineTable<F extends Fields, const Key extends FieldName<F>, In
     offset += field.bytes
     return [fieldName, copy]
   })
-  return {
+  const definition = {
     name,
     fields: Object.fromEntries(placed),
     key: options.key,
     indexes: (options.indexes ?? {}) as TableDefinition<F, Key, Index>['indexes'],
     recordBytes: Math.ceil(offset / cacheLineBytes) * cacheLineBytes,
   }
+  givenOptions.set(definition, options)
+  return definition
+}
+
+/** Checks the names of a table's options. That waits until the table is opened, because only its store can be strict. */
+export function checkOptionsOf(definition: TableDefinition, isStrict: boolean | undefined): void {
+  const { name, indexes } = definition
+  checkOptionNames(givenOptions.get(definition), ['fields', 'key', 'indexes'], `the table ${name}`, isStrict)
+  for (const [index, options] of Object.entries(indexes))
+    checkOptionNames(options, ['on', 'unique', 'ordered', 'where', 'sum'], `the index ${index} of ${name}`, isStrict)
 }
 
 function problemOf(name: string, options: TableOptions<Fields, string, string>): string | undefined {

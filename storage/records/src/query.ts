@@ -1,5 +1,6 @@
 /** Prepared queries: the index, the matched fields and the direction are checked once; each run supplies the values. */
 
+import { checkOptionNames } from '@orbitkv/store'
 import type { FieldName, Fields, RecordOf } from './definition.ts'
 import { recordsErrors } from './errors.ts'
 import { GroupIndex, type Index } from './indexes.ts'
@@ -21,6 +22,8 @@ export interface RunOptions {
   readonly at?: Snapshot | undefined
 }
 
+const runOptions = ['min', 'max', 'limit', 'at']
+
 export interface Snapshot extends Disposable {
   /** Releases the old versions of records that the snapshot keeps. */
   close(): void
@@ -37,6 +40,7 @@ export interface Group<F extends Fields> {
 /** The part of a table that its queries use. */
 export interface QuerySource {
   readonly views: Views
+  readonly isStrict: boolean
   /** Throws if the tables or the snapshot are closed. */
   stateAt(snapshot: Snapshot | undefined): TableSnapshot | undefined
 }
@@ -48,7 +52,9 @@ export class Query<F extends Fields, Match extends FieldName<F>> {
   readonly #match: readonly string[]
   readonly #reverse: boolean
 
-  constructor(source: QuerySource, name: string, { match, reverse = false }: QueryOptions<string>) {
+  constructor(source: QuerySource, name: string, options: QueryOptions<string>) {
+    checkOptionNames(options, ['match', 'reverse'], 'prepare', source.isStrict)
+    const { match, reverse = false } = options
     this.#source = source
     this.#name = name
     this.#index = source.views.table.indexes.get(name) ?? this.#refuse(`it has no index ${name}`)
@@ -62,7 +68,8 @@ export class Query<F extends Fields, Match extends FieldName<F>> {
 
   /** Records in index order; the order within one key is unspecified. At a snapshot they are copies. */
   all(values: Partial<Pick<RecordOf<F>, Match>> = {}, options: RunOptions = {}): View<F>[] {
-    const { views } = this.#source
+    const { views, isStrict } = this.#source
+    checkOptionNames(options, runOptions, 'a query', isStrict)
     const snapshot = this.#source.stateAt(options.at)
     if (snapshot === undefined) return this.#rows(views, values, options).map(views.view) as View<F>[]
     const found = [views, snapshot.saved].flatMap((part) => {
@@ -87,7 +94,8 @@ export class Query<F extends Fields, Match extends FieldName<F>> {
   /** The count and sum of each key, without visiting its records. */
   groups(values: Partial<Pick<RecordOf<F>, Match>> = {}, options: Omit<RunOptions, 'at'> = {}): Group<F>[] {
     const index = this.#index
-    const { views } = this.#source
+    const { views, isStrict } = this.#source
+    checkOptionNames(options, runOptions, 'a query', isStrict)
     if (this.#source.stateAt((options as RunOptions).at)) this.#refuse('groups cannot be read at a snapshot')
     if (!(index instanceof GroupIndex)) return this.#refuse(`index ${this.#name} has one record for each key`)
     const limit = this.#limitOf(options)

@@ -3,7 +3,7 @@
 import { isPromise, unlessCode } from '@orbitkv/base'
 import type { Store } from '@orbitkv/store'
 import { planCatalog, recordKeyspace } from './catalog.ts'
-import type { FieldName, TableDefinition } from './definition.ts'
+import { checkOptionsOf, type FieldName, type TableDefinition } from './definition.ts'
 import { recordsErrors } from './errors.ts'
 import type { Snapshot } from './query.ts'
 import { RowTable } from './row-table.ts'
@@ -45,6 +45,7 @@ export class Records<D extends Definitions> implements Disposable {
     const list = Object.values(definitions)
     const repeated = list.find(({ name }, index) => list.findIndex((other) => other.name === name) < index)
     if (repeated) throw recordsErrors.bad_definition({ table: repeated.name, problem: 'two tables have this name' })
+    for (const definition of list) checkOptionsOf(definition, store.isStrict)
     owner.beginTurn()
     const { prefixes, changes, addsTable } = planCatalog(owner, list)
     this.#store = store
@@ -125,6 +126,7 @@ export class Records<D extends Definitions> implements Disposable {
     }
     return new Table({
       views: new Views(table),
+      isStrict: this.#store.isStrict === true,
       stateAt: (snapshot) => {
         this.#assertOpen()
         if (snapshot === undefined) return undefined

@@ -1,5 +1,6 @@
 /** The typed API of one table. Reads are synchronous; writes belong inside `Records.transact`. */
 
+import { checkOptionNames } from '@orbitkv/store'
 import type { FieldName, Fields, RecordOf } from './definition.ts'
 import { recordsErrors } from './errors.ts'
 import { frozenView, Query, type QueryOptions, type QuerySource, type Snapshot } from './query.ts'
@@ -24,8 +25,9 @@ export class Table<F extends Fields, Key extends FieldName<F>, Index extends str
   }
 
   /** Returns a live view of the record, which reflects later updates, or a copy if `at` is given. */
-  get(key: Pick<RecordOf<F>, Key>, { at }: { readonly at?: Snapshot } = {}): View<F> | undefined {
-    const snapshot = this.#host.stateAt(at)
+  get(key: Pick<RecordOf<F>, Key>, options?: { readonly at?: Snapshot }): View<F> | undefined {
+    if (options !== undefined) checkOptionNames(options, ['at'], 'get', this.#host.isStrict)
+    const snapshot = this.#host.stateAt(options?.at)
     const saved = snapshot?.saved
     const row = this.#views.find(key)
     if (snapshot === undefined) return row === 0 ? undefined : (this.#views.view(row) as View<F>)

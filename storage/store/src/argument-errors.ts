@@ -15,6 +15,10 @@ export const argumentErrors = defineErrors(area, {
   no_such_lease: { retry: 'no', text: 'lease {id} does not exist or has ended' },
   invalid_value: { retry: 'no', text: 'invalid value for {key} in {keyspace}: {issue}' },
   bad_record: { retry: 'no', text: 'cannot decode the record at {key} in {keyspace}: {problem}' },
+  merge_without_result: {
+    retry: 'no',
+    text: 'the merge of {key} in {keyspace} returned nothing; return the value to keep it, or deleteRecord to delete it',
+  },
   no_such_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}: declare it in its options' },
   schema_async: { retry: 'no', text: 'the schema of {keyspace} returned a promise; it must be synchronous' },
   not_a_number: { retry: 'no', text: 'the value at {key} in {keyspace} is {found}: {by} cannot be added to it' },

@@ -3,15 +3,20 @@
 import { type Change, deleteChange, type Engine, Loads, putChange } from '@orbitkv/engine'
 import { storeErrors } from './errors.ts'
 import { defaultKeyspace } from './keyspaces.ts'
-import { checkKnownOptions, leaseOf, optionNames, warnOfUnknown } from './options.ts'
-import { toBytes } from './reader.ts'
+import { checkKnownOptions, checkOptionNames, leaseOf, optionNames } from './options.ts'
+import { toBytes, toOwnBytes } from './reader.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
 import type { WritePath } from './write-path.ts'
 
 /** The part of the write path that a batch uses. */
-export type BatchTarget = Pick<WritePath, 'engine' | 'gate' | 'expiry' | 'durabilityOf' | 'inTurn' | 'commit'>
+export type BatchTarget = Pick<
+  WritePath,
+  'isStrict' | 'engine' | 'gate' | 'expiry' | 'durabilityOf' | 'inTurn' | 'commit'
+>
 
 export class StoreBatch implements BatchBuilder {
+  /** Converts a key or value for this batch. A strict store copies it, so that the caller may reuse its buffer. */
+  readonly bytesOf: typeof toBytes
   readonly #target: BatchTarget
   readonly #changes: Change[] = []
   /**
@@ -22,6 +27,7 @@ export class StoreBatch implements BatchBuilder {
   #committed = false
 
   constructor(target: BatchTarget) {
+    this.bytesOf = target.isStrict ? toOwnBytes : toBytes
     this.#target = target
     this.#tenure = target.gate.tenure
   }
@@ -32,19 +38,19 @@ export class StoreBatch implements BatchBuilder {
 
   put(key: Bytes, value: Bytes, options: ExpiryOptions = {}): this {
     this.#assertOpen()
-    checkKnownOptions(options, optionNames.expiry, 'a put in a batch')
+    checkKnownOptions(options, optionNames.expiry, 'a put in a batch', this.#target.isStrict)
     const expiresAt = this.#target.expiry(options.ttl)
     const lease = leaseOf(options)
     this.#changes.push(
-      putChange(defaultKeyspace, toBytes(key, 'a key'), toBytes(value, 'a value'), { expiresAt, lease }),
+      putChange(defaultKeyspace, this.bytesOf(key, 'a key'), this.bytesOf(value, 'a value'), { expiresAt, lease }),
     )
     return this
   }
 
   delete(key: Bytes, ignored?: never): this {
-    warnOfUnknown(ignored, [], 'a delete in a batch')
+    checkOptionNames(ignored, [], 'a delete in a batch', this.#target.isStrict)
     this.#assertOpen()
-    this.#changes.push(deleteChange(defaultKeyspace, toBytes(key, 'a key')))
+    this.#changes.push(deleteChange(defaultKeyspace, this.bytesOf(key, 'a key')))
     return this
   }
 
@@ -60,7 +66,7 @@ export class StoreBatch implements BatchBuilder {
 
   async commit(options: WriteOptions = {}): Promise<number> {
     this.#assertOpen()
-    checkKnownOptions(options, optionNames.commit, 'commit')
+    checkKnownOptions(options, optionNames.commit, 'commit', this.#target.isStrict)
     this.#target.gate.assertLeader(this.#tenure)
     const durability = this.#target.durabilityOf(options)
     const isInAttempt = Loads.mayMiss

@@ -27,6 +27,7 @@ import { type Clock, every, type Timer, UpkeepJob } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
 import { historyKeyspace } from './keyspaces.ts'
+import { RangeHolds } from './range-holds.ts'
 import type { ForcedRecovery } from './replication/types.ts'
 
 const tickMs = 1000
@@ -94,6 +95,7 @@ class RevisionPin implements Pin {
 export class History {
   /** How many histories the store has started (histories.ts in @orbitkv/engine). Each has a record. */
   startCount = 0
+  readonly ranges: RangeHolds
   readonly #engine: Engine
   readonly #clock: Clock
   readonly #config: StoreConfig
@@ -115,10 +117,18 @@ export class History {
     this.#engine = engine
     this.#clock = clock
     this.#config = config
+    this.ranges = new RangeHolds(
+      engine,
+      clock,
+      (revision) => new RevisionPin(this.#pins, 'snapshot', 'range', revision, clock),
+    )
     this.#upkeep = new UpkeepJob(clock, { keepsAlive: false })
     // If the record is corrupt, the store opens without it, and at worst serves history that was discarded.
     unlessCorrupt(() => this.reload())
-    this.#timer = every(this.#clock, tickMs, () => this.#trimPiece(() => this.#tick(this.#isPieceOver)))
+    this.#timer = every(this.#clock, tickMs, () => {
+      this.ranges.review()
+      this.#trimPiece(() => this.#tick(this.#isPieceOver))
+    })
   }
 
   /**
@@ -298,7 +308,7 @@ export class History {
 
   /** The oldest revision to keep: `revision`, or the oldest pin if that is earlier. */
   #clampToPins(revision: number): number {
-    let oldest = revision
+    let oldest = Math.min(revision, this.ranges.oldestUnpinned)
     for (const pin of this.#pins) oldest = Math.min(oldest, pin.revision)
     return Math.max(oldest, this.#engine.oldestRevision)
   }

@@ -26,12 +26,14 @@ export { directoryEntries, type IndexRecord, indexChange, readDirectory } from '
 export { type IndexUpdate, keysWithout, suppliedUpdates } from './keyspaces/index-writer.ts'
 export { keyspacesOf } from './keyspaces/keyspaces.ts'
 export { keyOfEntry, type StoredEntry, type StoreIndex, storedEntryOf } from './keyspaces/store-index.ts'
+export { deleteRecord } from './keyspaces/typed-codec.ts'
 export type {
   IndexOptions,
   IndexRange,
   IndexReader,
   IndexReads,
   KeyspaceBatch,
+  KeyspaceEntry,
   KeyspaceOptions,
   KeyspacePutOptions,
   KeyspaceReader,

@@ -15,6 +15,8 @@ export const optionNames = {
   commit: ['durability'],
   delete: ['durability', 'ifRevision', 'ifAbsent'],
   put: ['durability', 'ttl', 'lease', 'ifRevision', 'ifAbsent'],
+  typedExpiry: ['ttl', 'lease', 'keepExpiry'],
+  typedPut: ['durability', 'ttl', 'lease', 'ifRevision', 'ifAbsent', 'keepExpiry'],
   merge: ['durability', 'ttl', 'lease'],
   bounds: ['gt', 'gte', 'lt', 'lte'],
   range: ['gt', 'gte', 'lt', 'lte', 'prefix', 'reverse', 'limit'],
@@ -72,6 +74,11 @@ export function checkSignal(given: unknown): void {
 export function leaseOf({ lease = 0 }: { readonly lease?: number }): number {
   if (Number.isSafeInteger(lease) && lease >= 0) return lease
   throw argumentErrors.no_such_lease({ id: lease })
+}
+
+export function keepsExpiry({ keepExpiry = false }: { readonly keepExpiry?: boolean }): boolean {
+  if (typeof keepExpiry === 'boolean') return keepExpiry
+  throw argumentErrors.bad_argument({ name: 'keepExpiry', expected: 'true or false', found: found(keepExpiry) })
 }
 
 function found(given: unknown): string {

@@ -12,7 +12,8 @@ import { type At, type Engine, engineErrors, type Keyspace, type Range, type Rec
 import { mappingFaults } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { storeErrors } from './errors.ts'
-import { checkArray, checkFunction, checkKnownOptions, optionNames, warnOfUnknown } from './options.ts'
+import { isExpired, type State, stateOfRange } from './keyspaces/reading.ts'
+import { checkArray, checkFunction, checkKnownOptions, checkOptionNames, optionNames } from './options.ts'
 import { readMany } from './read-many.ts'
 import { notMeasured, type ReadMeter } from './read-meter.ts'
 import type { Bytes, Entry, RangeOptions, Reader } from './types.ts'
@@ -136,6 +137,7 @@ function throwLost(offset: number): never {
 }
 
 export abstract class StoreReader implements Reader {
+  readonly isStrict: boolean
   protected readonly engine: Engine
   protected readonly keyspaceId: Keyspace
   /** The state that reads see. */
@@ -144,10 +146,13 @@ export abstract class StoreReader implements Reader {
   protected readonly meter: ReadMeter
   /** The cache that reads are reported to. Set only in cache mode, and never for a snapshot. */
   protected cache: Cache | undefined
+  readonly #state: State
 
-  constructor(engine: Engine, keyspaceId: Keyspace, at: At, meter: ReadMeter, cache?: Cache) {
+  constructor(engine: Engine, keyspaceId: Keyspace, at: At, meter: ReadMeter, isStrict = false) {
     this.engine = engine
-    this.cache = cache
+    this.isStrict = isStrict
+    const hold: State['hold'] = isStrict ? (live) => this.holdForRange(live) : undefined
+    this.#state = { at, now: () => this.now(), assertReadable: () => this.assertReadable(), hold }
     this.meter = meter
     this.keyspaceId = keyspaceId
     this.at = at
@@ -157,8 +162,11 @@ export abstract class StoreReader implements Reader {
   protected abstract now(): number
   /** Throws if the store or snapshot can no longer be read. */
   protected abstract assertReadable(): void
+  /** The state that one range of a strict store reads. */
+  protected abstract holdForRange(state: State): State
 
-  get(key: Bytes): Uint8Array | undefined {
+  get(key: Bytes, ignored?: object): Uint8Array | undefined {
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'get', this.isStrict)
     const startedMs = this.meter.begin()
     const faults = mappingFaults[0]
     const record = this.#find(key)
@@ -177,7 +185,7 @@ export abstract class StoreReader implements Reader {
   }
 
   async getAsync(key: Bytes, ignored?: never): Promise<Uint8Array | undefined> {
-    if (ignored !== undefined) warnOfUnknown(ignored, [], 'getAsync')
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync', this.isStrict)
     this.assertReadable()
     const end = keyEnd(key)
     const bytes = ownBytes(keySource, end)
@@ -206,12 +214,8 @@ export abstract class StoreReader implements Reader {
 
   range(options: RangeOptions = {}): Iterable<Entry> {
     this.assertReadable()
-    return new Entries(this.engine.range(this.keyspaceId, toRange(options, this.at)), {
-      limit: options.limit,
-      meter: this.meter,
-      assertReadable: () => this.assertReadable(),
-      isExpired: (record) => this.#isExpired(record),
-    })
+    const range = toRange(options, this.at, this.isStrict)
+    return new Entries(this.#state, { engine: this.engine, keyspace: this.keyspaceId, range, meter: this.meter })
   }
 
   getManyAsync(keys: readonly Bytes[]): Promise<(Uint8Array | undefined)[]> {
@@ -224,14 +228,20 @@ export abstract class StoreReader implements Reader {
 
   async *rangeAsync(options: RangeOptions = {}): AsyncIterable<Entry> {
     this.assertReadable()
-    const { limit: _, ...range } = toRange(options, this.at)
+    const range = toRange(options, this.at, this.isStrict)
     let left = options.limit ?? Number.POSITIVE_INFINITY
     if (left === 0) return
-    for await (const record of this.engine.rangeAsync(this.keyspaceId, range)) {
-      this.assertReadable()
-      if (this.#isExpired(record)) continue
-      yield copyEntry(record)
-      if (--left === 0) return
+    const state = stateOfRange(this.#state)
+    try {
+      for await (const record of this.engine.rangeAsync(this.keyspaceId, { ...range, at: state.at })) {
+        state.assertReadable()
+        if (isExpired(state, record)) continue
+        yield copyEntry(record)
+        if (--left === 0) return
+      }
+      if (state !== this.#state) state.assertReadable()
+    } finally {
+      state.release?.()
     }
   }
 
@@ -251,22 +261,33 @@ export abstract class StoreReader implements Reader {
 }
 
 interface EntriesOptions {
-  readonly limit: number | undefined
+  readonly engine: Engine
+  readonly keyspace: Keyspace
+  readonly range: OwnRange
   readonly meter: ReadMeter
-  readonly assertReadable: () => void
-  readonly isExpired: (record: RecordView) => boolean
 }
 
 /** The iterator that `range` returns. A class is a third faster than a generator. */
 class Entries implements IterableIterator<Entry> {
-  readonly #records: Iterator<RecordView>
   readonly #options: EntriesOptions
+  #state: State
+  #records: Iterator<RecordView> | undefined
   #left: number
 
-  constructor(records: Iterable<RecordView>, options: EntriesOptions) {
-    this.#records = records[Symbol.iterator]()
+  constructor(state: State, options: EntriesOptions) {
+    this.#state = state
     this.#options = options
-    this.#left = options.limit ?? Number.POSITIVE_INFINITY
+    this.#left = options.range.expected ?? Number.POSITIVE_INFINITY
+    // A strict range takes its revision at its first step, so one that is never read holds nothing.
+    if (state.hold === undefined) this.#begin()
+  }
+
+  #begin(): Iterator<RecordView> {
+    const { engine, keyspace, range } = this.#options
+    this.#state = stateOfRange(this.#state)
+    range.at = this.#state.at
+    this.#records = engine.range(keyspace, range)[Symbol.iterator]()
+    return this.#records
   }
 
   [Symbol.iterator](): this {
@@ -282,12 +303,13 @@ class Entries implements IterableIterator<Entry> {
   }
 
   #read(): Entry | undefined {
-    const { meter, assertReadable, isExpired } = this.#options
-    assertReadable()
+    const { meter } = this.#options
+    this.#state.assertReadable()
+    const records = this.#records ?? this.#begin()
     const startedMs = meter.begin()
     for (;;) {
-      const { done, value: record } = this.#records.next()
-      if (!done && isExpired(record)) continue
+      const { done, value: record } = records.next()
+      if (!done && isExpired(this.#state, record)) continue
       const entry = done ? undefined : copyEntry(record)
       if (startedMs !== notMeasured) meter.end(startedMs)
       return entry
@@ -296,20 +318,23 @@ class Entries implements IterableIterator<Entry> {
 
   return(): IteratorReturnResult<undefined> {
     this.#left = 0
-    this.#records.return?.()
+    this.#records?.return?.()
+    this.#state.release?.()
     return { value: undefined, done: true }
   }
 }
 
 const boundNames = ['gt', 'gte', 'lt', 'lte'] as const
 
-export function toRange(options: RangeOptions, at: At): Range {
-  checkKnownOptions(options, optionNames.range, 'range')
+type OwnRange = { -readonly [Name in keyof Range]: Range[Name] }
+
+export function toRange(options: RangeOptions, at: At, isStrict: boolean): OwnRange {
+  checkKnownOptions(options, optionNames.range, 'range', isStrict)
   const { prefix, reverse, limit } = options
   if (limit !== undefined && (!Number.isInteger(limit) || limit < 0)) {
     throw storeErrors.bad_range({ problem: `limit is ${limit}: it must be a non-negative integer` })
   }
-  const range: { -readonly [Name in keyof Range]: Range[Name] } = { at, reverse: reverse === true }
+  const range: OwnRange = { at, reverse: reverse === true }
   // Only a hint to the engine, because expired records do not count towards the limit.
   if (limit !== undefined) range.expected = limit
   for (const name of boundNames) {

@@ -3,6 +3,7 @@
 import type { Engine } from '@orbitkv/engine'
 import { storeErrors } from './errors.ts'
 import type { Pin } from './history.ts'
+import type { State } from './keyspaces/reading.ts'
 import { defaultKeyspace } from './keyspaces.ts'
 import type { ReadMeter } from './read-meter.ts'
 import { StoreReader } from './reader.ts'
@@ -16,8 +17,8 @@ export class StoreSnapshot extends StoreReader implements Snapshot {
   #closed = false
 
   /** Takes ownership of the pin, and releases it on `close`. */
-  constructor(engine: Engine, pin: Pin, meter: ReadMeter, assertStoreOpen: () => void) {
-    super(engine, defaultKeyspace, pin.revision, meter)
+  constructor(engine: Engine, pin: Pin, meter: ReadMeter, assertStoreOpen: () => void, isStrict: boolean) {
+    super(engine, defaultKeyspace, pin.revision, meter, isStrict)
     this.revision = pin.revision
     this.time = engine.timeAt(pin.revision)
     this.#pin = pin
@@ -36,6 +37,10 @@ export class StoreSnapshot extends StoreReader implements Snapshot {
 
   protected now(): number {
     return this.time
+  }
+
+  protected holdForRange(state: State): State {
+    return state
   }
 
   belongsTo(engine: Engine): boolean {

@@ -30,10 +30,11 @@ import { type StoreConfig, storeConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
 import { History } from './history.ts'
 import { StoreKeyspace } from './keyspaces/keyspace.ts'
+import type { State } from './keyspaces/reading.ts'
 import type { KeyspaceOptions, TypedKeyspace } from './keyspaces/types.ts'
 import { defaultKeyspace } from './keyspaces.ts'
 import type { Leases } from './leases/types.ts'
-import { checkKnownOptions, checkOptions, leaseOf, optionNames, warnOfUnknown } from './options.ts'
+import { checkKnownOptions, checkOptionNames, checkOptions, leaseOf, optionNames } from './options.ts'
 import { StoreOwner } from './owner.ts'
 import { ReadMeter } from './read-meter.ts'
 import { StoreReader, toBytes } from './reader.ts'
@@ -64,6 +65,7 @@ import { StoreWatch } from './watch/watch.ts'
 import { WritePath } from './write-path.ts'
 
 const snapshotOptions = ['at', 'revision', 'name']
+const cacheOptions = ['bytesMax', 'policy', 'keys', 'keyspaces', 'composites']
 const watchOptions = ['key', 'prefix', 'range', 'from', 'previous', 'progress', 'bufferBytes', 'signal']
 
 export interface EngineStoreOptions {
@@ -88,7 +90,6 @@ export interface EngineStoreOptions {
 
 export class EngineStore extends StoreReader implements Store {
   readonly path: string
-  readonly isStrict: boolean
   readonly valueBytesMax: number
   readonly owner: StoreOwner
   readonly #config: StoreConfig
@@ -105,7 +106,7 @@ export class EngineStore extends StoreReader implements Store {
   #closing: Promise<void> | undefined
 
   constructor(engine: Engine, options: EngineStoreOptions) {
-    super(engine, defaultKeyspace, published, new ReadMeter(options.clock))
+    super(engine, defaultKeyspace, published, new ReadMeter(options.clock), options.strict)
     const { path, config, randomUint32 = realRandomUint32, syncOnLoop = true } = options
     const clock = new SteadyClock(options.clock)
     const committer = new Committer(engine, clock, config, syncOnLoop)
@@ -117,7 +118,6 @@ export class EngineStore extends StoreReader implements Store {
     const assertOpen = (): void => this.assertReadable()
     const parts = { engine, clock, config, committer, gate, history, compactor, space, watches, assertOpen }
     this.path = path
-    this.isStrict = options.strict === true
     this.valueBytesMax = options.valueBytesMax ?? defaultLimits.valueBytesMax
     this.#config = config
     this.#memory = options.memory
@@ -194,6 +194,7 @@ export class EngineStore extends StoreReader implements Store {
 
   changeCache(settings: CacheSettings): void {
     this.assertReadable()
+    checkOptionNames(settings, cacheOptions, 'changeCache', this.isStrict)
     cacheConfig(settings)
     this.#writes.queue.drain()
     this.#cacheSettings = settings
@@ -238,7 +239,7 @@ export class EngineStore extends StoreReader implements Store {
   /** Not declared `async`, to avoid the cost of extra promises. See `WritePath.commit`. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
-      checkKnownOptions(options, optionNames.put, 'put')
+      checkKnownOptions(options, optionNames.put, 'put', this.isStrict)
       const expiresAt = this.#writes.expiry(options.ttl)
       const lease = leaseOf(options)
       const change = putChange(defaultKeyspace, toBytes(key, 'a key'), toBytes(value, 'a value'), { expiresAt, lease })
@@ -250,7 +251,7 @@ export class EngineStore extends StoreReader implements Store {
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
     this.assertReadable()
-    checkKnownOptions(options, optionNames.delete, 'delete')
+    checkKnownOptions(options, optionNames.delete, 'delete', this.isStrict)
     return this.#writes.remove(deleteChange(defaultKeyspace, toBytes(key, 'a key')), options)
   }
 
@@ -290,10 +291,10 @@ export class EngineStore extends StoreReader implements Store {
 
   snapshot(options: SnapshotOptions = {}): Snapshot {
     this.assertReadable()
-    checkKnownOptions(options, snapshotOptions, 'snapshot')
+    checkKnownOptions(options, snapshotOptions, 'snapshot', this.isStrict)
     const pin = this.#history.pin(this.#revisionOf(options), 'snapshot', options.name)
     try {
-      return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable())
+      return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable(), this.isStrict)
     } catch (error) {
       pin.release()
       throw error
@@ -317,7 +318,7 @@ export class EngineStore extends StoreReader implements Store {
   }
 
   override get(key: Bytes, options?: ReadOptions): Uint8Array | undefined {
-    if (options !== undefined) warnOfUnknown(options, ['at'], 'get')
+    if (options !== undefined) checkOptionNames(options, ['at'], 'get', this.isStrict)
     if (options?.at === undefined) return super.get(key)
     const snapshot = this.snapshot({ at: options.at, name: 'get' })
     try {
@@ -330,8 +331,8 @@ export class EngineStore extends StoreReader implements Store {
   watch(options: WatchOptions & { readonly progress: number }): Watch
   watch(options?: Omit<WatchOptions, 'progress'>): Watch<WatchChange>
   watch(options: WatchOptions = {}): Watch {
-    warnOfUnknown(options, watchOptions, 'watch')
-    warnOfUnknown(options?.range, optionNames.bounds, 'the range of a watch')
+    checkOptionNames(options, watchOptions, 'watch', this.isStrict)
+    checkOptionNames(options?.range, optionNames.bounds, 'the range of a watch', this.isStrict)
     return new StoreWatch((ready) => this.watcher(defaultKeyspace, options, ready))
   }
 
@@ -365,7 +366,7 @@ export class EngineStore extends StoreReader implements Store {
   async compact(options?: CompactOptions): Promise<number> {
     this.assertReadable()
     this.#writes.queue.drain()
-    warnOfUnknown(options, ['keepHistory'], 'compact')
+    checkOptionNames(options, ['keepHistory'], 'compact', this.isStrict)
     if (options?.keepHistory !== true) await this.#history.dropUnpinned()
     // The store may have been closed meanwhile.
     this.assertReadable()
@@ -467,6 +468,10 @@ export class EngineStore extends StoreReader implements Store {
 
   protected now(): number {
     return this.#writes.now()
+  }
+
+  protected holdForRange(live: State): State {
+    return this.#history.ranges.hold(live)
   }
 
   protected assertReadable(): void {

@@ -105,7 +105,7 @@ export interface Reader {
   /** Returns whether the key exists and has not expired. */
   has(key: Bytes): boolean
   /**
-   * Iterates in bytewise key order. On a store, each entry is read when it is reached; use a snapshot for a consistent view.
+   * Iterates in bytewise key order. A strict store reads the range at one revision. Any other reads each entry when it is reached.
    *
    * @example
    * for (const { key, value } of store.range({ prefix: 'user:', limit: 10 })) console.log(key, value)
@@ -139,7 +139,7 @@ export interface SnapshotOptions extends ReadOptions {
   readonly name?: string
 }
 
-/** An atomic batch of writes. Keys and values are not copied until `commit`, so do not modify them before. */
+/** An atomic batch of writes. Without `strict`, keys and values are not copied until `commit`, so do not modify them before. */
 export interface BatchBuilder {
   /** Adds a put to the batch. */
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): this

@@ -7,7 +7,17 @@
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
-import { type Change, type Engine, engineErrors, gather, Loads, latest, load, userKeyBytesMax } from '@orbitkv/engine'
+import {
+  type Change,
+  type Engine,
+  engineErrors,
+  gather,
+  Loads,
+  latest,
+  load,
+  type RecordView,
+  userKeyBytesMax,
+} from '@orbitkv/engine'
 import type { RandomUint32, Timer } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { Evictor } from './cache/evictor.ts'
@@ -20,6 +30,7 @@ import { storeErrors } from './errors.ts'
 import { type Expired, Expirer } from './expirer.ts'
 import { ExpiryIndex } from './expiry-index.ts'
 import type { History } from './history.ts'
+import { keepsLifetime, withKeptLifetimes } from './kept-expiry.ts'
 import { Keyspaces } from './keyspaces/keyspaces.ts'
 import { shown } from './keyspaces/schema.ts'
 import { defaultKeyspace, isCollectionKeyspace, leasedKeyspace } from './keyspaces.ts'
@@ -59,11 +70,13 @@ export interface WritePathOptions {
   readonly space: SpaceGuard
   readonly watches: WatchHub
   readonly assertOpen: () => void
+  readonly strict?: boolean
   readonly deferUnsyncedWrites?: boolean
   readonly unsoundTransactions?: 'keys' | 'ranges' | undefined
 }
 
 export class WritePath {
+  readonly isStrict: boolean
   readonly engine: Engine
   readonly clock: SteadyClock
   readonly meter: ReadMeter
@@ -92,6 +105,7 @@ export class WritePath {
 
   constructor(options: WritePathOptions) {
     this.#options = options
+    this.isStrict = options.strict === true
     this.engine = options.engine
     this.clock = options.clock
     this.meter = options.meter
@@ -207,10 +221,20 @@ export class WritePath {
       if (conflict !== undefined) return this.settle({ durability }).then(() => Promise.reject(conflict))
     }
     if (changes.length === 0) return Promise.resolve(this.engine.publishedRevision)
-    const revision = this.append(changes)
+    const revision = this.append(this.#resolved(changes))
     return new Promise((resolve, reject) => {
       this.settleWrite(durability, (error) => (error === undefined ? resolve(revision) : reject(error)))
     })
+  }
+
+  /** Gives each put with `keepExpiry` the expiry and lease of the record that it replaces now. */
+  #resolved(changes: readonly Change[]): readonly Change[] {
+    return changes.some(keepsLifetime) ? withKeptLifetimes(changes, this.#liveRecordOf) : changes
+  }
+
+  readonly #liveRecordOf = ({ keyspace, key, keyStart, keyEnd }: Change): RecordView | undefined => {
+    const record = this.engine.get(keyspace, key, keyStart, keyEnd, latest)
+    return record !== undefined && (record.expiresAt === 0 || record.expiresAt > this.now()) ? record : undefined
   }
 
   #commitInTurn(changes: readonly Change[], durability: Durability, expected: number | undefined): Promise<number> {
@@ -232,7 +256,9 @@ export class WritePath {
   load(changes: readonly Change[]): Promise<void> | undefined {
     const rebuilt = this.keyspaces.awaitRebuilds(changes)
     if (rebuilt !== undefined) return rebuilt
-    return this.engine.mayMiss ? load(1, () => this.#readForWrite(this.#complete(changes, this.now()))) : undefined
+    return this.engine.mayMiss
+      ? load(1, () => this.#readForWrite(this.#complete(this.#resolved(changes), this.now())))
+      : undefined
   }
 
   /** Deletes a key, and resolves to whether it was live. */

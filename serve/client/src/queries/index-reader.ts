@@ -18,16 +18,14 @@ import {
   type Positioned,
   pageOf,
 } from '@orbitkv/store/typed-queries'
-import { toLatin1, warnOfIgnored } from '../encoding.ts'
+import { checkNames, toLatin1 } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
-import type { RemoteReader } from '../reader.ts'
+import { type PageOfRange, pageEntriesMax, type RemoteReader } from '../reader.ts'
 import { RemoteTransaction } from '../transaction.ts'
-import type { Entry, RangeOptions, ReadBytes, ReadOptions } from '../types.ts'
+import type { Entry, Page, RangeOptions, ReadBytes, ReadOptions } from '../types.ts'
 import { readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
-
-const countedPageMax = 1000
 
 export class IndexReader<Key, Value> {
   readonly #reader: TypedReader<Key, Value>
@@ -51,17 +49,18 @@ export class IndexReader<Key, Value> {
   }
 
   async get(by: IndexKey, options: ReadOptions = {}): Promise<TypedEntry<Key, Value> | undefined> {
+    checkNames(options, 'get', this.#reader.isStrict)
     for await (const [, entry] of this.#scan(exactly(by), 1, options)) return entry
     return undefined
   }
 
   async *range(options: IndexKeyRange & ReadOptions = {}): AsyncIterable<TypedEntry<Key, Value>> {
-    warnOfIgnored(options, 'range')
+    checkNames(options, 'range', this.#reader.isStrict)
     for await (const [, entry] of this.#scan(entryRange(options), options.limit ?? Infinity, options)) yield entry
   }
 
   async count(options: IndexKeyRange & ReadOptions = {}): Promise<number> {
-    checkListing(options, readOptionNames)
+    checkListing(options, readOptionNames, this.#reader.isStrict)
     await this.#indexes.prepareRead(this.#index, options)
     if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
     const { limit = Number.MAX_SAFE_INTEGER } = options
@@ -76,12 +75,13 @@ export class IndexReader<Key, Value> {
     const { declaration } = this.#reader
     const check = new EntryCheck(index, 'fixed')
     let count = 0
+    let reader = this.#entries as RemoteReader
     for (let { cursor } = range, isKnown = true, expected = limit; count < limit; expected *= 2) {
       const keysOnly: boolean = isKnown
-      const page = await (this.#entries as RemoteReader).page({
+      const page: PageOfRange = await reader.pageOfRange({
         ...range,
         cursor,
-        limit: Math.min(expected, countedPageMax),
+        limit: Math.min(expected, pageEntriesMax),
         keysOnly,
       })
       isKnown = page.entries.every((found) => declaration.isTrusted(index, found))
@@ -93,13 +93,14 @@ export class IndexReader<Key, Value> {
         } else index.warnOfChange()
       }
       cursor = page.cursor
+      reader = page.reader
       if (!cursor) break
     }
     return count
   }
 
   page(options: IndexKeyRange & ReadOptions & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, [...readOptionNames, 'cursor'])
+    checkListing(options, [...readOptionNames, 'cursor'], this.#reader.isStrict)
     return pageOf(entryRange(options), options, (range, limit) => this.#scan(range, limit, options))
   }
 
@@ -113,8 +114,21 @@ export class IndexReader<Key, Value> {
     const interval = { gte: gte && toLatin1(gte), lt: lt && toLatin1(lt), reverse }
     const rest = tx && orderOf(tx, index).starts.restOf(range)
     const storedRange = { ...readOptionsOf(options), ...(rest?.range ?? range) }
-    const stored = this.#entries.scan(storedRange, limit) as AsyncIterable<Entry<ReadBytes>>
-    const check = new EntryCheck(index, tx ? 'transaction' : 'live')
+    const isEnough = ({ entries }: Page): boolean => {
+      const check = new EntryCheck(index, 'fixed')
+      return (
+        entries.length === limit &&
+        (entries as IndexEntry[]).every(({ key, keyOffset, value }) =>
+          check.admits(key, key.subarray(keyOffset), false, value),
+        )
+      )
+    }
+    const stored = this.#entries.scan(
+      storedRange,
+      limit,
+      limit > pageEntriesMax ? undefined : isEnough,
+    ) as AsyncIterable<Entry<ReadBytes>>
+    const check = new EntryCheck(index, tx ? 'transaction' : this.#reader.isStrict ? 'fixed' : 'live')
     let count = 0
     for await (const found of tx ? withOwnWrites(tx, interval, stored, index) : stored) {
       const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)

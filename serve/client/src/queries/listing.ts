@@ -17,12 +17,12 @@ export function count<Key, Value>(
   reader: TypedReader<Key, Value>,
   options: TypedRange<Key> & ReadOptions = {},
 ): Promise<number> {
-  checkListing(options, readOptionNames)
+  checkListing(options, readOptionNames, reader.isStrict)
   return reader.atFixedRevisions((start) => countOf(keysOf(reader, { ...options, ...start })))
 }
 
 export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: TypedRange<Key> = {}): Promise<number> {
-  checkClearing(options)
+  checkClearing(options, reader.isStrict)
   const { remote, keyspace } = reader.declaration
   return clearAll(keysOf(reader, { ...options, consistency: 'strong' }), (keys) =>
     writeAtomically(remote, { operations: keys.map((key) => deleteOperation(keyspace, key)) }, {}),
@@ -33,7 +33,7 @@ export function page<Key, Value>(
   reader: TypedReader<Key, Value>,
   options: TypedRange<Key> & ReadOptions & PageCursor = {},
 ): Promise<TypedPage<Key, Value>> {
-  checkListing(options, [...readOptionNames, 'cursor'])
+  checkListing(options, [...readOptionNames, 'cursor'], reader.isStrict)
   const whole = { ...encodedBounds(reader.codecs.key, options, toBytes), reverse: options.reverse === true }
   return pageOf(whole, options, async function* (range, limit) {
     for await (const entry of reader.raw.range({ ...readOptionsOf(options), ...range, limit })) {

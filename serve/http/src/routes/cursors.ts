@@ -2,7 +2,7 @@
  * Reads the page of a range that a cursor names.
  *
  * - `k.KEY` continues after a key, in the state that the request asks for.
- * - `fixed` starts a scan that reads each shard at one revision.
+ * - `fixed` starts a scan that reads each shard at one revision, and `k.KEY~fixed` starts one after a key.
  * - `k.KEY~REVISIONS` continues such a scan.
  */
 
@@ -31,8 +31,9 @@ export async function readPage(
   const key = Buffer.from(place.slice(2), 'base64url')
   if (cursorOfKey(key) !== place || rest.length > 0) throw kvErrors.bad_token({ name: 'cursor' })
   const scan = { ...whole, range: rangeAfter(whole.range, key, whole.reverse) }
-  return revisions === undefined
-    ? readPage(router, request, scan, undefined)
+  if (revisions === undefined) return readPage(router, request, scan, undefined)
+  return revisions === 'fixed'
+    ? readPage(router, request, scan, 'fixed')
     : readFixedPage(router, request, scan, revisions)
 }
 

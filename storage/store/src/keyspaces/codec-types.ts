@@ -48,6 +48,17 @@ export interface TypedEntry<Key, Value> {
   readonly revision: number
 }
 
+/** What `getEntry` returns. */
+export interface KeyspaceEntry<Key, Value> extends TypedEntry<Key, Value> {
+  /** When the key expires, as Unix time in milliseconds. It is absent if the key has no time to live. */
+  readonly expiresAt?: number
+}
+
+export interface KeepExpiryOption {
+  /** Keeps the key's expiry and lease, unless `ttl` or `lease` names a new one. By default, a put removes both. */
+  readonly keepExpiry?: boolean
+}
+
 /** The type of a range prefix: a whole key or, for tuple keys, the first elements of one. */
 export type LeadingPart<Key> = Key extends readonly [...infer Rest, unknown] ? Key | LeadingPart<Rest> : Key
 

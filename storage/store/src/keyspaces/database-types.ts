@@ -4,7 +4,15 @@
  */
 
 import type { TupleElement } from '@orbitkv/codecs'
-import type { Bounds, IndexOptions, KeyspaceOptions, TypedEntry, TypedRange } from './codec-types.ts'
+import type {
+  Bounds,
+  IndexOptions,
+  KeepExpiryOption,
+  KeyspaceEntry,
+  KeyspaceOptions,
+  TypedEntry,
+  TypedRange,
+} from './codec-types.ts'
 
 /** The result of a read, which only the embedded store has at once. Always await it: a promise counts as true. */
 export type Awaitable<Value> = Value | Promise<Value>
@@ -83,7 +91,14 @@ export interface DatabaseReads<Key, Value, StoredKey = Key> {
   rangeAsync(options?: TypedRange<Key>): AsyncIterable<TypedEntry<StoredKey, Value>>
 }
 
-export interface DatabaseKeyspaceReads<Key, Value, IndexName> extends DatabaseReads<Key, Value> {
+export interface DatabaseEntryReads<Key, Value> {
+  /** The value with its revision and expiry, or undefined if the key does not exist. */
+  getEntry(key: Key): Awaitable<KeyspaceEntry<Key, Value> | undefined>
+}
+
+export interface DatabaseKeyspaceReads<Key, Value, IndexName>
+  extends DatabaseReads<Key, Value>,
+    DatabaseEntryReads<Key, Value> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): DatabaseIndexReads<Key, Value>
 }
@@ -94,28 +109,30 @@ export interface KeyLifetime {
   readonly lease?: number
 }
 
-interface DatabaseWrites<Key, Value> {
+export interface TypedLifetime extends KeyLifetime, KeepExpiryOption {}
+
+interface DatabaseWrites<Key, Value, Lifetime = KeyLifetime> {
   /** Writes a key and resolves to its new revision. */
   put(
     key: Key,
     value: Value,
-    options?: KeyLifetime & { readonly ifRevision?: number; readonly ifAbsent?: boolean },
+    options?: Lifetime & { readonly ifRevision?: number; readonly ifAbsent?: boolean },
   ): Promise<number>
   /** Deletes a key and resolves to whether it existed. */
   delete(key: Key, options?: { readonly ifRevision?: number }): Promise<boolean>
 }
 
-export interface BufferedWrites<Key, Value, Result = void> {
+export interface BufferedWrites<Key, Value, Result = void, Lifetime = KeyLifetime> {
   /** Buffers a put until the commit. */
-  put(key: Key, value: Value, options?: KeyLifetime): Result
+  put(key: Key, value: Value, options?: Lifetime): Result
   /** Buffers a delete until the commit. */
   delete(key: Key): Result
 }
 
 type RawData = string | Uint8Array
 
-export interface DatabaseBatch<Key = RawData, Value = RawData>
-  extends BufferedWrites<Key, Value, DatabaseBatch<Key, Value>> {
+export interface DatabaseBatch<Key = RawData, Value = RawData, Lifetime = KeyLifetime>
+  extends BufferedWrites<Key, Value, DatabaseBatch<Key, Value, Lifetime>, Lifetime> {
   readonly size: number
   /** Applies the whole batch atomically. */
   commit(): Promise<number>
@@ -162,14 +179,15 @@ export interface KeyspaceWatch<Key, Value> extends AsyncIterableIterator<Keyspac
 
 export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   extends DatabaseReads<Key, Value>,
-    DatabaseWrites<Key, Value>,
+    DatabaseEntryReads<Key, Value>,
+    DatabaseWrites<Key, Value, TypedLifetime>,
     Listing<Key, Value, TypedRange<Key>> {
   readonly name: string
   /** Returns a reader of a declared index. */
   index(name: IndexName): DatabaseIndex<Key, Value>
   /** Starts a batch, or adds to one from `Database.batch`. */
-  batch(shared?: DatabaseBatch): DatabaseBatch<Key, Value>
-  /** Atomically replaces the value with the result of `change`, which may run again. Undefined is a missing key. */
+  batch(shared?: DatabaseBatch): DatabaseBatch<Key, Value, TypedLifetime>
+  /** Atomically replaces the value with the result of `change`, which may run again. `deleteRecord` deletes the key. */
   merge(
     key: Key,
     change: (value: Value | undefined) => Value | undefined,
@@ -184,7 +202,9 @@ export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   /** Returns a reader of this keyspace as of a snapshot. */
   at(snapshot: DatabaseSnapshot): DatabaseKeyspaceReads<Key, Value, IndexName>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(tx: DatabaseTransaction): DatabaseKeyspaceReads<Key, Value, IndexName> & BufferedWrites<Key, Value>
+  in(
+    tx: DatabaseTransaction,
+  ): DatabaseKeyspaceReads<Key, Value, IndexName> & BufferedWrites<Key, Value, void, TypedLifetime>
   /** Deletes an index. An embedded writer that declares it again rebuilds it. A client does so when it first writes or uses that index. */
   dropIndex(name: string): Promise<void>
 }

@@ -8,14 +8,22 @@
 import { compareKeys } from '@orbitkv/bytes'
 import { type At, copyKey, type Keyspace, published, type Range, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
-import { checkKnownOptions, optionNames } from '../options.ts'
+import { checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
 import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-types.ts'
 import { entryRange, exactly } from './declared-index.ts'
 import { EntryCheck } from './entry-check.ts'
 import { noKeyspace } from './keyspaces.ts'
 import { checkListing, pageOf } from './listing.ts'
-import { countAtOneRevision, decodedKey, decodedValue, isExpired, type Reading } from './reading.ts'
+import {
+  countAtOneRevision,
+  decodedKey,
+  decodedValue,
+  isExpired,
+  type Reading,
+  type State,
+  stateOfRange,
+} from './reading.ts'
 import { keyOfEntry, type StoreIndex, storedEntryOf } from './store-index.ts'
 import type { IndexReader, IndexReads, TypedEntry } from './types.ts'
 
@@ -71,14 +79,20 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     this.storeIndex = index
   }
 
-  get(by: IndexKey): TypedEntry<Key, Value> | undefined {
+  get(by: IndexKey, ignored?: never): TypedEntry<Key, Value> | undefined {
+    checkOptionNames(ignored, [], 'get', this.reading.isStrict)
     for (const entry of this.#entries(exactly(by), 1)) return entry
     return undefined
   }
 
   range(options: IndexKeyRange = {}): Iterable<TypedEntry<Key, Value>> {
-    const limit = limitOf(options)
+    const limit = this.#limitOf(options)
     return this.#entries(entryRange(options), limit)
+  }
+
+  #limitOf(options: IndexKeyRange): number {
+    checkKnownOptions(options, optionNames.range, 'range', this.reading.isStrict)
+    return options.limit ?? Number.POSITIVE_INFINITY
   }
 
   /** Returns undefined outside a transaction, or if it has written nothing. */
@@ -86,46 +100,49 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return undefined
   }
 
-  protected newCheck(limit: number): EntryCheck {
-    return new EntryCheck(
-      this.storeIndex.functions,
-      limit > 1 && this.reading.state.at === published ? 'live' : 'fixed',
-    )
+  protected newCheck(limit: number, { at }: State): EntryCheck {
+    return new EntryCheck(this.storeIndex.functions, limit > 1 && at === published ? 'live' : 'fixed')
   }
 
-  async getAsync(by: IndexKey): Promise<TypedEntry<Key, Value> | undefined> {
+  async getAsync(by: IndexKey, ignored?: never): Promise<TypedEntry<Key, Value> | undefined> {
+    checkOptionNames(ignored, [], 'getAsync', this.reading.isStrict)
     for await (const entry of this.entriesAsync(exactly(by), 1, (found) => found)) return entry
     return undefined
   }
 
   rangeAsync(options: IndexKeyRange = {}): AsyncIterable<TypedEntry<Key, Value>> {
-    const limit = limitOf(options)
+    const limit = this.#limitOf(options)
     return this.entriesAsync(entryRange(options), limit, (found) => found)
   }
 
   *#entries(range: Range, limit: number): Iterable<TypedEntry<Key, Value>> {
-    const { engine, state, keyspace, meter } = this.reading
+    const { engine, keyspace, meter } = this.reading
     let left = limit
     this.assertReadable()
     if (left === 0) return
-    const check = this.newCheck(limit)
-    const { id } = this.storeIndex.record
-    let startedMs = meter.begin()
-    for (const { entry, key } of this.#found(range)) {
-      const record = engine.get(keyspace.record.id, key, 0, key.length, state.at)
-      const found = this.#typed(check, entry, key, record)
-      if (found === undefined) continue
+    const state = stateOfRange(this.reading.state)
+    try {
+      const check = this.newCheck(limit, state)
+      const { id } = this.storeIndex.record
+      let startedMs = meter.begin()
+      for (const { entry, key } of this.#found(range, state)) {
+        const record = engine.get(keyspace.record.id, key, 0, key.length, state.at)
+        const found = this.#typed(state, check, entry, key, record)
+        if (found === undefined) continue
+        if (startedMs !== notMeasured) meter.end(startedMs)
+        yield found
+        if (--left === 0) return
+        this.assertReadable(id, state)
+        startedMs = meter.begin()
+      }
       if (startedMs !== notMeasured) meter.end(startedMs)
-      yield found
-      if (--left === 0) return
-      this.assertReadable(id)
-      startedMs = meter.begin()
+    } finally {
+      state.release?.()
     }
-    if (startedMs !== notMeasured) meter.end(startedMs)
   }
 
-  *#found(range: Range): Iterable<Found> {
-    const { engine, state } = this.reading
+  *#found(range: Range, state: State): Iterable<Found> {
+    const { engine } = this.reading
     const merge = new Merge(this.ownWrites(range), range)
     for (const record of engine.range(this.storeIndex.record.id, { ...merge.storedRange, at: state.at }))
       yield* merge.upTo(record)
@@ -137,38 +154,44 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     limit: number,
     toItem: (found: TypedEntry<Key, Value>, entry: Uint8Array) => Item,
   ): AsyncIterable<Item> {
-    const { engine, state, keyspace } = this.reading
+    const { engine, keyspace } = this.reading
     let left = limit
     this.assertReadable()
     if (left === 0) return
-    const check = this.newCheck(limit)
-    for await (const { entry, key } of this.#foundAsync(range)) {
-      const record = await engine.getAsync(keyspace.record.id, key, state.at)
-      this.assertReadable()
-      const found = this.#typed(check, entry, key, record)
-      if (found === undefined) continue
-      yield toItem(found, entry)
-      if (--left === 0) return
+    const state = stateOfRange(this.reading.state)
+    try {
+      const check = this.newCheck(limit, state)
+      for await (const { entry, key } of this.#foundAsync(range, state)) {
+        const record = await engine.getAsync(keyspace.record.id, key, state.at)
+        this.assertReadable(noKeyspace, state)
+        const found = this.#typed(state, check, entry, key, record)
+        if (found === undefined) continue
+        yield toItem(found, entry)
+        if (--left === 0) return
+      }
+    } finally {
+      state.release?.()
     }
   }
 
-  async *#foundAsync(range: Range): AsyncIterable<Found> {
-    const { engine, state } = this.reading
+  async *#foundAsync(range: Range, state: State): AsyncIterable<Found> {
+    const { engine } = this.reading
     const { id } = this.storeIndex.record
     const merge = new Merge(this.ownWrites(range), range)
     for await (const record of engine.rangeAsync(id, { ...merge.storedRange, at: state.at })) yield* merge.upTo(record)
-    if (state.at === published) this.assertReadable(id)
+    if (this.reading.state.at === published) this.assertReadable(id, state)
     yield* merge.upTo(undefined)
   }
 
   /** Decodes the key and value that an index entry points to, or returns undefined if the entry is stale. */
   #typed(
+    state: State,
     check: EntryCheck,
     entry: Uint8Array,
     key: Uint8Array,
     record: RecordView | undefined,
   ): TypedEntry<Key, Value> | undefined {
-    if (!this.isLive(record)) return undefined
+    if (!this.isLive(record, state)) return undefined
     const { bytes, valueStart, valueBytes, revision } = record
     if (!check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes)) return undefined
     const decoded = decodedKey(this.reading, key, 0, key.length)
@@ -176,15 +199,15 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   }
 
   /** Whether an entry's record exists. If it does not, the entry is noted for deletion. */
-  protected isLive(record: RecordView | undefined): record is RecordView {
+  protected isLive(record: RecordView | undefined, state: State = this.reading.state): record is RecordView {
     if (record === undefined && this.reading.state.at === published) this.storeIndex.noteStaleEntry()
-    return record !== undefined && !isExpired(this.reading.state, record)
+    return record !== undefined && !isExpired(state, record)
   }
 
-  /** Dropping an index ends a live scan of it early, so a scan passes the id with which it began. */
-  protected assertReadable(scannedId: Keyspace = noKeyspace): void {
+  /** Dropping an index ends a live scan of it early, so a scan passes the id with which it began, and its own state. */
+  protected assertReadable(scannedId: Keyspace = noKeyspace, scanned: State = this.reading.state): void {
     const { state, keyspace } = this.reading
-    state.assertReadable()
+    scanned.assertReadable()
     const { record, failure } = this.storeIndex
     const details = { keyspace: keyspace.record.name, index: record.name }
     if (keyspace.dormant.has(record.name))
@@ -209,7 +232,7 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
   }
 
   async count(options: IndexKeyRange = {}): Promise<number> {
-    checkListing(options)
+    checkListing(options, [], this.reading.isStrict)
     const range = entryRange(options)
     return countAtOneRevision(this.reading.state, (at) => this.#count(range, options.limit, at))
   }
@@ -236,14 +259,9 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
   }
 
   async page(options: IndexKeyRange & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, ['cursor'])
+    checkListing(options, ['cursor'], this.reading.isStrict)
     return pageOf(entryRange(options), options, (range, limit) =>
       this.entriesAsync(range, limit, (found, entry) => [entry, found] as const),
     )
   }
-}
-
-function limitOf(options: IndexKeyRange): number {
-  checkKnownOptions(options, optionNames.range, 'range')
-  return options.limit ?? Number.POSITIVE_INFINITY
 }

@@ -18,14 +18,15 @@ import {
 } from '@orbitkv/engine'
 import { StoreBatch } from '../batch.ts'
 import { storeErrors } from '../errors.ts'
-import { checkFunction, checkKnownOptions, leaseOf, optionNames, warnOfUnknown } from '../options.ts'
+import { kept } from '../kept-expiry.ts'
+import { checkFunction, checkKnownOptions, checkOptionNames, keepsExpiry, leaseOf, optionNames } from '../options.ts'
 import { toBytes } from '../reader.ts'
 import { StoreSnapshot } from '../snapshot.ts'
 import { expectedRevision } from '../transactions/condition.ts'
 import { StoreTransaction } from '../transactions/transaction.ts'
 import { type ChangesOf, TypedTransaction } from '../transactions/typed-transaction.ts'
 import type { Transaction } from '../transactions/types.ts'
-import type { BatchBuilder, DeleteOptions, Durability, ExpiryOptions, Snapshot, Store, WriteOptions } from '../types.ts'
+import type { BatchBuilder, DeleteOptions, Durability, Snapshot, Store, WriteOptions } from '../types.ts'
 import type { Write } from '../write-queue.ts'
 import type {
   DatabaseKeyspace,
@@ -59,6 +60,7 @@ import type {
   KeyspaceReader,
   MergeOptions,
   TypedKeyspace,
+  TypedLifetime,
   TypedRange,
 } from './types.ts'
 
@@ -99,7 +101,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   ) {
     const { host } = keyspaces
     keyspaces.assertReadable()
-    checkKeyspace(name, given)
+    checkKeyspace(name, given, host.isStrict)
     const options = {
       key: isolated(given.key),
       value: isolated(given.value),
@@ -113,10 +115,12 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       now: () => host.now(),
       assertReadable: () => keyspaces.assertReadable(),
       pin: () => host.history.pin(host.engine.publishedRevision, 'snapshot', 'count'),
+      hold: host.isStrict ? (live) => host.history.ranges.hold(live) : undefined,
     })
     super({
       engine: host.engine,
       meter: host.meter,
+      isStrict: host.isStrict,
       state,
       keyspace,
       codecs: options,
@@ -150,7 +154,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   async count(options: TypedRange<Key> = {}): Promise<number> {
-    checkListing(options)
+    checkListing(options, [], this.#host.isStrict)
     const range = this.toRange(options)
     return countAtOneRevision(this.reading.state, (at) =>
       countOf(
@@ -163,7 +167,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   async page(options: TypedRange<Key> & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, ['cursor'])
+    checkListing(options, ['cursor'], this.#host.isStrict)
     const { cursor: _, ...whole } = options
     return pageOf(this.toRange(whole), options, (range, expected) =>
       this.scan(
@@ -180,7 +184,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   // ---- writing
 
   async clear(options: TypedRange<Key> = {}): Promise<number> {
-    checkClearing(options)
+    checkClearing(options, this.#host.isStrict)
     const deletion = (key: Uint8Array): Change => deleteChange(this.#keyspace.record.id, key)
     return clearAll(
       this.scan(() => this.toRange(options), copyKey),
@@ -189,14 +193,14 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   async put(key: Key, value: Value, options: KeyspacePutOptions = {}): Promise<number> {
-    checkKnownOptions(options, optionNames.put, 'put')
+    checkKnownOptions(options, optionNames.typedPut, 'put', this.#host.isStrict)
     const change = this.#changes.put(key, value, options)
     return this.#host.commit([change], options, expectedRevision(options))
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     this.#keyspaces.assertReadable()
-    checkKnownOptions(options, optionNames.delete, 'delete')
+    checkKnownOptions(options, optionNames.delete, 'delete', this.#host.isStrict)
     return this.#host.remove(this.#deleteChange(key), options)
   }
 
@@ -206,7 +210,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     if (shared !== undefined && !(shared instanceof StoreBatch && shared.belongsTo(engine))) {
       throw storeErrors.bad_argument({ name: 'batch', expected: 'a batch created by this store', found: typeof shared })
     }
-    return new TypedBatch(shared ?? new StoreBatch(this.#host), this.#changes)
+    return new TypedBatch(shared ?? new StoreBatch(this.#host), this.#changes, this.#host.isStrict)
   }
 
   async merge(
@@ -232,7 +236,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   /** Checks the arguments of a merge, and returns the function that writes its result. */
   #merging(key: Key, change: (value: Value | undefined) => Value | undefined, options: MergeOptions): Merging<Value> {
     this.#keyspaces.assertReadable()
-    checkKnownOptions(options, optionNames.merge, 'merge')
+    checkKnownOptions(options, optionNames.merge, 'merge', this.#host.isStrict)
     checkFunction(change, 'change')
     const expiry = options.ttl === undefined ? undefined : this.#host.expiry(options.ttl)
     const givenLease = options.lease === undefined ? undefined : leaseOf(options)
@@ -243,9 +247,9 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       const lifetime = { expiresAt: expiry ?? live?.expiresAt ?? 0, lease: givenLease ?? live?.lease ?? 0 }
       // A queued write may miss after the function has run. The function runs again only if the key has expired since.
       if (result === undefined || result.revision !== live?.revision) {
-        const before = live && decodedValue(this.reading, key, live)
-        const value = Loads.outside(() => this.#keyspaces.merging(() => merged(change, before)))
-        result = { revision: live?.revision, value: value === undefined ? undefined : this.#validated(key, value) }
+        const revision = live?.revision
+        const value = this.#merged(key, change, deletion, live)
+        result = { revision, value: value === undefined ? undefined : this.#validated(key, value) }
       }
       const after = result.value
       if (after !== undefined) {
@@ -260,6 +264,19 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       return after
     }
     return { deletion: this.#deleteChange(key), durability: writing.durability, write }
+  }
+
+  #merged(
+    key: Key,
+    change: (value: Value | undefined) => Value | undefined,
+    deletion: Change,
+    live: RecordView | undefined,
+  ): Value | undefined {
+    const before = live && decodedValue(this.reading, key, live)
+    // The function may read other records, after which `live` is no longer valid.
+    const decodeAgain = (): Value => decodedValue(this.reading, key, this.#newestOf(deletion) as RecordView)
+    const merge = { keyspace: this.name, key, isStrict: this.#host.isStrict, decodeAgain: live && decodeAgain }
+    return Loads.outside(() => this.#keyspaces.merging(() => merged(change, before, merge)))
   }
 
   /** Makes a merge a write of the queue, which reads its record in its turn. */
@@ -278,14 +295,15 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   // ---- changes
 
   readonly #changes: ChangesOf<Key, Value> = {
-    put: (key, value, options) => {
-      const expiresAt = this.#host.expiry(options.ttl)
+    put: (key, value, options, bytesOf = toBytes) => {
+      const unnamed = keepsExpiry(options) ? kept : 0
+      const expiresAt = this.#host.expiry(options.ttl) || unnamed
       const valid = this.#validated(key, value)
-      const lifetime = { expiresAt, lease: leaseOf(options) }
-      const keyBytes = toBytes(this.#options.key.encode(key), 'a key')
-      return putChange(this.#keyspace.record.id, keyBytes, this.#encoded(key, valid), lifetime)
+      const lifetime = { expiresAt, lease: options.lease === undefined ? unnamed : leaseOf(options) }
+      const keyBytes = bytesOf(this.#options.key.encode(key), 'a key')
+      return putChange(this.#keyspace.record.id, keyBytes, this.#encoded(key, valid, bytesOf), lifetime)
     },
-    delete: (key) => this.#deleteChange(key),
+    delete: (key, bytesOf) => this.#deleteChange(key, bytesOf),
   }
 
   #validated(key: Key, value: Value): Value {
@@ -300,22 +318,24 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     }
   }
 
-  #encoded(key: Key, value: Value): Uint8Array {
+  #encoded(key: Key, value: Value, bytesOf = toBytes): Uint8Array {
     if (this.#keyspace.dormant.size > 0) this.#warnOfDropped()
     this.#keyspaces.noteValueCodec(this.#keyspace, this.#options.value.name)
-    return toBytes(encodedValue(this.name, this.#options.value, key, value), 'a value')
+    return bytesOf(encodedValue(this.name, this.#options.value, key, value, this.#host.isStrict), 'a value')
   }
 
-  #deleteChange(key: Key): Change {
-    return deleteChange(this.#keyspace.record.id, toBytes(this.#options.key.encode(key), 'a key'))
+  #deleteChange(key: Key, bytesOf = toBytes): Change {
+    return deleteChange(this.#keyspace.record.id, bytesOf(this.#options.key.encode(key), 'a key'))
   }
 }
 
 class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
   readonly #batch: StoreBatch
+  readonly #isStrict: boolean
   readonly #changes: ChangesOf<Key, Value>
 
-  constructor(batch: StoreBatch, changes: ChangesOf<Key, Value>) {
+  constructor(batch: StoreBatch, changes: ChangesOf<Key, Value>, isStrict: boolean) {
+    this.#isStrict = isStrict
     this.#batch = batch
     this.#changes = changes
   }
@@ -324,15 +344,15 @@ class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
     return this.#batch.size
   }
 
-  put(key: Key, value: Value, options: ExpiryOptions = {}): this {
-    checkKnownOptions(options, optionNames.expiry, 'a put in a batch')
-    this.#batch.add(this.#changes.put(key, value, options))
+  put(key: Key, value: Value, options: TypedLifetime = {}): this {
+    checkKnownOptions(options, optionNames.typedExpiry, 'a put in a batch', this.#isStrict)
+    this.#batch.add(this.#changes.put(key, value, options, this.#batch.bytesOf))
     return this
   }
 
   delete(key: Key, ignored?: never): this {
-    warnOfUnknown(ignored, [], 'a delete in a batch')
-    this.#batch.add(this.#changes.delete(key))
+    checkOptionNames(ignored, [], 'a delete in a batch', this.#isStrict)
+    this.#batch.add(this.#changes.delete(key, this.#batch.bytesOf))
     return this
   }
 

@@ -35,6 +35,7 @@ const buildIdleMsMax = 30_000
 /** The part of the write path that keyspaces use. */
 export type KeyspaceHost = Pick<
   WritePath,
+  | 'isStrict'
   | 'engine'
   | 'meter'
   | 'clock'

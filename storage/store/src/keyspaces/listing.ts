@@ -3,7 +3,7 @@
 import { hasCode, isDate } from '@orbitkv/base'
 import { fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
 import { argumentErrors } from '../argument-errors.ts'
-import { checkOptions, optionNames } from '../options.ts'
+import { checkOptionNames, checkOptions, optionNames } from '../options.ts'
 import type { TypedEntry } from './codec-types.ts'
 import type { PageCursor, TypedPage } from './database-types.ts'
 
@@ -22,12 +22,13 @@ export interface ByteRange {
 export type Positioned<Key, Value> = readonly [position: Uint8Array, entry: TypedEntry<Key, Value>]
 
 /** These calls refuse an unknown option, and an object such as a Set or a promise, with which `clear` would delete every key. */
-export function checkListing(options: object, more: readonly string[] = []): void {
+export function checkListing(options: object, more: readonly string[] = [], isStrict = false): void {
   checkOptions(options)
   if (Symbol.iterator in options || 'then' in options || isDate(options)) {
     throw argumentErrors.bad_range({ problem: 'a range must be an object of options' })
   }
   const known = [...optionNames.range, ...more]
+  if (isStrict) checkOptionNames(options, known, 'range', true)
   const unknown = Object.keys(options).find((name) => !known.includes(name))
   if (unknown === undefined) return
   throw argumentErrors.bad_range({
@@ -36,8 +37,8 @@ export function checkListing(options: object, more: readonly string[] = []): voi
 }
 
 /** Also refuses a range whose bounds are all undefined, as in `clear({ prefix: user.id })` for a user without an id. */
-export function checkClearing(options: object): void {
-  checkListing(options)
+export function checkClearing(options: object, isStrict = false): void {
+  checkListing(options, [], isStrict)
   const bounds = ['prefix', ...optionNames.bounds].filter((name) => name in options)
   if (bounds.length === 0 || bounds.some((name) => Reflect.get(options, name) !== undefined)) return
   throw argumentErrors.bad_range({ problem: `${bounds[0]} is undefined; leave it out to delete every key` })

@@ -19,6 +19,10 @@ export interface State {
   assertReadable(): void
   /** Keeps the present revision readable. Only a state that follows later writes has this method. */
   pin?(): Pin
+  /** Fixes the state for one range. Only the live state of a strict store has this method. */
+  readonly hold?: ((live: State) => State) | undefined
+  /** Ends a state that `hold` has returned. */
+  release?(): void
 }
 
 type Codecs<Key, Value> = Pick<KeyspaceOptions<Key, Value>, 'key' | 'value'>
@@ -27,6 +31,7 @@ export interface Reading<Key, Value> {
   readonly engine: Pick<Engine, 'get' | 'getAsync' | 'range' | 'rangeAsync'>
   readonly state: State
   readonly meter: ReadMeter
+  readonly isStrict: boolean
   readonly keyspace: NamedKeyspace
   readonly codecs: Codecs<Key, Value>
   /** Resolves once an index is built. */
@@ -50,7 +55,15 @@ export function stateNow(state: Omit<State, 'at'>): State {
   return { ...state, at: published }
 }
 
-/** Counts at one revision. If the store takes that revision away, as its limits on pins allow, it counts the live state. */
+/** The state that one range reads. The range calls `release` when it ends. */
+export function stateOfRange(state: State): State {
+  return state.hold?.(state) ?? state
+}
+
+/**
+ * Counts at one revision. If the store takes that revision away, as its limits on pins allow, it counts the live state,
+ * or fails in a strict store.
+ */
 export async function countAtOneRevision(state: State, count: (at: At) => Promise<number>): Promise<number> {
   state.assertReadable()
   let pin: Pin | undefined
@@ -58,8 +71,9 @@ export async function countAtOneRevision(state: State, count: (at: At) => Promis
     pin = state.pin?.()
     const counted = pin && (await count(pin.revision))
     if (counted !== undefined && pin?.failure === undefined) return counted
+    if (state.hold !== undefined) throw pin?.failure
   } catch (error) {
-    if (!hasCode(error, 'engine.compacted')) throw error
+    if (state.hold !== undefined || !hasCode(error, 'engine.compacted')) throw error
   } finally {
     pin?.release()
   }

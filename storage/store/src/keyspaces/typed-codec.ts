@@ -4,16 +4,23 @@
  */
 
 import { isPromise, messageOf, warnOnce } from '@orbitkv/base'
-import type { Codec } from '@orbitkv/codecs'
+import { type Codec, encodeExactly, isRestored } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
-import { checkFunction, checkKnownOptions, checkOptions, optionNames, warnOfUnknown } from '../options.ts'
+import { checkFunction, checkKnownOptions, checkOptionNames, checkOptions, optionNames } from '../options.ts'
 import type { StandardSchema, TypedRange } from './codec-types.ts'
 import type { KeyspaceWatchOptions } from './database-types.ts'
 import { shown } from './schema.ts'
 
-export { checkOptionNames, optionNames, warnOfUnknown } from '../options.ts'
+export { checkOptionNames, keepsExpiry, optionNames, warnOfUnknown } from '../options.ts'
 export { RetryQueues } from '../transactions/retry-queues.ts'
-export type { KeyspaceOptions, StandardSchema, TypedEntry, TypedRange } from './codec-types.ts'
+export type {
+  KeepExpiryOption,
+  KeyspaceEntry,
+  KeyspaceOptions,
+  StandardSchema,
+  TypedEntry,
+  TypedRange,
+} from './codec-types.ts'
 export type * from './database-types.ts'
 export { shown, validated } from './schema.ts'
 export { argumentErrors }
@@ -27,8 +34,8 @@ interface UncheckedOptions {
   readonly indexes?: unknown
 }
 
-export function checkKeyspace(name: string, options: UncheckedOptions): void {
-  checkKnownOptions(options, optionNames.keyspace, 'keyspace')
+export function checkKeyspace(name: string, options: UncheckedOptions, isStrict = false): void {
+  checkKnownOptions(options, optionNames.keyspace, 'keyspace', isStrict)
   const { key, value, schema, indexes } = options
   if (schema !== undefined) checkFunction(schema?.['~standard']?.validate, "schema['~standard'].validate")
   if (indexes !== undefined) checkOptions(indexes, 'indexes')
@@ -41,12 +48,12 @@ export function checkKeyspace(name: string, options: UncheckedOptions): void {
     throw argumentErrors.bad_argument({ name: which, expected: 'a codec', found: typeof codec })
   }
   for (const [index, definition] of Object.entries(indexes ?? {}))
-    checkIndex(`the index ${index} of ${name}`, definition)
+    checkIndex(`the index ${index} of ${name}`, definition, isStrict)
 }
 
-function checkIndex(name: string, definition: unknown): void {
+function checkIndex(name: string, definition: unknown, isStrict: boolean): void {
   checkOptions(definition, name)
-  warnOfUnknown(definition, optionNames.index, name)
+  checkOptionNames(definition, optionNames.index, name, isStrict)
   const { by, version = 1 } = Object(definition)
   if (typeof by === 'function' && Number.isInteger(version) && version >= 1) return
   const expected = 'an object with a function `by` and an optional positive integer `version`'
@@ -71,9 +78,10 @@ export function encodedValue<Value>(
   codec: Codec<Value>,
   key: unknown,
   value: Value,
+  isStrict = false,
 ): Uint8Array | string {
   try {
-    return codec.encode(value)
+    return isStrict ? encodeExactly(codec, value) : codec.encode(value)
   } catch (cause) {
     throw argumentErrors.invalid_value({ keyspace, key: shown(key), issue: messageOf(cause) }, cause)
   }
@@ -114,8 +122,9 @@ export function encodedWatch<Key>(
   codec: Codec<Key>,
   { key, prefix, range }: Pick<KeyspaceWatchOptions<Key>, 'key' | 'prefix' | 'range'>,
   toBytes: (encoded: Uint8Array | string, name: string) => Uint8Array,
+  isStrict = false,
 ): { key?: Uint8Array | string; range?: EncodedBounds } {
-  warnOfUnknown(range, optionNames.bounds, 'the range of a watch')
+  checkOptionNames(range, optionNames.bounds, 'the range of a watch', isStrict)
   const bounds = encodedBounds(codec, { ...range, ...(prefix !== undefined && { prefix }) }, toBytes)
   return {
     ...((prefix ?? range) !== undefined && { range: bounds }),
@@ -139,13 +148,62 @@ export function checkBounds({ gt, gte, lt, lte }: Omit<TypedRange<unknown>, 'pre
     throw argumentErrors.bad_range({ problem: 'lt and lte cannot both be given' })
 }
 
-/** Calls the `change` function passed to `merge`, and throws if it returns a promise. */
-export function merged<Value>(change: (value: Value) => Value, value: Value): Value {
+/**
+ * A `merge` function returns this to delete its record. Its type is `undefined`, which is what a merge then resolves to, so
+ * that it fits every function type that programs have declared for a merge.
+ *
+ * @example
+ * import { deleteRecord } from 'orbitkv'
+ *
+ * await users.merge('ann', (user) => (user?.credit === 0 ? deleteRecord : user))
+ */
+export const deleteRecord = Symbol.for('orbitkv.deleteRecord') as unknown as undefined
+
+interface Merge<Value> {
+  readonly keyspace: string
+  readonly key: unknown
+  readonly isStrict: boolean
+  /** Returns another copy of the stored value. It is undefined for a missing key. */
+  readonly decodeAgain: (() => Value) | undefined
+}
+
+/** Calls the `change` function passed to `merge`. Returns the new value, or undefined to delete the key. */
+export function merged<Value>(
+  change: (value: Value | undefined) => Value | undefined,
+  value: Value | undefined,
+  { keyspace, key, isStrict, decodeAgain }: Merge<Value>,
+): Value | undefined {
   const result = change(value)
-  if (!isPromise(result)) return result
-  // Nothing awaits this promise, and an unhandled rejection would end the process.
-  result.catch(() => {})
-  throw argumentErrors.bad_argument({ name: 'change', expected: 'a synchronous function', found: 'an async function' })
+  if (isPromise(result)) {
+    // Nothing awaits this promise, and an unhandled rejection would end the process.
+    result.catch(() => {})
+    throw argumentErrors.bad_argument({
+      name: 'change',
+      expected: 'a synchronous function',
+      found: 'an async function',
+    })
+  }
+  if (result === undefined && decodeAgain !== undefined) {
+    if (isStrict) throw argumentErrors.merge_without_result({ keyspace, key: shown(key) })
+    if (wasChanged(value, decodeAgain)) {
+      warnOnce(
+        'ORBIT_MERGE_DELETED',
+        `a merge in ${keyspace} changed its argument but returned nothing, which deletes the record`,
+      )
+    }
+  }
+  return result === deleteRecord ? undefined : result
+}
+
+function wasChanged(argument: unknown, decode: () => unknown): boolean {
+  try {
+    if (typeof argument !== 'object') return false
+    const stored = decode()
+    return !isRestored(argument, stored) || !isRestored(stored, argument)
+  } catch {
+    // The search for a warning must not fail a merge that works.
+    return false
+  }
 }
 
 /** Computes a counter's next value. For a new counter without `by`, the codec decides between number and bigint. */

@@ -4,14 +4,14 @@
  * Invariant: expired records are never returned, and the engine's memory is exposed only inside the callback of `view`.
  */
 
-import type { Range, RecordView } from '@orbitkv/engine'
-import { checkArray, checkFunction, checkKnownOptions, optionNames, warnOfUnknown } from '../options.ts'
+import { type At, published, type Range, type RecordView } from '@orbitkv/engine'
+import { checkArray, checkFunction, checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import { readMany } from '../read-many.ts'
 import { notMeasured } from '../read-meter.ts'
 import { keyEnd, keySource, toOwnBytes } from '../reader.ts'
-import { decodedValue, isExpired, type Reading, typedEntry } from './reading.ts'
+import { decodedValue, isExpired, type Reading, stateOfRange, typedEntry } from './reading.ts'
 import { encodedBounds } from './typed-codec.ts'
-import type { KeyspaceReads, TypedEntry, TypedRange } from './types.ts'
+import type { KeyspaceEntry, KeyspaceReads, TypedEntry, TypedRange } from './types.ts'
 
 export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   protected readonly reading: Reading<Key, Value>
@@ -21,13 +21,24 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   get(key: Key, ignored?: never): Value | undefined {
-    if (ignored !== undefined) warnOfUnknown(ignored, [], 'get')
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'get', this.reading.isStrict)
     const { meter } = this.reading
     const startedMs = meter.begin()
     const record = this.#find(key)
     const value = record && decodedValue(this.reading, key, record)
     if (startedMs !== notMeasured) meter.end(startedMs)
     return value
+  }
+
+  getEntry(key: Key, ignored?: never): KeyspaceEntry<Key, Value> | undefined {
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'getEntry', this.reading.isStrict)
+    const { meter } = this.reading
+    const startedMs = meter.begin()
+    const record = this.#find(key)
+    const expiry = record?.expiresAt ? { expiresAt: record.expiresAt } : {}
+    const entry = record && { ...typedEntry(this.reading, record), ...expiry }
+    if (startedMs !== notMeasured) meter.end(startedMs)
+    return entry
   }
 
   view<Result>(key: Key, use: (bytes: Uint8Array, offset: number, length: number) => Result): Result | undefined {
@@ -40,7 +51,7 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   async getAsync(key: Key, ignored?: never): Promise<Value | undefined> {
-    if (ignored !== undefined) warnOfUnknown(ignored, [], 'getAsync')
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync', this.reading.isStrict)
     const { engine, state, keyspace, codecs } = this.reading
     state.assertReadable()
     const bytes = toOwnBytes(codecs.key.encode(key), 'a key')
@@ -66,22 +77,28 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   *range(options: TypedRange<Key> = {}): Iterable<TypedEntry<Key, Value>> {
-    const { engine, state, keyspace, meter } = this.reading
-    state.assertReadable()
+    const { engine, keyspace, meter } = this.reading
+    this.reading.state.assertReadable()
     const range = this.toRange(options)
     let left = options.limit ?? Number.POSITIVE_INFINITY
     if (left === 0) return
-    let startedMs = meter.begin()
-    for (const record of engine.range(keyspace.record.id, range)) {
-      if (isExpired(state, record)) continue
-      const entry = typedEntry(this.reading, record)
+    const state = stateOfRange(this.reading.state)
+    range.at = state.at
+    try {
+      let startedMs = meter.begin()
+      for (const record of engine.range(keyspace.record.id, range)) {
+        if (isExpired(state, record)) continue
+        const entry = typedEntry(this.reading, record)
+        if (startedMs !== notMeasured) meter.end(startedMs)
+        yield entry
+        if (--left === 0) return
+        state.assertReadable()
+        startedMs = meter.begin()
+      }
       if (startedMs !== notMeasured) meter.end(startedMs)
-      yield entry
-      if (--left === 0) return
-      state.assertReadable()
-      startedMs = meter.begin()
+    } finally {
+      state.release?.()
     }
-    if (startedMs !== notMeasured) meter.end(startedMs)
   }
 
   getManyAsync(keys: readonly Key[]): Promise<(Value | undefined)[]> {
@@ -101,16 +118,26 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
 
   /** Converts the live records of a range, up to its `expected` number. The range is made when the iteration starts. */
   protected async *scan<Item>(rangeOf: () => Range, toItem: (record: RecordView) => Item): AsyncIterable<Item> {
-    const { engine, state, keyspace } = this.reading
-    state.assertReadable()
+    const { engine, state: live, keyspace } = this.reading
+    live.assertReadable()
     const range = rangeOf()
     let left = range.expected ?? Number.POSITIVE_INFINITY
     if (left === 0) return
-    for await (const record of engine.rangeAsync(keyspace.record.id, range)) {
-      state.assertReadable()
-      if (isExpired(state, record)) continue
-      yield toItem(record)
-      if (--left === 0) return
+    // A count has fixed its revision already.
+    const state = range.at === published ? stateOfRange(live) : live
+    try {
+      for await (const record of engine.rangeAsync(
+        keyspace.record.id,
+        state === live ? range : { ...range, at: state.at },
+      )) {
+        state.assertReadable()
+        if (isExpired(state, record)) continue
+        yield toItem(record)
+        if (--left === 0) return
+      }
+      if (state !== live) state.assertReadable()
+    } finally {
+      state.release?.()
     }
   }
 
@@ -122,8 +149,8 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
     return record === undefined || isExpired(state, record) ? undefined : record
   }
 
-  protected toRange(options: TypedRange<Key>): Range {
-    checkKnownOptions(options, optionNames.range, 'range')
+  protected toRange(options: TypedRange<Key>): Range & { at: At } {
+    checkKnownOptions(options, optionNames.range, 'range', this.reading.isStrict)
     const { codecs, state } = this.reading
     const bounds = encodedBounds(codecs.key, options, toOwnBytes)
     const { reverse, limit } = options

@@ -2,10 +2,12 @@
 
 import type { TupleElement } from '@orbitkv/codecs'
 import type { Transaction } from '../transactions/types.ts'
-import type { BatchBuilder, ConditionOptions, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
+import type { BatchBuilder, ConditionOptions, DeleteOptions, Snapshot, WriteOptions } from '../types.ts'
 import type { IndexRange, TypedEntry, TypedRange } from './codec-types.ts'
+import type { TypedLifetime } from './database-types.ts'
 
 export type * from './codec-types.ts'
+export type { TypedLifetime }
 
 /** Read access to a keyspace. */
 export interface KeyspaceReads<Key, Value> {
@@ -61,7 +63,7 @@ export interface IndexReader<Key, Value> extends IndexReads<Key, Value> {
   ready(): Promise<void>
 }
 
-export interface KeyspacePutOptions extends WriteOptions, ConditionOptions, ExpiryOptions {
+export interface KeyspacePutOptions extends WriteOptions, ConditionOptions, TypedLifetime {
   readonly ifAbsent?: boolean
 }
 
@@ -75,7 +77,7 @@ export interface MergeOptions extends WriteOptions {
 /** A typed view of a batch, which may also hold raw changes and those of other keyspaces. */
 export interface KeyspaceBatch<Key, Value> {
   /** Adds a put to the batch. */
-  put(key: Key, value: Value, options?: ExpiryOptions): this
+  put(key: Key, value: Value, options?: TypedLifetime): this
   /** Adds a delete to the batch. A missing key is not an error. */
   delete(key: Key): this
   /** Changes collected in the whole batch so far. */
@@ -87,7 +89,7 @@ export interface KeyspaceBatch<Key, Value> {
 /** A keyspace inside a transaction. Reads see the transaction's own writes. */
 export interface KeyspaceTransaction<Key, Value, IndexName extends string = never> extends KeyspaceReads<Key, Value> {
   /** Buffers a put until the transaction commits. */
-  put(key: Key, value: Value, options?: ExpiryOptions): void
+  put(key: Key, value: Value, options?: TypedLifetime): void
   /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
   /** The index reflects the transaction's own writes. */
@@ -112,9 +114,9 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
    */
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value>
   /**
-   * Atomically replaces the value with the result of `change`, and resolves to that result. Undefined stands for a missing
-   * key, so returning it deletes the key. `change` must be synchronous and must not write. It runs before `merge`
-   * returns, unless the value is in the cold tier.
+   * Atomically replaces the value with the result of `change`, and resolves to that result. It receives undefined for a
+   * missing key, and returns `deleteRecord` to delete the key. Returning undefined also deletes it, which a strict store
+   * refuses. `change` must be synchronous and must not write. It runs before `merge` returns, unless the value is in the cold tier.
    *
    * @example
    * await users.merge('ann', (user) => user && { ...user, credit: user.credit + 10 })

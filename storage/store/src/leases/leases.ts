@@ -27,7 +27,7 @@ import {
 import { noteProgress, type Timer } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import { defaultKeyspace, leasedKeyspace, leaseKeyspace } from '../keyspaces.ts'
-import { checkOptions } from '../options.ts'
+import { checkKnownOptions } from '../options.ts'
 import type { WriteOptions } from '../types.ts'
 import type { WritePath } from '../write-path.ts'
 import { leasedKey, leaseKey, leaseValue, parseLease, parseLeased } from './lease-records.ts'
@@ -63,6 +63,7 @@ interface Lease {
 /** The part of the write path that leases use. */
 export type LeasesOptions = Pick<
   WritePath,
+  | 'isStrict'
   | 'engine'
   | 'clock'
   | 'gate'
@@ -136,7 +137,7 @@ export class StoreLeases implements Leases {
     this.#options.assertWritable()
     this.#options.queue.drain()
     Loads.forbidRestart()
-    checkOptions(options)
+    checkKnownOptions(options, ['durability', 'id'], 'grant', this.#options.isStrict)
     const { id = this.#unusedId() } = options
     // Validate the ttl. It is optional for a put, but required here.
     this.#options.expiry(ttl ?? Number.NaN)

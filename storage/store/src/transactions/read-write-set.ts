@@ -75,7 +75,7 @@ export class OwnRecord implements RecordView {
   readonly version = 0
   readonly previousRevision = 0
   expiresAt = 0
-  readonly lease = 0
+  lease = 0
   readonly tag = 0
   readonly expired = false
 }
@@ -236,6 +236,7 @@ export class ReadWriteSet {
     own.valueStart = words[word + valueStartAt]
     own.valueBytes = words[word + valueEndAt] - own.valueStart
     own.expiresAt = readUint64(words, word + expiresAtAt)
+    own.lease = readUint64(words, word + leaseAt)
     return own
   }
 

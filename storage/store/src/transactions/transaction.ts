@@ -19,7 +19,7 @@ import {
 import { storeErrors } from '../errors.ts'
 import type { Reading } from '../keyspaces/reading.ts'
 import { defaultKeyspace } from '../keyspaces.ts'
-import { checkArray, checkFunction, checkKnownOptions, leaseOf, optionNames, warnOfUnknown } from '../options.ts'
+import { checkArray, checkFunction, checkKnownOptions, checkOptionNames, leaseOf, optionNames } from '../options.ts'
 import { readMany } from '../read-many.ts'
 import { notMeasured, type ReadMeter } from '../read-meter.ts'
 import { copyOut, keyEnd, keySource, toBytes, toRange } from '../reader.ts'
@@ -31,6 +31,7 @@ import { type Transaction, transactionLimits } from './types.ts'
 
 /** The part of the store that a transaction uses. */
 export interface TransactionSource {
+  readonly isStrict: boolean
   readonly engine: Engine
   readonly meter: ReadMeter
   /** Converts a time to live into an expiry time. Throws if it is invalid. */
@@ -77,7 +78,8 @@ export class StoreTransaction implements Transaction {
 
   // ---- public interface
 
-  get(key: Bytes): Uint8Array | undefined {
+  get(key: Bytes, ignored?: never): Uint8Array | undefined {
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'get', this.#source.isStrict)
     const { meter } = this.#source
     const startedMs = meter.begin()
     const record = this.#find(key)
@@ -95,7 +97,8 @@ export class StoreTransaction implements Transaction {
     return record === undefined ? undefined : use(record.bytes, record.valueStart, record.valueBytes)
   }
 
-  async getAsync(key: Bytes): Promise<Uint8Array | undefined> {
+  async getAsync(key: Bytes, ignored?: never): Promise<Uint8Array | undefined> {
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync', this.#source.isStrict)
     const end = keyEnd(key)
     const record = await this.findAsync(defaultKeyspace, ownBytes(keySource, end))
     return record === undefined ? undefined : copyOut(record)
@@ -127,7 +130,7 @@ export class StoreTransaction implements Transaction {
   }
 
   *range(options: RangeOptions = {}): Iterable<Entry> {
-    const range = toRange(options, this.at)
+    const range = toRange(options, this.at, this.#source.isStrict)
     let left = options.limit ?? Number.POSITIVE_INFINITY
     this.#assertReadable()
     if (left === 0) return
@@ -144,7 +147,7 @@ export class StoreTransaction implements Transaction {
   }
 
   async *rangeAsync(options: RangeOptions = {}): AsyncIterable<Entry> {
-    const range = toRange(options, this.at)
+    const range = toRange(options, this.at, this.#source.isStrict)
     let left = options.limit ?? Number.POSITIVE_INFINITY
     this.#assertReadable()
     if (left === 0) return
@@ -155,7 +158,7 @@ export class StoreTransaction implements Transaction {
   }
 
   put(key: Bytes, value: Bytes, options: ExpiryOptions = {}): void {
-    checkKnownOptions(options, optionNames.expiry, 'a put in a transaction')
+    checkKnownOptions(options, optionNames.expiry, 'a put in a transaction', this.#source.isStrict)
     const valueBytes = toBytes(value, 'a value')
     const expiresAt = this.#source.expiry(options.ttl)
     const end = keyEnd(key)
@@ -163,7 +166,7 @@ export class StoreTransaction implements Transaction {
   }
 
   delete(key: Bytes, ignored?: never): void {
-    warnOfUnknown(ignored, [], 'a delete in a transaction')
+    checkOptionNames(ignored, [], 'a delete in a transaction', this.#source.isStrict)
     const end = keyEnd(key)
     this.write(defaultKeyspace, keySource, 0, end, undefined, 0, 0)
   }

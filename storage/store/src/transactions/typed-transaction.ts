@@ -2,20 +2,21 @@
 
 import { fromLatin1 } from '@orbitkv/bytes/portable'
 import type { Change, Keyspace, Range } from '@orbitkv/engine'
+import { keepsLifetime, lifetimeAfter } from '../kept-expiry.ts'
 import { EntryCheck } from '../keyspaces/entry-check.ts'
 import { EntryReader, type Found, type OwnWrites } from '../keyspaces/index-reader.ts'
 import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
-import type { KeyspaceTransaction } from '../keyspaces/types.ts'
-import { checkKnownOptions, optionNames, warnOfUnknown } from '../options.ts'
-import type { ExpiryOptions } from '../types.ts'
+import type { KeyspaceTransaction, TypedLifetime } from '../keyspaces/types.ts'
+import { checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
+import type { toBytes } from '../reader.ts'
 import type { StoreTransaction } from './transaction.ts'
 
 /** Encodes a keyspace's puts and deletes as changes. */
 export interface ChangesOf<Key, Value> {
-  put(key: Key, value: Value, options: ExpiryOptions): Change
-  delete(key: Key): Change
+  put(key: Key, value: Value, options: TypedLifetime, bytesOf?: typeof toBytes): Change
+  delete(key: Key, bytesOf?: typeof toBytes): Change
 }
 
 /** Index reads inside a transaction. They include its own writes, which have no stored entries yet. */
@@ -64,9 +65,13 @@ export class TypedTransaction<Key, Value, IndexName extends string>
     this.#changes = changes
   }
 
-  put(key: Key, value: Value, options: ExpiryOptions = {}): void {
-    checkKnownOptions(options, optionNames.expiry, 'a put in a transaction')
-    const { keyspace, key: bytes, value: valueBytes, expiresAt, lease } = this.#changes.put(key, value, options)
+  put(key: Key, value: Value, options: TypedLifetime = {}): void {
+    checkKnownOptions(options, optionNames.typedExpiry, 'a put in a transaction', this.reading.isStrict)
+    const change = this.#changes.put(key, value, options)
+    const { keyspace, key: bytes, value: valueBytes } = change
+    const { expiresAt, lease } = keepsLifetime(change)
+      ? lifetimeAfter(change, this.#tx.find(keyspace, bytes, 0, bytes.length))
+      : change
     this.#tx.write(keyspace, bytes, 0, bytes.length, valueBytes, expiresAt, lease)
   }
 
@@ -75,7 +80,7 @@ export class TypedTransaction<Key, Value, IndexName extends string>
   }
 
   delete(key: Key, ignored?: never): void {
-    warnOfUnknown(ignored, [], 'a delete in a transaction')
+    checkOptionNames(ignored, [], 'a delete in a transaction', this.reading.isStrict)
     const { keyspace, key: bytes } = this.#changes.delete(key)
     this.#tx.write(keyspace, bytes, 0, bytes.length, undefined, 0, 0)
   }

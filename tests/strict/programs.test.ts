@@ -1,0 +1,48 @@
+/** A generated program without slips or rival writers sees the same with and without `strict`, wherever its data is. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import { type Database, structured, utf8 } from 'orbitkv'
+import { temporaryFolder } from '../support/files.ts'
+import { startServer } from '../support/orbit.ts'
+import { programOf, type Step } from '../upgrade/stores/generate.ts'
+import { Interpreter } from '../upgrade/stores/interpret.ts'
+import { connectTo, openPlace } from './places.ts'
+
+const seeds = seedsFor('strict programs', { kept: [], fresh: 4 })
+
+/** Outside a transaction, a loop that writes is its own rival. A real server's time cannot be advanced. */
+function withoutRivals(program: readonly Step[]): Step[] {
+  return program
+    .filter(({ op }) => op !== 'pass')
+    .map((step) => (step.op === 'loop' ? { ...step, reaction: 'nothing', writes: [] } : step))
+}
+
+async function observe(db: Database, name: string): Promise<unknown[][]> {
+  const observed: unknown[][] = []
+  for (const seed of seeds) {
+    const interpreter = new Interpreter({ utf8, structured }, db, `${name} ${seed}`, () => {})
+    const observations = await interpreter.run(withoutRivals(programOf(seed)))
+    observed.push([seed, ...observations.map(({ step, seen }) => ({ step, seen }))])
+  }
+  return observed
+}
+
+for (const place of ['embedded', 'shared', 'served on three shards'] as const) {
+  test(place, async (t) => {
+    const expected = await observe(await openPlace(t, place, false), 'cards')
+    assert.deepEqual(await observe(await openPlace(t, place, true), 'cards'), expected)
+  })
+}
+
+test('on two workers', async (t) => {
+  const server = await startServer(['--data', temporaryFolder(t).path, '--http-port', '0', '--workers', '2'])
+  try {
+    const { url } = server.listeners.http!
+    const expected = await observe(await connectTo(t, url, false), 'lenient')
+    assert.deepEqual(await observe(await connectTo(t, url, true), 'strict'), expected)
+  } finally {
+    await server.stop()
+  }
+})
