@@ -7,13 +7,17 @@ import { serveSteps } from '../harness/steps.ts'
 
 const load = <Module>(name: string): Promise<Module> => import(join(process.argv[2], 'apps/orbitkv/src', name))
 
+const strictness = process.argv[3] === 'strict' ? { strict: true } : {}
 const keys = Array.from({ length: 100_000 }, (_, index) => `key:${String((index * 7919) % 100_000).padStart(12, '0')}`)
 const value = Buffer.alloc(100, 'x')
 const batchKeys = 1000
 const scanKeys = 100
+const shortScanKeys = 10
+const user = { name: 'Ada', visits: 7, tags: ['admin', 'early'] }
 
 let store: Library.Store
 let client: Awaited<ReturnType<typeof ClientLibrary.connect>>
+let users: Library.TypedKeyspace<string, Library.Json, 'byKey'>
 let position = 0
 
 function nextKey(): string {
@@ -42,7 +46,7 @@ async function putBatches(count: number): Promise<number> {
 
 serveSteps({
   async open({ path, durability }: { path: string; durability: Library.Durability }) {
-    store = await (await load<typeof Library>('index.ts')).open(path, { durability })
+    store = await (await load<typeof Library>('index.ts')).open(path, { durability, ...strictness })
     await putBatches(keys.length)
   },
   get(count: number) {
@@ -58,11 +62,37 @@ serveSteps({
   batch: putBatches,
   transact: (count: number) =>
     repeat(count, 1, () => store.transact((transaction) => transaction.put(nextKey(), transaction.get(nextKey())!))),
+  async openKeyspace(path: string) {
+    const { open, utf8, json } = await load<typeof Library>('index.ts')
+    store = await open(path, { durability: 'none', ...strictness })
+    users = store.keyspace('users', { key: utf8, value: json, indexes: { byKey: { by: (_, key) => key } } })
+    await repeat(keys.length, 128, () => users.put(nextKey(), user))
+  },
+  typedGet(count: number) {
+    for (let done = 0; done < count; done++) users.get(nextKey())
+    return count
+  },
+  typedScan(count: number) {
+    let done = 0
+    while (done < count) for (const _ of users.range({ gte: nextKey(), limit: shortScanKeys })) done++
+    return done
+  },
+  indexScan(count: number) {
+    let done = 0
+    while (done < count) for (const _ of users.index('byKey').range({ gte: nextKey(), limit: shortScanKeys })) done++
+    return done
+  },
+  typedPut: (count: number) => repeat(count, 1, () => users.put(nextKey(), user)),
   async connect(url: string) {
-    client = await (await load<typeof ClientLibrary>('client.ts')).connect(url)
+    client = await (await load<typeof ClientLibrary>('client.ts')).connect(url, strictness)
     await repeat(keys.length, 128, () => client.put(nextKey(), value))
   },
   clientGet: (count: number) => repeat(count, 128, () => client.get(nextKey())),
   clientPut: (count: number) => repeat(count, 128, () => client.put(nextKey(), value)),
+  async clientScan(count: number) {
+    let done = 0
+    while (done < count) for await (const _ of client.range({ gte: nextKey(), limit: scanKeys })) done++
+    return done
+  },
   close: () => Promise.all([store?.close(), client?.close()]).then(() => {}),
 })

@@ -12,6 +12,7 @@ import { StepChild } from '../harness/steps.ts'
 
 export interface Place {
   readonly checkout: string
+  readonly strict?: boolean
   /** An empty folder for the data. */
   readonly folder: string
 }
@@ -30,6 +31,7 @@ const keyCount = 100_000
 export const subjects: Readonly<Record<string, (place: Place) => Promise<Subject>>> = {
   embedded: (place) =>
     embedded(place, 'none', { get: 1_000_000, scan: 1_000_000, put: 100_000, batch: 200_000, transact: 50_000 }),
+  keyspace,
   'embedded-synced': (place) => embedded(place, 'always', { put: 4000 }),
   redis: (place) =>
     redis(
@@ -70,6 +72,13 @@ async function embedded(place: Place, durability: string, counts: Record<string,
   return { pids: [child.pid], paths: stepsOf(child, counts), stop: () => stopChild(child) }
 }
 
+async function keyspace(place: Place): Promise<Subject> {
+  const child = startChild(place)
+  await child.run('openKeyspace', place.folder)
+  const counts = { typedGet: 300_000, typedScan: 300_000, indexScan: 100_000, typedPut: 30_000 }
+  return { pids: [child.pid], paths: stepsOf(child, counts), stop: () => stopChild(child) }
+}
+
 interface RedisLoad {
   readonly command: string
   readonly connections: number
@@ -98,7 +107,7 @@ async function client(place: Place): Promise<Subject> {
   await child.run('connect', server.listeners.http.url)
   return {
     pids: [server.pid, child.pid],
-    paths: stepsOf(child, { clientGet: 100_000, clientPut: 40_000 }),
+    paths: stepsOf(child, { clientGet: 100_000, clientPut: 40_000, clientScan: 100_000 }),
     stop: () => stopChild(child).then(() => server.stop()),
   }
 }
@@ -121,8 +130,8 @@ function serve({ checkout, folder }: Place, flags: readonly string[]): Promise<S
   return startServer(flags, { folder, launcher: join(checkout, 'apps/node/bin/orbit.js'), nodeFlags: sourceFlags })
 }
 
-function startChild({ checkout }: Place): StepChild {
-  return new StepChild(join(import.meta.dirname, 'child.ts'), [checkout])
+function startChild({ checkout, strict }: Place): StepChild {
+  return new StepChild(join(import.meta.dirname, 'child.ts'), [checkout, strict ? 'strict' : ''])
 }
 
 async function stopChild(child: StepChild): Promise<void> {
