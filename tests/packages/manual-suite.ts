@@ -8,7 +8,9 @@ import { test } from 'node:test'
 import { checkLinks } from '../../tools/tidy/links.ts'
 import { missingEtcd } from '../cluster/harness.ts'
 import { launch, noChromium } from '../console/browser.ts'
+import { temporaryFolder } from '../support/files.ts'
 import { eventually, waitMsMax } from '../support/wait.ts'
+import { checkSampleTypes } from './sample-types.ts'
 import { moveShopUp } from './shop-journey.ts'
 import { type Installation, Walkthrough } from './walkthrough.ts'
 
@@ -42,6 +44,9 @@ export function manualSuite(installation: Installation, { isThorough }: { isThor
     const isInPackage = (path: string): boolean => !path.startsWith('..') && existsSync(join(installed, path))
     assert.deepEqual(checkLinks(pages, isInPackage), [])
   })
+
+  test('the samples of the key-value pages compile under the settings of tsc --init', (t) =>
+    checkSampleTypes(installed, temporaryFolder(t).path))
 
   test("the README's steps work in their order", { skip: needs('curl', 'redis-cli', 'etcdctl') }, async (t) => {
     const reader = await Walkthrough.begin(t, installation)

@@ -26,7 +26,7 @@ export async function moveShopUp(t: TestContext, reader: Walkthrough): Promise<v
   const runShop = (): Promise<string> => reader.run(`node fill.ts; node sell.ts; node visit.ts ${++stages}`)
   let expected = await runShop()
   async function runShopOn(where: string | string[]): Promise<void> {
-    const connecting = `(await import('orbitkv/client')).connect(${JSON.stringify(where)}, { timeout: 90_000 })`
+    const connecting = `(await import('orbitkv/client')).connect(${JSON.stringify(where)}, { strict: true, timeout: 90_000 })`
     const changed = shop.replace(/open\(.*?\)/, connecting)
     assert.notEqual(changed, shop)
     writeFileSync(join(folder, 'shop.ts'), changed)
