@@ -60,6 +60,14 @@ const actorRight: CatalogueEntry = {
   partOf: 'eval',
 }
 
+/** The permission to read the depth of an order book and nothing else. It has the categories of `get`. */
+const depthRight: CatalogueEntry = {
+  name: 'orbit.depth',
+  classes: ['read', 'string', 'fast'],
+  isOpen: false,
+  partOf: 'get',
+}
+
 /** The commands of Redis 7.0 to 7.4 that this server lacks. An ACL file of Redis may name them. */
 const absentCommands = [
   'asking cluster|myshardid failover fcall fcall_ro migrate psync replconf restore-asking sync',
@@ -74,7 +82,7 @@ export function catalogueOf(commands: Iterable<Command>): Catalogue {
     isOpen: command.flags.includes('no_auth'),
     usesChannels: usesChannels(command),
   }))
-  return new Catalogue([...entries, actorRight], absentCommands)
+  return new Catalogue([...entries, actorRight, depthRight], absentCommands)
 }
 
 /** Rate limits do not apply to the commands with which an administrator finds and ends an overload. */
