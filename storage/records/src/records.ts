@@ -12,6 +12,7 @@ import { Table } from './table.ts'
 import { writeAtomically } from './transaction.ts'
 import { Views } from './views.ts'
 import { WriteBatch } from './write-batch.ts'
+import { WriterCheck } from './writer-check.ts'
 
 export type Definitions = Readonly<Record<string, TableDefinition>>
 export type Tables<D extends Definitions> = {
@@ -36,6 +37,7 @@ export class Records<D extends Definitions> implements Disposable {
   readonly #rowTables: readonly RowTable[]
   readonly #batch = new WriteBatch()
   readonly #snapshots = new Map<Snapshot, readonly TableSnapshot[]>()
+  readonly #writerCheck: WriterCheck | undefined
   #isInTransaction = false
   #failure: Error | undefined
 
@@ -51,6 +53,7 @@ export class Records<D extends Definitions> implements Disposable {
     this.#store = store
     this.#rowTables = list.map((definition, index) => new RowTable(definition, recordKeyspace, prefixes[index]))
     for (const table of this.#rowTables) table.load(owner)
+    if (store.stats().details.readOnly) this.#writerCheck = new WriterCheck(store, prefixes)
     if (addsTable) owner.write(changes)
     // A reader need not record its appended fields, which it reads as zero.
     else if (changes.length > 0) unlessCode('engine.read_only', () => owner.write(changes))
@@ -142,5 +145,6 @@ export class Records<D extends Definitions> implements Disposable {
 
   #assertOpen(): void {
     if (this.#failure !== undefined) throw this.#failure
+    this.#writerCheck?.run()
   }
 }
