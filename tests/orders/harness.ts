@@ -51,6 +51,18 @@ export class Embedded {
   }
 }
 
+/** Returns a function that keeps things open until the test ends, and then closes them, the last one first. */
+export function closeAtEnd(t: TestContext): <Thing extends { close(): unknown }>(thing: Thing) => Thing {
+  const things: { close(): unknown }[] = []
+  t.after(async () => {
+    for (const thing of things.reverse()) await thing.close()
+  })
+  return (thing) => {
+    things.push(thing)
+    return thing
+  }
+}
+
 export function basic(user: string): string {
   return `Basic ${btoa(`${user}:${user}-password`)}`
 }

@@ -10,7 +10,10 @@ interface Waiting {
 }
 
 /** Whether running the command twice does no harm. */
-export const isRepeatable = ({ type }: Command): boolean => type === 'place' || type === 'trade'
+export const isRepeatable = (command: Command): boolean =>
+  command.type === 'place' ||
+  command.type === 'trade' ||
+  ((command.type === 'fill' || command.type === 'reduce') && command.reportId !== undefined)
 
 export class CallBatcher {
   readonly #execute: (commands: Command[]) => Promise<Result[]>

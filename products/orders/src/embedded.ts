@@ -6,6 +6,7 @@ import type { Store, Transaction } from '@orbitkv/store'
 import { badRequest } from './commands/checks.ts'
 import type { Settle } from './commands/executor.ts'
 import { ordersErrors } from './errors.ts'
+import { checkOrderOptions } from './options.ts'
 import { Orders } from './orders.ts'
 import { type OrdersOptions, ordersService } from './service.ts'
 import type { Ack, Command, OrderChange } from './types.ts'
@@ -17,7 +18,8 @@ export interface EmbeddedOptions extends OrdersOptions {
   /**
    * Keeps the caller's own keys, such as balances, in step with the orders. It runs in the commit of every command, of
    * every atomic batch, and of every order that `cancelAll` or its expiry time ends. It is synchronous. If it throws,
-   * that change alone is undone, and fails with `orders.not_settled`.
+   * that change alone is undone, and fails with `orders.not_settled`. The store records that it has this function. A program
+   * that opens its orders without one gets a warning, and expires no order until it changes one itself.
    *
    * @example
    * import type { OrdersOptions } from 'orbitkv/orders'
@@ -59,9 +61,10 @@ const openStores = new WeakSet<Store>()
  */
 export async function openOrders(store: Store, options: EmbeddedOptions): Promise<EmbeddedOrders> {
   if (openStores.has(store)) throw ordersErrors.already_open()
+  checkOrderOptions(options, 'openOrders', store.isStrict)
   const guard = new SettleGuard()
   const settle = options?.settle === undefined ? undefined : guard.around(options.settle)
-  const definition = ordersService(options, store.valueBytesMax, settle)
+  const definition = ordersService(options, store.valueBytesMax, settle, Boolean(store.stats().details.readOnly))
   const { clock = realClock } = options
   const host = hostStore(store, clock, options.onError)
   openStores.add(store)
@@ -81,6 +84,7 @@ export async function openOrders(store: Store, options: EmbeddedOptions): Promis
     },
     clock,
     guard,
+    store.isStrict,
   )
 }
 
@@ -90,8 +94,8 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   readonly #guard: SettleGuard
   #closing: Promise<void> | undefined
 
-  constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock, guard?: SettleGuard) {
-    super(host.router, clock)
+  constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock, guard?: SettleGuard, isStrict = false) {
+    super(host.router, clock, (options, call) => checkOrderOptions(options, call, isStrict))
     this.#host = host
     this.#release = release
     this.#guard = guard ?? new SettleGuard()

@@ -23,6 +23,11 @@ export const ordersErrors = defineErrors('orders', {
     retry: 'no',
     text: 'this trade id already belongs to the trade at event {sequence}, which has other terms',
   },
+  report_id_reused: {
+    retry: 'no',
+    text: 'this report id already belongs to event {sequence} of order {id}, which has other terms',
+  },
+  too_late: { retry: 'no', text: 'it is too late to fill this order of {instrument}: {reason}' },
   cross_shard: {
     retry: 'no',
     text: 'an atomic batch must stay in one shard, but {instrument} and {other} are in different ones',

@@ -6,7 +6,14 @@ export { Book } from './book/book.ts'
 export { describeKeyspace } from './book/instruments.ts'
 export { CallBatcher, isRepeatable } from './call-batcher.ts'
 export type { Settle } from './commands/executor.ts'
-export { type ArgumentKind, assertFields, assertTypeOf, fieldsOf, isReturned } from './commands/fields.ts'
+export {
+  type ArgumentKind,
+  assertFields,
+  assertTypeOf,
+  fieldsOf,
+  isReturned,
+  reportFieldsOf,
+} from './commands/fields.ts'
 export {
   assertInstrumentName,
   type InstrumentRules,
@@ -18,6 +25,7 @@ export {
 export { type EmbeddedOptions, type EmbeddedOrders, openOrders } from './embedded.ts'
 export * from './encoded/index.ts'
 export { ordersErrors } from './errors.ts'
+export { checkOrderOptions } from './options.ts'
 export { Orders, type ReadOptions, type StreamOptions } from './orders.ts'
 export type { ConnectedOrders, ConnectOrdersOptions, RemoteOrders } from './remote-types.ts'
 export { type OrdersOptions, type OrdersService, type OrdersStats, ordersService } from './service.ts'

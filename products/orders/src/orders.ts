@@ -6,11 +6,14 @@ import type { Clock } from '@orbitkv/runtime'
 import { type Listing, listPage } from './book/listings.ts'
 import { CallBatcher, isRepeatable } from './call-batcher.ts'
 import { badRequest } from './commands/checks.ts'
-import { assertFields, assertTypeOf } from './commands/fields.ts'
+import { assertFields, assertTypeOf, reportFieldsOf } from './commands/fields.ts'
+import { reportsNeedUpgrade } from './commands/late-fills.ts'
 import { assertInstrumentName, type InstrumentRules } from './commands/rules.ts'
+import { depthChanges } from './depth-changes.ts'
 import { ordersErrors, withIndex } from './errors.ts'
 import { slotOfInstrument } from './format/schema.ts'
 import { needsUpgrade } from './format/v1.ts'
+import type { CheckOptions } from './options.ts'
 import { type OrdersRequest, type Settlement, serviceName } from './service.ts'
 import {
   type Ack,
@@ -28,7 +31,6 @@ import {
   type ExecutionQuery,
   type Fill,
   type InstrumentInfo,
-  type Level,
   type ListQuery,
   limits,
   type Order,
@@ -73,14 +75,17 @@ interface Group {
 export class Orders {
   readonly #router: Router
   readonly #singles: CallBatcher
+  readonly #checkOptions: CheckOptions
   readonly #longCalls = new Set<Promise<unknown>>()
 
   /**
    * Individual commands are batched automatically. With a clock, a batch collects the commands of one event loop turn.
-   * Without one, it is sent in the next microtask.
+   * Without one, it is sent in the next microtask. A server gives no `checkOptions`, because it passes whole requests as
+   * options.
    */
-  constructor(router: Router, clock?: Clock) {
+  constructor(router: Router, clock?: Clock, checkOptions: CheckOptions = () => {}) {
     this.#router = router
+    this.#checkOptions = checkOptions
     this.#singles = new CallBatcher(
       (commands) => this.#execute(commands, regroupingsMax),
       () => clock?.turn() ?? Promise.resolve(),
@@ -103,12 +108,15 @@ export class Orders {
     return this.#single('amend', amendment)
   }
 
-  /** Cancels part of an order's remaining quantity. */
+  /** Cancels part of an order's remaining quantity. With a `reportId`, repeating the call changes nothing. */
   reduce(reduction: Reduction): Promise<Ack> {
     return this.#single('reduce', reduction)
   }
 
-  /** Fills one order. To fill a buy order and a sell order against each other, use `trade`. */
+  /**
+   * Fills one order. With a `reportId`, repeating the call changes nothing. To fill a buy order and a sell order against
+   * each other, use `trade`.
+   */
   fill(fill: Fill): Promise<Ack> {
     return this.#single('fill', fill)
   }
@@ -144,6 +152,7 @@ export class Orders {
    */
   async execute(commands: readonly Command[], options?: ExecuteOptions): Promise<Result[]> {
     assertFields(options, 'execute')
+    this.#checkOptions(options, 'execute')
     const { atomic = false } = options ?? {}
     if (typeof atomic !== 'boolean') throw badRequest('atomic', 'true or false')
     if (atomic) return this.executeAtomically(commands)
@@ -170,7 +179,7 @@ export class Orders {
   /** Finds open, finished and archived orders. */
   async get(ref: OrderRef, options?: ReadOptions): Promise<Order | undefined> {
     assertFields(ref, 'get')
-    return this.#call(ref?.instrument, { kind: 'get', ref: copyOf(ref) }, reading(options))
+    return this.#call(ref?.instrument, { kind: 'get', ref: copyOf(ref) }, this.#reading(options))
   }
 
   /** A page of a user's open orders, by instrument and id. */
@@ -178,7 +187,7 @@ export class Orders {
     assertFields(query, 'active')
     if (query?.user === undefined) throw badRequest('user', 'given; snapshot lists the orders of all users')
     const request = { kind: 'active', query: { ...query } } as const
-    const pages = await this.#callSome<Order[]>(query?.instrument, request, reading(options))
+    const pages = await this.#callSome<Order[]>(query?.instrument, request, this.#reading(options))
     if (pages.length === 1) return pages[0]!
     return pages
       .flat()
@@ -193,14 +202,14 @@ export class Orders {
   async snapshot(query: SnapshotQuery, options?: ReadOptions): Promise<SnapshotPage> {
     assertFields(query, 'snapshot')
     this.#assertUpgraded('a snapshot')
-    return this.#call(query?.instrument, { kind: 'snapshot', query: copyOf(query) }, reading(options))
+    return this.#call(query?.instrument, { kind: 'snapshot', query: copyOf(query) }, this.#reading(options))
   }
 
   /** A page of a user's finished orders in one instrument. */
   async orderHistory(query: OrderHistoryQuery, options?: ReadOptions): Promise<OrderHistoryPage> {
     assertFields(query, 'orderHistory')
     this.#assertUpgraded('the order history')
-    return this.#call(query?.instrument, { kind: 'orderHistory', query: copyOf(query) }, reading(options))
+    return this.#call(query?.instrument, { kind: 'orderHistory', query: copyOf(query) }, this.#reading(options))
   }
 
   /**
@@ -242,7 +251,7 @@ export class Orders {
   async executions(query: ExecutionQuery, options?: ReadOptions): Promise<Execution[]> {
     assertFields(query, 'executions')
     this.#assertUpgraded('a list of executions')
-    return this.#call(query?.instrument, { kind: 'executions', query: copyOf(query) }, reading(options))
+    return this.#call(query?.instrument, { kind: 'executions', query: copyOf(query) }, this.#reading(options))
   }
 
   /**
@@ -251,8 +260,8 @@ export class Orders {
    * @example
    * const { bids, asks } = await orders.depth('ACME', 5)
    */
-  depth(instrument: string, levels = 20, options?: ReadOptions): Promise<Depth> {
-    return this.#call(instrument, { kind: 'depth', instrument, levels }, reading(options))
+  async depth(instrument: string, levels = 20, options?: ReadOptions): Promise<Depth> {
+    return this.#call(instrument, { kind: 'depth', instrument, levels }, this.#reading(options))
   }
 
   /** Resolves to the best bid and the best ask. An empty side is undefined. */
@@ -266,7 +275,9 @@ export class Orders {
    * quantity 0 removes it. Changes are merged if the reader is slow. While the book is idle, an empty change is yielded
    * every few seconds.
    */
-  async *depthChanges(query: DepthQuery, { signal }: StreamOptions = {}): AsyncGenerator<Depth> {
+  async *depthChanges(query: DepthQuery, options: StreamOptions = {}): AsyncGenerator<Depth> {
+    this.#checkOptions(options, 'a feed of orders')
+    const { signal } = options
     assertFields(query, 'depth')
     this.#assertUpgraded('the depth feed')
     const { instrument, levels = 20 } = query ?? {}
@@ -290,7 +301,8 @@ export class Orders {
   }
 
   /**
-   * Halts trading until `resume`, even across restarts. Meanwhile, orders can only be reduced, cancelled or expired.
+   * Halts trading until `resume`, even across restarts. Meanwhile, orders can only be reduced, cancelled or expired,
+   * or filled with `allowLate`.
    */
   halt(instrument: string): Promise<void> {
     return this.#setHalted(instrument, true)
@@ -319,12 +331,12 @@ export class Orders {
    */
   async rules(instrument: string, options?: ReadOptions): Promise<InstrumentRules | undefined> {
     this.#assertUpgraded('reading the rules')
-    return this.#call(instrument, { kind: 'rules', instrument }, reading(options))
+    return this.#call(instrument, { kind: 'rules', instrument }, this.#reading(options))
   }
 
   /** Lists the instruments of all shards, sorted by name. */
   async instruments(options?: ReadOptions): Promise<InstrumentInfo[]> {
-    const lists = await this.#callSome<InstrumentInfo[]>(undefined, { kind: 'instruments' }, reading(options))
+    const lists = await this.#callSome<InstrumentInfo[]>(undefined, { kind: 'instruments' }, this.#reading(options))
     return lists.flat().sort((a, b) => compareText(a.name, b.name))
   }
 
@@ -341,7 +353,9 @@ export class Orders {
    * Yields pages of events, continuing across leader changes. The first page comes at once. While there are no events,
    * an empty page comes every few seconds.
    */
-  async *pages(query: EventQuery, { signal }: StreamOptions = {}): AsyncGenerator<EventPage> {
+  async *pages(query: EventQuery, options: StreamOptions = {}): AsyncGenerator<EventPage> {
+    this.#checkOptions(options, 'a feed of orders')
+    const { signal } = options
     const { instrument, user } = query ?? {}
     let page = await this.history(query)
     while (!signal?.aborted) {
@@ -397,6 +411,11 @@ export class Orders {
     })
   }
 
+  #reading(options: ReadOptions | undefined): CallOptions {
+    this.#checkOptions(options, 'a query of orders')
+    return reading(options)
+  }
+
   #assertUpgraded(what: string, version: number = clusterVersions.second): void {
     if (this.#router.clusterVersion < version) throw needsUpgrade(what, version)
   }
@@ -405,7 +424,7 @@ export class Orders {
     assertFields(query, 'list')
     this.#assertUpgraded('a list by time', clusterVersions.third)
     return this.#longCall(() =>
-      listPage<Value>(listing, query, (request) => this.#route(request.instrument, request, reading(options))),
+      listPage<Value>(listing, query, (request) => this.#route(request.instrument, request, this.#reading(options))),
     )
   }
 
@@ -484,12 +503,16 @@ export class Orders {
       return group
     }
     const isUpgraded = this.#router.clusterVersion >= clusterVersions.second
+    const takesReports = this.#router.clusterVersion >= clusterVersions.seventh
     for (let index = 0; index < commands.length; index++) {
       const command = commands[index] as Command & Partial<Placement>
       try {
         // A leader of cluster version 1 would silently ignore `data`.
         if (!isUpgraded && command?.data) throw needsUpgrade('the field data')
         if (!isUpgraded && command?.type === 'trade') throw needsUpgrade('a trade')
+        // An older leader would ignore these too.
+        if (!takesReports && reportFieldsOf(command?.type).some((field) => Reflect.get(command, field)))
+          throw reportsNeedUpgrade()
         const group = byInstrument.get(command?.instrument) ?? groupOf(command?.instrument)
         group.indexes.push(index)
       } catch (error) {
@@ -547,19 +570,4 @@ const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 
  */
 function copyOf<Argument>(argument: Argument): Argument {
   return (argument as object | undefined)?.constructor === Object ? { ...argument } : argument
-}
-
-/** Returns the levels that are new or changed. A level that is missing from `after` is returned with quantity 0. */
-function depthChanges(before: Depth, after: Depth): Depth {
-  return { sequence: after.sequence, bids: changes(before.bids, after.bids), asks: changes(before.asks, after.asks) }
-}
-
-function changes(before: readonly Level[], after: readonly Level[]): Level[] {
-  const gone = new Map(before.map((level) => [level.price, level]))
-  const changed = after.filter(({ price, quantity, orders }) => {
-    const old = gone.get(price)
-    gone.delete(price)
-    return old?.quantity !== quantity || old.orders !== orders
-  })
-  return [...changed, ...Array.from(gone.keys(), (price) => ({ price, quantity: '0', orders: 0 }))]
 }

@@ -2,9 +2,9 @@
  * The order service of one shard. The leader executes and archives; followers keep a copy in memory for eventual reads.
  */
 
-import { KiB, OrbitError, second } from '@orbitkv/base'
+import { KiB, second } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
-import { type Call, toPlainError } from '@orbitkv/routing'
+import type { Call } from '@orbitkv/routing'
 import {
   loadAndRun,
   runInBackground,
@@ -24,8 +24,10 @@ import { type ListRequest, type ListSource, LostRows, listKept, listOpen, type R
 import { Loader } from './book/loader.ts'
 import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './book/queries.ts'
 import { slotOfRetiredKey } from './book/retired.ts'
-import { ObjectBatch } from './commands/commands.ts'
+import { hasSettleMark, putSettleMark, warnOfMissingSettle } from './book/settle-mark.ts'
 import { Executor, type Settle } from './commands/executor.ts'
+import { ArchivedRows, type RowSource } from './commands/late-fills.ts'
+import { objectCall } from './commands/object-call.ts'
 import {
   checkRules,
   entriesOf,
@@ -149,6 +151,7 @@ interface Settings extends Retention {
   readonly archiveKeptMs: number | undefined
   readonly archiveMergeIntervalMs: number | undefined
   readonly settle: Settle | undefined
+  readonly isReadOnly: boolean
   /**
    * Books saved across a change between leader and follower, so that a failover need not reload them. Only a book
    * without uncommitted state is saved.
@@ -159,12 +162,14 @@ interface Settings extends Retention {
 /**
  * Defines the order service for a shard host. `valueBytesMax` is the stores' limit on value size. Throws
  * `orders.bad_config` for invalid options, but tolerates invalid rules as long as one instrument has valid ones.
- * `settle` is for the embedded order store, whose only shard holds the caller's keys too.
+ * `settle` is for the embedded order store, whose only shard holds the caller's keys too. With `isReadOnly`, the
+ * service follows the process that writes the store.
  */
 export function ordersService(
   options: OrdersOptions,
   valueBytesMax: number = valueBytesNeeded,
   settle?: Settle,
+  isReadOnly = false,
 ): ServiceDefinition<OrdersService> {
   if (valueBytesMax < valueBytesNeeded) {
     const problem = `valueBytesMax (store.value_bytes_max) must be at least ${valueBytesNeeded}, not ${valueBytesMax}`
@@ -190,7 +195,7 @@ export function ordersService(
   const rules = new Map(entriesOf(instruments))
   const problems = [...rules].flatMap(([name, given]) => problemOf(name, given) ?? [])
   if (problems.length === rules.size) throw problems[0]
-  const settings = { ...numbers, keepsRetiredNames, rules, problems, archive, settle, books: new WeakMap() }
+  const settings = { ...numbers, keepsRetiredNames, rules, problems, archive, settle, isReadOnly, books: new WeakMap() }
   return {
     name: serviceName,
     onFollowers: true,
@@ -216,6 +221,13 @@ export class OrdersService implements Service<OrdersRequest> {
   #archiver: Archiver | undefined
   #merger: Merger | undefined
   #eventCount = 0
+  /** The book for which those were made. A read-only store gets a new one when it must load its orders again. */
+  #servedBook: Book | undefined
+  #hasSettleMark = false
+  readonly #rowSource: RowSource = {
+    find: (instrument, receipt) => this.#archived.find(instrument, receipt),
+    resume: (step) => this.#read(step),
+  }
 
   constructor(shard: Shard, settings: Settings) {
     const { store } = shard
@@ -226,7 +238,7 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#waiters = new EventWaiters(shard.clock)
     const kept = settings.books.get(store)
     settings.books.delete(store)
-    this.#loader = new Loader(shard, settings.rules, (book) => this.#onCurrent(book))
+    this.#loader = new Loader(shard, settings.rules, (book) => this.#onCurrent(book), settings.isReadOnly)
     this.#loader.update(store.owner.revision === store.publishedRevision ? kept : undefined)
   }
 
@@ -265,11 +277,14 @@ export class OrdersService implements Service<OrdersRequest> {
   tick(): void {
     this.#loader.tick()
     this.#follow()
-    if (this.#executor === undefined) return
+    if (this.#executor === undefined || this.#settings.isReadOnly) return
     this.#archiver?.tick()
     this.#merger?.tick()
     runInBackground(this.#shard, this, () => {
-      if (this.#settings.settle !== undefined) Loads.forbidRestart()
+      if (this.#settings.settle !== undefined) {
+        Loads.forbidRestart()
+        this.#hasSettleMark ||= putSettleMark(this.#book)
+      } else if (this.#hasSettleMark && this.#eventCount === 0) return
       const failure = this.#executor!.expireDue()
       if (failure !== undefined) this.#shard.reportError(failure)
     })
@@ -312,8 +327,16 @@ export class OrdersService implements Service<OrdersRequest> {
 
   #onCurrent(book: Book): void {
     const shard = this.#shard
-    const { archive, archiveIntervalMs, archiveMergeIntervalMs, problems, settle } = this.#settings
-    if (shard.role === 'follower') return
+    const { archive, archiveIntervalMs, archiveMergeIntervalMs, problems, settle, isReadOnly } = this.#settings
+    if (shard.role === 'follower' || book === this.#servedBook) return
+    this.#servedBook = book
+    if (isReadOnly) {
+      book.onFollowed = ({ name }, chunk, event) => this.#waiters.notify(name, chunk, [event])
+      this.#waiters.wakeAll()
+    } else {
+      this.#hasSettleMark = hasSettleMark(book) || (settle !== undefined && putSettleMark(book))
+      if (this.#hasSettleMark && settle === undefined) warnOfMissingSettle(shard.store.path)
+    }
     if (archiveMergeIntervalMs !== undefined) this.#merger = new Merger(shard, book, archive!, archiveMergeIntervalMs)
     const mayEvict = (one: Instrument): boolean =>
       archive === undefined || !(one.awaitsArchive || this.#merger?.isBehind(one))
@@ -331,8 +354,8 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   #follow(): void {
-    const { role, store } = this.#shard
-    if (role === 'leader' || this.#loader.pending !== undefined) return
+    const { store } = this.#shard
+    if (!this.#loader.follows || this.#loader.pending !== undefined) return
     if (this.#book.revision !== store.owner.revision) Loads.outside(() => this.#loader.update(this.#book))
   }
 
@@ -352,7 +375,7 @@ export class OrdersService implements Service<OrdersRequest> {
       case 'execute':
         return this.#execute(request)
       case 'encoded':
-        return runEncoded(this.#executor!, request)
+        return runEncoded(this.#executor!, request, this.#rowSource)
       case 'cancelAll':
         return this.#executor!.cancelAll(request.filter)
       case 'configure':
@@ -396,24 +419,9 @@ export class OrdersService implements Service<OrdersRequest> {
     }) as Result | Promise<Awaited<Result>>
   }
 
-  #execute({ commands, atomic, settle }: ExecuteRequest): Result[] {
-    // Each command is settled in a transaction of its own, so that one refusal does not fail the others.
-    if (this.#settings.settle !== undefined && !atomic) return commands.map((command) => this.#executeAlone(command))
-    const batch = new ObjectBatch(commands)
-    const alongside = settle && ((tx: Transaction) => settle(tx, batch.results as Ack[], this.#book.changes()))
-    this.#executor!.run(batch, { atomic, alongside })
-    return batch.results
-  }
-
-  #executeAlone(command: Command): Result {
-    const batch = new ObjectBatch([command])
-    try {
-      this.#executor!.run(batch)
-      return batch.results[0]!
-    } catch (error) {
-      if (error instanceof OrbitError) return { error: toPlainError(error) }
-      throw error
-    }
+  #execute({ commands, atomic, settle }: ExecuteRequest): Result[] | Promise<Result[]> {
+    const alongside = settle && ((tx: Transaction, acks: readonly Ack[]) => settle(tx, acks, this.#book.changes()))
+    return new ArchivedRows().run(objectCall(this.#executor!, commands, atomic, alongside), this.#rowSource)
   }
 
   #configure(name: string, rules: InstrumentRules | undefined): void {

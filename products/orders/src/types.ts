@@ -22,6 +22,7 @@ export const limits = {
   userBytesMax: 128,
   clientOrderIdBytesMax: 36,
   tradeIdBytesMax: 64,
+  reportIdBytesMax: 64,
   dataBytesMax: 128,
 } as const
 
@@ -92,12 +93,24 @@ export interface Amendment extends Target {
 export interface Reduction extends Target {
   /** How much to cancel. */
   readonly quantity: string
+  /** The caller's id for this reduction. It has the same rules as the `reportId` of a fill. */
+  readonly reportId?: string | undefined
 }
 
 export interface Fill extends Target {
   readonly quantity: string
   /** Default: the order's price. */
   readonly price?: string | undefined
+  /**
+   * The caller's id for this fill, such as that of an exchange's execution report. It is unique among the fills and
+   * reductions of the order, for as long as receipts are kept. Repeating the command changes nothing.
+   */
+  readonly reportId?: string | undefined
+  /**
+   * Accepts the fill even if the order has expired or been cancelled, or its instrument is halted. The order does not
+   * reopen. Fails with `orders.too_late` once the order's receipt or archived row is deleted, or its instrument is retired.
+   */
+  readonly allowLate?: boolean | undefined
 }
 
 /** Fills a buy and a sell order, or neither. */
@@ -140,7 +153,7 @@ export interface Ack {
   /** The sequence number of the command's event. */
   readonly sequence: number
   /**
-   * True if the command repeats an earlier placement or trade. `state` and `version` are then the order's current ones.
+   * True if the command repeats an earlier placement, trade or `reportId`. `state` and `version` are then the order's current ones.
    */
   readonly duplicate: boolean
   /** The sell order of a trade. Its event follows that of the buy order. */
@@ -216,6 +229,8 @@ export interface Execution {
   readonly executedAt: number
   /** The id of the trade. Absent if the execution came from a `fill` command. */
   readonly tradeId?: string
+  /** The `reportId` of the `fill` command, if it had one. */
+  readonly reportId?: string
 }
 
 export interface ExecutionQuery extends OrderRef {
@@ -289,6 +304,8 @@ export interface OrderEvent {
   readonly quantity?: string
   /** Present if the event is a fill by a trade. */
   readonly tradeId?: string
+  /** The `reportId` of the `fill` or `reduce` command, if it had one. */
+  readonly reportId?: string
 }
 
 /** An event, as a `settle` function sees it before it commits. */

@@ -43,6 +43,8 @@ const command = message({
   sellId: optional(int53(14)),
   buyVersion: optional(uint32(15)),
   sellVersion: optional(uint32(16)),
+  reportId: optional(string(17)),
+  allowLate: optional(bool(18)),
 })
 
 const error = message({ code: string(1), message: string(2), retry: string(3) })
@@ -91,6 +93,7 @@ const event = message({
   price: string(4),
   quantity: string(5),
   tradeId: optional(string(6)),
+  reportId: optional(string(7)),
 })
 const execution = message({
   instrument: string(1),
@@ -102,6 +105,7 @@ const execution = message({
   quantity: string(7),
   executedAt: int53(8),
   tradeId: optional(string(9)),
+  reportId: optional(string(10)),
 })
 const rules = message({
   tick: string(1),

@@ -157,12 +157,12 @@ export class Session {
   }
 
   depth(instrument: string, levels: number | undefined, options: ReadOptions): Promise<Depth> {
-    this.#authorize('read', instrument)
+    this.#authorizeDepth(instrument)
     return this.#orders.depth(instrument, levels, options)
   }
 
   top(instrument: string, options: ReadOptions): Promise<Top> {
-    this.#authorize('read', instrument)
+    this.#authorizeDepth(instrument)
     return this.#orders.top(instrument, options)
   }
 
@@ -183,7 +183,7 @@ export class Session {
   }
 
   depthChanges(query: DepthQuery, signal: AbortSignal): AsyncIterable<Depth> {
-    this.#authorize('read', query.instrument)
+    this.#authorizeDepth(query.instrument)
     return this.#orders.depthChanges(query, { signal })
   }
 
@@ -278,6 +278,11 @@ export class Session {
     const command = use === 'read' ? 'get' : 'set'
     if (instrument === undefined) this.#caller.authorizeWildcard(command, 'orders:', use)
     else this.#caller.authorize(command, Buffer.from(`orders:${instrument}`), use)
+  }
+
+  /** The depth names no user or order, and so has a right of its own. Every rule for `get` applies to it too. */
+  #authorizeDepth(instrument: string): void {
+    this.#caller.authorize('orbit.depth', Buffer.from(`orders:${instrument}`))
   }
 
   #requireOperator(what: string): void {

@@ -13,6 +13,7 @@ export const statuses: Statuses = {
   409: codes(
     'client_id_reused',
     'trade_id_reused',
+    'report_id_reused',
     'halted',
     'retired',
     'has_open_orders',
@@ -22,7 +23,7 @@ export const statuses: Statuses = {
     'open_order_limit',
     'scale_changed',
   ),
-  410: codes('events_trimmed'),
+  410: codes('events_trimmed', 'too_late'),
   412: codes('stale_version'),
   422: codes('off_tick', 'off_lot', 'price_band', 'quantity_limit', 'notional_limit', 'overflow', 'fill_price'),
   429: codes('rate_limit'),

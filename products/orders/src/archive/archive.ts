@@ -44,6 +44,7 @@ export interface Archive {
   /**
    * Stores the rows that the archive lacks. Resolves only after all the batches have been read back unchanged. After a
    * restore, an order that was open in the backup may come a second time, and its row with the later `updatedAt` counts.
+   * An order also comes again after a late fill, with a higher `version` and perhaps the same `updatedAt`.
    */
   store(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<void>
   /**

@@ -20,6 +20,8 @@ export interface Relation<Row> {
   keyOf(row: Row): RowKey
   /** Whether `row` comes from a history that was abandoned, so that `own` replaces it. Both have the same key. */
   isAbandoned(row: Row, own: Row): boolean
+  /** Whether `row` is `own` after a late fill. Both have the same key. */
+  isFilledLater(row: Row, own: Row): boolean
   /** Fields that have the same value in every archived row, and so are not stored. */
   readonly constants: Partial<Row>
 }
@@ -28,6 +30,9 @@ export interface RowKey {
   readonly instrument: string
   readonly id: number
 }
+
+const isSameOrder = (a: Order, b: Order): boolean =>
+  a.createdAt === b.createdAt && a.user === b.user && a.clientOrderId === b.clientOrderId
 
 export const orderRelation: Relation<Order> = {
   name: 'orders',
@@ -49,11 +54,13 @@ export const orderRelation: Relation<Order> = {
   ],
   keyOf: (order) => order,
   // An order that was open at a restore point finishes again, and later than in the history that was lost.
-  isAbandoned: (row, own) =>
-    row.updatedAt < own.updatedAt &&
-    row.createdAt === own.createdAt &&
-    row.user === own.user &&
-    row.clientOrderId === own.clientOrderId,
+  isAbandoned: (row, own) => row.updatedAt < own.updatedAt && isSameOrder(row, own),
+  isFilledLater: (row, own) =>
+    row.version > own.version &&
+    row.updatedAt >= own.updatedAt &&
+    row.filled !== own.filled &&
+    own.state !== 'filled' &&
+    isSameOrder(row, own),
   constants: { remaining: '0' },
 }
 
@@ -72,6 +79,7 @@ export const executionRelation: Relation<Execution> = {
   ],
   keyOf: ({ instrument, sequence }) => ({ instrument, id: sequence }),
   isAbandoned: () => false,
+  isFilledLater: () => false,
   constants: {},
 }
 
@@ -101,7 +109,7 @@ export function rowOf<Row>({ columns, constants }: Relation<Row>, values: readon
 
 /**
  * Returns the expected rows that were not found. Throws `orders.archive_mismatch` if a row was found with an expected
- * key but different contents, unless it comes from an abandoned history.
+ * key but different contents, unless it comes from an abandoned history or only a late fill lies between the two.
  */
 export function missingFrom<Row extends object>(
   relation: Relation<Row>,
@@ -114,8 +122,9 @@ export function missingFrom<Row extends object>(
   for (const row of found) {
     const key = relation.keyOf(row)
     const own = byKey.get(textOfKey(key))
-    if (own === undefined || relation.isAbandoned(row, own)) continue
-    if (relation.columns.some(({ field }) => own[field] !== row[field])) throw mismatch(key)
+    if (own === undefined || relation.isAbandoned(row, own) || relation.isFilledLater(own, row)) continue
+    const differs = relation.columns.some(({ field }) => own[field] !== row[field])
+    if (differs && !relation.isFilledLater(row, own)) throw mismatch(key)
     missing.delete(textOfKey(key))
   }
   return [...missing.values()]

@@ -18,7 +18,7 @@ export function joinedLookUps(findAll: Backend['findAll'], clock: Clock): Archiv
   async function run(locations: readonly ArchiveLocation[], signal: AbortSignal): Promise<Map<string, Order[]>> {
     await clock.turn()
     groups.delete(signal)
-    const found = (await findAll(locations, signal)).sort((a, b) => b.updatedAt - a.updatedAt)
+    const found = (await findAll(locations, signal)).sort((a, b) => b.updatedAt - a.updatedAt || b.version - a.version)
     return groupBy(found, textOfKey)
   }
 
@@ -30,7 +30,7 @@ export function joinedLookUps(findAll: Backend['findAll'], clock: Clock): Archiv
       groups.set(signal, group)
     }
     group.locations.push(location)
-    // An order that finished again after a restore has several rows. Without a time to go by, the latest counts.
+    // An order that finished again after a restore, or was filled late, has several rows. Without a time to go by, the latest counts.
     const rows = (await group.found).get(textOfKey(location)) ?? []
     const order = rows.find(({ updatedAt }) => updatedAt === finishedAt) ?? rows[0]
     if (order === undefined || !isIncomplete(order)) return order

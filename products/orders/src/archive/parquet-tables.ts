@@ -4,7 +4,6 @@ import { add } from '../commands/amounts.ts'
 import {
   endOf,
   executedAtOf,
-  finishesOrder,
   firstEvent,
   isExecution,
   orderOf,
@@ -33,7 +32,7 @@ import { getU48, viewOfBytes } from '../format/schema.ts'
 import type { ArchiveBatch } from './archive.ts'
 import { executionRelation, orderRelation, type Relation } from './columns.ts'
 import { DictionaryColumn, IntegerColumn, type ParquetColumn, TextColumn } from './parquet-columns.ts'
-import { packedOf } from './stored-batch.ts'
+import { orderRowsOf, packedOf } from './stored-batch.ts'
 
 /** Columns by name, in the order of the file. */
 export type ParquetTable = ReadonlyMap<string, ParquetColumn>
@@ -43,7 +42,7 @@ export function tablesOf(batch: ArchiveBatch): { orders: ParquetTable; execution
   const executions = new ExecutionColumns()
   const source = packedOf(batch)
   const isPacked = 'chunks' in source
-  if (isPacked) for (const chunk of source.chunks) addEvents(batch.instrument, viewOfBytes(chunk), orders, executions)
+  if (isPacked) addEvents(batch.instrument, source.chunks, orders, executions)
   return {
     orders: tableOf(orderRelation, orders, isPacked ? [] : source.orders),
     executions: tableOf(executionRelation, executions, isPacked ? [] : (source.executions ?? [])),
@@ -53,11 +52,18 @@ export function tablesOf(batch: ArchiveBatch): { orders: ParquetTable; execution
 export const tableOfRows = <Row>(relation: Relation<Row>, rows: readonly Row[]): ParquetTable =>
   tableOf(relation, relation.name === 'orders' ? new OrderColumns() : new ExecutionColumns(), rows)
 
-function addEvents(instrument: string, chunk: DataView, orders: OrderColumns, executions: ExecutionColumns): void {
-  for (let event = firstEvent, end = chunk.byteLength; event < end; event = endOf(chunk, event)) {
-    if (isExecution(chunk, event)) executions.add(instrument, chunk, event)
-    if (finishesOrder(chunk, event)) orders.add(instrument, chunk, orderOf(chunk, event))
-  }
+function addEvents(
+  instrument: string,
+  chunks: readonly Uint8Array[],
+  orders: OrderColumns,
+  executions: ExecutionColumns,
+): void {
+  const isOrderRow = orderRowsOf(chunks)
+  for (const chunk of chunks.map(viewOfBytes))
+    for (let event = firstEvent, end = chunk.byteLength; event < end; event = endOf(chunk, event)) {
+      if (isExecution(chunk, event)) executions.add(instrument, chunk, event)
+      if (isOrderRow(chunk, event)) orders.add(instrument, chunk, orderOf(chunk, event))
+    }
 }
 
 /**

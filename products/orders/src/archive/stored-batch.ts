@@ -3,8 +3,17 @@
  * them on the archive's worker thread.
  */
 
-import { endOf, finishesOrder, firstEvent, isExecution, orderOf, readExecution } from '../format/chunks.ts'
-import { readOrder } from '../format/record.ts'
+import {
+  endOf,
+  finishesOrder,
+  firstEvent,
+  isExecution,
+  isLateFill,
+  orderOf,
+  readExecution,
+  sequenceOf,
+} from '../format/chunks.ts'
+import { idOf, readOrder } from '../format/record.ts'
 import { viewOfBytes } from '../format/schema.ts'
 import type { Execution, Order } from '../types.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
@@ -81,14 +90,29 @@ export const packedOf = (batch: ArchiveBatch): PackedBatch | ArchiveBatch => pac
 export const unpacked = (batch: PackedBatch | ArchiveBatch): ArchiveBatch =>
   'chunks' in batch ? lazyBatch(batch) : batch
 
+/**
+ * Returns the test for the events of a batch that give a row of orders. If late fills have changed an order within the
+ * batch, only the last one does.
+ */
+export function orderRowsOf(chunks: readonly Uint8Array[]): (chunk: DataView, event: number) => boolean {
+  const lastFills = new Map<number, number>()
+  for (const chunk of chunks.map(viewOfBytes))
+    for (let event = firstEvent, end = chunk.byteLength; event < end; event = endOf(chunk, event))
+      if (isLateFill(chunk, event)) lastFills.set(idOf(chunk, orderOf(chunk, event)), sequenceOf(chunk, event))
+  if (lastFills.size === 0) return finishesOrder
+  return (chunk, event) =>
+    finishesOrder(chunk, event) && sequenceOf(chunk, event) >= (lastFills.get(idOf(chunk, orderOf(chunk, event))) ?? 0)
+}
+
 /** Decodes stored events into the orders and executions to archive. It needs no `Book`, so it can run on any thread. */
 function decodeOutbox(instrument: string, chunks: readonly Uint8Array[]): { orders: Order[]; executions: Execution[] } {
   const orders: Order[] = []
   const executions: Execution[] = []
+  const isOrderRow = orderRowsOf(chunks)
   for (const chunk of chunks.map(viewOfBytes)) {
     for (let event = firstEvent; event < chunk.byteLength; event = endOf(chunk, event)) {
       if (isExecution(chunk, event)) executions.push(readExecution(chunk, event, instrument))
-      if (finishesOrder(chunk, event)) orders.push(readOrder(chunk, orderOf(chunk, event), instrument))
+      if (isOrderRow(chunk, event)) orders.push(readOrder(chunk, orderOf(chunk, event), instrument))
     }
   }
   return { orders, executions }

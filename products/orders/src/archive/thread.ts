@@ -6,10 +6,12 @@
  */
 
 import type { Worker } from 'node:worker_threads'
-import type { S3Config } from '@orbitkv/objects'
+import { type S3Config, s3Config } from '@orbitkv/objects/config'
 import { Channel, type ChannelMessage } from '@orbitkv/routing'
 import { realClock, realDisk, resolvePath, startOwnThread } from '@orbitkv/runtime'
+import { checkOptionNames } from '@orbitkv/store'
 import { ordersErrors } from '../errors.ts'
+import { checkOrderOptions } from '../options.ts'
 import type { Archive, ArchiveBatch, ArchiveLocation, ArchiveRange } from './archive.ts'
 import type { ClickHouseOptions } from './clickhouse.ts'
 import { joinedLookUps } from './look-ups.ts'
@@ -36,6 +38,7 @@ const sizesMax = { clickhouse: { round: 200_000, batch: 200_000 }, parquet: { ro
 
 /** Opens a ClickHouse archive without connecting yet. Fails with `orders.bad_config` or `orders.package_missing`. */
 export function clickHouseArchive(options: ClickHouseOptions): Promise<Archive> {
+  checkOrderOptions(options, 'clickHouseArchive')
   const { url, database, table, username, password, holdMs } = options
   return openInThread({ kind: 'clickhouse', options: { url, database, table, username, password, holdMs } })
 }
@@ -44,6 +47,7 @@ export function clickHouseArchive(options: ClickHouseOptions): Promise<Archive> 
  * Opens an archive of Parquet files in a directory or under `s3://BUCKET/PREFIX`. Fails with `orders.package_missing`.
  */
 export function parquetArchiveAt(target: string, s3: Partial<S3Config> = {}): Promise<Archive> {
+  checkOptionNames(s3, Object.keys(s3Config.settings), 'parquetArchive')
   return openInThread({ kind: 'parquet', target: resolvePath(realDisk(), target), s3 })
 }
 

@@ -18,9 +18,19 @@ import { ordersErrors } from '../errors.ts'
 import { EventBuffer } from '../events/event-buffer.ts'
 import { KeptEvents } from '../events/kept.ts'
 import { Outbox } from '../events/outbox.ts'
-import { endEvent, endOf, finishesOrder, isExecution, orderOf, readEvent, typeOf } from '../format/chunks.ts'
+import {
+  endEvent,
+  endOf,
+  finishesOrder,
+  isExecution,
+  isKept,
+  isReport,
+  orderOf,
+  readEvent,
+  typeOf,
+} from '../format/chunks.ts'
 import { idOf, priceOf, readOrder, sideOf, unfilledOf } from '../format/record.ts'
-import { formatVersion, keyspaces, putValue } from '../format/schema.ts'
+import { formatVersion, keyspaces, putValue, reportsFormatVersion } from '../format/schema.ts'
 import { assertFitsV1, needsUpgrade } from '../format/v1.ts'
 import { recordOf } from '../open/rows.ts'
 import type { Depth, OrderChange } from '../types.ts'
@@ -44,6 +54,10 @@ export class Book extends DeprecatedBook {
   writesV3: () => boolean = () => true
   /** Whether every follower can tell a joined chunk from new events. */
   joinsEvents: () => boolean = () => true
+  /** Whether report ids and late fills may be written. */
+  writesReports: () => boolean = () => true
+  /** Called for each event that another replica or process has written, once the book has applied it. */
+  onFollowed: (instrument: Instrument, chunk: DataView, event: number) => void = () => {}
   /** Called after a transaction is written, for each instrument that has new events in its `pending` list. */
   onEvents: (instrument: Instrument) => void = () => {}
   /** Called after a transaction is written, for each instrument that it has changed without an event. */
@@ -109,7 +123,7 @@ export class Book extends DeprecatedBook {
     if (this.instruments.store(instrument)) this.#created.push(instrument)
     instrument.before = { ...instrument.counters }
     this.#touched.push(instrument)
-    if (this.isUpgraded()) instrument.counters.format = formatVersion
+    if (instrument.counters.format === 1 && this.isUpgraded()) instrument.counters.format = formatVersion
     return instrument.counters
   }
 
@@ -137,10 +151,24 @@ export class Book extends DeprecatedBook {
     open.update(row, view, orderOf(view, event))
     instrument.pending.push(event)
     counters.sequence = instrument.nextSequence
-    if (isFill || isFinal) instrument.index.note(view, event)
+    if (isKept(view, event)) instrument.index.note(view, event)
+    if (isReport(view, event)) counters.format = reportsFormatVersion
     if (isFill) counters.executions++
     if (!isFinal) return
     counters.open--
+    counters.finished++
+  }
+
+  /** Adds the late fill at offset `event` in `events`. `before` holds the record of the finished order. */
+  fillFinished(instrument: Instrument, event: number, before: DataView): void {
+    const counters = this.#admit(instrument, event, 0)
+    this.events.keepReplaced(before, 0)
+    instrument.pending.push(event)
+    counters.sequence = instrument.nextSequence
+    instrument.index.note(this.events.view, event)
+    counters.format = reportsFormatVersion
+    counters.executions++
+    // The archive gets a new row for the order.
     counters.finished++
   }
 

@@ -16,6 +16,7 @@ import {
   keyspaces,
   mix,
   putValue,
+  reportsFormatVersion,
   type Stored,
   setU48,
   slotOfInstrument,
@@ -217,7 +218,7 @@ export class Instrument {
     for (let i = 0; i < 32; i++) bytes[at + offsets.name + i] = i < name.length ? name.charCodeAt(i) : 0
     view.setUint32(at + offsets.seed, this.seed, true)
     for (const field of counterFields) setU48(view, at + field[1], counters[field[0]])
-    putValue(batch, keyspace, key, bytes, at, at + recordBytes[counters.format]!)
+    putValue(batch, keyspace, key, bytes, at, at + recordBytes[Math.min(counters.format, formatVersion)]!)
   }
 }
 
@@ -453,7 +454,8 @@ function wholeRecord({ bytes, valueStart, valueBytes }: Stored): Buffer {
 
 function readCounters(record: Buffer, { name, counters }: Instrument): void {
   const version = record.readUInt16LE(offsets.format)
-  if (version > formatVersion) throw ordersErrors.newer_format({ instrument: name, version })
+  if (version > formatVersion && version !== reportsFormatVersion)
+    throw ordersErrors.newer_format({ instrument: name, version })
   const view = viewOfBytes(record)
   counters.format = version
   for (const [field, offset] of counterFields) counters[field] = getU48(view, offset)

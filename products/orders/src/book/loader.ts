@@ -1,5 +1,5 @@
 /**
- * Loads a shard's order book from its store and, on a follower, keeps it up to date. The work is split into short
+ * Loads a shard's order book from its store and, on a follower or a read-only store, keeps it up to date. The work is split into short
  * steps, so that a large book does not block the event loop.
  *
  * Invariant: while `pending` is set, nothing else uses the book's orders.
@@ -20,14 +20,22 @@ export class Loader {
   book!: Book
   /** The load or update in progress, if any. After a failure, the rejected promise stays here until `tick` retries. */
   pending: Promise<void> | undefined
+  /** Whether another replica or process writes the orders. */
+  readonly follows: boolean
   readonly #shard: Shard
   readonly #rules: ReadonlyMap<string, InstrumentRules>
   readonly #onCurrent: (book: Book) => void
   #isWhole = false
   #retryAtMs = Number.POSITIVE_INFINITY
 
-  /** `onCurrent` is called each time the book has caught up with the store. On a leader, that happens only once. */
-  constructor(shard: Shard, rules: ReadonlyMap<string, InstrumentRules>, onCurrent: (book: Book) => void) {
+  /** `onCurrent` is called each time the book has caught up with the store. Unless it `follows`, that happens only once. */
+  constructor(
+    shard: Shard,
+    rules: ReadonlyMap<string, InstrumentRules>,
+    onCurrent: (book: Book) => void,
+    isReadOnly = false,
+  ) {
+    this.follows = isReadOnly || shard.role === 'follower'
     this.#shard = shard
     this.#rules = rules
     this.#onCurrent = onCurrent
@@ -85,23 +93,24 @@ export class Loader {
       yield* this.#load()
       // A leader has nothing to catch up on, since only this service writes its orders. The log after the book's
       // revision may also not be visible to readers yet.
-      if (this.#shard.role === 'leader') break
+      if (!this.follows) break
     }
     this.#onCurrent(this.book)
   }
 
   *#load(): Steps {
-    const { store, role, router } = this.#shard
+    const { store, router } = this.#shard
     this.book = new Book(store.owner, this.#rules, { loadsOrders: false })
     this.book.isUpgraded = () => router.clusterVersion >= clusterVersions.second
     this.book.writesV3 = () => router.clusterVersion >= clusterVersions.third
     this.book.joinsEvents = () => router.clusterVersion >= clusterVersions.fifth
+    this.book.writesReports = () => router.clusterVersion >= clusterVersions.seventh
     this.#isWhole = false
     // A follower's store changes during the load, so it reads from a snapshot.
-    const snapshot = role === 'follower' ? store.snapshot({ name: 'orders' }) : undefined
+    const snapshot = this.follows ? store.snapshot({ name: 'orders' }) : undefined
     try {
       for (const step of loadOrders(this.book, snapshot?.revision, true)) {
-        if (role === 'leader' && !(step instanceof Promise)) this.#indexLoaded(step!)
+        if (!this.follows && !(step instanceof Promise)) this.#indexLoaded(step!)
         yield step
       }
     } catch (error) {

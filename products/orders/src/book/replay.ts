@@ -172,6 +172,8 @@ export function* follow(book: Book): Steps<boolean> {
 function followStep(book: Book): 'current' | 'paused' | 'lost' {
   const { owner, instruments } = book
   if (owner.revision === book.revision) return 'current'
+  // A read-only store can go back when it is read again after its writer has died.
+  if (owner.revision < book.revision) return 'lost'
   const budget = new Budget()
   try {
     for (const { revision, records } of owner.changes(book.revision)) {
@@ -218,7 +220,8 @@ function copyRecord({ bytes, keyStart, keyBytes, valueStart, valueBytes }: Store
   return { bytes: copy, keyStart: 0, keyBytes, valueStart: keyBytes, valueBytes }
 }
 
-function apply({ owner, instruments }: Book, keyspace: number, record: Stored): void {
+function apply(book: Book, keyspace: number, record: Stored): void {
+  const { owner, instruments } = book
   const instrument = instruments.numbered(instrumentInKey(record))
   if (instruments.unloaded.has(instrument)) return
   if (keyspace === keyspaces.settings) instrument.adopt(jsonOf(record))
@@ -229,6 +232,7 @@ function apply({ owner, instruments }: Book, keyspace: number, record: Stored): 
     for (let event = firstEvent; event < chunk.byteLength; event = endOf(chunk, event)) {
       instrument.open.put(chunk, orderOf(chunk, event))
       if (isKept(chunk, event)) instrument.index.note(chunk, event)
+      book.onFollowed(instrument, chunk, event)
     }
   }
 }

@@ -11,7 +11,7 @@ import type { ShardOwner } from '@orbitkv/store'
 import { jsonOf, type Key, keyOf, keyspaces, slotOfInstrument, u48Max, viewOfBytes } from '../format/schema.ts'
 import { hashText } from '../index/keys.ts'
 
-export const retiredKinds = { sequenceFloor: 0, queue: 1, finished: 2, trades: 3 } as const
+export const retiredKinds = { sequenceFloor: 0, queue: 1, finished: 2, trades: 3, settle: 4 } as const
 
 /** The times between which a user has finished orders, or trades, in a retired instrument. */
 export interface UserSpan {

@@ -4,7 +4,8 @@
  */
 
 import type { PlainError } from '@orbitkv/routing'
-import type { Amendment, Command, OrderRef, Placement, Result, Trade } from '../types.ts'
+import type { Amendment, Command, Fill, OrderRef, Placement, Result, Trade } from '../types.ts'
+import { badRequest } from './checks.ts'
 import type { CommandBatch, CommandDraft, Outcome } from './draft.ts'
 import { assertField, assertFields, isReturned } from './fields.ts'
 
@@ -26,6 +27,7 @@ export class ObjectBatch implements CommandBatch {
     draft.instrument = command.instrument
     if (command.type === 'trade') readTrade(command, draft)
     else readTerms(command, draft)
+    if (command.type === 'fill' || command.type === 'reduce') readReport(command, draft)
     return true
   }
 
@@ -63,6 +65,13 @@ function readTerms(
   draft.data.setString(command.data)
   // A returned order can be placed again. Its id and version are then ignored.
   if (draft.type === 'place' && isReturned(command)) draft.id = draft.version = undefined
+}
+
+function readReport({ reportId, allowLate = false }: Fill, draft: CommandDraft): void {
+  draft.reportId.setString(reportId)
+  if (draft.type !== 'fill') return
+  if (typeof allowLate !== 'boolean') throw badRequest('allowLate', 'true or false')
+  draft.allowLate = allowLate
 }
 
 /** Recognises the most common fields of an order. The switch is faster than searching the array. */

@@ -50,9 +50,11 @@ export class CommandDraft {
   expiresAt: number | undefined = undefined
   /** An operator has named an order by its id and no user, so the order may be anybody's. */
   isForAnyUser = false
+  allowLate = false
   readonly user = new TextInput('user', limits.userBytesMax)
   readonly clientOrderId = new TextInput('clientOrderId', limits.clientOrderIdBytesMax)
   readonly tradeId = new TextInput('tradeId', limits.tradeIdBytesMax)
+  readonly reportId = new TextInput('reportId', limits.reportIdBytesMax)
   readonly data = new TextInput('data', limits.dataBytesMax)
   readonly price = new DecimalInput()
   readonly quantity = new DecimalInput()
@@ -61,8 +63,13 @@ export class CommandDraft {
     this.type = this.side = undefined
     this.id = this.version = this.sellId = this.sellVersion = this.expiresAt = undefined
     this.instrument = ''
-    this.isForAnyUser = false
-    this.user.length = this.clientOrderId.length = this.tradeId.length = this.data.length = absent
+    this.isForAnyUser = this.allowLate = false
+    this.user.length =
+      this.clientOrderId.length =
+      this.tradeId.length =
+      this.reportId.length =
+      this.data.length =
+        absent
     this.price.scale = this.quantity.scale = absent
   }
 }

@@ -29,13 +29,10 @@ import {
   idOf,
   lengthOf,
   offsets,
-  priceOf,
   readAmounts,
   setId,
   setState,
-  sideOf,
   stateOf,
-  unfilledOf,
   versionOf,
   writeAmounts,
   writeIdentity,
@@ -44,23 +41,17 @@ import { copyWords, setU48, u48Max } from '../format/schema.ts'
 import { needsUpgrade } from '../format/v1.ts'
 import { userKeyOf } from '../index/keys.ts'
 import { recordOf } from '../open/rows.ts'
-import {
-  type CommandType,
-  type EventType,
-  limits,
-  type OrderChange,
-  type OrderFilter,
-  type OrderState,
-  type Side,
-  sides,
-} from '../types.ts'
-import { type Amount, add, isMultiple, subtract } from './amounts.ts'
+import { limits, type OrderChange, type OrderFilter, type Side, sides } from '../types.ts'
+import { add, subtract } from './amounts.ts'
 import { assertText, badRequest, badSide, integerIn } from './checks.ts'
 import { type CommandBatch, type CommandDraft, Outcome } from './draft.ts'
 import { badType } from './fields.ts'
+import { ArchivedRows, recordForLateFill, reportsNeedUpgrade } from './late-fills.ts'
 import { Lookahead, type Upcoming } from './lookahead.ts'
 import { RateLimiter } from './rate-limiter.ts'
-import { assertNoForeignFields, assertNoIgnoredTerms, isSamePlacement, isSameTrade } from './terms.ts'
+import { checkTaking, executionPrice, takenBy } from './taking.ts'
+import { assertNoForeignFields, assertNoIgnoredTerms, isSamePlacement, isSameReport, isSameTrade } from './terms.ts'
+import { eventOf, type Transition, transitions } from './transitions.ts'
 
 /** Reads and writes the caller's own keys, in the same commit as the changes of orders. */
 export type Settle = (tx: Transaction, changes: readonly OrderChange[]) => unknown
@@ -69,6 +60,8 @@ export interface RunOptions {
   readonly atomic?: boolean | undefined
   /** A transaction whose writes commit with the commands. It is not called if the commands change nothing. */
   readonly alongside?: ((tx: Transaction) => unknown) | undefined
+  /** Supplies the archived orders of late fills, and learns which commands wait for one. */
+  readonly archived?: ArchivedRows | undefined
 }
 
 interface Target {
@@ -82,38 +75,6 @@ interface Failure {
   readonly error: Error
 }
 
-type Transition = Exclude<CommandType, 'place' | 'trade'>
-
-/**
- * For each command, the next state if some quantity remains (`partly`) and if none does (`wholly`). The executor treats
- * a `reduce` of the whole remainder as a `cancel`.
- */
-type Transitions = Readonly<Record<Transition, { readonly partly?: OrderState; readonly wholly?: OrderState }>>
-
-const from = (state: OrderState): Transitions => ({
-  amend: { partly: state },
-  reduce: { partly: state },
-  fill: { partly: 'partially_filled', wholly: 'filled' },
-  cancel: { wholly: 'cancelled' },
-  expire: { wholly: 'expired' },
-})
-
-/** The state machine of an order. A finished state has no transitions. */
-const transitions: Readonly<Record<OrderState, Transitions | undefined>> = {
-  open: from('open'),
-  partially_filled: from('partially_filled'),
-  filled: undefined,
-  cancelled: undefined,
-  expired: undefined,
-}
-
-const eventOf: Readonly<Record<Transition, EventType>> = {
-  amend: 'amended',
-  reduce: 'reduced',
-  fill: 'filled',
-  cancel: 'cancelled',
-  expire: 'expired',
-}
 const unlimited = Number.POSITIVE_INFINITY
 const expiryRetryMs = 5 * second
 const versionMax = 2 ** 32 - 1
@@ -129,6 +90,7 @@ export class Executor {
   readonly #outcome = new Outcome()
   readonly #amounts = new Amounts()
   readonly #rates = new RateLimiter()
+  #archived = new ArchivedRows()
   #nowMs = 0
 
   constructor(book: Book, beforeBatch: () => void, settle?: Settle) {
@@ -138,18 +100,23 @@ export class Executor {
     this.#lookahead = new Lookahead(book.instruments)
   }
 
+  get settles(): boolean {
+    return this.#settle !== undefined
+  }
+
   /**
    * Runs a batch of commands. Throws and changes nothing if a read misses, if the store refuses the write, or if a
    * command of an atomic batch is rejected.
    */
-  run(batch: CommandBatch, { atomic = false, alongside }: RunOptions = {}): void {
+  run(batch: CommandBatch, { atomic = false, alongside, archived = new ArchivedRows() }: RunOptions = {}): void {
     const { rejectedCount } = this
+    this.#archived = archived
     this.#rates.begin()
     try {
       this.#transact(() => this.#runAll(batch, atomic), alongside)
     } catch (error) {
       // The batch will run again.
-      if (Loads.hasMissed) {
+      if (Loads.hasMissed || archived.isWaiting) {
         this.rejectedCount = rejectedCount
         this.#rates.undo(this.#nowMs)
       }
@@ -255,6 +222,7 @@ export class Executor {
       }
     }
     Loads.throwIfMissed()
+    if (isAtomic) this.#archived.assertNoneWaits()
   }
 
   #runOne(batch: CommandBatch, next: Upcoming, isAtomic: boolean, index: number): void {
@@ -264,8 +232,10 @@ export class Executor {
       this.#execute(next.instrument ?? next.bind(this.#book.instruments.loaded(next.command.instrument)), next)
     } catch (error) {
       if (!isRejection(error)) throw error
-      this.rejectedCount++
-      if (isAtomic) throw withIndex(error, index)
+      if (!this.#archived.postpones(error, index)) {
+        this.rejectedCount++
+        if (isAtomic) throw withIndex(error, index)
+      }
       batch.reject(toPlainError(error))
       return
     }
@@ -342,22 +312,52 @@ export class Executor {
   }
 
   #change(instrument: Instrument, type: Transition, command: CommandDraft): void {
-    const row = this.#openRow(instrument, findOrder(this.#book, instrument, command), type, 'version', command.version)
+    const { reportId, allowLate } = command
+    if ((reportId.isGiven || allowLate) && !this.#book.writesReports()) throw reportsNeedUpgrade()
+    if (reportId.isGiven && this.#repeatReport(instrument, command)) return
+    const found = findOrder(this.#book, instrument, command)
+    if (allowLate && typeof found !== 'number') {
+      this.#fillFinished(instrument, command, found)
+      return
+    }
+    const row = this.#openRow(instrument, found, type, 'version', command.version, allowLate)
     // The gRPC service of cluster version 1 gives every command an expiry, 0 by default.
     if (command.expiresAt === 0 && !this.#book.isUpgraded()) command.expiresAt = undefined
     assertNoIgnoredTerms(command, instrument.open.rows.view, recordOf(row))
     if (type === 'cancel' || type === 'expire') this.#finish(instrument, row, type)
     else if (type === 'amend') this.#amend(instrument, row, command)
     else {
-      const { rules, open } = instrument
-      if (type === 'fill') assertNotHalted(instrument)
-      const quantity = rules.quantity.units(command.quantity)
-      const isAtLimit = type === 'reduce' || !command.price.isGiven
-      const price = isAtLimit ? open.priceAt(row) : executionPrice(instrument, row, command)
-      checkTaking(instrument, [row], type, price, quantity)
-      const isExecution = type === 'fill' && !this.#book.writesV1(instrument)
-      this.#take(instrument, row, type, { price, quantity, executedAt: isExecution ? this.#nowMs : 0 })
+      if (type === 'fill' && !allowLate) assertNotHalted(instrument)
+      const executedAt = type === 'fill' && !this.#book.writesV1(instrument) ? this.#nowMs : 0
+      this.#take(
+        instrument,
+        row,
+        type,
+        takenBy(command, instrument, instrument.open.rows.view, recordOf(row), executedAt),
+      )
     }
+  }
+
+  /** Answers a fill or reduction whose report id the order has had before. Returns false if the id is new. */
+  #repeatReport(instrument: Instrument, command: CommandDraft): boolean {
+    assertText(command.reportId)
+    const found = findOrder(this.#book, instrument, command)
+    if (found === undefined) return false
+    const id = idOf(viewOfFound(found, instrument), orderOfFound(found))
+    const earlier = this.#book.kept.byReportId(instrument, id, command.reportId)
+    if (earlier === undefined) return false
+    const sequence = sequenceOf(earlier.view, earlier.event)
+    if (!isSameReport(command, earlier)) throw ordersErrors.report_id_reused({ id, sequence })
+    this.#reportDuplicate(instrument, id, sequence)
+    return true
+  }
+
+  #fillFinished(instrument: Instrument, command: CommandDraft, found: KeptEvent | undefined): void {
+    const before = recordForLateFill(instrument, command, found, this.#archived)
+    assertVersion(before, 0, 'version', command.version)
+    assertNoIgnoredTerms(command, before, 0)
+    const taken = { ...takenBy(command, instrument, before, 0, this.#nowMs), isLate: true }
+    this.#book.fillFinished(instrument, this.#writeTaking(instrument, before, 0, 'fill', taken), before)
   }
 
   /**
@@ -370,16 +370,15 @@ export class Executor {
     command: Transition,
     field: string,
     expected: number | undefined,
+    allowLate = false,
   ): number {
     if (found === undefined) throw ordersErrors.not_found({ instrument: instrument.name })
     const view = viewOfFound(found, instrument)
     const order = orderOfFound(found)
     if (typeof found !== 'number')
       throw ordersErrors.illegal_transition({ command, id: idOf(view, order), state: stateOf(view, order) })
-    const version = versionOf(view, order)
-    if (expected !== undefined && integerIn(field, expected, 1, versionMax) !== version)
-      throw ordersErrors.stale_version({ id: idOf(view, order), version, expected })
-    if (command === 'cancel' || command === 'expire') return found
+    assertVersion(view, order, field, expected)
+    if (command === 'cancel' || command === 'expire' || allowLate) return found
     // The order may be past its expiry although the periodic check has not yet removed it.
     const expiresAt = expiryOf(view, order)
     if (expiresAt !== 0 && expiresAt <= this.#nowMs)
@@ -407,7 +406,7 @@ export class Executor {
     amounts.unfilled = unfilled
     const event = this.#book.events.next()
     const { view } = this.#book.events
-    const order = this.#advance(instrument, row, event, 'amend', 'partly')
+    const order = this.#advance(instrument, open.rows.view, old, event, 'amend', 'partly')
     writeAmounts(view, order, open, amounts)
     if (losesPriority) setU48(view, order + offsets.priority, sequenceOf(view, event))
     this.#book.change(instrument, event, row)
@@ -429,8 +428,8 @@ export class Executor {
     const quantity = instrument.rules.quantity.units(command.quantity)
     const buy = this.#tradedRow(instrument, 'buy', buyId, command.version)
     const sell = this.#tradedRow(instrument, 'sell', sellId, command.sellVersion)
-    const price = executionPrice(instrument, sell, command)
-    checkTaking(instrument, [buy, sell], 'fill', price, quantity)
+    const price = executionPrice(instrument, instrument.open.priceAt(sell), command)
+    checkTaking(instrument, instrument.open.rows.view, [recordOf(buy), recordOf(sell)], 'fill', price, quantity)
     const executedAt = this.#nowMs
     const outcome = this.#outcome
     this.#take(instrument, buy, 'fill', { price, quantity, executedAt, trade: { tradeId, counterpart: sellId } })
@@ -443,13 +442,14 @@ export class Executor {
   #repeatTrade(instrument: Instrument, command: CommandDraft, earlier: KeptEvent): void {
     const sequence = sequenceOf(earlier.view, earlier.event)
     if (!isSameTrade(command, earlier)) throw ordersErrors.trade_id_reused({ sequence })
-    const report = (id: number): void => {
-      const found = findById(this.#book, instrument, id)!
-      this.#report(viewOfFound(found, instrument), orderOfFound(found), sequence, true)
-    }
-    report(command.sellId!)
+    this.#reportDuplicate(instrument, command.sellId!, sequence)
     this.#reportAsSell()
-    report(command.id!)
+    this.#reportDuplicate(instrument, command.id!, sequence)
+  }
+
+  #reportDuplicate(instrument: Instrument, id: number, sequence: number): void {
+    const found = findById(this.#book, instrument, id)!
+    this.#report(viewOfFound(found, instrument), orderOfFound(found), sequence, true)
   }
 
   #tradedRow(instrument: Instrument, side: Side, id: number, version: number | undefined): number {
@@ -460,24 +460,38 @@ export class Executor {
 
   /** Subtracts a validated quantity from an order, for a fill or a partial cancel. */
   #take(instrument: Instrument, row: number, command: 'fill' | 'reduce', taken: Taken): void {
+    const event = this.#writeTaking(instrument, instrument.open.rows.view, recordOf(row), command, taken)
+    this.#book.change(instrument, event, row)
+  }
+
+  /** Writes the event of a fill or partial cancel of the record at `old`, and returns its offset. */
+  #writeTaking(
+    instrument: Instrument,
+    source: DataView,
+    old: number,
+    command: 'fill' | 'reduce',
+    taken: Taken,
+  ): number {
     const { open } = instrument
-    const amounts = readAmounts(open.rows.view, recordOf(row), open, this.#amounts)
+    const amounts = readAmounts(source, old, open, this.#amounts)
     const isWhole = taken.quantity === amounts.unfilled
+    const event = this.#book.events.next()
     if (isWhole && command === 'reduce') {
-      this.#finish(instrument, row, 'cancel')
-      return
+      const order = this.#advance(instrument, source, old, event, 'cancel', 'wholly', taken.reportId && taken)
+      // The event's amounts must have the scales of its record.
+      if (taken.reportId !== undefined) writeAmounts(this.#book.events.view, order, open, amounts)
+      return event
     }
     amounts.unfilled = subtract(amounts.unfilled, taken.quantity)
     if (command === 'fill') amounts.filled = add(amounts.filled, taken.quantity)
-    const event = this.#book.events.next()
-    const order = this.#advance(instrument, row, event, command, isWhole ? 'wholly' : 'partly', taken)
+    const order = this.#advance(instrument, source, old, event, command, isWhole ? 'wholly' : 'partly', taken)
     writeAmounts(this.#book.events.view, order, open, amounts)
-    this.#book.change(instrument, event, row)
+    return event
   }
 
   #finish(instrument: Instrument, row: number, command: 'cancel' | 'expire'): void {
     const event = this.#book.events.next()
-    this.#advance(instrument, row, event, command, 'wholly')
+    this.#advance(instrument, instrument.open.rows.view, recordOf(row), event, command, 'wholly')
     this.#book.change(instrument, event, row)
   }
 
@@ -487,19 +501,18 @@ export class Executor {
    */
   #advance(
     instrument: Instrument,
-    row: number,
+    source: DataView,
+    old: number,
     event: number,
     command: Transition,
     extent: 'partly' | 'wholly',
     taken?: Taken,
   ): number {
     const { view } = this.#book.events
-    const rows = instrument.open.rows.view
-    const old = recordOf(row)
     const sequence = instrument.nextSequence
     const order = beginEvent(view, event, eventOf[command], sequence, taken)
-    copyWords(rows, old, old + lengthOf(rows, old), view, order)
-    setState(view, order, transitions[stateOf(view, order)]![command][extent]!)
+    copyWords(source, old, old + lengthOf(source, old), view, order)
+    setState(view, order, transitions[stateOf(view, order)][command]![extent]!)
     view.setUint32(order + offsets.version, versionOf(view, order) + 1, true)
     setU48(view, order + offsets.updatedAt, this.#nowMs)
     this.#report(view, order, sequence, false)
@@ -534,46 +547,10 @@ export class Executor {
   }
 }
 
-/**
- * Parses a fill's price. It may be negative if the rules allow that, or if the order was placed at a negative price
- * under earlier rules.
- */
-function executionPrice({ open, rules }: Instrument, row: number, { type, price }: CommandDraft): Amount {
-  const isSigned = rules.price.min < 0 || open.priceAt(row) < 0
-  // The limits of its two orders bound the price of a trade.
-  return type === 'trade' ? rules.price.units(price, isSigned) : rules.price.parse(price, isSigned)
-}
-
-/**
- * Checks a fill or partial cancel of one order, or a trade of two. The quantity must be whole lots, or leave one of the
- * orders with whole lots or nothing. So the smaller remainder of two crossing orders can trade under any rules.
- */
-function checkTaking(
-  { open, rules }: Instrument,
-  rows: readonly number[],
-  command: 'fill' | 'reduce',
-  price: Amount,
-  quantity: Amount,
-): void {
-  const { view } = open.rows
-  const leavesLots = (row: number): boolean =>
-    isMultiple(subtract(unfilledOf(view, recordOf(row), open), quantity), rules.quantity.step)
-  for (const row of rows) {
-    const order = recordOf(row)
-    const id = idOf(view, order)
-    const unfilled = unfilledOf(view, order, open)
-    const limit = priceOf(view, order, open)
-    if (quantity > unfilled)
-      throw ordersErrors.overfill({
-        command,
-        id,
-        value: rules.quantity.format(quantity),
-        remaining: rules.quantity.format(unfilled),
-      })
-    if (!rows.some(leavesLots)) rules.quantity.checkStep(quantity)
-    if (sideOf(view, order) === 'buy' ? price > limit : price < limit)
-      throw ordersErrors.fill_price({ id, value: rules.price.format(price), limit: rules.price.format(limit) })
-  }
+function assertVersion(view: DataView, order: number, field: string, expected: number | undefined): void {
+  const version = versionOf(view, order)
+  if (expected !== undefined && integerIn(field, expected, 1, versionMax) !== version)
+    throw ordersErrors.stale_version({ id: idOf(view, order), version, expected })
 }
 
 function assertNotHalted({ name, settings }: Instrument): void {

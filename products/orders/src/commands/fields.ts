@@ -5,6 +5,7 @@
  */
 
 import { nearest } from '@orbitkv/base'
+import { checkOptionNames } from '@orbitkv/store'
 import { type CommandType, commandTypes } from '../types.ts'
 import { badRequest } from './checks.ts'
 
@@ -29,6 +30,10 @@ export const fieldsOf = {
   events: ['instrument', 'after', 'user'],
 } as const
 export type ArgumentKind = keyof typeof fieldsOf
+
+/** The fields that only some commands have. In other commands, they are the caller's own. */
+export const reportFieldsOf = (type: unknown): readonly string[] =>
+  type === 'fill' ? ['reportId', 'allowLate'] : type === 'reduce' ? ['reportId'] : []
 
 const folded = (field: string): string => field.toLowerCase().replace(/[_-]/g, '')
 const returnedFields = new Set([...terms, 'filled', 'remaining'])
@@ -63,6 +68,10 @@ export function assertField(value: object, field: string, kind: ArgumentKind): v
   if (meant !== undefined) throw badRequest(field.slice(0, 64), `spelled ${meant}`)
   if (orderTerms.has(name) || (kind === 'list' && foreignToLists.includes(field)))
     throw badRequest(field.slice(0, 64), `left out; the fields here are ${known.join(', ')}`)
+  // Programs may have fields of their own that resemble these, so a misspelling is not refused.
+  const reportFields = reportFieldsOf(given.type)
+  if (reportFields.some((one) => given[one] === undefined && misspells(name, one.toLowerCase())))
+    checkOptionNames({ [field]: true }, reportFields, String(given.type))
 }
 
 /** Longer words may differ more. Most short words are within two edits of some other word. */

@@ -4,7 +4,7 @@
 
 import type { Instrument } from '../book/instruments.ts'
 import type { KeptEvent } from '../events/kept.ts'
-import { counterpartOf, takenOf } from '../format/chunks.ts'
+import { counterpartOf, isExecution, takenOf } from '../format/chunks.ts'
 import { Amounts, expiryOf, hasData, idOf, readAmounts, readPlacedAmounts, scalesOf, sideOf } from '../format/record.ts'
 import { fingerprintOf } from '../format/v1.ts'
 import { add } from './amounts.ts'
@@ -51,6 +51,16 @@ export function isSameTrade(command: CommandDraft, { view, event, order }: KeptE
   )
 }
 
+/** Whether a fill or reduction repeats this event. A fill without a price matches any. */
+export function isSameReport({ type, price, quantity }: CommandDraft, { view, event, order }: KeptEvent): boolean {
+  const { priceScale, quantityScale } = scalesOf(view, order)
+  return (
+    (type === 'fill') === isExecution(view, event) &&
+    quantity.unitsAt(quantityScale) === takenOf(view, event, 'quantity') &&
+    (type === 'reduce' || isOneOf(price, priceScale, [takenOf(view, event, 'price')]))
+  )
+}
+
 /**
  * Rejects order fields that the command would ignore, such as a price on a cancel, unless they match the order's
  * current or original values.
@@ -82,6 +92,8 @@ export function assertNoForeignFields(command: CommandDraft): void {
 }
 
 function foreignFieldOf(command: CommandDraft): string | undefined {
+  if (command.allowLate && command.type !== 'fill') return 'allowLate'
+  if (command.reportId.isGiven && command.type !== 'fill' && command.type !== 'reduce') return 'reportId'
   if (command.type === 'trade') {
     if (command.side !== undefined) return 'side'
     if (command.expiresAt !== undefined) return 'expiresAt'

@@ -28,13 +28,14 @@ export const fields = {
   sellId: 14,
   buyVersion: 15,
   sellVersion: 16,
+  reportId: 17,
+  allowLate: 18,
 } as const
 
-const fieldCount = fields.sellVersion + 1
-const textFields = (['instrument', 'clientOrderId', 'user', 'price', 'quantity', 'data', 'tradeId'] as const).reduce(
-  (bits, name) => bits | (1 << fields[name]),
-  0,
-)
+const fieldCount = fields.allowLate + 1
+const textFields = (
+  ['instrument', 'clientOrderId', 'user', 'price', 'quantity', 'data', 'tradeId', 'reportId'] as const
+).reduce((bits, name) => bits | (1 << fields[name]), 0)
 const commandTag = 1 * 8 + delimited
 const atomicTag = 2 * 8 + varint
 

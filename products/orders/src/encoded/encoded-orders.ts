@@ -26,6 +26,7 @@ export class EncodedCommands {
   readonly isAtomic: boolean
   readonly instruments = new Set<string>()
   readonly namesOtherUser: boolean = false
+  readonly isIdempotent: boolean = true
   /** Told when a call to a shard fails, with the number of commands in it. */
   onError: ((error: OrbitError, count: number) => void) | undefined
   /** A bit for each command type in the request. Bit 0 stands for invalid types. */
@@ -36,7 +37,9 @@ export class EncodedCommands {
     const reader = new CommandReader(bytes)
     for (; reader.next(); this.count++) {
       const type = reader.integer(fields.type) ?? 0
-      this.#types |= 1 << (type <= commandTypes.length ? type : 0)
+      const bit = 1 << (type <= commandTypes.length ? type : 0)
+      this.#types |= bit
+      if ((bit & repeatable) === 0 && !reader.has(fields.reportId)) this.isIdempotent = false
       this.instruments.add(reader.instrument())
       this.namesOtherUser ||= reader.has(fields.user) && !reader.textEquals(fields.user, sender.user)
     }
@@ -49,10 +52,6 @@ export class EncodedCommands {
 
   has(type: CommandType): boolean {
     return (this.#types & bitOf(type)) !== 0
-  }
-
-  get isIdempotent(): boolean {
-    return (this.#types & ~repeatable) === 0
   }
 }
 

@@ -12,6 +12,16 @@ const ackBytesMax = 64
 const typicalAckBytes = 18
 const headerBytesMax = 6
 
+export function endOfResult(response: Uint8Array, start: number): number {
+  let length = 0
+  let at = start + 1
+  for (let shift = 0; ; shift += 7) {
+    length |= (response[at]! & 0x7f) << shift
+    if (response[at++]! < 0x80) break
+  }
+  return at + length
+}
+
 export class ResultWriter {
   #bytes: Buffer
   #at = 0
@@ -44,13 +54,7 @@ export class ResultWriter {
 
   /** Copies the result that starts at `start` in another response, and returns its end there. */
   copy(response: Uint8Array, start: number): number {
-    let length = 0
-    let at = start + 1
-    for (let shift = 0; ; shift += 7) {
-      length |= (response[at]! & 0x7f) << shift
-      if (response[at++]! < 0x80) break
-    }
-    const end = at + length
+    const end = endOfResult(response, start)
     this.#reserve(end - start)
     for (let from = start; from < end; from++) this.#bytes[this.#at++] = response[from]!
     return end

@@ -1,11 +1,15 @@
 /** Runs a protobuf batch on its shard: decodes each command for the executor, and encodes each result. */
 
+import { OrbitError } from '@orbitkv/base'
+import { toPlainError } from '@orbitkv/routing'
 import type { CommandBatch, CommandDraft } from '../commands/draft.ts'
+import type { Executor } from '../commands/executor.ts'
+import { ArchivedRows, type CommandCall, type RowSource } from '../commands/late-fills.ts'
 import { ordersErrors } from '../errors.ts'
-import { commandTypes, type ExecuteOptions, sides } from '../types.ts'
+import { commandTypes, sides } from '../types.ts'
 import { CommandReader, fields, unknownField } from './command-reader.ts'
 import { type Turn, TurnGate } from './pipeline.ts'
-import { ResultWriter } from './result-writer.ts'
+import { endOfResult, ResultWriter } from './result-writer.ts'
 
 /** The authenticated sender of a batch. The node that forwards the batch has already checked their permissions. */
 export interface Sender {
@@ -27,25 +31,52 @@ export interface EncodedRequest extends Sender {
   readonly turn: Turn | undefined
 }
 
-interface BatchExecutor {
-  run(batch: CommandBatch, options: ExecuteOptions): void
-}
-
 /**
  * The ordering state of pipelined streams. It is keyed by executor, which lasts for one leadership term, so a new
  * leader starts with none.
  */
-const gates = new WeakMap<BatchExecutor, TurnGate>()
+const gates = new WeakMap<Executor, TurnGate>()
 
 /** Returns an `ExecuteResponse`, or undefined if the batch arrived out of order and did not run. */
-export function runEncoded(executor: BatchExecutor, request: EncodedRequest): Uint8Array | undefined {
+export function runEncoded(
+  executor: Executor,
+  request: EncodedRequest,
+  source: RowSource,
+): Uint8Array | Promise<Uint8Array> | undefined {
   if (request.turn !== undefined) {
     if (!gates.has(executor)) gates.set(executor, new TurnGate())
     if (!gates.get(executor)!.admits(request.turn)) return undefined
   }
-  const batch = new EncodedBatch(request)
-  executor.run(batch, { atomic: request.atomic })
-  return batch.finish()
+  return new ArchivedRows().run(encodedCall(executor, request), source)
+}
+
+function encodedCall(executor: Executor, request: EncodedRequest): CommandCall<Uint8Array> {
+  return {
+    isAtomic: request.atomic,
+    run(archived) {
+      const batch = new EncodedBatch(request)
+      executor.run(batch, { atomic: request.atomic, archived })
+      return batch.finish()
+    },
+    part(indexes) {
+      const commands: Uint8Array[] = []
+      for (const reader = new CommandReader(request.bytes); reader.next(); )
+        commands.push(request.bytes.subarray(reader.start, reader.end))
+      const bytes = Buffer.concat(indexes.map((index) => commands[index]!))
+      return encodedCall(executor, { ...request, bytes, count: indexes.length })
+    },
+    merge(results, indexes, part) {
+      const merged = new ResultWriter(request.count)
+      const replaced = new Set(indexes)
+      for (let index = 0, at = 0, partAt = 0; index < request.count; index++) {
+        if (!replaced.has(index)) merged.copy(results, at)
+        else if (part instanceof OrbitError) merged.reject(toPlainError(part))
+        else partAt = merged.copy(part, partAt)
+        at = endOfResult(results, at)
+      }
+      return merged.finish()
+    },
+  }
 }
 
 class EncodedBatch extends ResultWriter implements CommandBatch {
@@ -75,6 +106,8 @@ class EncodedBatch extends ResultWriter implements CommandBatch {
     reader.copy(fields.quantity, command.quantity)
     reader.copy(fields.data, command.data)
     reader.copy(fields.tradeId, command.tradeId)
+    reader.copy(fields.reportId, command.reportId)
+    command.allowLate = Boolean(reader.integer(fields.allowLate))
     reader.copy(fields.user, command.user)
     const { user, isOperator } = this.#sender
     if (command.user.isGiven || command.type === 'trade') return true

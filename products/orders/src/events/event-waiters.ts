@@ -71,6 +71,10 @@ export class EventWaiters {
 
   close(): void {
     this.#isClosed = true
+    this.wakeAll()
+  }
+
+  wakeAll(): void {
     for (const { polls } of this.#byInstrument.values()) polls.wakeAll()
   }
 }

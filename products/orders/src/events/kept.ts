@@ -15,9 +15,11 @@ import { asUnreadable, ordersErrors } from '../errors.ts'
 import {
   endOf,
   firstEvent,
+  hasReportId,
   hasTradeId,
   isBatchMarker,
   isExecution,
+  isLateFill,
   orderOf,
   readExecution,
   sequenceOf,
@@ -34,9 +36,9 @@ import {
   stateOf,
   userOf,
 } from '../format/record.ts'
-import { keyOf, keysFrom, keyspaces, numberInKey } from '../format/schema.ts'
+import { keyOf, keysFrom, keyspaces, numberInKey, reportsFormatVersion } from '../format/schema.ts'
 import { chunkOf } from '../format/v1.ts'
-import { executionsKey, orderKey, tradeKey, userKey } from '../index/keys.ts'
+import { executionsKey, orderKey, reportKey, tradeKey, userKey } from '../index/keys.ts'
 import type { Execution, Order } from '../types.ts'
 
 /**
@@ -89,11 +91,11 @@ export class KeptEvents {
     this.#book = book
   }
 
-  /** The event that finished an order. */
+  /** The last event of a finished order. */
   byId(instrument: Instrument, id: number): KeptEvent | undefined {
     if (id > instrument.counters.sequence) return undefined
     const sequences = this.#sequences(instrument, orderKey(id), 1)
-    return this.#first(instrument, sequences, (view, order) => idOf(view, order) === id && isFinished(view, order))
+    return this.#newest(instrument, sequences, (view, order) => idOf(view, order) === id && isFinished(view, order))
   }
 
   /**
@@ -109,7 +111,15 @@ export class KeptEvents {
     const key = tradeKey(instrument.seed, tradeId.view, 0, tradeId.length)
     if (!this.#mayContain(instrument, key)) return undefined
     const matches: Match = (view, order, event) => hasTradeId(view, event, tradeId) && sideOf(view, order) === 'buy'
-    return this.#first(instrument, this.#sequences(instrument, key), matches)
+    return this.#newest(instrument, this.#sequences(instrument, key), matches)
+  }
+
+  /** Finds the fill or reduction of an order that had this report id. */
+  byReportId(instrument: Instrument, id: number, reportId: TextInput): KeptEvent | undefined {
+    const key = reportKey(instrument.seed, id, reportId.view, 0, reportId.length)
+    if (!this.#mayContain(instrument, key)) return undefined
+    const matches: Match = (view, order, event) => hasReportId(view, event, reportId) && idOf(view, order) === id
+    return this.#newest(instrument, this.#sequences(instrument, key), matches)
   }
 
   /** The executions of an order, oldest first. */
@@ -127,7 +137,30 @@ export class KeptEvents {
   history(instrument: Instrument, user: TextInput, before: number, limit: number): Entries<Order | Archived> {
     const key = userKey(instrument.seed, user.view, 0, user.length)
     const matches: Match = (view, order) => hasUser(view, order, user) && isFinished(view, order)
-    return this.#page(instrument, { key, before, limit }, matches, (kept) => finishedOrderOf(kept, instrument.name))
+    const read = (kept: KeptEvent): Order | Archived => finishedOrderOf(kept, instrument.name)
+    if (instrument.counters.format < reportsFormatVersion)
+      return this.#page(instrument, { key, before, limit }, matches, read)
+    const entries: Timed<Order | Archived>[] = []
+    let next: number | undefined = before
+    while (next !== undefined && entries.length < limit) {
+      const page: Entries<Order | Archived> = this.#page(
+        instrument,
+        { key, before: next, limit: limit - entries.length },
+        matches,
+        read,
+      )
+      entries.push(...page.entries.filter((entry) => !this.#isReplaced(instrument, entry)))
+      next = page.next
+    }
+    return { entries, next }
+  }
+
+  /** Whether a late fill has changed the order since this entry. */
+  #isReplaced(instrument: Instrument, { sequence, value }: Timed<Order | Archived>): boolean {
+    if (value.state === 'filled' || this.#sequences(instrument, orderKey(value.id), 1)[0] === sequence) return false
+    // The sequence numbers of format version 1 are not exact, so the event itself decides.
+    const last = this.byId(instrument, value.id)
+    return last !== undefined && isLateFill(last.view, last.event) && sequenceOf(last.view, last.event) > sequence
   }
 
   /** The oldest archived order that the store remembers, unless a long run of executions precedes it. */
@@ -231,7 +264,7 @@ export class KeptEvents {
   #byClientId(instrument: Instrument, key: number, user: TextInput, clientOrderId: TextInput): KeptEvent | undefined {
     const matches: Match = (view, order) =>
       hasClientOrderId(view, order, clientOrderId) && hasUser(view, order, user) && isFinished(view, order)
-    return this.#first(instrument, this.#sequences(instrument, key), matches)
+    return this.#newest(instrument, this.#sequences(instrument, key), matches)
   }
 
   #mayContain(instrument: Instrument, key: number): boolean {
@@ -250,9 +283,10 @@ export class KeptEvents {
     }
   }
 
-  #first(instrument: Instrument, sequences: readonly number[], matches: Match): KeptEvent | undefined {
+  #newest(instrument: Instrument, sequences: readonly number[], matches: Match): KeptEvent | undefined {
     if (sequences.length === 0) return undefined
-    for (const events of this.#matchesByChunk(instrument, sequences, matches)) if (events.length > 0) return events[0]
+    for (const events of this.#matchesByChunk(instrument, sequences, matches))
+      if (events.length > 0) return events.at(-1)
     return undefined
   }
 

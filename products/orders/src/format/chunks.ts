@@ -45,18 +45,21 @@ const offsets = {
   flags: 3,
   sequence: 4,
   headerBytes: 10,
-  tradeIdBytes: 11,
+  idBytes: 11,
   // The remaining fields exist only in the events of fills and partial cancels.
   price: 12,
   quantity: 20,
   executedAt: 28,
   counterpart: 34,
-  tradeId: 40,
+  /** A trade id or, with `reportFlag`, a report id. */
+  id: 40,
 } as const
 export const shortHeaderBytes = offsets.price
-export const eventBytesMax = offsets.tradeId + limits.tradeIdBytesMax + 2 * highBytes + recordBytesMax
+export const eventBytesMax = offsets.id + limits.tradeIdBytesMax + 2 * highBytes + recordBytesMax
 const wideFlag = 1
 const receiptFlag = 2
+const reportFlag = 4
+const lateFlag = 8
 const receiptTimeBytes = 8
 /**
  * The type code of a marker entry, which is not an event. It gives the archive batch of the stubs (receipts) after it.
@@ -82,6 +85,11 @@ export const endOf = (view: DataView, event: number): number => event + view.get
 const headerBytesOf = (view: DataView, event: number): number => view.getUint8(event + offsets.headerBytes)
 export const isReceipt = (view: DataView, event: number): boolean =>
   (view.getUint8(event + offsets.flags) & receiptFlag) !== 0
+export const isReport = (view: DataView, event: number): boolean =>
+  (view.getUint8(event + offsets.flags) & reportFlag) !== 0
+/** Whether the event fills an order that had already finished. It then replaces the event that finished the order. */
+export const isLateFill = (view: DataView, event: number): boolean =>
+  (view.getUint8(event + offsets.flags) & lateFlag) !== 0
 export const isBatchMarker = (view: DataView, event: number): boolean =>
   view.getUint8(event + offsets.type) === batchMarker
 /** The offset of the event's order record, for the accessors of record.ts. */
@@ -95,15 +103,22 @@ export const executedAtOf = (view: DataView, event: number): number => getU48(vi
 export const isExecution = (view: DataView, event: number): boolean =>
   hasAmounts(view, event) && executedAtOf(view, event) !== 0
 /**
- * Whether the event is kept permanently, which is true of executions and of events that finish an order. Such an event
- * is stored in full until it is archived, and as a stub (receipt) afterwards.
+ * Whether the event is kept permanently, which is true of executions, of events that finish an order, and of those with
+ * a report id. Such an event is stored in full until it is archived, and as a stub (receipt) afterwards.
  */
-export const isKept = (view: DataView, event: number): boolean => finishesOrder(view, event) || isExecution(view, event)
+export const isKept = (view: DataView, event: number): boolean =>
+  finishesOrder(view, event) || isExecution(view, event) || isReport(view, event)
 
 /** The id of the trade's other order. */
 export const counterpartOf = (view: DataView, event: number): number => getU48(view, event + offsets.counterpart)
-export const tradeIdBytesOf = (view: DataView, event: number): number => view.getUint8(event + offsets.tradeIdBytes)
-export const tradeIdStartOf = (event: number): number => event + offsets.tradeId
+export const tradeIdBytesOf = (view: DataView, event: number): number =>
+  isReport(view, event) ? 0 : view.getUint8(event + offsets.idBytes)
+export const reportIdBytesOf = (view: DataView, event: number): number =>
+  isReport(view, event) ? view.getUint8(event + offsets.idBytes) : 0
+/** A report id starts here too. */
+export const tradeIdStartOf = (event: number): number => event + offsets.id
+export const hasReportId = (view: DataView, event: number, { view: text, length }: TextInput): boolean =>
+  reportIdBytesOf(view, event) === length && equalWords(view, tradeIdStartOf(event), text, 0, length)
 export const hasTradeId = (view: DataView, event: number, { view: text, length }: TextInput): boolean =>
   tradeIdBytesOf(view, event) === length && equalWords(view, tradeIdStartOf(event), text, 0, length)
 
@@ -121,32 +136,38 @@ export interface Taken {
   /** The time of the execution, or 0 if the event is not an execution. */
   readonly executedAt: number
   readonly trade?: { readonly tradeId: TextInput; readonly counterpart: number } | undefined
+  readonly reportId?: TextInput | undefined
+  readonly isLate?: boolean | undefined
 }
 
 /** Writes an event's header and returns the offset for its order record. Call `endEvent` after writing the record. */
 export function beginEvent(view: DataView, event: number, type: EventType, sequence: number, taken?: Taken): number {
   view.setUint16(event + offsets.type, codeOf(eventTypes, type) + 1, true)
   setU48(view, event + offsets.sequence, sequence)
-  view.setUint8(event + offsets.tradeIdBytes, 0)
+  view.setUint8(event + offsets.idBytes, 0)
   const end = taken === undefined ? event + shortHeaderBytes : writeTaken(view, event, taken)
   view.setUint8(event + offsets.headerBytes, end - event)
   return end
 }
 
-function writeTaken(view: DataView, event: number, { price, quantity, executedAt, trade }: Taken): number {
+function writeTaken(view: DataView, event: number, taken: Taken): number {
+  const { price, quantity, executedAt, trade, reportId, isLate } = taken
+  const flags = (reportId === undefined ? 0 : reportFlag) | (isLate ? lateFlag : 0)
+  view.setUint8(event + offsets.flags, flags)
   setU48(view, event + offsets.executedAt, executedAt)
   setU48(view, event + offsets.counterpart, trade?.counterpart ?? 0)
   let end = tradeIdStartOf(event)
-  if (trade !== undefined) {
-    view.setUint8(event + offsets.tradeIdBytes, trade.tradeId.length)
-    end = copyWords(trade.tradeId.view, 0, padded(trade.tradeId.length), view, end)
+  const id = trade?.tradeId ?? reportId
+  if (id !== undefined) {
+    view.setUint8(event + offsets.idBytes, id.length)
+    end = copyWords(id.view, 0, padded(id.length), view, end)
   }
   if (typeof price === 'number' && typeof quantity === 'number') {
     view.setFloat64(event + offsets.price, price, true)
     view.setFloat64(event + offsets.quantity, quantity, true)
     return end
   }
-  view.setUint8(event + offsets.flags, wideFlag)
+  view.setUint8(event + offsets.flags, flags | wideFlag)
   setWide(view, event + offsets.price, end, price)
   setWide(view, event + offsets.quantity, end + highBytes, quantity)
   return end + 2 * highBytes
@@ -208,12 +229,14 @@ export function writeBatchMarker(view: DataView, at: number, batch: number): num
   return at + shortHeaderBytes
 }
 
-function readTaken(view: DataView, event: number): { price: string; quantity: string; tradeId?: string } {
+function readTaken(view: DataView, event: number): Pick<Execution, 'price' | 'quantity' | 'tradeId' | 'reportId'> {
   const order = orderOf(view, event)
   const price = formatUnits(takenOf(view, event, 'price'), priceScaleOf(view, order))
   const quantity = formatUnits(takenOf(view, event, 'quantity'), quantityScaleOf(view, order))
-  const bytes = tradeIdBytesOf(view, event)
-  return bytes === 0 ? { price, quantity } : { price, quantity, tradeId: readText(view, tradeIdStartOf(event), bytes) }
+  const bytes = view.getUint8(event + offsets.idBytes)
+  if (bytes === 0) return { price, quantity }
+  const id = readText(view, tradeIdStartOf(event), bytes)
+  return isReport(view, event) ? { price, quantity, reportId: id } : { price, quantity, tradeId: id }
 }
 
 export function readEvent(view: DataView, event: number, instrument: string): OrderEvent {

@@ -11,6 +11,8 @@ import { slotOf } from '@orbitkv/routing'
 import { slotKeyspacesOf } from '@orbitkv/shard'
 
 export const formatVersion = 2
+/** The format of an instrument that has had a report id or a late fill. Spec: docs/formats/orders-v6.md */
+export const reportsFormatVersion = 6
 export const keyspaces: Record<keyof typeof keyspaceTable.orders, number> = keyspaceTable.orders
 /** The keyspaces whose keys start with a slot. */
 export const slotKeyspaces: readonly number[] = slotKeyspacesOf.orders

@@ -11,10 +11,10 @@
 
 import type { TableMemory } from '@orbitkv/records'
 import type { ShardOwner } from '@orbitkv/store'
-import { isExecution, orderOf, sequenceOf, tradeIdBytesOf, tradeIdStartOf } from '../format/chunks.ts'
+import { isExecution, orderOf, reportIdBytesOf, sequenceOf, tradeIdBytesOf, tradeIdStartOf } from '../format/chunks.ts'
 import { idOf, isFinished, sideOf } from '../format/record.ts'
 import { u48Max } from '../format/schema.ts'
-import { clientKeyOf, executionsKey, nameKeysEnd, orderKey, tradeKey, userKeyOf } from './keys.ts'
+import { clientKeyOf, executionsKey, nameKeysEnd, orderKey, reportKey, tradeKey, userKeyOf } from './keys.ts'
 import { RecentEntries } from './recent.ts'
 import { Run, type RunInfo } from './run.ts'
 
@@ -62,7 +62,7 @@ export class KeptIndex {
     return (this.manifest.executionsIndexed ?? 0) === this.manifest.indexed
   }
 
-  /** Adds the index entries for an execution or an event that finishes an order. */
+  /** Adds the index entries for a kept event. */
   note(view: DataView, event: number): void {
     const { names, others } = this
     const order = orderOf(view, event)
@@ -71,6 +71,9 @@ export class KeptIndex {
     others.add(orderKey(idOf(view, order)), sequence)
     if (tradeIdBytes > 0 && sideOf(view, order) === 'buy')
       names.add(tradeKey(this.#seed, view, tradeIdStartOf(event), tradeIdBytes), sequence)
+    const reportIdBytes = reportIdBytesOf(view, event)
+    if (reportIdBytes > 0)
+      names.add(reportKey(this.#seed, idOf(view, order), view, tradeIdStartOf(event), reportIdBytes), sequence)
     const user = userKeyOf(this.#seed, view, order)
     if (isExecution(view, event)) this.executions.add(executionsKey(user), sequence)
     if (!isFinished(view, order)) return

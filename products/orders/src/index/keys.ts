@@ -10,7 +10,7 @@ import { clientOrderIdBytesOf, clientOrderIdStartOf, offsets, userBytesOf } from
 import { mix } from '../format/schema.ts'
 
 /**
- * Keys below this are name keys: hashes of client order ids and trade ids. Only name keys get Bloom filters, because
+ * Keys below this are name keys: hashes of client order ids, trade ids and report ids. Only name keys get Bloom filters, because
  * only their look-ups usually find nothing.
  */
 export const nameKeysEnd = 2 ** 46
@@ -32,6 +32,8 @@ export const userKey = (seed: number, view: DataView, start: number, bytes: numb
   nameKeysEnd + hashText(seed, view, start, bytes)
 export const tradeKey = (seed: number, view: DataView, start: number, bytes: number): number =>
   hashText(~seed >>> 0, view, start, bytes)
+export const reportKey = (seed: number, orderId: number, view: DataView, start: number, bytes: number): number =>
+  hashText(mix(seed, orderId) >>> 0, view, start, bytes)
 export const orderKey = (id: number): number => 2 * nameKeysEnd + id
 /** The key of a user's executions, from that user's `userKey`. */
 export const executionsKey = (user: number): number => 2 * nameKeysEnd + user

@@ -7,7 +7,7 @@
 
 import { backoffMs, hasCode, messageOf, type Retry, second } from '@orbitkv/base'
 import { type ClientStream, GrpcClient, GrpcError, healthCheck, type Init, type Method, status } from '@orbitkv/grpc'
-import { assertFields, type ConnectOrdersOptions, ordersErrors } from '@orbitkv/orders'
+import { assertFields, type ConnectOrdersOptions, checkOrderOptions, ordersErrors } from '@orbitkv/orders'
 import { fromPlainError, routingErrors } from '@orbitkv/routing'
 import { awaited, realClock as clock, type Timer } from '@orbitkv/runtime'
 import { zeroExpiryHeader } from '../messages.ts'
@@ -39,6 +39,7 @@ export class Channel {
 
   constructor(urls: string | readonly string[], options: ConnectOrdersOptions) {
     assertFields(options, 'connect')
+    checkOrderOptions(options, 'connectOrders')
     this.#urls = [urls].flat()
     this.#options = options
     this.#timeoutMs = options.timeout ?? 30 * second

@@ -11,6 +11,7 @@ import {
   type CommandType,
   type ConnectedOrders,
   type ConnectOrdersOptions,
+  checkOrderOptions,
   type Depth,
   type DepthQuery,
   type EventPage,
@@ -61,6 +62,7 @@ function remoteOrders(calls: Calls): ConnectedOrders {
     executeOne: (command) => calls.single(command?.type, command),
     async execute(commands, options) {
       const { atomic = false } = requestOf(methods.execute.request, 'execute', options)
+      checkOrderOptions(options, 'execute')
       if (!Array.isArray(commands) || commands.length > limits.batchCommandsMax)
         throw badRequest('commands', `an array of at most ${limits.batchCommandsMax} commands`)
       return calls.run(() => calls.execute(commands.slice(), atomic))
@@ -105,7 +107,8 @@ function remoteOrders(calls: Calls): ConnectedOrders {
     halt: async (instrument) => void (await calls.send(methods.haltInstrument, named(instrument), idempotent)),
     resume: async (instrument) => void (await calls.send(methods.resumeInstrument, named(instrument), idempotent)),
     retire: async (instrument) => void (await calls.send(methods.retireInstrument, named(instrument), idempotent)),
-    async rules(instrument) {
+    async rules(instrument, options) {
+      checkOrderOptions(options, 'a query of orders')
       try {
         return present<InstrumentRules>(await calls.send(methods.getRules, named(instrument)))
       } catch (error) {
@@ -139,7 +142,11 @@ function remoteOrders(calls: Calls): ConnectedOrders {
 
 const badRequest = (field: string, expected: string): Error => ordersErrors.bad_request({ field, expected })
 const named = (instrument: string) => requestOf(methods.getRules.request, 'depth', { instrument })
-const isEventual = (options: ReadOptions | undefined): boolean => options?.consistency === 'eventual'
+
+function isEventual(options: ReadOptions | undefined): boolean {
+  checkOrderOptions(options, 'a query of orders')
+  return options?.consistency === 'eventual'
+}
 
 /** Batches single commands, sends calls in the order in which they were made, and keeps track of them for `close`. */
 class Calls {
@@ -218,7 +225,9 @@ class Calls {
     return commands.map((_, index) => refused.get(index) ?? resultOf(reply.results[next++]!))
   }
 
-  async *pages(query: EventQuery, { signal }: StreamOptions = {}): AsyncGenerator<EventPage> {
+  async *pages(query: EventQuery, options: StreamOptions = {}): AsyncGenerator<EventPage> {
+    checkOrderOptions(options, 'a feed of orders')
+    const { signal } = options
     this.#begin()
     let request = requestOf(methods.watchEvents.request, 'events', query)
     for await (const { events, sequence } of this.#channel.stream(methods.watchEvents, () => request, { signal })) {
@@ -228,7 +237,9 @@ class Calls {
   }
 
   /** A new connection starts with all the best levels. The levels that it lacks are then reported as removed. */
-  async *depthChanges(query: DepthQuery, { signal }: StreamOptions = {}): AsyncGenerator<Depth> {
+  async *depthChanges(query: DepthQuery, options: StreamOptions = {}): AsyncGenerator<Depth> {
+    checkOrderOptions(options, 'a feed of orders')
+    const { signal } = options
     this.#begin()
     const request = requestOf(methods.watchDepth.request, 'depth', query)
     const shown = { bids: new Set<string>(), asks: new Set<string>() }

@@ -97,11 +97,18 @@ export function commandRoutes(sessionOf: SessionOf): Route[] {
 }
 
 /** Orders do not record idempotency keys, so a caller who relies on one must not have a fill applied twice. */
-function assertRepeatable({ headers }: ApiRequest, commands: readonly { type: unknown; version?: unknown }[]): void {
+function assertRepeatable(
+  { headers }: ApiRequest,
+  commands: readonly { type: unknown; version?: unknown; reportId?: unknown }[],
+): void {
   if (headers['idempotency-key'] === undefined) return
-  if (commands.some(({ type, version }) => (type === 'fill' || type === 'reduce') && version === undefined)) {
+  if (
+    commands.some(
+      ({ type, version, reportId }) => (type === 'fill' || type === 'reduce') && (version ?? reportId) === undefined,
+    )
+  ) {
     throw httpErrors.bad_request({
-      problem: "Idempotency-Key does not cover fill and reduce; send the order's version",
+      problem: "Idempotency-Key does not cover fill and reduce; send the order's version, or a reportId",
     })
   }
 }

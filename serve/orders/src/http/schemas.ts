@@ -46,9 +46,9 @@ export const trade = {
 }
 export const changes = {
   amend: { version, price: maybe(decimal), quantity: maybe(decimal) },
-  reduce: { version, quantity: decimal },
+  reduce: { version, quantity: decimal, reportId: maybe(text) },
   cancel: { version },
-  fill: { version, quantity: decimal, price: maybe(decimal) },
+  fill: { version, quantity: decimal, price: maybe(decimal), reportId: maybe(text), allowLate: maybe(v.boolean()) },
   expire: { version },
 }
 const target = { instrument: text, id: maybe(integer(1)), clientOrderId: maybe(text), user: maybe(text) }
@@ -80,7 +80,7 @@ export const order = v.object({
 
 export const execution = v.object({
   ...{ instrument: text, sequence: integer(), orderId: integer(), user: text, side },
-  ...{ price: decimal, quantity: decimal, executedAt: integer(), tradeId: maybe(text) },
+  ...{ price: decimal, quantity: decimal, executedAt: integer(), tradeId: maybe(text), reportId: maybe(text) },
 })
 export const rules = v.strictObject({
   ...{ tick: decimal, lot: decimal, priceMin: maybe(decimal), priceMax: maybe(decimal) },

@@ -1,0 +1,32 @@
+/** The options that each kind of call takes. The store's check reports any other. */
+
+import { checkOptionNames } from '@orbitkv/store'
+import { fieldsOf } from './commands/fields.ts'
+
+const optionNames = {
+  openOrders: [
+    'instruments',
+    'settle',
+    'archive',
+    'archiveIntervalMs',
+    'archiveKeptMs',
+    'archiveMergeIntervalMs',
+    'eventsKept',
+    'receiptsKeptMs',
+    'keepsRetiredNames',
+    'onError',
+    'clock',
+  ],
+  connectOrders: fieldsOf.connect,
+  clickHouseArchive: ['url', 'database', 'table', 'username', 'password', 'holdMs'],
+  execute: fieldsOf.execute,
+  'a query of orders': ['consistency'],
+  'a feed of orders': ['signal'],
+} as const
+type OptionsKind = keyof typeof optionNames
+export type CheckOptions = (options: unknown, call: OptionsKind) => void
+
+/** Warns of an unknown option. With `isStrict`, it refuses one. */
+export function checkOrderOptions(options: unknown, call: OptionsKind, isStrict = false): void {
+  checkOptionNames(options, optionNames[call], call, isStrict)
+}

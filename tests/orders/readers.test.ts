@@ -1,0 +1,165 @@
+/** Programs that only read orders or record tables, and programs that misspell an option. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
+import { open } from 'orbitkv'
+import { connectOrders, type OrderChange, openOrders, parquetArchive } from 'orbitkv/orders'
+import { defineTable, openRecords, u32 } from 'orbitkv/records'
+import { temporaryFolder } from '../support/files.ts'
+import { freePort } from '../support/ports.ts'
+import { eventually } from '../support/wait.ts'
+import { closeAtEnd, Embedded, instruments, placement } from './harness.ts'
+
+const first = { instrument: 'BTC', id: 1 }
+
+/** Returns a function that takes the messages with this code since its last call. */
+function watchWarnings(t: TestContext, code: string): () => Promise<string[]> {
+  const messages: string[] = []
+  const listener = (warning: Error & { code?: string }) => warning.code === code && messages.push(warning.message)
+  process.on('warning', listener)
+  t.after(() => process.off('warning', listener))
+  return () => nextTurn().then(() => messages.splice(0))
+}
+
+test('a program without the settle function expires nothing until it changes an order', async (t) => {
+  const warnings = watchWarnings(t, 'ORBIT_ORDERS_WITHOUT_SETTLE')
+  const settled: string[] = []
+  const settle = (_: unknown, changes: readonly OrderChange[]) => settled.push(...changes.map(({ type }) => type))
+  const embedded = await Embedded.open(t, { settle })
+  const stateOf = async (id: number) => (await embedded.orders.get({ ...first, id }))!.state
+  /** Leaves an order that is past its expiry, and opens the store without `settle`. */
+  async function report(clientOrderId: string): Promise<number> {
+    const expiresAt = Date.now() + 1000
+    const { id } = await embedded.orders.place(placement(clientOrderId, { expiresAt }))
+    await embedded.reopen()
+    await sleep(expiresAt + 300 - Date.now())
+    assert.equal(await stateOf(id), 'open')
+    return id
+  }
+
+  await report('a')
+  assert.equal((await warnings()).length, 1)
+  await embedded.reopen({ settle })
+  await eventually(async () => (await stateOf(1)) === 'expired')
+  assert.deepEqual(settled, ['placed', 'expired'])
+
+  const id = await report('b')
+  await embedded.orders.place(placement('c'))
+  await eventually(async () => (await stateOf(id)) === 'expired')
+})
+
+test('orders that never had a settle function expire after a restart', async (t) => {
+  const warnings = watchWarnings(t, 'ORBIT_ORDERS_WITHOUT_SETTLE')
+  const embedded = await Embedded.open(t)
+  await embedded.orders.place(placement('a', { expiresAt: Date.now() + 1000 }))
+  const { orders } = await embedded.reopen()
+  await eventually(async () => (await orders.get(first))!.state === 'expired')
+  assert.deepEqual(await warnings(), [])
+})
+
+test('orders on a read-only store follow the writer', async (t) => {
+  const keep = closeAtEnd(t)
+  const warnings = watchWarnings(t, 'ORBIT_ORDERS_WITHOUT_SETTLE')
+  const folder = temporaryFolder(t).path
+  const writer = await Embedded.open(t, { settle() {}, archive: await parquetArchive(folder) })
+  await writer.orders.place(placement('a'))
+  const errors: unknown[] = []
+  const store = keep(await open(writer.path, { readOnly: true }))
+  const options = {
+    instruments,
+    archive: await parquetArchive(folder),
+    onError: (error: unknown) => errors.push(error),
+  }
+  const reader = keep(await openOrders(store, options))
+  async function assertSame(): Promise<void> {
+    const read = (orders: typeof reader) =>
+      Promise.all([
+        orders.instruments(),
+        orders.depth('BTC'),
+        orders.get(first),
+        orders.listFinished({ user: 'ann' }),
+        orders.listTrades({ user: 'ann' }),
+      ])
+    assert.deepEqual(await read(reader), await read(writer.orders))
+  }
+
+  const events = reader.events({ instrument: 'BTC', user: 'ann', after: 1 })
+  const next = events.next()
+  await writer.orders.cancel(first)
+  assert.equal((await next).value.type, 'cancelled')
+  await events.return(undefined)
+  await writer.orders.place(placement('b', { price: '90', expiresAt: Date.now() + 500 }))
+  await writer.orders.configure('NEW', { tick: '1', lot: '1' })
+  await eventually(async () => (await reader.top('BTC')).bid === undefined)
+  await assertSame()
+
+  await assert.rejects(reader.place(placement('refused')), { code: 'engine.read_only' })
+  await writer.orders.archiveNow()
+  await writer.orders.fill({ ...first, quantity: '1', allowLate: true })
+  await assertSame()
+
+  // The reader takes these in several steps.
+  const many = Array.from({ length: 6000 }, (_, index) => placement(`m${index}`, { price: String(1 + (index % 50)) }))
+  for (let start = 0; start < many.length; start += 1000) await writer.orders.execute(many.slice(start, start + 1000))
+  await assertSame()
+
+  // The reader must load its orders again, since the changes that it lacks are gone.
+  await reader.close()
+  await writer.reopen({ settle() {} })
+  const stale = keep(await openOrders(store, { instruments, onError: options.onError }))
+  await writer.orders.execute(many.slice(0, 100).map((one) => ({ ...one, type: 'cancel' })))
+  await writer.store.compact()
+  assert.deepEqual(await stale.depth('BTC', 100), await writer.orders.depth('BTC', 100))
+  assert.deepEqual([errors, await warnings()], [[], []])
+})
+
+test('record tables on a read-only store warn once they are behind', async (t) => {
+  const keep = closeAtEnd(t)
+  const warnings = watchWarnings(t, 'ORBIT_RECORDS_BEHIND')
+  const [items, others] = ['items', 'others'].map((name) => defineTable(name, { fields: { id: u32() }, key: ['id'] }))
+  const { path } = temporaryFolder(t)
+  const store = keep(await open(path))
+  const written = keep(await openRecords(store, { items, others }))
+  const readOnly = keep(await open(path, { readOnly: true }))
+  const read = await openRecords(readOnly, { items })
+  await store.put('key', 'value')
+  await written.transact((tables) => tables.others.insert({ id: 1 }))
+  assert.deepEqual([read.tables.items.get({ id: 1 }), await warnings()], [undefined, []])
+
+  await written.transact((tables) => tables.items.insert({ id: 1 }))
+  read.tables.items.get({ id: 1 })
+  assert.match((await warnings()).join(), /are behind/)
+  read.close()
+  const again = keep(await openRecords(readOnly, { items }))
+  await readOnly.close()
+  assert.equal(again.tables.items.get({ id: 1 })?.id, 1)
+})
+
+test('a misspelt option gets a warning, and a strict store refuses it', async (t) => {
+  const keep = closeAtEnd(t)
+  const warnings = watchWarnings(t, 'ORBIT_UNKNOWN_OPTION')
+  const wrong = (name: string) => ({ [name]: true }) as object
+  const { orders } = await Embedded.open(t, wrong('setle'))
+  await orders.execute([placement('a')], wrong('together'))
+  await orders.depth('BTC', 1, wrong('eventual'))
+  await orders.pages({ instrument: 'BTC' }, wrong('abort')).next()
+  await orders.fill({ ...first, quantity: '1', ...wrong('reportID') })
+  await (await parquetArchive(temporaryFolder(t).path, wrong('buckit'))).close()
+  await assert.rejects(connectOrders(`http://127.0.0.1:${await freePort()}`, wrong('retries')), {
+    code: 'orders.unreachable',
+  })
+  assert.deepEqual(
+    (await warnings()).map((message) => /"(\w+)"/.exec(message)![1]),
+    ['setle', 'together', 'eventual', 'abort', 'reportID', 'buckit', 'retries'],
+  )
+
+  const store = keep(await open(temporaryFolder(t).path, { strict: true }))
+  const refusal = { code: 'store.unknown_option' }
+  await assert.rejects(openOrders(store, { instruments, ...wrong('setle') }), refusal)
+  const strict = keep(await openOrders(store, { instruments, settle: undefined }))
+  await assert.rejects(strict.execute([placement('a')], wrong('together')), refusal)
+  await assert.rejects(strict.depth('BTC', 1, wrong('eventual')), refusal)
+  await assert.rejects(strict.listOpen({ user: 'ann' }, wrong('eventual')), refusal)
+  assert.equal((await strict.top('BTC', { consistency: 'eventual' })).bid, undefined)
+})
