@@ -38,7 +38,10 @@ export function makePlan({ sources, kinds }: PlanRequest): PlanResult {
   const values = evaluateGraph(graph, inputs.values)
   const contradictions = contradictionsOf(inputs, values)
   if (contradictions.length > 0) return { plan: undefined, faults: contradictions }
-  return { plan: { inputs, values, binding: bindingLimits(values), notes: notesOn(values) }, faults: [] }
+  return {
+    plan: { inputs, values, binding: bindingLimits(values), notes: [...inputs.notes, ...notesOn(values)] },
+    faults: [],
+  }
 }
 
 export function bindingLimits(values: Values): Limit[] {

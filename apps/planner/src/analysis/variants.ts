@@ -65,9 +65,12 @@ export const wideFactor = 100
 
 /**
  * Parses `peak=1..5`, `peak=1..5:9` (nine points) or `keys=1M,10M,100M`. The input may be named by its id, its flag or
- * the last part of its id.
+ * the last part of its id. `note` is told how an ambiguous amount was read.
  */
-export function readRange(text: string): Range | { readonly fault: string } {
+export function readRange(
+  text: string,
+  note: (text: string) => void = () => undefined,
+): Range | { readonly fault: string } {
   const equals = text.indexOf('=')
   const name = text.slice(0, Math.max(0, equals)).trim()
   const spec = inputSpecs.find(({ id, flag }) => id === name || flag === name || id.endsWith(`.${name}`))
@@ -83,6 +86,7 @@ export function readRange(text: string): Range | { readonly fault: string } {
   const numbers: number[] = []
   for (const word of words) {
     const amount = readAmount(word, spec.unit)
+    if ('note' in amount && amount.note !== undefined) note(amount.note)
     if ('fault' in amount) return { fault: `${word.trim()} ${amount.fault}` }
     numbers.push(amount.value)
   }

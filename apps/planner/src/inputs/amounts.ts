@@ -18,8 +18,10 @@ const byteNames: Readonly<Record<string, number>> = {
   gib: 1024 ** 3,
   tib: 1024 ** 4,
   pib: 1024 ** 5,
+  kbit: 1e3 / 8,
   mbit: 1e6 / 8,
   gbit: 1e9 / 8,
+  tbit: 1e12 / 8,
 }
 const timeNames: Readonly<Record<string, number>> = {
   ns: 1e-9,
@@ -52,7 +54,8 @@ const countNames: Readonly<Record<string, number>> = {
   trillion: 1e12,
 }
 
-export type Amount = { readonly value: number } | { readonly fault: string }
+/** `note` says how a spelling was read that could mean bits or bytes. */
+export type Amount = { readonly value: number; readonly note?: string } | { readonly fault: string }
 
 export function readAmount(raw: unknown, unitText: string): Amount {
   const wanted = unit(unitText)
@@ -62,7 +65,8 @@ export function readAmount(raw: unknown, unitText: string): Amount {
     return Number.isFinite(raw) ? { value: raw } : { fault: 'must be a finite number' }
   }
   if (typeof raw !== 'string' || raw.length > 100) return fault
-  const text = raw.trim().toLowerCase()
+  const written = raw.trim().replace(/(?<=[\d\s][kmgt])bps$/i, (bps) => (bps[0] === 'B' ? 'B/s' : 'bit/s'))
+  const text = written.toLowerCase()
   const fraction = /^(\d+(?:\.\d+)?)\s*\/\s*(\d+(?:\.\d+)?)$/.exec(text)
   if (fraction !== null) return finite(Number(fraction[1]) / Number(fraction[2]), fault)
   const match = /^(-?)\$?\s*(-?(?:\d[\d,_]*(?:\.\d+)?|\.\d+)(?:e[+-]?\d+)?)\s*(%|[a-zµ]*)(\/[a-z/]+)?$/.exec(text)
@@ -76,7 +80,15 @@ export function readAmount(raw: unknown, unitText: string): Amount {
   const scale = rateScale(rate, unitText)
   if (scale === undefined) return { fault: `has the rate ${rate}, which does not fit the unit ${unitText}` }
   // Round to 15 digits, so that 70% is 0.7 and not 0.7000000000000001.
-  return finite(Number((number * factor * scale).toPrecision(15)), fault)
+  const amount = (divisor: number): Amount =>
+    finite(Number(((number * factor * scale) / divisor).toPrecision(15)), fault)
+  const prefix = wanted.get('B') === 1 ? /([kmgtpe]i?)b(?:\/|$)/i.exec(written) : null
+  if (prefix === null || prefix[0].includes('B')) return amount(1)
+  // Data sheets write bandwidths as Gb/s. In a size, or in text that is all lower case, a small b is mostly a byte.
+  const isBits = wanted.get('s') === -1 && /^[A-Z]/.test(prefix[1])
+  const note = `${raw.trim()} is read as ${isBits ? 'bits' : 'bytes'}; write a unit such as GB for bytes, or Gbit for bits`
+  const read = amount(isBits ? 8 : 1)
+  return 'fault' in read ? read : { ...read, note }
 }
 
 /** Returns the factor that converts a rate such as `/h` to the period of the input's unit; undefined if it cannot. */

@@ -10,6 +10,8 @@ export interface NodeKind {
   readonly summary: string
   /** Values for the inputs `node.*`, by id. */
   readonly inputs: Readonly<Record<string, number>>
+  /** How ambiguous amounts were read, by id. */
+  readonly notes?: Readonly<Record<string, string>>
 }
 
 /** The fields that every kind must set. */
@@ -38,6 +40,7 @@ export function readKinds(
 function readKind(name: string, raw: Readonly<Record<string, unknown>>, file: string) {
   const faults: InputFault[] = []
   const inputs: Record<string, number> = {}
+  const notes: Record<string, string> = {}
   for (const [field, value] of Object.entries(raw)) {
     if (field === 'summary') continue
     const spec = inputById.get(`node.${field}`)
@@ -54,11 +57,14 @@ function readKind(name: string, raw: Readonly<Record<string, unknown>>, file: st
     if ('fault' in amount) faults.push({ ...where, fault: amount.fault })
     else if (amount.value < spec.min || amount.value > spec.max)
       faults.push({ ...where, fault: `must be from ${spec.min} to ${spec.max}` })
-    else inputs[spec.id] = amount.value
+    else {
+      inputs[spec.id] = amount.value
+      if (amount.note !== undefined) notes[spec.id] = amount.note
+    }
   }
   for (const { id } of wanted) {
     const field = id.slice('node.'.length)
     if (!(field in raw)) faults.push({ field: `${name}.${field}`, value: undefined, origin: file, fault: 'is missing' })
   }
-  return { kind: { name, summary: typeof raw.summary === 'string' ? raw.summary : '', inputs }, faults }
+  return { kind: { name, summary: typeof raw.summary === 'string' ? raw.summary : '', inputs, notes }, faults }
 }

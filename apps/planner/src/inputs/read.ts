@@ -2,7 +2,8 @@
  * Reads a plan's inputs from parsed TOML or JSON tables: a preset or file, calibration results, and flags.
  *
  * Later sources override earlier ones. An input that no source sets comes from the node kind, then the backend, then
- * its own default. All errors are collected, and any error prevents a plan.
+ * its own default. A source that names another kind or backend also replaces the values that a saved plan has copied from
+ * the earlier one. All errors are collected, and any error prevents a plan.
  */
 
 import { nearest } from '@orbitkv/base'
@@ -40,6 +41,8 @@ export interface Inputs {
   readonly stated: ReadonlyMap<string, number>
   /** The input overrides of each named scenario. */
   readonly scenarios: ReadonlyMap<string, Readonly<Record<string, unknown>>>
+  /** How inputs were read that the user may have meant otherwise. */
+  readonly notes: readonly { readonly about: string; readonly text: string }[]
 }
 
 export interface ReadResult {
@@ -64,11 +67,12 @@ const aliases: Readonly<Record<string, { readonly id: string; readonly factor: n
 interface Entry {
   readonly value: number
   readonly origin: string
+  readonly note?: string | undefined
 }
 
 export function readInputs(sources: readonly Source[], kinds: readonly NodeKind[]): ReadResult {
   const reading = new Reading()
-  for (const source of sources) reading.source(source)
+  for (const source of sources) reading.source(source, kinds)
   return reading.finish(kinds)
 }
 
@@ -81,9 +85,13 @@ class Reading {
   /** Inputs with an invalid value, which must not also be reported as missing. */
   readonly #unreadable = new Set<string>()
 
-  source({ origin: whole, table, origins = {} }: Source): void {
+  source({ origin: whole, table, origins = {} }: Source, kinds: readonly NodeKind[]): void {
     const entries = [...entriesOf(table, '')]
     this.#dropComplement(new Set(entries.map(([path]) => path)))
+    for (const [path, name] of entries) {
+      if (path === 'node.kind') this.#replaceChoice(path, name, kinds)
+      if (path === 'storage.backend') this.#replaceChoice(path, name, backends)
+    }
     const here = new Set<string>()
     for (const [path, value] of entries) {
       const origin = origins[path] ?? whole
@@ -103,6 +111,26 @@ class Reading {
     const [reads, writes] = ['workload.read_share', 'workload.write_share'] as const
     if (paths.has(reads) === paths.has(writes)) return
     this.#given.delete(paths.has(reads) ? writes : reads)
+  }
+
+  /**
+   * A saved plan names a kind and a backend, and also lists all their values. Another choice replaces those. A value
+   * that the user has set stays, with a note.
+   */
+  #replaceChoice(path: string, name: unknown, choices: readonly Pick<NodeKind, 'name' | 'inputs'>[]): void {
+    const earlierName = this.#words.get(path)?.text
+    const [earlier, later] = [earlierName, name].map((wanted) => choices.find((choice) => choice.name === wanted))
+    if (later === undefined || later === earlier) return
+    const isSaved =
+      earlierName !== undefined && Object.keys((earlier ?? later).inputs).every((id) => this.#given.has(id))
+    for (const id of Object.keys({ ...earlier?.inputs, ...later.inputs })) {
+      const entry = this.#given.get(id)
+      if (entry === undefined) continue
+      const copied = earlier === undefined ? entry.value : (earlier.inputs[id] ?? inputById.get(id)?.default)
+      if (isSaved && copied?.toPrecision(12) === entry.value.toPrecision(12)) this.#given.delete(id)
+      else if (id in later.inputs && later.inputs[id] !== entry.value)
+        this.#given.set(id, { ...entry, note: entry.note ?? `${entry.origin} overrides the value of ${later.name}` })
+    }
   }
 
   /** Computes a missing read or write share so that reads, writes and scans add up to 100%. */
@@ -140,7 +168,7 @@ class Reading {
     else if (spec.isWhole === true && !Number.isInteger(value)) fault('must be a whole number')
     else {
       this.#unreadable.delete(spec.id)
-      this.#given.set(spec.id, { value, origin })
+      this.#given.set(spec.id, { value, origin, note: amount.note })
     }
   }
 
@@ -157,10 +185,10 @@ class Reading {
 
   #readValueClasses(raw: unknown, origin: string, here: Set<string>): void {
     this.#onlyOnce('data.value_bytes', 'data.values', raw, origin, here)
-    const { classes, mean, faults } = readValueClasses(raw, origin)
+    const { classes, mean, faults, note } = readValueClasses(raw, origin)
     this.#faults.push(...faults)
     if (faults.length > 0) this.#unreadable.add('data.value_bytes')
-    else this.#given.set('data.value_bytes', { value: mean, origin: `${origin}, ${valueClassesText(classes)}` })
+    else this.#given.set('data.value_bytes', { value: mean, origin: `${origin}, ${valueClassesText(classes)}`, note })
   }
 
   #readStated(path: string, raw: unknown, origin: string): void {
@@ -198,6 +226,7 @@ class Reading {
     this.#completeShares()
     const values = new Map<string, number>()
     const origins = new Map<string, string>()
+    const notes: Inputs['notes'][number][] = []
     for (const { id, default: fallback, isCheckOnly } of inputSpecs) {
       const entry =
         this.#given.get(id) ??
@@ -207,6 +236,8 @@ class Reading {
       if (entry !== undefined) {
         values.set(id, entry.value)
         origins.set(id, entry.origin)
+        const text = this.#given.has(id) ? entry.note : foundKind?.notes?.[id]
+        if (text !== undefined) notes.push({ about: id, text })
       } else if (isCheckOnly !== true && !this.#unreadable.has(id)) this.#missing(id, foundBackend, foundKind)
     }
     const read = (id: string) => (this.#unreadable.has(id) ? undefined : values.get(id))
@@ -221,6 +252,7 @@ class Reading {
       origins,
       stated: this.#stated,
       scenarios: this.#scenarios,
+      notes,
     }
     return { inputs, faults: [] }
   }

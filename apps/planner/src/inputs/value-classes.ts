@@ -18,6 +18,8 @@ export interface ValueClasses {
   readonly classes: readonly ValueClass[]
   readonly mean: number
   readonly faults: readonly InputFault[]
+  /** How the first ambiguous size was read. */
+  readonly note?: string | undefined
 }
 
 /** Reads the `[[data.values]]` tables. Each has a `share`, and either a size in `bytes` or a range `from` and `to`. */
@@ -33,7 +35,9 @@ export function readValueClasses(raw: unknown, origin: string): ValueClasses {
     const fault = `the shares must add to 100%, and add to ${significant(sum * 100, 4)}%; correct one of them`
     faults.push({ field: 'data.values', value: undefined, origin, fault })
   }
-  return { classes, mean: meanOf(classes, ({ fromBytes, toBytes }) => (fromBytes + toBytes) / 2), faults }
+  const sizes = raw.flatMap((item) => [item?.bytes, item?.from, item?.to].map((size) => readAmount(size, 'B')))
+  const [note] = sizes.flatMap((size) => ('note' in size ? [size.note] : []))
+  return { classes, mean: meanOf(classes, ({ fromBytes, toBytes }) => (fromBytes + toBytes) / 2), faults, note }
 }
 
 /** Lower and upper bounds of the mean, from the two ends of each class. */

@@ -70,6 +70,10 @@ async function init(context: Context, request: PlanRequest): Promise<void> {
 async function show(context: Context, request: PlanRequest): Promise<void> {
   const { args, output, json, folder } = context
   const made = planOrThrow(context, request)
+  // These views omit the plan's notes.
+  const isNarrow = ['inputs', 'helm-values', 'explain', 'figures', 'vary', 'simulate'].some((flag) => args.typed(flag))
+  if (isNarrow && !json)
+    for (const { about, text } of made.inputs.notes) context.notes.line(escapeText(`${text} (${about})`))
   if (args.on('inputs')) return output.text(planToml(made.inputs))
   if (args.on('helm-values')) {
     const values = helmValues(made)
@@ -119,7 +123,7 @@ function sectionsOf({ args }: Context, { made, scenarios, years, varied, forecas
 function variation(context: Context, request: PlanRequest) {
   const text = context.args.text('vary')
   if (text === undefined) return undefined
-  const range = readRange(text)
+  const range = readRange(text, (note) => context.notes.line(escapeText(note)))
   if ('fault' in range)
     throw cliErrors.flag_invalid({ flag: '--vary', given: text, fault: range.fault, command: 'plan' })
   const { plans, faults } = vary(request, range)
