@@ -10,9 +10,11 @@ import { temporaryFolder } from '../support/files.ts'
 async function load(t: TestContext, file: string, text: string, ...flags: string[]) {
   const folder = temporaryFolder(t).path
   writeFileSync(`${folder}/${file}`, text)
-  const { code, stdout, stderr } = await runInProcess(['import', file, '--key', 'id', ...flags], { folder })
-  const nameOf = async (id: string) => JSON.parse((await runInProcess(['get', id], { folder })).stdout).name
-  return { code, said: stdout + stderr, nameOf }
+  const run = (...args: string[]) => runInProcess([...args, '--data', 'data'], { folder })
+  const again = (...more: string[]) => run('import', file, '--key', 'id', ...more)
+  const { code, stdout, stderr } = await again(...flags)
+  const nameOf = async (id: string) => JSON.parse((await run('get', id)).stdout).name
+  return { code, said: stdout + stderr, nameOf, again }
 }
 
 test('inch marks are text under any delimiter, also in the header', async (t) => {
@@ -42,4 +44,30 @@ test('an oversized cell is refused as a cell, unless --value leaves it out', asy
   const text = `id,name,blob\n1,{},"${'""'.repeat(4 * MiB + 1)}"\n`
   assert.match((await load(t, 'a.csv', text)).said, /a\.csv:2:\d+: a cell has 4194305 characters/)
   assert.equal((await load(t, 'a.csv', text, '--value', 'name')).code, 0)
+})
+
+test('the summary counts the lines that an open quote has taken, and each advised flag works on the stopped import', async (t) => {
+  const text = 'id\tname\n1\tFirst\n2\t"Best of\n3\tThird\n4\tLast\n'
+  const skipping = await load(t, 'a.tsv', text)
+  assert.match(skipping.said, /--no-quoting.*--on-error skip/)
+  assert.match((await skipping.again('--on-error', 'skip')).stdout, /1 rejected.*\n.*cover 3 lines.*--no-quoting/)
+  const literal = await load(t, 'a.tsv', text)
+  assert.match((await literal.again('--no-quoting')).stdout, /imported 4 of 4/)
+  assert.equal(await literal.nameOf('2'), '"Best of')
+})
+
+test('the limit on size applies to a whole row, and to the header', async (t) => {
+  const cells = ['a', 'b', 'c'].map((name) => name + '\x01'.repeat(MiB / 4)).join()
+  assert.match((await load(t, 'a.csv', `id,a,b,c\n1,${cells}\n`)).said, /a\.csv:2:1: the row has \d+ characters/)
+  assert.match((await load(t, 'a.csv', `id,${cells}\n1,a,b,c\n`)).said, /a\.csv:1:1: the header is too large/)
+  const name = 'é'.repeat(300_000)
+  const { nameOf } = await load(t, 'a.csv', `id,name,more\n1,${name},${'x'.repeat(300_000)}\n`)
+  assert.equal(await nameOf('1'), name)
+})
+
+test('the summary says that trimming may have merged keys, only if a record was replaced', async (t) => {
+  const text = 'id,name\nA1,bolt\n"A1 ",nut\n'
+  assert.match((await load(t, 'a.csv', text)).said, /trimmed from 1 key field.*--exact-keys/)
+  assert.doesNotMatch((await load(t, 'a.csv', text.replace('A1', 'A2'))).said, /trimmed/)
+  assert.equal(await (await load(t, 'a.csv', text, '--exact-keys')).nameOf('A1'), 'bolt')
 })

@@ -130,7 +130,8 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
         counts.rejected++
       }
       position = reader.position
-      if (position.records - committed.records >= batchEntriesMax || batchBytes >= batchBytesMax) await commit()
+      const heldBytes = batchBytes + (rejects?.pendingChars ?? 0)
+      if (position.records - committed.records >= batchEntriesMax || heldBytes >= batchBytesMax) await commit()
     }
     await commit()
     await Promise.all(inFlight)

@@ -61,6 +61,9 @@ export function decodeProgress<Record extends ProgressRecord>(
       file,
       what: `its progress has version ${record.version}, written by a newer OrbitKV`,
     })
-  if (record.options !== options) throw cliErrors.import_options_changed({ file, was: record.options })
+  // The error about a rejected record advises this flag, which does not change the records before it.
+  const withoutAction = (flags: string): string => flags.replace(/ --on-error \w+/, '')
+  const addsSkip = options.includes(' --on-error skip') && withoutAction(record.options) === withoutAction(options)
+  if (record.options !== options && !addsSkip) throw cliErrors.import_options_changed({ file, was: record.options })
   return record
 }

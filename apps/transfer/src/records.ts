@@ -19,7 +19,9 @@ import {
   type Mapping,
   type MappingFlags,
   ndjsonMapping,
+  sizeFault,
   wantedColumns,
+  widthTest,
 } from './formats/mapping.ts'
 import { jsonValuesMax, NdjsonParser } from './formats/ndjson.ts'
 import {
@@ -51,6 +53,16 @@ export interface Position {
   readonly line: number
   /** Records read so far, including rejected ones. */
   readonly records: number
+  /** The lines of the rejected records, beyond the first line of each. */
+  readonly joinedLines?: number | undefined
+  /** The parts of keys whose surrounding spaces were trimmed. */
+  readonly trimmed?: number | undefined
+}
+
+interface Tally {
+  records: number
+  joinedLines: number
+  trimmed: number
 }
 
 /** The state needed to resume from an earlier reader's position. */
@@ -74,20 +86,20 @@ export class RecordReader {
   readonly #lines: BoundParser
   readonly #window: Window
   readonly #blocks: AsyncIterator<Uint8Array>
-  #records: number
+  readonly #tally: Tally
 
   private constructor(
     options: RecordReaderOptions,
     lines: BoundParser,
     window: Window,
     blocks: AsyncIterator<Uint8Array>,
-    records: number,
+    tally: Tally,
   ) {
     this.#options = options
     this.#lines = lines
     this.#window = window
     this.#blocks = blocks
-    this.#records = records
+    this.#tally = tally
   }
 
   /**
@@ -107,8 +119,11 @@ export class RecordReader {
       (await fill(window, blocks))
     );
     skipByteOrderMark(window)
-    const lines = options.format === 'csv' ? await openCsv(options, window, blocks) : openJson(options, window)
-    if (from === undefined) return new RecordReader(options, lines, window, blocks, 0)
+    const { records = 0, joinedLines = 0, trimmed = 0 }: Partial<Position> = from?.position ?? {}
+    const tally = { records, joinedLines, trimmed }
+    const counting = { ...options, mapping: { ...options.mapping, onTrim: () => tally.trimmed++ } }
+    const lines = options.format === 'csv' ? await openCsv(counting, window, blocks) : openJson(counting, window)
+    if (from === undefined) return new RecordReader(options, lines, window, blocks, tally)
     await blocks.return?.()
     const rest = blocksFrom(from.position.offset)[Symbol.asyncIterator]()
     return new RecordReader(
@@ -116,7 +131,7 @@ export class RecordReader {
       lines.at(from.position.line),
       new Window(from.position.offset, from.hash),
       rest,
-      from.position.records,
+      tally,
     )
   }
 
@@ -132,7 +147,8 @@ export class RecordReader {
 
   /** Where the next record begins. */
   get position(): Position {
-    return { offset: this.#window.offset, line: this.#lines.line, records: this.#records }
+    const { records, joinedLines, trimmed } = this.#tally
+    return { offset: this.#window.offset, line: this.#lines.line, records, joinedLines, trimmed }
   }
 
   /** The SHA-256 of the file up to `position`, which is the current position or the one before it. */
@@ -142,9 +158,20 @@ export class RecordReader {
 
   /** Returns the next entry or rejected record, or undefined if the caller must first read input with `more`. */
   next(): Step | undefined {
-    const step = this.#lines.next(this.#window, this.#records + 1)
+    const step = this.#step()
     if (step === undefined) return undefined
-    this.#records++
+    this.#tally.records++
+    if ('problem' in step) {
+      // A record with an open quote includes the file's last line end.
+      const inner = step.raw.subarray(0, -1)
+      this.#tally.joinedLines += countBytes(inner, this.#lines.newline)
+    }
+    return step
+  }
+
+  #step(): Step | undefined {
+    const step = this.#lines.next(this.#window, this.#tally.records + 1)
+    if (step === undefined) return undefined
     if ('problem' in step) return step
     const { line, raw } = step
     const key = this.#options.fitKey?.(step.entry.key, this.#lines.hasEncodedKeys)
@@ -200,6 +227,7 @@ async function fill(window: Window, blocks: AsyncIterator<Uint8Array>): Promise<
 type Mapped = { readonly entry: Entry; readonly line: number; readonly raw: Uint8Array } | Problem
 
 interface Findings {
+  readonly newline: number
   /** Whether the file has the form of an export. */
   readonly hasEncodedKeys: boolean
   readonly notes: readonly string[]
@@ -267,6 +295,7 @@ function openJson({ mapping, valueBytesMax = 0 }: RecordReaderOptions, window: W
   const unused = new Set<string>()
   const hasEncodedKeys = (mapping.key ?? mapping.keyTemplate) === undefined
   return bind(parser(1, false), (line) => parser(line, true), ndjsonMapping(mapping, unused), {
+    newline,
     notes: [],
     unused,
     hasEncodedKeys,
@@ -288,8 +317,8 @@ async function openCsv(
     if (isFound) line++
     else if (!window.final) await fill(window, blocks)
   }
-  const parserAt = (line: number) => new CsvParser(delimiter, line, newline, options.hasNoQuoting ? 'none' : 'usual')
-  const parser = parserAt(headerLine)
+  const quoting = options.hasNoQuoting ? 'none' : 'usual'
+  const parser = new CsvParser(delimiter, headerLine, newline, quoting)
   let header = parser.next(window)
   while (header === undefined && !window.final) {
     await fill(window, blocks)
@@ -300,6 +329,12 @@ async function openCsv(
   const otherHeader = 'correct the header, or name its line with --header-line'
   if (header === undefined) throw refuse('there is no header line', 'add one that names the columns')
   if (isProblem(header)) throw recordError(file, { advice: otherHeader, ...header })
+  // Without --value, the names are part of every value.
+  const tooLarge = mapping.value === undefined ? sizeFault(header.record, options.valueBytesMax) : undefined
+  if (tooLarge !== undefined) throw refuse(`the header is too large: ${tooLarge.fault}`, otherHeader)
+  const fits = widthTest(header.record)
+  parser.fits = fits
+  const parserAt = (line: number) => Object.assign(new CsvParser(delimiter, line, newline, quoting), { fits })
   const seen = new Set<string>()
   for (const name of header.record.map((column) => column.trim())) {
     if (name !== '' && seen.has(name))
@@ -318,5 +353,5 @@ async function openCsv(
     notes.push(`the delimiter is ${JSON.stringify(delimiter)}; --delimiter overrides this`)
   const hasEncodedKeys =
     (mapping.key ?? mapping.keyTemplate) === undefined && findColumn(header.record, 'encoding') >= 0
-  return bind(parser, parserAt, mapRow, { notes, unused, hasEncodedKeys })
+  return bind(parser, parserAt, mapRow, { newline, notes, unused, hasEncodedKeys })
 }

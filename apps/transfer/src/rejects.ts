@@ -40,6 +40,11 @@ export class Rejects<Fault> {
     return this.#bytes
   }
 
+  /** The characters that wait for `flush`. */
+  get pendingChars(): number {
+    return this.#pending.length
+  }
+
   add(fault: Fault): void {
     this.#pending += `${JSON.stringify(this.#document(fault))}\n`
   }

@@ -7,6 +7,7 @@
 
 import { assert, formatBytes } from '@orbitkv/base'
 import { exactText } from '@orbitkv/base/text'
+import { closingQuote, DamagedCells } from './damaged-cell.ts'
 import {
   countBytes,
   lineFeed,
@@ -52,6 +53,9 @@ export class CsvParser implements Parser<Fields> {
   #noQuoteBefore = 0
   /** The first line of a TSV file that suggests that its quotes are all text. Many programs write TSV without quoting. */
   doubtfulLine: number | undefined
+  /** Whether a record fits the header. Once this is set, a rejected record includes the rest of a damaged cell. */
+  fits: ((record: Fields) => boolean) | undefined
+  readonly #damagedCells: DamagedCells
 
   /** `line` is the line number at the start of the window. `newline` is LF, which also covers CRLF, or CR. */
   constructor(delimiter = ',', line = 1, newline = lineFeed, quoting: Quoting = 'usual') {
@@ -60,6 +64,7 @@ export class CsvParser implements Parser<Fields> {
     this.#delimiterByte = delimiter.charCodeAt(0)
     this.#newline = newline
     this.#quoting = quoting
+    this.#damagedCells = new DamagedCells(this.#delimiterByte, newline)
     this.#line = line
   }
 
@@ -88,11 +93,13 @@ export class CsvParser implements Parser<Fields> {
     const isTsv = this.#delimiterByte === tab
     const record: string[] = []
     let failure: (Cause & { at: number }) | undefined
+    let hasQuotedField = false
     let at = start
     for (; ; at++) {
       const fieldStart = at
       const isQuoted = bytes[at] === quote && !this.#startsWithQuotation(window, at)
       if (isQuoted) {
+        hasQuotedField = true
         at = closingQuote(window, at) + 1
         if (at > end) failure ??= { at: fieldStart, ...unclosedQuote }
         at = Math.min(at, end)
@@ -121,6 +128,11 @@ export class CsvParser implements Parser<Fields> {
         else record.push(text)
       }
       if (isLast) break
+    }
+    if (this.fits !== undefined && (failure !== undefined || (hasQuotedField && !this.fits(record)))) {
+      const recordEnd = this.#damagedCells.endOf(window, at)
+      if (recordEnd === undefined) return this.#needMore(window)
+      at = recordEnd
     }
     const line = this.#line
     const raw = take(window, at)
@@ -167,13 +179,6 @@ function take(window: Window, lineEnd: number): Uint8Array {
   const { bytes, start, end } = window
   window.consume(Math.min(lineEnd + 1, end))
   return bytes.subarray(start, lineEnd > start && bytes[lineEnd - 1] === carriageReturn ? lineEnd - 1 : lineEnd)
-}
-
-/** The index of the quote that closes the one at `open`, or the end of the window. */
-function closingQuote(window: Window, open: number): number {
-  let at = window.find(quote, open + 1)
-  while (window.bytes[at + 1] === quote) at = window.find(quote, at + 2)
-  return at
 }
 
 /** Replaces each pair of quotes with one. `replaceAll` on the text would take dozens of bytes for each pair. */

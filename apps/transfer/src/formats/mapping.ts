@@ -5,7 +5,7 @@
  * mapped is reported with the offending column.
  */
 
-import { MiB } from '@orbitkv/base'
+import { KiB, MiB } from '@orbitkv/base'
 import { counted } from '@orbitkv/base/text'
 import { encodeText } from '@orbitkv/bytes'
 import { cliErrors } from '../errors.ts'
@@ -42,12 +42,19 @@ export interface MappingFlags {
   readonly value: string | undefined
   /** Whether keys keep their surrounding spaces, and may be empty. */
   readonly hasExactKeys?: boolean
+  /** Called for each part of a key that loses its surrounding spaces. */
+  readonly onTrim?: () => void
 }
 
 /** `{row}` is zero-padded to this width, so keys sort in row order for up to 10^10 rows. */
 const rowDigits = 10
 const rowName = 'row'
 const emptyKey = 'has an empty key'
+
+/** JSON takes up to six times the space of its text, so the size of a longer row is computed before the row is built. */
+const smallRowChars = 512 * KiB
+/** The largest value that a server accepts, whatever its settings. */
+const serverValueBytesMax = 64 * MiB
 
 const exportedColumns = ['key', 'value', 'encoding', 'expires_at']
 /** The maximum number of omitted field names to report. In NDJSON, every record may introduce new names. */
@@ -90,9 +97,10 @@ export function csvMapping(
     if (valueIndex === undefined || index === valueIndex || keyFields.includes(index)) continue
     if (unused.size < unusedNamesMax) unused.add(name.trim() || `column_${index + 1}`)
   }
-  const rowJson = rowWriter(header)
-  const limit = valueBytesMax ?? Number.POSITIVE_INFINITY
-  const cellCharsMax = Math.max(limit, 4 * MiB)
+  const valueOf =
+    valueIndex === undefined
+      ? rowWriter(header, valueBytesMax)
+      : (fields: readonly string[]) => encodeText(fields[valueIndex] ?? '')
   return checkingWidth(header, (fields, number) => {
     let key = ''
     let isEmpty = true
@@ -103,23 +111,23 @@ export function csvMapping(
     }
     if (isEmpty && !flags.hasExactKeys)
       return { fault: emptyKey, field: keyFields.find((part) => typeof part === 'number') ?? 0 }
-    // JSON takes up to six times the space of a cell. A smaller cell is refused later, with the exact size of its value.
-    const large = valueIndex === undefined ? fields.findIndex(({ length }) => length > cellCharsMax) : -1
-    if (large >= 0)
-      return { fault: `a cell has ${fields[large].length} characters, the limit is ${limit} bytes`, field: large }
-    return entry(key, encodeText(valueIndex === undefined ? rowJson(fields) : (fields[valueIndex] ?? '')), 0)
+    const value = valueOf(fields)
+    return 'fault' in value ? value : entry(key, value, 0)
   })
 }
 
-/**
- * Wraps a mapping to reject rows with the wrong number of fields. A row may differ from the header only by the empty
- * cells that spreadsheets leave at the end.
- */
-function checkingWidth(header: readonly string[], mapping: Mapping<readonly string[]>): Mapping<readonly string[]> {
+/** A row may differ from the header only by the empty cells that spreadsheets leave at the end. */
+export function widthTest(header: readonly string[]): (fields: readonly string[]) => boolean {
   const named = header.findLastIndex((name) => name.trim() !== '') + 1
+  return (fields) =>
+    fields.length >= named && (fields.length <= header.length || isBlankRow(fields.slice(header.length)))
+}
+
+/** Wraps a mapping to reject rows with the wrong number of fields. */
+function checkingWidth(header: readonly string[], mapping: Mapping<readonly string[]>): Mapping<readonly string[]> {
+  const fits = widthTest(header)
   return (fields, number) => {
-    const fits = fields.length >= named && (fields.length <= header.length || isBlankRow(fields.slice(header.length)))
-    if (fits) return mapping(fields, number)
+    if (fits(fields)) return mapping(fields, number)
     return {
       fault: `has ${counted(fields.length, 'field')}, the header has ${header.length}`,
       field: Math.min(fields.length, header.length) - 1,
@@ -152,8 +160,10 @@ export function ndjsonMapping(flags: MappingFlags, unused = new Set<string>()): 
   }
 }
 
-function keyPart(text: string, { hasExactKeys }: MappingFlags): string {
-  return hasExactKeys ? text : text.trim()
+function keyPart(text: string, { hasExactKeys, onTrim }: MappingFlags): string {
+  const part = hasExactKeys ? text : text.trim()
+  if (part.length < text.length) onTrim?.()
+  return part
 }
 
 function fieldFault(name: string, fault: string): Unmapped {
@@ -224,19 +234,55 @@ function rowText(number: number): string {
 }
 
 /** Writes a row as a JSON object in column order. Unnamed columns appear only if they are not empty. */
-function rowWriter(header: readonly string[]): (fields: readonly string[]) => string {
+function rowWriter(
+  header: readonly string[],
+  valueBytesMax: number | undefined,
+): (fields: readonly string[]) => Uint8Array | Unmapped {
   const names = header.map((name) => name.trim())
   const unnamedCount = names.filter((name) => name === '').length
   const labels = names.map(
     (name, i) => `${JSON.stringify(name === '' && unnamedCount > 1 ? `column_${i + 1}` : name)}:`,
   )
   return (fields) => {
-    let json = ''
+    const isLarge = charsOf(fields) > smallRowChars
+    const fault = isLarge ? sizeFault(fields, valueBytesMax) : undefined
+    if (fault !== undefined) return fault
+    const parts: Uint8Array[] = []
+    let json = '{'
+    let comma = ''
     for (let i = 0; i < labels.length; i++) {
-      if (names[i] !== '' || fields[i]) json += `${json === '' ? '' : ','}${labels[i]}${JSON.stringify(fields[i])}`
+      if (names[i] === '' && !fields[i]) continue
+      json += `${comma}${labels[i]}${JSON.stringify(fields[i])}`
+      comma = ','
+      if (!isLarge) continue
+      // The bytes are outside the heap.
+      parts.push(encodeText(json))
+      json = ''
     }
-    return `{${json}}`
+    const last = encodeText(`${json}}`)
+    return isLarge ? Buffer.concat([...parts, last]) : last
   }
+}
+
+function charsOf(fields: readonly string[]): number {
+  let chars = 0
+  for (const field of fields) chars += field.length
+  return chars
+}
+
+/** Refuses cells that are far too large for one value. A smaller row is refused later, with the exact size of its value. */
+export function sizeFault(fields: readonly string[], limit = serverValueBytesMax): Unmapped | undefined {
+  const charsMax = Math.max(limit, 4 * MiB)
+  const large = fields.findIndex(({ length }) => length > charsMax)
+  if (large >= 0)
+    return { fault: `a cell has ${fields[large].length} characters, the limit is ${limit} bytes`, field: large }
+  let chars = 0
+  for (const field of fields)
+    for (let at = 0; at < field.length; at += smallRowChars)
+      chars += JSON.stringify(field.slice(at, at + smallRowChars)).length - 2
+  return chars > charsMax
+    ? { fault: `the row has ${chars} characters as JSON, the limit is ${limit} bytes`, field: 0 }
+    : undefined
 }
 
 /** Without --key, returns the first named column that is not part of the export format. */
@@ -265,7 +311,7 @@ function exportedCsv(header: readonly string[], flags: MappingFlags): Mapping<re
     const decode = decoders.get(form)
     if (decode === undefined)
       return { fault: `encoding is ${JSON.stringify(form.slice(0, 60))}, not utf8, escaped or base64`, field: encoding }
-    const keyCell = isExact ? fields[key] : fields[key].trim()
+    const keyCell = isExact ? fields[key] : keyPart(fields[key], flags)
     if (!isExact && keyCell === '') return { fault: emptyKey, field: key }
     const keyBytes = decode(keyCell)
     if (keyBytes === undefined) return { fault: 'key is not base64', field: key }

@@ -168,9 +168,24 @@ async function importInto(context: Context, plan: Plan, source: Source, target: 
     resumed_at: before.records,
     ...result.counts,
     rejects_file: result.counts.rejected > 0 ? (rejects?.path ?? null) : null,
-    notes: reader.notes,
+    notes: [...lossNotes(result, plan), ...reader.notes],
     seconds: Math.round(clock.monotonic() - startedAt) / 1000,
   }
+}
+
+/** Says what the counts of records hide. */
+function lossNotes({ position, counts }: ImportResult<Position>, { format }: Plan): string[] {
+  const { joinedLines = 0, trimmed = 0 } = position
+  const notes: string[] = []
+  if (joinedLines > 0) {
+    const advice = format === 'csv' ? '; look for a missing quote, or pass --no-quoting if all quotes are text' : ''
+    notes.push(`the rejected records cover ${counted(counts.rejected + joinedLines, 'line')}${advice}`)
+  }
+  if (trimmed > 0 && counts.replaced > 0)
+    notes.push(
+      `spaces were trimmed from ${counted(trimmed, 'key field')}, which may have merged keys; --exact-keys keeps them`,
+    )
+  return notes
 }
 
 /** Returns a function that converts a rejected record to its JSON document in the rejects file. */
@@ -191,14 +206,29 @@ async function earlierProgress(
   if (file === '-' || args.on('restart')) return undefined
   const value = await target.get(progressKey(path))
   if (value === undefined) return undefined
+  const { options: before }: FileProgress = JSON.parse(Buffer.from(value).toString())
+  if (addsRereadingFlag(before, options)) {
+    if (!json) notes.line(`starting ${file} over, since the new flag changes how it is read`)
+    return undefined
+  }
   const record = decodeProgress<FileProgress>(value, file, options)
-  const { offset, line, records, digest } = record
+  const { offset, line, records, joinedLines, trimmed, digest } = record
   const { hash, found } = await hashPrefix(source, offset)
   if (found < offset) throw cliErrors.file_changed({ file, what: `it has ${found} bytes, ${offset} were imported` })
   if (hash.copy().digest('hex') !== digest)
     throw cliErrors.file_changed({ file, what: `its first ${counted(records, 'record')} differ` })
   if (!json) notes.line(`continuing ${file} after record ${thousands(records)}`)
-  return { record, resumption: { position: { offset, line, records }, hash } }
+  return { record, resumption: { position: { offset, line, records, joinedLines, trimmed }, hash } }
+}
+
+/** Whether a flag was added that an error about a record advises, and that also applies to the records before it. */
+function addsRereadingFlag(before: string, now: string): boolean {
+  const flagsOf = (options: string): string[] =>
+    options.split(/ (?=--)/).filter((flag) => !flag.startsWith('--on-error '))
+  const [earlier, present] = [flagsOf(before), flagsOf(now)]
+  const added = present.filter((flag) => !earlier.includes(flag))
+  const isAdvised = (flag: string): boolean => /^--(no-quoting$|encoding |key )/.test(flag)
+  return added.length > 0 && added.every(isAdvised) && earlier.every((flag) => present.includes(flag))
 }
 
 function planOf(context: Context, format: FileFormat): Plan {

@@ -4,7 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
@@ -85,8 +85,10 @@ for (const source of ['level', 'lmdb'] as const) {
     const stopped = await runInProcess(args, { folder })
     assert.equal(stopped.code, 7)
     assert.match(stopped.stderr, new RegExp(`${source}, key m: the value has 2000000 bytes, the limit is 1048576`))
-    const other = await runInProcess([...args, '--on-error', 'skip'], { folder })
-    assert.match(other.stderr, /\(cli\.import_options_changed\)/)
+    cpSync(join(folder, 'store'), join(folder, 'copy'), { recursive: true })
+    const advised = await runInProcess(['import', source, '--data', 'copy', '--on-error', 'skip'], { folder })
+    assert.equal(advised.code, 0, advised.stderr)
+    assert.match(advised.stderr, /continuing /)
 
     // Fix the entry in the source. The resumed import can detect this change in LMDB, but not in LevelDB.
     await fill(new Map([['m', 'short']]))

@@ -1,0 +1,76 @@
+/** Every line of a file with damaged quoting is imported or rejected, and no line of a rejected cell becomes a record. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import fc from 'fast-check'
+import { RecordReader } from './records.ts'
+
+/** The ways in which programs write a cell that has quotes and further lines. Those lines look like the record `cell`. */
+const sound = ['plain', '"quoted"', '""', '"a ""b"" c"', '"a\ncell,b"', '"a ""b""\ncell,c\n"', '"C:\\dir\\"']
+const damaged = [
+  '"a \\"b\\" c"',
+  '"a \\"b\\" c\ncell,d\ncell,e"',
+  '"a \\" b\ncell,c\n"',
+  '"a \\",b\ncell,c"',
+  '"a \\"b\\"\ncell,\\"c\\"\ncell,d"',
+  '"a "b" c\ncell,d"',
+  '"a "b"\ncell,c"',
+  '"24" wide\ncell,b"',
+  ' "a\ncell,b"',
+  '"Hello" again',
+]
+
+async function read(text: string, blockBytes: number) {
+  const bytes = Buffer.from(text)
+  async function* blocks(): AsyncGenerator<Uint8Array> {
+    for (let at = 0; at < bytes.length; at += blockBytes) yield bytes.subarray(at, at + blockBytes)
+  }
+  const mapping = { key: 'id', keyTemplate: undefined, separator: ':', value: 'text' }
+  const options = { file: 'a.csv', format: 'csv', mapping, valueBytesMax: 1024, delimiter: ',', headerLine: 1 } as const
+  const reader = await RecordReader.open(options, blocks)
+  const found = { keys: [] as string[], rejected: [] as string[], importedLines: 0 }
+  do {
+    for (let step = reader.next(); step !== undefined; step = reader.next()) {
+      if ('problem' in step) found.rejected.push(Buffer.from(step.raw).toString())
+      else {
+        found.keys.push(Buffer.from(step.entry.key).toString())
+        found.importedLines += Buffer.from(step.entry.value).toString().split('\n').length
+      }
+    }
+  } while (await reader.more())
+  return { ...found, rejectedLines: found.rejected.length + (reader.position.joinedLines ?? 0) }
+}
+
+/** These rows fill the reader's sample, so that the others arrive block by block. */
+const opening = 50
+const fileOf = (cells: readonly string[]): string =>
+  `id,text\n${[...Array(opening).fill('plain'), ...cells].map((cell, row) => `${row},${cell}\n`).join('')}`
+const blockSizes = fc.integer({ min: 1, max: 60 })
+
+for (const seed of seedsFor('damaged quoting', { kept: [], fresh: 1 })) {
+  test(`a damaged cell rejects its own row and no other, seed ${seed}`, async () => {
+    const rows = fc.array(fc.constantFrom(...sound, ...damaged), { maxLength: 8 })
+    const property = fc.asyncProperty(rows, blockSizes, async (cells, blockBytes) => {
+      const text = fileOf(cells)
+      const { keys, importedLines, rejectedLines } = await read(text, blockBytes)
+      const wanted = cells.flatMap((cell, row) => (sound.includes(cell) ? [String(opening + row)] : []))
+      assert.equal(importedLines + rejectedLines, text.split('\n').length - 2)
+      assert.ok(!keys.includes('cell'), text)
+      // Among several damaged rows, the quotes of one may seem to close those of another.
+      if (cells.length - wanted.length <= 1) assert.deepEqual(keys.slice(opening), wanted)
+    })
+    await fc.assert(property, { seed, numRuns: 1000 })
+  })
+
+  test(`with any quotes, every line is counted once, whatever the size of the blocks, seed ${seed}`, async () => {
+    const cell = fc.string({ unit: fc.constantFrom('"', '"', '\\', ',', ' ', 'a', '\nb,'), maxLength: 8 })
+    const property = fc.asyncProperty(fc.array(cell, { maxLength: 6 }), blockSizes, async (cells, blockBytes) => {
+      const text = fileOf(cells)
+      const found = await read(text, blockBytes)
+      assert.equal(found.importedLines + found.rejectedLines, text.split('\n').length - 2)
+      assert.deepEqual(found, await read(text, text.length))
+    })
+    await fc.assert(property, { seed, numRuns: 1000 })
+  })
+}
