@@ -41,10 +41,12 @@ async function prepare(t: TestContext) {
 const settingOf = async (client: RawClient) => textsOf(await client.call('CONFIG', 'GET', 'notify-keyspace-events'))[1]
 
 test('a finished import of a busy source is not repeated over new data', { skip }, async (t) => {
-  const { folder, args, keepWriting } = await prepare(t)
+  const { folder, target, args, keepWriting } = await prepare(t)
   keepWriting()
   assert.match((await runInProcess(args, { folder })).stderr, /changed during the import/)
-  assert.match((await runInProcess(args, { folder })).stderr, /cli\.target_not_empty/)
+  await target.client.call('MSET', 'balance', 25, 'order', 'paid')
+  assert.match((await runInProcess(args, { folder })).stderr, /left 2 keys .*cli\.target_written/)
+  assert.deepEqual(textsOf(await target.client.call('MGET', 'balance', 'order')), ['25', 'paid'])
 })
 
 for (const when of ['while it follows', 'before it is resumed']) {

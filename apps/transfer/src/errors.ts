@@ -63,7 +63,7 @@ export const cliErrors = defineErrors('cli', {
   },
   target_written: {
     retry: 'no',
-    text: 'the key {key}, and maybe others, differ from {source} and were left as they are in {target}, because another client may have written them; to overwrite or delete them, run the command again with --replace',
+    text: 'the import has left {keys} in {target} different from {source}, such as the key {key}, because another client may have written them; to overwrite or delete them, run the command again with --replace',
   },
   file_missing: { retry: 'no', text: '{file} cannot be read ({reason}); check the file and its path' },
   file_exists: { retry: 'no', text: '{file} already exists; continue it with --resume, or replace it with --force' },

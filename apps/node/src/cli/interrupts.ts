@@ -30,6 +30,8 @@ export class Interrupts {
   #source: SignalSource | undefined
   /** What a command must undo outside this process even at the second interrupt. It gets a second for that. */
   beforeStoppingNow: (() => Promise<void>) | undefined
+  /** Whether the terminal or the launcher has gone, which nobody may have intended. */
+  isAbandoned = false
 
   /** Aborts at the first interrupt. */
   get signal(): AbortSignal {
@@ -83,6 +85,7 @@ export class Interrupts {
 
   /** Treats the parent's exit as SIGTERM, unless there was an earlier interrupt. */
   abandon(): void {
+    this.isAbandoned = true
     if (this.#first === undefined) this.#interrupt('SIGTERM')
   }
 

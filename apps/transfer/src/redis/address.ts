@@ -26,7 +26,10 @@ export function parseSourceAddress(text: string, password: string | undefined): 
   }
   const path = /^\/?(\d{0,5})$/.exec(url.pathname)
   if (path === null) throw refuse(`${url.pathname} is not a database number`)
-  const database = Number(path[1] || '0')
+  const named = [path[1], ...url.searchParams.getAll('db')].filter((text) => text !== '')
+  if (named.some((text) => !/^\d{1,5}$/.test(text))) throw refuse('?db= is not a database number')
+  if (new Set(named.map(Number)).size > 1) throw refuse('it names two databases')
+  const database = Number(named[0] ?? 0)
   const port = url.port === '' ? portDefault : Number(url.port)
   const host = url.hostname.replace(/^\[(.*)\]$/, '$1')
   return {

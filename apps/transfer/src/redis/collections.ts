@@ -29,6 +29,8 @@ export interface CollectionOutcome {
   readonly isRecreated?: boolean
   /** Why the collection cannot be imported. The target may then hold part of it. */
   readonly problem?: string
+  /** The pending entries of a stream that were not copied, because their stream entries are deleted. */
+  readonly pendingLeftOut?: number
 }
 
 /** The function that synchronizes each collection type, keyed by the reply to TYPE. */

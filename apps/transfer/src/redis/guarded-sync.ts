@@ -1,9 +1,11 @@
 /** Synchronizes a key like key-sync.ts, but changes it only if the target has it as the import left it (ledger.ts). */
 
+import type { Clock } from '@orbitkv/runtime'
 import type { Argument, Reply } from '../targets/resp.ts'
 import { RedisConnection } from './connection.ts'
+import { absentKey, absentState, readKey, type TargetKey } from './key-state.ts'
 import type { KeyMetadata, KeySync, Outcome } from './key-sync.ts'
-import { absentState, anyState, type Ledger, readState } from './ledger.ts'
+import { anyState, type Ledger } from './ledger.ts'
 
 const reads =
   /^(GET|TYPE|PEXPIRETIME|LRANGE|XRANGE|XINFO|XPENDING|HMGET|HEXISTS|[HL]LEN|[SZ]CARD|[HSZ]SCAN|SM?ISMEMBER|ZM?SCORE)$/
@@ -19,40 +21,58 @@ class ReadOnlyConnection extends RedisConnection {
 export class GuardedSync {
   readonly #target: RedisConnection
   readonly #ledger: Ledger
+  readonly #clock: Clock
   readonly #writer: KeySync
   readonly #comparer: KeySync
 
-  constructor(target: RedisConnection, ledger: Ledger, syncTo: (target: RedisConnection) => KeySync) {
+  constructor(target: RedisConnection, ledger: Ledger, clock: Clock, syncTo: (target: RedisConnection) => KeySync) {
     this.#target = target
     this.#ledger = ledger
+    this.#clock = clock
     this.#writer = syncTo(target)
     this.#comparer = syncTo(new ReadOnlyConnection(target.client))
   }
 
   async sync(key: Uint8Array, metadata?: KeyMetadata): Promise<Outcome> {
-    const before = metadata?.ownType === 'none' ? absentState : await readState(this.#target, key)
-    if (!this.#ledger.owns(key, before)) return this.#compare(key, before)
+    const isAbsent = metadata?.ownType === 'none'
+    const unchanged = isAbsent ? undefined : await this.#compare(key, metadata)
+    if (unchanged !== undefined) return unchanged
+    const before = isAbsent ? absentKey : await this.#read(key)
+    if (!this.#owns(key, before))
+      return (isAbsent && (await this.#compare(key))) || { is: before.state === absentState ? 'removed' : 'foreign' }
     this.#ledger.intend(key, anyState)
     await this.#ledger.save()
-    let outcome: Outcome | undefined
     try {
-      outcome = await this.#writer.sync(key, metadata)
-      return outcome
+      return await this.#writer.sync(key, isAbsent ? metadata : undefined)
     } finally {
       // A failure may leave half a collection, which is still the import's own.
-      this.#ledger.set(key, outcome?.is === 'equal' ? before : await readState(this.#target, key))
+      const { state, expiresAt } = await this.#read(key)
+      this.#ledger.set(key, state, expiresAt)
     }
   }
 
-  /** The import takes over a key that equals the source's, such as one that a killed run has written. */
-  async #compare(key: Uint8Array, state: number): Promise<Outcome> {
+  #read(key: Uint8Array): Promise<TargetKey> {
+    return readKey(this.#target, key, this.#clock)
+  }
+
+  #owns(key: Uint8Array, { state, bareState }: TargetKey): boolean {
+    return this.#ledger.owns(key, state, this.#clock.now()) || this.#ledger.stateOf(key) === bareState
+  }
+
+  /**
+   * Resolves to undefined if the key needs a write. The import takes over a key that equals the source's, such as one
+   * that a killed run has written.
+   */
+  async #compare(key: Uint8Array, metadata?: KeyMetadata): Promise<Outcome | undefined> {
+    const { state, expiresAt } = await this.#read(key)
     try {
-      const outcome = await this.#comparer.sync(key)
-      this.#ledger.set(key, state)
+      // The metadata is older than the state, so it must not hide an expiry that another client has just set.
+      const outcome = await this.#comparer.sync(key, metadata?.ownExpiresAt === expiresAt ? metadata : undefined)
+      this.#ledger.set(key, state, expiresAt)
       return outcome
     } catch (error) {
       if (!(error instanceof WriteNeeded)) throw error
-      return { is: 'foreign' }
+      return undefined
     }
   }
 }

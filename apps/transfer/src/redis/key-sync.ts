@@ -15,10 +15,11 @@ import type { RedisSource } from './source.ts'
 
 /**
  * The result for one key. An equal key was not written, and a refused key is absent from the target. A foreign one
- * differs, but another client has written it.
+ * differs, but another client has written it. A removed one was copied, and the target has since deleted or evicted it.
  */
 export type Outcome =
-  | { readonly is: 'equal' | 'stored' | 'changed' | 'deleted' | 'expired' | 'absent' | 'foreign' }
+  | { readonly is: 'equal' | 'stored' | 'changed'; readonly pendingLeftOut?: number | undefined }
+  | { readonly is: 'deleted' | 'expired' | 'absent' | 'foreign' | 'removed' }
   | { readonly is: 'refused'; readonly problem: string }
 
 /** Tolerance for expiry times derived from a TTL. It covers a round trip and the source's rounding. */
@@ -49,6 +50,7 @@ interface KeyState {
   readonly existsInTarget: boolean
   ownExpiresAt: number
   hasChanged: boolean
+  pendingLeftOut?: number | undefined
 }
 
 export class KeySync {
@@ -126,8 +128,9 @@ export class KeySync {
     const refused = isCollection ? await this.#collection(type, state) : await this.#string(state)
     if (refused !== undefined) return this.#refuse(key, refused)
     await this.#syncExpiry(state)
-    if (!state.hasChanged && existsInTarget === isOwn) return { is: 'equal' }
-    return { is: isOwn ? 'changed' : 'stored' }
+    const { hasChanged, pendingLeftOut } = state
+    if (!hasChanged && existsInTarget === isOwn) return { is: 'equal', pendingLeftOut }
+    return { is: isOwn ? 'changed' : 'stored', pendingLeftOut }
   }
 
   /** Deletes the key from the target, so that no partial or stale value remains. */
@@ -182,6 +185,7 @@ export class KeySync {
       hasChanged,
       isRecreated = false,
       problem,
+      pendingLeftOut,
     } = await sync({
       source: this.#source.connection,
       target: this.#target,
@@ -191,6 +195,7 @@ export class KeySync {
       clock: this.#clock,
     })
     state.hasChanged = hasChanged
+    state.pendingLeftOut = pendingLeftOut
     if (isRecreated) state.ownExpiresAt = -1
     return problem
   }

@@ -1,24 +1,20 @@
 /**
  * Remembers the state in which an import has left each key of its target, so that it can tell the writes of others from
- * its own. A state is a hash of the expiry and of a string's value or a collection's revision.
+ * its own (key-state.ts). A key with an expiry has a second entry, with the minute until which it must exist.
  *
  * The table has 12 bytes for each slot, and is at most three quarters full. Its changes are appended to a list in the target.
  * Each element has many entries: the little-endian float64 hash of a key, and an int32 state. A negated hash marks an
- * intention, which holds until the key's next entry.
+ * intention, which holds until the key's next entry. A parked ledger has the same elements in numbered strings, which
+ * precede the list.
  *
  * Invariant: a write is stored as an intention before it is sent, so the run after a killed one knows it as its own.
  */
 
-import { Mutex } from '@orbitkv/base'
-import { crc32c } from '@orbitkv/bytes'
-import { ServerError } from '../targets/resp.ts'
+import { Mutex, minute } from '@orbitkv/base'
 import { listed } from './chunks.ts'
 import { type RedisConnection, ReplyError } from './connection.ts'
+import { absentState, expiringBit } from './key-state.ts'
 
-export const absentState = 0
-/** Set in the state of a key that has an expiry, and so may vanish by itself. */
-const expiringBit = 1
-const presentBit = 2
 /** The intention of a write whose result is not known beforehand. */
 export const anyState = 1
 const entryBytes = 12
@@ -28,25 +24,6 @@ const chunksPerRemoval = 16
 const spareEntriesMax = 65_536
 
 type Entry = readonly [hash: number, state: number]
-
-/** `expiresAt` is negative for a key without expiry. */
-export function stateOf(value: Uint8Array, expiresAt: number): number {
-  const hash = crc32c(expiresAt < 0 ? 0 : expiresAt % 2 ** 32, value, 0, value.length)
-  return (hash << 2) | presentBit | (expiresAt < 0 ? 0 : expiringBit)
-}
-
-export async function readState(target: RedisConnection, key: Uint8Array): Promise<number> {
-  const [value, expiresAt] = await target.tryAll([
-    ['GET', key],
-    ['PEXPIRETIME', key],
-  ])
-  if (value === null) return absentState
-  if (value instanceof Uint8Array) return stateOf(value, Number(expiresAt))
-  // Only OrbitKV has revisions. On another server, all states of a collection look the same.
-  const reply = await target.try(['ORBIT.GETREV', key])
-  const revision = reply instanceof ServerError ? '' : String(reply)
-  return stateOf(Buffer.from(revision), Number(expiresAt))
-}
 
 export class Ledger {
   readonly #target: RedisConnection
@@ -60,6 +37,7 @@ export class Ledger {
   readonly #unsaved: Entry[] = []
   #savedEntries = 0
   #savedChunks = 0
+  #parkedChunks = 0
   /** It shrinks until a chunk fits the target's limit on values, which is unknown for a remote server. */
   #chunkEntriesMax = chunkEntries
 
@@ -70,14 +48,21 @@ export class Ledger {
 
   static async load(target: RedisConnection, listKey: Uint8Array): Promise<Ledger> {
     const ledger = new Ledger(target, listKey)
+    for (; ; ledger.#parkedChunks++) {
+      const chunk = await target.bytes('GET', parkedKey(listKey, ledger.#parkedChunks))
+      if (chunk === null) break
+      ledger.#applyChunk(chunk)
+    }
     for await (const { items } of listed(target, listKey, 0)) {
-      for (const chunk of items.map((item) => Buffer.from(item))) {
-        ledger.#savedChunks++
-        for (let at = 0; at + entryBytes <= chunk.length; at += entryBytes, ledger.#savedEntries++)
-          ledger.#apply(chunk.readDoubleLE(at), chunk.readInt32LE(at + 8))
-      }
+      ledger.#savedChunks += items.length
+      for (const chunk of items) ledger.#savedEntries += ledger.#applyChunk(chunk)
     }
     return ledger
+  }
+
+  /** Whether the target has any of the ledger. */
+  get isStored(): boolean {
+    return this.#savedChunks + this.#parkedChunks > 0
   }
 
   /** The state in which the import has left the key. */
@@ -85,23 +70,32 @@ export class Ledger {
     return this.#states[this.#slotOf(hashOf(key))]
   }
 
-  /** Whether the key is as the import left it, or has expired since. */
-  owns(key: Uint8Array, state: number): boolean {
+  /** Whether the key is as the import left it, or may have expired by the time `now`. */
+  owns(key: Uint8Array, state: number, now = Number.POSITIVE_INFINITY): boolean {
+    const hash = hashOf(key)
     const matches = (known: number): boolean =>
-      state === known || (state === absentState && (known & expiringBit) !== 0)
-    const intended = this.#intended.get(hashOf(key))
+      state === known ||
+      (state === absentState &&
+        (known & expiringBit) !== 0 &&
+        this.#states[this.#slotOf(expiryHashOf(hash))] * minute <= now)
+    const intended = this.#intended.get(hash)
     if (intended === anyState || (intended !== undefined && matches(intended))) this.set(key, state)
-    return matches(this.stateOf(key))
+    return matches(this.#states[this.#slotOf(hash)])
   }
 
   /** Await `save` before the write. */
   intend(key: Uint8Array, state: number): void {
-    this.#record(-hashOf(key), state)
+    const hash = hashOf(key)
+    // The write may shorten the key's life.
+    if ((this.#states[this.#slotOf(hash)] & expiringBit) !== 0) this.#change(expiryHashOf(hash), 0)
+    this.#record(-hash, state)
   }
 
-  set(key: Uint8Array, state: number): void {
+  set(key: Uint8Array, state: number, expiresAt = -1): void {
     const hash = hashOf(key)
-    if (this.#intended.has(hash) || this.#states[this.#slotOf(hash)] !== state) this.#record(hash, state)
+    this.#change(hash, state)
+    // One minute less allows for a target whose clock is ahead.
+    if (expiresAt > 0) this.#change(expiryHashOf(hash), Math.min(Math.floor(expiresAt / minute) - 1, 2 ** 31 - 1))
   }
 
   /** Stores the changes. The first call creates the list even if there are none. */
@@ -136,8 +130,21 @@ export class Ledger {
     this.#savedChunks -= outdatedChunks
   }
 
-  /** Deletes the list. DEL would leave its elements to a collector, which stops when the import closes a directory. */
+  /** Moves the list into strings for a later run. A store that has a list could not be divided into shards meanwhile. */
+  async park(): Promise<void> {
+    await this.save()
+    for await (const { items } of listed(this.#target, this.#listKey, 0))
+      for (const chunk of items) await this.#target.call('SET', parkedKey(this.#listKey, this.#parkedChunks++), chunk)
+    await this.#removeList()
+  }
+
   async remove(): Promise<void> {
+    while (this.#parkedChunks > 0) await this.#target.call('DEL', parkedKey(this.#listKey, --this.#parkedChunks))
+    await this.#removeList()
+  }
+
+  /** DEL would leave the elements to a collector, which stops when the import closes a directory. */
+  async #removeList(): Promise<void> {
     while ((await this.#target.number('LLEN', this.#listKey)) > 0)
       await this.#target.call('LPOP', this.#listKey, String(chunksPerRemoval))
   }
@@ -148,6 +155,18 @@ export class Ledger {
     for (const [hash, state] of entries) at = chunk.writeInt32LE(state, chunk.writeDoubleLE(hash, at))
     this.#savedChunks = await this.#target.number('RPUSH', this.#listKey, chunk)
     this.#savedEntries += entries.length
+  }
+
+  /** Returns the number of entries. */
+  #applyChunk(bytes: Uint8Array): number {
+    const chunk = Buffer.from(bytes)
+    for (let at = 0; at + entryBytes <= chunk.length; at += entryBytes)
+      this.#apply(chunk.readDoubleLE(at), chunk.readInt32LE(at + 8))
+    return chunk.length / entryBytes
+  }
+
+  #change(hash: number, state: number): void {
+    if (this.#intended.has(hash) || this.#states[this.#slotOf(hash)] !== state) this.#record(hash, state)
   }
 
   #record(hash: number, state: number): void {
@@ -188,6 +207,14 @@ export class Ledger {
     this.#count = 0
     for (let slot = 0; slot < hashes.length; slot++) this.#put(hashes[slot], states[slot])
   }
+}
+
+function parkedKey(listKey: Uint8Array, index: number): Uint8Array {
+  return Buffer.concat([listKey, Buffer.from(`\0${index}`)])
+}
+
+function expiryHashOf(hash: number): number {
+  return 2 ** 53 - hash
 }
 
 /** 53 bits from two multiplicative hashes, and never 0. */

@@ -22,6 +22,7 @@ import type { SourceAddress } from './address.ts'
 import type { RedisConnection } from './connection.ts'
 import { GuardedSync } from './guarded-sync.ts'
 import { KeyEvents, readSetting, withAllEvents, writeSetting } from './key-events.ts'
+import { readKey } from './key-state.ts'
 import { KeySync, type Outcome } from './key-sync.ts'
 import type { Ledger } from './ledger.ts'
 import { type DeferredKey, PageSync, type SyncedKey } from './page-sync.ts'
@@ -65,6 +66,8 @@ export interface MirrorOptions {
   readonly clock: Clock
   readonly signal: AbortSignal
   readonly follows: boolean
+  /** Whether nobody attends the import any more, as after a hangup. The signal then requests no cut-over. */
+  readonly isAbandoned?: () => boolean
   readonly from: MirrorProgress | undefined
   /** With it, keys that others have written to the target are left alone. */
   readonly ledger?: Ledger | undefined
@@ -88,12 +91,20 @@ export interface Comparison {
   readonly expired: number
   /** One of the keys that differ and were left alone, if there are any. */
   readonly foreignKey?: Uint8Array | undefined
+  readonly foreign: number
+  /** One of the keys that were copied, and that the target has since deleted or evicted. */
+  readonly removedKey?: Uint8Array | undefined
+  readonly removed: number
+  /** Pending entries of deleted stream entries, which are not copied. */
+  readonly pendingLeftOut: number
 }
 
 export interface MirrorResult {
   readonly finished: boolean
   /** The source's databases that are not copied. */
   readonly otherDatabases: readonly string[]
+  /** Hashes that have fields with an expiry, which is not copied. */
+  readonly expiringHashes: number
   /** Keys copied, including those of earlier runs. */
   readonly records: number
   /** Keys copied again because they changed during the follow phase. */
@@ -116,6 +127,7 @@ export class Mirror {
   #records: number
   #followed = 0
   #otherDatabases: readonly string[] = []
+  #expiringHashes = 0
   #events: KeyEvents | undefined
   /** The source's original `notify-keyspace-events`, to restore on close; undefined if there is nothing to restore. */
   #settingBefore: string | undefined
@@ -146,7 +158,8 @@ export class Mirror {
     signal.addEventListener('abort', wake)
     try {
       if (follows) await this.#openEvents()
-      if (!(await this.#copy())) return this.#result(false, undefined)
+      // Only a signal that comes during the follow phase requests the cut-over.
+      if (!(await this.#copy()) || signal.aborted) return this.#result(false, undefined)
       const followedBy = follows ? await this.#follow() : undefined
       const comparison = await this.#cutOver()
       if (comparison === undefined) return this.#result(false, undefined)
@@ -167,6 +180,7 @@ export class Mirror {
       followedBy: undefined,
       comparison,
       otherDatabases: this.#otherDatabases,
+      expiringHashes: this.#expiringHashes,
     }
   }
 
@@ -179,9 +193,8 @@ export class Mirror {
         throw cliErrors.source_emptied({ source: address.url, records: this.#records })
     }
     this.#runId = source.runId
-    this.#otherDatabases = otherDatabases(await source.connection.text('INFO', 'keyspace'), address.database)
     const syncTo = (connection: RedisConnection): KeySync => new KeySync(source, connection, clock, valueBytesMax)
-    this.#syncs = ledger === undefined ? syncTo(target) : new GuardedSync(target, ledger, syncTo)
+    this.#syncs = ledger === undefined ? syncTo(target) : new GuardedSync(target, ledger, clock, syncTo)
     this.#pages = new PageSync(source, target, clock, valueBytesMax, ledger)
   }
 
@@ -275,7 +288,8 @@ export class Mirror {
         await this.#drain(() => signal.aborted)
         stage.update(this.#followed)
         await this.#untilWoken()
-        if (how === 'comparisons' && !signal.aborted) this.#followed += (await this.#compare(true))?.repaired ?? 0
+        if (how === 'comparisons' && !signal.aborted)
+          this.#followed += (await this.#compare(() => signal.aborted))?.repaired ?? 0
       }
       return how
     } finally {
@@ -329,7 +343,7 @@ export class Mirror {
   async #catchUp(): Promise<void> {
     this.#hasMissedEvents = false
     if (this.#events === undefined) await this.#openEvents()
-    this.#followed += (await this.#compare(true))?.repaired ?? 0
+    this.#followed += (await this.#compare(() => this.#options.signal.aborted))?.repaired ?? 0
   }
 
   /**
@@ -370,8 +384,10 @@ export class Mirror {
       }
     })
     this.#wake = () => {}
-    // Ping to detect a connection that died silently.
-    if (isIdle && this.#events !== undefined) await this.#fence()
+    if (!isIdle) return
+    // The pings detect a connection that died silently, and keep the target from closing an idle one.
+    await this.#fence()
+    await this.#options.target.call('PING')
   }
 
   /** Waits until every earlier change in the source is either queued in `#dirty` or covered by `#hasMissedEvents`. */
@@ -390,15 +406,17 @@ export class Mirror {
 
   /**
    * Compares and repairs until nothing differs, for at most `comparisonsMax` passes. Resolves to undefined if aborted.
-   * When following changes, the abort signal is what requested the cut-over, so it is ignored here.
+   * When following changes, the abort signal is what requested the cut-over, so only a hangup stops it.
    */
   async #cutOver(): Promise<Comparison | undefined> {
-    const mayStop = !this.#options.follows
+    const { follows, signal, isAbandoned = () => false } = this.#options
+    const isStopped = follows ? isAbandoned : () => signal.aborted
     let last: Comparison | undefined
     for (let comparisons = 0; comparisons < comparisonsMax; comparisons++) {
+      if (isStopped()) return undefined
       await this.#fence()
-      await this.#drain()
-      const found = await this.#compare(mayStop)
+      await this.#drain(isStopped)
+      const found = await this.#compare(isStopped)
       if (found === undefined) return undefined
       await this.#fence()
       const before = this.#followed
@@ -410,29 +428,35 @@ export class Mirror {
   }
 
   /**
-   * Compares all keys of both sides once, and repairs the differences. Resolves to undefined if `mayStop` is set and
-   * the import was aborted.
+   * Compares all keys of both sides once, and repairs the differences. Resolves to undefined if it was stopped.
    */
-  async #compare(mayStop: boolean): Promise<Comparison | undefined> {
-    const { view, address, signal, stageBegins } = this.#options
+  async #compare(isStopped: () => boolean): Promise<Comparison | undefined> {
+    const { view, address, stageBegins } = this.#options
     await stageBegins()
+    const keyspace = await this.#link.use(({ connection }) => connection.text('INFO', 'keyspace'))
+    this.#otherDatabases = otherDatabases(keyspace, address.database)
+    this.#expiringHashes = Number(new RegExp(`^db${address.database}:.*subexpiry=(\\d+)`, 'm').exec(keyspace)?.[1] ?? 0)
     const total = await this.#link.use(({ connection }) => connection.number('DBSIZE'))
     const stage = view.stage(`comparing ${address.url}`, 'keys', 2 * total)
-    const counts = { repaired: 0, refused: 0, expired: 0 }
+    const counts = { repaired: 0, refused: 0, expired: 0, foreign: 0, removed: 0, pendingLeftOut: 0 }
     let foreignKey: Uint8Array | undefined
+    let removedKey: Uint8Array | undefined
     let seen = 0
     const tally = (outcomes: readonly SyncedKey[]) => {
       this.#reportRefused(outcomes)
       for (const { key, outcome } of outcomes) {
         if (outcome.is === 'foreign') foreignKey ??= Buffer.from(key)
+        if (outcome.is === 'removed') removedKey ??= Buffer.from(key)
         if (isRepaired(outcome)) counts.repaired++
-        if (outcome.is === 'refused' || outcome.is === 'expired') counts[outcome.is]++
+        if ('pendingLeftOut' in outcome) counts.pendingLeftOut += outcome.pendingLeftOut ?? 0
+        const { is } = outcome
+        if (is === 'refused' || is === 'expired' || is === 'foreign' || is === 'removed') counts[is]++
       }
     }
     try {
       let position = { cursor: '0', runId: this.#runId }
       do {
-        if (mayStop && signal.aborted) return undefined
+        if (isStopped()) return undefined
         const from = position
         const { cursor, runId, outcomes } = await this.#link.use(async ({ connection, runId }) => {
           const page = await connection.scan('SCAN', runId === from.runId ? from.cursor : '0', 'COUNT', pageKeys)
@@ -446,7 +470,7 @@ export class Mirror {
 
       let verified = 0
       for await (const keys of this.#targetKeys()) {
-        if (mayStop && signal.aborted) return undefined
+        if (isStopped()) return undefined
         const { others, outcomes } = await this.#link.use(async ({ connection }) => {
           const isWhole = keys.length === 0 || (await connection.number('EXISTS', ...keys)) === keys.length
           const found = isWhole ? [] : await connection.each('EXISTS', keys)
@@ -458,9 +482,21 @@ export class Mirror {
         seen += keys.length
         stage.update(seen)
       }
-      return { verified, ...counts, foreignKey }
+      return { verified, ...counts, foreignKey, removedKey }
     } finally {
       stage.finish()
+    }
+  }
+
+  /** Records every key of the target as the import's own, after a run that had no ledger. */
+  async enterKeys(ledger: Ledger): Promise<void> {
+    const { target, clock } = this.#options
+    for await (const keys of this.#targetKeys()) {
+      await forEachConcurrently(keys, keysAtOnce, async (key) => {
+        const { state, expiresAt } = await readKey(target, key, clock)
+        ledger.set(key, state, expiresAt)
+      })
+      await ledger.save()
     }
   }
 

@@ -11,11 +11,11 @@ import type { Clock } from '@orbitkv/runtime'
 import { keyProblem, valueProblem } from '../limits.ts'
 import type { Argument, Reply } from '../targets/resp.ts'
 import type { RedisConnection } from './connection.ts'
+import { absentState, stateOf } from './key-state.ts'
 import type { KeyMetadata, Outcome } from './key-sync.ts'
-import { absentState, type Ledger, stateOf } from './ledger.ts'
+import type { Ledger } from './ledger.ts'
 import type { RedisSource } from './source.ts'
 
-const clockSkewMsMax = 60_000
 /** Larger values are left to `KeySync`. */
 const valueBytesSmall = 16 * KiB
 /** The approximate payload of one MGET or MSET. */
@@ -145,6 +145,7 @@ export class PageSync {
       return
     }
     const ledger = this.#ledger
+    const now = this.#clock.now()
     const persistent: [Small, Uint8Array][] = []
     const expiring: [Small, Uint8Array][] = []
     const written: Argument[] = []
@@ -158,12 +159,12 @@ export class PageSync {
       else if (own instanceof Uint8Array && Buffer.compare(own, value) === 0) {
         if (expiresAt === ownExpiresAt) {
           outcomes.push({ key, outcome: { is: 'equal' } })
-          ledger?.set(key, stateOf(value, expiresAt))
+          ledger?.set(key, stateOf(value, expiresAt), expiresAt)
         } else left.push(key)
-      } else if (ledger?.owns(key, own instanceof Uint8Array ? stateOf(own, ownExpiresAt) : absentState) === false) {
-        left.push(key)
-      } else if (own === undefined && this.#wasDeleted(small, value)) {
-        outcomes.push({ key, outcome: { is: 'foreign' } })
+      } else if (
+        ledger?.owns(key, own instanceof Uint8Array ? stateOf(own, ownExpiresAt) : absentState, now) === false
+      ) {
+        outcomes.push({ key, outcome: { is: own === undefined ? 'removed' : 'foreign' } })
       } else if (expiresAt < 0) {
         persistent.push([small, value])
         written.push(key, value)
@@ -181,15 +182,10 @@ export class PageSync {
     ])
     const note = ([{ key, expiresAt, ownExpiresAt }, value]: [Small, Uint8Array], reply: Reply | undefined): void => {
       if (reply !== 'OK') return void left.push(key)
-      ledger?.set(key, stateOf(value, expiresAt))
+      ledger?.set(key, stateOf(value, expiresAt), expiresAt)
       outcomes.push({ key, outcome: { is: ownExpiresAt === absent ? 'stored' : 'changed' } })
     }
     for (const small of persistent) note(small, all as Reply)
     for (const [i, small] of expiring.entries()) note(small, each[i])
-  }
-
-  /** Whether a key that the target lacks was copied with this very expiry, and so cannot have expired. */
-  #wasDeleted({ key, expiresAt }: Small, value: Uint8Array): boolean {
-    return expiresAt > this.#clock.now() + clockSkewMsMax && this.#ledger?.stateOf(key) === stateOf(value, expiresAt)
   }
 }

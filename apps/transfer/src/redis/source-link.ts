@@ -47,7 +47,9 @@ export class SourceLink {
         if (lost === undefined) throw error
         await this.close()
         // Do not retry a source that was never reachable or that rejected us.
-        if (isFirst || !isRetryable(lost) || tries === triesMax || signal.aborted) throw lost
+        if (isFirst || !isRetryable(lost) || tries === triesMax || (signal.aborted && tries > 1)) throw lost
+        // The signal may ask for the cut-over, which is the first use of a connection that the source closed as idle.
+        if (signal.aborted) continue
         note(`${address.url} is unreachable (${(lost as Error).message}); trying again in ${formatDuration(pauseMs)}`)
         await pause(clock, pauseMs, signal)
       }

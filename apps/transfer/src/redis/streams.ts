@@ -49,6 +49,7 @@ class StreamPair {
   /** The greatest id that was read in the source. */
   #lastRead: StreamId = 0n
   #hasChanged = false
+  #pendingLeftOut = 0
 
   constructor({ source, target, key, clock, elementBytesMax }: CollectionPair, existsInTarget: boolean) {
     this.#key = key
@@ -69,7 +70,7 @@ class StreamPair {
     const state = await this.#state()
     if (state === 'conflict') return undefined
     if (state === 'set') await this.#groups()
-    return { hasChanged: this.#hasChanged }
+    return { hasChanged: this.#hasChanged, pendingLeftOut: this.#pendingLeftOut }
   }
 
   /**
@@ -195,6 +196,7 @@ class StreamPair {
     await this.#batch.add(['XCLAIM', this.#key, group, consumer, '0', formatId(id), ...how], (claimed) => {
       // XCLAIM claims nothing if the stream entry has been deleted.
       if (Array.isArray(claimed) && claimed.length > 0) this.#hasChanged = true
+      else this.#pendingLeftOut++
     })
   }
 }
@@ -210,7 +212,10 @@ class Batch {
   }
 
   async add(command: readonly Argument[], answered: (reply: unknown) => void = () => {}): Promise<void> {
-    this.#calls.push(this.#target.call(...command).then(answered))
+    const call = this.#target.call(...command).then(answered)
+    // The call may fail long before `flush` awaits it and throws its error.
+    call.catch(() => undefined)
+    this.#calls.push(call)
     this.#bytes += sizeOf(command)
     if (this.#calls.length >= callsAtOnce || this.#bytes >= bytesAtOnce) await this.flush()
   }

@@ -225,11 +225,12 @@ export class RespClient {
 export function parseUrl(url: string): { host: string; port: number; user: string; isSecure: boolean } {
   const refuse = (fault: string) => cliErrors.bad_url({ url: urlWithoutSecrets(url), fault })
   if (!URL.canParse(url)) throw refuse('it cannot be parsed')
-  const { protocol, hostname, port, username, password, pathname } = new URL(url)
+  const { protocol, hostname, port, username, password, pathname, searchParams } = new URL(url)
   if (protocol !== 'redis:' && protocol !== 'rediss:') throw refuse(`${protocol}// is not redis://`)
   // A password in the URL would be exposed in process listings and messages.
   if (password !== '') throw refuse(`pass the password in ${passwordVariable} instead`)
-  if (pathname !== '' && pathname !== '/' && pathname !== '/0') throw refuse('only database 0 is supported')
+  const databases = [pathname.slice(1), ...searchParams.getAll('db')]
+  if (databases.some((database) => database !== '' && database !== '0')) throw refuse('only database 0 is supported')
   if (hostname === '') throw refuse('it has no host')
   return {
     host: hostname.replace(/^\[(.*)\]$/, '$1'),

@@ -1,22 +1,16 @@
 /** `orbit import` from a running Redis server, using `@orbitkv/transfer`. */
 
 import {
-  decodeProgress,
-  encodeProgress,
+  type Comparison,
   type KeyFault,
-  Ledger,
   Mirror,
-  type MirrorProgress,
   type MirrorResult,
   type MirrorView,
-  type ProgressRecord,
   parseSourceAddress,
-  progressKey,
   Rejects,
   type SourceAddress,
 } from '@orbitkv/transfer'
 import { jsonFromBytes } from '@orbitkv/transfer/basics'
-import { isOwnKey } from '@orbitkv/transfer/targets'
 import { cliErrors } from '../../../errors.ts'
 import { counted, shortText, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -24,12 +18,9 @@ import { identityOf } from '../../credentials.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { stoppedError } from '../../interrupts.ts'
 import { Progress } from '../../terminal/progress.ts'
+import { openRecord } from './redis-record.ts'
 import { type RedisTarget, withRedisTarget } from './redis-target.ts'
-import { type ImportSummary, noCounts, rejectsPathOf, summaryLines } from './summary.ts'
-
-interface RedisProgress extends ProgressRecord, MirrorProgress {
-  readonly source: string
-}
+import { type ImportSummary, rejectsPathOf, summaryLines } from './summary.ts'
 
 interface RedisSummary extends ImportSummary {
   readonly verified: number
@@ -53,21 +44,17 @@ export async function importRedis(context: Context): Promise<number> {
   }
   if (mended === 0) return exitCodes.ok.code
   if (args.on('follow')) throw cliErrors.source_still_written({ source: file, mended })
-  if (!json) notes.line(`${file} changed during the import; --follow --replace keeps copying until nothing differs`)
+  if (!json)
+    notes.line(`${file} changed during the import; stop its writers and run the same command again to copy the rest`)
   return exitCodes.ok.code
 }
 
 async function importInto(context: Context, address: SourceAddress, target: RedisTarget): Promise<RedisSummary> {
   const { args, clock, interrupts } = context
   const startedAt = clock.monotonic()
-  const key = progressKey(address.url)
-  const options = `--format redis --on-error ${args.text('on-error') ?? 'stop'}`
-  const earlier = await target.connection.bytes('GET', key)
-  const from = await earlierProgress(context, address, target, earlier, options)
-  const ledgerKey = Buffer.concat([key, Buffer.from('\0ledger')])
-  const ledger = await ledgerOf(context, target, ledgerKey, earlier)
+  const record = await openRecord(context, address.url, target)
+  const { from, ledger } = record
   const rejects = rejectsOf(context, address)
-  let isOver = false
   let refused = 0
   let result: MirrorResult
   const mirror = new Mirror({
@@ -77,14 +64,13 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     clock,
     signal: interrupts.signal,
     follows: args.on('follow'),
+    isAbandoned: () => interrupts.isAbandoned,
     from,
     ledger,
     view: viewOf(context),
     async save(progress) {
-      const record: RedisProgress = { version: 1, source: address.url, options, ...noCounts, ...progress }
       await rejects?.current.flush()
-      await ledger?.save()
-      await target.connection.call('SET', key, encodeProgress(record))
+      await record.save(progress)
     },
     refuse(fault) {
       if (rejects === undefined)
@@ -103,36 +89,33 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
   try {
     result = await mirror.run()
     await rejects?.current.flush()
-    const { finished, comparison } = result
-    if (comparison?.foreignKey !== undefined) {
-      const details = { target: target.label, source: address.url, key: shortText(comparison.foreignKey) }
-      throw cliErrors.target_written(details)
-    }
-    isOver = finished && (comparison?.repaired === 0 || !args.on('follow'))
-    if (isOver) {
-      await target.connection.call('DEL', key)
-      await ledger?.remove()
-    }
-  } finally {
+    if (result.comparison !== undefined) await refuseWritten(address, target, result.comparison, from !== undefined)
+  } catch (error) {
     // The first error matters more.
-    if (!isOver) await ledger?.save().catch(() => undefined)
+    await record.keep().catch(() => undefined)
+    throw error
+  } finally {
     await rejects?.current.close()
   }
   const { finished, comparison } = result
-  const { verified = 0, repaired: mended = 0, expired = 0 } = comparison ?? {}
+  if (!finished) await record.keep()
+  else if (comparison?.repaired === 0) await record.remove()
+  else if (args.on('follow')) await record.keep()
+  else await record.park(mirror)
+  const { verified = 0, repaired: mended = 0, expired = 0, removed = 0 } = comparison ?? {}
   const rejected = comparison?.refused ?? refused
   return {
     file: address.url,
     target: target.label,
     finished,
-    records: comparison === undefined ? result.records : verified + rejected + expired,
+    records: comparison === undefined ? result.records : verified + rejected + expired + removed,
     resumed_at: from?.records ?? 0,
     stored: comparison === undefined ? result.records - rejected : verified,
     replaced: 0,
     rejected,
     expired,
     rejects_file: rejected > 0 ? (rejects?.current.path ?? null) : null,
-    notes: result.otherDatabases.map((keys) => `not imported: ${keys}`),
+    notes: omissionsOf(result),
     verified,
     mended,
     followed: result.followed,
@@ -141,51 +124,33 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
   }
 }
 
-/** Loads the progress of an interrupted copy. If there is none, the target must be empty unless --replace is given. */
-async function earlierProgress(
-  { args, notes, json }: Context,
+/** Throws `cli.target_written` if others have changed keys of the target. A cache's evictions do not count. */
+async function refuseWritten(
   { url }: SourceAddress,
   { connection, label }: RedisTarget,
-  value: Uint8Array | null,
-  options: string,
-): Promise<MirrorProgress | undefined> {
-  if (value === null) {
-    const keys = await keysOf(connection)
-    if (keys > 0 && !args.on('replace')) throw cliErrors.target_not_empty({ target: label, keys })
-    return undefined
-  }
-  if (args.on('restart')) return undefined
-  const record = decodeProgress<RedisProgress>(value, url, options)
-  if (!json) notes.line(`continuing ${url} after ${counted(record.records, 'key')}`)
-  return record
+  { foreign, foreignKey, removed, removedKey }: Comparison,
+  isResumed: boolean,
+): Promise<void> {
+  const reply = removed === 0 ? null : await connection.try(['INFO'])
+  const info = reply instanceof Uint8Array ? Buffer.from(reply).toString() : ''
+  // A restart since the earlier run has reset the count of evictions.
+  const isCache = /^maxmemory_policy:(?!noeviction)/m.test(info) && /^maxmemory:[1-9]/m.test(info)
+  const mayHaveEvicted = /^evicted_keys:[1-9]/m.test(info) || (isResumed && isCache)
+  const key = foreignKey ?? (mayHaveEvicted ? undefined : removedKey)
+  if (key === undefined) return
+  const keys = counted(foreign + (mayHaveEvicted ? 0 : removed), 'key')
+  throw cliErrors.target_written({ target: label, source: url, key: shortText(key), keys })
 }
 
-/**
- * Returns undefined if the import may change any key. An import that has no ledger was begun with --replace or by release
- * 0.7.0, and continues without one. That release also left its record behind after a successful import of a busy source,
- * which only a run without --follow can be repeating.
- */
-async function ledgerOf(
-  { args }: Context,
-  { connection }: RedisTarget,
-  key: Uint8Array,
-  earlier: Uint8Array | null,
-): Promise<Ledger | undefined> {
-  const hasLedger = (await connection.number('EXISTS', key)) > 0
-  if (hasLedger && (args.on('replace') || earlier === null)) await connection.call('DEL', key)
-  if (args.on('replace')) return undefined
-  if (earlier !== null && !hasLedger) {
-    const { isCopied }: RedisProgress = JSON.parse(Buffer.from(earlier).toString())
-    if (!isCopied || args.on('follow')) return undefined
-  }
-  return Ledger.load(connection, key)
-}
-
-/** The number of keys in the target, excluding reserved keys. */
-async function keysOf(connection: RedisTarget['connection']): Promise<number> {
-  const all = await connection.number('DBSIZE')
-  const { items } = await connection.scan('SCAN', '0', 'COUNT', '512')
-  return all - items.filter((key) => isOwnKey(key)).length
+function omissionsOf({ otherDatabases, expiringHashes, comparison }: MirrorResult): string[] {
+  const { removed = 0, pendingLeftOut = 0 } = comparison ?? {}
+  const notes = otherDatabases.map((keys) => `not imported: ${keys}`)
+  if (pendingLeftOut > 0)
+    notes.push(`not imported: the pending state of ${counted(pendingLeftOut, 'deleted stream message')}`)
+  if (expiringHashes > 0) notes.push(`not imported: the expiry of hash fields in ${counted(expiringHashes, 'key')}`)
+  if (removed > 0)
+    notes.push(`not copied again: ${counted(removed, 'key')} that the target, a cache, has evicted or deleted`)
+  return notes
 }
 
 /**
@@ -241,9 +206,13 @@ function redisLines(summary: RedisSummary): string[] {
   const { file, target, verified, mended, followed, followed_by } = summary
   const lines = summaryLines(summary, 'key')
   if (followed_by !== null) lines.push(`${counted(followed, 'change')} followed by ${followed_by}`)
+  const exception =
+    summary.rejected > 0 || summary.notes.some((note) => !/ in database \d+$/.test(note))
+      ? ', except as noted above'
+      : ''
   lines.push(
     mended === 0
-      ? `verified: ${counted(verified, 'key')} compared, ${file} and ${target} are equal`
+      ? `verified: ${counted(verified, 'key')} compared, ${file} and ${target} are equal${exception}`
       : `${counted(verified, 'key')} compared, of which ${thousands(mended)} differed and were copied again`,
   )
   return lines

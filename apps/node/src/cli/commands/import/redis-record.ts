@@ -1,0 +1,122 @@
+/**
+ * What an import from Redis keeps in its target until a comparison finds no difference: a progress record and a ledger,
+ * under reserved keys. docs/operating/moving.md has the table of states and endings.
+ */
+
+import {
+  decodeProgress,
+  encodeProgress,
+  Ledger,
+  type Mirror,
+  type MirrorProgress,
+  type ProgressRecord,
+  progressKey,
+} from '@orbitkv/transfer'
+import { cliErrors } from '../../../errors.ts'
+import { counted } from '../../../text.ts'
+import type { Context } from '../../context.ts'
+import type { RedisTarget } from './redis-target.ts'
+import { noCounts } from './summary.ts'
+
+interface RedisProgress extends ProgressRecord, MirrorProgress {
+  readonly source: string
+}
+
+type Connection = RedisTarget['connection']
+
+const ledgerSuffix = '\0ledger'
+
+export interface ImportRecord {
+  /** The progress of the earlier run that this one continues. */
+  readonly from: MirrorProgress | undefined
+  /** Undefined if the import may change any key. */
+  readonly ledger: Ledger | undefined
+  save(progress: MirrorProgress): Promise<void>
+  /** Keeps what the run has done, after it has stopped or failed. A run that never began stores nothing. */
+  keep(): Promise<void>
+  /** Keeps what a further pass needs, after the source has changed during the last comparison. */
+  park(mirror: Mirror): Promise<void>
+  /** Removes the records of this and of all earlier imports from Redis, which describe the target no longer. */
+  remove(): Promise<void>
+}
+
+/** Loads the record of an earlier run. If there is none, the target must be empty unless --replace is given. */
+export async function openRecord(context: Context, source: string, target: RedisTarget): Promise<ImportRecord> {
+  const { args, notes, json } = context
+  const { connection, label } = target
+  const key = progressKey(source)
+  const options = `--format redis --on-error ${args.text('on-error') ?? 'stop'}`
+  const value = await connection.bytes('GET', key)
+  if (value === null && !args.on('replace')) {
+    const keys = (await connection.number('DBSIZE')) - (await ownKeys(connection)).length
+    if (keys > 0) throw cliErrors.target_not_empty({ target: label, keys })
+  }
+  const from = value === null || args.on('restart') ? undefined : decodeProgress<RedisProgress>(value, source, options)
+  if (from !== undefined && !json) notes.line(`continuing ${source} after ${counted(from.records, 'key')}`)
+  const ledgerKey = Buffer.concat([key, Buffer.from(ledgerSuffix)])
+  const ledger = await ledgerOf(context, connection, ledgerKey, value)
+  let hasBegun = value !== null
+  return {
+    from,
+    ledger,
+    async save(progress) {
+      const record: RedisProgress = { version: 1, source, options, ...noCounts, ...progress }
+      await ledger?.save()
+      await connection.call('SET', key, encodeProgress(record))
+      hasBegun = true
+    },
+    async keep() {
+      if (hasBegun) await ledger?.save()
+    },
+    async park(mirror) {
+      const kept = ledger ?? (await Ledger.load(connection, ledgerKey))
+      if (ledger === undefined) await mirror.enterKeys(kept)
+      await kept.park()
+    },
+    async remove() {
+      await connection.call('DEL', key)
+      await ledger?.remove()
+      for (const other of await ownKeys(connection)) await removeLeftover(connection, other)
+    },
+  }
+}
+
+/**
+ * Returns undefined if the import may change any key. An import that has no ledger was begun with --replace or by release
+ * 0.7.0, and continues without one. That release also left its record behind after a successful import of a busy source,
+ * which only a run without --follow can be repeating.
+ */
+async function ledgerOf(
+  { args }: Context,
+  connection: Connection,
+  key: Uint8Array,
+  earlier: Uint8Array | null,
+): Promise<Ledger | undefined> {
+  const ledger = await Ledger.load(connection, key)
+  if (earlier === null || args.on('replace')) {
+    await ledger.remove()
+    return args.on('replace') ? undefined : Ledger.load(connection, key)
+  }
+  const { isCopied }: RedisProgress = JSON.parse(Buffer.from(earlier).toString())
+  return ledger.isStored || (isCopied && !args.on('follow')) ? ledger : undefined
+}
+
+async function ownKeys(connection: Connection): Promise<Uint8Array[]> {
+  const keys: Uint8Array[] = []
+  let cursor = '0'
+  do {
+    const page = await connection.scan('SCAN', cursor, 'MATCH', '\0orbit\0*', 'COUNT', '4096')
+    keys.push(...page.items)
+    cursor = page.cursor
+  } while (cursor !== '0')
+  return keys
+}
+
+/** Removes a reserved key if it belongs to an import from Redis. The progress of a file stays. */
+async function removeLeftover(connection: Connection, key: Uint8Array): Promise<void> {
+  const name = Buffer.from(key).toString('latin1')
+  if (name.endsWith(ledgerSuffix)) return (await Ledger.load(connection, key)).remove()
+  const value = await connection.try(['GET', key])
+  const isProgress = value instanceof Uint8Array && Buffer.from(value).includes('"runId":')
+  if (isProgress || name.includes(ledgerSuffix)) await connection.call('DEL', key)
+}
