@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
 import { realDisk } from '@orbitkv/runtime'
 import { convert, divideStore, exportStore, open, repairStore, restore, u64, utf8, verifyStore } from 'orbitkv'
-import { connect, createClient } from 'orbitkv/client'
+import { actorsOf, connect, createClient } from 'orbitkv/client'
 import { defineTable, openRecords, u32 } from 'orbitkv/records'
 import { root, temporaryFolder } from '../support/files.ts'
 import { declarationsOf, lineOf } from '../upgrade/declarations.ts'
@@ -208,6 +208,33 @@ for (const [kind, prepare] of [
   })
 }
 
+function actorCalls(client: Awaited<ReturnType<typeof connect>>): Calls {
+  const actors = actorsOf(client) as unknown as Loose
+  const actor = ['counter', 'a']
+  const methods = { call: [...actor, 'add', []], delete: actor, inspect: actor, subscribe: actor, connect: actor }
+  return {
+    actorsOf: (options) => actorsOf(client, options),
+    'actors.get': (options) => actors.get(...actor, options).add(),
+    ...callsOf('actors', { ...methods, list: ['counter'], query: ['counter'] }, (use) => use(actors)),
+    ...callsOf('runs', { list: [], count: [] }, (use) => use(actors.runs)),
+    ...callsOf('deadLetters', { list: [] }, (use) => use(actors.deadLetters)),
+  }
+}
+
+test("a client's calls of actors check their options before they send anything", async (t) => {
+  const warnings = warningsOf(t)
+  const { url } = await serve(t, await openShards(t, 1))
+  for (const strict of [true, false]) {
+    const client = await connect(url, { strict })
+    t.after(() => client.close())
+    for (const [name, call] of Object.entries(actorCalls(client))) {
+      const option = misspelt()
+      const isRefused = (await codeOf(() => call({ [option]: 1 }))) === 'store.unknown_option'
+      assert.deepEqual([isRefused, warnings.some((text) => text.includes(`"${option}"`))], [strict, !strict], name)
+    }
+  }
+})
+
 const withoutHandle: Record<string, (path: string, options: object) => unknown> = {
   open: (path, options) => open(path, options),
   verifyStore: (path, options) => verifyStore(path, options),
@@ -238,8 +265,6 @@ test('the functions on directories refuse a misspelt option, or warn of it', asy
 })
 
 const exempt = [
-  // Actors have their own option `strict`, which is part of their definition.
-  /^(Actors|ActorsWithRuns|DeadLetters|RunFinder)\.|^client actorsOf$/,
   // Other features pass their own options through these.
   /^Api\.|\.watcher$|^Clock\.after$|^Table\.(cursor|warm)$/,
   // These are tested under other names, or take no options themselves.
@@ -249,7 +274,10 @@ const exempt = [
 test('these tests have every declared call that takes options', async (t) => {
   const handles = await Promise.all([embeddedCalls(t, true), clientCalls(t, true)])
   const tested = new Set(
-    [...handles.flatMap(([, calls]) => Object.keys(calls)), ...Object.keys(withoutHandle)].map(methodOf),
+    [
+      ...handles.flatMap(([, calls]) => Object.keys(calls)),
+      ...Object.keys({ ...withoutHandle, ...actorCalls(handles[1][0] as never) }),
+    ].map(methodOf),
   )
   const entries = new Map(['index', 'client', 'records'].map((name) => [name, `${root}/apps/orbitkv/src/${name}.ts`]))
   const untested = declarationsOf(root, entries)

@@ -45,6 +45,7 @@ import {
 import { hasCode } from '@orbitkv/base'
 import { type Api, type ApiCall, type Client, encodePathSegment } from '@orbitkv/client'
 import { awaited, portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
+import { checkOptionNames } from '@orbitkv/store/typed-codec'
 import { CallQueue } from './client-call-queue.ts'
 
 export interface RemoteActorsOptions {
@@ -63,6 +64,20 @@ type Headers = Record<string, string>
 const automaticKeyHeaders = { 'orbit-automatic-key': '1' }
 const strangerMsMax = 250
 const purgeTimeoutMs = 300_000
+
+const optionNames = {
+  actorsOf: ['credentials'],
+  'a call of an actor': ['idempotencyKey', 'idempotencyTtl', 'timeout', 'signal', 'ack', 'credentials', 'onOutput'],
+  'a stream of an actor': ['from', 'credentials', 'onStatus', 'onOutput', 'outputFrom'],
+  'actors.list': ['limit', 'cursor', 'prefix'],
+  'actors.query': ['limit', 'cursor', 'prefix', 'ids', 'at', 'view', 'args'],
+  'actors.inspect': ['at'],
+  'deadLetters.list': ['limit', 'cursor', 'type', 'id'],
+  'a search of runs': ['limit', 'cursor', 'type', 'status', 'olderThan'],
+}
+
+/** Warns of the options that a call does not have, or refuses them if the client is strict. */
+type Check = (options: unknown, call: keyof typeof optionNames) => void
 
 /** What all results of `actorsOf` for one client share. */
 interface Traffic {
@@ -92,8 +107,10 @@ const callerOfFunction = new WeakMap<object, string>()
  *
  * await actorsOf(client).get<typeof Counter>('counter', 'visits').add(1)
  */
-export function actorsOf(client: Client, { credentials }: RemoteActorsOptions = {}): ActorsWithRuns {
-  return new RemoteActors(client.api, credentials)
+export function actorsOf(client: Client, options: RemoteActorsOptions = {}): ActorsWithRuns {
+  const check: Check = (given, call) => checkOptionNames(given, optionNames[call], call, client.isStrict)
+  check(options, 'actorsOf')
+  return new RemoteActors(client.api, options.credentials, check)
 }
 
 class RemoteActors implements ActorsWithRuns {
@@ -102,14 +119,16 @@ class RemoteActors implements ActorsWithRuns {
   readonly #api: Api
   readonly #credentials: Credentials | undefined
   readonly #traffic: Traffic
+  readonly #check: Check
 
-  constructor(api: Api, credentials: Credentials | undefined) {
+  constructor(api: Api, credentials: Credentials | undefined, check: Check) {
     this.#api = api
+    this.#check = check
     this.#credentials = credentials
     this.#traffic = trafficOfClient.get(api) ?? { queues: new Map(), openings: new Map() }
     trafficOfClient.set(api, this.#traffic)
-    this.deadLetters = remoteDeadLetters(api)
-    this.runs = remoteRuns(api)
+    this.deadLetters = remoteDeadLetters(api, check)
+    this.runs = remoteRuns(api, check)
   }
 
   get<Reference>(type: TypeArgument, id: string, options?: ActorCallOptions<never>): Reference {
@@ -124,6 +143,8 @@ class RemoteActors implements ActorsWithRuns {
     options: ActorCallOptions<never> & { readonly connection?: string } = {},
   ): Promise<unknown> {
     if (method === '') throw argumentErrors.unknown_method({ type: typeNameOf(type), kind: 'method', name: method })
+    const { connection: _, ...given } = options
+    this.#check(given, 'a call of an actor')
     const { signal, idempotencyKey, onOutput } = options
     const actorPath = pathOf(type, id)
     const sender = this.#senderOf(options)
@@ -152,11 +173,13 @@ class RemoteActors implements ActorsWithRuns {
   }
 
   async delete(type: TypeArgument, id: string, options?: ActorCallOptions): Promise<boolean> {
+    this.#check(options, 'a call of an actor')
     const call = { method: 'DELETE', path: pathOf(type, id), key: id, query: retentionOf(options) } as const
     return (await this.#api.write<{ deleted: boolean }>(call, { ...options, onOutput: undefined })).deleted
   }
 
   async query(type: TypeArgument, options: ViewQueryOptions = {}): Promise<QueryPage<never>> {
+    this.#check(options, 'actors.query')
     const body = { ...options, ...bodyOf(options.args ?? []), at: timeOf(options.at) }
     return unpackBytes(
       await this.#api.call<QueryPage<never>>({ method: 'POST', path: `/v1/actors/${typeNameOf(type)}`, body }),
@@ -164,14 +187,17 @@ class RemoteActors implements ActorsWithRuns {
   }
 
   async list(type: TypeArgument, options: ListOptions = {}): Promise<ActorPage<ActorSummary>> {
+    this.#check(options, 'actors.list')
     return this.#api.call({ method: 'GET', path: `/v1/actors/${typeNameOf(type)}`, query: { ...options } })
   }
 
-  async inspect(type: TypeArgument, id: string, { at }: { readonly at?: Date | undefined } = {}): Promise<ActorInfo> {
-    return this.#api.call({ method: 'GET', path: pathOf(type, id), key: id, query: { at: timeOf(at) } })
+  async inspect(type: TypeArgument, id: string, options: { readonly at?: Date | undefined } = {}): Promise<ActorInfo> {
+    this.#check(options, 'actors.inspect')
+    return this.#api.call({ method: 'GET', path: pathOf(type, id), key: id, query: { at: timeOf(options.at) } })
   }
 
   subscribe(type: TypeArgument, id: string, options: SubscribeOptions<never> = {}): ActorSubscription<never> {
+    this.#check(options, 'a stream of an actor')
     // By this secret, a server tells that a later request resumes the same subscription.
     const marked = { ...options, connection: randomKey() }
     return this.#follow(pathOf(type, id), { method: 'GET', path: '/events', key: id }, marked)
@@ -182,6 +208,7 @@ class RemoteActors implements ActorsWithRuns {
     id: string,
     options: SubscribeOptions<never> = {},
   ): ActorConnection<Type> {
+    this.#check(options, 'a stream of an actor')
     const sender = { credentials: options.credentials, connection: randomKey() }
     const call = { method: 'PUT', path: '/connection', key: id } as const
     const actor = this.get<PublicReference<Type>>(type, id, sender)
@@ -316,27 +343,31 @@ function retentionOf({ idempotencyTtl }: ActorCallOptions<never> = {}): { idempo
   return idempotencyTtl === undefined ? {} : { idempotencyTtl }
 }
 
-function remoteDeadLetters(api: Api): DeadLetters {
+function remoteDeadLetters(api: Api, check: Check): DeadLetters {
   const settle = async (method: 'POST' | 'DELETE', { type, actor, id }: DeadLetterName): Promise<boolean> => {
     const path = `${pathOf(type, actor, 'dead-letters')}/${encodePathSegment(id, 'id')}${method === 'POST' ? '/resend' : ''}`
     return (await api.call<{ found: boolean }>({ method, path, key: actor })).found
   }
   return {
-    list: async ({ type, ...filter } = {}) =>
-      api.call({ method: 'GET', path: '/v1/dead-letters', query: { ...filter, type: type && typeNameOf(type) } }),
+    async list({ type, ...filter } = {}) {
+      check(filter, 'deadLetters.list')
+      return api.call({ method: 'GET', path: '/v1/dead-letters', query: { ...filter, type: type && typeNameOf(type) } })
+    },
     resend: (letter) => settle('POST', letter),
     drop: (letter) => settle('DELETE', letter),
   }
 }
 
-function remoteRuns(api: Api): RunFinder {
+function remoteRuns(api: Api, check: Check): RunFinder {
   const runPath = ({ type, actor, id }: RunName): string =>
     `${pathOf(type, actor, 'runs')}/${encodePathSegment(id, 'id')}`
   const change = async (run: RunName, action: string, body?: object): Promise<boolean> =>
     (await api.write<{ found: boolean }>({ method: 'POST', path: `${runPath(run)}/${action}`, key: run.actor, body }))
       .found
-  const search = async <Reply>(path: string, { type, ...filter }: RunListOptions = {}): Promise<Reply> =>
-    api.call({ method: 'GET', path, query: { ...filter, type: type && typeNameOf(type) } })
+  const search = async <Reply>(path: string, { type, ...filter }: RunListOptions = {}): Promise<Reply> => {
+    check(filter, 'a search of runs')
+    return api.call({ method: 'GET', path, query: { ...filter, type: type && typeNameOf(type) } })
+  }
   return {
     list: (options) => search('/v1/runs', options),
     count: (filter) => search('/v1/run-counts', filter),
