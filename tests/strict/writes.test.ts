@@ -97,7 +97,7 @@ for (const place of placeNames) {
             await assert.rejects(async () => write(), { code: 'store.invalid_value', message: /structured\(\)/ })
         }
         assert.equal(await things.count(), 0)
-        const shared = { length: 1 }
+        const shared = { length: 1, toJSON: 'only data' }
         await things.put('a', {
           absent: undefined,
           list: [1, null, 'é', true, shared, shared],

@@ -93,7 +93,7 @@ function findLosses(value: unknown): void {
     }
     if (!isPlain(value)) noteLoss('an instance of a class', true)
   }
-  if ('toJSON' in value) noteLoss('an object with toJSON', true)
+  if ('toJSON' in value && typeof value.toJSON === 'function') noteLoss('an object with toJSON', true)
   else if (isArray) {
     for (const item of value) if (mayBeLost(item)) findLosses(item)
   } else {
