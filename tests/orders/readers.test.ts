@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
+import { engineErrors } from '@orbitkv/engine'
+import type { Store } from '@orbitkv/store'
 import { open } from 'orbitkv'
 import { connectOrders, type OrderChange, openOrders, parquetArchive } from 'orbitkv/orders'
 import { defineTable, openRecords, u32 } from 'orbitkv/records'
@@ -104,13 +106,16 @@ test('orders on a read-only store follow the writer', async (t) => {
   for (let start = 0; start < many.length; start += 1000) await writer.orders.execute(many.slice(start, start + 1000))
   await assertSame()
 
-  // The reader must load its orders again, since the changes that it lacks are gone.
-  await reader.close()
-  await writer.reopen({ settle() {} })
-  const stale = keep(await openOrders(store, { instruments, onError: options.onError }))
+  // A reader that lacks some of the writer's changes loads its orders again.
+  const changes = t.mock.method((store as unknown as Store).owner, 'changes')
+  changes.mock.mockImplementationOnce(() => {
+    throw engineErrors.compacted({ what: 'revision', asked: 1, oldest: 2 })
+  })
   await writer.orders.execute(many.slice(0, 100).map((one) => ({ ...one, type: 'cancel' })))
-  await writer.store.compact()
-  assert.deepEqual(await stale.depth('BTC', 100), await writer.orders.depth('BTC', 100))
+  await assertSame()
+  assert.ok(changes.mock.calls[0]!.error)
+  await writer.orders.place(placement('last'))
+  await assertSame()
   assert.deepEqual([errors, await warnings()], [[], []])
 })
 
