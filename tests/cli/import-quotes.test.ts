@@ -71,3 +71,8 @@ test('the summary says that trimming may have merged keys, only if a record was 
   assert.doesNotMatch((await load(t, 'a.csv', text.replace('A1', 'A2'))).said, /trimmed/)
   assert.equal(await (await load(t, 'a.csv', text, '--exact-keys')).nameOf('A1'), 'bolt')
 })
+
+test('a note names a line that is valid CSV, but may be the rest of a cell', async (t) => {
+  assert.match((await load(t, 'a.csv', 'id,name\n2,"It says \\"\n1, broken"\n')).said, /line 3 may be the rest/)
+  assert.doesNotMatch((await load(t, 'a.csv', 'id,name\n1,Monitor 24"\n')).said, /may be the rest/)
+})

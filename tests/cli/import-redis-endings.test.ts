@@ -220,9 +220,13 @@ test("a cache's evictions are counted, and are nobody's writes", { skip }, async
   )
   const server = await startServer(['--data', 'data'], { folder, env: { ORBIT_STORE_CACHE_BYTES_MAX: '2MiB' } })
   t.after(() => server.stop())
-  const { code, stdout, stderr } = await runInProcess(['import', source.url, '--url', server.url], { folder })
-  assert.equal(code, 0, stderr)
-  assert.match(stdout, /not copied again: \d+ keys .*evicted.*\nverified: .*except as noted above/)
+  for (const flags of [[], ['--replace']]) {
+    const { code, stdout, stderr } = await runInProcess(['import', source.url, '--url', server.url, ...flags], {
+      folder,
+    })
+    assert.equal(code, 0, stderr)
+    assert.match(stdout, /missing in the target: \d+ keys.*evicted\nverified: .*except as noted above/)
+  }
 })
 
 test('what is left out is counted, ?db= names the database, and --on-error skip continues as advised', {

@@ -1,6 +1,7 @@
 /** However an import from Redis ends, it leaves its source as it was, and what others have written to its target. */
 
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { runInProcess, startInProcess } from '@orbitkv/node/in-process'
@@ -8,7 +9,7 @@ import { realClock } from '@orbitkv/runtime'
 import { Ledger, progressKey, RedisConnection } from '@orbitkv/transfer'
 import { RespClient } from '@orbitkv/transfer/targets'
 import type { RawClient } from '../redis/resp.ts'
-import { temporaryFolder } from '../support/files.ts'
+import { root, temporaryFolder } from '../support/files.ts'
 import { Run } from '../support/orbit.ts'
 import { assertEqual, type Command, textOf, textsOf } from './redis-contents.ts'
 import { skip, startProxy, startSource, startTarget } from './redis-servers.ts'
@@ -166,6 +167,22 @@ test('a ledger keeps its states and its intentions while its list is rewritten',
     loaded.owns(intended, 6),
   ]
   assert.deepEqual(owned, [false, true, false, true])
+})
+
+test('a parked ledger has the bytes of its golden file, and knows when a key may have expired', async (t) => {
+  const { url } = await startTarget(t)
+  const connection = new RedisConnection(await RespClient.connect(url, realClock))
+  t.after(() => connection.close())
+  const [listKey, session, order] = ['ledger', 'session', 'order'].map((name) => Buffer.from(name))
+  const ledger = await Ledger.load(connection, listKey)
+  ledger.set(session, 7, 100 * 60_000)
+  ledger.intend(order, 10)
+  await ledger.park()
+  const golden = readFileSync(join(root, 'fixtures/redis-import-v1/ledger.bin'))
+  assert.deepEqual(Buffer.from((await connection.bytes('GET', 'ledger\x000')) ?? []), golden)
+  const loaded = await Ledger.load(connection, listKey)
+  const owned = [loaded.owns(session, 0, 98 * 60_000), loaded.owns(session, 0, 100 * 60_000), loaded.owns(order, 10)]
+  assert.deepEqual(owned, [false, true, true])
 })
 
 test("the source's setting is restored after a refused subscription, and after a lost connection", {

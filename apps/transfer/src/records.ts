@@ -137,10 +137,14 @@ export class RecordReader {
 
   /** Notes for the user about the detected dialect and omitted columns. */
   get notes(): string[] {
-    const { unused, doubtfulLine } = this.#lines
+    const { unused, doubtfulLine, strayLine } = this.#lines
     const notes = [...this.#lines.notes]
     if (doubtfulLine !== undefined)
       notes.push(`line ${doubtfulLine} suggests that the file has no quoting; if so, import it again with --no-quoting`)
+    if (strayLine !== undefined)
+      notes.push(
+        `line ${strayLine} may be the rest of an earlier cell, since its quote closes no field; if so, double the quotes in that cell`,
+      )
     if (unused.size > 0) notes.push(`--value leaves out ${[...unused].join(', ').slice(0, 1000)}`)
     return notes
   }
@@ -238,6 +242,7 @@ interface Findings {
 interface BoundParser extends Findings {
   readonly line: number
   readonly doubtfulLine: number | undefined
+  readonly strayLine: number | undefined
   next(window: Window, number: number): Mapped | undefined
   /** Returns a parser with the same settings that resumes at `line`. Its input must start at a record boundary. */
   at(line: number): BoundParser
@@ -256,6 +261,9 @@ function bind<Record>(
     },
     get doubtfulLine() {
       return parser.doubtfulLine
+    },
+    get strayLine() {
+      return parser.strayLine
     },
     next(window, number) {
       for (;;) {

@@ -53,6 +53,9 @@ export class CsvParser implements Parser<Fields> {
   #noQuoteBefore = 0
   /** The first line of a TSV file that suggests that its quotes are all text. Many programs write TSV without quoting. */
   doubtfulLine: number | undefined
+  /** The first line with an unquoted field that ends with a quote, after quoted fields. It may be the rest of a cell. */
+  strayLine: number | undefined
+  #hasQuoting = false
   /** Whether a record fits the header. Once this is set, a rejected record includes the rest of a damaged cell. */
   fits: ((record: Fields) => boolean) | undefined
   readonly #damagedCells: DamagedCells
@@ -123,6 +126,7 @@ export class CsvParser implements Parser<Fields> {
         const isDoubtful =
           isTsv && (isQuoted ? field.includes(tab) && field.includes(this.#newline) : field[0] === quote)
         if (isDoubtful) this.doubtfulLine ??= this.#line
+        if (this.#hasQuoting && !isQuoted && field.at(-1) === quote) this.strayLine ??= this.#line
         const text = exactText(field)
         if (text === undefined) failure = { at: fieldStart, ...notUtf8 }
         else record.push(text)
@@ -137,6 +141,7 @@ export class CsvParser implements Parser<Fields> {
     const line = this.#line
     const raw = take(window, at)
     this.#line += 1 + countBytes(raw, this.#newline)
+    this.#hasQuoting ||= hasQuotedField
     if (failure === undefined) return { record, line, raw }
     const { at: failedAt, ...cause } = failure
     const before = bytes.subarray(start, failedAt)

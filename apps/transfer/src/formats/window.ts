@@ -105,6 +105,8 @@ export interface Parser<Record> {
   readonly line: number
   /** The first line whose quotes may have been misread. */
   readonly doubtfulLine?: number | undefined
+  /** The first line that may be the rest of an earlier cell. */
+  readonly strayLine?: number | undefined
   /** The next record or problem. Undefined if the window needs more bytes, or is final and empty. */
   next(window: Window): Parsed<Record> | undefined
 }

@@ -39,7 +39,7 @@ export async function readKey(target: RedisConnection, key: Uint8Array, clock: C
   const expiresAt = Number(expiry)
   if (type === 'none') return absentKey
   if (type === 'string') {
-    const value = await target.try(['GET', key])
+    const value = Array.isArray(revision) ? revision[1] : await target.try(['GET', key])
     return value instanceof Uint8Array ? { state: stateOf(value, expiresAt), expiresAt } : absentKey
   }
   // Only OrbitKV has revisions. On another server, all states of a collection look the same.

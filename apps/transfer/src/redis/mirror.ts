@@ -68,6 +68,8 @@ export interface MirrorOptions {
   readonly follows: boolean
   /** Whether nobody attends the import any more, as after a hangup. The signal then requests no cut-over. */
   readonly isAbandoned?: () => boolean
+  /** Whether the target is a cache that may have evicted keys. */
+  readonly mayHaveEvicted?: () => Promise<boolean>
   readonly from: MirrorProgress | undefined
   /** With it, keys that others have written to the target are left alone. */
   readonly ledger?: Ledger | undefined
@@ -441,6 +443,7 @@ export class Mirror {
     const counts = { repaired: 0, refused: 0, expired: 0, foreign: 0, removed: 0, pendingLeftOut: 0 }
     let foreignKey: Uint8Array | undefined
     let removedKey: Uint8Array | undefined
+    let stored = 0
     let seen = 0
     const tally = (outcomes: readonly SyncedKey[]) => {
       this.#reportRefused(outcomes)
@@ -448,6 +451,7 @@ export class Mirror {
         if (outcome.is === 'foreign') foreignKey ??= Buffer.from(key)
         if (outcome.is === 'removed') removedKey ??= Buffer.from(key)
         if (isRepaired(outcome)) counts.repaired++
+        if (outcome.is === 'stored') stored++
         if ('pendingLeftOut' in outcome) counts.pendingLeftOut += outcome.pendingLeftOut ?? 0
         const { is } = outcome
         if (is === 'refused' || is === 'expired' || is === 'foreign' || is === 'removed') counts[is]++
@@ -481,6 +485,12 @@ export class Mirror {
         verified += keys.length - others
         seen += keys.length
         stage.update(seen)
+      }
+      // Without a ledger, each comparison copies the evicted keys again, which is no change of the source.
+      const { ledger, mayHaveEvicted } = this.#options
+      if (ledger === undefined && stored > 0 && (await mayHaveEvicted?.())) {
+        counts.repaired -= stored
+        counts.removed += stored
       }
       return { verified, ...counts, foreignKey, removedKey }
     } finally {

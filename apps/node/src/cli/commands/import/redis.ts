@@ -65,6 +65,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     signal: interrupts.signal,
     follows: args.on('follow'),
     isAbandoned: () => interrupts.isAbandoned,
+    mayHaveEvicted: () => mayHaveEvicted(target, from !== undefined),
     from,
     ledger,
     view: viewOf(context),
@@ -127,19 +128,23 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
 /** Throws `cli.target_written` if others have changed keys of the target. A cache's evictions do not count. */
 async function refuseWritten(
   { url }: SourceAddress,
-  { connection, label }: RedisTarget,
+  target: RedisTarget,
   { foreign, foreignKey, removed, removedKey }: Comparison,
   isResumed: boolean,
 ): Promise<void> {
-  const reply = removed === 0 ? null : await connection.try(['INFO'])
-  const info = reply instanceof Uint8Array ? Buffer.from(reply).toString() : ''
-  // A restart since the earlier run has reset the count of evictions.
-  const isCache = /^maxmemory_policy:(?!noeviction)/m.test(info) && /^maxmemory:[1-9]/m.test(info)
-  const mayHaveEvicted = /^evicted_keys:[1-9]/m.test(info) || (isResumed && isCache)
-  const key = foreignKey ?? (mayHaveEvicted ? undefined : removedKey)
+  const isEvicted = removed > 0 && (await mayHaveEvicted(target, isResumed))
+  const key = foreignKey ?? (isEvicted ? undefined : removedKey)
   if (key === undefined) return
-  const keys = counted(foreign + (mayHaveEvicted ? 0 : removed), 'key')
-  throw cliErrors.target_written({ target: label, source: url, key: shortText(key), keys })
+  const keys = counted(foreign + (isEvicted ? 0 : removed), 'key')
+  throw cliErrors.target_written({ target: target.label, source: url, key: shortText(key), keys })
+}
+
+async function mayHaveEvicted({ connection }: RedisTarget, isResumed: boolean): Promise<boolean> {
+  const reply = await connection.try(['INFO'])
+  const info = reply instanceof Uint8Array ? Buffer.from(reply).toString() : ''
+  const isCache = /^maxmemory_policy:(?!noeviction)/m.test(info) && /^maxmemory:[1-9]/m.test(info)
+  // A restart since the earlier run has reset the count of evictions.
+  return /^evicted_keys:[1-9]/m.test(info) || (isResumed && isCache)
 }
 
 function omissionsOf({ otherDatabases, expiringHashes, comparison }: MirrorResult): string[] {
@@ -148,8 +153,7 @@ function omissionsOf({ otherDatabases, expiringHashes, comparison }: MirrorResul
   if (pendingLeftOut > 0)
     notes.push(`not imported: the pending state of ${counted(pendingLeftOut, 'deleted stream message')}`)
   if (expiringHashes > 0) notes.push(`not imported: the expiry of hash fields in ${counted(expiringHashes, 'key')}`)
-  if (removed > 0)
-    notes.push(`not copied again: ${counted(removed, 'key')} that the target, a cache, has evicted or deleted`)
+  if (removed > 0) notes.push(`missing in the target: ${counted(removed, 'key')}, which this cache may have evicted`)
   return notes
 }
 
