@@ -54,7 +54,14 @@ export async function writeAcrossShards(
   const recorded = receipt?.find(owner)
   const outcome = recorded
     ? undefined
-    : await coordinate(shard, { service: serviceName, parts, checks, acknowledgement, decide })
+    : await coordinate(shard, {
+        service: serviceName,
+        parts,
+        checks,
+        acknowledgement,
+        timeoutMs: write.timeoutMs,
+        decide,
+      })
   const { revision, deleted, failedCondition } = recorded ?? outcome!.value
   if (failedCondition >= 0) return { revision, deleted, failedCondition }
   const revisions = outcome?.isCommitted

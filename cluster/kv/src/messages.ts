@@ -153,6 +153,8 @@ export interface Write {
   readonly idempotency?: Idempotency | undefined
   /** How long the reply to a merge may wait for a transaction (contests.ts). An older shard ignores it. */
   readonly giveWayMs?: number
+  /** How long the caller still waits. An older shard ignores it. */
+  readonly timeoutMs?: number | undefined
   /** From cluster version 7: the writes whose receipts the shard must have, each by its first key. */
   readonly after?: readonly { readonly key: Uint8Array; readonly idempotency: Idempotency }[]
 }

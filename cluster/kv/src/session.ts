@@ -65,7 +65,9 @@ export class KvSession {
     const write = claims.length === 0 ? given : { ...given, conditions: [...given.conditions, ...claims] }
     const first = write.mutations.at(0) ?? write.conditions.at(0) ?? { key: new Uint8Array(0) }
     const key = 'key' in first ? first.key : 'range' in first ? first.range.gte : first.claimant
-    const result = await this.#onShardOf(key, (to) => this.#callLeader<WriteResult>(to, write, isRepeatable(write)))
+    const result = await this.#onShardOf(key, (to) =>
+      this.#callLeader<WriteResult>(to, { ...write, timeoutMs: to.timeoutMs }, isRepeatable(write)),
+    )
     for (const [shard, revision] of result.revisions ?? []) this.#note(shard, revision)
     const refused = claims[result.failedCondition - given.conditions.length]
     if (refused !== undefined) throw notUnique(refused)

@@ -39,6 +39,7 @@ export interface CallOptions {
 const timeoutMsDefault = 10_000
 const backoffMsMin = 5
 const backoffMsMax = 100
+const refusalCodes = ['routing.wrong_shard', 'routing.locked', 'routing.unavailable', 'routing.overloaded']
 
 interface Progress {
   attemptsInDoubt: number
@@ -181,9 +182,7 @@ function isRepeatable({ consistency }: Call, { idempotent, repeatedRequest, mayR
 }
 
 function isRefusal(error: unknown): error is OrbitError {
-  return (
-    hasCode(error, 'routing.wrong_shard') || hasCode(error, 'routing.locked') || hasCode(error, 'routing.unavailable')
-  )
+  return refusalCodes.some((code) => hasCode(error, code))
 }
 
 /** A refusal says that the request was not run, which is no longer certain after an attempt whose outcome is unknown. */

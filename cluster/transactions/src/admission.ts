@@ -1,52 +1,194 @@
 /**
- * Limits the transactions that one coordinator runs at a time; the others wait in arrival order, before they take a lock.
+ * Limits the transactions that the coordinators of one worker run at a time. The others wait in arrival order, before they
+ * take a lock, so a burst neither blocks the event loop nor slows down the transactions that have started.
  *
- * Transactions that run together pass through each step in one turn of the event loop, and hold their locks until all
- * have finished it. An unlimited burst would therefore block the node's event loop, and lock waits would time out.
+ * A transaction is `waiting`, then `running`, and possibly `blocked`, which no longer counts. Slowness alone never blocks it,
+ * since under overload all are slow. Instead the worker probes each shard that a slow transaction awaits. If the shard answers
+ * the probe first, the transaction waits for a lock there, and if the probe finds no leader, the shard is down.
+ *
+ * Invariants:
+ * 1. The running transactions have at most `runningPartsMax` parts, apart from the one that started last.
+ * 2. A transaction keeps its place until its decision has been applied, so decided ones go before new ones.
+ * 3. No transaction starts after its deadline. One that would probably miss it gives way to those that have more time.
  */
 
-import { routingErrors } from '@orbitkv/routing'
-import type { Clock } from '@orbitkv/runtime'
+import { hasCode } from '@orbitkv/base'
+import { type Router, routingErrors } from '@orbitkv/routing'
+import type { Shard } from '@orbitkv/shard'
+import { type Message, serviceName } from './protocol.ts'
 
-const runningMax = 512
+const runningPartsMax = 3072
+/** A transaction costs its coordinator about as much as this many parts, however few it has. */
+const partsMin = 6
 const waitingMax = 65_536
-/** A transaction that takes longer is waiting for a lock or an unavailable shard, and gives up its place. */
-const runningMsMax = 1000
+/** The time without a message after which a transaction is slow, and the time limit of a probe. */
+const slowMs = 500
+/** The ticks of a worker's shards that come within this time share one sweep. */
+const sweepMs = 50
+/** The weight of the newest transaction in the mean running time. */
+const meanWeight = 1 / 64
+/** A transaction may take this many times the mean. */
+const runFactor = 1.5
+
+const probe: Message = { kind: 'inquire', ids: [] }
+const admissions = new WeakMap<Router, Admission>()
+
+/** The shards of a worker share its router. */
+export function admissionOf({ router }: Shard): Admission {
+  if (!admissions.has(router)) admissions.set(router, new Admission(router))
+  return admissions.get(router)!
+}
+
+/** What the admission knows of one transaction. */
+export class Place {
+  readonly shard: Shard
+  readonly parts: number
+  readonly deadlineMs: number
+  /** The shards whose replies it awaits. */
+  readonly awaited: Set<number> = new Set()
+  startedMs = 0
+  /** When it last sent a message or got a reply. */
+  progressMs = 0
+
+  constructor(shard: Shard, parts: number, timeoutMs: number = Number.POSITIVE_INFINITY) {
+    this.shard = shard
+    this.parts = Math.max(parts, partsMin)
+    this.deadlineMs = shard.clock.monotonic() + timeoutMs
+  }
+
+  /** Notes that the transaction awaits a shard until `reply` settles. */
+  awaits<Value>(shard: number, reply: Promise<Value>): Promise<Value> {
+    const onReply = (): void => {
+      this.awaited.delete(shard)
+      this.progressMs = this.shard.clock.monotonic()
+    }
+    this.awaited.add(shard)
+    this.progressMs = this.shard.clock.monotonic()
+    reply.then(onReply, onReply)
+    return reply
+  }
+
+  /** Without a message under way, it awaits a lock or a commit of its own shard. */
+  get blockers(): number[] {
+    return this.awaited.size === 0 ? [this.shard.id] : [...this.awaited]
+  }
+}
 
 export class Admission {
-  readonly #clock: Clock
-  /** The start time of each running transaction, oldest first. */
-  readonly #running = new Map<string, number>()
-  /** Empty unless `runningMax` transactions are running. */
-  readonly #waiting = new Map<string, () => void>()
+  readonly #router: Router
+  readonly #running = new Set<Place>()
+  #runningParts = 0
+  /** In arrival order. It is empty unless the running transactions have reached their limit. */
+  readonly #waiting = new Map<Place, PromiseWithResolvers<void>>()
+  #waitingParts = 0
+  #lastDeadlineMs = 0
+  #meanRunMs = 0
+  #sweepAtMs = 0
+  readonly #probed = new Set<number>()
+  /** The shards for which the last probe found no leader. */
+  readonly #down = new Set<number>()
 
-  constructor(clock: Clock) {
-    this.#clock = clock
+  constructor(router: Router) {
+    this.#router = router
   }
 
-  /** Undefined if the transaction may start at once. Throws `routing.overloaded`. */
-  enter(id: string): Promise<void> | undefined {
-    if (this.#running.size < runningMax) return void this.#running.set(id, this.#clock.monotonic())
+  /** Returns undefined if the transaction may start at once. Fails with `routing.overloaded` or `routing.not_leader`. */
+  enter(place: Place): Promise<void> | undefined {
+    if (this.#runningParts < runningPartsMax) return void this.#start(place)
     if (this.#waiting.size >= waitingMax) throw routingErrors.overloaded({ max: waitingMax })
-    return new Promise((resolve) => this.#waiting.set(id, resolve))
+    const turn = Promise.withResolvers<void>()
+    this.#waiting.set(place, turn)
+    this.#waitingParts += place.parts
+    this.#lastDeadlineMs = place.deadlineMs
+    return turn.promise
   }
 
-  leave(id: string): void {
-    if (!this.#running.delete(id)) return
-    for (const [next, start] of this.#waiting) {
-      this.#waiting.delete(next)
-      this.#running.set(next, this.#clock.monotonic())
-      // Start in a later turn. Otherwise transactions that fail at once could drain the whole queue in this one.
-      void this.#clock.turn().then(start)
-      break
+  leave(place: Place): void {
+    if (!this.#running.has(place)) return
+    this.#meanRunMs += (this.#nowMs - place.startedMs - this.#meanRunMs) * meanWeight
+    this.#release(place)
+  }
+
+  /** Sends the waiting transactions of a shard on to its next leader. */
+  dismiss(shard: Shard): void {
+    for (const place of this.#waiting.keys()) {
+      if (place.shard === shard) this.#dequeue(place).reject(routingErrors.not_leader({ shard: shard.id }))
+    }
+    for (const place of this.#running) if (place.shard === shard) this.#release(place)
+  }
+
+  /** Every shard of the worker calls this at each of its ticks. */
+  tick(): void {
+    if (this.#waiting.size === 0) this.#down.clear()
+    if (this.#waiting.size === 0 || this.#nowMs < this.#sweepAtMs) return
+    const nowMs = this.#nowMs
+    this.#sweepAtMs = nowMs + sweepMs
+    for (const place of this.#waiting.keys()) if (this.#isLate(place, nowMs)) this.#refuse(place)
+    for (const place of [...this.#running]) {
+      const { blockers, progressMs } = place
+      const isStopped = blockers.some((shard) => this.#down.has(shard))
+      if (isStopped || nowMs - progressMs >= slowMs) for (const shard of blockers) void this.#probe(shard)
+      if (isStopped) this.#release(place)
     }
   }
 
-  tick(): void {
-    const oldMs = this.#clock.monotonic() - runningMsMax
-    for (const [id, startedMs] of this.#running) {
-      if (startedMs > oldMs) break
-      this.leave(id)
+  get #nowMs(): number {
+    return this.#router.clock.monotonic()
+  }
+
+  #start(place: Place): void {
+    place.startedMs = place.progressMs = this.#nowMs
+    this.#running.add(place)
+    this.#runningParts += place.parts
+  }
+
+  #release(ended: Place): void {
+    if (this.#running.delete(ended)) this.#runningParts -= ended.parts
+    for (const place of this.#waiting.keys()) {
+      if (this.#runningParts >= runningPartsMax) break
+      if (this.#isLate(place, this.#nowMs)) this.#refuse(place)
+      else {
+        this.#start(place)
+        // It starts in a later turn. Otherwise transactions that fail at once could drain the whole queue in this one.
+        void this.#router.clock.turn().then(this.#dequeue(place).resolve)
+      }
+    }
+  }
+
+  /** If the last in the queue has no time to spare either, as at the end of a burst, a refusal would help nobody. */
+  #isLate({ deadlineMs }: Place, nowMs: number): boolean {
+    const endMs = nowMs + runFactor * this.#meanRunMs
+    return nowMs >= deadlineMs || (endMs >= deadlineMs && endMs < this.#lastDeadlineMs)
+  }
+
+  /** Clients pause for `waitMs` before they try again, or give up, so a long queue is not also flooded with retries. */
+  #refuse(place: Place): void {
+    const backlogMs = (this.#meanRunMs * this.#waitingParts) / runningPartsMax
+    this.#dequeue(place).reject(routingErrors.overloaded({ max: this.#running.size, waitMs: Math.ceil(backlogMs / 4) }))
+  }
+
+  #dequeue(place: Place): PromiseWithResolvers<void> {
+    const turn = this.#waiting.get(place)!
+    this.#waiting.delete(place)
+    this.#waitingParts -= place.parts
+    return turn
+  }
+
+  /** A probe takes the same way as a transaction's message, and waits for the same commit, but for no lock. */
+  async #probe(shard: number): Promise<void> {
+    if (this.#probed.has(shard)) return
+    this.#probed.add(shard)
+    const slowSinceMs = this.#nowMs - slowMs
+    const error = await this.#router.call(shard, serviceName, probe, { idempotent: true, timeoutMs: slowMs }).then(
+      () => undefined,
+      (failure: unknown) => failure,
+    )
+    this.#probed.delete(shard)
+    if (hasCode(error, 'routing.unavailable')) this.#down.add(shard)
+    else this.#down.delete(shard)
+    if (error !== undefined) return
+    for (const place of [...this.#running]) {
+      if (place.progressMs <= slowSinceMs && place.blockers.includes(shard)) this.#release(place)
     }
   }
 }

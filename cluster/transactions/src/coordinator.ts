@@ -11,7 +11,7 @@ import { assert } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
 import { loadAndRun, runInBackground, type Shard } from '@orbitkv/shard'
-import { Admission } from './admission.ts'
+import { type Admission, admissionOf, Place } from './admission.ts'
 import type { PreparedParts } from './participant.ts'
 import { type Decision, type Message, type Outcome, type Plan, type Step, serviceName, type Vote } from './protocol.ts'
 import {
@@ -49,7 +49,7 @@ export class Coordinator {
     this.#parts = parts
     this.#shard = shard
     this.#idPrefix = idPrefix
-    this.#admission = new Admission(shard.clock)
+    this.#admission = admissionOf(shard)
     this.#unsent = readDecisions(shard.store.owner)
     for (const { id } of this.#unsent) {
       this.#known.add(id)
@@ -59,22 +59,24 @@ export class Coordinator {
 
   async run<Work, VoteValue, Value, Result>(plan: Plan<Work, VoteValue, Value>): Promise<Outcome<Value, Result>> {
     const id = `${this.#idPrefix}.${(++this.#count).toString(36)}`
-    const admitted = this.#admission.enter(id)
+    const place = new Place(this.#shard, plan.parts.size + (plan.checks?.size ?? 0), plan.timeoutMs)
+    const admitted = this.#admission.enter(place)
     try {
       if (admitted !== undefined) await admitted
       this.#shard.signal.throwIfAborted()
-      return await this.#run(id, plan)
+      return await this.#run(id, plan, place)
     } finally {
-      this.#admission.leave(id)
+      this.#admission.leave(place)
     }
   }
 
   async #run<Work, VoteValue, Value, Result>(
     id: string,
     plan: Plan<Work, VoteValue, Value>,
+    place: Place,
   ): Promise<Outcome<Value, Result>> {
     const { owner } = this.#shard.store
-    const transaction = new Transaction(id, plan, this.#shard, this.#parts)
+    const transaction = new Transaction(id, plan, place, this.#parts)
     let decided: Decided | undefined
     /** Undefined if `decide` failed after it had committed. */
     let decision: Decision<Value> | undefined
@@ -110,7 +112,7 @@ export class Coordinator {
       transaction.end(decided === undefined ? 'aborted' : 'decided')
     }
     if (decision?.announced !== undefined) await decision.announced
-    const results = decided && (await this.#commit<Result>(decided, plan.acknowledgement))
+    const results = decided && (await this.#commit<Result>(decided, plan.acknowledgement, place))
     if (decision === undefined)
       throw routingErrors.outcome_unknown({ reason: 'the transaction has committed, but its result was lost' })
     return { ...decision, results: results ?? new Map() }
@@ -119,6 +121,10 @@ export class Coordinator {
   /** Returns the ids of the given transactions that will never commit. */
   aborted(ids: readonly string[]): string[] {
     return ids.filter((id) => !this.#known.has(id))
+  }
+
+  stop(): void {
+    this.#admission.dismiss(this.#shard)
   }
 
   tick(): void {
@@ -131,12 +137,19 @@ export class Coordinator {
     for (const decided of this.#unsent.splice(0)) this.#commit(decided, 'quorum').catch(() => {})
   }
 
-  async #commit<Result>(decided: Decided, level: Acknowledgement): Promise<Map<number, Reply<Result | undefined>>> {
+  async #commit<Result>(
+    decided: Decided,
+    level: Acknowledgement,
+    place?: Place,
+  ): Promise<Map<number, Reply<Result | undefined>>> {
     const { id, revision, participants } = decided
     assert(this.#known.has(id), 'a decided transaction is not reported as aborted')
     const message: Message = { kind: 'commit', id, revision }
     const options = { idempotent: true, acknowledgement: level === 'all' ? level : 'quorum' } as const
-    const send = (shard: number) => this.#shard.router.call<Step<Result>>(shard, serviceName, message, options)
+    const send = (shard: number): Promise<Reply<Step<Result>>> => {
+      const reply = this.#shard.router.call<Step<Result>>(shard, serviceName, message, options)
+      return place?.awaits(shard, reply) ?? reply
+    }
     try {
       await this.#shard.sync()
       const replies = await Promise.all(participants.map(send))

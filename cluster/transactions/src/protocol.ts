@@ -60,6 +60,8 @@ export interface Plan<Work, VoteValue, Value> {
    */
   readonly checks?: ReadonlyMap<number, Part<Work>>
   readonly acknowledgement: Acknowledgement
+  /** How long the caller waits. A transaction that has to queue for most of that time is refused. Default: no limit. */
+  readonly timeoutMs?: number | undefined
   /**
    * For work that depends on what other shards hold; cluster version 5. It runs once the slots of `parts` are locked, and
    * returns the work to prepare instead, by shard. A shard that it leaves out was only read, and logs nothing.

@@ -117,6 +117,7 @@ class TransactionService implements Service<Message | SnapshotMessage> {
   }
 
   stop(): void {
+    this.coordinator.stop()
     this.#taker.stop()
     this.#gate.stop()
   }

@@ -26,6 +26,7 @@
 import { assert, hasCode } from '@orbitkv/base'
 import { clusterVersions, type Reply, routingErrors } from '@orbitkv/routing'
 import { loadAndRun, type Shard, type Unlock } from '@orbitkv/shard'
+import type { Place } from './admission.ts'
 import { type PreparedParts, participantOf } from './participant.ts'
 import type { Check, Message, Part, Plan, Prepare, Reserve, Step, Vote } from './protocol.ts'
 import { serviceName } from './protocol.ts'
@@ -65,6 +66,7 @@ export class Transaction {
   /** The shards that passed a check, with the revision that they read. */
   readonly checked: Map<number, number> = new Map()
   readonly #shard: Shard
+  readonly #place: Place
   readonly #ownParts: PreparedParts
   readonly #plan: Plan<unknown, unknown, unknown>
   readonly #isParallel: boolean
@@ -75,8 +77,10 @@ export class Transaction {
   readonly #reserved = new Set<number>()
   #unlockOwn: Unlock | undefined
 
-  constructor(id: string, plan: Plan<unknown, unknown, unknown>, shard: Shard, ownParts: PreparedParts) {
+  constructor(id: string, plan: Plan<unknown, unknown, unknown>, place: Place, ownParts: PreparedParts) {
+    const { shard } = place
     this.id = id
+    this.#place = place
     this.#plan = plan
     this.#shard = shard
     this.#ownParts = ownParts
@@ -264,7 +268,7 @@ export class Transaction {
   async #send<Value>(shard: number, message: Prepare | Reserve | Check, part: Part): Promise<Reply<Value>> {
     const options = { slots: ownedSlotsOf(part), idempotent: message.kind === 'check' }
     try {
-      return await this.#shard.router.call<Value>(shard, serviceName, message, options)
+      return await this.#place.awaits(shard, this.#shard.router.call<Value>(shard, serviceName, message, options))
     } catch (error) {
       // Whether or not the part was prepared, the transaction aborts, so its outcome is known.
       throw lostReplyCodes.some((code) => hasCode(error, code)) ? routingErrors.unavailable({ shard }) : error
