@@ -1,11 +1,8 @@
 /** What a follower knows of its leader, and how long that leader has been silent. */
 
-import { dormantTicks } from './core/progress.ts'
+import { isHeardAfter, mayFollowerSkipTick } from './core/dormancy.ts'
 import { nodeOf, type ReplicaId } from './core/quorum.ts'
 import type { ReplicaContext } from './protocol.ts'
-
-/** A follower reports that it has a leader until a heartbeat is this many ticks overdue. */
-const overdueTicksMax = 2
 
 export class Following {
   readonly leader: ReplicaId
@@ -21,7 +18,7 @@ export class Following {
   }
 
   get isHeard(): boolean {
-    return this.silentTicks <= (this.#isDormant ? dormantTicks : 1) + overdueTicksMax
+    return isHeardAfter(this.silentTicks, this.#isDormant)
   }
 
   hear(isDormant: boolean): void {
@@ -31,7 +28,7 @@ export class Following {
 
   /** Counts a tick and returns true, if the shard is dormant and its leader still counts as heard afterwards. */
   skipTick(): boolean {
-    if (!this.#isDormant || this.silentTicks >= dormantTicks + overdueTicksMax) return false
+    if (!mayFollowerSkipTick(this.silentTicks, this.#isDormant)) return false
     this.silentTicks++
     return true
   }

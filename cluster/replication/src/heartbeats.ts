@@ -15,7 +15,8 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { dormantTicks, electionTicks } from './core/progress.ts'
+import { dormantTicks } from './core/dormancy.ts'
+import { electionTicks } from './core/progress.ts'
 import type { Beat, ReplicaProtocol } from './protocol.ts'
 
 export const heartbeatMethod = 'heartbeat'

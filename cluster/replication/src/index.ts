@@ -1,5 +1,6 @@
 /** Log shipping with quorum commits for one shard. */
 
+export { dormantTicks } from './core/dormancy.ts'
 export {
   chooseLeader,
   commonPosition,
@@ -9,7 +10,7 @@ export {
   type Fence,
   type LogHead,
 } from './core/epochs.ts'
-export { dormantTicks, electionTicks } from './core/progress.ts'
+export { electionTicks } from './core/progress.ts'
 export { isQuorum, nodeOf, type ReplicaId, type ReplicaSet, votersOf } from './core/quorum.ts'
 export { createReplicaOf } from './directory.ts'
 export { replicationErrors } from './errors.ts'

@@ -4,9 +4,10 @@ import { assert, MiB } from '@orbitkv/base'
 import type { EncodedBatches } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
 import type { AckLevel, CommitPolicy, ReplicaLog } from '@orbitkv/store'
+import { Activity, dormantTicks } from './core/dormancy.ts'
 import { epochAt, type Fence } from './core/epochs.ts'
 import { holdTicks, Lease } from './core/lease.ts'
-import { dormantTicks, electionTicks, Progress, replyTicksMax } from './core/progress.ts'
+import { Progress, replyTicksMax } from './core/progress.ts'
 import { nodeOf, type ReplicaId, votersOf } from './core/quorum.ts'
 import { replicationErrors } from './errors.ts'
 import type { FollowerStatus, ReplicaContext } from './protocol.ts'
@@ -15,8 +16,6 @@ import { Sender, type Source } from './sender.ts'
 type Done = (error?: Error) => void
 
 const messageBytesMax = 1 * MiB
-/** How long each use keeps a shard from becoming dormant. Only reads gain from the lease that frequent heartbeats keep. */
-const awakeTicksAfter = { read: electionTicks, write: dormantTicks }
 /** Every leader reads its log into this. A new buffer for each round would trigger a full collection every 64 MiB. */
 let readBuffer: Uint8Array | undefined
 
@@ -34,7 +33,7 @@ export class Leader implements CommitPolicy, Source {
   /** The last read made while a round starts, so that followers at the same position share its bytes. */
   #roundRead: { after?: number; batches?: EncodedBatches | undefined } | undefined
   #syncRequested = 0
-  #awakeTicks = awakeTicksAfter.read
+  readonly #activity = new Activity()
   #isRoundScheduled = false
   #isStopped = false
 
@@ -76,7 +75,7 @@ export class Leader implements CommitPolicy, Source {
 
   /** Whether the shard is unused, so that its heartbeats may be too far apart to keep a lease. */
   get isDormant(): boolean {
-    return this.#awakeTicks === 0 && this.log.head === this.progress.committed
+    return this.#activity.isUnused && this.log.head === this.progress.committed
   }
 
   /** Whether a quorum, and every follower that is attached, has confirmed a dormant heartbeat for the last round. */
@@ -98,12 +97,12 @@ export class Leader implements CommitPolicy, Source {
 
   /** Called for each strong read, so it keeps the shard awake. */
   hasLease(): boolean {
-    this.#awakeTicks = awakeTicksAfter.read
+    this.#activity.note('read')
     return this.isLeaseHeld
   }
 
   settle(position: number, level: AckLevel, done: Done): void {
-    this.#awakeTicks = Math.max(this.#awakeTicks, awakeTicksAfter.write)
+    this.#activity.note('write')
     this.progress.wait(position, level, done)
     // This level must not wait for the followers to finish a round.
     if (level === 'one') queueMicrotask(() => this.#syncAndReply())
@@ -149,8 +148,7 @@ export class Leader implements CommitPolicy, Source {
 
   tick(): void {
     const { shard, tickMs, host } = this.#context
-    const mayBeDormant = this.progress.isIdle && host.router.clusterVersion >= clusterVersions.sixth
-    this.#awakeTicks = Math.max(this.#awakeTicks - 1, mayBeDormant ? 0 : awakeTicksAfter.write)
+    this.#activity.tick(this.progress.isIdle && host.router.clusterVersion >= clusterVersions.sixth)
     for (const { reply, level } of this.progress.tick()) {
       reply(replicationErrors.not_acknowledged({ shard, level, timeoutMs: replyTicksMax * tickMs }))
     }

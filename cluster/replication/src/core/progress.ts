@@ -13,8 +13,6 @@ import { quorumValue, type ReplicaId, type ReplicaSet, votersOf } from './quorum
 
 /** Ticks in an election timeout. A leader sends a heartbeat on each, unless its shard is dormant. */
 export const electionTicks = 20
-/** The replicas of a dormant shard work, and its leader sends a heartbeat, only once in this many ticks. */
-export const dormantTicks = electionTicks / 4
 export const replyTicksMax = 50
 /** With more uncommitted batches than this, writes at level `one` wait for a quorum. */
 const uncommittedMax = 4096
