@@ -1,7 +1,7 @@
 /** How long a PING on another connection waits while one client works on large collections. */
 
 import { Redis } from 'ioredis'
-import { RespClient } from '../harness/resp-client.ts'
+import { RawClient } from '../../tests/redis/resp.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { startServer } from '../redis/servers.ts'
 
@@ -24,7 +24,7 @@ export async function pingP99ByWorkload(backend: string, size: number): Promise<
   const variables = { ORBIT_PERSISTENCE_BACKEND: backend }
   const server = await startServer('orbit', { folder: folder.path, durable: false, core: 0, variables })
   const redis = new Redis(server.port, '127.0.0.1')
-  const pinger = await RespClient.connect(server.port)
+  const pinger = await RawClient.connect(server.port)
   try {
     await fill(redis, size)
     const results: Record<string, number> = {}
@@ -56,10 +56,10 @@ async function fill(redis: Redis, size: number): Promise<void> {
   await redis.zadd('small', ...Array.from({ length: 200 }, (_, i) => [i, `m${i}`]).flat())
 }
 
-async function pingP99Ms(pinger: RespClient, endMs: number): Promise<number> {
+async function pingP99Ms(pinger: RawClient, endMs: number): Promise<number> {
   const times: number[] = []
   for (let startMs = performance.now(); startMs < endMs; startMs = performance.now()) {
-    await pinger.call(['PING'])
+    await pinger.ok('PING')
     times.push(performance.now() - startMs)
   }
   return times.sort((a, b) => a - b)[Math.floor(0.99 * times.length)]

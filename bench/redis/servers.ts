@@ -5,9 +5,9 @@ import net from 'node:net'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { makeAuthority } from '@orbitkv/runtime/certificates'
+import { RawClient } from '../../tests/redis/resp.ts'
 import { sourceFlags } from '../../tools/toolchain.mjs'
 import type { MemoryGroup } from '../harness/memory-group.ts'
-import { RespClient } from '../harness/resp-client.ts'
 
 export type ServerName = 'orbit' | 'redis'
 
@@ -180,8 +180,8 @@ async function untilAnswers(port: number, child: ChildProcess): Promise<void> {
   })
   for (;;) {
     try {
-      const client = await RespClient.connect(port)
-      await client.call(['PING'])
+      const client = await RawClient.connect(port)
+      await client.ok('PING')
       client.close()
       return
     } catch (error) {

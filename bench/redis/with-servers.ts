@@ -2,8 +2,8 @@
 
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
+import { RawClient } from '../../tests/redis/resp.ts'
 import { outputOf } from '../harness/machine.ts'
-import { RespClient } from '../harness/resp-client.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { type RunningServer, type ServerName, type ServerOptions, startServer } from './servers.ts'
 
@@ -61,16 +61,16 @@ export function missingTools(): string | undefined {
 
 /** Keys are named as redis-benchmark names them. */
 async function fill(port: number, keys: number, valueBytes: number): Promise<void> {
-  const value = Buffer.alloc(valueBytes, 'x')
-  const client = await RespClient.connect(port)
+  const value = 'x'.repeat(valueBytes)
+  const client = await RawClient.connect(port)
   for (let first = 0; first < keys; first += fillKeys) {
-    const parts: (string | Uint8Array)[] = ['MSET']
+    const parts = ['MSET']
     for (let key = first; key < Math.min(first + fillKeys, keys); key++) {
       parts.push(`key:${String(key).padStart(12, '0')}`, value)
     }
-    await client.call(parts)
+    await client.ok(...parts)
   }
-  const count = await client.call(['DBSIZE'])
+  const count = await client.ok('DBSIZE')
   client.close()
-  if (count !== `:${keys}`) throw new Error(`the server on port ${port} has ${count} keys, not ${keys}`)
+  if (count !== keys) throw new Error(`the server on port ${port} has ${count} keys, not ${keys}`)
 }

@@ -7,10 +7,10 @@ import type { Clock, Connection } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import { ShardHost } from '@orbitkv/shard'
 import type { Machine, RunningWorker, SimulatedCluster } from '@orbitkv/simulation'
+import { ErrorReply, encode, plain, type PlainReply as Reply, ReplyDecoder } from '../redis/resp.ts'
 
 export type Command = readonly (string | number)[]
-export type Reply = string | number | null | ErrorReply | Reply[]
-export class ErrorReply extends Error {}
+export { ErrorReply, type Reply }
 
 const firstPort = 7500
 const clusterTimeoutMs = 1000
@@ -62,7 +62,7 @@ export class RedisClient {
   readonly #connection: Connection
   readonly #clock: Clock
   readonly #waiting: PromiseWithResolvers<Reply>[] = []
-  #received = ''
+  readonly #decoder = new ReplyDecoder()
 
   /** Connects to any worker of the machine. */
   static async connect({ clock, network, random }: SimulatedCluster, machine: Machine): Promise<RedisClient> {
@@ -76,7 +76,7 @@ export class RedisClient {
   constructor(connection: Connection, clock: Clock) {
     this.#connection = connection
     this.#clock = clock
-    connection.onData = (bytes, start, end) => this.#receive(Buffer.from(bytes.subarray(start, end)).toString('latin1'))
+    connection.onData = (bytes, start, end) => this.#receive(Buffer.from(bytes.subarray(start, end)))
     connection.onClose = () => this.close()
   }
 
@@ -85,7 +85,7 @@ export class RedisClient {
     if (this.isClosed) throw new Error('the connection has ended')
     const replies = commands.map(() => Promise.withResolvers<Reply>())
     this.#waiting.push(...replies)
-    const bytes = Buffer.from(commands.map(encode).join(''), 'latin1')
+    const bytes = Buffer.concat(commands.map(encode))
     this.#connection.send(bytes, 0, bytes.length)
     const timer = this.#clock.after(this.replyMsMax, () => this.close())
     return Promise.all(replies.map(({ promise }) => promise)).finally(() => timer.cancel())
@@ -105,47 +105,15 @@ export class RedisClient {
     for (const { reject } of this.#waiting.splice(0)) reject(new Error('the connection has ended'))
   }
 
-  #receive(text: string): void {
-    this.#received += text
-    for (let next = parse(this.#received, 0); next !== undefined; next = parse(this.#received, 0)) {
-      this.#received = this.#received.slice(next.end)
-      if (Array.isArray(next.reply) && next.reply[0] === 'pmessage') {
-        this.messages.push(next.reply.slice(2).join(' '))
+  #receive(bytes: Buffer): void {
+    for (const reply of this.#decoder.feed(bytes).map(plain)) {
+      if (Array.isArray(reply) && reply[0] === 'pmessage') {
+        this.messages.push(reply.slice(2).join(' '))
         continue
       }
       const waiting = this.#waiting.shift()
-      assert.ok(waiting, `a reply has no command: ${next.reply}`)
-      waiting.resolve(next.reply)
+      assert.ok(waiting, `a reply has no command: ${reply}`)
+      waiting.resolve(reply)
     }
   }
-}
-
-function encode(command: Command): string {
-  return `*${command.length}\r\n${command.map((word) => `$${String(word).length}\r\n${word}\r\n`).join('')}`
-}
-
-/** Returns undefined if the reply at `start` is incomplete. */
-function parse(text: string, start: number): { reply: Reply; end: number } | undefined {
-  const lineEnd = text.indexOf('\r\n', start)
-  if (lineEnd < 0) return undefined
-  const type = text[start]
-  const line = text.slice(start + 1, lineEnd)
-  const number = Number(line)
-  let end = lineEnd + 2
-  if (type === '+') return { reply: line, end }
-  if (type === '-') return { reply: new ErrorReply(line), end }
-  if (type === ':') return { reply: number, end }
-  if (number < 0) return { reply: null, end }
-  if (type === '$') {
-    return text.length < end + number + 2 ? undefined : { reply: text.slice(end, end + number), end: end + number + 2 }
-  }
-  assert.equal(type, '*')
-  const items: Reply[] = []
-  while (items.length < number) {
-    const item = parse(text, end)
-    if (item === undefined) return undefined
-    items.push(item.reply)
-    end = item.end
-  }
-  return { reply: items, end }
 }

@@ -1,6 +1,10 @@
-/** A minimal Redis client for tests. It sends commands unchanged and decodes replies without interpreting them. */
+/** A minimal Redis client for tests and benchmarks. It sends commands unchanged and decodes replies without interpreting them. */
 
+import assert from 'node:assert/strict'
 import net from 'node:net'
+
+/** A server that has not answered `ok` after this long is considered hung. */
+const replyMsMax = 30_000
 
 /** A reply that preserves its RESP type, so that `:1` and `$1\r\n1` differ. */
 export type Reply =
@@ -15,6 +19,20 @@ export type Reply =
   | { readonly double: string }
   | { readonly push: readonly Reply[] }
   | { readonly null: 'bulk' | 'array' | 'resp3' }
+
+/** A reply of RESP2 as ordinary clients return it. */
+export type PlainReply = string | number | null | ErrorReply | PlainReply[]
+export class ErrorReply extends Error {}
+
+export function plain(reply: Reply): PlainReply {
+  if ('status' in reply) return reply.status
+  if ('error' in reply) return new ErrorReply(reply.error)
+  if ('integer' in reply) return Number(reply.integer)
+  if ('bulk' in reply) return reply.bulk
+  if ('null' in reply) return null
+  assert.ok('array' in reply)
+  return reply.array.map(plain)
+}
 
 /** Decodes replies. Strings are latin1, so that any bytes are preserved. */
 export class ReplyDecoder {
@@ -124,6 +142,14 @@ export class RawClient {
 
   call(...command: (string | number)[]): Promise<Reply> {
     return this.write(encode(command))
+  }
+
+  /** Like `call`, but it rejects with an error reply, and closes the connection if the reply is late. */
+  async ok(...command: (string | number)[]): Promise<PlainReply> {
+    const timer = setTimeout(() => this.close(), replyMsMax)
+    const reply = plain(await this.call(...command).finally(() => clearTimeout(timer)))
+    if (reply instanceof ErrorReply) throw reply
+    return reply
   }
 
   /** Sends bytes and waits for one more reply. */
