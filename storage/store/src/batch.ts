@@ -4,7 +4,7 @@ import { type Change, deleteChange, type Engine, Loads, putChange } from '@orbit
 import { storeErrors } from './errors.ts'
 import { defaultKeyspace } from './keyspaces.ts'
 import { checkKnownOptions, checkOptionNames, leaseOf, optionNames } from './options.ts'
-import { toBytes, toOwnBytes } from './reader.ts'
+import { toBytes, toCopiedBytes } from './reader.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
 import type { WritePath } from './write-path.ts'
 
@@ -27,7 +27,7 @@ export class StoreBatch implements BatchBuilder {
   #committed = false
 
   constructor(target: BatchTarget) {
-    this.bytesOf = target.isStrict ? toOwnBytes : toBytes
+    this.bytesOf = target.isStrict ? toCopiedBytes : toBytes
     this.#target = target
     this.#tenure = target.gate.tenure
   }

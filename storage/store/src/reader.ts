@@ -58,6 +58,13 @@ export function toOwnBytes(value: Bytes, name: string): Uint8Array {
   return typeof value === 'string' ? bytes : ownBytes(bytes)
 }
 
+/** Like `toOwnBytes`, but faster for many values, because small copies share their buffer. */
+export function toCopiedBytes(value: Bytes, name: string): Uint8Array {
+  return isBytes(value) && value.length <= slabValueBytesMax
+    ? copySpan(value, 0, value.length)
+    : toOwnBytes(value, name)
+}
+
 // Small values are allocated from a shared slab, because a separate buffer costs several times as much as the copy.
 const slabBytes = 64 * 1024
 const slabValueBytesMax = 4 * 1024
