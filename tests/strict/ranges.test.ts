@@ -138,7 +138,7 @@ test("a client's range is fixed after a page's cursor, and on a cluster that can
   router.clusterVersion = 6
   assert.equal((await around(ranks.range(), () => ranks.delete(recordCount - 1))).length, recordCount)
   assert.deepEqual([await ranks.count(), await ranks.index('byRank').count()], [recordCount - 1, recordCount - 1])
-  await assert.rejects(db.snapshot(), { code: 'client.snapshot_not_whole' })
+  await assert.rejects(db.snapshot(), { code: 'store.snapshot_not_whole' })
 })
 
 test("a client's short range takes one request and no hold, and a long one fails if it loses its revision", async (t) => {

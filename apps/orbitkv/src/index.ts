@@ -122,7 +122,6 @@ export type {
   KeyspaceWatch,
   KeyspaceWatchOptions,
   PageCursor,
-  TypedLifetime,
   TypedPage,
 } from '@orbitkv/store/typed-codec'
 export type {

@@ -2,7 +2,7 @@
 
 import { warnOnce } from '@orbitkv/base'
 import { portableClock } from '@orbitkv/runtime/portable'
-import { type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
+import { argumentErrors, type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher, scopeOf } from './batcher.ts'
 import { checkNames, encodePathSegment, refuseOption } from './encoding.ts'
@@ -156,7 +156,7 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
       throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
     const snapshot = await RemoteSnapshot.take(this.remote, { time: at?.getTime() }, options)
     // An older server does not say whether a snapshot is whole, but that of a single shard always is.
-    if (this.isStrict && !(snapshot.isWhole ?? !snapshot.token.includes(','))) throw clientErrors.snapshot_not_whole()
+    if (this.isStrict && !(snapshot.isWhole ?? !snapshot.token.includes(','))) throw argumentErrors.snapshot_not_whole()
     if (snapshot.isWhole === false) warnOnce('ORBIT_SNAPSHOT_NOT_WHOLE', 'a snapshot may have part of a transaction')
     return snapshot
   }

@@ -16,10 +16,6 @@ export const clientErrors = defineErrors('client', {
   },
   bad_reply: { retry: 'no', text: 'the reply with status {status} is not from an OrbitKV HTTP API' },
   unsupported: { retry: 'no', text: '{what} needs {needs}' },
-  snapshot_not_whole: {
-    retry: 'later',
-    text: 'a snapshot may have part of a transaction; try again, or at another time',
-  },
   overloaded: { retry: 'later', text: '{max} calls are in progress already; await some of them first' },
 })
 

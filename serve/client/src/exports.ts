@@ -16,7 +16,6 @@ export type {
   KeyspaceChange,
   KeyspaceDefinition,
   KeyspaceWatch,
-  TypedLifetime,
   TypedPage,
 } from '@orbitkv/store/typed-codec'
 export { deleteRecord } from '@orbitkv/store/typed-codec'

@@ -13,7 +13,6 @@ import type {
   KeyspaceEntry,
   Listing,
   TypedEntry,
-  TypedLifetime,
   TypedRange,
 } from '@orbitkv/store/typed-codec'
 import type {
@@ -21,6 +20,7 @@ import type {
   CallOptions,
   Client,
   DeleteOptions,
+  ExpiryOptions,
   PutOptions,
   ReadOptions,
   Snapshot,
@@ -53,7 +53,7 @@ export interface KeyspaceReader<Key, Value> {
 
 export interface KeyspaceBatch<Key, Value> {
   /** Adds a put to the batch. */
-  put(key: Key, value: Value, options?: TypedLifetime): this
+  put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption): this
   /** Adds a delete to the batch. A missing key is not an error. */
   delete(key: Key): this
   /** The number of changes in the underlying batch, including those to other keyspaces. */
@@ -64,7 +64,7 @@ export interface KeyspaceBatch<Key, Value> {
 
 export interface KeyspaceTransaction<Key, Value> extends KeyspaceReader<Key, Value> {
   /** Buffers a put until the transaction commits. */
-  put(key: Key, value: Value, options?: TypedLifetime): void
+  put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption): void
   /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
 }

@@ -40,7 +40,7 @@ export interface Group<F extends Fields> {
 /** The part of a table that its queries use. */
 export interface QuerySource {
   readonly views: Views
-  readonly isStrict: boolean
+  readonly isStrict?: boolean
   /** Throws if the tables or the snapshot are closed. */
   stateAt(snapshot: Snapshot | undefined): TableSnapshot | undefined
 }

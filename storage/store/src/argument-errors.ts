@@ -19,6 +19,10 @@ export const argumentErrors = defineErrors(area, {
     retry: 'no',
     text: 'the merge of {key} in {keyspace} returned nothing; return the value to keep it, or deleteRecord to delete it',
   },
+  snapshot_not_whole: {
+    retry: 'later',
+    text: 'a snapshot may have part of a transaction; try again, or at another time',
+  },
   no_such_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}: declare it in its options' },
   schema_async: { retry: 'no', text: 'the schema of {keyspace} returned a promise; it must be synchronous' },
   not_a_number: { retry: 'no', text: 'the value at {key} in {keyspace} is {found}: {by} cannot be added to it' },

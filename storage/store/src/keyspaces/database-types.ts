@@ -109,8 +109,6 @@ export interface KeyLifetime {
   readonly lease?: number
 }
 
-export interface TypedLifetime extends KeyLifetime, KeepExpiryOption {}
-
 interface DatabaseWrites<Key, Value, Lifetime = KeyLifetime> {
   /** Writes a key and resolves to its new revision. */
   put(
@@ -122,17 +120,17 @@ interface DatabaseWrites<Key, Value, Lifetime = KeyLifetime> {
   delete(key: Key, options?: { readonly ifRevision?: number }): Promise<boolean>
 }
 
-export interface BufferedWrites<Key, Value, Result = void, Lifetime = KeyLifetime> {
-  /** Buffers a put until the commit. */
-  put(key: Key, value: Value, options?: Lifetime): Result
+export interface BufferedWrites<Key, Value, Result = void> {
+  /** Buffers a put until the commit. Only the put of a keyspace takes `keepExpiry`. */
+  put(key: Key, value: Value, options?: KeyLifetime & KeepExpiryOption): Result
   /** Buffers a delete until the commit. */
   delete(key: Key): Result
 }
 
 type RawData = string | Uint8Array
 
-export interface DatabaseBatch<Key = RawData, Value = RawData, Lifetime = KeyLifetime>
-  extends BufferedWrites<Key, Value, DatabaseBatch<Key, Value, Lifetime>, Lifetime> {
+export interface DatabaseBatch<Key = RawData, Value = RawData>
+  extends BufferedWrites<Key, Value, DatabaseBatch<Key, Value>> {
   readonly size: number
   /** Applies the whole batch atomically. */
   commit(): Promise<number>
@@ -180,13 +178,13 @@ export interface KeyspaceWatch<Key, Value> extends AsyncIterableIterator<Keyspac
 export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   extends DatabaseReads<Key, Value>,
     DatabaseEntryReads<Key, Value>,
-    DatabaseWrites<Key, Value, TypedLifetime>,
+    DatabaseWrites<Key, Value, KeyLifetime & KeepExpiryOption>,
     Listing<Key, Value, TypedRange<Key>> {
   readonly name: string
   /** Returns a reader of a declared index. */
   index(name: IndexName): DatabaseIndex<Key, Value>
   /** Starts a batch, or adds to one from `Database.batch`. */
-  batch(shared?: DatabaseBatch): DatabaseBatch<Key, Value, TypedLifetime>
+  batch(shared?: DatabaseBatch): DatabaseBatch<Key, Value>
   /** Atomically replaces the value with the result of `change`, which may run again. `deleteRecord` deletes the key. */
   merge(
     key: Key,
@@ -202,9 +200,7 @@ export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   /** Returns a reader of this keyspace as of a snapshot. */
   at(snapshot: DatabaseSnapshot): DatabaseKeyspaceReads<Key, Value, IndexName>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(
-    tx: DatabaseTransaction,
-  ): DatabaseKeyspaceReads<Key, Value, IndexName> & BufferedWrites<Key, Value, void, TypedLifetime>
+  in(tx: DatabaseTransaction): DatabaseKeyspaceReads<Key, Value, IndexName> & BufferedWrites<Key, Value>
   /** Deletes an index. An embedded writer that declares it again rebuilds it. A client does so when it first writes or uses that index. */
   dropIndex(name: string): Promise<void>
 }

@@ -26,7 +26,7 @@ import { expectedRevision } from '../transactions/condition.ts'
 import { StoreTransaction } from '../transactions/transaction.ts'
 import { type ChangesOf, TypedTransaction } from '../transactions/typed-transaction.ts'
 import type { Transaction } from '../transactions/types.ts'
-import type { BatchBuilder, DeleteOptions, Durability, Snapshot, Store, WriteOptions } from '../types.ts'
+import type { BatchBuilder, DeleteOptions, Durability, ExpiryOptions, Snapshot, Store, WriteOptions } from '../types.ts'
 import type { Write } from '../write-queue.ts'
 import type {
   DatabaseKeyspace,
@@ -55,12 +55,12 @@ import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './t
 import { TypedReader } from './typed-reader.ts'
 import { TypedWatch } from './typed-watch.ts'
 import type {
+  KeepExpiryOption,
   KeyspaceBatch,
   KeyspacePutOptions,
   KeyspaceReader,
   MergeOptions,
   TypedKeyspace,
-  TypedLifetime,
   TypedRange,
 } from './types.ts'
 
@@ -344,7 +344,7 @@ class TypedBatch<Key, Value> implements KeyspaceBatch<Key, Value> {
     return this.#batch.size
   }
 
-  put(key: Key, value: Value, options: TypedLifetime = {}): this {
+  put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption = {}): this {
     checkKnownOptions(options, optionNames.typedExpiry, 'a put in a batch', this.#isStrict)
     this.#batch.add(this.#changes.put(key, value, options, this.#batch.bytesOf))
     return this

@@ -2,12 +2,10 @@
 
 import type { TupleElement } from '@orbitkv/codecs'
 import type { Transaction } from '../transactions/types.ts'
-import type { BatchBuilder, ConditionOptions, DeleteOptions, Snapshot, WriteOptions } from '../types.ts'
-import type { IndexRange, TypedEntry, TypedRange } from './codec-types.ts'
-import type { TypedLifetime } from './database-types.ts'
+import type { BatchBuilder, ConditionOptions, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
+import type { IndexRange, KeepExpiryOption, TypedEntry, TypedRange } from './codec-types.ts'
 
 export type * from './codec-types.ts'
-export type { TypedLifetime }
 
 /** Read access to a keyspace. */
 export interface KeyspaceReads<Key, Value> {
@@ -63,7 +61,7 @@ export interface IndexReader<Key, Value> extends IndexReads<Key, Value> {
   ready(): Promise<void>
 }
 
-export interface KeyspacePutOptions extends WriteOptions, ConditionOptions, TypedLifetime {
+export interface KeyspacePutOptions extends WriteOptions, ConditionOptions, ExpiryOptions, KeepExpiryOption {
   readonly ifAbsent?: boolean
 }
 
@@ -77,7 +75,7 @@ export interface MergeOptions extends WriteOptions {
 /** A typed view of a batch, which may also hold raw changes and those of other keyspaces. */
 export interface KeyspaceBatch<Key, Value> {
   /** Adds a put to the batch. */
-  put(key: Key, value: Value, options?: TypedLifetime): this
+  put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption): this
   /** Adds a delete to the batch. A missing key is not an error. */
   delete(key: Key): this
   /** Changes collected in the whole batch so far. */
@@ -89,7 +87,7 @@ export interface KeyspaceBatch<Key, Value> {
 /** A keyspace inside a transaction. Reads see the transaction's own writes. */
 export interface KeyspaceTransaction<Key, Value, IndexName extends string = never> extends KeyspaceReads<Key, Value> {
   /** Buffers a put until the transaction commits. */
-  put(key: Key, value: Value, options?: TypedLifetime): void
+  put(key: Key, value: Value, options?: ExpiryOptions & KeepExpiryOption): void
   /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
   /** The index reflects the transaction's own writes. */

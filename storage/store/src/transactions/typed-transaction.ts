@@ -8,14 +8,15 @@ import { EntryReader, type Found, type OwnWrites } from '../keyspaces/index-read
 import { declaredIndex, type Reading } from '../keyspaces/reading.ts'
 import type { StoreIndex } from '../keyspaces/store-index.ts'
 import { TypedReader } from '../keyspaces/typed-reader.ts'
-import type { KeyspaceTransaction, TypedLifetime } from '../keyspaces/types.ts'
+import type { KeepExpiryOption, KeyspaceTransaction } from '../keyspaces/types.ts'
 import { checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import type { toBytes } from '../reader.ts'
+import type { ExpiryOptions } from '../types.ts'
 import type { StoreTransaction } from './transaction.ts'
 
 /** Encodes a keyspace's puts and deletes as changes. */
 export interface ChangesOf<Key, Value> {
-  put(key: Key, value: Value, options: TypedLifetime, bytesOf?: typeof toBytes): Change
+  put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption, bytesOf?: typeof toBytes): Change
   delete(key: Key, bytesOf?: typeof toBytes): Change
 }
 
@@ -65,7 +66,7 @@ export class TypedTransaction<Key, Value, IndexName extends string>
     this.#changes = changes
   }
 
-  put(key: Key, value: Value, options: TypedLifetime = {}): void {
+  put(key: Key, value: Value, options: ExpiryOptions & KeepExpiryOption = {}): void {
     checkKnownOptions(options, optionNames.typedExpiry, 'a put in a transaction', this.reading.isStrict)
     const change = this.#changes.put(key, value, options)
     const { keyspace, key: bytes, value: valueBytes } = change
