@@ -245,6 +245,7 @@ test('load beyond the thresholds, and copies that fail', { skip: longRunOnly }, 
     const reply = await fetch(`${server.http}/v1/orders/batch`, { method: 'POST', body: JSON.stringify({ commands }) })
     assert.match(await reply.text(), /cancelled.*cancelled/)
     assertFires(['OrbitArchiveBacklog'], await server.until(/^orbit_orders_archive_backlog/, 1))
+    assertFires(['OrbitNodeWarning/archive-failing'], await server.until(/^orbit_node_warning.*archive-failing/))
   })
 
   await t.test('a volume for backups and the warm tier that goes away and returns', async () => {

@@ -24,7 +24,7 @@ const bundle = 'dist/node_modules'
 /** Test support, test data and documentation generators in workspace packages. Their re-exports are left out too. */
 const developmentOnly = [
   /[/-]suite[./-]/,
-  /\/dist\/(cli\/docs|cli\/metrics-page|documentation|in-process|server\/user-parts)\./,
+  /\/dist\/(cli\/docs|cli\/metrics-page|documentation|in-process|server\/(user|warning)-parts)\./,
   /^foundation\/runtime\/dist\/certificates\./,
   /^foundation\/runtime\/dist\/simulated\/(?!clock\.|index\.)/,
   /^apps\/planner\/dist\/documents\//,

@@ -51,10 +51,20 @@ export interface Expiry {
 /** The certificate that expires first. One that has been reissued does not count while its successor is there too. */
 export function firstExpiry(certificates: readonly X509Certificate[]): Expiry | undefined {
   const latest = new Map<string, Expiry>()
-  for (const { subject = '', publicKey, validTo } of certificates) {
-    const identity = `${subject} ${publicKey.export({ type: 'spki', format: 'pem' })}`
+  for (const certificate of certificates) {
+    const { subject = '', validTo } = certificate
+    const identity = `${subject} ${keyOf(certificate)}`
     const timeMs = Math.max(Date.parse(validTo), latest.get(identity)?.timeMs ?? 0)
     latest.set(identity, { subject: subject.replaceAll('\n', ', '), timeMs })
   }
   return [...latest.values()].sort((a, b) => a.timeMs - b.timeMs)[0]
+}
+
+function keyOf(certificate: X509Certificate): string {
+  try {
+    return certificate.publicKey.export({ type: 'spki', format: 'pem' }).toString()
+  } catch {
+    // A bundle may have an authority whose algorithm this Node lacks.
+    return certificate.fingerprint256
+  }
 }

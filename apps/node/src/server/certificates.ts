@@ -99,11 +99,11 @@ export class CertificateRenewal {
     const faults = this.#worker.shared(bundleFaults)
     if (bundle?.fault === undefined) faults.delete(name)
     else faults.set(name, `the CA bundle of the ${name} may admit too few peers: ${bundle.fault}; correct it`)
-    const expiry = firstExpiry([
-      ...parseBundle(this.#current.certificate).certificates,
-      ...(bundle?.certificates ?? []),
-    ])
-    if (expiry !== undefined) this.#worker.shared(certificatesInUse).set(name, expiry.timeMs)
+    // A successor in the bundle does not renew a certificate of the chain.
+    const times = [parseBundle(this.#current.certificate), bundle].flatMap(
+      (one) => firstExpiry(one?.certificates ?? [])?.timeMs ?? [],
+    )
+    if (times.length > 0) this.#worker.shared(certificatesInUse).set(name, Math.min(...times))
   }
 
   /** A failed reload is tried again at each poll, because a correction need not change the files themselves. */

@@ -168,8 +168,9 @@ function authenticatorOf(shard: Shard, options: EtcdServiceOptions, state: State
   const { registry, onUnlimitedCertificate } = options
   const authenticator = new Authenticator(state, accounts ?? new Accounts(state, registry.users), registry, shard)
   const stillHolds = (name: string): boolean => {
-    const committed = shard.signal.aborted ? undefined : State.ofReplica(shard.store)
-    return committed !== undefined && authenticatorOf(shard, options, committed).isUnlimited(name)
+    if (shard.signal.aborted) return false
+    const committed = State.ofReplica(shard.store)
+    return committed === undefined || authenticatorOf(shard, options, committed).isUnlimited(name)
   }
   authenticator.onUnlimited = (name) => onUnlimitedCertificate?.(name, () => stillHolds(name))
   return authenticator
