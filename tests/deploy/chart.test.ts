@@ -134,6 +134,8 @@ test('only an explicit empty target says that backups are off on purpose', { ski
   const { helm } = tools(temporaryFolder(t).path)
   assert.doesNotMatch(await helm('template orbit', '{}'), /target = /)
   assert.match(await helm('template orbit', JSON.stringify({ config: { backup: { target: '' } } })), /target = ""/)
+  const both = { backup: { target: 's3://bucket/orbit' }, config: { backup: { target: '' } } }
+  await assert.rejects(helm('template orbit', JSON.stringify(both)), /managed by the chart/)
 })
 
 test('the backup job mounts the volumes that hold its certificates', { skip: noHelm }, async (t) => {

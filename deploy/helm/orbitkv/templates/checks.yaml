@@ -29,6 +29,10 @@
   "backup" (list "target")
   "server" (list "workers" "shards" "worker_port")
   "cluster" (list "coordinator" "size" "replicas" "shards" "host" "port" "advertise" "peers" "secret") }}
+{{- /* An empty target says that backups are off on purpose. */}}
+{{- if and (not .Values.backup.target) (eq (dig "backup" "target" "unset" .Values.config | toString) "") }}
+{{- $_ := unset $managed "backup" }}
+{{- end }}
 {{- range $section, $keys := $managed }}
 {{- range $keys }}
 {{- if hasKey (get $.Values.config $section | default dict) . }}
