@@ -53,6 +53,10 @@ systemctl() {
         user=(setpriv --reuid "$(service_id | cut -d: -f1)" --regid "$(service_id | cut -d: -f2)" --clear-groups)
       fi
       (cd "$(unit WorkingDirectory)" && daemon orbitkv $(unit Environment) "${user[@]}" $(unit ExecStart)) ;;
+    'restart orbitkv')
+      kill "$(cat "$MACHINE/orbitkv.pid")"
+      while grep -qs . "/proc/$(cat "$MACHINE/orbitkv.pid")/cmdline"; do sleep 0.1; done
+      systemctl enable --now orbitkv ;;
     'reload orbitkv') MAINPID=$(cat "$MACHINE/orbitkv.pid") bash -c "$(unit ExecReload | sed 's#^/bin/##')" ;;
     'restart prometheus')
       daemon prometheus prometheus --config.file "$MACHINE/etc/prometheus/prometheus.yml" \
