@@ -29,6 +29,11 @@ export interface FileCheck {
 export const tlsPrefixes = ['redis.tls', 'etcd.tls', 'cluster.tls', 'cluster.coordinator'] as const
 
 export const fileChecks: readonly FileCheck[] = [
+  ...tlsPrefixes.flatMap((prefix): FileCheck[] => [
+    { key: `${prefix}_ca_cert_file`, check: readPem, thorough: checkBundle },
+    { key: `${prefix}_key_file`, check: readPem },
+    { key: `${prefix}_cert_file`, check: (path, config) => checkCertificate(path, config.get(`${prefix}_key_file`)) },
+  ]),
   { key: 'redis.acl_file', check: (_, config) => config.faults.length > 0 || createAccessRegistry(accessOf(config)) },
   { key: 'access.audit_file', check: checkAppendable, isWarning: true },
   { key: 'backup.key_file', check: (path, config) => config.get('backup.target') === '' || checkBackupKey(path) },
@@ -38,11 +43,6 @@ export const fileChecks: readonly FileCheck[] = [
     check: (path) => accessSync(path, constants.R_OK),
     thorough: async (path) => (await import('./actors/module.ts')).checkActorModule(path),
   },
-  ...tlsPrefixes.flatMap((prefix): FileCheck[] => [
-    { key: `${prefix}_ca_cert_file`, check: readPem, thorough: checkBundle },
-    { key: `${prefix}_key_file`, check: readPem },
-    { key: `${prefix}_cert_file`, check: (path, config) => checkCertificate(path, config.get(`${prefix}_key_file`)) },
-  ]),
 ]
 
 /** The path that a key names, or '' if the key has no effect. */

@@ -46,9 +46,12 @@ export class UsersWatch {
   async warnings(): Promise<Warning[]> {
     const text = passwordWarning(this.#worker.config, this.#registry)
     const ofPassword: Warning[] = text === undefined ? [] : [{ kind: 'users', text }]
-    const ofFile = await this.#fileWarnings()
-    const ofDefault = this.#listed === undefined ? [] : openDefaultWarnings(this.#registry, this.#listed)
-    return [...ofPassword, ...ofFile, ...ofDefault]
+    return [...ofPassword, ...(await this.#fileWarnings())]
+  }
+
+  /** Whether the file leaves the default user open, by the contents that `warnings` has last read. */
+  get accessWarnings(): Warning[] {
+    return this.#listed === undefined ? [] : openDefaultWarnings(this.#registry, this.#listed)
   }
 
   /** Does what ACL LOAD does, unless that would undo another node's ACL SAVE. It never rejects. */

@@ -75,14 +75,20 @@ function needsOf(next: Configuration, { config }: WorkerContext): Need[] {
     if (path === config.get(dataKey) || existsSync(path))
       accessSync(path, constants.R_OK | constants.W_OK | constants.X_OK)
   }
+  const certificates = certificateKeys(next)
+  const isCertificate = ({ key }: FileCheck): boolean => certificates.includes(key)
   // The renewal of the certificates and the audit log watch the files that are in use.
-  const isWatched = ({ key, isWarning }: FileCheck): boolean =>
-    next.get(key) === config.get(key) && (isWarning === true || certificateKeys(next).includes(key))
-  const ofFiles = fileChecks.map((one): Need => {
+  const isWatched = (one: FileCheck): boolean =>
+    next.get(one.key) === config.get(one.key) && (one.isWarning === true || isCertificate(one))
+  const needOf = (one: FileCheck): Need => {
     const { key, check, isWarning = false } = one
     return [key, isWatched(one) ? '' : pathInUse(next, key), (path) => check(path, next), isWarning]
-  })
-  return [...ofFiles, ['the data directory, its owner and its mode', isStored ? next.get(dataKey) : '', checkDirectory]]
+  }
+  return [
+    ...fileChecks.filter((one) => !isCertificate(one)).map(needOf),
+    ['the data directory, its owner and its mode', isStored ? next.get(dataKey) : '', checkDirectory],
+    ...fileChecks.filter(isCertificate).map(needOf),
+  ]
 }
 
 function certificateKeys({ values }: Configuration): string[] {
