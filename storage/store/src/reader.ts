@@ -172,8 +172,7 @@ export abstract class StoreReader implements Reader {
   /** The state that one range of a strict store reads. */
   protected abstract holdForRange(state: State): State
 
-  get(key: Bytes, ignored?: object): Uint8Array | undefined {
-    if (ignored !== undefined) checkOptionNames(ignored, [], 'get', this.isStrict)
+  get(key: Bytes): Uint8Array | undefined {
     const startedMs = this.meter.begin()
     const faults = mappingFaults[0]
     const record = this.#find(key)

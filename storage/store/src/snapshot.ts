@@ -5,9 +5,10 @@ import { storeErrors } from './errors.ts'
 import type { Pin } from './history.ts'
 import type { State } from './keyspaces/reading.ts'
 import { defaultKeyspace } from './keyspaces.ts'
+import { checkOptionNames } from './options.ts'
 import type { ReadMeter } from './read-meter.ts'
 import { StoreReader } from './reader.ts'
-import type { Snapshot } from './types.ts'
+import type { Bytes, Snapshot } from './types.ts'
 
 export class StoreSnapshot extends StoreReader implements Snapshot {
   readonly revision: number
@@ -23,6 +24,11 @@ export class StoreSnapshot extends StoreReader implements Snapshot {
     this.time = engine.timeAt(pin.revision)
     this.#pin = pin
     this.#assertStoreOpen = assertStoreOpen
+  }
+
+  override get(key: Bytes, ignored?: never): Uint8Array | undefined {
+    if (ignored !== undefined) checkOptionNames(ignored, [], 'get', this.isStrict)
+    return super.get(key)
   }
 
   close(): void {
