@@ -31,8 +31,6 @@ const backendOfOption: Readonly<Record<string, string>> = {
 }
 const createKey = 'persistence.mmap.create_if_missing'
 const listingMsMax = 10 * second
-/** Every first start waits for this listing, so it gets less time. */
-const firstListingMsMax = 2 * second
 /** The names at the top of a target that holds backups. */
 const backupName = /^(stores|sets|shard-\d+|[\da-f]{32})\//
 
@@ -66,18 +64,25 @@ export function compareWithDirectory(config: Configuration): Comparison {
   return compare(config, factsOf(config))
 }
 
-export async function compareWithStored(config: Configuration, env: Env, clock: Clock): Promise<Comparison> {
+/** A mere check may run on any machine, so it contacts no bucket that the data directory has not used. */
+export async function compareWithStored(
+  config: Configuration,
+  env: Env,
+  clock: Clock,
+  { isCheck = false } = {},
+): Promise<Comparison> {
   const facts = factsOf(config)
   if (facts === undefined || config.get('backup.target') === '') return compare(config, facts)
-  const holds = (isWanted: (key: string) => boolean, msMax: number): Promise<boolean | undefined> =>
-    targetHolds({ config, env, clock }, isWanted, msMax)
+  const holds = (isWanted: (key: string) => boolean): Promise<boolean | undefined> =>
+    targetHolds({ config, env, clock }, isWanted)
   const hadBackups = facts.record?.backupTarget === backupTargetOf(config)
   // A node that joins a cluster rightly finds the backups of the others.
   const isNew = !holdsStore(facts) && config.get('cluster.coordinator') === ''
+  const mayList = !isCheck || !config.get('backup.target').includes('://')
   return compare(config, {
     ...facts,
-    isBackupTargetEmpty: hadBackups && (await holds((key) => key !== 'lost+found/', listingMsMax)) === false,
-    hasOtherBackups: isNew && (await holds((key) => backupName.test(key), firstListingMsMax)) === true,
+    isBackupTargetEmpty: hadBackups && (await holds((key) => key !== 'lost+found/')) === false,
+    hasOtherBackups: isNew && mayList && (await holds((key) => backupName.test(key))) === true,
   })
 }
 
@@ -214,7 +219,6 @@ export function backupTargetOf(config: Configuration): string {
 function targetHolds(
   { config, env, clock }: RepositoryOptions,
   isWanted: (key: string) => boolean,
-  msMax: number,
 ): Promise<boolean | undefined> {
   const stop = new AbortController()
   const list = async (): Promise<boolean> => {
@@ -230,7 +234,7 @@ function targetHolds(
     }
   }
   return new Promise((settle) => {
-    const timer = clock.after(msMax, () => {
+    const timer = clock.after(listingMsMax, () => {
       stop.abort()
       settle(undefined)
     })

@@ -126,7 +126,7 @@ function userNotes(config: Configuration, registry: AccessRegistry): Note[] {
 }
 
 async function startNotes(config: Configuration, clock: Clock, env: Env): Promise<Note[]> {
-  const { refusal, settingsRefusal, warnings } = await compareWithStored(config, env, clock)
+  const { refusal, settingsRefusal, warnings } = await compareWithStored(config, env, clock, { isCheck: true })
   const refusals = [refusal, settingsRefusal, ...(await machineRefusals(config, env))].filter(
     (one) => one !== undefined,
   )
