@@ -21,17 +21,19 @@ for (const place of placeNames) {
         for (; isRunning; added[key]++) await (loop === 0 ? looped.increment(key) : looped.merge(key, (n = 0) => n + 1))
       })
       try {
-        for (const keys of [['a'], ['a', 'b'], ['b'], ['b', 'a']]) {
-          await opened.db.transact(async (tx) => {
-            for (const key of keys) stock.in(tx).put(key, ((await stock.in(tx).get(key)) ?? 0) + 1000)
-            await realClock.sleep(5)
-          })
+        for (const options of [{}, { keepExpiry: true }]) {
+          for (const keys of [['a'], ['a', 'b'], ['b'], ['b', 'a']]) {
+            await opened.db.transact(async (tx) => {
+              for (const key of keys) stock.in(tx).put(key, ((await stock.in(tx).get(key)) ?? 0) + 1000, options)
+              await realClock.sleep(5)
+            })
+          }
         }
       } finally {
         isRunning = false
         await Promise.all(loops)
       }
-      assert.deepEqual(await stock.getMany(['a', 'b']), [added.a + 3000, added.b + 3000])
+      assert.deepEqual(await stock.getMany(['a', 'b']), [added.a + 6000, added.b + 6000])
     })
   }
 }

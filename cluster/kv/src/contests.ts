@@ -7,7 +7,7 @@ import { crc32 } from 'node:zlib'
 import { awaited } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { ContestedKeys } from '@orbitkv/store'
-import type { Condition, Keyed, Mutation } from './messages.ts'
+import type { Condition, Keyed, Mutation, Write } from './messages.ts'
 
 /** Only this many of a transaction's reads on a shard are contested, and as many of its writes. */
 const keysMax = 16
@@ -23,7 +23,7 @@ export function noteAttempt(
   conditions: readonly Condition[],
   mutations: readonly Mutation[],
 ): void {
-  if (conditions.length === 0 || isMerge(mutations)) return
+  if (conditions.length === 0 || isMerge({ conditions, mutations })) return
   if (outcome === 'lost' && !contestsByShard.has(shard)) contestsByShard.set(shard, new ContestedKeys(shard.clock))
   const contests = contestsByShard.get(shard)
   if (contests === undefined || (outcome !== 'lost' && contests.isEmpty)) return
@@ -35,9 +35,9 @@ export function noteAttempt(
 }
 
 /** What the reply to a successful write must wait for, if anything. */
-export function giveWay(shard: Shard, mutations: readonly Mutation[], waitMsMax: number): Promise<void> | undefined {
+export function giveWay(shard: Shard, write: Write, waitMsMax: number): Promise<void> | undefined {
   const contests = contestsByShard.get(shard)
-  const pause = contests?.isEmpty === false && isMerge(mutations) ? contests.giveWay(hashOf(mutations[0])) : undefined
+  const pause = contests?.isEmpty === false && isMerge(write) ? contests.giveWay(hashOf(write.mutations[0])) : undefined
   if (pause === undefined) return undefined
   return new Promise((resolve) => {
     const timer = shard.clock.after(waitMsMax, resolve, awaited)
@@ -48,9 +48,10 @@ export function giveWay(shard: Shard, mutations: readonly Mutation[], waitMsMax:
   })
 }
 
-/** Of a client's writes, only a merge asks to keep its record's expiry. */
-function isMerge(mutations: readonly Mutation[]): boolean {
-  return mutations.length === 1 && mutations[0].op === 'put' && mutations[0].keepExpiry === true
+/** A merge has one condition, and one put that keeps its record's expiry. A transaction with such a put repeats its conditions. */
+function isMerge({ conditions, mutations }: Pick<Write, 'conditions' | 'mutations'>): boolean {
+  const keepsExpiry = mutations.length === 1 && mutations[0].op === 'put' && mutations[0].keepExpiry === true
+  return keepsExpiry && conditions.filter((one) => !('claimant' in one)).length === 1
 }
 
 function hashOf({ keyspace, key }: Keyed): number {

@@ -267,7 +267,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     if (!giveWayMs || mutations.length === 0) return result
     const hasWon = result.failedCondition < 0
     noteAttempt(shard, hasWon ? 'won' : 'lost', conditions, mutations)
-    const pause = hasWon ? giveWay(shard, mutations, giveWayMs) : undefined
+    const pause = hasWon ? giveWay(shard, write, giveWayMs) : undefined
     return pause === undefined ? result : Promise.all([shard.commit(acknowledgement), pause]).then(() => result)
   }
 

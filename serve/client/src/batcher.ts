@@ -41,6 +41,11 @@ interface Group {
   optionsName?: string
 }
 
+interface Followed extends Turn {
+  /** The batches that wait for this turn, by their slot range and options. */
+  followers?: Record<string, BatchTurn>
+}
+
 class BatchTurn implements Turn {
   readonly batch: Batch
   readonly group: Group
@@ -90,8 +95,6 @@ export class Batcher {
   readonly #reads = new Map<string, Group>()
   readonly #writes = new Map<string, Group>()
   #unsent: BatchTurn[] = []
-  /** The batches that wait for each turn, by their options and slot range. */
-  readonly #followers = new WeakMap<Turn, Map<string, BatchTurn>>()
   /** The size of the last write batch. The next one preallocates this much, so that its buffer seldom has to grow. */
   #lastWriteBytes = 0
 
@@ -153,15 +156,20 @@ export class Batcher {
     return group
   }
 
-  #turnFor(group: Group, key: Bytes, bytes: number, last: Turn | undefined, turns: KeyTurns | undefined): BatchTurn {
+  #turnFor(
+    group: Group,
+    key: Bytes,
+    bytes: number,
+    last: Followed | undefined,
+    turns: KeyTurns | undefined,
+  ): BatchTurn {
     if (last instanceof BatchTurn && last.hasRoom(bytes) && optionsNameOf(last.group) === optionsNameOf(group))
       return last
     const { options, batches } = group
     const { nodes } = this.#transport
     const slot = nodes.hasShards ? slotOfKey(key) : 0
     const range = nodes.rangeOf(slot)
-    const followers = last && this.#followers.get(last)
-    const open = last === undefined ? batches[range] : followers?.get(range + optionsNameOf(group))
+    const open = last === undefined ? batches[range] : last.followers?.[range + optionsNameOf(group)]
     if (open?.hasRoom(bytes)) return open
     const expectedBytes = bytes + (options.isWrite && last === undefined ? this.#lastWriteBytes : 0)
     const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, turns)
@@ -169,7 +177,8 @@ export class Batcher {
       batches[range] = turn
       this.#unsent.push(turn)
     } else {
-      this.#followers.set(last, (followers ?? new Map()).set(range + optionsNameOf(group), turn))
+      last.followers ??= {}
+      last.followers[range + optionsNameOf(group)] = turn
       // The callers of the earlier write may write again at once, so the batch stays open for this iteration.
       void endOf([last], options.timeoutMs)?.then(() => clock.defer(() => turn.send(this.#lanes)))
     }

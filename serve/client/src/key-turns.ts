@@ -54,9 +54,10 @@ export class KeyTurns {
       (turn) => kind !== 'commit' || turn.kind !== 'merge',
     )
     const start = endOf(earlier, waitMsMax)
-    const abort = (): void => signal?.throwIfAborted()
     const writeAt = (moment: Promise<unknown> | undefined, after?: readonly ReceiptName[]): Promise<Result> =>
-      moment === undefined ? write() : raceAbort(moment, signal ?? undefined, abort).then(() => write(after))
+      moment === undefined
+        ? write()
+        : raceAbort(moment, signal ?? undefined, () => signal?.throwIfAborted()).then(() => write(after))
     const receipts = earlier.flatMap((turn) => turn.receipt ?? [])
     const isEarly = start !== undefined && receipt !== undefined && receipts.length === earlier.length
     const sent = isEarly ? Promise.race([start, Promise.all(earlier.map((turn) => turn.sent))]) : start

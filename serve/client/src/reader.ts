@@ -165,7 +165,7 @@ export class RemoteReader extends BaseReader {
   async *scan(options: RangeOptions, expected: number, isEnough?: IsEnough): AsyncIterable<Entry<ReadBytes>> {
     checkInteger('limit', options.limit, 0)
     let reader: RemoteReader = this
-    for (let { cursor, limit: left = Number.POSITIVE_INFINITY } = options; left > 0; expected *= 2) {
+    for (let { cursor, limit: left = Infinity } = options; left > 0; expected *= 2) {
       const limit = Math.min(left, expected, pageEntriesMax)
       if (limit === left) isEnough = ({ entries }) => entries.length === left
       const page: PageOfRange = await reader.pageOfRange({ ...options, cursor, limit }, isEnough)

@@ -40,6 +40,8 @@ import type {
   TransactOptions,
 } from './types.ts'
 
+const repeatedConditionsMax = 1000
+
 /** A range of keys. This file holds keys as Latin-1 strings, which sort in the same order as their bytes. */
 interface Interval {
   gte: string
@@ -96,11 +98,10 @@ export async function transact<Result>(
 }
 
 export function conflictAfter(attempts: number): ServerError {
-  const message = `the transaction conflicted ${attempts} times and did not commit`
   return new ServerError({
     status: 412,
     code: 'store.transaction_conflict',
-    message,
+    message: `the transaction conflicted ${attempts} times and did not commit`,
     retry: 'later',
     details: { attempts },
   })
@@ -152,7 +153,11 @@ class Execution {
   }
 
   async #send(operations: readonly Operation[]): Promise<Condition | undefined> {
-    return (await writeAtomically(this.remote, { conditions: this.#conditions, operations }, this.options)).failed
+    const conditions = this.#conditions
+    // A shard takes a lone condition with such a put for a merge, and would not make other merges give way to it.
+    if (conditions.length <= repeatedConditionsMax && operations.some(({ keepExpiry }) => keepExpiry))
+      conditions.push(...conditions.filter((read) => 'key' in read))
+    return (await writeAtomically(this.remote, { conditions, operations }, this.options)).failed
   }
 }
 
@@ -216,7 +221,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     checkInteger('limit', options.limit, 0)
     refuseOption(options, 'cursor', 'a transaction has no pages')
     checkNames(options, 'range', this.#isStrict)
-    const { limit = Number.POSITIVE_INFINITY, ...unlimited } = options
+    const { limit = Infinity, ...unlimited } = options
     if (limit === 0) return
     let count = 0
     for await (const entry of this.scan(unlimited, limit)) {

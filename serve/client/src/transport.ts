@@ -71,7 +71,7 @@ export class Transport implements Api {
   #lastMerged = ''
   #writeCount = 0
   #callCount = 0
-  #discoveredAtMs = Number.NEGATIVE_INFINITY
+  #discoveredAtMs = -Infinity
   #isDiscovering = false
   #onIdle: (() => void) | undefined
   #closing: Promise<void> | undefined
@@ -374,7 +374,7 @@ export class Transport implements Api {
     }
     if (!isTransient(error) || (error instanceof ServerError && error.status === 429)) return error
     this.nodes.failOver(link)
-    this.#discoveredAtMs = Number.NEGATIVE_INFINITY
+    this.#discoveredAtMs = -Infinity
     return error
   }
 
