@@ -29,7 +29,9 @@ function settle(tx: Transaction, changes: readonly OrderChange[]): void {
 }
 
 const place = process.argv[2]
-const store = place?.includes('://') ? undefined : await open(place ?? 'exchange', place ? {} : { backend: 'memory' })
+const store = place?.includes('://')
+  ? undefined
+  : await open(place ?? 'exchange', { strict: true, ...(!place && { backend: 'memory' }) })
 const orders = await (store
   ? openOrders(store, { instruments: { [instrument]: rules }, settle })
   : connectOrders(place!))
