@@ -29,26 +29,29 @@ test('a program without the settle function expires nothing until it changes an 
   const settled: string[] = []
   const settle = (_: unknown, changes: readonly OrderChange[]) => settled.push(...changes.map(({ type }) => type))
   const embedded = await Embedded.open(t, { settle })
-  const stateOf = async (id: number) => (await embedded.orders.get({ ...first, id }))!.state
+  /** The last event of an order, which only a stored change gives. */
+  const lastEventOf = async (id: number) =>
+    (await embedded.orders.history({ instrument: 'BTC', after: 0 })).events.findLast(({ order }) => order.id === id)!
+      .type
   /** Leaves an order that is past its expiry, and opens the store without `settle`. */
   async function report(clientOrderId: string): Promise<number> {
     const expiresAt = Date.now() + 1000
     const { id } = await embedded.orders.place(placement(clientOrderId, { expiresAt }))
     await embedded.reopen()
     await sleep(expiresAt + 300 - Date.now())
-    assert.equal(await stateOf(id), 'open')
+    assert.equal(await lastEventOf(id), 'placed')
     return id
   }
 
   await report('a')
   assert.equal((await warnings()).length, 1)
   await embedded.reopen({ settle })
-  await eventually(async () => (await stateOf(1)) === 'expired')
+  await eventually(async () => (await lastEventOf(1)) === 'expired')
   assert.deepEqual(settled, ['placed', 'expired'])
 
   const id = await report('b')
   await embedded.orders.place(placement('c'))
-  await eventually(async () => (await stateOf(id)) === 'expired')
+  await eventually(async () => (await lastEventOf(id)) === 'expired')
 })
 
 test('orders that never had a settle function expire after a restart', async (t) => {
@@ -166,5 +169,19 @@ test('a misspelt option gets a warning, and a strict store refuses it', async (t
   await assert.rejects(strict.execute([placement('a')], wrong('together')), refusal)
   await assert.rejects(strict.depth('BTC', 1, wrong('eventual')), refusal)
   await assert.rejects(strict.listOpen({ user: 'ann' }, wrong('eventual')), refusal)
+  await strict.place({ ...placement('a'), ...wrong('reportID') })
+  const fill = { type: 'fill', ...first, quantity: '0.5' } as const
+  for (const name of ['reportID', 'report_id', 'alowLate']) {
+    const misspelt = { ...fill, ...wrong(name) }
+    await assert.rejects(strict.fill(misspelt), refusal)
+    await assert.rejects(strict.execute([fill, misspelt], { atomic: true }), refusal)
+  }
+  await assert.rejects(strict.reduce({ ...fill, ...wrong('reportid') }), refusal)
+  const results = await strict.execute([
+    { ...fill, ...wrong('reprotId') },
+    { ...fill, ...wrong('strategy') },
+  ])
+  assert.partialDeepStrictEqual(results, [{ error: refusal }, { version: 2 }])
+  await strict.cancel(first)
   assert.equal((await strict.top('BTC', { consistency: 'eventual' })).bid, undefined)
 })

@@ -5,6 +5,7 @@ import { hostStore, type ShardHost } from '@orbitkv/shard'
 import type { Store, Transaction } from '@orbitkv/store'
 import { badRequest } from './commands/checks.ts'
 import type { Settle } from './commands/executor.ts'
+import { checkReportField, reportFieldsOf } from './commands/fields.ts'
 import { ordersErrors } from './errors.ts'
 import { checkOrderOptions } from './options.ts'
 import { Orders } from './orders.ts'
@@ -64,7 +65,8 @@ export async function openOrders(store: Store, options: EmbeddedOptions): Promis
   checkOrderOptions(options, 'openOrders', store.isStrict)
   const guard = new SettleGuard()
   const settle = options?.settle === undefined ? undefined : guard.around(options.settle)
-  const definition = ordersService(options, store.valueBytesMax, settle, Boolean(store.stats().details.readOnly))
+  const opener = store.stats().details.readOnly ? 'reader' : 'writer'
+  const definition = ordersService(options, store.valueBytesMax, settle, opener)
   const { clock = realClock } = options
   const host = hostStore(store, clock, options.onError)
   openStores.add(store)
@@ -84,7 +86,6 @@ export async function openOrders(store: Store, options: EmbeddedOptions): Promis
     },
     clock,
     guard,
-    store.isStrict,
   )
 }
 
@@ -92,10 +93,13 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   readonly #host: ShardHost
   readonly #release: () => Promise<void>
   readonly #guard: SettleGuard
+  readonly #isStrict: boolean
   #closing: Promise<void> | undefined
 
-  constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock, guard?: SettleGuard, isStrict = false) {
+  constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock, guard?: SettleGuard) {
+    const { isStrict = false } = host.shard(0)!.store
     super(host.router, clock, (options, call) => checkOrderOptions(options, call, isStrict))
+    this.#isStrict = isStrict
     this.#host = host
     this.#release = release
     this.#guard = guard ?? new SettleGuard()
@@ -130,6 +134,11 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   /** Calls `close` at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
+  }
+
+  protected override assertCommand(command: Command): void {
+    if (this.#isStrict && reportFieldsOf(command?.type).length > 0)
+      for (const field in command) checkReportField(command, field, true)
   }
 
   protected override assertOpen(): void {

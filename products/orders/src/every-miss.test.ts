@@ -57,7 +57,15 @@ const samples: Samples = {
   events: [{ ...btc, after: 2 }],
   archiveNow: [],
 }
-const notCalls = ['constructor', 'close', 'executeAtomically', 'assertOpen', 'beginCall', 'awaitLongCalls']
+const notCalls = [
+  'constructor',
+  'close',
+  'executeAtomically',
+  'assertCommand',
+  'assertOpen',
+  'beginCall',
+  'awaitLongCalls',
+]
 const names = [Orders, EmbeddedOrders]
   .flatMap(({ prototype }) => Object.getOwnPropertyNames(prototype))
   .filter((name) => !notCalls.includes(name)) as (keyof Samples)[]

@@ -382,6 +382,9 @@ export class Orders {
   /** Lets a subclass reject calls, for example after it is closed, by throwing. */
   protected assertOpen(): void {}
 
+  /** Lets a subclass reject one command of a batch, by throwing. */
+  protected assertCommand(_command: Command): void {}
+
   /** Sends the queued single commands, so that later calls do not overtake them. */
   protected beginCall(): void {
     this.assertOpen()
@@ -507,6 +510,7 @@ export class Orders {
     for (let index = 0; index < commands.length; index++) {
       const command = commands[index] as Command & Partial<Placement>
       try {
+        this.assertCommand(command)
         // A leader of cluster version 1 would silently ignore `data`.
         if (!isUpgraded && command?.data) throw needsUpgrade('the field data')
         if (!isUpgraded && command?.type === 'trade') throw needsUpgrade('a trade')

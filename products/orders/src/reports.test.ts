@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
 import { memoryArchive } from './churn-suite.ts'
@@ -186,6 +187,43 @@ test('only a late fill waits for the archive, and it says why it fails', async (
     results.map((one) => one.error?.code ?? (one as Ack).duplicate),
     [false, true, 'orders.overfill'],
   )
+})
+
+test('commands that overtake a late fill neither exceed the quantity nor count a report twice', async (t) => {
+  for (const atomic of [false, true]) {
+    const settled: string[] = []
+    const { embedded, archive } = await setUp(t, {
+      settle: (_, changes) => settled.push(...changes.flatMap(({ reportId }) => reportId ?? [])),
+    })
+    const { orders } = embedded
+    await orders.cancel(first)
+    await orders.archiveNow()
+    const { find } = archive
+    const gate = Promise.withResolvers<void>()
+    const report = (reportId: string, quantity: string) => ({ ...late, reportId, quantity })
+    let heldCount = 0
+    archive.find = async (...args) => {
+      const row = await find(...args)
+      heldCount++
+      await gate.promise
+      return row
+    }
+    const slow = [report('r', '6'), report('s', '5'), report('t', '4')].map((one) =>
+      orders.execute([one], { atomic }).then(
+        ([result]) => result!.error?.code ?? (result as Ack).duplicate,
+        (error) => error.code,
+      ),
+    )
+    while (heldCount < 3) await nextTurn()
+    archive.find = find
+    // The rows that the three have read are out of date once this one is archived.
+    await orders.executeOne(report('r', '6'))
+    await orders.archiveNow()
+    gate.resolve()
+    assert.deepEqual(await Promise.all(slow), [true, 'orders.overfill', false])
+    assert.deepEqual(settled, ['r', 't'])
+    assert.partialDeepStrictEqual(await orders.get(first), { state: 'filled', filled: '10' })
+  }
 })
 
 test('a fill is too late once the receipt of its order is deleted', async (t) => {

@@ -142,6 +142,9 @@ export interface OrdersStats {
   }
 }
 
+/** Who opens the orders: a server, a program that writes an embedded store, or one that only reads it. */
+type Opener = 'server' | 'writer' | 'reader'
+
 interface Settings extends Retention {
   readonly rules: ReadonlyMap<string, InstrumentRules>
   /** An error for each instrument whose configured rules are invalid. */
@@ -151,7 +154,7 @@ interface Settings extends Retention {
   readonly archiveKeptMs: number | undefined
   readonly archiveMergeIntervalMs: number | undefined
   readonly settle: Settle | undefined
-  readonly isReadOnly: boolean
+  readonly opener: Opener
   /**
    * Books saved across a change between leader and follower, so that a failover need not reload them. Only a book
    * without uncommitted state is saved.
@@ -162,14 +165,14 @@ interface Settings extends Retention {
 /**
  * Defines the order service for a shard host. `valueBytesMax` is the stores' limit on value size. Throws
  * `orders.bad_config` for invalid options, but tolerates invalid rules as long as one instrument has valid ones.
- * `settle` is for the embedded order store, whose only shard holds the caller's keys too. With `isReadOnly`, the
+ * `settle` is for the embedded order store, whose only shard holds the caller's keys too. For a `reader`, the
  * service follows the process that writes the store.
  */
 export function ordersService(
   options: OrdersOptions,
   valueBytesMax: number = valueBytesNeeded,
   settle?: Settle,
-  isReadOnly = false,
+  opener: Opener = 'server',
 ): ServiceDefinition<OrdersService> {
   if (valueBytesMax < valueBytesNeeded) {
     const problem = `valueBytesMax (store.value_bytes_max) must be at least ${valueBytesNeeded}, not ${valueBytesMax}`
@@ -195,7 +198,7 @@ export function ordersService(
   const rules = new Map(entriesOf(instruments))
   const problems = [...rules].flatMap(([name, given]) => problemOf(name, given) ?? [])
   if (problems.length === rules.size) throw problems[0]
-  const settings = { ...numbers, keepsRetiredNames, rules, problems, archive, settle, isReadOnly, books: new WeakMap() }
+  const settings = { ...numbers, keepsRetiredNames, rules, problems, archive, settle, opener, books: new WeakMap() }
   return {
     name: serviceName,
     onFollowers: true,
@@ -238,7 +241,7 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#waiters = new EventWaiters(shard.clock)
     const kept = settings.books.get(store)
     settings.books.delete(store)
-    this.#loader = new Loader(shard, settings.rules, (book) => this.#onCurrent(book), settings.isReadOnly)
+    this.#loader = new Loader(shard, settings.rules, (book) => this.#onCurrent(book), settings.opener === 'reader')
     this.#loader.update(store.owner.revision === store.publishedRevision ? kept : undefined)
   }
 
@@ -277,15 +280,16 @@ export class OrdersService implements Service<OrdersRequest> {
   tick(): void {
     this.#loader.tick()
     this.#follow()
-    if (this.#executor === undefined || this.#settings.isReadOnly) return
+    if (this.#executor === undefined || this.#settings.opener === 'reader') return
     this.#archiver?.tick()
     this.#merger?.tick()
     runInBackground(this.#shard, this, () => {
       if (this.#settings.settle !== undefined) {
         Loads.forbidRestart()
         this.#hasSettleMark ||= putSettleMark(this.#book)
-      } else if (this.#hasSettleMark && this.#eventCount === 0) return
+      } else if (this.#book.hidesDue && this.#eventCount === 0) return
       const failure = this.#executor!.expireDue()
+      this.#book.hidesDue = false
       if (failure !== undefined) this.#shard.reportError(failure)
     })
     this.#upkeep!.tick()
@@ -327,15 +331,19 @@ export class OrdersService implements Service<OrdersRequest> {
 
   #onCurrent(book: Book): void {
     const shard = this.#shard
-    const { archive, archiveIntervalMs, archiveMergeIntervalMs, problems, settle, isReadOnly } = this.#settings
-    if (shard.role === 'follower' || book === this.#servedBook) return
+    const { archive, archiveIntervalMs, archiveMergeIntervalMs, problems, settle, opener } = this.#settings
+    const isNew = book !== this.#servedBook
     this.#servedBook = book
-    if (isReadOnly) {
+    if (shard.role === 'follower' && (isNew || book.hidesDue)) book.hidesDue = hasSettleMark(book)
+    if (shard.role === 'follower' || !isNew) return
+    if (opener === 'reader') {
       book.onFollowed = ({ name }, chunk, event) => this.#waiters.notify(name, chunk, [event])
       this.#waiters.wakeAll()
     } else {
       this.#hasSettleMark = hasSettleMark(book) || (settle !== undefined && putSettleMark(book))
-      if (this.#hasSettleMark && settle === undefined) warnOfMissingSettle(shard.store.path)
+      book.hidesDue = this.#hasSettleMark && settle === undefined
+      book.dropsSettleMark = book.hidesDue && opener === 'server'
+      if (book.hidesDue) warnOfMissingSettle(shard.store.path, opener === 'server')
     }
     if (archiveMergeIntervalMs !== undefined) this.#merger = new Merger(shard, book, archive!, archiveMergeIntervalMs)
     const mayEvict = (one: Instrument): boolean =>
@@ -391,7 +399,7 @@ export class OrdersService implements Service<OrdersRequest> {
       case 'active':
         return activeOrders(book, request.query)
       case 'snapshot':
-        return snapshotOf(book.instruments.loaded(request.query.instrument), request.query)
+        return snapshotOf(book, request.query)
       case 'orderHistory':
         return this.#orderHistory(request.query)
       case 'list':
@@ -496,7 +504,12 @@ export class OrdersService implements Service<OrdersRequest> {
     const configured = [...this.#settings.rules.keys()].filter(isInstrumentName)
     const names = new Set(configured.filter((name) => this.#shard.owns(slotOfInstrument(name))))
     for (const { name } of instruments.stored()) names.add(name)
-    return Array.from(names, (name) => instruments.named(name)).flatMap((one) => (one.isRetired ? [] : one.describe()))
+    const untilMs = this.#book.hiddenUntilMs()
+    return Array.from(names, (name) => instruments.named(name)).flatMap((one) => {
+      if (one.isRetired) return []
+      const info = one.describe()
+      return { ...info, openOrders: info.openOrders - one.open.expiries.allDue(untilMs).length }
+    })
   }
 }
 

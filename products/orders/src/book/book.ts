@@ -30,7 +30,7 @@ import {
   typeOf,
 } from '../format/chunks.ts'
 import { idOf, priceOf, readOrder, sideOf, unfilledOf } from '../format/record.ts'
-import { formatVersion, keyspaces, putValue, reportsFormatVersion } from '../format/schema.ts'
+import { deleteValue, formatVersion, keyspaces, putValue, reportsFormatVersion } from '../format/schema.ts'
 import { assertFitsV1, needsUpgrade } from '../format/v1.ts'
 import { recordOf } from '../open/rows.ts'
 import type { Depth, OrderChange } from '../types.ts'
@@ -38,6 +38,7 @@ import { DeprecatedBook } from './book-deprecated.ts'
 import { type Counters, type Instrument, Instruments, putFormatMarker, type Settings } from './instruments.ts'
 import { depthOf } from './queries.ts'
 import { loadInstruments, loadOrders } from './replay.ts'
+import { retiredKinds } from './retired.ts'
 
 export class Book extends DeprecatedBook {
   readonly owner: ShardOwner
@@ -56,6 +57,10 @@ export class Book extends DeprecatedBook {
   joinsEvents: () => boolean = () => true
   /** Whether report ids and late fills may be written. */
   writesReports: () => boolean = () => true
+  /** Whether expiry is held back (settle-mark.ts), so that queries must hide the orders that are past their time. */
+  hidesDue = false
+  /** Whether the next write that changes an order also deletes the settle mark. */
+  dropsSettleMark = false
   /** Called for each event that another replica or process has written, once the book has applied it. */
   onFollowed: (instrument: Instrument, chunk: DataView, event: number) => void = () => {}
   /** Called after a transaction is written, for each instrument that has new events in its `pending` list. */
@@ -78,7 +83,12 @@ export class Book extends DeprecatedBook {
   }
 
   depth(name: string, levelCount: number): Depth {
-    return depthOf(this.instruments.loaded(name), levelCount)
+    return depthOf(this.instruments.loaded(name), levelCount, this.hiddenUntilMs())
+  }
+
+  /** An order in memory counts as expired if its expiry time is at most this. It is 0 unless expiry is held back. */
+  hiddenUntilMs(): number {
+    return this.hidesDue ? this.owner.now() : 0
   }
 
   /** Whether the instrument's records must still be written in storage format 1, because older nodes may read them. */
@@ -227,6 +237,8 @@ export class Book extends DeprecatedBook {
         this.events.writeTo(batch, instrument)
         instrument.writeTo(batch)
       }
+      const dropsMark = this.dropsSettleMark && this.#touched.some(({ pending }) => pending.length > 0)
+      if (dropsMark) deleteValue(batch, keyspaces.retiredIndex, [retiredKinds.settle])
       const changes = batch.changes()
       if (changes.length === 0) return result
       // The batch gets a revision of its own, because followers resume by revision.
@@ -234,6 +246,7 @@ export class Book extends DeprecatedBook {
       if (alongside === undefined) owner.write(changes)
       else owner.writeWith(changes, alongside)
       owner.endBatch()
+      if (dropsMark) this.dropsSettleMark = false
       return result
     } catch (error) {
       for (const instrument of this.#touched) this.#rollBack(instrument)

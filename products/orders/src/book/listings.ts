@@ -19,7 +19,7 @@ import { u48Max } from '../format/schema.ts'
 import { recordOf } from '../open/rows.ts'
 import { type Execution, type ListQuery, limits, type Order } from '../types.ts'
 import type { Book } from './book.ts'
-import { holdingsOf, orderAt, userOf } from './queries.ts'
+import { holdingsOf, liveRows, orderAt, userOf } from './queries.ts'
 import { hashOfUser, readSpans, retiredKinds, spansPerRead, type UserSpan } from './retired.ts'
 
 export type Listing = 'open' | 'finished' | 'trades'
@@ -148,7 +148,7 @@ export function listOpen(book: Book, { user, instrument: name, after, from, coun
   const found = holdingsOf(book, name, user).flatMap(({ instrument, rows }) => {
     const { view } = instrument.open.rows
     const newest = []
-    for (const row of rows().reverse()) {
+    for (const row of liveRows(book, instrument, rows()).reverse()) {
       const at = recordOf(row)
       const one = { time: createdAtOf(view, at), instrument: instrument.name, sequence: idOf(view, at), row }
       if (one.time >= from && compare(one, after) > 0 && newest.push(one) === count) break

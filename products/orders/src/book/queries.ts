@@ -4,16 +4,16 @@
  */
 
 import { formatUnits } from '@orbitkv/records'
-import { amountOf } from '../commands/amounts.ts'
+import { type Amount, add, amountOf, subtract } from '../commands/amounts.ts'
 import { assertText, badRequest, integerIn } from '../commands/checks.ts'
 import { readRef } from '../commands/commands.ts'
 import { CommandDraft, type TextInput } from '../commands/draft.ts'
 import { ordersErrors } from '../errors.ts'
 import { type Archived, finishedOrderOf, type KeptEvent } from '../events/kept.ts'
-import { hasClientOrderId, hasUser, idOf, readOrder } from '../format/record.ts'
+import { hasClientOrderId, hasUser, idOf, readOrder, unfilledOf } from '../format/record.ts'
 import { u48Max } from '../format/schema.ts'
 import { hashText, userKey } from '../index/keys.ts'
-import type { Position } from '../open/open-orders.ts'
+import type { OpenOrders, Position } from '../open/open-orders.ts'
 import { recordOf } from '../open/rows.ts'
 import {
   type ActiveQuery,
@@ -95,7 +95,10 @@ export function findRef(book: Book, instrument: Instrument, ref: OrderRef): Foun
 export function getOrder(book: Book, ref: OrderRef): Order | Archived | undefined {
   const instrument = book.instruments.loaded(ref.instrument)
   const found = findRef(book, instrument, ref)
-  return typeof found === 'number' ? orderAt(instrument, found) : found && finishedOrderOf(found, instrument.name)
+  if (typeof found !== 'number') return found && finishedOrderOf(found, instrument.name)
+  if (!instrument.open.expiries.isDue(found, book.hiddenUntilMs())) return orderAt(instrument, found)
+  const { priority: _, ...order } = orderAt(instrument, found)
+  return { ...order, state: 'expired', remaining: '0' }
 }
 
 export function executionsOf(book: Book, query: ExecutionQuery): Execution[] {
@@ -148,6 +151,12 @@ export function holdingsOf(
   return found.sort((a, b) => (a.instrument.name < b.instrument.name ? -1 : 1))
 }
 
+/** Leaves out the orders whose expiry is held back. */
+export function liveRows(book: Book, { open }: Instrument, rows: number[]): number[] {
+  const untilMs = book.hiddenUntilMs()
+  return untilMs === 0 ? rows : rows.filter((row) => !open.expiries.isDue(row, untilMs))
+}
+
 /** A page of a user's open orders, sorted by instrument name and id. */
 export function activeOrders(book: Book, { user, instrument: name, after, limit = 1000 }: ActiveQuery): Order[] {
   integerIn('limit', limit, 1, limits.pageOrdersMax)
@@ -156,7 +165,7 @@ export function activeOrders(book: Book, { user, instrument: name, after, limit 
   for (const { instrument, rows } of holdingsOf(book, name, user)) {
     if (after && instrument.name < after.instrument) continue
     const afterId = instrument.name === after?.instrument ? after.id : 0
-    for (const row of rows()) {
+    for (const row of liveRows(book, instrument, rows())) {
       if (idOf(instrument.open.rows.view, recordOf(row)) > afterId && orders.push(orderAt(instrument, row)) === limit)
         return orders
     }
@@ -164,14 +173,29 @@ export function activeOrders(book: Book, { user, instrument: name, after, limit 
   return orders
 }
 
-export function depthOf({ open, counters }: Instrument, levelCount: number): Depth {
+/** What the orders that are past their expiry time add to each price level. */
+function dueByLevel(open: OpenOrders, untilMs: number): Map<number, { unfilled: Amount; count: number }> {
+  const due = new Map<number, { unfilled: Amount; count: number }>()
+  for (const row of open.expiries.allDue(untilMs)) {
+    const level = open.levels.of(row)
+    const { unfilled = 0, count = 0 } = due.get(level) ?? {}
+    due.set(level, { unfilled: add(unfilled, unfilledOf(open.rows.view, recordOf(row), open)), count: count + 1 })
+  }
+  return due
+}
+
+export function depthOf({ open, counters }: Instrument, levelCount: number, hiddenUntilMs: number): Depth {
   integerIn('levels', levelCount, 1, limits.depthLevelsMax)
+  const hidden = hiddenUntilMs === 0 ? undefined : dueByLevel(open, hiddenUntilMs)
   const read = (side: Side): Level[] => {
     const levels: Level[] = []
     open.levels.scan(side, undefined, (level) => {
+      const due = hidden?.get(level)
+      const orders = open.levels.count(level) - (due?.count ?? 0)
+      if (orders === 0) return true
       const price = formatUnits(open.levels.price(level), open.priceScale)
-      const quantity = formatUnits(open.levels.total(level), open.quantityScale)
-      return levels.push({ price, quantity, orders: open.levels.count(level) }) < levelCount
+      const quantity = formatUnits(subtract(open.levels.total(level), due?.unfilled ?? 0), open.quantityScale)
+      return levels.push({ price, quantity, orders }) < levelCount
     })
     return levels
   }
@@ -182,14 +206,17 @@ export function depthOf({ open, counters }: Instrument, levelCount: number): Dep
  * Returns a page of open orders in priority order. The cursor holds all the state, so any replica can serve the next
  * page.
  */
-export function snapshotOf(instrument: Instrument, { cursor, limit = 1000 }: SnapshotQuery): SnapshotPage {
+export function snapshotOf(book: Book, { instrument: name, cursor, limit = 1000 }: SnapshotQuery): SnapshotPage {
+  const instrument = book.instruments.loaded(name)
   integerIn('limit', limit, 1, limits.pageOrdersMax)
   const { sequence, position } =
     cursor === undefined
       ? { sequence: instrument.counters.sequence, position: undefined }
       : parseCursor(cursor, instrument)
   const rows: number[] = []
-  const isLast = instrument.open.scan(position, sequence, (row) => rows.push(row) <= limit)
+  const untilMs = book.hiddenUntilMs()
+  const visit = (row: number): boolean => instrument.open.expiries.isDue(row, untilMs) || rows.push(row) <= limit
+  const isLast = instrument.open.scan(position, sequence, visit)
   const orders = rows.slice(0, limit).map((row) => orderAt(instrument, row))
   if (isLast) return { sequence, orders, next: undefined }
   const { side, price, priceScale, priority, id } = instrument.open.positionOf(rows[limit - 1]!)

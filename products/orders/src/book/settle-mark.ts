@@ -1,6 +1,9 @@
 /**
  * The mark of a store whose orders have a `settle` function. An order that expired without that function would leave
- * the caller's own keys, such as reserved cash, wrong for good. Spec: docs/formats/orders-v6.md
+ * the caller's own keys, such as reserved cash, wrong for good. So a program without it holds back expiry until it changes
+ * an order. A server can never have the function, and deletes the mark with that change.
+ *
+ * Spec: docs/formats/orders-v6.md
  */
 
 import { OrbitError, warnOnce } from '@orbitkv/base'
@@ -27,9 +30,12 @@ export function putSettleMark(book: Book): boolean {
   }
 }
 
-export function warnOfMissingSettle(path: string): void {
+export function warnOfMissingSettle(path: string, isServer: boolean): void {
+  const remedy = isServer
+    ? 'The first change also ends this state for good. To end it now, expire or cancel an order'
+    : 'Pass settle to openOrders, or open the store with readOnly'
   warnOnce(
     'ORBIT_ORDERS_WITHOUT_SETTLE',
-    `the orders in ${path} were opened without their settle function. No order expires until this program changes one, and its changes are not settled. Pass settle to openOrders, or open the store with readOnly`,
+    `the orders in ${path} were opened without their settle function. No order expires until this program changes one, and its changes are not settled. ${remedy}`,
   )
 }

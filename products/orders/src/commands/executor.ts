@@ -17,6 +17,7 @@ import {
   findById,
   findOrder,
   holdingsOf,
+  liveRows,
   orderOfFound,
   viewOfFound,
 } from '../book/queries.ts'
@@ -44,7 +45,7 @@ import { recordOf } from '../open/rows.ts'
 import { limits, type OrderChange, type OrderFilter, type Side, sides } from '../types.ts'
 import { add, subtract } from './amounts.ts'
 import { assertText, badRequest, badSide, integerIn } from './checks.ts'
-import { type CommandBatch, type CommandDraft, Outcome } from './draft.ts'
+import { type CommandBatch, type CommandDraft, Outcome, type TextInput } from './draft.ts'
 import { badType } from './fields.ts'
 import { ArchivedRows, recordForLateFill, reportsNeedUpgrade } from './late-fills.ts'
 import { Lookahead, type Upcoming } from './lookahead.ts'
@@ -276,7 +277,7 @@ export class Executor {
     rules.check(price, quantity)
     if (expiresAt !== 0 && expiresAt <= this.#nowMs) throw badExpiry()
     const { openOrdersMax: max } = rules
-    if (max !== unlimited && open.accounts.count(open.accounts.find(keyOfUser | 0, user.view, 0, user.length)) >= max)
+    if (max !== unlimited && this.#openCount(instrument, keyOfUser, user) >= max)
       throw ordersErrors.open_order_limit({ max, instrument: instrument.name })
     if (rules.ordersPerSecondMax !== unlimited) this.#checkRate(instrument, keyOfUser)
 
@@ -298,6 +299,13 @@ export class Executor {
     this.#report(view, order, id, false)
   }
 
+  #openCount(instrument: Instrument, keyOfUser: number, user: TextInput): number {
+    const { open } = instrument
+    const account = open.accounts.find(keyOfUser | 0, user.view, 0, user.length)
+    if (account === 0 || !this.#book.hidesDue) return open.accounts.count(account)
+    return liveRows(this.#book, instrument, open.rowsOf(account)).length
+  }
+
   #repeatPlacement(instrument: Instrument, command: CommandDraft, found: number | KeptEvent): void {
     const view = viewOfFound(found, instrument)
     const order = orderOfFound(found)
@@ -308,7 +316,7 @@ export class Executor {
       instrument.rules.quantity.parse(command.quantity)
       throw ordersErrors.client_id_reused({ id })
     }
-    this.#report(view, order, id, true)
+    this.#reportDuplicate(instrument, found, id)
   }
 
   #change(instrument: Instrument, type: Transition, command: CommandDraft): void {
@@ -348,7 +356,7 @@ export class Executor {
     if (earlier === undefined) return false
     const sequence = sequenceOf(earlier.view, earlier.event)
     if (!isSameReport(command, earlier)) throw ordersErrors.report_id_reused({ id, sequence })
-    this.#reportDuplicate(instrument, id, sequence)
+    this.#reportDuplicate(instrument, found, sequence)
     return true
   }
 
@@ -442,14 +450,15 @@ export class Executor {
   #repeatTrade(instrument: Instrument, command: CommandDraft, earlier: KeptEvent): void {
     const sequence = sequenceOf(earlier.view, earlier.event)
     if (!isSameTrade(command, earlier)) throw ordersErrors.trade_id_reused({ sequence })
-    this.#reportDuplicate(instrument, command.sellId!, sequence)
+    this.#reportDuplicate(instrument, findById(this.#book, instrument, command.sellId!)!, sequence)
     this.#reportAsSell()
-    this.#reportDuplicate(instrument, command.id!, sequence)
+    this.#reportDuplicate(instrument, findById(this.#book, instrument, command.id!)!, sequence)
   }
 
-  #reportDuplicate(instrument: Instrument, id: number, sequence: number): void {
-    const found = findById(this.#book, instrument, id)!
+  #reportDuplicate(instrument: Instrument, found: number | KeptEvent, sequence: number): void {
     this.#report(viewOfFound(found, instrument), orderOfFound(found), sequence, true)
+    if (typeof found === 'number' && instrument.open.expiries.isDue(found, this.#book.hiddenUntilMs()))
+      this.#outcome.state = 'expired'
   }
 
   #tradedRow(instrument: Instrument, side: Side, id: number, version: number | undefined): number {

@@ -68,10 +68,19 @@ export function assertField(value: object, field: string, kind: ArgumentKind): v
   if (meant !== undefined) throw badRequest(field.slice(0, 64), `spelled ${meant}`)
   if (orderTerms.has(name) || (kind === 'list' && foreignToLists.includes(field)))
     throw badRequest(field.slice(0, 64), `left out; the fields here are ${known.join(', ')}`)
-  // Programs may have fields of their own that resemble these, so a misspelling is not refused.
+  checkReportField(value, field, false)
+}
+
+/**
+ * Warns if the field misspells `reportId` or `allowLate`. Programs may have fields of their own that resemble these, so
+ * only a strict store refuses it.
+ */
+export function checkReportField(command: object, field: string, isStrict: boolean): void {
+  const given = command as Record<string, unknown>
+  if (given[field] === undefined || terms.includes(field)) return
   const reportFields = reportFieldsOf(given.type)
-  if (reportFields.some((one) => given[one] === undefined && misspells(name, one.toLowerCase())))
-    checkOptionNames({ [field]: true }, reportFields, String(given.type))
+  if (reportFields.some((one) => given[one] === undefined && misspells(folded(field), one.toLowerCase())))
+    checkOptionNames({ [field]: true }, reportFields, String(given.type), isStrict)
 }
 
 /** Longer words may differ more. Most short words are within two edits of some other word. */

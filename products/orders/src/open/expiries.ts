@@ -29,6 +29,23 @@ export class Expiries {
     return rows
   }
 
+  /** Returns all the rows whose time has passed, in no order. */
+  allDue(nowMs: number): number[] {
+    const { items: heap, length } = this.#heap
+    const rows: number[] = []
+    const positions = [1]
+    for (const position of positions) {
+      if (position >= length || this.#timeOf(heap[position]!) > nowMs) continue
+      rows.push(heap[position]!)
+      positions.push(2 * position, 2 * position + 1)
+    }
+    return rows
+  }
+
+  isDue(row: number, nowMs: number): boolean {
+    return this.#timeOf(row) !== 0 && this.#timeOf(row) <= nowMs
+  }
+
   /** Adds a row that may have been removed while its order stayed open. */
   resume(row: number): void {
     if (this.#rows.words[row + link.expiry] === 0) this.add(row)

@@ -1,0 +1,92 @@
+/** Orders that are opened without their `settle` function: what queries show, and how the state ends. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { hostStore } from '@orbitkv/shard'
+import { Orders } from '../orders.ts'
+import { openStore, placement, temporaryFolder } from '../orders-suite.ts'
+import { ordersService } from '../service.ts'
+
+const instruments = { BTC: { tick: '1', lot: '1', openOrdersMax: 4 } }
+const first = { instrument: 'BTC', id: 1 }
+
+/** A store whose orders had a `settle` function. Orders 1 to 3 are past their time, and order 4 has none. */
+async function setUp(t: TestContext) {
+  const clock = new SimulatedClock()
+  let host: ReturnType<typeof hostStore> | undefined
+  t.after(() => {
+    host?.stop()
+    return store.close()
+  })
+  const store = await openStore(temporaryFolder(t), { clock })
+  function start(opener: 'server' | 'writer', settle?: () => void): Orders {
+    host?.stop()
+    host = hostStore(store, clock, assert.ifError)
+    host.register(ordersService({ instruments }, undefined, settle, opener))
+    return new Orders(host.router)
+  }
+  const expiresAt = clock.now() + 1000
+  const placements = [
+    placement('a', { price: '101', quantity: '1', expiresAt }),
+    placement('b', { price: '100', quantity: '2', expiresAt }),
+    placement('c', { price: '200', quantity: '1', side: 'sell', expiresAt }),
+    placement('d', { price: '100', quantity: '5' }),
+  ]
+  await start('writer', () => {}).execute(placements, { atomic: true })
+  const expiredCount = async (orders: Orders): Promise<number> => {
+    await clock.advanceAwaiting(2000)
+    return (await orders.history({ instrument: 'BTC', after: 0 })).events.filter(({ type }) => type === 'expired')
+      .length
+  }
+  return { clock, start, placements, expiredCount }
+}
+
+test('an order whose expiry is held back is not shown as live, cannot trade and takes no place', async (t) => {
+  const { start, placements, expiredCount } = await setUp(t)
+  const orders = start('writer')
+  assert.equal((await orders.get(first))!.state, 'open')
+  assert.equal(await expiredCount(orders), 0)
+
+  const view = async () => ({
+    order: { ...(await orders.get(first)), version: 0, updatedAt: 0 },
+    depth: { ...(await orders.depth('BTC', 1)), sequence: 0 },
+    active: await orders.active({ user: 'ann', limit: 1 }),
+    listed: await orders.listOpen({ user: 'ann' }),
+    snapshot: { ...(await orders.snapshot({ instrument: 'BTC', limit: 1 })), sequence: 0 },
+    count: (await orders.instruments())[0]!.openOrders,
+    repeated: (await orders.place(placements[0]!)).state,
+  })
+  const held = await view()
+  assert.deepEqual(held.depth, { sequence: 0, bids: [{ price: '100', quantity: '5', orders: 1 }], asks: [] })
+  for (const command of [
+    { type: 'fill', ...first, quantity: '1' },
+    { type: 'amend', ...first, price: '99' },
+    { type: 'trade', instrument: 'BTC', tradeId: 't', buyId: 4, sellId: 3, price: '100', quantity: '1' },
+  ] as const)
+    await assert.rejects(orders.executeOne(command), { code: 'orders.illegal_transition' })
+  assert.equal(await expiredCount(orders), 0)
+
+  const { id } = await orders.place(placement('e'))
+  await orders.cancel({ ...first, id })
+  assert.equal(await expiredCount(orders), 3)
+  assert.deepEqual(held, await view())
+})
+
+for (const opener of ['server', 'writer'] as const) {
+  test(`a ${opener} that changes an order ${opener === 'server' ? 'deletes' : 'keeps'} the mark`, async (t) => {
+    const { clock, start, expiredCount } = await setUp(t)
+    let orders = start(opener)
+    await orders.halt('BTC')
+    await orders.resume('BTC')
+    await assert.rejects(orders.execute([placement('e', { price: '0.5' })], { atomic: true }))
+    assert.equal(await expiredCount(orders), 0)
+
+    orders = start(opener)
+    assert.equal(await expiredCount(orders), 0)
+    await orders.expire(first)
+    assert.equal(await expiredCount(orders), 3)
+    await orders.place(placement('f', { expiresAt: clock.now() + 1000 }))
+    assert.equal(await expiredCount(start(opener)), opener === 'server' ? 4 : 3)
+  })
+}
