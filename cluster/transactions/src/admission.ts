@@ -17,9 +17,9 @@ import { type Router, routingErrors } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import { type Message, serviceName } from './protocol.ts'
 
-const runningPartsMax = 3072
+const runningPartsMax = 1536
 /** A transaction costs its coordinator about as much as this many parts, however few it has. */
-const partsMin = 6
+const partsMin = 3
 const waitingMax = 65_536
 /** The time without a message after which a transaction is slow, and the time limit of a probe. */
 const slowMs = 500
@@ -46,6 +46,8 @@ export class Place {
   readonly deadlineMs: number
   /** The shards whose replies it awaits. */
   readonly awaited: Set<number> = new Set()
+  /** It awaits the end of a snapshot's pause, which has a time limit and holds back new transactions too. */
+  isPaused = false
   startedMs = 0
   /** When it last sent a message or got a reply. */
   progressMs = 0
@@ -70,7 +72,7 @@ export class Place {
 
   /** Without a message under way, it awaits a lock or a commit of its own shard. */
   get blockers(): number[] {
-    return this.awaited.size === 0 ? [this.shard.id] : [...this.awaited]
+    return this.awaited.size === 0 && !this.isPaused ? [this.shard.id] : [...this.awaited]
   }
 }
 
@@ -81,7 +83,7 @@ export class Admission {
   /** In arrival order. It is empty unless the running transactions have reached their limit. */
   readonly #waiting = new Map<Place, PromiseWithResolvers<void>>()
   #waitingParts = 0
-  #lastDeadlineMs = 0
+  #latestDeadlineMs = 0
   #meanRunMs = 0
   #sweepAtMs = 0
   readonly #probed = new Set<number>()
@@ -99,7 +101,7 @@ export class Admission {
     const turn = Promise.withResolvers<void>()
     this.#waiting.set(place, turn)
     this.#waitingParts += place.parts
-    this.#lastDeadlineMs = place.deadlineMs
+    this.#latestDeadlineMs = Math.max(this.#waiting.size > 1 ? this.#latestDeadlineMs : 0, place.deadlineMs)
     return turn.promise
   }
 
@@ -155,10 +157,10 @@ export class Admission {
     }
   }
 
-  /** If the last in the queue has no time to spare either, as at the end of a burst, a refusal would help nobody. */
+  /** If nobody in the queue has time to spare, as at the end of a burst, a refusal would help nobody. */
   #isLate({ deadlineMs }: Place, nowMs: number): boolean {
     const endMs = nowMs + runFactor * this.#meanRunMs
-    return nowMs >= deadlineMs || (endMs >= deadlineMs && endMs < this.#lastDeadlineMs)
+    return nowMs >= deadlineMs || (endMs >= deadlineMs && endMs < this.#latestDeadlineMs)
   }
 
   /** Clients pause for `waitMs` before they try again, or give up, so a long queue is not also flooded with retries. */

@@ -106,7 +106,11 @@ export class Coordinator {
         if (participants.length > 0) this.#gate.noteDecided(id)
         return undefined
       }
-      while ((await loadAndRun(this.#shard, decide)) === 'paused') await this.#gate.opened
+      while ((await loadAndRun(this.#shard, decide)) === 'paused') {
+        place.isPaused = true
+        await this.#gate.opened
+        place.isPaused = false
+      }
     } finally {
       if (decided === undefined) this.#known.delete(id)
       transaction.end(decided === undefined ? 'aborted' : 'decided')
