@@ -5,6 +5,8 @@ import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { collect, openShards, serve } from '@orbitkv/http/suite'
 import { realClock } from '@orbitkv/runtime'
+import { portableClock } from '@orbitkv/runtime/portable'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { type ConnectOptions, clientErrors, connect, utf8 } from 'orbitkv/client'
 import { eventually } from '../support/wait.ts'
 import { interceptRequests } from './places.ts'
@@ -115,6 +117,30 @@ test('batches with a common key are in flight together, and one that arrives ear
     assert.equal(server.replies.filter((route) => route !== 'cluster').length, requests)
     assert.equal((await collect(db.history(key))).map(({ value }) => Buffer.from(value)).join(), '4,3,2,1')
   }
+})
+
+test('in an outage, the writes of one key each fail at their own timeout', async (t) => {
+  const { db } = await start(t, { timeout: 1000 })
+  const clock = new SimulatedClock()
+  t.mock.method(portableClock, 'monotonic', () => clock.monotonic())
+  t.mock.method(portableClock, 'after', (ms: number, run: () => void) => clock.after(Math.max(ms, 0), run))
+  interceptRequests(t, db, () => new Promise(() => {}))
+  const pass = async (ms: number): Promise<void> => {
+    for (let left = ms; left > 0; left -= 50) {
+      for (let turns = 0; turns < 3; turns++) await realClock.turn()
+      await clock.advanceSettling(50)
+    }
+  }
+  const put = () => db.put('a', '')
+  const batch = () => db.batch().put('a', '').commit()
+  const failures: Promise<unknown>[] = []
+  for (const write of [put, put, put, batch, batch, put, () => db.delete('a'), batch]) {
+    const calledMs = clock.monotonic()
+    failures.push(write().catch(({ code }) => [code, Math.round((clock.monotonic() - calledMs) / 100)]))
+    await pass(200)
+  }
+  await pass(2000)
+  for (const failure of await Promise.all(failures)) assert.deepEqual(failure, ['client.timeout', 10])
 })
 
 test('close waits for the writes that wait for their turn', async (t) => {

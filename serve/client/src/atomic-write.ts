@@ -32,10 +32,10 @@ export function writeAtomically(remote: Remote, write: AtomicWrite, options: Wri
   const { conditions, operations } = write
   const kind = conditions?.length ? 'commit' : hasIndexes(remote, operations) ? 'indexed' : 'batch'
   const receipt = kind === 'batch' ? receiptFor(remote, operations, options) : undefined
-  const send = (after?: readonly ReceiptName[]): Promise<Written> =>
+  const send = (after?: readonly ReceiptName[], timeout = options.timeout): Promise<Written> =>
     receipt === undefined
-      ? writeNow(remote, write, options)
-      : sendWrite(remote, { ...write, after }, options, { 'idempotency-key': receipt.idempotencyKey })
+      ? writeNow(remote, write, kind === 'indexed' ? options : { ...options, timeout })
+      : sendWrite(remote, { ...write, after }, { ...options, timeout }, { 'idempotency-key': receipt.idempotencyKey })
   return turns.run(kind, operations, send, options.signal, transport.timeoutOf(options), receipt)
 }
 

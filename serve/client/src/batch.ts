@@ -107,8 +107,13 @@ export class Batch {
     signal.addEventListener('abort', caller.onAbort)
   }
 
+  /** Fails an operation unless it has ended. It is not sent again. */
+  fail(index: number, error: unknown): void {
+    this.#take(index)?.reject(error)
+  }
+
   /** Sends the batch, with retries. Calls `onEnd` once every operation has ended, before the last callers resume. */
-  async send(lanes: Lanes, onEnd: () => void): Promise<void> {
+  async send(lanes: Lanes, onEnd: (hasFailed?: boolean) => void): Promise<void> {
     const transport = this.#transport
     const { isWrite, hasKeys, timeoutMs } = this.#options
     this.#isPacked = transport.isUpgraded && !hasKeys
@@ -123,7 +128,7 @@ export class Batch {
       })
     } catch (error) {
       for (const index of this.#openIndexes()) this.#take(index)?.reject(error)
-      onEnd()
+      onEnd(true)
     }
     if (taken !== undefined) lanes.release(taken.lane)
   }

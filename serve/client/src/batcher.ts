@@ -10,6 +10,7 @@ import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { type PackedOperation, type PackedResult, packedOperationsMax } from '@orbitkv/wire'
 import { Batch, type BatchOptions, Lanes } from './batch.ts'
 import { checkBytes, checkOptions, type NamedKeyspace } from './encoding.ts'
+import { clientErrors } from './errors.ts'
 import { endOf, hashOf, type KeyTurns, type Turn } from './key-turns.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Transport } from './transport.ts'
@@ -51,6 +52,9 @@ class BatchTurn implements Turn {
   readonly group: Group
   /** The hashes of the keys that it writes. */
   readonly hashes: number[] = []
+  hasFailed = false
+  /** For a follower: resolves when it may start, to whether the earlier write has failed. */
+  start: Promise<boolean | undefined> | undefined
   readonly #turns: KeyTurns | undefined
   #isSent = false
   #ended: Promise<void> | undefined
@@ -72,10 +76,24 @@ class BatchTurn implements Turn {
 
   send(lanes: Lanes): void {
     this.#isSent = true
-    void this.batch.send(lanes, () => {
+    void this.batch.send(lanes, (hasFailed) => {
+      if (hasFailed) this.hasFailed = true
       this.#turns?.end(this, this.hashes)
       this.#onEnd?.()
     })
+  }
+
+  /** Makes the operation that was added last fail at its own timeout, if the earlier write fails. */
+  limitLast(): void {
+    if (this.start === undefined) return
+    const { timeoutMs } = this.group.options
+    const index = this.batch.size - 1
+    const deadlineMs = clock.monotonic() + timeoutMs
+    const expire = (): void => {
+      this.hasFailed = true
+      this.batch.fail(index, clientErrors.timeout({ timeoutMs, reason: 'no reply' }))
+    }
+    void this.start.then((hasFailed) => hasFailed && clock.after(deadlineMs - clock.monotonic(), expire))
   }
 
   hasRoom(bytes: number): boolean {
@@ -128,6 +146,7 @@ export class Batcher {
       const last = turns?.last.get(hash)
       const turn = this.#turnFor(group, key, key.length + (value?.length ?? 0), last, turns)
       turn.batch.add(operation, { resolve, reject, decode, idempotencyKey, signal })
+      turn.limitLast()
       if (turns === undefined || turn === last) return
       turns.last.set(hash, turn)
       turn.hashes.push(hash)
@@ -180,7 +199,10 @@ export class Batcher {
       last.followers ??= {}
       last.followers[range + optionsNameOf(group)] = turn
       // The callers of the earlier write may write again at once, so the batch stays open for this iteration.
-      void endOf([last], options.timeoutMs)?.then(() => clock.defer(() => turn.send(this.#lanes)))
+      turn.start = endOf([last], options.timeoutMs)?.then(() => {
+        clock.defer(() => turn.send(this.#lanes))
+        return last.hasFailed
+      })
     }
     return turn
   }

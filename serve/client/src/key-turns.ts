@@ -29,6 +29,8 @@ export interface Turn {
   /** Resolves when its request is sent. Undefined if that happened at once. */
   sent?: Promise<unknown> | undefined
   readonly kind?: WriteKind
+  /** The wait for a write that fails counts against the timeouts of those behind it. A queue that moves times nobody out. */
+  hasFailed?: boolean
   /** It never rejects. */
   readonly ended: Promise<unknown>
 }
@@ -43,7 +45,7 @@ export class KeyTurns {
   run<Result>(
     kind: WriteKind,
     keys: readonly Pick<Operation, 'keyspace' | 'key'>[],
-    write: (after?: readonly ReceiptName[]) => Promise<Result>,
+    write: (after?: readonly ReceiptName[], leftMs?: number) => Promise<Result>,
     signal: AbortSignal | null | undefined,
     waitMsMax?: number,
     receipt?: ReceiptName,
@@ -54,10 +56,16 @@ export class KeyTurns {
       (turn) => kind !== 'commit' || turn.kind !== 'merge',
     )
     const start = endOf(earlier, waitMsMax)
+    const deadlineMs = clock.monotonic() + (waitMsMax ?? 0)
+    const leftMs = (): number | undefined => {
+      // A batch behind this one may start before this one fails too.
+      turn.hasFailed = earlier.some(({ hasFailed }) => hasFailed)
+      return turn.hasFailed ? Math.max(1, Math.ceil(deadlineMs - clock.monotonic())) : undefined
+    }
     const writeAt = (moment: Promise<unknown> | undefined, after?: readonly ReceiptName[]): Promise<Result> =>
       moment === undefined
         ? write()
-        : raceAbort(moment, signal ?? undefined, () => signal?.throwIfAborted()).then(() => write(after))
+        : raceAbort(moment, signal ?? undefined, () => signal?.throwIfAborted()).then(() => write(after, leftMs()))
     const receipts = earlier.flatMap((turn) => turn.receipt ?? [])
     const isEarly = start !== undefined && receipt !== undefined && receipts.length === earlier.length
     const sent = isEarly ? Promise.race([start, Promise.all(earlier.map((turn) => turn.sent))]) : start
@@ -70,7 +78,15 @@ export class KeyTurns {
     const written = isEarly ? writeAt(sent, receipts).catch(retryInTurn) : writeAt(start)
     const end = (): void => this.end(turn, hashes)
     // A write that is aborted while it waits must not let the next one start early.
-    const turn: Turn = { kind, receipt, sent, ended: written.then(end, () => start?.then(end) ?? end()) }
+    const succeed = (): void => {
+      turn.hasFailed = false
+      end()
+    }
+    const fail = (): unknown => {
+      turn.hasFailed = true
+      return start?.then(end) ?? end()
+    }
+    const turn: Turn = { kind, receipt, sent, ended: written.then(succeed, fail) }
     if (kind !== 'commit') for (const hash of hashes) this.last.set(hash, turn)
     if (start !== undefined || kind === 'indexed' || kind === 'merge') this.#unsent.add(turn)
     return written
