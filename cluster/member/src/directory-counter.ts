@@ -26,7 +26,7 @@ const retainedRevisionsMax = 250_000
 /** While the coordinator retains more revisions than that, only one of this many intervals ends with a raise. */
 const intervalsPerSlowRaise = 200
 const uncompactedText =
-  'etcd keeps a long history, so an old copy of this node may go unnoticed; turn on its automatic compaction'
+  'etcd keeps a long history, so an old copy of this node may go unnoticed; compact it automatically and often'
 
 export interface CounterContext {
   /** The direct connection. */
