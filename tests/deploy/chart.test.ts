@@ -130,6 +130,14 @@ test('the backup job logs in as backup.user', { skip: noHelm }, async (t) => {
   assert.match(manifests, /--url, "redis:\/\/ops%40shop@orbit\./)
 })
 
+test("extraEnv replaces the default user's password, and the job keeps its own", { skip: noHelm }, async (t) => {
+  const extraEnv = [{ name: 'ORBIT_REDIS_REQUIREPASS', value: '' }]
+  const values = JSON.stringify({ backup: { target: 's3://bucket/orbit', user: 'ops' }, extraEnv })
+  const manifests = await tools(temporaryFolder(t).path).helm('template orbit', values)
+  assert.deepEqual(manifests.match(/\{.*REQUIREPASS.*/g), Array(2).fill(JSON.stringify(extraEnv[0])))
+  assert.match(manifests, /ORBIT_REDIS_PASSWORD, valueFrom/)
+})
+
 test('only an explicit empty target says that backups are off on purpose', { skip: noHelm }, async (t) => {
   const { helm } = tools(temporaryFolder(t).path)
   assert.doesNotMatch(await helm('template orbit', '{}'), /target = /)

@@ -14,7 +14,9 @@ env:
   - { name: ORBIT_NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
   - { name: ORBIT_CLUSTER_ADVERTISE, value: "$(ORBIT_NODE_ID).{{ include "orbitkv.domain" . }}" }
   - { name: ORBIT_CLUSTER_SECRET, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: cluster-secret } } }
+  {{- if not (contains `"name":"ORBIT_REDIS_REQUIREPASS"` (toJson .Values.extraEnv)) }}
   - { name: ORBIT_REDIS_REQUIREPASS, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: password } } }
+  {{- end }}
   - { name: MACHINE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
   - { name: NAMESPACE, value: {{ .Release.Namespace | quote }} }
   - { name: ZONE_LABEL, value: {{ .Values.zones.label | quote }} }
