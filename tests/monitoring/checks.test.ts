@@ -80,24 +80,37 @@ test('empty, cut and foreign files leave the old contents in use, and the status
   for (const [name, text] of Object.entries({ ...texts, 'users.acl': users })) {
     const foreign = name === 'key' ? server.certificate : server.key
     const refusal = name === 'users.acl' ? 'cannot reload the users' : 'cannot reload the etcd TLS'
+    const kind = name === 'ca_cert' ? 'ca-bundle' : 'cannot-restart'
     for (const contents of ['', text.slice(0, -40), foreign]) {
       const before = lines(refusal)
       write(name, contents)
       run.child.kill('SIGHUP')
-      await eventually(async () => lines(refusal) > before && (await has('cannot-restart')))
+      await eventually(async () => lines(refusal) > before && (await has(kind)))
+      // A start accepts any bundle, so the server stays healthy.
+      if (name === 'ca_cert') assert.equal(await has('cannot-restart'), false)
       await assertUnchanged(`${name} with ${contents.length} bytes`)
     }
     write(name, text)
     run.child.kill('SIGHUP')
-    await eventually(async () => !(await has('cannot-restart')))
+    await eventually(async () => !(await has(kind)))
   }
 
-  // A start would accept this bundle, so the server stays healthy.
   write('ca_cert', general.certificate + own.certificate.slice(0, -40))
   await eventually(() => has('ca-bundle'))
   await assertUnchanged('a bundle that is cut in its second certificate')
   assert.equal(await has('cannot-restart'), false)
   assert.match((await orbitOk(['config', 'check'], { folder, env })).stdout, /^note .*is incomplete/m)
+
+  const invalid = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n'
+  const annotated = `# Our own\n${own.certificate.replaceAll('CERTIFICATE', 'TRUSTED CERTIFICATE')}# The end`
+  for (const [bundle, client, isFaulty] of [
+    [general.certificate + invalid, stranger, true],
+    [annotated.replaceAll('\n', '\r\n'), app, false],
+  ] as const) {
+    write('ca_cert', bundle)
+    run.child.kill('SIGHUP')
+    await eventually(async () => (await admitted(client)).every(Boolean) && (await has('ca-bundle')) === isFaulty)
+  }
 
   await stop()
   write('ca_cert', '')
@@ -144,9 +157,10 @@ test('an edit with which the next start would fail is a warning until it is undo
   t.after(() => stop('SIGKILL'))
   const raised = async () =>
     (await (await fetch(listeners.metrics)).text()).match(/(?<=^orbit_node_\w+.kind=")(?!disk).*(?=". 1$)/gm)
-  configure('http.port = 8080\netcd.port = 8080\naccess.audit_file = "missing/audit.log"\n')
-  for (const cause of [/next start would fail: .*both use port 8080/, /next start would fail: .*audit_file/])
-    await run.says(cause, 'stderr')
+  const noCertificate = 'etcd.tls_cert_file = "orbit.toml"\netcd.tls_key_file = "orbit.toml"'
+  configure(`http.port = 8080\netcd.port = 8080\naccess.audit_file = "missing/audit.log"\n${noCertificate}\n`)
+  for (const cause of ['both use port 8080', 'tls_cert_file', 'audit_file'])
+    await run.says(new RegExp(`next start would fail: .*${cause}`), 'stderr')
   assert.deepEqual(await raised(), ['next-start'])
   configure('')
   await eventually(async () => (await raised()) === null)

@@ -24,6 +24,8 @@ export interface Bundle {
   readonly fault: string | undefined
   /** Whether the only fault is a last certificate that has no end. */
   readonly isCut: boolean
+  /** Node reads a bundle up to its first fault, and this one has no certificate before that. */
+  readonly trustsNobody: boolean
 }
 
 /** Parses a chain or a CA bundle. */
@@ -32,15 +34,17 @@ export function parseBundle(pem: string): Bundle {
   const blocks = pem.match(/-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*-----END [^-]*-----/g) ?? []
   const certificates: X509Certificate[] = []
   let fault = blocks.length === 0 ? 'the file has no PEM certificate' : undefined
+  let trustsNobody = blocks.length === 0
   for (const [index, block] of blocks.entries()) {
     try {
       certificates.push(new X509Certificate(block))
     } catch {
       fault ??= `certificate ${index + 1} of the file is not valid`
+      trustsNobody ||= index === 0
     }
   }
   const isCut = fault === undefined && pem.split(/^-----BEGIN/m).length > pem.split(/^-----END [^-]*-----/m).length
-  return { certificates, fault: isCut ? 'the last certificate of the file is incomplete' : fault, isCut }
+  return { certificates, fault: isCut ? 'the last certificate of the file is incomplete' : fault, isCut, trustsNobody }
 }
 
 export interface Expiry {

@@ -2,7 +2,8 @@
  * Renews certificates when their files change. The files are polled, because not every file system sends
  * change notifications.
  *
- * Invariant: files that are unreadable, invalid or expired leave the previous certificates in use. That includes the CA bundle.
+ * Invariant: files that are unreadable, invalid or expired leave the previous certificates in use. So does a CA bundle
+ * that is empty or cut.
  */
 
 import { X509Certificate } from 'node:crypto'
@@ -43,8 +44,8 @@ export function bundleFaults(): Map<string, string> {
   return new Map()
 }
 
-/** Node reads a CA bundle up to its first fault, so a start with this one would still admit some peers. */
-class PartlyUsable extends Error {}
+/** A start would accept this CA bundle, so it causes a warning, and the node stays healthy. */
+class RefusedBundle extends Error {}
 
 export class CertificateRenewal {
   readonly #worker: WorkerContext
@@ -81,8 +82,9 @@ export class CertificateRenewal {
     if (bundle?.fault === undefined) return
     const reason = `the CA bundle is unusable: ${bundle.fault}`
     // A fault that the bundle in use has too must not keep the other files from being renewed.
-    if (bundle.certificates.length === 0 && bundleInUse?.certificates.length !== 0) throw new Error(reason)
-    if (bundleInUse?.fault === undefined) throw new PartlyUsable(reason)
+    if (bundle.trustsNobody && !bundleInUse?.trustsNobody)
+      throw this.#source.isNeededToJoin ? new Error(reason) : new RefusedBundle(reason)
+    if (bundle.isCut && !bundleInUse?.isCut) throw new RefusedBundle(reason)
   }
 
   use(next: TlsOptions, fingerprint: string = fingerprintOf(this.#source.paths())): void {
@@ -125,7 +127,7 @@ export class CertificateRenewal {
       logger.tell('info', `reloaded the ${name}`)
     } catch (error) {
       const text = `restore the ${name}: ${messageOf(error)}`
-      if (error instanceof PartlyUsable) this.#worker.shared(bundleFaults).set(name, text)
+      if (error instanceof RefusedBundle) this.#worker.shared(bundleFaults).set(name, text)
       else problems.set(name, { text, paths })
       const failure = `${fingerprint} ${messageOf(error)}`
       if (failure === this.#loggedFailure) return

@@ -5,6 +5,7 @@
 
 import { accessSync, closeSync, constants, existsSync, openSync } from 'node:fs'
 import { dirname } from 'node:path'
+import { hasCode } from '@orbitkv/base'
 import { createAccessRegistry } from '@orbitkv/redis'
 import { createTlsNetwork } from '@orbitkv/runtime'
 import type { ConfigPath } from '../config/keys.ts'
@@ -21,8 +22,8 @@ export interface FileCheck {
   readonly check: Check
   /** `orbit config check` uses this instead. It may run the user's code, or find a fault that does not fail a start. */
   readonly thorough?: Check
-  /** A running server reports a fault of this file with a warning, and stays healthy. */
-  readonly isWarning?: boolean
+  /** Whether a running server reports this fault with a warning, and stays healthy. */
+  readonly isWarning?: (error: unknown) => boolean
 }
 
 /** Each prefix has keys for a certificate, its private key and a CA bundle. */
@@ -32,10 +33,14 @@ export const fileChecks: readonly FileCheck[] = [
   ...tlsPrefixes.flatMap((prefix): FileCheck[] => [
     { key: `${prefix}_ca_cert_file`, check: readPem, thorough: checkBundle },
     { key: `${prefix}_key_file`, check: readPem },
-    { key: `${prefix}_cert_file`, check: (path, config) => checkCertificate(path, config.get(`${prefix}_key_file`)) },
+    {
+      key: `${prefix}_cert_file`,
+      check: (path, config) => checkCertificate(path, config.get(`${prefix}_key_file`)),
+      isWarning: (error) => !hasCode(error, 'cli.tls_file'),
+    },
   ]),
   { key: 'redis.acl_file', check: (_, config) => config.faults.length > 0 || createAccessRegistry(accessOf(config)) },
-  { key: 'access.audit_file', check: checkAppendable, isWarning: true },
+  { key: 'access.audit_file', check: checkAppendable, isWarning: () => true },
   { key: 'backup.key_file', check: (path, config) => config.get('backup.target') === '' || checkBackupKey(path) },
   { key: 'orders.file', check: checkOrders },
   {

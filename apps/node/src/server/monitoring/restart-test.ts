@@ -19,7 +19,7 @@ const testMs = 2 * second
 const dataKey = 'persistence.mmap.data_dir'
 
 /** `check` throws if a start would fail. An empty path is not in use. */
-type Need = readonly [name: string, path: string, check: (path: string) => unknown, isWarning?: boolean]
+type Need = readonly [name: string, path: string, check: (path: string) => unknown, isWarning?: FileCheck['isWarning']]
 
 /** Returns a function that gives the cause and the remedy, if there is a problem. Get it with `worker.shared(restartTest)`. */
 export function restartTest(worker: WorkerContext): () => string | undefined {
@@ -30,17 +30,20 @@ export function restartTest(worker: WorkerContext): () => string | undefined {
   const warnings = new Map<string, string>()
   /** A file is not read as long as it is the one with which the server started. */
   const test = async ([name, path, check, isWarning]: Need): Promise<void> => {
-    const found = isWarning ? warnings : problems
     const state = path && `${path} ${await stateOf(path)}`
     const hasChanged = state !== (states.get(name) ?? (next === config ? state : ''))
     states.set(name, state)
     // A certificate's fault may lie in its key.
-    const mayHaveEnded = found.has(name) && (state.endsWith('ENOENT') || name.endsWith('_cert_file'))
+    const hasFault = problems.has(name) || warnings.has(name)
+    const mayHaveEnded = hasFault && (state.endsWith('ENOENT') || name.endsWith('_cert_file'))
     if (!hasChanged && !mayHaveEnded) return
     try {
       if (path !== '') await check(path)
-      found.delete(name)
+      problems.delete(name)
+      warnings.delete(name)
     } catch (error) {
+      const [found, other] = isWarning?.(error) ? [warnings, problems] : [problems, warnings]
+      other.delete(name)
       found.set(name, `restore ${name}: ${messageOf(error)}`)
     }
   }
@@ -79,9 +82,9 @@ function needsOf(next: Configuration, { config }: WorkerContext): Need[] {
   const isCertificate = ({ key }: FileCheck): boolean => certificates.includes(key)
   // The renewal of the certificates and the audit log watch the files that are in use.
   const isWatched = (one: FileCheck): boolean =>
-    next.get(one.key) === config.get(one.key) && (one.isWarning === true || isCertificate(one))
+    next.get(one.key) === config.get(one.key) && (one.isWarning !== undefined || isCertificate(one))
   const needOf = (one: FileCheck): Need => {
-    const { key, check, isWarning = false } = one
+    const { key, check, isWarning } = one
     return [key, isWatched(one) ? '' : pathInUse(next, key), (path) => check(path, next), isWarning]
   }
   return [
