@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { request } from 'node:https'
+import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
@@ -158,6 +160,56 @@ test('a failing audit log, a lost backup target and a new store beside old backu
   assert.match(await notes(), /backup\.target is no longer set/)
   write('orbit.toml', '[backup]\ntarget = ""\n')
   assert.equal(await notes(), '')
+})
+
+test('a new sharded directory tells its own backups from those of an earlier one', async (t) => {
+  const { folder, serve } = place(t, { ORBIT_BACKUP_TARGET: 'backups' })
+  const first = await serve('--shards=2')
+  await orbitOk(['backup', '--url', first.url])
+  assert.doesNotMatch((await first.stop()).stderr, /backups of another/)
+  rmSync(join(folder, 'data'), { recursive: true })
+  await (await serve('--workers=2')).warnsOf('other-backups')
+})
+
+test('a first start does not wait for its backup target', async (t) => {
+  const sockets: Socket[] = []
+  let abandoned = 0
+  const silent = createServer((socket) => {
+    sockets.push(socket.on('error', () => {}).on('close', () => abandoned++))
+    socket.resume()
+  })
+  await once(silent.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => {
+    silent.close()
+    for (const socket of sockets) socket.destroy()
+  })
+  const { serve } = place(t, {
+    ORBIT_BACKUP_TARGET: 's3://bucket/orbit',
+    ORBIT_PERSISTENCE_S3_ENDPOINT: `http://127.0.0.1:${(silent.address() as AddressInfo).port}`,
+    ORBIT_PERSISTENCE_S3_ENABLE_SSL: 'false',
+    AWS_ACCESS_KEY_ID: 'id',
+    AWS_SECRET_ACCESS_KEY: 'secret',
+  })
+  assert.equal(await (await serve()).client().set('key', 'value'), 'OK')
+  await eventually(async () => sockets.length > 0)
+  assert.equal(abandoned, 0)
+})
+
+test('a store that cannot write its checkpoint', async (t) => {
+  const { folder, serve } = place(t, { ORBIT_STORE_CHECKPOINT_BYTES: '65536' })
+  const { client, raised } = await serve()
+  const redis = client()
+  let key = 0
+  const writeUntil = (...kinds: string[]) =>
+    eventually(async () => {
+      await redis.set(`key-${key++}`, 'v'.repeat(10_000))
+      return assert.deepEqual(await raised(), kinds) ?? true
+    })
+  const obstacle = join(folder, 'data/shard-000/checkpoint.new')
+  mkdirSync(obstacle, { recursive: true })
+  await writeUntil('upkeep-failing')
+  rmSync(obstacle, { recursive: true })
+  await writeUntil()
 })
 
 test('appendfsync always syncs the writes of HTTP on every worker, and a weaker value does not weaken them', async (t) => {

@@ -57,6 +57,8 @@ export interface Comparison {
   /** Why a start fails for another setting. A running server reports this with a warning, and stays healthy. */
   readonly settingsRefusal: Refusal | undefined
   readonly warnings: readonly (Warning & { readonly key: ConfigPath })[]
+  /** Whether a single server would create its store. A node that joins a cluster rightly has none. */
+  readonly startsEmpty: boolean
 }
 
 /** Leaves the backup target out, and so makes only a few calls on the data directory. */
@@ -64,7 +66,10 @@ export function compareWithDirectory(config: Configuration): Comparison {
   return compare(config, factsOf(config))
 }
 
-/** A mere check may run on any machine, so it contacts no bucket that the data directory has not used. */
+/**
+ * Lists the backup target only if the data directory has used it, or for a mere check if it is a directory. A check may run on
+ * any machine, and a first start must not wait for its target: monitoring/other-backups.ts lists that once the server runs.
+ */
 export async function compareWithStored(
   config: Configuration,
   env: Env,
@@ -76,13 +81,11 @@ export async function compareWithStored(
   const holds = (isWanted: (key: string) => boolean): Promise<boolean | undefined> =>
     targetHolds({ config, env, clock }, isWanted)
   const hadBackups = facts.record?.backupTarget === backupTargetOf(config)
-  // A node that joins a cluster rightly finds the backups of the others.
-  const isNew = !holdsStore(facts) && config.get('cluster.coordinator') === ''
-  const mayList = !isCheck || !config.get('backup.target').includes('://')
+  const mayList = isCheck && !config.get('backup.target').includes('://')
   return compare(config, {
     ...facts,
     isBackupTargetEmpty: hadBackups && (await holds((key) => key !== 'lost+found/')) === false,
-    hasOtherBackups: isNew && mayList && (await holds((key) => backupName.test(key))) === true,
+    hasOtherBackups: startsEmpty(config, facts) && mayList && (await holds((key) => backupName.test(key))) === true,
   })
 }
 
@@ -97,7 +100,7 @@ export function assertMayStart(config: Configuration): void {
 function compare(config: Configuration, facts: Facts | undefined): Comparison {
   const isSharded = config.get('server.workers') > 1 || config.get('server.shards') > 1 || facts?.sharded !== undefined
   const ofSettings = settingsRefusal(config, isSharded)
-  if (facts === undefined) return { refusal: undefined, settingsRefusal: ofSettings, warnings: [] }
+  if (facts === undefined) return { refusal: undefined, settingsRefusal: ofSettings, warnings: [], startsEmpty: false }
   const path = config.get(dataKey)
   const warnings: Comparison['warnings'][number][] = []
   if (facts.elsewhere !== undefined && !holdsStore(facts)) {
@@ -109,10 +112,7 @@ function compare(config: Configuration, facts: Facts | undefined): Comparison {
     const text = `${backupTargetOf(config)} held backups of this store, and was empty at the start; if its volume is not mounted, mount it and restart`
     warnings.push({ kind: 'backups-lost', key: 'backup.target', text })
   }
-  if (facts.hasOtherBackups) {
-    const text = `${path} has no store, so the server starts empty, but ${backupTargetOf(config)} holds backups of another; if the data's volume is not mounted, mount it and restart`
-    warnings.push({ kind: 'other-backups', key: dataKey, text })
-  }
+  if (facts.hasOtherBackups) warnings.push({ ...otherBackupsWarning(config), key: dataKey })
   if (facts.record?.backupTarget && !isChosen(config, 'backup.target')) {
     const text = `this store was backed up to ${facts.record.backupTarget}, but backup.target is no longer set; set it, or, to do without backups, set it to "" in the configuration file`
     warnings.push({ kind: 'backups-off', key: 'backup.target', text })
@@ -126,7 +126,21 @@ function compare(config: Configuration, facts: Facts | undefined): Comparison {
     const text = `the store was last written with ${name} = ${value}, but a server uses the default, ${settings[name]}; ${remedyOf(config, key, value)}`
     warnings.push({ kind: 'settings', key, text })
   }
-  return { refusal: refusalOf(config, facts), settingsRefusal: ofSettings ?? creationRefusal(config, facts), warnings }
+  return {
+    refusal: refusalOf(config, facts),
+    settingsRefusal: ofSettings ?? creationRefusal(config, facts),
+    warnings,
+    startsEmpty: startsEmpty(config, facts),
+  }
+}
+
+function startsEmpty(config: Configuration, stored: Stored): boolean {
+  return !holdsStore(stored) && config.get('cluster.coordinator') === ''
+}
+
+export function otherBackupsWarning(config: Configuration): Warning {
+  const text = `${config.get(dataKey)} has no store, so the server starts empty, but ${backupTargetOf(config)} holds backups of another; if the data's volume is not mounted, mount it and restart`
+  return { kind: 'other-backups', text }
 }
 
 function isChosen(config: Configuration, path: ConfigPath): boolean {

@@ -28,6 +28,7 @@ import { shardName } from '../../directory/sharded.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { jobs } from '../jobs.ts'
+import { warnOfOtherBackups } from '../monitoring/other-backups.ts'
 
 const lastArchiveMsMin = 5000
 const keyReplaced =
@@ -83,7 +84,9 @@ export async function start(worker: WorkerContext): Promise<Component> {
     if (node === undefined && hasUnservedEtcdData(worker))
       logger.tell('warn', 'the etcd data is not backed up while etcd.port is off')
   }
+  const isNew = worker.index === 0 && worker.startsEmpty
   return {
+    ...(isNew && { joined: warnOfOtherBackups(worker, repository, () => setOf(worker)) }),
     async drain(deadlineMs) {
       lastArchiveMs = deadlineMs
     },
@@ -124,13 +127,17 @@ function directoryOf({ layout }: WorkerContext, shard: number): string {
 }
 
 async function memberOf(worker: WorkerContext, store: Omit<SetMember, 'set'>): Promise<SetMember> {
-  const { layout, router, host } = worker
-  if (layout.kind !== 'single') {
-    return { ...store, set: clusterOf(worker)?.id ?? layout.nodeId, slots: router.slots.toJSON() }
-  }
+  const { layout, router } = worker
+  return { ...store, set: await setOf(worker), ...(layout.kind !== 'single' && { slots: router.slots.toJSON() }) }
+}
+
+/** The id of the cluster, the sharded directory or the single store. */
+async function setOf(worker: WorkerContext): Promise<string> {
+  const { layout, host } = worker
+  if (layout.kind !== 'single') return clusterOf(worker)?.id ?? layout.nodeId
   const hold = await host.shard(0)!.store.holdFiles()
   await hold.release()
-  return { ...store, set: hold.storeId }
+  return hold.storeId
 }
 
 /**

@@ -23,6 +23,7 @@ export interface ThreadSetup extends WorkerSetup {
   readonly configFile: string | undefined
   readonly env: Env
   readonly startWarnings: WorkerOptions['startWarnings']
+  readonly startsEmpty: WorkerOptions['startsEmpty']
   readonly control: MessagePort
 }
 
@@ -46,11 +47,19 @@ export function spawnWorker(
   setup: WorkerSetup,
   transfer: readonly Transferable[],
 ): WorkerControl {
-  const { config, clock, env, signal, startWarnings } = options
+  const { config, clock, env, signal, startWarnings, startsEmpty } = options
   const { port1, port2: control } = new MessageChannel()
   const channel = channelOver<ControlRequest, unknown>(port1, options.nodeMetrics)
   const values = [...config.values].map(([path, { value, origin }]) => [path, value, origin] as const)
-  const workerData: ThreadSetup = { ...setup, values, configFile: config.file, env, startWarnings, control }
+  const workerData: ThreadSetup = {
+    ...setup,
+    values,
+    configFile: config.file,
+    env,
+    startWarnings,
+    startsEmpty,
+    control,
+  }
   const file = new URL(import.meta.url.endsWith('.ts') ? './thread.ts' : './thread.js', import.meta.url)
   // Turn off descriptor tracking. Otherwise Node would warn about every descriptor that the native addon opens, and
   // close them a second time when the thread ends.

@@ -33,9 +33,10 @@ export async function serve(given: Context): Promise<number> {
   if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
   interrupts.markConfigured()
   assertMayStart(config)
+  const { warnings, startsEmpty } = await compareWithStored(config, env, clock)
   const startWarnings = [
     ...generatedWarnings(config.values).map((text) => ({ kind: 'settings' as const, text })),
-    ...(await compareWithStored(config, env, clock)).warnings,
+    ...warnings,
   ]
   for (const { kind, text } of startWarnings) logger.tell('warn', text, { kind })
   await prioritizeEventLoops()
@@ -47,6 +48,7 @@ export async function serve(given: Context): Promise<number> {
     logger,
     env,
     startWarnings,
+    startsEmpty,
     signal: interrupts.signal,
     // The workers log their own progress.
     recovering: () => {},
