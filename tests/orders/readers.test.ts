@@ -183,5 +183,6 @@ test('a misspelt option gets a warning, and a strict store refuses it', async (t
   ])
   assert.partialDeepStrictEqual(results, [{ error: refusal }, { version: 2 }])
   await strict.cancel(first)
+  await strict.pages({ instrument: 'BTC' }, new AbortController()).next()
   assert.equal((await strict.top('BTC', { consistency: 'eventual' })).bid, undefined)
 })

@@ -28,5 +28,7 @@ export type CheckOptions = (options: unknown, call: OptionsKind) => void
 
 /** Warns of an unknown option. With `isStrict`, it refuses one. */
 export function checkOrderOptions(options: unknown, call: OptionsKind, isStrict = false): void {
+  // A controller has a `signal`, and so serves as the options of a feed.
+  if (call === 'a feed of orders' && options instanceof AbortController) return
   checkOptionNames(options, optionNames[call], call, isStrict)
 }
