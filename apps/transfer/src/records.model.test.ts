@@ -17,12 +17,15 @@ const damaged = [
   '"a "b" c\ncell,d"',
   '"a "b"\ncell,c"',
   '"24" wide\ncell,b"',
+  '"a 24" "b"\ncell,c"',
+  '"a "5"\ncell,b"',
+  '"a "b\ncell,c" d"',
   ' "a\ncell,b"',
   '"Hello" again',
 ]
 
 async function read(text: string, blockBytes: number) {
-  const bytes = Buffer.from(text)
+  const bytes = Buffer.from(text, 'latin1')
   async function* blocks(): AsyncGenerator<Uint8Array> {
     for (let at = 0; at < bytes.length; at += blockBytes) yield bytes.subarray(at, at + blockBytes)
   }
@@ -47,6 +50,16 @@ const opening = 50
 const fileOf = (cells: readonly string[]): string =>
   `id,text\n${[...Array(opening).fill('plain'), ...cells].map((cell, row) => `${row},${cell}\n`).join('')}`
 const blockSizes = fc.integer({ min: 1, max: 60 })
+
+test('a rejected row whose cells are complete leaves the rows before a later inch mark alone', async () => {
+  const complete = ['"Monitor 24" black"', '"Hello" again', 'caf\xe9 24"', 'caf\xe9 "au"lait', '"Acme",24" black']
+  for (const first of complete) {
+    for (const last of [...complete, 'Monitor 27"']) {
+      const { keys, rejectedLines } = await read(fileOf([first, 'plain', last]), 7)
+      assert.deepEqual([keys[opening], rejectedLines], [`${opening + 1}`, complete.includes(last) ? 2 : 1], first)
+    }
+  }
+})
 
 for (const seed of seedsFor('damaged quoting', { kept: [], fresh: 1 })) {
   test(`a damaged cell rejects its own row and no other, seed ${seed}`, async () => {

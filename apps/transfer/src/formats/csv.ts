@@ -97,6 +97,7 @@ export class CsvParser implements Parser<Fields> {
     const record: string[] = []
     let failure: (Cause & { at: number }) | undefined
     let hasQuotedField = false
+    let hasStrayQuote = false
     let at = start
     for (; ; at++) {
       const fieldStart = at
@@ -110,8 +111,10 @@ export class CsvParser implements Parser<Fields> {
       const bareStart = at
       for (let isBlank = true; at < end && bytes[at] !== this.#delimiterByte && bytes[at] !== this.#newline; at++) {
         // A quote after nothing but spaces may be meant to open a quoted field.
-        if (bytes[at] === quote && !isQuoted && !isTsv && (isBlank || this.#quoting === 'strict'))
+        if (bytes[at] === quote && !isQuoted && !isTsv && (isBlank || this.#quoting === 'strict')) {
           failure ??= { at, ...strayQuote }
+          hasStrayQuote = true
+        }
         isBlank &&= bytes[at] === space || bytes[at] === tab
       }
       if (at === end && !window.final) return this.#needMore(window)
@@ -133,7 +136,7 @@ export class CsvParser implements Parser<Fields> {
       }
       if (isLast) break
     }
-    if (this.fits !== undefined && (failure !== undefined || (hasQuotedField && !this.fits(record)))) {
+    if (this.fits !== undefined && (hasQuotedField || hasStrayQuote) && (failure !== undefined || !this.fits(record))) {
       const recordEnd = this.#damagedCells.endOf(window, at)
       if (recordEnd === undefined) return this.#needMore(window)
       at = recordEnd

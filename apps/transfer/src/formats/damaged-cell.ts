@@ -9,6 +9,7 @@
 import { recordBytesMax, type Window } from './window.ts'
 
 const quote = 0x22
+const space = 0x20
 const backslash = 0x5c
 const carriageReturn = 0x0d
 
@@ -52,16 +53,28 @@ export class DamagedCells {
     return lineEnd
   }
 
-  /** Whether the quotes come in pairs, and the last one ends a field. */
+  /** Whether the quotes other than inch marks come in pairs, and the last one ends a field or a quotation. */
   #isClosed(record: Buffer): boolean {
-    let count = 0
-    for (let at = 0; at < record.length; at++) if (record[at] === quote && record[at - 1] !== backslash) count++
-    return count % 2 === 0 && this.#endsField(record[record.lastIndexOf(quote) + 1])
+    let isOpen = false
+    let last = -1
+    for (let at = record.indexOf(quote); at >= 0; at = record.indexOf(quote, at + 1)) {
+      if (record[at - 1] === backslash) continue
+      const closesNothing = isOpen ? !this.#endsField(record[at + 1]) : last < 0 || this.#endsField(record[last + 1])
+      if (closesNothing && isDigit(record[at - 1])) continue
+      isOpen = !isOpen
+      last = at
+    }
+    const endsQuotation = record[last + 1] === space && record[last - 1] !== space
+    return !isOpen && (last < 0 || endsQuotation || this.#endsField(record[last + 1]))
   }
 
   #endsField(byte: number | undefined): boolean {
     return byte === undefined || byte === this.#delimiter || byte === this.#newline || byte === carriageReturn
   }
+}
+
+function isDigit(byte: number): boolean {
+  return byte >= 0x30 && byte <= 0x39
 }
 
 /** The index of the quote that closes the one at `open`, or the end of the window. */
