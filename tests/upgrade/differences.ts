@@ -128,7 +128,23 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       wrongResult: /the command has dropped the history/,
     },
   ],
-  c77eeec1: [],
+  c77eeec1: [
+    {
+      tests: [
+        'tests/cli/import-redis-others.test.ts: a finished import of a busy source is not repeated over new data',
+      ],
+      program: 'repeated-import.test.ts',
+      wrongResult: /cli\.target_not_empty/,
+    },
+    {
+      tests: ['level', 'lmdb'].map(
+        (source) =>
+          `apps/node/src/cli/commands/import/import-folders.test.ts: an interrupted import from ${source} resumes after its last key, seed 1`,
+      ),
+      program: 'repeated-import.test.ts',
+      wrongResult: /cli\.import_options_changed/,
+    },
+  ],
 }
 
 export interface Growth {
