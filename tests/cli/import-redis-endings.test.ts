@@ -5,8 +5,8 @@
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { setTimeout } from 'node:timers/promises'
 import { runInProcess, startInProcess } from '@orbitkv/node/in-process'
+import { parseSourceAddress } from '@orbitkv/transfer'
 import type { RawClient } from '../redis/resp.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { Run, startServer } from '../support/orbit.ts'
@@ -17,7 +17,6 @@ import { skip, startProxy, startSource, startTarget, withFolder } from './redis-
 const phases = ['copies', 'follows', 'compares'] as const
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGKILL'] as const
 const endings = [...signals, 'a lost source', 'a lost target'] as const
-const signalMs = 500
 type Phase = (typeof phases)[number]
 type Ending = (typeof endings)[number]
 
@@ -82,8 +81,9 @@ async function end({ folder, from, to, args }: Awaited<ReturnType<typeof prepare
     else if (child === undefined) interrupt()
     else {
       child.child.kill(signal)
-      // The source stays silent until the signal has arrived.
-      await (signal === 'SIGKILL' || (signal === 'SIGTERM' && phase === 'compares') ? finished : setTimeout(signalMs))
+      // The signal is now pending, so the import handles it before the round trips that follow the source's reply.
+      // A signal that ends the import at once needs no reply.
+      if (signal === 'SIGKILL' || (signal === 'SIGTERM' && phase === 'compares')) await finished
     }
   }
   const strikeAtScan = (): void => {
@@ -250,8 +250,63 @@ test('what is left out is counted, ?db= names the database, and --on-error skip 
   assert.equal(textOf(await target.client.call('DBSIZE')), '1')
   for (const [url, to, message] of [
     [`${source.url}/2?db=3`, target.url, /two databases/],
-    [`${source.url}?db=x`, target.url, /not a database number/],
     [source.url, `${target.url}?db=3`, /only database 0/],
   ] as const)
     assert.match((await runInProcess(['import', url, '--url', to], { folder })).stderr, message)
+})
+
+test('?db= stops only a command that would use the keys of another database', { skip }, async (t) => {
+  const folder = temporaryFolder(t).path
+  const server = await startServer(['--data', 'data'], { folder })
+  t.after(() => server.stop())
+  const run = (query: string, ...args: string[]) => runInProcess([...args, '--url', server.url + query], { folder })
+  for (const query of ['?db=0', '?db=00', '?db=', '?db=undefined', '?family=4']) {
+    assert.equal((await run(query, 'put', 'a', '1')).code, 0, query)
+    assert.equal(parseSourceAddress(`${server.url}/2${query}`, undefined).database, 2)
+  }
+  for (const command of ['stats', 'verify']) assert.equal((await run('?db=3', command)).code, 0, command)
+  for (const args of [['get', 'a'], ['put', 'a', '2'], ['del', 'a'], ['scan'], ['export', 'all.csv']])
+    assert.match((await run('?db=3', ...args)).stderr, /only database 0/)
+})
+
+/** A source that changes during every pass, and the import of it. */
+async function prepareBusy(t: TestContext) {
+  const scene = await prepare(t)
+  const { folder, source, from } = scene
+  from.before = async (commands) => {
+    if (commands.includes('\r\nSCAN\r\n')) await source.client.call('INCR', 'visits')
+  }
+  return { ...scene, run: (...args: string[]) => runInProcess(args, { folder }) }
+}
+
+for (const isServed of [true, false]) {
+  test(`the record of a busy source stays small, and goes as advised from a ${isServed ? 'server' : 'directory'}`, {
+    skip,
+  }, async (t) => {
+    const { folder, target, from, run } = await prepareBusy(t)
+    const place = isServed ? ['--url', target.url] : ['--data', 'data']
+    await run('import', from.url, ...place)
+    const { notes } = JSON.parse((await run('import', from.url, ...place, '--json')).stdout)
+    const [, scan, del] = /2 reserved keys.*`orbit (.*) \| xargs orbit (.*)`/.exec(notes.join()) ?? assert.fail(notes)
+    const keys = (await run(...scan.split(' '), ...place)).stdout.trim().split('\n')
+    assert.equal((await run(...del.split(' '), ...keys, ...place)).stdout, 'deleted 2 of 2\n')
+    const check = async (client: RawClient): Promise<void> => assert.equal(textOf(await client.call('DBSIZE')), '16')
+    await (isServed ? check(target.client) : withFolder(`${folder}/data`, check))
+  })
+}
+
+test('after a busy source, --replace starts anew with any flags, and a flushed source deletes nothing', {
+  skip,
+}, async (t) => {
+  const { source, target, from, run } = await prepareBusy(t)
+  const args = ['import', from.url, '--url', target.url]
+  await run(...args, '--on-error', 'skip')
+  const { code, stderr } = await run(...args, '--replace')
+  assert.equal(code, 0, stderr)
+  from.before = async () => {}
+  await source.client.call('FLUSHALL')
+  assert.match((await run(...args)).stderr, /--restart \(cli\.source_emptied/)
+  assert.equal(textOf(await target.client.call('GET', 'source:string')), '1')
+  assert.equal((await run(...args, '--restart')).code, 0)
+  assert.equal(textOf(await target.client.call('DBSIZE')), '0')
 })

@@ -111,6 +111,6 @@ export const cliErrors = defineErrors('cli', {
   },
   source_emptied: {
     retry: 'no',
-    text: '{source} restarted empty after {records} keys were copied; if that is intended, start over with --restart',
+    text: '{source} was flushed or restarted empty after {records} keys were copied; if that is intended, start over with --restart',
   },
 })

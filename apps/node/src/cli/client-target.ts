@@ -3,6 +3,7 @@
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import {
+  isHiddenKey,
   isOwnKey,
   pageEntriesMax,
   type ScanRange,
@@ -73,7 +74,7 @@ export class ClientTarget implements Target {
           revision,
           expiresAt,
         }))
-        .filter(({ key, expiresAt }) => !isOwnKey(key) && (expiresAt === 0 || expiresAt > expiredBy))
+        .filter(({ key, expiresAt }) => !isHiddenKey(key, range.prefix) && (expiresAt === 0 || expiresAt > expiredBy))
       this.keysLeftOut += page.entries.length - plain.length
       left -= entries.length
       cursor = page.cursor

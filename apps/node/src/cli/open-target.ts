@@ -4,7 +4,13 @@ import { formatBytes, hasCode, type OrbitError, urlWithoutSecrets, warnOnce } fr
 import { lockPath } from '@orbitkv/log/layout'
 import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { ShardedTarget } from '@orbitkv/transfer'
-import { FolderTarget, ServerTarget, type Target, type TargetKeyspace } from '@orbitkv/transfer/targets'
+import {
+  FolderTarget,
+  requireDatabaseZero,
+  ServerTarget,
+  type Target,
+  type TargetKeyspace,
+} from '@orbitkv/transfer/targets'
 import type { OpenOptions, openConfig, Store } from 'orbitkv'
 import type { Client } from 'orbitkv/client'
 import { etcdDirectory } from '../config/etcd-keys.ts'
@@ -76,7 +82,11 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
 
 async function openServer(context: Context, purpose: Purpose, url: string): Promise<Target> {
   const { args, clock } = context
-  if (keyspaceNameOf(args) === undefined) return ServerTarget.connect(url, clock, credentialsOf(context, url))
+  if (keyspaceNameOf(args) === undefined) {
+    // The statistics of a server cover all its databases.
+    if (args.command.name !== 'stats') requireDatabaseZero(url)
+    return ServerTarget.connect(url, clock, credentialsOf(context, url))
+  }
   if (!url.startsWith('http')) throw cliErrors.keyspace_over_redis()
   const { connectApi } = await import('./connect-api.ts')
   return openClient(context, purpose, await connectApi(context, {}, url), urlWithoutSecrets(url))

@@ -65,6 +65,11 @@ export class Ledger {
     return this.#savedChunks + this.#parkedChunks > 0
   }
 
+  /** Whether nothing has been added since `park`. */
+  get isParked(): boolean {
+    return this.#parkedChunks > 0 && this.#savedChunks === 0
+  }
+
   /** The state in which the import has left the key. */
   stateOf(key: Uint8Array): number {
     return this.#states[this.#slotOf(hashOf(key))]
@@ -98,10 +103,10 @@ export class Ledger {
     if (expiresAt > 0) this.#change(expiryHashOf(hash), Math.min(Math.floor(expiresAt / minute) - 1, 2 ** 31 - 1))
   }
 
-  /** Stores the changes. The first call creates the list even if there are none. */
+  /** Stores the changes. A ledger that is not stored yet gets its list even if there are none. */
   save(): Promise<void> {
     return this.#appending.run(async () => {
-      while (this.#unsaved.length > 0 || this.#savedChunks === 0) {
+      while (this.#unsaved.length > 0 || !this.isStored) {
         const entries = this.#unsaved.slice(0, this.#chunkEntriesMax)
         try {
           await this.#append(entries)
@@ -118,7 +123,11 @@ export class Ledger {
   /** Like `save`, but it also drops outdated entries if there are many. No other call may run meanwhile. */
   async compact(): Promise<void> {
     await this.save()
-    if (this.#savedEntries <= 3 * this.#count + spareEntriesMax) return
+    if (this.#savedEntries > 3 * this.#count + spareEntriesMax) await this.#rewrite()
+  }
+
+  /** Appends the whole table to the list, and then drops all older chunks. */
+  async #rewrite(): Promise<void> {
     const outdatedChunks = this.#savedChunks
     this.#savedEntries = 0
     for (const [slot, hash] of this.#hashes.entries()) {
@@ -126,21 +135,32 @@ export class Ledger {
     }
     for (const [hash, state] of this.#intended) this.#unsaved.push([-hash, state])
     await this.save()
+    if (this.#savedChunks === outdatedChunks) await this.#append([])
+    await this.#removeParked()
     await this.#target.call('LTRIM', this.#listKey, String(outdatedChunks), '-1')
     this.#savedChunks -= outdatedChunks
   }
 
-  /** Moves the list into strings for a later run. A store that has a list could not be divided into shards meanwhile. */
-  async park(): Promise<void> {
+  /**
+   * Moves the list into strings for a later run, and resolves to their number. A store that has a list could not be divided
+   * into shards meanwhile.
+   */
+  async park(): Promise<number> {
     await this.save()
+    if (this.#savedChunks + this.#parkedChunks > 1) await this.#rewrite()
     for await (const { items } of listed(this.#target, this.#listKey, 0))
       for (const chunk of items) await this.#target.call('SET', parkedKey(this.#listKey, this.#parkedChunks++), chunk)
     await this.#removeList()
+    return this.#parkedChunks
   }
 
   async remove(): Promise<void> {
-    while (this.#parkedChunks > 0) await this.#target.call('DEL', parkedKey(this.#listKey, --this.#parkedChunks))
+    await this.#removeParked()
     await this.#removeList()
+  }
+
+  async #removeParked(): Promise<void> {
+    while (this.#parkedChunks > 0) await this.#target.call('DEL', parkedKey(this.#listKey, --this.#parkedChunks))
   }
 
   /** DEL would leave the elements to a collector, which stops when the import closes a directory. */

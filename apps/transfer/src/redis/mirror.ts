@@ -71,6 +71,8 @@ export interface MirrorOptions {
   /** Whether the target is a cache that may have evicted keys. */
   readonly mayHaveEvicted?: () => Promise<boolean>
   readonly from: MirrorProgress | undefined
+  /** Whether the run before has ended with success, so that the source may have been retired and flushed since. */
+  readonly isRepeated?: boolean
   /** With it, keys that others have written to the target are left alone. */
   readonly ledger?: Ledger | undefined
   readonly view: MirrorView
@@ -187,8 +189,9 @@ export class Mirror {
   }
 
   async #connected(source: RedisSource): Promise<void> {
-    const { address, target, clock, valueBytesMax, ledger } = this.#options
-    if (this.#runId !== '' && source.runId !== this.#runId) {
+    const { address, target, clock, valueBytesMax, ledger, isRepeated } = this.#options
+    const isFurtherPass = isRepeated && this.#syncs === undefined
+    if (this.#runId !== '' && (source.runId !== this.#runId || isFurtherPass)) {
       // A SCAN cursor is not valid across a server restart.
       this.#cursor = '0'
       if (this.#records > 0 && (await source.connection.number('DBSIZE')) === 0)

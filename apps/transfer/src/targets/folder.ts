@@ -22,6 +22,7 @@ import { countUserKeys } from '@orbitkv/store'
 import { cliErrors } from '../errors.ts'
 import type { Entry } from '../formats/mapping.ts'
 import {
+  isHiddenKey,
   isOwnKey,
   pageBytesMax,
   pageEntriesMax,
@@ -102,7 +103,7 @@ export class FolderTarget implements Target {
       // A read at a revision expires keys by the time of that revision.
       if (record.expiresAt !== 0 && record.expiresAt <= now) continue
       const key = copyKey(record)
-      if (isOwnKey(key)) continue
+      if (isHiddenKey(key, range.prefix)) continue
       if (record.tag !== plainTag && !keysOnly) {
         this.keysLeftOut++
         continue

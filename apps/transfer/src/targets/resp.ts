@@ -218,6 +218,20 @@ export class RespClient {
   }
 }
 
+const onlyDatabaseZero = 'only database 0 is supported'
+
+/** The databases other than 0 that the URL's `?db=` names. */
+export function queriedDatabases(url: string): number[] {
+  const texts = URL.canParse(url) ? new URL(url).searchParams.getAll('db') : []
+  return texts.map((text) => Number.parseInt(text, 10)).filter((database) => database > 0)
+}
+
+/** Throws `cli.bad_url` if `?db=` names another database than 0, whose keys a command is about to read or write. */
+export function requireDatabaseZero(url: string): void {
+  if (queriedDatabases(url).length > 0)
+    throw cliErrors.bad_url({ url: urlWithoutSecrets(url), fault: onlyDatabaseZero })
+}
+
 /**
  * Parses `redis://USER@HOST:PORT`; `rediss://` selects TLS. Throws `cli.bad_url`, which never includes the user
  * information.
@@ -225,12 +239,11 @@ export class RespClient {
 export function parseUrl(url: string): { host: string; port: number; user: string; isSecure: boolean } {
   const refuse = (fault: string) => cliErrors.bad_url({ url: urlWithoutSecrets(url), fault })
   if (!URL.canParse(url)) throw refuse('it cannot be parsed')
-  const { protocol, hostname, port, username, password, pathname, searchParams } = new URL(url)
+  const { protocol, hostname, port, username, password, pathname } = new URL(url)
   if (protocol !== 'redis:' && protocol !== 'rediss:') throw refuse(`${protocol}// is not redis://`)
   // A password in the URL would be exposed in process listings and messages.
   if (password !== '') throw refuse(`pass the password in ${passwordVariable} instead`)
-  const databases = [pathname.slice(1), ...searchParams.getAll('db')]
-  if (databases.some((database) => database !== '' && database !== '0')) throw refuse('only database 0 is supported')
+  if (pathname !== '' && pathname !== '/' && pathname !== '/0') throw refuse(onlyDatabaseZero)
   if (hostname === '') throw refuse('it has no host')
   return {
     host: hostname.replace(/^\[(.*)\]$/, '$1'),

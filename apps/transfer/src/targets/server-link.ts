@@ -11,7 +11,7 @@ import type { Clock } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
 import type { Keyed } from './merge.ts'
 import { type Argument, answerError, type Credentials, type Reply, RespClient, ServerError } from './resp.ts'
-import { isOwnKey, type ScanRange } from './target.ts'
+import { isHiddenKey, type ScanRange } from './target.ts'
 
 export const scanKeys = 1000
 /** The number of values fetched per request. With the store's default limit, each is at most 1 MiB. */
@@ -104,7 +104,7 @@ export class ServerLink {
       const [next, keys] = Array.isArray(reply) ? (reply as readonly Reply[]) : []
       if (!(next instanceof Uint8Array) || !Array.isArray(keys)) throw this.notRedis('SCAN answered in another form')
       cursor = Buffer.from(next).toString('latin1')
-      yield keys.map((key: Reply) => this.bytes(key)).filter((key) => !isOwnKey(key))
+      yield keys.map((key: Reply) => this.bytes(key)).filter((key) => !isHiddenKey(key, prefix))
     } while (Number(cursor) >= shardCount)
   }
 

@@ -60,10 +60,15 @@ export const pageBytesMax = 1024 * 1024
 
 /**
  * The prefix of OrbitKV's reserved keys in the default keyspace, which hold import progress. It starts with a zero byte
- * to avoid text keys. Scan and export skip these keys.
+ * to avoid text keys. Scan and export skip these keys, unless their prefix asks for them.
  */
 export const ownKeyPrefix: Uint8Array = Buffer.from('\0orbit\0')
 
 export function isOwnKey(key: Uint8Array): boolean {
   return key.length >= ownKeyPrefix.length && ownKeyPrefix.every((byte, index) => key[index] === byte)
+}
+
+/** Whether a scan with this prefix skips the key. */
+export function isHiddenKey(key: Uint8Array, prefix: Uint8Array | undefined): boolean {
+  return isOwnKey(key) && (prefix === undefined || !isOwnKey(prefix))
 }

@@ -29,13 +29,15 @@ const ledgerSuffix = '\0ledger'
 export interface ImportRecord {
   /** The progress of the earlier run that this one continues. */
   readonly from: MirrorProgress | undefined
+  /** Whether that run has ended with success, though behind its source. */
+  readonly isRepeated: boolean
   /** Undefined if the import may change any key. */
   readonly ledger: Ledger | undefined
   save(progress: MirrorProgress): Promise<void>
   /** Keeps what the run has done, after it has stopped or failed. A run that never began stores nothing. */
   keep(): Promise<void>
-  /** Keeps what a further pass needs, after the source has changed during the last comparison. */
-  park(mirror: Mirror): Promise<void>
+  /** Keeps what a further pass needs, after the source has changed during the last comparison. Resolves to a note on that. */
+  park(mirror: Mirror): Promise<string>
   /** Removes the records of this and of all earlier imports from Redis, which describe the target no longer. */
   remove(): Promise<void>
 }
@@ -51,13 +53,18 @@ export async function openRecord(context: Context, source: string, target: Redis
     const keys = (await connection.number('DBSIZE')) - (await ownKeys(connection)).length
     if (keys > 0) throw cliErrors.target_not_empty({ target: label, keys })
   }
-  const from = value === null || args.on('restart') ? undefined : decodeProgress<RedisProgress>(value, source, options)
-  if (from !== undefined && !json) notes.line(`continuing ${source} after ${counted(from.records, 'key')}`)
   const ledgerKey = Buffer.concat([key, Buffer.from(ledgerSuffix)])
-  const ledger = await ledgerOf(context, connection, ledgerKey, value)
+  const stored = await Ledger.load(connection, ledgerKey)
+  const earlier: RedisProgress | undefined = value === null ? undefined : JSON.parse(Buffer.from(value).toString())
+  const isRepeated = stored.isParked && earlier?.settingBefore === undefined
+  const startsOver = value === null || args.on('restart') || (isRepeated && args.on('replace'))
+  const from = startsOver ? undefined : decodeProgress<RedisProgress>(value, source, options)
+  if (from !== undefined && !json) notes.line(`continuing ${source} after ${counted(from.records, 'key')}`)
+  const ledger = await ledgerOf(context, connection, ledgerKey, stored, earlier)
   let hasBegun = value !== null
   return {
     from,
+    isRepeated,
     ledger,
     async save(progress) {
       const record: RedisProgress = { version: 1, source, options, ...noCounts, ...progress }
@@ -71,7 +78,9 @@ export async function openRecord(context: Context, source: string, target: Redis
     async park(mirror) {
       const kept = ledger ?? (await Ledger.load(connection, ledgerKey))
       if (ledger === undefined) await mirror.enterKeys(kept)
-      await kept.park()
+      const keys = counted(1 + (await kept.park()), 'reserved key')
+      const removal = `orbit scan --keys-only --hex --prefix ${Buffer.from(key).toString('hex')} | xargs orbit del --hex`
+      return `the target keeps ${keys} for a further pass, and Redis clients see them; if no pass will follow, run \`${removal}\` with this target's --url or --data in both commands`
     },
     async remove() {
       await connection.call('DEL', key)
@@ -90,15 +99,14 @@ async function ledgerOf(
   { args }: Context,
   connection: Connection,
   key: Uint8Array,
-  earlier: Uint8Array | null,
+  ledger: Ledger,
+  earlier: RedisProgress | undefined,
 ): Promise<Ledger | undefined> {
-  const ledger = await Ledger.load(connection, key)
-  if (earlier === null || args.on('replace')) {
+  if (earlier === undefined || args.on('replace')) {
     await ledger.remove()
     return args.on('replace') ? undefined : Ledger.load(connection, key)
   }
-  const { isCopied }: RedisProgress = JSON.parse(Buffer.from(earlier).toString())
-  return ledger.isStored || (isCopied && !args.on('follow')) ? ledger : undefined
+  return ledger.isStored || (earlier.isCopied && !args.on('follow')) ? ledger : undefined
 }
 
 async function ownKeys(connection: Connection): Promise<Uint8Array[]> {

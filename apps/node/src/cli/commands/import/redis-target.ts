@@ -5,7 +5,7 @@
 
 import { randomUUID } from 'node:crypto'
 import { RedisConnection } from '@orbitkv/transfer'
-import { RespClient } from '@orbitkv/transfer/targets'
+import { RespClient, requireDatabaseZero } from '@orbitkv/transfer/targets'
 import type { Store } from 'orbitkv'
 import { valueBytesMaxOf } from '../../../directory/recorded.ts'
 import { readDirectory } from '../../../directory/stores.ts'
@@ -32,6 +32,7 @@ export async function withRedisTarget<Result>(
   const { clock, config } = context
   const url = serverOf(context) ?? ownNodeUrl(context, 'redis')
   if (url !== undefined) {
+    requireDatabaseZero(url)
     const connection = new RedisConnection(await RespClient.connect(url, clock, credentialsOf(context, url)))
     try {
       return await use({ connection, label: connection.name, valueBytesMax: undefined })

@@ -67,6 +67,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     isAbandoned: () => interrupts.isAbandoned,
     mayHaveEvicted: () => mayHaveEvicted(target, from !== undefined),
     from,
+    isRepeated: record.isRepeated,
     ledger,
     view: viewOf(context),
     async save(progress) {
@@ -99,10 +100,11 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     await rejects?.current.close()
   }
   const { finished, comparison } = result
+  const notes = omissionsOf(result)
   if (!finished) await record.keep()
   else if (comparison?.repaired === 0) await record.remove()
   else if (args.on('follow')) await record.keep()
-  else await record.park(mirror)
+  else notes.push(await record.park(mirror))
   const { verified = 0, repaired: mended = 0, expired = 0, removed = 0 } = comparison ?? {}
   const rejected = comparison?.refused ?? refused
   return {
@@ -116,7 +118,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     rejected,
     expired,
     rejects_file: rejected > 0 ? (rejects?.current.path ?? null) : null,
-    notes: omissionsOf(result),
+    notes,
     verified,
     mended,
     followed: result.followed,
