@@ -157,9 +157,12 @@ export interface Growth {
 export const growth: readonly Growth[] = [
   {
     what: 'the client has outgrown the size budget of a release before 0.9.0, which has added strict',
-    explains: (test, { message = '' }) =>
-      Number(/the bundle has under (\d+) bytes/.exec(test)?.[1]) <= 39_800 &&
-      /^\d+ bytes( at once| for indexes)?$/.test(message),
+    explains(test, { message = '' }) {
+      const budget = Number(/the bundle has under (\d+) bytes/.exec(test)?.[1])
+      // The present budgets lie between those of 0.8.0, so a bound would excuse them as well.
+      const isOutgrown = budget <= 33_500 || [35_600, 37_500, 39_800].includes(budget)
+      return isOutgrown && /^\d+ bytes( at once| for indexes)?$/.test(message)
+    },
   },
   {
     what: 'a test that calls every route has no body for the added routes /v1/keyspace and /v1/streams',
