@@ -8,6 +8,7 @@ import { type TestContext, test } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
 import { realDisk } from '@orbitkv/runtime'
 import { convert, divideStore, exportStore, open, repairStore, restore, u64, utf8, verifyStore } from 'orbitkv'
+import { defineActor, openActors } from 'orbitkv/actors'
 import { actorsOf, connect, createClient } from 'orbitkv/client'
 import { defineTable, openRecords, u32 } from 'orbitkv/records'
 import { root, temporaryFolder } from '../support/files.ts'
@@ -209,11 +210,13 @@ for (const [kind, prepare] of [
 }
 
 function actorCalls(client: Awaited<ReturnType<typeof connect>>): Calls {
-  const actors = actorsOf(client) as unknown as Loose
+  return { actorsOf: (options) => actorsOf(client, options), ...callsOfActors(actorsOf(client) as unknown as Loose) }
+}
+
+function callsOfActors(actors: Loose): Calls {
   const actor = ['counter', 'a']
   const methods = { call: [...actor, 'add', []], delete: actor, inspect: actor, subscribe: actor, connect: actor }
   return {
-    actorsOf: (options) => actorsOf(client, options),
     'actors.get': (options) => actors.get(...actor, options).add(),
     ...callsOf('actors', { ...methods, list: ['counter'], query: ['counter'] }, (use) => use(actors)),
     ...callsOf('runs', { list: [], count: [] }, (use) => use(actors.runs)),
@@ -232,6 +235,24 @@ test("a client's calls of actors check their options before they send anything",
       const isRefused = (await codeOf(() => call({ [option]: 1 }))) === 'store.unknown_option'
       assert.deepEqual([isRefused, warnings.some((text) => text.includes(`"${option}"`))], [strict, !strict], name)
     }
+  }
+})
+
+test("embedded actors warn of a misspelt option, and not of those that a client's calls bring", async (t) => {
+  const warnings = warningsOf(t)
+  const Counter = defineActor({ name: 'counter', state: () => ({ count: 0 }), methods: { add: ({ state }) => ++state.count } })
+  const { path } = temporaryFolder(t)
+  const actors = await openActors(path, { actors: [Counter], store: { ...quick, share: true } })
+  t.after(() => actors.close())
+  const client = await connect(path)
+  assert.equal(await actorsOf(client).get(Counter, 'a').add(), 1)
+  await actorsOf(client).query('counter', { ids: ['a'], args: [new Uint8Array(1)] })
+  await client.close()
+  assert.equal(warnings.join(), '')
+  for (const [name, call] of Object.entries(callsOfActors(actors as unknown as Loose))) {
+    const option = misspelt()
+    assert.equal(await codeOf(() => call({ [option]: 1 })), 'accepted', name)
+    assert.match(warnings.join(), new RegExp(`"${option}"`), name)
   }
 })
 

@@ -11,6 +11,7 @@ import {
   type ActorSummary,
   type ActorsWithRuns,
   type ActorType,
+  actorOptionNames,
   argumentErrors,
   type Credentials,
   checkId,
@@ -65,19 +66,8 @@ const automaticKeyHeaders = { 'orbit-automatic-key': '1' }
 const strangerMsMax = 250
 const purgeTimeoutMs = 300_000
 
-const optionNames = {
-  actorsOf: ['credentials'],
-  'a call of an actor': ['idempotencyKey', 'idempotencyTtl', 'timeout', 'signal', 'ack', 'credentials', 'onOutput'],
-  'a stream of an actor': ['from', 'credentials', 'onStatus', 'onOutput', 'outputFrom'],
-  'actors.list': ['limit', 'cursor', 'prefix'],
-  'actors.query': ['limit', 'cursor', 'prefix', 'ids', 'at', 'view', 'args'],
-  'actors.inspect': ['at'],
-  'deadLetters.list': ['limit', 'cursor', 'type', 'id'],
-  'a search of runs': ['limit', 'cursor', 'type', 'status', 'olderThan'],
-}
-
 /** Warns of the options that a call does not have, or refuses them if the client is strict. */
-type Check = (options: unknown, call: keyof typeof optionNames) => void
+type Check = (options: unknown, call: keyof typeof actorOptionNames) => void
 
 /** What all results of `actorsOf` for one client share. */
 interface Traffic {
@@ -108,7 +98,7 @@ const callerOfFunction = new WeakMap<object, string>()
  * await actorsOf(client).get<typeof Counter>('counter', 'visits').add(1)
  */
 export function actorsOf(client: Client, options: RemoteActorsOptions = {}): ActorsWithRuns {
-  const check: Check = (given, call) => checkOptionNames(given, optionNames[call], call, client.isStrict)
+  const check: Check = (given, call) => checkOptionNames(given, actorOptionNames[call], call, client.isStrict)
   check(options, 'actorsOf')
   return new RemoteActors(client.api, options.credentials, check)
 }

@@ -78,6 +78,7 @@ import type { PlainRequest, PlainResponse } from './runner/request.ts'
 import { assertSendable, callActor, hasFormat4, sendCall } from './runtime/environment.ts'
 import { slotOfActor } from './storage/keys.ts'
 import { type FollowOptions, followEvents, type Steps, Subscription } from './subscription.ts'
+import { checked } from './unknown-options.ts'
 
 export interface SenderOptions {
   readonly credentials?: Credentials | undefined
@@ -152,14 +153,17 @@ export class ActorGateway implements ActorsWithRuns {
     this.#feeds = new Feeds(router, clock)
     this.deadLetters = {
       list: async ({ type, ...filter } = {}) =>
-        listDeadLetters(this.#openRouter(), { ...filter, type: type === undefined ? type : typeNameOf(type) }),
+        listDeadLetters(this.#openRouter(), {
+          ...checked(filter, 'deadLetters.list'),
+          type: type === undefined ? type : typeNameOf(type),
+        }),
       resend: async ({ type, actor, id }) => resendDeadLetter(this.#openRouter(), { type, id: actor }, id),
       drop: async ({ type, actor, id }) => dropDeadLetter(this.#openRouter(), { type, id: actor }, id),
     }
     this.runs = {
       get: (run) => this.manageRun(run, 'get'),
-      list: async (options) => listRuns(this.#openRouter(), options),
-      count: async (filter) => countRuns(this.#openRouter(), filter),
+      list: async (options) => listRuns(this.#openRouter(), checked(options, 'a search of runs')),
+      count: async (filter) => countRuns(this.#openRouter(), checked(filter, 'a search of runs')),
       find: async (run) => {
         if (router.clusterVersion < clusterVersions.fifth)
           return this.runs.get(run).then((info) => info && { ...run, ...info })
@@ -220,7 +224,7 @@ export class ActorGateway implements ActorsWithRuns {
       const found = obtainCredentials(options.credentials)
       options = { ...options, credentials: found instanceof Promise ? await found : found }
     }
-    const { onOutput } = options
+    const { onOutput } = checked(options, 'a call of an actor')
     if (onOutput === undefined)
       return decodeValue(await this.#send(this.#request(type, id, method, args, options), options))
     const { steps, result } = this.stream(type, id, method, args, options)
@@ -266,12 +270,12 @@ export class ActorGateway implements ActorsWithRuns {
 
   async delete(type: TypeArgument, id: string, options: GatewayCallOptions = {}): Promise<boolean> {
     const request = { kind: 'delete', ...this.#actor(type, id), idempotency: this.#idempotencyOf(options) } as const
-    options.signal?.throwIfAborted()
+    checked(options, 'a call of an actor').signal?.throwIfAborted()
     return (await this.#write(request, options)) === 'true'
   }
 
   async query(type: TypeArgument, options: ViewQueryOptions = {}): Promise<QueryPage<never>> {
-    const { view, args = [], at, ids } = options
+    const { view, args = [], at, ids } = checked(options, 'actors.query')
     const request = { ...this.#pageRequest('query', type, options), args: encodeArguments(args), time: timeOf(at) }
     assertSendable(this.#router, request.args)
     if (view !== undefined) this.#code.get(request.type).assertView(String(view))
@@ -280,12 +284,14 @@ export class ActorGateway implements ActorsWithRuns {
   }
 
   async list(type: TypeArgument, options: ListOptions = {}): Promise<ActorPage<ActorSummary>> {
-    const { rows, last } = await this.#page(this.#pageRequest('list', type, options), undefined)
+    const request = this.#pageRequest('list', type, checked(options, 'actors.list'))
+    const { rows, last } = await this.#page(request, undefined)
     return { actors: rows.map(([id, text]) => ({ id, ...JSON.parse(text) })), cursor: last }
   }
 
   async inspect(type: TypeArgument, id: string, options: { readonly at?: Date | undefined } = {}): Promise<ActorInfo> {
-    const request = { kind: 'inspect', ...this.#actor(type, id), time: timeOf(options.at) } as const
+    const { at } = checked(options, 'actors.inspect')
+    const request = { kind: 'inspect', ...this.#actor(type, id), time: timeOf(at) } as const
     return callActor(this.#router, request, { idempotent: true })
   }
 
@@ -360,9 +366,10 @@ export class ActorGateway implements ActorsWithRuns {
   #subscribe(
     type: TypeArgument,
     id: string,
-    { from, credentials, onOutput, outputFrom, onStatus }: SubscribeOptions<never>,
+    options: SubscribeOptions<never>,
     connection: string | undefined,
   ): ActorSubscription<never> {
+    const { from, credentials, onOutput, outputFrom, onStatus } = checked(options, 'a stream of an actor')
     const subscription: ActorSubscription = new Subscription(
       (signal) =>
         this.events(type, id, from, signal, {

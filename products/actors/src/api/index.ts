@@ -6,6 +6,7 @@ export { defineActor } from './define.ts'
 export { actorErrors } from './errors.ts'
 export { decodeValue, encodeArguments, encodeValue } from './json.ts'
 export { actorLimits } from './limits.ts'
+export { actorOptionNames } from './option-names.ts'
 export { PublicError, publicErrorOf } from './public-error.ts'
 export {
   checkId,

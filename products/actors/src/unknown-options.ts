@@ -1,0 +1,17 @@
+/** Warns of the options that a call of the gateway ignores. */
+
+import { checkOptionNames } from '@orbitkv/store/typed-codec'
+import { actorOptionNames } from './api/option-names.ts'
+
+/** The HTTP routes pass these through the same methods. Applications do not, so no warning lists them. */
+const routeNames = new Set(['user', 'connection', 'visitor', 'isAutomaticKey', 'isSecretKey', 'after'])
+
+/** Returns `options`. */
+export function checked<Options>(options: Options, call: keyof typeof actorOptionNames): Options {
+  const known = actorOptionNames[call]
+  for (const name in options) {
+    if (known.includes(name) || (call === 'a call of an actor' && routeNames.has(name))) continue
+    checkOptionNames({ [name]: options[name] }, known, call)
+  }
+  return options
+}
