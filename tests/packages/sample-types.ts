@@ -19,7 +19,7 @@ const guides = [
   'transactions',
   'watch',
 ]
-const importPattern = /^import (?:type )?\{([^}]*)\} from '(.*)'$|^import \* .*$/gm
+const importPattern = /^ *import (?:type )?\{([^}]*)\} from '(.*)'$|^import \* .*$/gm
 
 /** Joins the samples of a guide. Each is nested in the one before it, so that it can use or replace its names. */
 function programOf(page: string): string {

@@ -15,6 +15,7 @@ import {
   structured,
   u32,
   utf8,
+  withEntries,
 } from 'orbitkv'
 import { connect, deleteRecord as deleteRecordOfClient } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
@@ -130,7 +131,7 @@ for (const place of placeNames) {
     >[]) {
       test(`keepExpiry keeps what getEntry shows, with ${Object.keys(indexes).length} indexes`, async (t) => {
         const db = await openPlace(t, place, true)
-        const logins = db.keyspace('logins', { key: utf8, value: u32, indexes })
+        const logins = withEntries(db.keyspace('logins', { key: utf8, value: u32, indexes }))
         const expiryOf = async (key: string) => (await logins.getEntry(key))?.expiresAt
         const keep = { keepExpiry: true }
         const revision = await logins.put('a', 0, { ttl: hour })
@@ -159,7 +160,7 @@ for (const place of placeNames) {
 
     test('keepExpiry follows the earlier writes of its caller, batch or transaction', async (t) => {
       const db = await openPlace(t, place, true)
-      const logins = db.keyspace('logins', { key: utf8, value: u32 })
+      const logins = withEntries(db.keyspace('logins', { key: utf8, value: u32 }))
       type Writes = Pick<ReturnType<typeof logins.in>, 'put' | 'delete'>
       const write = (target: Writes): unknown[] => [
         target.put('set', 1, { ttl: hour }),

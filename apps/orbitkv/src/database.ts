@@ -16,7 +16,6 @@ import type {
   IndexKey,
   IndexKeyRange,
   KeyspaceDefinition,
-  KeyspaceEntry,
 } from '@orbitkv/store/typed-codec'
 import type { Store } from './store.ts'
 
@@ -36,29 +35,15 @@ export interface Indexed<IndexName, Index> {
   index(name: IndexName): Index
 }
 
-export interface EmbeddedEntryReads<Key, Value> {
-  /** The value with its revision and expiry, or undefined if the key does not exist. */
-  getEntry(key: Key): KeyspaceEntry<Key, Value> | undefined
-}
-
 export interface EmbeddedKeyspace<Key, Value, IndexName extends string = never>
   extends TypedKeyspace<Key, Value, IndexName>,
-    EmbeddedEntryReads<Key, Value>,
     Pick<DatabaseKeyspace<Key, Value>, 'count' | 'page' | 'clear' | 'watch'> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): EmbeddedIndex<Key, Value>
   /** Returns a reader of this keyspace as of a snapshot. */
-  at(
-    snapshot: Snapshot,
-  ): Indexed<IndexName, EmbeddedIndex<Key, Value>> &
-    KeyspaceReader<Key, Value, IndexName> &
-    EmbeddedEntryReads<Key, Value>
+  at(snapshot: Snapshot): Indexed<IndexName, EmbeddedIndex<Key, Value>> & KeyspaceReader<Key, Value, IndexName>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(
-    tx: Transaction,
-  ): Indexed<IndexName, EmbeddedIndexReads<Key, Value>> &
-    KeyspaceTransaction<Key, Value, IndexName> &
-    EmbeddedEntryReads<Key, Value>
+  in(tx: Transaction): Indexed<IndexName, EmbeddedIndexReads<Key, Value>> & KeyspaceTransaction<Key, Value, IndexName>
 }
 
 /** A store whose keyspaces have the types of counts, pages and watches. It satisfies `Database`. */

@@ -123,7 +123,9 @@ export type {
   KeyspaceWatchOptions,
   PageCursor,
   TypedPage,
+  WithEntries,
 } from '@orbitkv/store/typed-codec'
+export { withEntries } from '@orbitkv/store/typed-codec'
 export type {
   ColdKey,
   ColdLoss,
@@ -147,7 +149,6 @@ export { type ConvertOptions, type ConvertReport, convert } from './convert.ts'
 export {
   asDatabase,
   type EmbeddedDatabase,
-  type EmbeddedEntryReads,
   type EmbeddedIndex,
   type EmbeddedIndexReads,
   type EmbeddedKeyspace,

@@ -17,8 +17,9 @@ export type {
   KeyspaceDefinition,
   KeyspaceWatch,
   TypedPage,
+  WithEntries,
 } from '@orbitkv/store/typed-codec'
-export { deleteRecord } from '@orbitkv/store/typed-codec'
+export { deleteRecord, withEntries } from '@orbitkv/store/typed-codec'
 export { asDatabase, type Connect, type CreateClient } from './client.ts'
 export { encodePathSegment } from './encoding.ts'
 export { clientErrors, ServerError } from './errors.ts'

@@ -130,11 +130,6 @@ export interface ClientIndex<Key, Value>
     Listing<Key, Value, IndexKeyRange & ReadOptions>,
     Pick<DatabaseIndex<Key, Value>, 'ready'> {}
 
-export interface ClientEntryReads<Key, Value> {
-  /** Resolves to the value with its revision and expiry, or to undefined if the key does not exist. */
-  getEntry(key: Key, options?: ReadOptions): Promise<KeyspaceEntry<Key, Value> | undefined>
-}
-
 export interface WithIndexes<Key, Value, IndexName> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): ClientIndexReads<Key, Value>
@@ -142,17 +137,14 @@ export interface WithIndexes<Key, Value, IndexName> {
 
 export interface ClientKeyspace<Key, Value, IndexName extends string = never>
   extends TypedKeyspace<Key, Value>,
-    ClientEntryReads<Key, Value>,
     Listing<Key, Value, TypedRange<Key> & ReadOptions>,
     Pick<DatabaseKeyspace<Key, Value>, 'clear' | 'dropIndex'> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): ClientIndex<Key, Value>
   /** Returns a reader of this keyspace as of a snapshot. */
-  at(snapshot: Snapshot): KeyspaceReader<Key, Value> & WithIndexes<Key, Value, IndexName> & ClientEntryReads<Key, Value>
+  at(snapshot: Snapshot): KeyspaceReader<Key, Value> & WithIndexes<Key, Value, IndexName>
   /** Returns a view that reads and writes this keyspace inside a transaction. */
-  in(
-    tx: Transaction,
-  ): KeyspaceTransaction<Key, Value> & WithIndexes<Key, Value, IndexName> & ClientEntryReads<Key, Value>
+  in(tx: Transaction): KeyspaceTransaction<Key, Value> & WithIndexes<Key, Value, IndexName>
 }
 
 /** A client whose keyspaces have the types of indexes, counts and pages. It satisfies `Database`. */

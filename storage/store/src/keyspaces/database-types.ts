@@ -4,15 +4,7 @@
  */
 
 import type { TupleElement } from '@orbitkv/codecs'
-import type {
-  Bounds,
-  IndexOptions,
-  KeepExpiryOption,
-  KeyspaceEntry,
-  KeyspaceOptions,
-  TypedEntry,
-  TypedRange,
-} from './codec-types.ts'
+import type { Bounds, IndexOptions, KeepExpiryOption, KeyspaceOptions, TypedEntry, TypedRange } from './codec-types.ts'
 
 /** The result of a read, which only the embedded store has at once. Always await it: a promise counts as true. */
 export type Awaitable<Value> = Value | Promise<Value>
@@ -91,14 +83,7 @@ export interface DatabaseReads<Key, Value, StoredKey = Key> {
   rangeAsync(options?: TypedRange<Key>): AsyncIterable<TypedEntry<StoredKey, Value>>
 }
 
-export interface DatabaseEntryReads<Key, Value> {
-  /** The value with its revision and expiry, or undefined if the key does not exist. */
-  getEntry(key: Key): Awaitable<KeyspaceEntry<Key, Value> | undefined>
-}
-
-export interface DatabaseKeyspaceReads<Key, Value, IndexName>
-  extends DatabaseReads<Key, Value>,
-    DatabaseEntryReads<Key, Value> {
+export interface DatabaseKeyspaceReads<Key, Value, IndexName> extends DatabaseReads<Key, Value> {
   /** Returns a reader of a declared index. */
   index(name: IndexName): DatabaseIndexReads<Key, Value>
 }
@@ -177,7 +162,6 @@ export interface KeyspaceWatch<Key, Value> extends AsyncIterableIterator<Keyspac
 
 export interface DatabaseKeyspace<Key, Value, IndexName extends string = never>
   extends DatabaseReads<Key, Value>,
-    DatabaseEntryReads<Key, Value>,
     DatabaseWrites<Key, Value, KeyLifetime & KeepExpiryOption>,
     Listing<Key, Value, TypedRange<Key>> {
   readonly name: string

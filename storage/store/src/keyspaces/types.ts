@@ -61,7 +61,7 @@ export interface IndexReader<Key, Value> extends IndexReads<Key, Value> {
   ready(): Promise<void>
 }
 
-export interface KeyspacePutOptions extends WriteOptions, ConditionOptions, ExpiryOptions, KeepExpiryOption {
+export interface KeyspacePutOptions extends WriteOptions, ConditionOptions, ExpiryOptions {
   readonly ifAbsent?: boolean
 }
 
@@ -103,7 +103,7 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
    * @example
    * await users.put('ann', { email: 'ann@example.com', credit: 0 }, { ifAbsent: true })
    */
-  put(key: Key, value: Value, options?: KeyspacePutOptions): Promise<number>
+  put(key: Key, value: Value, options?: KeyspacePutOptions & KeepExpiryOption): Promise<number>
   /** Resolves to whether the key existed. */
   delete(key: Key, options?: DeleteOptions): Promise<boolean>
   /**
