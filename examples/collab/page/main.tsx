@@ -16,6 +16,7 @@ async function ask(route: string, authorization: string): Promise<string> {
 async function enter(session: string): Promise<void> {
   root.render(<p role="status">connecting</p>)
   const db = await connect((import.meta.env.VITE_ORBIT_URLS ?? 'http://127.0.0.1:7479').split(','), {
+    strict: true,
     token: () => ask('token', session),
     reconnect: 'always',
     // An edit waits this long for an outage to end.

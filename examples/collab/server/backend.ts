@@ -9,7 +9,7 @@ import { sessionOf, userOf } from './session.ts'
 const pageRules = ['~actor:room:*', '~keyspace:users:*', '+orbit.actor', '+orbit.watch', '+orbit.range']
 
 export async function backend(urls: string): Promise<RequestListener> {
-  const db = await connect(urls.split(','), { password: process.env.ORBIT_REDIS_REQUIREPASS })
+  const db = await connect(urls.split(','), { strict: true, password: process.env.ORBIT_REDIS_REQUIREPASS })
   const passwords = db.keyspace('passwords', { key: utf8, value: jsonOf<{ salt: string; hash: string }>() })
   const users = db.keyspace('users', { key: utf8, value: utf8 })
 
