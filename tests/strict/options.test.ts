@@ -240,7 +240,11 @@ test("a client's calls of actors check their options before they send anything",
 
 test("embedded actors warn of a misspelt option, and not of those that a client's calls bring", async (t) => {
   const warnings = warningsOf(t)
-  const Counter = defineActor({ name: 'counter', state: () => ({ count: 0 }), methods: { add: ({ state }) => ++state.count } })
+  const Counter = defineActor({
+    name: 'counter',
+    state: () => ({ count: 0 }),
+    methods: { add: ({ state }) => ++state.count },
+  })
   const { path } = temporaryFolder(t)
   const actors = await openActors(path, { actors: [Counter], store: { ...quick, share: true } })
   t.after(() => actors.close())

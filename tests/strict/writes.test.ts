@@ -108,6 +108,24 @@ for (const place of placeNames) {
       }
     })
 
+    test('a strict write refuses a subclass of a built-in type, which any other stores as that type', async (t) => {
+      const lost = [new (class extends Array {})(), new (class extends Map {})(), new (class extends Date {})()]
+      const built = structured<unknown>()
+      const own: Codec<unknown> = {
+        ...built,
+        encode: (value) => built.encode(Object(value).map((part: unknown) => structuredClone(part))),
+      }
+      const db = await openPlace(t, place, true)
+      for (const [index, value] of [jsonOf<unknown>(), built, own].entries()) {
+        const things = db.keyspace(`things ${index}`, { key: utf8, value })
+        for (const part of lost) await assert.rejects(things.put('a', [part]), { code: 'store.invalid_value' })
+      }
+      await db.keyspace('kept', { key: utf8, value: built }).put('a', [Buffer.of(1), new Map([[1, [new Date()]]])])
+      const lax = (await openPlace(t, place, false)).keyspace('things', { key: utf8, value: built })
+      await lax.put('a', lost.slice(0, 2))
+      assert.deepEqual(await lax.get('a'), [[], new Map()])
+    })
+
     test('a strict batch copies its keys and values', async (t) => {
       const db = await openPlace(t, place, true)
       const files = db.keyspace('files', { key: bytes, value: bytes })

@@ -3,7 +3,7 @@
 import { isBytes } from '@orbitkv/base'
 import { encodeText, toLatin1 } from '@orbitkv/bytes/portable'
 import { type Codec, cannotEncode, exactEncoders } from './codec.ts'
-import { isPlain, refusingLosses, typeOf } from './text.ts'
+import { hasOwnClass, refusingLosses, typeOf } from './text.ts'
 
 /** The built-in codecs check a value while they encode it. Any other has to decode it again. */
 export function encodeExactly<Value>(codec: Codec<Value>, value: Value): Uint8Array | string {
@@ -19,7 +19,7 @@ export function isRestored(value: unknown, copy: unknown, compared: Set<unknown>
   if (typeof value !== 'object' || value === null) return value === copy || Object.is(value, copy)
   const type = typeOf(value)
   if (type !== typeOf(copy)) return false
-  if (type === 'Object' && !isPlain(value) && value.constructor !== Object(copy).constructor) return false
+  if (hasOwnClass(value) && value.constructor !== Object(copy).constructor) return false
   if (type === 'Date') return Object.is(Number(value), Number(copy))
   if (type === 'Uint8Array') return toLatin1(value as Uint8Array) === toLatin1(copy as Uint8Array)
   // An object that is being compared already is part of a cycle.

@@ -7,7 +7,7 @@
 
 import { fromLatin1, toBase64 } from '@orbitkv/bytes/portable'
 import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
-import { isPlain, textAt, typeOf } from './text.ts'
+import { hasOwnClass, isPlain, refusesLosses, textAt, typeOf } from './text.ts'
 
 const name = 'structured'
 const marker = '!'
@@ -35,8 +35,10 @@ function encode(whole: unknown): string {
     if (Number.isFinite(value)) return value
     if (depth > depthMax) throw cannotEncode(name, `at most ${depthMax} levels of nesting, without cycles`, value)
     const type = typeOf(value)
+    // Only a strict write refuses a subclass of a built-in type.
+    if (type === 'Object' ? !isPlain(value as object) : refusesLosses && hasOwnClass(Object(value)))
+      throw cannotEncode(name, expected, value)
     if (type !== 'Object') return tag(type, partsOf(type, value), depth)
-    if (!isPlain(value as object)) throw cannotEncode(name, expected, value)
     return mapValues(value as object, (part) => pack(part, depth + 1))
   }
   if (whole === undefined) throw cannotEncode(name, 'a value', whole)

@@ -59,10 +59,10 @@ function decodeJson<Value>(source: Uint8Array, offset: number, length: number): 
   }
 }
 
-/** Whether `json` refuses a value that it would change, instead of warning of it. */
-let refusesLosses = false
+/** Whether `json` and `structured` refuse every value that they would change. */
+export let refusesLosses = false
 
-/** Encodes a value. Meanwhile `json` refuses what it would change, also if another codec calls it. */
+/** Encodes a value. Meanwhile `json` and `structured` refuse what they would change, also if another codec calls them. */
 export function refusingLosses<Value>(codec: Codec<Value>, value: Value): Uint8Array | string {
   const before = refusesLosses
   refusesLosses = true
@@ -86,12 +86,12 @@ function findLosses(value: unknown): void {
     return
   }
   const isArray = Array.isArray(value)
-  if (!isArray && value.constructor !== Object) {
-    if (typeOf(value) !== 'Object') {
+  if (value.constructor !== (isArray ? Array : Object)) {
+    if (!isArray && typeOf(value) !== 'Object') {
       noteLoss(`a ${typeOf(value)}`)
       return
     }
-    if (!isPlain(value)) noteLoss('an instance of a class', true)
+    if (hasOwnClass(value)) noteLoss('an instance of a class', true)
   }
   if ('toJSON' in value && typeof value.toJSON === 'function') noteLoss('an object with toJSON', true)
   else if (isArray) {
@@ -119,6 +119,11 @@ function noteLoss(what: string, mayBeIntended = false): void {
 export function isPlain(value: object): boolean {
   const prototype = Object.getPrototypeOf(value)
   return prototype === null || Object.getPrototypeOf(prototype) === null
+}
+
+/** Whether an object has a class that a program has declared, such as a subclass of Map. A Buffer counts as plain bytes. */
+export function hasOwnClass(value: object): boolean {
+  return !isBytes(value) && !isPlain(typeOf(value) === 'Object' ? value : Object(Object.getPrototypeOf(value)))
 }
 
 /** The built-in type of a value, such as `Date`, in any realm. Instances of a program's classes have `Object`. */
