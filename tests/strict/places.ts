@@ -9,17 +9,18 @@ import { temporaryFolder } from '../support/files.ts'
 export const placeNames = ['embedded', 'shared', 'served on three shards'] as const
 export const quick = { durability: 'none', reserveBytes: 0 } as const
 
-/** The stores keep no history, so a range cannot rely on it. */
+/** By default the stores keep no history, so a range cannot rely on it. */
 export async function openPlace(
   t: TestContext,
   place: (typeof placeNames)[number],
   strict: boolean,
+  historyMs = 0,
 ): Promise<Database> {
   if (place === 'served on three shards') {
-    const { url } = await serve(t, await openShards(t, 3, { historyMs: 0 }))
+    const { url } = await serve(t, await openShards(t, 3, { historyMs }))
     return connectTo(t, url, strict)
   }
-  const store = await open(temporaryFolder(t).path, { ...quick, historyMs: 0, strict, share: place === 'shared' })
+  const store = await open(temporaryFolder(t).path, { ...quick, historyMs, strict, share: place === 'shared' })
   const db = place === 'shared' ? await connectTo(t, store.path, strict) : asDatabase(store)
   t.after(() => store.close())
   return db

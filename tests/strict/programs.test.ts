@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { seedsFor } from '@orbitkv/base'
+import { hour, seedsFor } from '@orbitkv/base'
 import { type Database, structured, utf8 } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
@@ -31,8 +31,9 @@ async function observe(db: Database, name: string): Promise<unknown[][]> {
 
 for (const place of ['embedded', 'shared', 'served on three shards'] as const) {
   test(place, async (t) => {
-    const expected = await observe(await openPlace(t, place, false), 'cards')
-    assert.deepEqual(await observe(await openPlace(t, place, true), 'cards'), expected)
+    // A client's snapshot holds nothing, so its reads need history.
+    const expected = await observe(await openPlace(t, place, false, hour), 'cards')
+    assert.deepEqual(await observe(await openPlace(t, place, true, hour), 'cards'), expected)
   })
 }
 
