@@ -122,6 +122,14 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
     const flags = ['--strict', '--declaration', '--noEmit', '--module', 'nodenext', '--types', 'node']
     const compiler = join(root, 'node_modules/typescript/bin/tsc')
     await output(node, [compiler, ...flags, '--typeRoots', join(root, 'node_modules/@types'), 'typed.ts'], folder, env)
+    // A page's project has no types of Node.
+    writeFileSync(join(folder, 'page.ts'), "export * from 'orbitkv/client'")
+    await output(
+      node,
+      [compiler, '--strict', '--noEmit', '--module', 'preserve', '--types', '', 'page.ts'],
+      folder,
+      env,
+    )
   })
 
   const hasAddon = existsSync(join(root, 'foundation/native/build'))

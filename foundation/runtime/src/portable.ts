@@ -2,7 +2,7 @@
 
 import type { Clock, TimerOptions } from './clock.ts'
 
-export type { Timer } from './clock.ts'
+export type { Clock, Timer } from './clock.ts'
 export { realRandomUint32 } from './randomness.ts'
 
 // Prefer Node's own functions to the globals, which jsdom and fake timers replace. The mock timers of node:test also

@@ -6,7 +6,7 @@
  * may be waiting for a transaction behind it. The limit doubles whenever it is reached, so slow transactions queue too.
  */
 
-import type { Clock, Timer } from '@orbitkv/runtime'
+import type { Clock, Timer } from '@orbitkv/runtime/portable'
 
 const turnMsMin = 100
 const turnMsMax = 10_000
