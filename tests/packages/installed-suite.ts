@@ -119,7 +119,17 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
     assert.equal(await output(node, ['--input-type=commonjs', '-p', loads], folder, env), 'true\n')
     const program = [...entryPoints.map((name, index) => `export * as entry${index} from '${name}'`), typedProgram]
     writeFileSync(join(folder, 'typed.ts'), program.join('\n'))
-    const flags = ['--strict', '--declaration', '--noEmit', '--module', 'nodenext', '--types', 'node']
+    const flags = [
+      '--strict',
+      '--declaration',
+      '--noEmit',
+      '--module',
+      'nodenext',
+      '--target',
+      'es2023',
+      '--types',
+      'node',
+    ]
     const compiler = join(root, 'node_modules/typescript/bin/tsc')
     await output(node, [compiler, ...flags, '--typeRoots', join(root, 'node_modules/@types'), 'typed.ts'], folder, env)
     // A page's project has no types of Node.

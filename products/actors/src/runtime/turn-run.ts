@@ -30,7 +30,7 @@ export class TurnRun {
   storedProgress = 0
   storingProgress: Promise<unknown> | undefined
   /** Set while the method of a wide run rests at a checkpoint. It resolves to whether a later attempt continues it. */
-  rest: PromiseWithResolvers<boolean> | undefined
+  rest: { readonly promise: Promise<boolean>; resolve(continues: boolean): void } | undefined
   #journal: RunStart | undefined
 
   constructor(type: HostedType, header: Run, journal: RunStart) {
