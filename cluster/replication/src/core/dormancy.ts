@@ -8,7 +8,7 @@
  * A strong read or a write wakes the shard at once. Only the leader decides, and a follower learns the state from each heartbeat.
  * Dormant shards share their heartbeats (heartbeats.ts), so a node gives all of them the same ticks.
  *
- * Invariant: a follower skips no tick once a heartbeat is overdue, so the leader of a dormant shard is replaced as soon as any other.
+ * Invariant: a follower skips no tick once a heartbeat is overdue, so the leader of a dormant shard is replaced no later than another.
  */
 
 import { electionTicks } from './progress.ts'
