@@ -71,7 +71,9 @@ const cases: [keyof typeof questions, object, unknown][] = [
 
 function factsOf(changes: object): policy.CheckpointFacts {
   const entries = Object.entries({ ...usual, ...unwritten, ...changes })
-  const facts = Object.fromEntries(entries.map(([name, value]) => [name, typeof value === 'number' ? value * MiB : value]))
+  const facts = Object.fromEntries(
+    entries.map(([name, value]) => [name, typeof value === 'number' ? value * MiB : value]),
+  )
   return { ...facts, last: facts.last && { bytes: facts.last } } as policy.CheckpointFacts
 }
 
