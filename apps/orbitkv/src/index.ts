@@ -100,6 +100,8 @@ export type {
 } from '@orbitkv/store'
 export { cachedBytes, deleteRecord, transactionLimits } from '@orbitkv/store'
 export type {
+  AnsweredLike,
+  AnyKeyspace,
   Awaitable,
   AwaitIterable,
   BufferedWrites,
@@ -111,6 +113,7 @@ export type {
   DatabaseKeyspaceReads,
   DatabaseSnapshot,
   DatabaseTransaction,
+  EntryReads,
   IndexKey,
   IndexKeyRange,
   KeepExpiryOption,

@@ -2,6 +2,8 @@
 
 export { hasCode, OrbitError } from '@orbitkv/base'
 export type {
+  AnsweredLike,
+  AnyKeyspace,
   Awaitable,
   AwaitIterable,
   Database,
@@ -10,6 +12,7 @@ export type {
   DatabaseKeyspace,
   DatabaseSnapshot,
   DatabaseTransaction,
+  EntryReads,
   IndexKey,
   IndexKeyRange,
   KeepExpiryOption,

@@ -23,7 +23,7 @@ export type {
 } from './codec-types.ts'
 export type * from './database-types.ts'
 export { shown, validated } from './schema.ts'
-export { type WithEntries, withEntries } from './with-entries.ts'
+export { type AnsweredLike, type AnyKeyspace, type EntryReads, type WithEntries, withEntries } from './with-entries.ts'
 export { argumentErrors }
 
 const nameCharsMax = 255

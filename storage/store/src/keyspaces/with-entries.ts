@@ -3,21 +3,26 @@
 import type { KeyspaceEntry } from './codec-types.ts'
 import type { Awaitable } from './database-types.ts'
 
-interface AnyKeyspace {
+/** The methods of a keyspace from which `WithEntries` derives its own. */
+export interface AnyKeyspace {
+  /** Whether the key exists. */
   has(key: never): Awaitable<boolean>
+  /** Returns a reader as of a snapshot. */
   at(snapshot: never): unknown
+  /** Returns a view inside a transaction. */
   in(tx: never): unknown
 }
 
-/** `Result`, as a promise if `Answer` is one. */
-type AnsweredLike<Answer, Result> = Answer extends boolean ? Result : Promise<Result>
-
-interface EntryReads<Space extends AnyKeyspace, Key, Value> {
+/** The method that `withEntries` adds to a type. */
+export interface EntryReads<Space extends AnyKeyspace, Key, Value> {
   /** The value with its revision and expiry, or undefined if the key does not exist. It takes the options of `has`. */
   getEntry(
     ...args: Parameters<Space['has']>
   ): AnsweredLike<ReturnType<Space['has']>, KeyspaceEntry<Key, Value> | undefined>
 }
+
+/** `Result`, as a promise if `Answer` is one. */
+export type AnsweredLike<Answer, Result> = Answer extends boolean ? Result : Promise<Result>
 
 /** A keyspace whose type, and that of its views, includes `getEntry`. */
 export type WithEntries<Space extends AnyKeyspace, Key, Value> = EntryReads<Space, Key, Value> & {
