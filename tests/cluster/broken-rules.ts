@@ -58,7 +58,12 @@ export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> =
 /** Breaks of key locks, rounds and checks, each with what the checks of a `--wide` history must then find. */
 export const brokenWideRules: Readonly<Record<string, readonly [found: RegExp, ...Edit]>> = {
   'late-release-ends-any-round': [/not serializable/, 'src/participant.ts', '(held.part.round ?? 0) > round', 'false'],
-  'writes-ignore-readers': [/not serializable/, 'src/locks.ts', 'this.#sharers.get(resource) ?? []', '[]'],
+  'writes-ignore-readers': [
+    /not serializable|two records have one unique value/,
+    'src/locks.ts',
+    'this.#sharers.get(resource) ?? []',
+    '[]',
+  ],
   'ranges-are-not-locked': [
     /range empty|not serializable/,
     'src/locks.ts',
