@@ -22,6 +22,8 @@ const settings = {
   hugePages: false,
 }
 const eventsPerLife = 8
+/** In these lives, an old copy is backed up, and then a newer copy of the same history. */
+const keptSeeds: Partial<Record<Backend, number[]>> = { mmap: [2722457378], btree: [4286676971] }
 
 interface Taken {
   readonly storeId: string
@@ -175,7 +177,7 @@ class Life {
 }
 
 for (const backend of backends) {
-  for (const seed of seedsFor(`backup lives on ${backend}`, { kept: [], fresh: 1 })) {
+  for (const seed of seedsFor(`backup lives on ${backend}`, { kept: keptSeeds[backend] ?? [], fresh: 1 })) {
     test(`no event changes what a backup restores, starting on ${backend} (seed ${seed})`, async (t) => {
       const life = new Life(temporaryFolder(t).path, seed)
       await life.live(backend).catch((cause: unknown) => {

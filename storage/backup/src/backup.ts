@@ -18,13 +18,14 @@ import type { Clock, Disk } from '@orbitkv/runtime'
 import { UpkeepJob } from '@orbitkv/runtime'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
-import { findDivergence } from './divergence.ts'
+import { findDivergence, findLag } from './divergence.ts'
 import { backupErrors } from './errors.ts'
 import {
   type BackupKind,
   type Divergence,
   formatVersion,
   isComplete,
+  type Lag,
   type Manifest,
   manifestKey,
   nextSequence,
@@ -103,6 +104,7 @@ class Backup {
   /** The requested kind, or `full` if an object of the existing chain turns out to be lost. */
   #kind: BackupKind
   #divergence: Divergence | undefined
+  #lag: Lag | undefined
   #coldObjects: readonly HeldColdObject[] | undefined = []
 
   constructor(hold: BackupHold, options: BackupOptions) {
@@ -126,6 +128,7 @@ class Backup {
     }
     const how = continuation(disk, chain, this.#hold)
     if (how === 'diverged') this.#divergence = await findDivergence(disk, this.#hold, chain.manifests, this.#startedAt)
+    else this.#lag = await findLag(disk, this.#hold, newest)
     const isIdle = kind === 'archive' && how === 'follows' && !this.#hasNewLog(newest)
     if (isIdle) return { manifest: undefined, because: '', chain }
     // The target may have been emptied since the chain was read. What is added to it then could never be restored.
@@ -289,6 +292,9 @@ class Backup {
     const files = isArchive
       ? hold.files.filter(({ kind, number }) => kind === 'log' && touched.has(number))
       : hold.files
+    const lags = kind === 'full' ? [] : [...(chain.newest?.lags ?? [])]
+    // An archive that was made beside this backup may have found the same lag.
+    if (this.#lag !== undefined && this.#lag.until !== lags.at(-1)?.until) lags.push(this.#lag)
     return {
       format: formatVersion,
       storeId: hold.storeId,
@@ -297,9 +303,11 @@ class Backup {
       chain: kind === 'full' ? sequence : (chain.newestFull?.sequence ?? sequence),
       follows: how === 'follows',
       ...(this.#divergence && { divergence: this.#divergence }),
+      ...(lags.length > 0 && { lags }),
       ...(hold.rewriteId !== undefined && { rewriteId: hold.rewriteId }),
       startedAt: this.#startedAt,
       finishedAt: this.#options.clock.now(),
+      ...(hold.currentAt !== undefined && { currentAt: hold.currentAt }),
       end: logEndOf(this.#options.disk, hold),
       oldest: isArchive ? (chain.manifests.findLast(isComplete)?.oldest ?? hold.oldest) : hold.oldest,
       ...(hold.histories && { histories: hold.histories }),

@@ -1,10 +1,17 @@
-/** Which history a time selects after an old copy was backed up, also in manifests as release 0.8.0 wrote them. */
+/** Which history a time selects after an old or a newer copy was backed up, also in manifests as release 0.8.0 wrote them. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hour, Random } from '@orbitkv/base'
+import { openLogEngine } from '@orbitkv/engine-log'
+import { EngineStore, storeConfig } from '@orbitkv/store'
+import { backUp } from './backup.ts'
 import { assertSameState, Fixture, type State, stateOf } from './fixture-suite.ts'
+import { momentOfTime } from './history-choice.ts'
+import { StoreListing } from './listing.ts'
 import { type Manifest, manifestKey } from './manifest.ts'
+import { retryMisses } from './miss.ts'
+import type { Moment } from './plan.ts'
 import { restore } from './restore.ts'
 
 /** Two fixtures with the same seed make the same store, so one that has written less is an old copy of the other. */
@@ -16,10 +23,10 @@ async function storeWith(writes: number, target?: Fixture): Promise<Fixture> {
   return fixture
 }
 
-async function restoredAt(fixture: Fixture, time: number): Promise<State> {
+async function restoredAt(fixture: Fixture, time: number, moment: Moment = { time }): Promise<State> {
   const { vault, disk, clock, random } = fixture
   const path = `/restored-${time}`
-  await restore({ vault, disk, clock, path, moment: { time }, randomUint32: () => random.uint32() })
+  await restore({ vault, disk, clock, path, moment, randomUint32: () => random.uint32() })
   return stateOf(await fixture.openAt(path))
 }
 
@@ -51,6 +58,70 @@ for (const isRecorded of [true, false]) {
     })
   }
 }
+
+/** An old copy with 30 writes that has been backed up, and a copy with 80 that is put back an hour later. */
+async function oldAndNewer(): Promise<{ old: Fixture; newer: Fixture; manifest: Manifest }> {
+  const old = await storeWith(30)
+  const newer = await storeWith(80, old)
+  old.clock.advance(hour)
+  newer.clock.advance(2 * hour)
+  return { old, newer, manifest: (await old.backUp('full')).manifest! }
+}
+
+for (const kinds of [['incremental'], ['full'], ['archive', 'incremental', 'full']] as const) {
+  test(`the time of an old copy's backups restores that copy, after a newer one's backups: ${kinds}`, async () => {
+    const { old, newer, manifest } = await oldAndNewer()
+    old.clock.advance(1000)
+    const again = (await old.backUp('full')).manifest!
+    for (const kind of kinds) {
+      await newer.writes(5)
+      assert.equal((await newer.backUp(kind)).manifest!.kind, kind)
+    }
+    for (const { finishedAt } of [manifest, again])
+      assertSameState(await restoredAt(newer, finishedAt), old.newest.state, `at ${finishedAt}`)
+    for (const time of [newer.history[60].time, again.finishedAt + 1, newer.clock.now()])
+      assertSameState(await restoredAt(newer, time), newer.stateAtTime(time), `at ${time}`)
+  })
+}
+
+test("the time of another shard's backup also restores the old copy", async () => {
+  const { old, newer, manifest } = await oldAndNewer()
+  const other = new Fixture({ random: new Random(2) })
+  other.clock.advance(manifest.finishedAt + 10 - other.clock.now())
+  await other.open()
+  const { storeId, finishedAt } = (await other.backUp('full')).manifest!
+  await newer.backUp('incremental')
+  const listings = [await StoreListing.read(old.vault, manifest.storeId), await StoreListing.read(other.vault, storeId)]
+  const moment = await retryMisses(() => momentOfTime(listings, finishedAt))
+  assertSameState(await restoredAt(newer, finishedAt, moment), old.newest.state, 'the first shard')
+})
+
+test('the time of a backup restores the writes that were made while it ran, once the next backup has them', async () => {
+  const fixture = await storeWith(30)
+  const { vault, disk, clock, store } = fixture
+  async function holdFiles(): ReturnType<typeof store.holdFiles> {
+    const hold = await store.holdFiles()
+    await fixture.writes(5)
+    clock.advance(10)
+    return hold
+  }
+  const { finishedAt, end } = (await backUp({ holdFiles }, { vault, disk, clock, kind: 'full' })).manifest!
+  assert.equal(end.revision, 30)
+  clock.advance(hour)
+  const { kind, lags } = (await fixture.backUp('incremental')).manifest!
+  assert.deepEqual([kind, lags], ['incremental', undefined])
+  assertSameState(await restoredAt(fixture, finishedAt), fixture.newest.state, 'the state at that time')
+})
+
+test('a replica, whose next batch may be uncommitted or have the time of another clock, records no current time', async () => {
+  const { disk, clock } = new Fixture({ random: new Random(1) })
+  const engine = await openLogEngine('/replica', { disk, clock, replica: true })
+  const store = new EngineStore(engine, { path: '/replica', clock, config: storeConfig.parse({}) })
+  store.lead(1)
+  await store.put('key', 'value')
+  assert.equal((await store.holdFiles()).currentAt, undefined)
+  await store.close()
+})
 
 test('an incremental backup that lists a repaired segment, without having copied it, restores', async () => {
   const fixture = await storeWith(80)

@@ -3,6 +3,9 @@
  *
  * Example: a store is copied at 1:00 and backed up at 9:00. The copy is put back, takes a write at 11:00 and is backed up at
  * 12:00. The two histories share the writes until 1:00, and the new one is live from 11:00.
+ *
+ * A newer copy that is put back contradicts nothing, and continues the log. Its writes are older than a backup that lacks them,
+ * which is recorded as a lag.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -10,7 +13,7 @@ import type { FilesHold, HeldFile } from '@orbitkv/engine'
 import { batchHeader, batchHeaderBytes, batchMagic, segmentHeaderBytes } from '@orbitkv/log'
 import { type Disk, readOrZerosAsync } from '@orbitkv/runtime'
 import { historyOf } from './log-parts.ts'
-import type { Divergence, Manifest } from './manifest.ts'
+import type { Divergence, Lag, LogEnd, Manifest } from './manifest.ts'
 
 const readBytes = 256 * KiB
 
@@ -37,6 +40,24 @@ export async function findDivergence(
   return boundedBy(contents.base.time, liveUntil, time)
 }
 
+/** For a backup whose log does not contradict `previous`. It reads only the batches just after that one's end. */
+export async function findLag(disk: Disk, hold: FilesHold, { end, currentAt }: Manifest): Promise<Lag | undefined> {
+  if (currentAt === undefined || hold.currentAt === undefined || hold.time <= end.time) return undefined
+  const from = await firstTimeAfter(disk, hold, end)
+  return from < currentAt ? { from, until: currentAt } : undefined
+}
+
+/** Skips the store's own batches that reuse the time of the one before. If compaction has removed the batch, it gives a later time. */
+async function firstTimeAfter(disk: Disk, { files, contents, time }: FilesHold, end: LogEnd): Promise<number> {
+  if (contents.base.time > end.time) return contents.base.time
+  for (const file of files.filter(({ kind, number }) => kind === 'log' && number >= end.segment)) {
+    for await (const written of batchTimes(disk, file, file.number === end.segment ? end.bytes : undefined)) {
+      if (written > end.time) return written
+    }
+  }
+  return time
+}
+
 /**
  * The divergence with which a full backup starts, if any. For a manifest that records none, it is what the manifests
  * alone show. A forced recovery is none, because it has revisions of its own.
@@ -61,11 +82,11 @@ export function lastSeenLive(manifests: readonly Manifest[]): number {
 }
 
 /** Ends early at damage, which the copy then reports. */
-async function* batchTimes(disk: Disk, { path, bytes }: HeldFile): AsyncGenerator<number> {
+async function* batchTimes(disk: Disk, { path, bytes }: HeldFile, start = segmentHeaderBytes): AsyncGenerator<number> {
   const file = disk.open(path, 'read')
   const buffer = Buffer.alloc(readBytes)
   try {
-    for (let offset = segmentHeaderBytes; offset < bytes; ) {
+    for (let offset = start; offset < bytes; ) {
       const length = await readOrZerosAsync(file, buffer, 0, Math.min(readBytes, bytes - offset), offset)
       if (length < batchHeaderBytes) return
       let at = 0

@@ -1,7 +1,8 @@
 /**
  * The golden backups in fixtures/backup-v1: a full, an incremental and an archive backup, plain and encrypted. They must
  * verify, and restore every point. `ORBIT_WRITE_GOLDEN=1` writes them, once per format version, and
- * `ORBIT_WRITE_GOLDEN=parts` writes fixtures/backup-log-v1, and `ORBIT_WRITE_GOLDEN=diverged` the backups of an old copy.
+ * `ORBIT_WRITE_GOLDEN=parts` writes fixtures/backup-log-v1, `ORBIT_WRITE_GOLDEN=diverged` the backups of an old copy, and
+ * `ORBIT_WRITE_GOLDEN=lag` those of a newer one.
  */
 
 import assert from 'node:assert/strict'
@@ -99,6 +100,37 @@ test('the backups of a store and of its old copy restore the state that was live
     await store.close()
   }
 })
+
+const lagDirectory = new URL('../backup-v1-lag/', goldenDirectory)
+if (process.env.ORBIT_WRITE_GOLDEN === 'lag') await writeLag()
+
+test('the backups of an old copy and of a newer one restore their own revisions at their listed times', async () => {
+  const fixture = new Fixture({ random: new Random(1) })
+  load(fixture.targetDisk, new URL('plain/', lagDirectory), '/target')
+  const { vault, disk, clock, random } = fixture
+  const revisions: number[] = []
+  for (const { finishedAt: time } of await vault.manifests(await pickStore(vault, undefined))) {
+    const options = { vault, disk, clock, randomUint32: () => random.uint32() }
+    revisions.push((await restore({ ...options, path: `/restored-${time}`, moment: { time } })).revision)
+  }
+  assert.deepEqual(revisions, [3, 6])
+})
+
+async function writeLag(): Promise<void> {
+  const [old, newer] = [2, 2].map((seed) => new Fixture({ random: new Random(seed) }))
+  Object.assign(newer, { vault: old.vault })
+  for (const [fixture, writes] of [
+    [old, 3],
+    [newer, 6],
+  ] as const) {
+    await fixture.open()
+    await fixture.writes(writes)
+    fixture.clock.advance(writes * 60_000)
+    await fixture.backUp('incremental')
+    await fixture.store.close()
+  }
+  save(old.targetDisk, '/target', new URL('plain/', lagDirectory))
+}
 
 /** Two fixtures with the same seed make the same store, so one that has written less is an old copy of the other. */
 async function writeDiverged(): Promise<void> {

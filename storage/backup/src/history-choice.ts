@@ -7,7 +7,7 @@ import { OrbitError } from '@orbitkv/base'
 import { divergenceOf, lastSeenLive } from './divergence.ts'
 import { backupErrors } from './errors.ts'
 import type { StoreListing } from './listing.ts'
-import { type Divergence, isComplete, type Manifest, sequenceOf } from './manifest.ts'
+import { type Divergence, isComplete, type Lag, type Manifest, sequenceOf } from './manifest.ts'
 import { type Moment, planRestore } from './plan.ts'
 
 /** The last manifest of one history, and the full backup that starts the next. */
@@ -46,7 +46,38 @@ export function lastSequenceFor(listing: StoreListing, moment: Moment): number {
     const isShared = moment.time <= sharedUntil || last.end.time <= sharedUntil
     if (!isShared || canPlan(listing, next.sequence - 1, moment)) sequenceMax = next.sequence - 1
   }
-  return sequenceMax
+  const lagging = laggingBackup(listing, moment.time, moment.isListed)
+  return lagging !== undefined && lagging < sequenceMax && canPlan(listing, lagging, moment) ? lagging : sequenceMax
+}
+
+/**
+ * The number of the backup that a listed time names, if later ones have older writes of a newer copy. Any other time gets
+ * those writes, because the newer copy may have been live then, as it is when its snapshots are backed up.
+ */
+function laggingBackup(listing: StoreListing, time: number, isListed = false): number | undefined {
+  const lags = lagsAround(listing, time)
+  if (lags.length === 0 || !(isListed || hasBackupAt(listing, time))) return undefined
+  const { sequence, currentAt = 0 } = listing.all().manifests.findLast((one) => one.finishedAt <= time) ?? {}
+  return lags.some(({ from, until }) => from < currentAt && currentAt <= until) ? sequence : undefined
+}
+
+/** The lags that had begun at a time, in the chains that went on after it. It reads no manifest that `historyChanges` does not. */
+function lagsAround(listing: StoreListing, time: number): Lag[] {
+  const lags: Lag[] = []
+  for (let end = listing.keys.length - 1; end > 0; end--) {
+    const last = listing.at(end)
+    if (last !== undefined && last.finishedAt > time) lags.push(...(last.lags ?? []))
+    const start = listing.chainStart(end)
+    const full = start <= end ? listing.at(start) : undefined
+    if (full === undefined) continue
+    if (full.finishedAt < time) break
+    end = start
+  }
+  return lags.filter(({ from }) => from <= time)
+}
+
+function hasBackupAt(listing: StoreListing, time: number): boolean {
+  return listing.all().manifests.some(({ finishedAt }) => finishedAt === time)
 }
 
 /**
@@ -56,10 +87,13 @@ export function lastSequenceFor(listing: StoreListing, moment: Moment): number {
 export function momentOfTime(listings: readonly StoreListing[], time: number): Moment {
   const changesSince = (since: number): HistoryChange[] => listings.flatMap((one) => [...historyChanges(one, since)])
   const pending = changesSince(time).filter((change) => change.time > time && change.liveUntil < time)
-  if (pending.length === 0) return { time }
+  const isListed =
+    listings.some((one) => lagsAround(one, time).length > 0) && listings.some((one) => hasBackupAt(one, time))
+  const moment = isListed ? { time, isListed } : { time }
+  if (pending.length === 0) return moment
   const earlier = changesSince(Math.min(...pending.map(({ liveUntil }) => liveUntil)))
   const times = earlier.filter((change) => isAbandoning(change) && change.time <= time).map((change) => change.time)
-  return times.length === 0 ? { time } : { time, putBackAt: Math.max(...times) }
+  return times.length === 0 ? moment : { ...moment, putBackAt: Math.max(...times) }
 }
 
 /** The restore point of the backup with this number. Throws `backup.no_such_backup`, or the read error of its manifest. */

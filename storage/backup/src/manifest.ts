@@ -57,6 +57,14 @@ export interface Divergence {
   readonly sharedUntil: number
 }
 
+/** A period in which a newer copy of the store already had writes that the store lacked. That copy was put back later. */
+export interface Lag {
+  /** The time of the first such write. */
+  readonly from: number
+  /** The `currentAt` of the last backup that lacks it. */
+  readonly until: number
+}
+
 /** What a shard owned and needed of other shards at a revision, which a backup's log may no longer show. */
 export interface ShardState {
   readonly revision: number
@@ -76,11 +84,15 @@ export interface Manifest {
   readonly follows: boolean
   /** In a full backup whose log contradicts the previous manifest. Release 0.8.0 and earlier omit it. */
   readonly divergence?: Divergence | undefined
+  /** Those that its chain has found so far, if any. Release 0.8.0 and earlier omit it. */
+  readonly lags?: readonly Lag[] | undefined
   /** That of the store's `orbit.json`, if it has one. */
   readonly rewriteId?: string | undefined
   /** In Unix milliseconds. */
   readonly startedAt: number
   readonly finishedAt: number
+  /** The store had written nothing after `end` before this time. A replica, and release 0.8.0 and earlier, omit it. */
+  readonly currentAt?: number | undefined
   readonly end: LogEnd
   /**
    * The oldest state that can be restored from this backup's files alone. An archive copies this field from the
@@ -137,7 +149,7 @@ export function problemOf(value: unknown, key: string): string | undefined {
   )
   if (!hasCounts || !/^[0-9a-f]{32}$/.test(storeId ?? '')) return malformed
   if (manifestKey(storeId as string, sequence as number) !== key) return 'it is the manifest of another backup'
-  if ((contents === undefined) !== (kind === 'archive')) return malformed
+  if ((contents === undefined) !== (kind === 'archive') || !hasValidTimes(value as Manifest)) return malformed
   const listed: unknown[] = [files, pieces, contents === undefined ? [] : contents.sorted]
   if (!listed.every(Array.isArray)) return malformed
   const isFile = (file: Partial<BackedUpFile>): boolean =>
@@ -152,6 +164,13 @@ export function problemOf(value: unknown, key: string): string | undefined {
     }) &&
     (contents === undefined || (isCount(contents.logStart) && contents.sorted.every(({ number }) => isCount(number))))
   return isValid ? undefined : malformed
+}
+
+/** These times decide which history a restore takes. */
+function hasValidTimes({ currentAt = 0, divergence, lags = [] }: Manifest): boolean {
+  if (!Array.isArray(lags)) return false
+  const ofDivergence = divergence === undefined ? [] : [divergence?.time, divergence?.sharedUntil]
+  return [currentAt, ...ofDivergence, ...lags.flatMap((lag) => [lag?.from, lag?.until])].every(Number.isFinite)
 }
 
 function isCount(value: unknown): boolean {

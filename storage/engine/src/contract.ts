@@ -166,6 +166,8 @@ export interface FilesHold {
   readonly oldest: { readonly revision: number; readonly time: number }
   /** The histories that the files have been through, oldest first. The store adds them. */
   readonly histories?: readonly HistoryStart[]
+  /** A time before which the store has written nothing that the files lack. The store adds it, unless it is a replica. */
+  readonly currentAt?: number | undefined
   /** Verifies the table files among `files`, whose checksums cannot be checked while copying. Fails with `engine.corrupt`. */
   verify?(files: readonly HeldFile[], pace: Pace): Promise<void>
   /** Releases the given files, or all of them. They must not be used afterwards. */

@@ -435,7 +435,12 @@ export class EngineStore extends StoreReader implements Store {
       throw engineErrors.not_supported({ engine: engine.name, what })
     }
     const histories = readAllHistories(engine, published)
-    return Object.assign(await engine.holdFiles(), { histories })
+    const { appendedPosition } = engine
+    const wallTime = this.#writes.now() - this.#writes.clock.skewMs
+    const hold = await engine.holdFiles()
+    const isSoleWriter = engine.replication === undefined && !engine.capabilities.follows
+    const isCurrent = isSoleWriter && hold.position >= appendedPosition
+    return Object.assign(hold, { histories, currentAt: isCurrent ? wallTime : undefined })
   }
 
   close(): Promise<void> {
