@@ -132,3 +132,14 @@ test('an incremental backup that lists a repaired segment, without having copied
   await replaceManifest(fixture, { ...manifest, files: [{ ...first, bytes: first.bytes - 1000 }, ...others] })
   assertSameState(await restoredAt(fixture, manifest.finishedAt), fixture.newest.state, 'the newest state')
 })
+
+test('a manifest whose record of a divergence or a lag is malformed counts as damaged', async () => {
+  const fixture = await storeWith(1)
+  const manifest = (await fixture.backUp('full')).manifest!
+  const key = manifestKey(manifest.storeId, manifest.sequence)
+  const changes: object[] = [{ divergence: null }, { divergence: { time: 1 } }, { lags: {} }, { lags: [null] }]
+  for (const change of [...changes, { lags: [{ from: '1', until: 2 }] }, { currentAt: null }]) {
+    await replaceManifest(fixture, { ...manifest, ...change })
+    await assert.rejects(fixture.vault.readManifest(key), { code: 'backup.damaged' }, JSON.stringify(change))
+  }
+})
