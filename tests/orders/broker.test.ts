@@ -140,7 +140,9 @@ test('a server', async (t) => {
     const first = { instrument: 'BTC', id: 1 }
     assert.equal((await post('reduce', { quantity: '1', reportId: 'r1' })).json.duplicate, false)
     assert.equal((await orders.reduce({ ...first, quantity: '1', reportId: 'r1' })).duplicate, true)
-    await orders.cancel({ ...first, ...({ reportId: 7 } as object) })
+    const own: object = { reportId: 7, allowLate: 'no' }
+    await assert.rejects(orders.fill({ ...first, quantity: '99', ...own }), { code: 'orders.overfill' })
+    await orders.cancel({ ...first, ...own })
     await orders.archiveNow()
     const late = { quantity: '2', reportId: 'r2', allowLate: true }
     const results = await orders.execute([

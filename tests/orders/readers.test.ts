@@ -176,6 +176,8 @@ test('a misspelt option gets a warning, and a strict store refuses it', async (t
     await assert.rejects(strict.fill(misspelt), refusal)
     await assert.rejects(strict.execute([fill, misspelt], { atomic: true }), refusal)
   }
+  for (const bad of [{ reportId: '' }, { reportId: 'x'.repeat(65) }, { reportId: 7 }, { allowLate: 'yes' }])
+    await assert.rejects(strict.fill({ ...fill, ...(bad as object) }), { code: 'orders.bad_request' })
   await assert.rejects(strict.reduce({ ...fill, ...wrong('reportid') }), refusal)
   const results = await strict.execute([
     { ...fill, ...wrong('reprotId') },

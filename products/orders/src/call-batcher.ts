@@ -1,6 +1,7 @@
 /** Collects the commands that are submitted individually during one event loop turn into one batch per shard. */
 
 import { fromPlainError } from '@orbitkv/routing'
+import { reportValueOf } from './commands/fields.ts'
 import { type Ack, type Command, limits, type Result } from './types.ts'
 
 interface Waiting {
@@ -13,7 +14,7 @@ interface Waiting {
 export const isRepeatable = (command: Command): boolean =>
   command.type === 'place' ||
   command.type === 'trade' ||
-  ((command.type === 'fill' || command.type === 'reduce') && command.reportId !== undefined)
+  ((command.type === 'fill' || command.type === 'reduce') && reportValueOf(command, 'reportId') !== undefined)
 
 export class CallBatcher {
   readonly #execute: (commands: Command[]) => Promise<Result[]>

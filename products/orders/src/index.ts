@@ -13,6 +13,7 @@ export {
   fieldsOf,
   isReturned,
   reportFieldsOf,
+  reportValueOf,
 } from './commands/fields.ts'
 export {
   assertInstrumentName,

@@ -6,7 +6,7 @@ import type { Clock } from '@orbitkv/runtime'
 import { type Listing, listPage } from './book/listings.ts'
 import { CallBatcher, isRepeatable } from './call-batcher.ts'
 import { badRequest } from './commands/checks.ts'
-import { assertFields, assertTypeOf, reportFieldsOf } from './commands/fields.ts'
+import { assertFields, assertTypeOf, reportFieldsOf, reportValueOf } from './commands/fields.ts'
 import { reportsNeedUpgrade } from './commands/late-fills.ts'
 import { assertInstrumentName, type InstrumentRules } from './commands/rules.ts'
 import { depthChanges } from './depth-changes.ts'
@@ -515,7 +515,7 @@ export class Orders {
         if (!isUpgraded && command?.data) throw needsUpgrade('the field data')
         if (!isUpgraded && command?.type === 'trade') throw needsUpgrade('a trade')
         // An older leader would ignore these too.
-        if (!takesReports && reportFieldsOf(command?.type).some((field) => Reflect.get(command, field)))
+        if (!takesReports && reportFieldsOf(command?.type).some((field) => reportValueOf(command, field)))
           throw reportsNeedUpgrade()
         const group = byInstrument.get(command?.instrument) ?? groupOf(command?.instrument)
         group.indexes.push(index)

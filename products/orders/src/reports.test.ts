@@ -6,6 +6,7 @@ import { type TestContext, test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
+import { isRepeatable } from './call-batcher.ts'
 import { memoryArchive } from './churn-suite.ts'
 import { type EmbeddedOptions, openOrders } from './embedded.ts'
 import { keyspaces, viewOf } from './format/schema.ts'
@@ -63,15 +64,25 @@ test('a report id counts once, in one batch, after a restart and after archiving
   }
 })
 
-test('a report id belongs to its order, is checked, and means nothing to other commands', async (t) => {
+test("a value that no report field can have is the caller's own", async (t) => {
+  const { orders } = await Embedded.open(t)
+  await orders.place(placement('a', { quantity: '100' }))
+  const ids = [7, null, '', 'é'.repeat(33), 'a\0', '\ud800', { day: 1 }].map((reportId) => ({ reportId }))
+  for (const own of [...ids, ...ids, { allowLate: 'yes' }, { allowLate: null }]) {
+    const fill = { type: 'fill', ...first, quantity: '1', ...(own as object) } as const
+    assert.equal((await orders.fill(fill)).duplicate, false)
+    assert.equal(isRepeatable(fill), false)
+  }
+  assert.equal((await orders.get(first))?.filled, '16')
+})
+
+test('a report id belongs to its order, and means nothing to other commands', async (t) => {
   const { orders } = (await setUp(t)).embedded
   const own = { reportId: 7, allowLate: 'no' }
   await orders.place({ ...placement('b', { side: 'sell' }), ...own })
   await orders.trade({ instrument: 'BTC', tradeId: 'x', buyId: 1, sellId: 2, price: '100', quantity: '1' })
   for (const id of [1, 2])
     assert.equal((await orders.fill({ ...first, id, quantity: '0.5', reportId: 'x' })).duplicate, false)
-  for (const bad of [{ reportId: '' }, { reportId: 'x'.repeat(65) }, { reportId: 7 }, { allowLate: 'yes' }])
-    await assert.rejects(orders.fill({ ...first, quantity: '1', ...(bad as object) }), code('bad_request'))
   await assert.rejects(orders.fill({ ...first, quantity: '99', reportId: 'y' }), code('overfill'))
   const similar = { report: 'close', reportIds: [] }
   assert.equal((await orders.fill({ ...first, quantity: '1', reportId: 'y', ...similar })).duplicate, false)

@@ -42,3 +42,18 @@ test('order calls ignore fields that resemble no term, and refuse misspelled one
   await orders.close()
   await store.close()
 })
+
+test("a fill ignores a program's own fields named reportId and allowLate", async () => {
+  const store = await open('book', { backend: 'memory' })
+  const orders = await openOrders(store, { instruments: { [instrument]: { tick: '1', lot: '1' } } })
+  const own: object = { reportId: 7, allowLate: 'no' }
+  const { id } = await orders.place({ ...terms, ...own, clientOrderId: '1' })
+  const part = { instrument, id, quantity: '1', ...own }
+  await orders.fill(part)
+  await orders.reduce(part)
+  await orders.execute([{ type: 'fill', ...part }])
+  const order = await orders.get({ instrument, id })
+  assert.deepEqual([order?.filled, order?.remaining], ['2', '2'])
+  await orders.close()
+  await store.close()
+})

@@ -4,10 +4,9 @@
  */
 
 import type { PlainError } from '@orbitkv/routing'
-import type { Amendment, Command, Fill, OrderRef, Placement, Result, Trade } from '../types.ts'
-import { badRequest } from './checks.ts'
+import type { Amendment, Command, OrderRef, Placement, Result, Trade } from '../types.ts'
 import type { CommandBatch, CommandDraft, Outcome } from './draft.ts'
-import { assertField, assertFields, isReturned } from './fields.ts'
+import { assertField, assertFields, isReturned, reportValueOf } from './fields.ts'
 
 export class ObjectBatch implements CommandBatch {
   readonly results: Result[]
@@ -67,11 +66,9 @@ function readTerms(
   if (draft.type === 'place' && isReturned(command)) draft.id = draft.version = undefined
 }
 
-function readReport({ reportId, allowLate = false }: Fill, draft: CommandDraft): void {
-  draft.reportId.setString(reportId)
-  if (draft.type !== 'fill') return
-  if (typeof allowLate !== 'boolean') throw badRequest('allowLate', 'true or false')
-  draft.allowLate = allowLate
+function readReport(command: Command, draft: CommandDraft): void {
+  draft.reportId.setString(reportValueOf(command, 'reportId'))
+  draft.allowLate = command.type === 'fill' && reportValueOf(command, 'allowLate') === true
 }
 
 /** Recognises the most common fields of an order. The switch is faster than searching the array. */

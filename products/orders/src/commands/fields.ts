@@ -4,10 +4,11 @@
  * it misspells a field that is missing, or it is a term of an order that this call would ignore.
  */
 
-import { nearest } from '@orbitkv/base'
+import { nearest, warnOnce } from '@orbitkv/base'
 import { checkOptionNames } from '@orbitkv/store'
-import { type CommandType, commandTypes } from '../types.ts'
+import { type CommandType, commandTypes, limits } from '../types.ts'
 import { badRequest } from './checks.ts'
+import { TextInput } from './draft.ts'
 
 const terms = ['instrument', 'id', 'user', 'clientOrderId', 'side', 'price', 'quantity', 'version', 'expiresAt', 'data']
 const tradeTerms = ['tradeId', 'buyId', 'sellId', 'buyVersion', 'sellVersion']
@@ -34,6 +35,26 @@ export type ArgumentKind = keyof typeof fieldsOf
 /** The fields that only some commands have. In other commands, they are the caller's own. */
 export const reportFieldsOf = (type: unknown): readonly string[] =>
   type === 'fill' ? ['reportId', 'allowLate'] : type === 'reduce' ? ['reportId'] : []
+
+const reportId = new TextInput('reportId', limits.reportIdBytesMax)
+
+/**
+ * The value of one of those fields. A value that the field cannot have is the caller's own too, and reads as undefined.
+ * It gets a warning, and a strict store refuses it.
+ */
+export function reportValueOf(command: object, field: string, isStrict = false): string | boolean | undefined {
+  const value: unknown = Reflect.get(command, field)
+  if (value === undefined) return undefined
+  const isId = field === 'reportId'
+  if (isId) reportId.setString(value)
+  if (isId ? reportId.length > 0 : typeof value === 'boolean') return value as string | boolean
+  const expected = isId
+    ? `non-empty well-formed text of at most ${reportId.bytesMax} bytes in UTF-8, without NUL`
+    : 'true or false'
+  if (isStrict) throw badRequest(field, expected)
+  warnOnce('ORBIT_UNKNOWN_OPTION', `the order store ignores ${field} unless it is ${expected}`)
+  return undefined
+}
 
 const folded = (field: string): string => field.toLowerCase().replace(/[_-]/g, '')
 const returnedFields = new Set([...terms, 'filled', 'remaining'])

@@ -13,6 +13,7 @@ import {
   problemOf,
   type Result,
   reportFieldsOf,
+  reportValueOf,
 } from '@orbitkv/orders'
 import { ordersMethods } from '../messages.ts'
 
@@ -36,7 +37,8 @@ export function requestOf<Request>(type: Message<Request>, kind: ArgumentKind, a
   assertFields(argument, kind)
   const request: Fields = {}
   for (const field of fieldsOf[kind]) request[field] = (argument as Fields | undefined)?.[field]
-  if (kind === 'order') for (const field of reportFieldsOf(request.type)) request[field] = (argument as Fields)[field]
+  if (kind === 'order')
+    for (const field of reportFieldsOf(request.type)) request[field] = reportValueOf(argument as Fields, field)
   for (const field of nullableFields[kind] ?? []) request[field] ??= undefined
   if (kind === 'active') request.after = positionOf(request.after as Fields | undefined)
   const changedIn = (fields: Fields): boolean => {
