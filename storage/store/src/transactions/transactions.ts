@@ -37,7 +37,16 @@ const separateWritesText =
 export type TransactionsOptions = TransactionSource &
   Pick<
     WritePath,
-    'clock' | 'gate' | 'queue' | 'load' | 'randomUint32' | 'now' | 'durabilityOf' | 'append' | 'settleWrite'
+    | 'clock'
+    | 'gate'
+    | 'queue'
+    | 'load'
+    | 'randomUint32'
+    | 'now'
+    | 'durabilityOf'
+    | 'append'
+    | 'appendWrite'
+    | 'settleWrite'
   >
 
 type Run<Result> = (tx: Transaction) => Result | PromiseLike<Result>
@@ -230,7 +239,7 @@ export class Transactions {
     try {
       this.#options.assertOpen()
       if (mustSettle) this.#options.gate.assertLeader(call.tenure)
-      if (isWriting) this.#options.append(tx.accessed.changes())
+      if (isWriting) this.#options.appendWrite(tx.accessed.changes(), call.durability)
     } catch (error) {
       this.#end(tx)
       return Promise.reject(error)
