@@ -36,7 +36,7 @@ export interface CallOptions {
   readonly origin?: CallOrigin | undefined
 }
 
-const timeoutMsDefault = 10_000
+export const timeoutMsDefault = 10_000
 const backoffMsMin = 5
 const backoffMsMax = 100
 const refusalCodes = ['routing.wrong_shard', 'routing.locked', 'routing.unavailable', 'routing.overloaded']

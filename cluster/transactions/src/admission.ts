@@ -9,26 +9,21 @@
  * Invariants:
  * 1. The running transactions have at most `runningPartsMax` parts, apart from the one that started last.
  * 2. A transaction keeps its place until its decision has been applied, so decided ones go before new ones.
- * 3. No transaction starts after its deadline. One that would probably miss it gives way to those that have more time.
+ * 3. No transaction starts after its deadline; see `WaitingLine`.
  */
 
 import { hasCode } from '@orbitkv/base'
-import { type Router, routingErrors } from '@orbitkv/routing'
+import { type Router, routingErrors, WaitingLine } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import { type Message, serviceName } from './protocol.ts'
 
 const runningPartsMax = 1536
 /** A transaction costs its coordinator about as much as this many parts, however few it has. */
 const partsMin = 3
-const waitingMax = 65_536
 /** The time without a message after which a transaction is slow, and the time limit of a probe. */
 const slowMs = 500
 /** The ticks of a worker's shards that come within this time share one sweep. */
 const sweepMs = 50
-/** The weight of the newest transaction in the mean running time. */
-const meanWeight = 1 / 64
-/** A transaction may take this many times the mean. */
-const runFactor = 1.5
 
 const probe: Message = { kind: 'inquire', ids: [] }
 const admissions = new WeakMap<Router, Admission>()
@@ -37,6 +32,11 @@ const admissions = new WeakMap<Router, Admission>()
 export function admissionOf({ router }: Shard): Admission {
   if (!admissions.has(router)) admissions.set(router, new Admission(router))
   return admissions.get(router)!
+}
+
+/** Whether the worker of this router would start another transaction soon. */
+export function hasRoomForTransactions(router: Router): boolean {
+  return (admissions.get(router)?.waitingCount ?? 0) === 0
 }
 
 /** What the admission knows of one transaction. */
@@ -80,11 +80,8 @@ export class Admission {
   readonly #router: Router
   readonly #running = new Set<Place>()
   #runningParts = 0
-  /** In arrival order. It is empty unless the running transactions have reached their limit. */
-  readonly #waiting = new Map<Place, PromiseWithResolvers<void>>()
-  #waitingParts = 0
-  #latestDeadlineMs = 0
-  #meanRunMs = 0
+  /** It is empty unless the running transactions have reached their limit. */
+  readonly #waiting: WaitingLine<Place>
   #sweepAtMs = 0
   readonly #probed = new Set<number>()
   /** The shards for which the last probe found no leader. */
@@ -92,40 +89,39 @@ export class Admission {
 
   constructor(router: Router) {
     this.#router = router
+    this.#waiting = new WaitingLine(router.clock, runningPartsMax)
+  }
+
+  get waitingCount(): number {
+    return this.#waiting.length
   }
 
   /** Returns undefined if the transaction may start at once. Fails with `routing.overloaded` or `routing.not_leader`. */
   enter(place: Place): Promise<void> | undefined {
-    if (this.#runningParts < runningPartsMax) return void this.#start(place)
-    if (this.#waiting.size >= waitingMax) throw routingErrors.overloaded({ max: waitingMax })
-    const turn = Promise.withResolvers<void>()
-    this.#waiting.set(place, turn)
-    this.#waitingParts += place.parts
-    this.#latestDeadlineMs = Math.max(this.#waiting.size > 1 ? this.#latestDeadlineMs : 0, place.deadlineMs)
-    return turn.promise
+    return this.#runningParts < runningPartsMax ? void this.#start(place) : this.#waiting.join(place)
   }
 
   leave(place: Place): void {
     if (!this.#running.has(place)) return
-    this.#meanRunMs += (this.#nowMs - place.startedMs - this.#meanRunMs) * meanWeight
+    this.#waiting.noteRun(this.#nowMs - place.startedMs, this.#running.size)
     this.#release(place)
   }
 
   /** Sends the waiting transactions of a shard on to its next leader. */
   dismiss(shard: Shard): void {
-    for (const place of this.#waiting.keys()) {
-      if (place.shard === shard) this.#dequeue(place).reject(routingErrors.not_leader({ shard: shard.id }))
-    }
+    this.#waiting.dismiss((place) =>
+      place.shard === shard ? routingErrors.not_leader({ shard: shard.id }) : undefined,
+    )
     for (const place of this.#running) if (place.shard === shard) this.#release(place)
   }
 
   /** Every shard of the worker calls this at each of its ticks. */
   tick(): void {
-    if (this.#waiting.size === 0) this.#down.clear()
-    if (this.#waiting.size === 0 || this.#nowMs < this.#sweepAtMs) return
+    if (this.#waiting.length === 0) this.#down.clear()
+    if (this.#waiting.length === 0 || this.#nowMs < this.#sweepAtMs) return
     const nowMs = this.#nowMs
     this.#sweepAtMs = nowMs + sweepMs
-    for (const place of this.#waiting.keys()) if (this.#isLate(place, nowMs)) this.#refuse(place)
+    this.#waiting.refuseLate()
     for (const place of [...this.#running]) {
       const { blockers, progressMs } = place
       const isStopped = blockers.some((shard) => this.#down.has(shard))
@@ -146,34 +142,11 @@ export class Admission {
 
   #release(ended: Place): void {
     if (this.#running.delete(ended)) this.#runningParts -= ended.parts
-    for (const place of this.#waiting.keys()) {
-      if (this.#runningParts >= runningPartsMax) break
-      if (this.#isLate(place, this.#nowMs)) this.#refuse(place)
-      else {
-        this.#start(place)
-        // It starts in a later turn. Otherwise transactions that fail at once could drain the whole queue in this one.
-        void this.#router.clock.turn().then(this.#dequeue(place).resolve)
-      }
+    while (this.#runningParts < runningPartsMax) {
+      const place = this.#waiting.startNext()
+      if (place === undefined) return
+      this.#start(place)
     }
-  }
-
-  /** If nobody in the queue has time to spare, as at the end of a burst, a refusal would help nobody. */
-  #isLate({ deadlineMs }: Place, nowMs: number): boolean {
-    const endMs = nowMs + runFactor * this.#meanRunMs
-    return nowMs >= deadlineMs || (endMs >= deadlineMs && endMs < this.#latestDeadlineMs)
-  }
-
-  /** Clients pause for `waitMs` before they try again, or give up, so a long queue is not also flooded with retries. */
-  #refuse(place: Place): void {
-    const backlogMs = (this.#meanRunMs * this.#waitingParts) / runningPartsMax
-    this.#dequeue(place).reject(routingErrors.overloaded({ max: this.#running.size, waitMs: Math.ceil(backlogMs / 4) }))
-  }
-
-  #dequeue(place: Place): PromiseWithResolvers<void> {
-    const turn = this.#waiting.get(place)!
-    this.#waiting.delete(place)
-    this.#waitingParts -= place.parts
-    return turn
   }
 
   /** A probe takes the same way as a transaction's message, and waits for the same commit, but for no lock. */

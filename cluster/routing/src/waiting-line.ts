@@ -1,0 +1,126 @@
+/**
+ * The work that waits for a place on an overloaded worker. Groups take turns, and each group's work starts in arrival order.
+ *
+ * Invariant: nothing starts after its deadline. Work that would probably miss it gives way to work that has more time.
+ */
+
+import type { Clock } from '@orbitkv/runtime'
+import { routingErrors } from './errors.ts'
+
+export interface Waiter {
+  /** On the monotonic clock. */
+  readonly deadlineMs: number
+  readonly group?: unknown
+}
+
+const lengthMax = 65_536
+/** The weight of the newest work in the mean running time. */
+const meanWeight = 1 / 64
+/** Work may take this many times the mean. */
+const runFactor = 3
+/** A client that is asked to wait past its own timeout gives up at once, and its caller would come back all the sooner. */
+const waitMsMax = 8000
+/** Refusals come in thousands, and their callers must not block the event loop. */
+const refusalsPerTurn = 256
+
+export class WaitingLine<Work extends Waiter> {
+  length = 0
+  readonly #clock: Clock
+  readonly #places: number
+  /** No group is empty, and the one that was served last comes last. */
+  readonly #groups = new Map<unknown, Map<Work, PromiseWithResolvers<void>>>()
+  readonly #refused: ((error: Error) => void)[] = []
+  #latestDeadlineMs = 0
+  #meanRunMs = 0
+  /** The mean time between the ends of two pieces of work. */
+  #meanGapMs = 0
+
+  /** `places` is the limit that refusals name. */
+  constructor(clock: Clock, places: number) {
+    this.#clock = clock
+    this.#places = places
+  }
+
+  /** Resolves when the work may start. Fails with `routing.overloaded`. */
+  join(work: Work): Promise<void> {
+    if (this.length >= lengthMax) throw this.#refusal(lengthMax)
+    const turn = Promise.withResolvers<void>()
+    this.#groups.set(work.group, (this.#groups.get(work.group) ?? new Map()).set(work, turn))
+    this.#latestDeadlineMs = Math.max(this.length++ > 0 ? this.#latestDeadlineMs : 0, work.deadlineMs)
+    return turn.promise
+  }
+
+  /** Takes the next work that has enough time, and refuses what stands before it. */
+  startNext(): Work | undefined {
+    const nowMs = this.#clock.monotonic()
+    for (const work of this.#all()) {
+      if (this.#isLate(work, nowMs)) this.refuse(work)
+      else {
+        // It starts in a later turn. Otherwise work that fails at once could drain the whole line in this one.
+        void this.#clock.turn().then(this.#take(work)?.resolve)
+        const rest = this.#groups.get(work.group)
+        if (rest !== undefined && this.#groups.delete(work.group)) this.#groups.set(work.group, rest)
+        return work
+      }
+    }
+    return undefined
+  }
+
+  /** Records how long some work has kept its place, and how many pieces were running with it included. */
+  noteRun(runMs: number, runningCount: number): void {
+    this.#meanGapMs += (runMs / runningCount - this.#meanGapMs) * meanWeight
+    this.#meanRunMs += (runMs - this.#meanRunMs) * meanWeight
+  }
+
+  refuseLate(): void {
+    const nowMs = this.#clock.monotonic()
+    for (const work of this.#all()) if (this.#isLate(work, nowMs)) this.refuse(work)
+  }
+
+  /** Does nothing if the work no longer waits. */
+  refuse(work: Work): void {
+    const turn = this.#take(work)
+    if (turn !== undefined && this.#refused.push(turn.reject) === 1) void this.#sendRefusals()
+  }
+
+  /** Fails the work for which `errorOf` returns an error. */
+  dismiss(errorOf: (work: Work) => Error | undefined): void {
+    for (const work of this.#all()) {
+      const error = errorOf(work)
+      if (error !== undefined) this.#take(work)?.reject(error)
+    }
+  }
+
+  async #sendRefusals(): Promise<void> {
+    do {
+      await this.#clock.turn()
+      const error = this.#refusal(this.#places)
+      for (const reject of this.#refused.splice(0, refusalsPerTurn)) reject(error)
+    } while (this.#refused.length > 0)
+  }
+
+  *#all(): Iterable<Work> {
+    for (const group of this.#groups.values()) yield* group.keys()
+  }
+
+  /** If nobody in the line has time to spare, as at the end of a burst, a refusal would help nobody. */
+  #isLate({ deadlineMs }: Work, nowMs: number): boolean {
+    const endMs = nowMs + runFactor * this.#meanRunMs
+    return nowMs >= deadlineMs || (endMs >= deadlineMs && endMs < this.#latestDeadlineMs)
+  }
+
+  /** Clients pause for `waitMs` before they try again, or give up, so a long line is not also flooded with retries. */
+  #refusal(max: number): Error {
+    const backlogMs = this.#meanGapMs * (this.length + this.#refused.length)
+    return routingErrors.overloaded({ max, waitMs: Math.min(Math.ceil(backlogMs / 2), waitMsMax) })
+  }
+
+  #take(work: Work): PromiseWithResolvers<void> | undefined {
+    const group = this.#groups.get(work.group)
+    const turn = group?.get(work)
+    if (group?.delete(work) !== true) return undefined
+    if (group.size === 0) this.#groups.delete(work.group)
+    this.length--
+    return turn
+  }
+}
