@@ -71,9 +71,10 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
 
   call(request: RedisRequest, { acknowledgement }: Call): Promise<ExecResult | KeyState | undefined> {
     if (request.kind === 'await') return this.#await(request)
+    const { work, timeoutMs } = request
     return request.kind === 'exec'
-      ? this.#exec(request.work, acknowledgement)
-      : this.#rehearse(request.work, acknowledgement)
+      ? this.#exec(work, acknowledgement, timeoutMs)
+      : this.#rehearse(work, acknowledgement, timeoutMs)
   }
 
   vote(work: Work | PieceWork): Vote<Refusal | Trial> {
@@ -127,7 +128,7 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
    * A handover cannot wait for other shards. It need not either: an undecided transaction can no longer commit here, and a
    * decided one has its replies, which the shard holds until the decision has committed.
    */
-  #rehearse(work: Work, acknowledgement: Acknowledgement): Promise<ExecResult> {
+  #rehearse(work: Work, acknowledgement: Acknowledgement, timeoutMs: number | undefined): Promise<ExecResult> {
     const rehearsal = new Rehearsal(this.#trials, work, this.#random.uint32())
     return new Promise((resolve, reject) => {
       const end = (error: unknown): void => {
@@ -138,13 +139,13 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
       const interrupt = (): void => end(routingErrors.not_leader({ shard: this.#shard.id }))
       this.#interrupts.add(interrupt)
       void rehearsal
-        .run(acknowledgement)
+        .run(acknowledgement, timeoutMs)
         .then(resolve, end)
         .then(() => this.#interrupts.delete(interrupt))
     })
   }
 
-  async #exec(whole: Work, acknowledgement: Acknowledgement): Promise<ExecResult> {
+  async #exec(whole: Work, acknowledgement: Acknowledgement, timeoutMs: number | undefined): Promise<ExecResult> {
     const hosted = this.#hosted
     const { id } = hosted
     const division = new Division(whole, hosted.router.slots, id, this.#runner.find)
@@ -160,6 +161,7 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
       service: serviceName,
       parts,
       acknowledgement,
+      timeoutMs,
       decide: (votes, records) => {
         if (records !== undefined) own = this.apply(work, records)
         return { isCommitted: records !== undefined, value: votes.at(-1)?.value }

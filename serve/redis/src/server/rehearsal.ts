@@ -53,12 +53,13 @@ export class Rehearsal {
     this.#slots = new Set([...declared, ...work.watched.map(([name]) => slotOfText(name.slice(1)))])
   }
 
-  async run(acknowledgement: Acknowledgement): Promise<ExecResult> {
+  async run(acknowledgement: Acknowledgement, timeoutMs?: number): Promise<ExecResult> {
     for (let starts = 1; ; starts++) {
       const { results } = await coordinate<PieceWork | undefined, Trial, undefined, unknown>(this.#trials.hosted, {
         service: serviceName,
         parts: this.#partsOf(this.#slots),
         acknowledgement,
+        timeoutMs,
         explore: (ask) => this.#explore(ask),
         decide: (_, records) => this.#finish?.(records!) ?? { isCommitted: false, value: undefined },
       })

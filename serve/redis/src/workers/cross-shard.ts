@@ -168,11 +168,12 @@ export class CrossShardRequests {
     const mayRunLong = !placement.isCluster || work.commands.some(([name]) => /^eval/i.test(name))
     const runMs = this.spansShards && mayRunLong ? 2 * rehearsalMsMax(limits) : 0
     const options = { acknowledgement: client.acknowledgement, timeoutMs: limits.clusterTimeoutMs, runMs }
-    const request: RedisRequest = { kind: this.spansShards ? 'rehearse' : 'exec', work }
+    const timeoutMs = options.timeoutMs + runMs
+    const request = { kind: this.spansShards ? 'rehearse' : 'exec', work } as const
     for (const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs; ; await clock.sleep(retryMs)) {
       try {
         const { value, revision } = await (client.shard === undefined
-          ? router.callSlot<ExecResult>(slot, serviceName, request, options)
+          ? router.callSlot<ExecResult>(slot, serviceName, { ...request, timeoutMs }, options)
           : this.#callLaneShard(client.shard, request, client))
         client.revisions?.set(router.slots.shardOfSlot(slot), revision)
         for (const [shard, its] of value.revisions ?? []) client.revisions?.set(shard, its)

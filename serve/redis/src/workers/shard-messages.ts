@@ -68,7 +68,14 @@ export interface KeyState {
 }
 
 /** `exec` needs each command's keys on one shard. `rehearse` does not, and needs cluster version 5. */
-export type RedisRequest = { readonly kind: 'exec' | 'rehearse'; readonly work: Work } | Await
+export type RedisRequest =
+  | {
+      readonly kind: 'exec' | 'rehearse'
+      readonly work: Work
+      /** How long the sender waits. */
+      readonly timeoutMs?: number
+    }
+  | Await
 
 export function wordsOf(args: Arguments): string[] {
   const bytes = Buffer.from(args.bytes.buffer, args.bytes.byteOffset, args.bytes.length)
