@@ -45,13 +45,15 @@ export async function takeSnapshot(router: Router, request: SnapshotRequest): Pr
 }
 
 async function presentState(router: Router, { timeoutMs, separately }: SnapshotRequest): Promise<ChosenState> {
-  const deadlineMs = router.clock.monotonic() + (timeoutMs ?? searchMsMax)
+  const startedMs = router.clock.monotonic()
+  const deadlineMs = startedMs + (timeoutMs ?? searchMsMax)
   const searchMs = Math.min(timeoutMs ?? searchMsDefault, searchMsMax)
   const delayMs = Math.floor(fallbackShare * searchMs)
   let fallback: Promise<Revisions> | undefined
   let answeredMs = Number.NEGATIVE_INFINITY
   const timer = router.clock.after(delayMs, () => {
-    fallback = separately(timeoutMs && timeoutMs - delayMs)
+    const ask = () => separately(timeoutMs && Math.max(1, Math.round(deadlineMs - router.clock.monotonic())))
+    fallback = sharedFallback(router, startedMs, deadlineMs, ask)
     const noteAnswer = (): void => {
       answeredMs = router.clock.monotonic()
     }
@@ -64,6 +66,27 @@ async function presentState(router: Router, { timeoutMs, separately }: SnapshotR
   const endMs = Math.min(answeredMs + searchMs - delayMs, deadlineMs)
   const later = await wholeStateNow(router, endMs - router.clock.monotonic())
   return { position: later ?? position, isWhole: later !== undefined }
+}
+
+/** Each worker's latest fallback. */
+const fallbacks = new WeakMap<Router, { startedMs: number; deadlineMs: number; revisions: Promise<Revisions> }>()
+
+/**
+ * Under overload every search is slow, and a call to each shard for each caller would make it slower. A fallback therefore
+ * serves all snapshots that began before it did.
+ */
+function sharedFallback(
+  router: Router,
+  sinceMs: number,
+  deadlineMs: number,
+  ask: () => Promise<Revisions>,
+): Promise<Revisions> {
+  const latest = fallbacks.get(router)
+  if (latest !== undefined && latest.startedMs > sinceMs && latest.deadlineMs <= deadlineMs)
+    return latest.revisions.catch(ask)
+  const revisions = ask()
+  fallbacks.set(router, { startedMs: router.clock.monotonic(), deadlineMs, revisions })
+  return revisions
 }
 
 function positionOf(map: SlotMap, revisions: ReadonlyMap<number, number>): SlotRevisions {
