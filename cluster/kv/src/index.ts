@@ -1,5 +1,6 @@
 /** The key-value service of a shard, and the calls that reach it on all shards. */
 
+export { hasRoomForTransactions } from '@orbitkv/transactions'
 export { kvErrors } from './errors.ts'
 export { indexesMax } from './indexes/build.ts'
 export { accessKeyOf, describeNamedKeyspaces } from './keyspaces.ts'

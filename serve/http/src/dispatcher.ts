@@ -1,6 +1,6 @@
 /**
  * Runs a request, whether it came over HTTP or in a WebSocket frame. Every route passes through the same steps, in this order:
- * origin check, authentication, rate limit, validation, handler, error mapping. No body is read before its sender is authenticated.
+ * origin check, authentication, rate limit, intake, validation, handler, error mapping. No body is read before its sender is authenticated.
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
@@ -15,6 +15,7 @@ import { Caller } from './access.ts'
 import { type ErrorBody, errorBody, httpErrors } from './errors.ts'
 import { type EncodedEvent, EventStreams } from './event-streams.ts'
 import { parseJson, parseQuery, percentDecode, validate } from './input.ts'
+import type { Entry, Intake } from './intake.ts'
 import type { Login } from './login.ts'
 import { type ApiRequest, type EventSource, type Route, rawBody } from './route.ts'
 import { hasLongList, stringifyInSlices } from './slices.ts'
@@ -29,7 +30,7 @@ export interface Incoming {
   /** Whether its events travel in another request's stream, which counts their bytes. */
   readonly isCarried?: boolean
   readBody(): Buffer | Promise<Buffer>
-  /** For a stream: registers what to call once the client is gone. */
+  /** For a stream, or a request that waits: registers what to call once the client is gone. */
   onClose(end: () => void): void
 }
 
@@ -74,17 +75,26 @@ export class Dispatcher {
   readonly #options: DispatcherOptions
   readonly #router = new SmartRouter<Target>({ routers: [new RegExpRouter(), new TrieRouter()] })
   readonly #streams = new EventStreams()
+  readonly #intakes: readonly Intake[]
   #resolved: Resolved | undefined
   #shutdown: OrbitError | undefined
 
   constructor(routes: readonly Route[], options: DispatcherOptions) {
     this.#options = options
+    this.#intakes = routes.flatMap(({ intake }) => intake ?? [])
     for (const route of routes) {
       const pattern = route.path.replace(/\{(\w+)\}/g, ':$1').replace(/\{(\w+)\+\}/, ':$1{.+}')
       const target = { route, template: route.path.split('/') }
       this.#router.add(route.method, pattern, target)
       if (route.allowsTrailingSlash === true) this.#router.add(route.method, `${pattern}/`, target)
     }
+  }
+
+  /** The number of requests that wait because the worker is overloaded. */
+  get waitingCount(): number {
+    let count = 0
+    for (const intake of this.#intakes) count += intake.waitingCount
+    return count
   }
 
   /** Never rejects. */
@@ -111,7 +121,7 @@ export class Dispatcher {
     const outgoing = orRejected(() => {
       this.assertOpen()
       const found = route.isPublic === true ? undefined : incoming.login.caller()
-      return andThen(found, (caller) => this.#run(target, request, incoming, caller, startedMs))
+      return andThen(found, (caller) => this.#admit(target, request, incoming, caller, startedMs))
     })
     if (!(outgoing instanceof Promise)) return finish(outgoing)
     return outgoing.then(finish, (error) => finish(refusal(this.describe(error, route), request.replyHeaders)))
@@ -154,6 +164,30 @@ export class Dispatcher {
     return errorBody(httpErrors.internal())
   }
 
+  #admit(
+    target: Target,
+    request: RouteRequest,
+    incoming: Incoming,
+    caller: Caller | undefined,
+    startedMs: number,
+  ): Eventually<Outgoing> {
+    const { route } = target
+    if (route.exemptRight === undefined || !caller?.mayRun(route.exemptRight)) caller?.admit()
+    // Keys are in the URL, so it counts against the byte limit.
+    caller?.countBytes(incoming.url.length)
+    request.authenticated = route.reply === 'events' ? caller?.forStream() : caller
+    if (route.intake === undefined) return this.#run(target, request, incoming, caller, startedMs)
+    const entered = route.intake.enter(caller?.client, incoming, () => timeoutOf(target, incoming.url))
+    return andThen(entered, async (entry) => {
+      request.entry = entry
+      try {
+        return await this.#run(target, request, incoming, caller, startedMs)
+      } finally {
+        entry.leave()
+      }
+    })
+  }
+
   #run(
     target: Target,
     request: RouteRequest,
@@ -162,12 +196,9 @@ export class Dispatcher {
     startedMs: number,
   ): Eventually<Outgoing> {
     const { route } = target
-    const { path, replyHeaders: headers } = request
-    if (route.exemptRight === undefined || !caller?.mayRun(route.exemptRight)) caller?.admit()
-    // Keys are in the URL, so it counts against the byte limit.
-    caller?.countBytes(incoming.url.length)
-    request.authenticated = route.reply === 'events' ? caller?.forStream() : caller
-    request.query = queryOf(target, incoming.url.slice(path.length + 1))
+    const { path, replyHeaders: headers, entry } = request
+    const query = queryOf(target, incoming.url.slice(path.length + 1))
+    request.query = entry?.leftMs === undefined ? query : { ...(query as object), timeout: entry.leftMs }
     const serve = (record?: RequestRecord): ReturnType<typeof handle> => {
       if (record !== undefined) {
         request.record = record
@@ -239,7 +270,10 @@ function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<H
   const isListing = route.method === 'GET' && Object(route.query).entries?.limit !== undefined
   if (!isListing && route.hasLargeReply?.(request) !== true) return serve()
   const { limit = Number.POSITIVE_INFINITY, timeout } = request.query as { limit?: number; timeout?: number }
-  return andThen(client.room.reserve(client, limit, timeout), async (release) => {
+  const reserved = client.room.reserve(client, limit, timeout)
+  // It may wait long for clients that do not read, and the memory limits how many run then.
+  if (reserved instanceof Promise) request.entry?.leave()
+  return andThen(reserved, async (release) => {
     try {
       return await serve()
     } finally {
@@ -286,6 +320,13 @@ function queryOf(target: Target, text: string): unknown {
   return target.lastQuery.value
 }
 
+/** Clients give a number of milliseconds, which can be found without the cost of parsing the query. */
+function timeoutOf(target: Target, url: string): number | undefined {
+  const digits = /[?&]timeout=([1-9]\d{0,4})(?:&|$)/.exec(url)?.[1]
+  if (digits !== undefined) return Number(digits)
+  return (queryOf(target, url.slice(pathOf(url).length + 1)) as { timeout?: number }).timeout
+}
+
 export function refusal(error: ErrorBody, headers: Record<string, string> = {}): Outgoing {
   const { status, details } = error
   headers['content-type'] = 'application/json'
@@ -303,6 +344,7 @@ class RouteRequest implements ApiRequest {
   body: unknown
   authenticated: Caller | undefined
   record: RequestRecord | undefined
+  entry: Entry | undefined
   readonly #template: readonly string[]
   readonly #incoming: Incoming
   readonly #dispatcher: Dispatcher

@@ -9,6 +9,7 @@ import type { RequestHead } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from './access.ts'
 import type { Statuses } from './errors.ts'
+import type { Intake } from './intake.ts'
 
 export interface ApiRequest<Query = unknown, Body = unknown> {
   readonly caller: Caller
@@ -70,6 +71,8 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly statuses?: Statuses
   /** Further OpenAPI response objects, by status. */
   readonly responses?: Readonly<Record<number, object>>
+  /** Where its requests wait while the worker is overloaded. Its query must have a `timeout`. */
+  readonly intake?: Intake | undefined
   /** Whether the request must wait for memory, as a listing does. */
   hasLargeReply?(request: ApiRequest<Query, Body>): boolean
   handle(request: ApiRequest<Query, Body>): ApiReply<NoInfer<Json>> | Promise<ApiReply<NoInfer<Json>>>

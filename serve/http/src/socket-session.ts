@@ -48,6 +48,11 @@ const partBytesMax = 160 * KiB
 const copiedBytesMax = 4000
 const receivingPongMs = 250
 const framesPerTurnMax = 64
+/**
+ * The limit for frames that only start or end a wait. They must be read faster than requests are served, or they would age
+ * unseen in the connection, and run after their callers have left.
+ */
+const cheapFramesMax = 512
 const protocolErrorCode = 1002
 const spareBytesMax = 512 * KiB
 /** A request that comes this soon after the handshake has its client's present cookies. */
@@ -91,6 +96,7 @@ export class SocketSession {
   /** Callbacks that wait for the backlog to shrink. */
   readonly #waiters: (() => void)[] = []
   #output: ByteWriter | undefined
+  #cheapFrames = 0
   #callCount = 0
   #requestBytes = 0
   #silentSweeps = 0
@@ -186,14 +192,20 @@ export class SocketSession {
 
   async #handleMessages(): Promise<void> {
     const messages = this.#messages
+    const { dispatcher } = this.#options
     try {
       for (let frames = 0; messages.length > 0 && this.#isOpen; ) {
         if (messages[0]!.isAtEnd) messages.shift()
-        else if (frames++ < framesPerTurnMax && !this.#isBackedUp) this.#handle(readFrame(messages[0]!, headBytesMax))
-        else {
+        else if (frames < framesPerTurnMax && this.#cheapFrames < cheapFramesMax && !this.#isBackedUp) {
+          const { waitingCount } = dispatcher
+          const frame = readFrame(messages[0]!, headBytesMax)
+          this.#handle(frame)
+          if (frame.type === frameTypes.cancel || dispatcher.waitingCount > waitingCount) this.#cheapFrames++
+          else frames++
+        } else {
           this.#socket.pause()
           await (this.#isBackedUp ? this.#sent() : this.#options.clock.turn())
-          frames = 0
+          frames = this.#cheapFrames = 0
         }
       }
     } catch (error) {
@@ -218,10 +230,10 @@ export class SocketSession {
   }
 
   #start(id: number, head: RequestHead, body: Uint8Array, wantsResults = false): void {
-    const { bodyBytesMax } = this.#options
+    const { bodyBytesMax, dispatcher } = this.#options
     let error: OrbitError | undefined
     if (body.length > bodyBytesMax) error = httpErrors.body_too_large({ max: bodyBytesMax, unit: 'bytes' })
-    else if (this.#exchanges.size >= exchangesMax || this.#requestBytes >= requestBytesMax) {
+    else if (this.#exchanges.size - dispatcher.waitingCount >= exchangesMax || this.#requestBytes >= requestBytesMax) {
       error = httpErrors.rate_limited({ what: 'requests in progress on this connection', waitMs: 50 })
     }
     if (error === undefined) this.#run(id, head, body, wantsResults)

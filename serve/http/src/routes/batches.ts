@@ -5,6 +5,7 @@ import {
   accessKeyOf,
   type Condition,
   type Get,
+  hasRoomForTransactions,
   type Idempotency,
   type InKeyspace,
   kvErrors,
@@ -20,6 +21,7 @@ import * as v from 'valibot'
 import type { Caller } from '../access.ts'
 import { errorBody, httpErrors } from '../errors.ts'
 import { bytes, error, idempotencyKey, integer, ttlMsMax, writeQuery } from '../fields.ts'
+import { Intake } from '../intake.ts'
 import { type Route, route } from '../route.ts'
 import { mapInSlices } from '../slices.ts'
 import {
@@ -193,6 +195,7 @@ function transactionRoute(router: Router): Route {
       unit: 'JSON values: the batch or transaction has too many writes and index entries; split it',
     },
     reply: v.object({ revision: integer(), deleted: integer() }),
+    intake: new Intake(router.clock, () => hasRoomForTransactions(router)),
     async handle(request) {
       const { caller, body } = request
       checkClusterVersion(router, [...body.conditions, ...body.operations])

@@ -7,6 +7,7 @@ import type { TimeSlice } from '@orbitkv/runtime'
 import * as v from 'valibot'
 import { httpErrors } from '../errors.ts'
 import { bytes, callQuery, integer, queryFlag, queryInteger, readQuery } from '../fields.ts'
+import { Intake } from '../intake.ts'
 import { type Route, route } from '../route.ts'
 import { mapInSlices } from '../slices.ts'
 import {
@@ -61,6 +62,7 @@ function rangeRoute(router: Router): Route {
     }),
     headers: sessionHeader,
     reply: v.object({ entries: v.array(entrySchema), cursor: v.nullable(v.string()) }),
+    intake: new Intake(router.clock),
     async handle(request) {
       const { cursor, limit, reverse, keysOnly, match } = request.query
       if (match !== undefined && !keysOnly) throw httpErrors.bad_request({ problem: 'match needs keysOnly' })
@@ -123,6 +125,7 @@ function snapshotRoute(router: Router): Route {
     summary: 'Get a token for reading one state of all shards',
     query: v.strictObject({ ...callQuery, ...boundFields, time: v.optional(queryInteger(0, timeMsMax)) }),
     reply: v.object({ snapshot: v.string(), whole: v.optional(v.boolean()), retry: v.optional(v.boolean()) }),
+    intake: new Intake(router.clock),
     async handle(request) {
       const { caller, query } = request
       caller.authorize('orbit.at')

@@ -1,0 +1,88 @@
+/** More requests than a worker can serve, on a simulated clock. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { Intake, intakePlaces } from './intake.ts'
+
+const workMs = 2
+
+/** A worker that serves its requests one after another. */
+function startWorker(hasRoom = () => false) {
+  const clock = new SimulatedClock()
+  const intake = new Intake(clock, hasRoom)
+  const counts = { started: 0, running: 0, runningMax: 0, forNobody: 0 }
+  let busyUntilMs = 0
+  /** Resolves to `served`, `late` or the error. */
+  async function request(connection: string, timeoutMs: number, onClose = (_: () => void) => {}) {
+    const deadlineMs = clock.monotonic() + timeoutMs
+    try {
+      const entry = await intake.enter(connection, { onClose }, () => timeoutMs)
+      counts.started++
+      counts.runningMax = Math.max(counts.runningMax, ++counts.running)
+      busyUntilMs = Math.max(busyUntilMs, clock.monotonic()) + workMs
+      await clock.sleep(Math.ceil(busyUntilMs / 20) * 20 - clock.monotonic())
+      counts.running--
+      entry.leave()
+    } catch (error) {
+      return error as { code: string; details: { waitMs: number } }
+    }
+    if (clock.monotonic() <= deadlineMs) return 'served'
+    counts.forNobody++
+    return 'late'
+  }
+  async function until<Value>(promise: Promise<Value>): Promise<Value> {
+    let isDone = false
+    void promise.finally(() => (isDone = true))
+    while (!isDone) await clock.advanceSettling(20)
+    return promise
+  }
+  const many = (count: number, ...args: Parameters<typeof request>) =>
+    Promise.all(Array.from({ length: count }, () => request(...args)))
+  return { clock, intake, counts, request, many, until }
+}
+
+test('ten times the capacity costs only the excess, and little is done for callers who have left', async () => {
+  const { counts, many, until } = startWorker()
+  const capacity = 2000 / workMs
+  const outcomes = await until(many(10 * capacity, 'crowd', 2000))
+  assert.ok(outcomes.filter((outcome) => outcome === 'served').length >= 0.9 * capacity)
+  assert.ok(counts.forNobody <= intakePlaces, `${counts.forNobody}`)
+  assert.equal(counts.runningMax, intakePlaces)
+  const refusals = outcomes.filter((outcome) => typeof outcome !== 'string')
+  assert.deepEqual(new Set(refusals.map(({ code }) => code)), new Set(['routing.overloaded']))
+  assert.ok(refusals[0].details.waitMs > 1000)
+})
+
+test('a burst that needs nearly all of its time is not refused', async () => {
+  const { many, until } = startWorker()
+  assert.deepEqual(new Set(await until(many(950, 'crowd', 2000))), new Set(['served']))
+})
+
+test('a request of another connection does not wait for the crowd', async () => {
+  const { counts, request, many, until } = startWorker()
+  void many(2000, 'crowd', 10_000)
+  assert.equal(await until(request('other', 10_000)), 'served')
+  assert.ok(counts.started <= 2 * intakePlaces + 20, `${counts.started}`)
+})
+
+test('a request whose client has gone never starts', async () => {
+  const { intake, counts, many, until } = startWorker()
+  const ends: (() => void)[] = []
+  const outcomes = many(1000, 'crowd', 10_000, (end) => void ends.push(end))
+  for (const end of ends) end()
+  await until(outcomes)
+  assert.deepEqual([counts.started, intake.waitingCount], [intakePlaces, 0])
+})
+
+test('requests that only wait for something else keep no others out', async () => {
+  const clock = new SimulatedClock()
+  const intake = new Intake(clock)
+  let started = 0
+  for (let index = 0; index < 1000; index++) {
+    const entered = intake.enter('crowd', { onClose() {} }, () => 10_000)
+    void Promise.resolve(entered).then(() => started++)
+  }
+  for (let step = 0; step < 100; step++) await clock.advanceSettling(5)
+  assert.equal(started, 1000)
+})
