@@ -20,6 +20,7 @@ import { describeMachine } from './harness/machine.ts'
 import { formatJson, formatReport, meetsEveryTarget, type Report } from './harness/report.ts'
 import { http } from './http/main.ts'
 import { orders } from './orders/main.ts'
+import { overload } from './overload/main.ts'
 import { redis } from './redis/main.ts'
 import { release, strict } from './release/main.ts'
 import { size } from './size/main.ts'
@@ -41,6 +42,7 @@ const benches: readonly Bench[] = [
   etcd,
   cluster,
   atOnce,
+  overload,
   actors,
   orders,
   release,
@@ -57,7 +59,7 @@ ${benches.map(({ name, question }) => `  ${name.padEnd(10)} ${question}`).join('
   --part A,B     run only these parts (${benches.map(({ name, parts }) => `${name}: ${parts.join(', ')}`).join('; ')})
   --peers A,B    compare only with these peers (${benches.flatMap(({ name, peers }) => (peers === undefined ? [] : [`${name}: ${peers.join(', ')}`])).join('; ')})
   --rate N       requests per second (cluster: latency, mixed; steady)
-  --seconds N    duration of each measurement (cluster: mixed, region; steady)
+  --seconds N    duration of each measurement (cluster: mixed, region; steady; overload)
   --floor LINE   command that starts a node of a baseline quorum log (cluster: writes, latency; see bench/cluster/floor.ts)
   --release REF  commit or checkout to compare with, instead of the last release (release)
   --json         print the report as JSON on standard output; progress goes to standard error
