@@ -18,7 +18,7 @@ import type { Clock, Disk } from '@orbitkv/runtime'
 import { UpkeepJob } from '@orbitkv/runtime'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
-import { findDivergence, findLag } from './divergence.ts'
+import { findDivergence, findLag, joinLags } from './divergence.ts'
 import { backupErrors } from './errors.ts'
 import {
   type BackupKind,
@@ -292,9 +292,7 @@ class Backup {
     const files = isArchive
       ? hold.files.filter(({ kind, number }) => kind === 'log' && touched.has(number))
       : hold.files
-    const lags = kind === 'full' ? [] : [...(chain.newest?.lags ?? [])]
-    // An archive that was made beside this backup may have found the same lag.
-    if (this.#lag !== undefined && this.#lag.until !== lags.at(-1)?.until) lags.push(this.#lag)
+    const lag = joinLags(kind === 'full' ? undefined : chain.newest?.lag, this.#lag)
     return {
       format: formatVersion,
       storeId: hold.storeId,
@@ -303,7 +301,7 @@ class Backup {
       chain: kind === 'full' ? sequence : (chain.newestFull?.sequence ?? sequence),
       follows: how === 'follows',
       ...(this.#divergence && { divergence: this.#divergence }),
-      ...(lags.length > 0 && { lags }),
+      ...(lag && { lag }),
       ...(hold.rewriteId !== undefined && { rewriteId: hold.rewriteId }),
       startedAt: this.#startedAt,
       finishedAt: this.#options.clock.now(),

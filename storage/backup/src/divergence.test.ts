@@ -4,15 +4,16 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hour, Random } from '@orbitkv/base'
 import { openLogEngine } from '@orbitkv/engine-log'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { EngineStore, storeConfig } from '@orbitkv/store'
 import { backUp } from './backup.ts'
 import { assertSameState, Fixture, type State, stateOf } from './fixture-suite.ts'
 import { momentOfTime } from './history-choice.ts'
 import { StoreListing } from './listing.ts'
-import { type Manifest, manifestKey } from './manifest.ts'
+import { type BackupKind, type Manifest, manifestKey } from './manifest.ts'
 import { retryMisses } from './miss.ts'
 import type { Moment } from './plan.ts'
-import { restore } from './restore.ts'
+import { pickStore, restore } from './restore.ts'
 
 /** Two fixtures with the same seed make the same store, so one that has written less is an old copy of the other. */
 async function storeWith(writes: number, target?: Fixture): Promise<Fixture> {
@@ -84,16 +85,66 @@ for (const kinds of [['incremental'], ['full'], ['archive', 'incremental', 'full
   })
 }
 
-test("the time of another shard's backup also restores the old copy", async () => {
-  const { old, newer, manifest } = await oldAndNewer()
-  const other = new Fixture({ random: new Random(2) })
-  other.clock.advance(manifest.finishedAt + 10 - other.clock.now())
-  await other.open()
-  const { storeId, finishedAt } = (await other.backUp('full')).manifest!
-  await newer.backUp('incremental')
-  const listings = [await StoreListing.read(old.vault, manifest.storeId), await StoreListing.read(other.vault, storeId)]
-  const moment = await retryMisses(() => momentOfTime(listings, finishedAt))
-  assertSameState(await restoredAt(newer, finishedAt, moment), old.newest.state, 'the first shard')
+interface Run {
+  readonly copy: Fixture
+  readonly manifest: Manifest
+}
+
+/** Backs up a copy of a store with this many writes, at a number of milliseconds after the start of its life. */
+async function backUpCopy(
+  writes: number,
+  afterMs: number,
+  target: Fixture | undefined,
+  kind: BackupKind,
+): Promise<Run> {
+  const copy = await storeWith(writes, target)
+  copy.clock.advance(new SimulatedClock().now() + afterMs - copy.clock.now())
+  const manifest = (await copy.backUp(kind)).manifest!
+  await copy.store.close()
+  return { copy, manifest }
+}
+
+for (const kind of ['incremental', 'full'] as const) {
+  test(`the time of the first shard restores the same ${kind} backup of a later shard, whose copies get newer`, async () => {
+    const first = new Fixture({ random: new Random(2) })
+    await first.open()
+    const runs: (Run & { time: number })[] = []
+    for (const count of [1, 2, 3]) {
+      first.clock.advance(hour)
+      const time = (await first.backUp(kind)).manifest!.finishedAt
+      runs.push({ time, ...(await backUpCopy(5 * count, count * hour + 10, runs[0]?.copy, kind)) })
+    }
+    const listings = await Promise.all(
+      [first, runs[0].copy].map(async ({ vault }) => StoreListing.read(vault, await pickStore(vault, undefined))),
+    )
+    for (const { time, copy, manifest } of runs) {
+      const states = [
+        [time, copy.newest.state],
+        [manifest.finishedAt, runs[2].copy.newest.state],
+      ] as const
+      for (const [at, state] of states) {
+        const moment = await retryMisses(() => momentOfTime(listings, at))
+        assertSameState(await restoredAt(copy, at, moment), state, `backup ${manifest.sequence}, at ${at}`)
+      }
+      const moment = await retryMisses(() => momentOfTime(listings, time))
+      const { keys } = await StoreListing.read(copy.vault, manifest.storeId, moment)
+      assert.equal(keys.at(-1), manifestKey(manifest.storeId, manifest.sequence))
+    }
+  })
+}
+
+test("the manifests of a live store's snapshots do not grow, and a time between them reads only its chains", async (t) => {
+  const runs: Run[] = []
+  for (let count = 1; count <= 10; count++)
+    runs.push(await backUpCopy(count, count * hour, runs[0]?.copy, count <= 4 ? 'full' : 'incremental'))
+  const sizes = runs.map(({ manifest }) => JSON.stringify(manifest).length)
+  assert.ok(sizes[9] - sizes[5] < 40, `the manifests have ${sizes} bytes`)
+  const { copy, manifest } = runs[6]
+  const reads = t.mock.method(copy.vault, 'readManifest').mock
+  assertSameState(await restoredAt(copy, manifest.finishedAt + 1), runs[9].copy.newest.state, 'between two backups')
+  assert.ok(reads.callCount() <= 8, `${reads.callCount()} manifests were read`)
+  for (const { copy, manifest } of [runs[0], runs[4], runs[8]])
+    assertSameState(await restoredAt(copy, manifest.finishedAt), copy.newest.state, `backup ${manifest.sequence}`)
 })
 
 test('the time of a backup restores the writes that were made while it ran, once the next backup has them', async () => {
@@ -108,8 +159,8 @@ test('the time of a backup restores the writes that were made while it ran, once
   const { finishedAt, end } = (await backUp({ holdFiles }, { vault, disk, clock, kind: 'full' })).manifest!
   assert.equal(end.revision, 30)
   clock.advance(hour)
-  const { kind, lags } = (await fixture.backUp('incremental')).manifest!
-  assert.deepEqual([kind, lags], ['incremental', undefined])
+  const { kind, lag } = (await fixture.backUp('incremental')).manifest!
+  assert.deepEqual([kind, lag], ['incremental', undefined])
   assertSameState(await restoredAt(fixture, finishedAt), fixture.newest.state, 'the state at that time')
 })
 
@@ -137,8 +188,8 @@ test('a manifest whose record of a divergence or a lag is malformed counts as da
   const fixture = await storeWith(1)
   const manifest = (await fixture.backUp('full')).manifest!
   const key = manifestKey(manifest.storeId, manifest.sequence)
-  const changes: object[] = [{ divergence: null }, { divergence: { time: 1 } }, { lags: {} }, { lags: [null] }]
-  for (const change of [...changes, { lags: [{ from: '1', until: 2 }] }, { currentAt: null }]) {
+  const changes: object[] = [{ divergence: null }, { divergence: { time: 1 } }, { lag: {} }, { lag: null }]
+  for (const change of [...changes, { lag: { from: '1', until: 2 } }, { currentAt: null }]) {
     await replaceManifest(fixture, { ...manifest, ...change })
     await assert.rejects(fixture.vault.readManifest(key), { code: 'backup.damaged' }, JSON.stringify(change))
   }

@@ -47,6 +47,12 @@ export async function findLag(disk: Disk, hold: FilesHold, { end, currentAt }: M
   return from < currentAt ? { from, until: currentAt } : undefined
 }
 
+/** Each backup of a live store's snapshots finds a lag, so a list of them would grow with the chain. */
+export function joinLags(one: Lag | undefined, other: Lag | undefined): Lag | undefined {
+  if (one === undefined || other === undefined) return one ?? other
+  return { from: Math.min(one.from, other.from), until: Math.max(one.until, other.until) }
+}
+
 /** Skips the store's own batches that reuse the time of the one before. If compaction has removed the batch, it gives a later time. */
 async function firstTimeAfter(disk: Disk, { files, contents, time }: FilesHold, end: LogEnd): Promise<number> {
   if (contents.base.time > end.time) return contents.base.time

@@ -51,33 +51,46 @@ export function lastSequenceFor(listing: StoreListing, moment: Moment): number {
 }
 
 /**
- * The number of the backup that a listed time names, if later ones have older writes of a newer copy. Any other time gets
- * those writes, because the newer copy may have been live then, as it is when its snapshots are backed up.
+ * The number of the backup that a listed time names, if it lacks older writes of a newer copy. Any other time gets those
+ * writes, because the newer copy may have been live then, as it is when its snapshots are backed up.
  */
-function laggingBackup(listing: StoreListing, time: number, isListed = false): number | undefined {
+function laggingBackup(listing: StoreListing, time: number, isListed?: boolean): number | undefined {
   const lags = lagsAround(listing, time)
-  if (lags.length === 0 || !(isListed || hasBackupAt(listing, time))) return undefined
-  const { sequence, currentAt = 0 } = listing.all().manifests.findLast((one) => one.finishedAt <= time) ?? {}
-  return lags.some(({ from, until }) => from < currentAt && currentAt <= until) ? sequence : undefined
+  if (lags.length === 0 || isListed === false) return undefined
+  const backups = finishedFrom(listing, time)
+  const { finishedAt, currentAt = 0 } = backups[0] ?? {}
+  const isLagging = lags.some(({ from, until }) => from < currentAt && currentAt <= until)
+  if (!isLagging || !(isListed || finishedAt === time)) return undefined
+  // A full backup starts with an archive of the same state, which would need the earlier chain.
+  return backups.findLast((one) => one.currentAt === currentAt)?.sequence
 }
 
-/** The lags that had begun at a time, in the chains that went on after it. It reads no manifest that `historyChanges` does not. */
+/** The lags that had begun at a time, in the chains that went on after it. */
 function lagsAround(listing: StoreListing, time: number): Lag[] {
-  const lags: Lag[] = []
-  for (let end = listing.keys.length - 1; end > 0; end--) {
-    const last = listing.at(end)
-    if (last !== undefined && last.finishedAt > time) lags.push(...(last.lags ?? []))
+  return chainsSince(listing, time).flatMap(({ end }) => {
+    const { lag, finishedAt = 0 } = listing.at(end) ?? {}
+    return lag !== undefined && lag.from <= time && time < finishedAt ? lag : []
+  })
+}
+
+/** The backups that finished at or after a time, up to the next full one. */
+function finishedFrom(listing: StoreListing, time: number): Manifest[] {
+  const { start = 0, end = 0 } = chainsSince(listing, time).at(-1) ?? {}
+  return listing.select(listing.keys.slice(start, end + 2)).manifests.filter(({ finishedAt }) => finishedAt >= time)
+}
+
+/** The first and last index of each chain, newest first, back to the first whose full backup finished before `time`. */
+function chainsSince(listing: StoreListing, time: number): { start: number; end: number }[] {
+  const chains: { start: number; end: number }[] = []
+  for (let end = listing.keys.length - 1; end >= 0; end--) {
     const start = listing.chainStart(end)
     const full = start <= end ? listing.at(start) : undefined
     if (full === undefined) continue
+    chains.push({ start, end })
     if (full.finishedAt < time) break
     end = start
   }
-  return lags.filter(({ from }) => from <= time)
-}
-
-function hasBackupAt(listing: StoreListing, time: number): boolean {
-  return listing.all().manifests.some(({ finishedAt }) => finishedAt === time)
+  return chains
 }
 
 /**
@@ -87,9 +100,9 @@ function hasBackupAt(listing: StoreListing, time: number): boolean {
 export function momentOfTime(listings: readonly StoreListing[], time: number): Moment {
   const changesSince = (since: number): HistoryChange[] => listings.flatMap((one) => [...historyChanges(one, since)])
   const pending = changesSince(time).filter((change) => change.time > time && change.liveUntil < time)
-  const isListed =
-    listings.some((one) => lagsAround(one, time).length > 0) && listings.some((one) => hasBackupAt(one, time))
-  const moment = isListed ? { time, isListed } : { time }
+  const hasLag = listings.some((one) => lagsAround(one, time).length > 0)
+  // The shards are backed up in order, so the time of the first one names the backup of all.
+  const moment = hasLag ? { time, isListed: finishedFrom(listings[0], time)[0]?.finishedAt === time } : { time }
   if (pending.length === 0) return moment
   const earlier = changesSince(Math.min(...pending.map(({ liveUntil }) => liveUntil)))
   const times = earlier.filter((change) => isAbandoning(change) && change.time <= time).map((change) => change.time)

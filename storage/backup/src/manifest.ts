@@ -84,8 +84,8 @@ export interface Manifest {
   readonly follows: boolean
   /** In a full backup whose log contradicts the previous manifest. Release 0.8.0 and earlier omit it. */
   readonly divergence?: Divergence | undefined
-  /** Those that its chain has found so far, if any. Release 0.8.0 and earlier omit it. */
-  readonly lags?: readonly Lag[] | undefined
+  /** The period that spans the lags which its chain has found so far. Release 0.8.0 and earlier omit it. */
+  readonly lag?: Lag | undefined
   /** That of the store's `orbit.json`, if it has one. */
   readonly rewriteId?: string | undefined
   /** In Unix milliseconds. */
@@ -167,10 +167,10 @@ export function problemOf(value: unknown, key: string): string | undefined {
 }
 
 /** These times decide which history a restore takes. */
-function hasValidTimes({ currentAt = 0, divergence, lags = [] }: Manifest): boolean {
-  if (!Array.isArray(lags)) return false
+function hasValidTimes({ currentAt = 0, divergence, lag }: Manifest): boolean {
   const ofDivergence = divergence === undefined ? [] : [divergence?.time, divergence?.sharedUntil]
-  return [currentAt, ...ofDivergence, ...lags.flatMap((lag) => [lag?.from, lag?.until])].every(Number.isFinite)
+  const ofLag = lag === undefined ? [] : [lag?.from, lag?.until]
+  return [currentAt, ...ofDivergence, ...ofLag].every(Number.isFinite)
 }
 
 function isCount(value: unknown): boolean {

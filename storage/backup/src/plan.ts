@@ -29,7 +29,7 @@ import { ReadResults } from './read-results.ts'
 /**
  * A restore point: a revision, a time in Unix milliseconds, or undefined for the newest state. `sequenceMax` is the last
  * manifest of the history whose revision is meant, and `putBackAt` is when another shard was live as an old copy.
- * `isListed` says that a backup of some shard finished at that time (history-choice.ts).
+ * `isListed` says whether a backup of the first shard finished at that time (history-choice.ts).
  */
 export type Moment =
   | { readonly revision: number; readonly sequenceMax?: number }
