@@ -4,6 +4,8 @@
  */
 
 import assert from 'node:assert/strict'
+import { readdirSync, rmSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { runInProcess, startInProcess } from '@orbitkv/node/in-process'
 import { parseSourceAddress } from '@orbitkv/transfer'
@@ -229,7 +231,7 @@ test("a cache's evictions are counted, and are nobody's writes", { skip }, async
   }
 })
 
-test('what is left out is counted, ?db= names the database, and --on-error skip continues as advised', {
+test('what is left out is counted, ?db= is not ignored silently, and --on-error skip continues as advised', {
   skip,
 }, async (t) => {
   const { folder, source, target } = await prepare(t)
@@ -239,7 +241,7 @@ test('what is left out is counted, ?db= names the database, and --on-error skip 
     ['XTRIM', 'target:jobs', 'MAXLEN', 0],
     ['SET', 'k'.repeat(9000), 1],
   ])
-  const args = ['import', `${source.url}?db=3`, '--url', target.url]
+  const args = ['import', `${source.url}/3?db=3`, '--url', target.url]
   assert.match((await runInProcess(args, { folder })).stderr, /--on-error skip/)
   const { stdout, stderr } = await runInProcess([...args, '--on-error', 'skip'], { folder })
   assert.match(
@@ -249,13 +251,14 @@ test('what is left out is counted, ?db= names the database, and --on-error skip 
   )
   assert.equal(textOf(await target.client.call('DBSIZE')), '1')
   for (const [url, to, message] of [
-    [`${source.url}/2?db=3`, target.url, /two databases/],
+    [`${source.url}?db=3`, target.url, /ignores \?db=3, and copies database 0; .* with \/3/],
+    [`${source.url}/2?db=3`, target.url, /ignores \?db=3, and copies database 2/],
     [source.url, `${target.url}?db=3`, /only database 0/],
   ] as const)
-    assert.match((await runInProcess(['import', url, '--url', to], { folder })).stderr, message)
+    assert.match((await runInProcess(['import', url, '--url', to, '--replace'], { folder })).stderr, message)
 })
 
-test('?db= stops only a command that would use the keys of another database', { skip }, async (t) => {
+test('a command that uses keys says that it ignores ?db=', { skip }, async (t) => {
   const folder = temporaryFolder(t).path
   const server = await startServer(['--data', 'data'], { folder })
   t.after(() => server.stop())
@@ -265,8 +268,11 @@ test('?db= stops only a command that would use the keys of another database', { 
     assert.equal(parseSourceAddress(`${server.url}/2${query}`, undefined).database, 2)
   }
   for (const command of ['stats', 'verify']) assert.equal((await run('?db=3', command)).code, 0, command)
-  for (const args of [['get', 'a'], ['put', 'a', '2'], ['del', 'a'], ['scan'], ['export', 'all.csv']])
-    assert.match((await run('?db=3', ...args)).stderr, /only database 0/)
+  for (const args of [['get', 'a'], ['put', 'a', '2'], ['scan'], ['export', 'all.csv'], ['del', 'a']]) {
+    const { code, stderr } = await run('?db=3', ...args)
+    assert.equal(code, 0, stderr)
+    assert.match(stderr, /ignores \?db=3, and uses database 0/)
+  }
 })
 
 /** A source that changes during every pass, and the import of it. */
@@ -280,20 +286,38 @@ async function prepareBusy(t: TestContext) {
 }
 
 for (const isServed of [true, false]) {
-  test(`the record of a busy source stays small, and goes as advised from a ${isServed ? 'server' : 'directory'}`, {
+  test(`the record of a busy source lies in one file, and not in a ${isServed ? 'server' : 'directory'}`, {
     skip,
   }, async (t) => {
     const { folder, target, from, run } = await prepareBusy(t)
-    const place = isServed ? ['--url', target.url] : ['--data', 'data']
-    await run('import', from.url, ...place)
-    const { notes } = JSON.parse((await run('import', from.url, ...place, '--json')).stdout)
-    const [, scan, del] = /2 reserved keys.*`orbit (.*) \| xargs orbit (.*)`/.exec(notes.join()) ?? assert.fail(notes)
-    const keys = (await run(...scan.split(' '), ...place)).stdout.trim().split('\n')
-    assert.equal((await run(...del.split(' '), ...keys, ...place)).stdout, 'deleted 2 of 2\n')
+    const args = ['import', from.url, ...(isServed ? ['--url', target.url] : ['--data', 'data'])]
+    const files = (): string[] => readdirSync(folder).filter((name) => name.startsWith('orbit-import-'))
+    await run(...args)
+    const { notes } = JSON.parse((await run(...args, '--json')).stdout)
+    assert.equal(files().length, 1)
+    assert.ok(notes.join().includes(files()[0]), notes)
     const check = async (client: RawClient): Promise<void> => assert.equal(textOf(await client.call('DBSIZE')), '16')
     await (isServed ? check(target.client) : withFolder(`${folder}/data`, check))
+    from.before = async () => {}
+    assert.match((await run(...args)).stdout, /verified: 16 keys/)
+    assert.deepEqual(files(), [])
   })
 }
+
+test('without its file a further pass needs --replace, and an emptied target is filled anew', { skip }, async (t) => {
+  const { folder, target, from, run } = await prepareBusy(t)
+  const args = ['import', from.url, '--url', target.url]
+  await run(...args)
+  await target.client.call('FLUSHALL')
+  assert.equal((await run(...args)).code, 0)
+  const [file] = readdirSync(folder)
+  rmSync(join(folder, file))
+  assert.match((await run(...args)).stderr, /cli\.target_not_empty/)
+  symlinkSync(join(folder, 'missing', 'file'), join(folder, `${file}.partial`))
+  const { code, stdout } = await run(...args, '--replace')
+  assert.deepEqual([code, await ownKeys(target.client)], [0, []])
+  assert.match(stdout, /a further pass needs --replace/)
+})
 
 test('after a busy source, --replace starts anew with any flags, and a flushed source deletes nothing', {
   skip,
@@ -305,7 +329,7 @@ test('after a busy source, --replace starts anew with any flags, and a flushed s
   assert.equal(code, 0, stderr)
   from.before = async () => {}
   await source.client.call('FLUSHALL')
-  assert.match((await run(...args)).stderr, /--restart \(cli\.source_emptied/)
+  for (let tries = 0; tries < 2; tries++) assert.match((await run(...args)).stderr, /--restart \(cli\.source_emptied/)
   assert.equal(textOf(await target.client.call('GET', 'source:string')), '1')
   assert.equal((await run(...args, '--restart')).code, 0)
   assert.equal(textOf(await target.client.call('DBSIZE')), '0')

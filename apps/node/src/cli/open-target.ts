@@ -6,7 +6,7 @@ import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { ShardedTarget } from '@orbitkv/transfer'
 import {
   FolderTarget,
-  requireDatabaseZero,
+  queriedDatabases,
   ServerTarget,
   type Target,
   type TargetKeyspace,
@@ -80,11 +80,17 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
     .catch((error) => openServer(context, purpose, ownUrlAfter(context, error, protocol)))
 }
 
+/** Says so if `?db=` names another database than 0, whose keys a command is about to read or write. */
+export function noteIgnoredDatabase({ notes }: Context, url: string): void {
+  const [database] = queriedDatabases(url)
+  if (database !== undefined) notes.line(`this command ignores ?db=${database}, and uses database 0`)
+}
+
 async function openServer(context: Context, purpose: Purpose, url: string): Promise<Target> {
   const { args, clock } = context
   if (keyspaceNameOf(args) === undefined) {
     // The statistics of a server cover all its databases.
-    if (args.command.name !== 'stats') requireDatabaseZero(url)
+    if (args.command.name !== 'stats') noteIgnoredDatabase(context, url)
     return ServerTarget.connect(url, clock, credentialsOf(context, url))
   }
   if (!url.startsWith('http')) throw cliErrors.keyspace_over_redis()

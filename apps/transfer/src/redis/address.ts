@@ -3,7 +3,7 @@
 import querystring from 'node:querystring'
 import { urlWithoutSecrets } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
-import { type DialAddress, queriedDatabases } from '../targets/resp.ts'
+import type { DialAddress } from '../targets/resp.ts'
 
 export interface SourceAddress extends DialAddress {
   /** The user name, or an empty string if none is given. */
@@ -26,9 +26,7 @@ export function parseSourceAddress(text: string, password: string | undefined): 
   }
   const path = /^\/?(\d{0,5})$/.exec(url.pathname)
   if (path === null) throw refuse(`${url.pathname} is not a database number`)
-  const queried = queriedDatabases(text)
-  const database = Number(path[1] || (queried[0] ?? 0))
-  if (queried.some((other) => other !== database)) throw refuse('it names two databases')
+  const database = Number(path[1] || '0')
   const port = url.port === '' ? portDefault : Number(url.port)
   const host = url.hostname.replace(/^\[(.*)\]$/, '$1')
   return {

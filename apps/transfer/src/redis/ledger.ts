@@ -4,8 +4,8 @@
  *
  * The table has 12 bytes for each slot, and is at most three quarters full. Its changes are appended to a list in the target.
  * Each element has many entries: the little-endian float64 hash of a key, and an int32 state. A negated hash marks an
- * intention, which holds until the key's next entry. A parked ledger has the same elements in numbered strings, which
- * precede the list.
+ * intention, which holds until the key's next entry. Between two passes over a busy source, the entries are parked outside
+ * the target, and they then precede the list.
  *
  * Invariant: a write is stored as an intention before it is sent, so the run after a killed one knows it as its own.
  */
@@ -37,7 +37,7 @@ export class Ledger {
   readonly #unsaved: Entry[] = []
   #savedEntries = 0
   #savedChunks = 0
-  #parkedChunks = 0
+  #hasParked = false
   /** It shrinks until a chunk fits the target's limit on values, which is unknown for a remote server. */
   #chunkEntriesMax = chunkEntries
 
@@ -46,13 +46,11 @@ export class Ledger {
     this.#listKey = listKey
   }
 
-  static async load(target: RedisConnection, listKey: Uint8Array): Promise<Ledger> {
+  /** `parked` is what `chunks` has given. */
+  static async load(target: RedisConnection, listKey: Uint8Array, parked?: Uint8Array): Promise<Ledger> {
     const ledger = new Ledger(target, listKey)
-    for (; ; ledger.#parkedChunks++) {
-      const chunk = await target.bytes('GET', parkedKey(listKey, ledger.#parkedChunks))
-      if (chunk === null) break
-      ledger.#applyChunk(chunk)
-    }
+    ledger.#hasParked = parked !== undefined
+    if (parked !== undefined) ledger.#applyChunk(parked)
     for await (const { items } of listed(target, listKey, 0)) {
       ledger.#savedChunks += items.length
       for (const chunk of items) ledger.#savedEntries += ledger.#applyChunk(chunk)
@@ -60,14 +58,14 @@ export class Ledger {
     return ledger
   }
 
-  /** Whether the target has any of the ledger. */
+  /** Whether any of the ledger is in the target or parked. */
   get isStored(): boolean {
-    return this.#savedChunks + this.#parkedChunks > 0
+    return this.#savedChunks > 0 || this.#hasParked
   }
 
-  /** Whether nothing has been added since `park`. */
+  /** Whether nothing has been added since it was parked. */
   get isParked(): boolean {
-    return this.#parkedChunks > 0 && this.#savedChunks === 0
+    return this.#hasParked && this.#savedChunks === 0
   }
 
   /** The state in which the import has left the key. */
@@ -130,56 +128,39 @@ export class Ledger {
   async #rewrite(): Promise<void> {
     const outdatedChunks = this.#savedChunks
     this.#savedEntries = 0
-    for (const [slot, hash] of this.#hashes.entries()) {
-      if (hash !== 0 && this.#unsaved.push([hash, this.#states[slot]]) === chunkEntries) await this.save()
-    }
-    for (const [hash, state] of this.#intended) this.#unsaved.push([-hash, state])
+    for (const entry of this.#entries()) if (this.#unsaved.push(entry) === chunkEntries) await this.save()
     await this.save()
     if (this.#savedChunks === outdatedChunks) await this.#append([])
-    await this.#removeParked()
     await this.#target.call('LTRIM', this.#listKey, String(outdatedChunks), '-1')
     this.#savedChunks -= outdatedChunks
   }
 
-  /**
-   * Moves the list into strings for a later run, and resolves to their number. A store that has a list could not be divided
-   * into shards meanwhile.
-   */
-  async park(): Promise<number> {
-    await this.save()
-    if (this.#savedChunks + this.#parkedChunks > 1) await this.#rewrite()
-    for await (const { items } of listed(this.#target, this.#listKey, 0))
-      for (const chunk of items) await this.#target.call('SET', parkedKey(this.#listKey, this.#parkedChunks++), chunk)
-    await this.#removeList()
-    return this.#parkedChunks
+  /** The whole ledger, to be parked. */
+  *chunks(): Generator<Uint8Array> {
+    const entries: Entry[] = []
+    for (const entry of this.#entries()) if (entries.push(entry) === chunkEntries) yield chunkOf(entries.splice(0))
+    yield chunkOf(entries)
   }
 
+  *#entries(): Generator<Entry> {
+    for (const [slot, hash] of this.#hashes.entries()) if (hash !== 0) yield [hash, this.#states[slot]]
+    for (const [hash, state] of this.#intended) yield [-hash, state]
+  }
+
+  /** Removes the list. DEL would leave the elements to a collector, which stops when the import closes a directory. */
   async remove(): Promise<void> {
-    await this.#removeParked()
-    await this.#removeList()
-  }
-
-  async #removeParked(): Promise<void> {
-    while (this.#parkedChunks > 0) await this.#target.call('DEL', parkedKey(this.#listKey, --this.#parkedChunks))
-  }
-
-  /** DEL would leave the elements to a collector, which stops when the import closes a directory. */
-  async #removeList(): Promise<void> {
     while ((await this.#target.number('LLEN', this.#listKey)) > 0)
       await this.#target.call('LPOP', this.#listKey, String(chunksPerRemoval))
   }
 
   async #append(entries: readonly Entry[]): Promise<void> {
-    const chunk = Buffer.alloc(entries.length * entryBytes)
-    let at = 0
-    for (const [hash, state] of entries) at = chunk.writeInt32LE(state, chunk.writeDoubleLE(hash, at))
-    this.#savedChunks = await this.#target.number('RPUSH', this.#listKey, chunk)
+    this.#savedChunks = await this.#target.number('RPUSH', this.#listKey, chunkOf(entries))
     this.#savedEntries += entries.length
   }
 
   /** Returns the number of entries. */
   #applyChunk(bytes: Uint8Array): number {
-    const chunk = Buffer.from(bytes)
+    const chunk = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
     for (let at = 0; at + entryBytes <= chunk.length; at += entryBytes)
       this.#apply(chunk.readDoubleLE(at), chunk.readInt32LE(at + 8))
     return chunk.length / entryBytes
@@ -229,8 +210,11 @@ export class Ledger {
   }
 }
 
-function parkedKey(listKey: Uint8Array, index: number): Uint8Array {
-  return Buffer.concat([listKey, Buffer.from(`\0${index}`)])
+function chunkOf(entries: readonly Entry[]): Uint8Array {
+  const chunk = Buffer.alloc(entries.length * entryBytes)
+  let at = 0
+  for (const [hash, state] of entries) at = chunk.writeInt32LE(state, chunk.writeDoubleLE(hash, at))
+  return chunk
 }
 
 function expiryHashOf(hash: number): number {

@@ -226,7 +226,7 @@ export function queriedDatabases(url: string): number[] {
   return texts.map((text) => Number.parseInt(text, 10)).filter((database) => database > 0)
 }
 
-/** Throws `cli.bad_url` if `?db=` names another database than 0, whose keys a command is about to read or write. */
+/** Throws `cli.bad_url` if `?db=` names another database than 0. */
 export function requireDatabaseZero(url: string): void {
   if (queriedDatabases(url).length > 0)
     throw cliErrors.bad_url({ url: urlWithoutSecrets(url), fault: onlyDatabaseZero })

@@ -1,8 +1,9 @@
 /**
- * What an import from Redis keeps in its target until a comparison finds no difference: a progress record and a ledger,
- * under reserved keys. docs/operating/moving.md has the table of states and endings.
+ * What an import from Redis keeps in its target until it succeeds: a progress record and a ledger, under reserved keys. After a
+ * busy source, both move into a file. docs/operating/moving.md has the table of states and endings.
  */
 
+import { assert } from '@orbitkv/base'
 import {
   decodeProgress,
   encodeProgress,
@@ -15,6 +16,7 @@ import {
 import { cliErrors } from '../../../errors.ts'
 import { counted } from '../../../text.ts'
 import type { Context } from '../../context.ts'
+import { ParkedFile } from './redis-parked.ts'
 import type { RedisTarget } from './redis-target.ts'
 import { noCounts } from './summary.ts'
 
@@ -36,7 +38,7 @@ export interface ImportRecord {
   save(progress: MirrorProgress): Promise<void>
   /** Keeps what the run has done, after it has stopped or failed. A run that never began stores nothing. */
   keep(): Promise<void>
-  /** Keeps what a further pass needs, after the source has changed during the last comparison. Resolves to a note on that. */
+  /** Moves the record out of the target, after the source has changed during the last comparison. Resolves to a note on that. */
   park(mirror: Mirror): Promise<string>
   /** Removes the records of this and of all earlier imports from Redis, which describe the target no longer. */
   remove(): Promise<void>
@@ -44,24 +46,32 @@ export interface ImportRecord {
 
 /** Loads the record of an earlier run. If there is none, the target must be empty unless --replace is given. */
 export async function openRecord(context: Context, source: string, target: RedisTarget): Promise<ImportRecord> {
-  const { args, notes, json } = context
+  const { args, notes, json, folder } = context
   const { connection, label } = target
   const key = progressKey(source)
   const options = `--format redis --on-error ${args.text('on-error') ?? 'stop'}`
-  const value = await connection.bytes('GET', key)
-  if (value === null && !args.on('replace')) {
-    const keys = (await connection.number('DBSIZE')) - (await ownKeys(connection)).length
-    if (keys > 0) throw cliErrors.target_not_empty({ target: label, keys })
-  }
+  const file = new ParkedFile(folder, source, label)
+  const inTarget = await connection.bytes('GET', key)
+  const isNew = inTarget === null && !args.on('replace')
+  const keys = isNew ? (await connection.number('DBSIZE')) - (await ownKeys(connection)).length : 0
+  if (args.on('replace') || (isNew && keys === 0)) await file.remove()
+  const parked = await file.read()
+  const value = inTarget ?? parked?.progress ?? null
+  if (value === null && keys > 0) throw cliErrors.target_not_empty({ target: label, keys })
   const ledgerKey = Buffer.concat([key, Buffer.from(ledgerSuffix)])
-  const stored = await Ledger.load(connection, ledgerKey)
+  const stored = await Ledger.load(connection, ledgerKey, parked?.ledger)
   const earlier: RedisProgress | undefined = value === null ? undefined : JSON.parse(Buffer.from(value).toString())
   const isRepeated = stored.isParked && earlier?.settingBefore === undefined
-  const startsOver = value === null || args.on('restart') || (isRepeated && args.on('replace'))
+  const startsOver = value === null || args.on('restart')
   const from = startsOver ? undefined : decodeProgress<RedisProgress>(value, source, options)
   if (from !== undefined && !json) notes.line(`continuing ${source} after ${counted(from.records, 'key')}`)
   const ledger = await ledgerOf(context, connection, ledgerKey, stored, earlier)
-  let hasBegun = value !== null
+  let saved = value
+  const removeKeys = async (): Promise<void> => {
+    await connection.call('DEL', key)
+    await ledger?.remove()
+    for (const other of await ownKeys(connection)) await removeLeftover(connection, other)
+  }
   return {
     from,
     isRepeated,
@@ -69,23 +79,27 @@ export async function openRecord(context: Context, source: string, target: Redis
     async save(progress) {
       const record: RedisProgress = { version: 1, source, options, ...noCounts, ...progress }
       await ledger?.save()
-      await connection.call('SET', key, encodeProgress(record))
-      hasBegun = true
+      const encoded = encodeProgress(record)
+      await connection.call('SET', key, encoded)
+      saved = encoded
     },
     async keep() {
-      if (hasBegun) await ledger?.save()
+      if (saved !== null) await ledger?.save()
     },
     async park(mirror) {
       const kept = ledger ?? (await Ledger.load(connection, ledgerKey))
       if (ledger === undefined) await mirror.enterKeys(kept)
-      const keys = counted(1 + (await kept.park()), 'reserved key')
-      const removal = `orbit scan --keys-only --hex --prefix ${Buffer.from(key).toString('hex')} | xargs orbit del --hex`
-      return `the target keeps ${keys} for a further pass, and Redis clients see them; if no pass will follow, run \`${removal}\` with this target's --url or --data in both commands`
+      assert(saved !== null, 'an import saves its progress before it compares')
+      const note = await file.write(saved, kept).then(
+        () => `a further pass from this folder needs ${file.path}; if none will follow, delete that file`,
+        (error) => `a further pass needs --replace, because its record could not be written: ${error.message}`,
+      )
+      await removeKeys()
+      return note
     },
     async remove() {
-      await connection.call('DEL', key)
-      await ledger?.remove()
-      for (const other of await ownKeys(connection)) await removeLeftover(connection, other)
+      await file.remove()
+      await removeKeys()
     },
   }
 }
@@ -126,5 +140,5 @@ async function removeLeftover(connection: Connection, key: Uint8Array): Promise<
   if (name.endsWith(ledgerSuffix)) return (await Ledger.load(connection, key)).remove()
   const value = await connection.try(['GET', key])
   const isProgress = value instanceof Uint8Array && Buffer.from(value).includes('"runId":')
-  if (isProgress || name.includes(ledgerSuffix)) await connection.call('DEL', key)
+  if (isProgress) await connection.call('DEL', key)
 }

@@ -11,7 +11,7 @@ import { valueBytesMaxOf } from '../../../directory/recorded.ts'
 import { readDirectory } from '../../../directory/stores.ts'
 import type { Context } from '../../context.ts'
 import { credentialsOf } from '../../credentials.ts'
-import { openFolder, serverOf } from '../../open-target.ts'
+import { noteIgnoredDatabase, openFolder, serverOf } from '../../open-target.ts'
 import { checkOutdatedStore } from '../../outdated-store.ts'
 import { ownNodeUrl } from '../../own-server.ts'
 import { withLocalServer } from './redis-local-server.ts'
@@ -32,7 +32,9 @@ export async function withRedisTarget<Result>(
   const { clock, config } = context
   const url = serverOf(context) ?? ownNodeUrl(context, 'redis')
   if (url !== undefined) {
-    requireDatabaseZero(url)
+    // With --replace, the import would delete the keys of a database that the URL does not name.
+    if (context.args.on('replace')) requireDatabaseZero(url)
+    noteIgnoredDatabase(context, url)
     const connection = new RedisConnection(await RespClient.connect(url, clock, credentialsOf(context, url)))
     try {
       return await use({ connection, label: connection.name, valueBytesMax: undefined })

@@ -11,6 +11,7 @@ import {
   type SourceAddress,
 } from '@orbitkv/transfer'
 import { jsonFromBytes } from '@orbitkv/transfer/basics'
+import { queriedDatabases } from '@orbitkv/transfer/targets'
 import { cliErrors } from '../../../errors.ts'
 import { counted, shortText, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
@@ -35,6 +36,10 @@ export async function importRedis(context: Context): Promise<number> {
     ...parseSourceAddress(args.operand(0) as string, args.text('source-password')),
     ...identityOf(env),
   }
+  for (const other of queriedDatabases(args.operand(0) as string).filter((one) => one !== address.database))
+    notes.line(
+      `this command ignores ?db=${other}, and copies database ${address.database}; for the other, end the URL with /${other}`,
+    )
   const summary = await withRedisTarget(context, (target) => importInto(context, address, target))
   const { finished, mended, records, file } = summary
   if (json) await output.json(summary)

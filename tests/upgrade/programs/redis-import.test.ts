@@ -1,0 +1,39 @@
+/** What released scripts expect of an import from Redis. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { runInProcess } from '@orbitkv/node/in-process'
+import { textOf } from '../../cli/redis-contents.ts'
+import { skip, startProxy, startSource, startTarget } from '../../cli/redis-servers.ts'
+import { temporaryFolder } from '../../support/files.ts'
+
+test('?db= selects no database, in the source or in --url', { skip }, async (t) => {
+  const folder = temporaryFolder(t).path
+  const source = await startSource(t)
+  await source.client.pipeline(
+    [0, 2, 3].flatMap((database) => [
+      ['SELECT', database],
+      ['SET', 'home', database],
+    ]),
+  )
+  for (const database of ['', '2']) {
+    const url = `${(await startTarget(t)).url}?db=3`
+    const { code, stderr } = await runInProcess(['import', `${source.url}/${database}?db=3`, '--url', url], { folder })
+    assert.equal(code, 0, stderr)
+    assert.equal((await runInProcess(['get', 'home', '--url', url], { folder })).stdout.trim(), database || '0')
+  }
+})
+
+test('the copy of a busy source has no other keys than the source', { skip }, async (t) => {
+  const folder = temporaryFolder(t).path
+  const source = await startSource(t)
+  const target = await startTarget(t)
+  const proxy = await startProxy(t, source.port)
+  proxy.before = async (commands) => {
+    if (commands.includes('\r\nSCAN\r\n')) await source.client.call('INCR', 'visits')
+  }
+  const { code, stderr } = await runInProcess(['import', proxy.url, '--url', target.url], { folder })
+  assert.equal(code, 0, stderr)
+  assert.match(stderr, /changed during the import/)
+  assert.equal(textOf(await target.client.call('DBSIZE')), '1')
+})
