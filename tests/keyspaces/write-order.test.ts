@@ -7,8 +7,7 @@ import { collect, openShards, serve } from '@orbitkv/http/suite'
 import { realClock } from '@orbitkv/runtime'
 import { portableClock } from '@orbitkv/runtime/portable'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { type ConnectOptions, clientErrors, connect, utf8 } from 'orbitkv/client'
-import { eventually } from '../support/wait.ts'
+import { type Client, type ConnectOptions, clientErrors, connect, utf8 } from 'orbitkv/client'
 import { interceptRequests } from './places.ts'
 
 async function start(t: TestContext, options: ConnectOptions = {}) {
@@ -45,7 +44,9 @@ for (const seed of seedsFor('write order', { kept: [], fresh: 2 })) {
       } else {
         const options = random.pick([{}, {}, { timeout: 50_000 }, { idempotencyKey: value }])
         const written =
-          kind === 'put' ? texts.put(key, value, options) : texts.batch().put(key, value).put(other, value).commit()
+          kind === 'put'
+            ? texts.put(key, value, options)
+            : texts.batch().put(key, value).put(other, value).commit(options)
         model.set(key, value).set(kind === 'put' ? key : other, value)
         found.push(written.then(() => kind))
         expected.push(kind)
@@ -80,7 +81,7 @@ test('a stalled put holds up the later writes of its key, in any spelling, and o
   await db.keyspace('texts', { key: utf8, value: utf8 }).put('{t}é', '')
   resumed.resolve()
   await Promise.all([first, ...later])
-  assert.equal((await collect(db.history('{t}é'))).map(({ value }) => Buffer.from(value)).join(), '3,2,1')
+  assert.equal(await historyOf(db, '{t}é'), '3,2,1')
 })
 
 test('overlapping puts of one key share requests, even from different traces', async (t) => {
@@ -95,42 +96,144 @@ test('overlapping puts of one key share requests, even from different traces', a
   assert.equal(server.replies.filter((route) => route === 'packedWrite').length, 4)
 })
 
-test('batches with a common key are in flight together, and one that arrives early is sent again', async (t) => {
+type Write = (db: Client, key: string, value: string) => Promise<unknown>
+const putting: Write = (db, key, value) => db.put(key, value)
+const batching: Write = (db, key, value) => db.batch().put(key, value).commit()
+const batchingOnce: Write = (db, key, value) =>
+  db
+    .batch()
+    .put(key, value)
+    .commit({ idempotencyKey: `${key}-${value}` })
+
+/** Makes the client's requests wait, until `restore`. Calling one of `held` sends it, and resolves with its reply. */
+function holdRequests(t: TestContext, db: Client): { held: (() => Promise<void>)[]; restore: () => void } {
+  const held: (() => Promise<void>)[] = []
+  const hold = (send: () => Promise<unknown>) =>
+    new Promise((resolve, reject) => held.push(() => send().then(resolve, reject)))
+  return { held, restore: interceptRequests(t, db, hold) }
+}
+
+async function passTurns(): Promise<void> {
+  for (let turns = 0; turns < 3; turns++) await realClock.turn()
+}
+
+async function historyOf(db: Client, key: string): Promise<string> {
+  return (await collect(db.history(key))).map(({ value }) => Buffer.from(value)).join()
+}
+
+for (const [what, writes, options] of [
+  ['batches', [batching, batching, batching, batching], {}],
+  ['unretried batches', [batching, batching, batching, batching], { retryWrites: false }],
+  ['batches with idempotency keys', [batchingOnce, batchingOnce, batchingOnce, batchingOnce], {}],
+  ['puts and batches', [putting, batching, putting, batchingOnce], {}],
+] as const) {
+  test(`${what} of one key are in flight together, and one that arrives early is sent again`, async (t) => {
+    const { db, server } = await start(t, options)
+    for (const [key, requests] of [
+      ['ordered', 4],
+      ['reversed', 7],
+    ] as const) {
+      const { held, restore } = holdRequests(t, db)
+      server.replies.length = 0
+      const written = writes.map((write, at) => write(db, key, `${at + 1}`))
+      await passTurns()
+      restore()
+      for (const send of key === 'reversed' ? held.toReversed() : held) await send()
+      await Promise.all(written)
+      assert.equal(held.length, writes.length)
+      assert.equal(server.replies.filter((route) => route !== 'cluster').length, requests)
+      assert.equal(await historyOf(db, key), '4,3,2,1')
+    }
+  })
+}
+
+test('a batch does not overtake an earlier one through the repetition of an old call between them', async (t) => {
+  const { db } = await start(t)
+  await batchingOnce(db, 'a', 'old')
+  const { held, restore } = holdRequests(t, db)
+  const written = [batching(db, 'a', '1'), batchingOnce(db, 'a', 'old'), batching(db, 'a', '2')]
+  await passTurns()
+  restore()
+  for (const send of [...held.slice(1), held[0]]) await send()
+  await Promise.all(written)
+  assert.equal(held.length, written.length)
+  assert.equal(await historyOf(db, 'a'), '2,1,old')
+})
+
+test('overlapping puts of one key share requests although their timeouts differ', async (t) => {
   const { db, server } = await start(t)
-  const values = ['1', '2', '3', '4']
-  for (const [key, requests] of [
-    ['in order', 4],
-    ['reversed', 7],
-  ] as const) {
-    const held: (() => Promise<void>)[] = []
-    const restore = interceptRequests(
-      t,
-      db,
-      (send) => new Promise((resolve, reject) => held.push(() => send().then(resolve, reject))),
-    )
-    server.replies.length = 0
-    const commits = values.map((value) => db.batch().put(key, value).commit())
-    await eventually(() => held.length === values.length)
-    restore()
-    for (const send of key === 'reversed' ? held.toReversed() : held) await send()
-    await Promise.all(commits)
-    assert.equal(server.replies.filter((route) => route !== 'cluster').length, requests)
-    assert.equal((await collect(db.history(key))).map(({ value }) => Buffer.from(value)).join(), '4,3,2,1')
+  const values = Array.from({ length: 100 }, (_, at) => at)
+  await Promise.all(values.map((value) => db.put('a', `${value}`, { timeout: 50_000 + value })))
+  assert.equal(server.replies.filter((route) => route === 'packedWrite').length, 2)
+  assert.equal(await historyOf(db, 'a'), values.toReversed().join())
+})
+
+/** Gives the client a simulated clock. `pass` advances it. */
+function simulateTime(t: TestContext): { clock: SimulatedClock; pass: (ms: number) => Promise<void> } {
+  const clock = new SimulatedClock()
+  t.mock.method(portableClock, 'monotonic', () => clock.monotonic())
+  t.mock.method(portableClock, 'after', (ms: number, run: () => void) => clock.after(Math.max(ms, 0), run))
+  const pass = async (ms: number): Promise<void> => {
+    for (let left = ms; left > 0; left -= 50) {
+      await passTurns()
+      await clock.advanceSettling(50)
+    }
   }
+  return { clock, pass }
+}
+
+for (const retryWrites of [true, false]) {
+  test(`a write behind a stalled put fails at its own shorter timeout, with retryWrites ${retryWrites}`, async (t) => {
+    const { db } = await start(t, { retryWrites })
+    const texts = db.keyspace('texts', { key: utf8, value: utf8 })
+    const { clock, pass } = simulateTime(t)
+    interceptRequests(t, db, () => new Promise(() => {}))
+    const writes = [
+      (timeout: number) => texts.put('a', '', { timeout }),
+      (timeout: number) => texts.merge('a', () => '', { timeout }),
+      (timeout: number) => texts.delete('a', { timeout }),
+      (timeout: number) => texts.batch().put('a', '').commit({ timeout }),
+      (timeout: number) => texts.put('a', '', { timeout, keepExpiry: true }),
+      (timeout: number) => texts.put('a', '', { timeout }),
+      (timeout: number) => texts.put('a', '', { timeout }),
+    ]
+    const timeouts = [3000, 500, 1000, 700, 600, 1200, 300]
+    const startMs = clock.monotonic()
+    const failures = writes.map((write, at) =>
+      write(timeouts[at]).catch(({ code }) => [code, 100 * Math.round((clock.monotonic() - startMs) / 100)]),
+    )
+    await pass(7000)
+    assert.deepEqual(
+      await Promise.all(failures),
+      timeouts.map((timeout) => ['client.timeout', timeout]),
+    )
+  })
+}
+
+test('a queue of writes that moves times none of them out', async (t) => {
+  const { db } = await start(t, { timeout: 1000 })
+  const texts = db.keyspace('texts', { key: utf8, value: utf8 })
+  const { pass } = simulateTime(t)
+  const { held, restore } = holdRequests(t, db)
+  const merges = [1, 2].map(() => texts.merge('a', () => 'merged'))
+  const writes = [texts.put('a', 'put'), texts.batch().put('a', 'batch').commit()]
+  await pass(800)
+  let hasMerged = false
+  void merges[0].then(() => (hasMerged = true))
+  for (; !hasMerged; await passTurns()) await held.shift()?.()
+  await pass(400)
+  restore()
+  for (const send of held) await send()
+  assert.deepEqual(
+    (await Promise.allSettled([...merges, ...writes])).map(({ status }) => status),
+    new Array(4).fill('fulfilled'),
+  )
 })
 
 test('in an outage, the writes of one key each fail at their own timeout', async (t) => {
   const { db } = await start(t, { timeout: 1000 })
-  const clock = new SimulatedClock()
-  t.mock.method(portableClock, 'monotonic', () => clock.monotonic())
-  t.mock.method(portableClock, 'after', (ms: number, run: () => void) => clock.after(Math.max(ms, 0), run))
+  const { clock, pass } = simulateTime(t)
   interceptRequests(t, db, () => new Promise(() => {}))
-  const pass = async (ms: number): Promise<void> => {
-    for (let left = ms; left > 0; left -= 50) {
-      for (let turns = 0; turns < 3; turns++) await realClock.turn()
-      await clock.advanceSettling(50)
-    }
-  }
   const put = () => db.put('a', '')
   const batch = () => db.batch().put('a', '').commit()
   const failures: Promise<unknown>[] = []

@@ -14,6 +14,7 @@ export {
   revisionOfShard,
 } from './position.ts'
 export { type Bounds, commonPrefix, isSingleKey, rangeAfter, toKeyRange } from './ranges.ts'
+export { outOfOrder } from './run-order.ts'
 export { type KeyEvent, type KvServiceOptions, kvService } from './service.ts'
 export { KvSession, type SessionOptions } from './session.ts'
 export type { StoredGrant } from './tokens.ts'

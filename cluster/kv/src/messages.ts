@@ -102,6 +102,13 @@ export interface Lane {
   readonly retainMs: number
 }
 
+/** From cluster version 7: a request's place among its client's writes (run-order.ts). Names begin with the user. */
+export interface Order {
+  readonly name: string | undefined
+  /** The requests that the shard must have run before this one. */
+  readonly after: readonly string[] | undefined
+}
+
 /** Every field that is present must hold. A missing key has revision 0. */
 export interface KeyCondition extends InKeyspace {
   readonly key: Uint8Array
@@ -155,8 +162,7 @@ export interface Write {
   readonly giveWayMs?: number
   /** How long the caller still waits. An older shard ignores it. */
   readonly timeoutMs?: number | undefined
-  /** From cluster version 7: the writes whose receipts the shard must have, each by its first key. */
-  readonly after?: readonly { readonly key: Uint8Array; readonly idempotency: Idempotency }[]
+  readonly order?: Order | undefined
 }
 
 export interface WriteResult {
@@ -278,7 +284,12 @@ export type KvRequest =
   | TokenRequest
   | KeyspaceRequest
   // Cluster version 2.
-  | { readonly kind: 'writes'; readonly writes: readonly KeyWrite[]; readonly lane: Lane | undefined }
+  | {
+      readonly kind: 'writes'
+      readonly writes: readonly KeyWrite[]
+      readonly lane: Lane | undefined
+      readonly order?: Order | undefined
+    }
   | { readonly kind: 'batch'; readonly requests: readonly (Get | Write)[] }
   | { readonly kind: 'scan'; readonly scan: Scan; readonly at: number | undefined }
   | { readonly kind: 'history'; readonly key: Uint8Array; readonly limit: number; readonly at: number | undefined }

@@ -21,21 +21,6 @@ export function receiptOf(write: Write): Receipt | undefined {
   return write.idempotency && write.mutations.length > 0 ? new Receipt(write, write.idempotency) : undefined
 }
 
-/** Refuses a write that has overtaken an earlier one. The refusal gets no receipt, so the write can be sent again. */
-export function assertInOrder(owner: Owner, { after = [] }: Write): void {
-  for (const { key, idempotency } of after) {
-    if (owner.get(receiptKeyspace, receiptKeyOf(key, idempotency), 0, keyBytes) === undefined)
-      throw kvErrors.condition_failed({ index: 'after', found: 0 })
-  }
-}
-
-function receiptKeyOf(firstKey: Uint8Array, idempotency: Idempotency): Buffer {
-  const key = Buffer.alloc(keyBytes)
-  key.writeUInt16BE(slotOf(firstKey, 0, firstKey.length))
-  hash('sha256', idempotency.key, 'buffer').copy(key, 2)
-  return key
-}
-
 export class Receipt {
   readonly #key: Buffer
   readonly #fingerprint: Buffer
@@ -43,7 +28,10 @@ export class Receipt {
 
   /** The write must have at least one mutation. */
   constructor(write: Write, idempotency: Idempotency) {
-    this.#key = receiptKeyOf(write.mutations[0].key, idempotency)
+    const { key } = write.mutations[0]
+    this.#key = Buffer.alloc(keyBytes)
+    this.#key.writeUInt16BE(slotOf(key, 0, key.length))
+    hash('sha256', idempotency.key, 'buffer').copy(this.#key, 2)
     this.#fingerprint = fingerprintOf(write)
     this.#retainMs = idempotency.retainMs
   }

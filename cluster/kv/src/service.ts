@@ -21,6 +21,7 @@ import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
 import { accessKeyOf } from './keyspaces.ts'
+import { LaneRecord } from './lane-record.ts'
 import { lockedKeysOfRequest } from './locked-keys.ts'
 import {
   dataKeyspace,
@@ -37,7 +38,8 @@ import {
 } from './messages.ts'
 import { ownsKey, slotOfRead } from './ranges.ts'
 import { beforeDeletion, entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
-import { assertInOrder, receiptOf } from './receipt.ts'
+import { receiptOf } from './receipt.ts'
+import { outOfOrder, RunOrder } from './run-order.ts'
 import { historyInSlices, partSize, scanInSlices } from './slices.ts'
 import { runTokenRequest } from './tokens.ts'
 import { WatchTable } from './watch-table.ts'
@@ -68,6 +70,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   readonly #shard: Shard
   readonly #options: KvServiceOptions
   readonly #watches: WatchTable
+  readonly #order = new RunOrder()
 
   constructor(shard: Shard, options: KvServiceOptions) {
     this.#shard = shard
@@ -155,9 +158,10 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   #admit(request: KvRequest, call: Call): unknown {
     const shard = this.#shard
     const { locks } = shard
-    if (request.kind === 'write') assertInOrder(shard.store.owner, request)
     const slots = request.kind === 'write' ? slotsOf(request) : (call.slots ?? [])
     if (request.kind === 'write' && !this.#ownsAll(slots)) {
+      // The other shards may not have run the earlier writes.
+      if (request.order?.after !== undefined && !receiptOf(request)?.find(shard.store.owner)) throw outOfOrder()
       return writeAcrossShards(shard, request, call.acknowledgement, (work, records) => this.apply(work, records))
     }
     if (locks.isEmpty || call.consistency !== 'strong') return this.#run(request, call)
@@ -201,11 +205,8 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         return entryOf(request, findRecord(store.owner, request, this.#state(request.at, call)))
       case 'write':
         return this.#writeGivingWay(request, call)
-      case 'writes': {
-        const { outcomes, changes } = applyWriteGroup(store.owner, request.writes, request.lane)
-        this.#announce(changes)
-        return outcomes
-      }
+      case 'writes':
+        return this.#writeGroup(request)
       case 'keyspace':
         return runKeyspaceRequest(this.#shard, request)
       case 'token':
@@ -255,9 +256,24 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   }
 
   #write(write: Write): WriteResult {
+    const isInOrder = this.#order.allows(write.order)
+    // A repetition gets its first result in any order, since a new leader knows no names. No later write may rely on it.
+    if (!isInOrder && !receiptOf(write)?.find(this.#shard.store.owner)) throw outOfOrder()
     const { result, changes } = applyWrite(this.#shard, write)
+    if (isInOrder) this.#order.noteRun(write.order)
     this.#announce(changes)
     return result
+  }
+
+  #writeGroup({ writes, lane, order }: Extract<KvRequest, { kind: 'writes' }>): Outcome[] {
+    const { owner } = this.#shard.store
+    const isInOrder = this.#order.allows(order)
+    if (!isInOrder && !(lane && new LaneRecord(owner, lane).results.size)) throw outOfOrder()
+    const { outcomes, changes } = applyWriteGroup(owner, writes, lane)
+    // The client may send a failed write again.
+    if (isInOrder && outcomes.every((outcome) => 'value' in outcome)) this.#order.noteRun(order)
+    this.#announce(changes)
+    return outcomes
   }
 
   #writeGivingWay(write: Write, { acknowledgement }: Call): WriteResult | Promise<WriteResult> {

@@ -15,6 +15,7 @@ import {
   type KvRequest,
   type Lane,
   type LeaseRequest,
+  type Order,
   type Outcome,
   type Page,
   type Scan,
@@ -117,9 +118,9 @@ export class KvSession {
   }
 
   /** Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. */
-  writeGroup(writes: readonly KeyWrite[], lane: Lane | undefined): Promise<Outcome[]> {
+  writeGroup(writes: readonly KeyWrite[], lane: Lane | undefined, order?: Order): Promise<Outcome[]> {
     const call = (target: TimedTarget, own = writes): Promise<Outcome[]> =>
-      this.#callLeader(target, { kind: 'writes', writes: own, lane }, lane !== undefined)
+      this.#callLeader(target, { kind: 'writes', writes: own, lane, order }, lane !== undefined)
     if (writes.length === 1) return this.#onShardOf(writes[0].key, call).catch((error) => [failedOutcome(error)])
     const slots = writes.map(({ key }) => slotOfKey(key))
     return this.#perShard(writes, slots, call)

@@ -2,7 +2,6 @@
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { decodeBytes, type JsonBytes, type NamedKeyspace, type Operation } from './encoding.ts'
-import type { ReceiptName } from './key-turns.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Remote } from './reader.ts'
 import type { WriteOptions } from './types.ts'
@@ -16,7 +15,7 @@ export interface Condition {
 export interface AtomicWrite {
   readonly conditions?: readonly Condition[]
   readonly operations: readonly Operation[]
-  readonly after?: readonly ReceiptName[] | undefined
+  readonly after?: readonly string[] | undefined
 }
 
 export interface Written {
@@ -31,24 +30,20 @@ export function writeAtomically(remote: Remote, write: AtomicWrite, options: Wri
   const { transport, turns } = remote
   const { conditions, operations } = write
   const kind = conditions?.length ? 'commit' : hasIndexes(remote, operations) ? 'indexed' : 'batch'
-  const receipt = kind === 'batch' ? receiptFor(remote, operations, options) : undefined
-  const send = (after?: readonly ReceiptName[], timeout = options.timeout): Promise<Written> =>
-    receipt === undefined
-      ? writeNow(remote, write, kind === 'indexed' ? options : { ...options, timeout })
-      : sendWrite(remote, { ...write, after }, { ...options, timeout }, { 'idempotency-key': receipt.idempotencyKey })
-  return turns.run(kind, operations, send, options.signal, transport.timeoutOf(options), receipt)
+  const name = kind === 'batch' && isOnOneShard(remote, operations) ? transport.uniqueName() : undefined
+  // A batch that is sent again in its turn must keep its idempotency key.
+  const key = name && transport.idempotencyKey(options)
+  const send = (given: WriteOptions, after?: string[]): Promise<Written> =>
+    name === undefined
+      ? writeNow(remote, write, given)
+      : sendWrite(remote, { ...write, after }, given, { 'orbit-write': name, ...(key && { 'idempotency-key': key }) })
+  return turns.run(kind, operations, send, options, transport.timeoutOf(options), name)
 }
 
-/** Batches across shards wait for each other's locks anyway, and a caller's own key may name the receipt of an older call. */
-function receiptFor(
-  { transport }: Remote,
-  operations: readonly Operation[],
-  options: WriteOptions,
-): ReceiptName | undefined {
-  const { nodes } = transport
+/** Whether one shard can check the order of these writes. Batches across shards wait for each other's locks anyway. */
+function isOnOneShard({ transport: { nodes } }: Remote, operations: readonly Operation[]): boolean {
   const ranges = new Set(operations.map(({ key }) => nodes.hasShards && nodes.rangeOf(slotOfKey(decodeBytes(key)))))
-  const idempotencyKey = ranges.size === 1 && options.idempotencyKey === undefined && transport.idempotencyKey(options)
-  return idempotencyKey ? { key: operations[0].key, idempotencyKey } : undefined
+  return ranges.size === 1 && nodes.checksOrder
 }
 
 /** Adds the entries of any declared indexes, and sends the write. */

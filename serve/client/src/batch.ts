@@ -3,11 +3,12 @@
  * operations that have no result yet.
  *
  * Invariant: once a write may have been executed, every retry of it is deduplicated in the same way. The packed
- * (binary) route uses the batch's lane and sequence number (see `Lanes`). The JSON route, which every server version
+ * (binary) route uses the batch's lane and sequence number (see `Lanes` in batcher.ts). The JSON route, which every server version
  * has, uses the write's idempotency key.
  */
 
 import { hasCode } from '@orbitkv/base'
+import type { Timer } from '@orbitkv/runtime/portable'
 import {
   ByteWriter,
   type OperationsHead,
@@ -45,29 +46,15 @@ export interface Caller {
   readonly signal: AbortSignal | undefined
   idempotencyKey: string | undefined
   onAbort?: () => void
-}
-
-/**
- * Allocates lanes and sequence numbers, by which the server recognizes a retried batch of writes. A lane is an id that
- * only one batch uses at a time. Lanes are reused, because the server stores a record for each.
- */
-export class Lanes {
-  readonly #free: number[] = []
-  #count = 0
-  #sequence = 0
-
-  take(): { lane: number; sequence: number } {
-    return { lane: this.#free.pop() ?? this.#count++, sequence: ++this.#sequence }
-  }
-
-  release(lane: number): void {
-    this.#free.push(lane)
-  }
+  /** Enforces the caller's timeout, if that of the batch does not. */
+  timer?: Timer
 }
 
 export class Batch {
+  options: BatchOptions
+  /** The lane and sequence number by which the server recognizes a retry of packed writes. */
+  sequence: string | undefined
   readonly #transport: Transport
-  readonly #options: BatchOptions
   readonly #slot: number | undefined
   readonly #operations: ByteWriter
   /** The byte offset of each operation in `#operations`. */
@@ -75,17 +62,18 @@ export class Batch {
   /** The callers by operation index. An entry is undefined once its operation has a result. */
   readonly #callers: (Caller | undefined)[] = []
   #isPacked = false
+  /** The request that the shard must have run before this one. */
+  #after: string | undefined
   /**
    * Whether the server has refused a read as cold. Until then, a packed batch of several reads asks only for values
    * that need no fetch from cold storage.
    */
   #hasColdReads = false
-  #sequence: string | undefined
 
   constructor(transport: Transport, options: BatchOptions, slot: number, expectedBytes: number) {
     this.#operations = new ByteWriter(expectedBytes + 128)
     this.#transport = transport
-    this.#options = options
+    this.options = options
     this.#slot = isStrong(options.query) ? slot : undefined
   }
 
@@ -107,40 +95,38 @@ export class Batch {
     signal.addEventListener('abort', caller.onAbort)
   }
 
-  /** Fails an operation unless it has ended. It is not sent again. */
-  fail(index: number, error: unknown): void {
-    this.#take(index)?.reject(error)
+  /** Fails one operation, or all, unless they have ended. They are not sent again. */
+  fail(error: unknown, indexes: readonly number[] = this.#openIndexes()): void {
+    for (const index of indexes) this.#take(index)?.reject(error)
   }
 
-  /** Sends the batch, with retries. Calls `onEnd` once every operation has ended, before the last callers resume. */
-  async send(lanes: Lanes, onEnd: (hasFailed?: boolean) => void): Promise<void> {
+  /**
+   * Sends the batch, with retries, and leaves the operations open if that fails. Otherwise it calls `onEnd` before the last
+   * callers resume.
+   */
+  send(onEnd?: (hasReply: boolean) => void, after?: string): Promise<void> {
     const transport = this.#transport
-    const { isWrite, hasKeys, timeoutMs } = this.#options
+    const { isWrite, hasKeys, timeoutMs } = this.options
     this.#isPacked = transport.isUpgraded && !hasKeys
-    const taken = this.#isPacked && isWrite && transport.retriesWrites ? lanes.take() : undefined
-    this.#sequence = taken && `${transport.id}.${taken.lane}.${taken.sequence}`
+    this.#after = after
     const isRepeatable = !isWrite || hasKeys || transport.retriesWrites
-    try {
-      await retry((attempt) => this.#attempt(attempt, isRepeatable, onEnd), {
-        timeoutMs,
-        isRepeatable,
-        signal: undefined,
-      })
-    } catch (error) {
-      for (const index of this.#openIndexes()) this.#take(index)?.reject(error)
-      onEnd(true)
-    }
-    if (taken !== undefined) lanes.release(taken.lane)
+    return retry((attempt) => this.#attempt(attempt, isRepeatable, onEnd), {
+      timeoutMs,
+      isRepeatable,
+      signal: undefined,
+    })
   }
 
   /**
    * Sends the unfinished operations and settles those that get a final result. If any should be retried, throws its
    * error, preferring an error that leaves the outcome unknown.
    */
-  async #attempt(attempt: Attempt, isRepeatable: boolean, onEnd: () => void): Promise<void> {
+  async #attempt(attempt: Attempt, isRepeatable: boolean, onEnd?: (hasReply: boolean) => void): Promise<void> {
+    let hasReply = false
     for (let open = this.#openIndexes(); open.length > 0; open = this.#openIndexes()) {
       const results = await (this.#isPacked ? this.#sendPacked(open, attempt) : this.#sendJson(open, attempt))
       if (results.length !== open.length) throw clientErrors.bad_reply({ status: 200 })
+      hasReply = true
       let failure: ServerError | undefined
       let hasColdReads = false
       for (let at = 0; at < open.length; at++) {
@@ -155,19 +141,19 @@ export class Batch {
         else if (error.code !== 'kv.reply_too_large') {
           const refusal = new ServerError(error)
           if (isRepeatable && mayHaveRun(refusal)) failure = refusal
-          else if (wasNotRun(refusal)) failure ??= refusal
+          else if (wasNotRun(refusal) || error.code === 'kv.condition_failed') failure ??= refusal
           else this.#take(open[at]!)?.reject(refusal)
         }
       }
       this.#hasColdReads ||= hasColdReads
       if (failure !== undefined) throw failure
     }
-    onEnd()
+    onEnd?.(hasReply)
   }
 
   async #sendPacked(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const transport = this.#transport
-    const { isWrite } = this.#options
+    const { isWrite } = this.options
     const request = this.#packedRequest(this.#bodyOf(open), !isWrite && !this.#hasColdReads && open.length > 1)
     try {
       return await transport.send(request, attempt, { slot: this.#slot, decode: packedResultsIn, failureIn })
@@ -176,19 +162,20 @@ export class Batch {
       // The server has been replaced by an older version, which has neither the packed routes nor lanes.
       transport.isUpgraded = this.#isPacked = false
       if (isWrite && attempt.isInDoubt)
-        throw clientErrors.timeout({ timeoutMs: this.#options.timeoutMs, reason: 'the server was downgraded' })
+        throw clientErrors.timeout({ timeoutMs: this.options.timeoutMs, reason: 'the server was downgraded' })
       return this.#sendJson(open, attempt)
     }
   }
 
   #packedRequest(body: Uint8Array, ifCached: boolean): Request {
-    const { isWrite, query, keyspace, traceparent } = this.#options
-    if ((keyspace ?? traceparent ?? query.consistency ?? query.snapshot ?? query.ack) === undefined) {
+    const { isWrite, query, keyspace, traceparent } = this.options
+    const after = this.#after
+    if ((keyspace ?? after ?? traceparent ?? query.consistency ?? query.snapshot ?? query.ack) === undefined) {
       const operations: OperationsHead = {
         kind: isWrite ? 'write' : ifCached ? 'cached-read' : 'read',
         timeout: Number(query.timeout),
         idempotencyTtl: Number(query.idempotencyTtl ?? 0),
-        sequence: this.#sequence ?? '',
+        sequence: this.sequence ?? '',
       }
       const [method, url, headers] = requestHeadOf(operations)
       return { method, url, headers, body, operations }
@@ -196,15 +183,21 @@ export class Batch {
     const call: ApiCall = {
       method: 'POST',
       path: isWrite ? packedWritePath : packedReadPath,
-      query: { ...query, ifCached: ifCached || undefined, keyspace: keyspace?.name, keyCodec: keyspace?.keyCodec },
-      headers: this.#sequence === undefined ? {} : { [sequenceHeader]: this.#sequence },
+      query: {
+        ...query,
+        after,
+        ifCached: ifCached || undefined,
+        keyspace: keyspace?.name,
+        keyCodec: keyspace?.keyCodec,
+      },
+      headers: this.sequence === undefined ? {} : { [sequenceHeader]: this.sequence },
     }
     return { ...this.#transport.toRequest(call, traceparent), body }
   }
 
   #sendJson(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const transport = this.#transport
-    const { isWrite, query, keyspace, traceparent } = this.#options
+    const { isWrite, query, keyspace, traceparent } = this.options
     const operations = readOperations(this.#bodyOf(open)).map(({ index, key, value, ...fields }) => {
       const caller = this.#callers[index]
       if (isWrite && caller !== undefined) caller.idempotencyKey ??= transport.idempotencyKey({})
@@ -234,6 +227,7 @@ export class Batch {
     if (caller === undefined) return undefined
     this.#callers[index] = undefined
     if (caller.onAbort !== undefined) caller.signal?.removeEventListener('abort', caller.onAbort)
+    caller.timer?.cancel()
     this.#transport.endCall()
     return caller
   }

@@ -2,16 +2,15 @@
  * Groups the single-key operations issued in one event loop iteration into one batch per shard and set of options.
  *
  * A write of a key that is still being written joins the earlier write's batch if that has not been sent. Otherwise it joins
- * a batch that follows the earlier write's turn (key-turns.ts), together with the other writes that wait for that turn.
+ * a follower: a batch that follows the earlier write's turn (key-turns.ts). The writes of a follower may differ in their timeouts.
  */
 
 import { KiB } from '@orbitkv/base'
-import { portableClock as clock } from '@orbitkv/runtime/portable'
+import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
 import { type PackedOperation, type PackedResult, packedOperationsMax } from '@orbitkv/wire'
-import { Batch, type BatchOptions, Lanes } from './batch.ts'
+import { Batch, type BatchOptions, type Caller } from './batch.ts'
 import { checkBytes, checkOptions, type NamedKeyspace } from './encoding.ts'
-import { clientErrors } from './errors.ts'
-import { endOf, hashOf, type KeyTurns, type Turn } from './key-turns.ts'
+import { hashOf, type KeyTurns, noReply, Turn } from './key-turns.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Transport } from './transport.ts'
 import type { Bytes, ReadOptions, WriteOptions } from './types.ts'
@@ -38,77 +37,104 @@ type Options = ReadOptions & WriteOptions & { readonly at?: unknown; readonly du
 interface Group {
   readonly options: BatchOptions
   readonly batches: (BatchTurn | undefined)[]
-  /** Caches `optionsNameOf`. */
-  optionsName?: string
+  /** Caches `sharedOptionsOf`. */
+  sharedOptions?: string
+}
+
+/**
+ * Allocates lanes and sequence numbers, by which the server recognizes a retried batch of writes. A lane is an id that
+ * only one batch uses at a time. Lanes are reused, because the server stores a record for each.
+ */
+class Lanes {
+  readonly #free: number[] = []
+  #count = 0
+  #sequence = 0
+
+  take(): { lane: number; sequence: number } {
+    return { lane: this.#free.pop() ?? this.#count++, sequence: ++this.#sequence }
+  }
+
+  release(lane: number): void {
+    this.#free.push(lane)
+  }
 }
 
 interface Followed extends Turn {
-  /** The batches that wait for this turn, by their slot range and options. */
+  /** The batches that follow this turn, by their slot range and options. */
   followers?: Record<string, BatchTurn>
 }
 
-class BatchTurn implements Turn {
+class BatchTurn extends Turn {
   readonly batch: Batch
   readonly group: Group
-  /** The hashes of the keys that it writes. */
-  readonly hashes: number[] = []
-  hasFailed = false
-  /** For a follower: resolves when it may start, to whether the earlier write has failed. */
-  start: Promise<boolean | undefined> | undefined
-  readonly #turns: KeyTurns | undefined
-  #isSent = false
-  #ended: Promise<void> | undefined
-  #onEnd: (() => void) | undefined
+  readonly isFollower: boolean
+  /** Once it has been sent: when its queue had last moved. */
+  #movedMs: number | undefined
 
-  constructor(batch: Batch, group: Group, turns: KeyTurns | undefined) {
+  constructor(batch: Batch, group: Group, turns: KeyTurns, last: Turn | undefined) {
+    super(turns, 'single', last === undefined ? [] : [last])
     this.batch = batch
     this.group = group
-    this.#turns = turns
+    this.isFollower = last !== undefined
   }
 
-  /** Few batches have a follower, so the promise is made on demand. Nobody can find a turn that has ended. */
-  get ended(): Promise<void> {
-    this.#ended ??= new Promise((resolve) => {
-      this.#onEnd = resolve
-    })
-    return this.#ended
-  }
-
-  send(lanes: Lanes): void {
-    this.#isSent = true
-    void this.batch.send(lanes, (hasFailed) => {
-      if (hasFailed) this.hasFailed = true
-      this.#turns?.end(this, this.hashes)
-      this.#onEnd?.()
-    })
-  }
-
-  /** Makes the operation that was added last fail at its own timeout, if the earlier write fails. */
-  limitLast(): void {
-    if (this.start === undefined) return
-    const { timeoutMs } = this.group.options
-    const index = this.batch.size - 1
-    const deadlineMs = clock.monotonic() + timeoutMs
-    const expire = (): void => {
-      this.hasFailed = true
-      this.batch.fail(index, clientErrors.timeout({ timeoutMs, reason: 'no reply' }))
+  async start(transport: Transport, lanes: Lanes): Promise<void> {
+    const { batch, queue } = this
+    const { isWrite, hasKeys } = batch.options
+    const taken = isWrite && !hasKeys && transport.retriesWrites ? lanes.take() : undefined
+    const mayBeEarly = !hasKeys && transport.nodes.checksOrder
+    batch.sequence = taken && `${transport.id}.${taken.lane}.${taken.sequence}`
+    if (mayBeEarly) this.name = batch.sequence
+    const onEnd = (hasReply: boolean): void => {
+      if (hasReply) queue.movedMs = clock.monotonic()
+      this.end()
     }
-    void this.start.then((hasFailed) => hasFailed && clock.after(deadlineMs - clock.monotonic(), expire))
+    try {
+      await this.run(mayBeEarly, (after) => {
+        this.#movedMs = queue.movedMs
+        return batch.send(onEnd, after?.[0])
+      })
+    } catch (error) {
+      batch.fail(error)
+      this.end()
+    }
+    if (taken !== undefined) lanes.release(taken.lane)
+  }
+
+  /** Gives the write that was added last its own timeout. The batch takes the longest. */
+  limit(caller: Caller, options: BatchOptions): void {
+    const { batch } = this
+    const { timeoutMs } = options
+    const index = batch.size - 1
+    const calledMs = clock.monotonic()
+    const fail = (): void => batch.fail(noReply(timeoutMs), [index])
+    const expire = (): void => {
+      const extraMs = (this.#movedMs ?? this.queue.movedMs) - calledMs
+      if (extraMs > 0) {
+        this.stopWaiting?.()
+        caller.timer = clock.after(extraMs, fail, awaited)
+      } else fail()
+    }
+    caller.timer = clock.after(timeoutMs, expire, awaited)
+    if (timeoutMs > batch.options.timeoutMs) batch.options = options
   }
 
   hasRoom(bytes: number): boolean {
-    return !this.#isSent && this.batch.size < packedOperationsMax && this.batch.bytes + bytes <= batchBytesMax
+    const { size } = this.batch
+    return this.#movedMs === undefined && size < packedOperationsMax && this.batch.bytes + bytes <= batchBytesMax
   }
 }
 
-/** It leaves out the trace, or the traced writes of one key would each need a round trip. */
-function optionsNameOf(group: Group): string {
-  group.optionsName ??= JSON.stringify({ ...group.options, traceparent: undefined })
-  return group.optionsName
+/** The options that all writes of a request share. With the trace, the traced writes of one key would each need a request. */
+function sharedOptionsOf(group: Group): string {
+  const { keyspace, hasKeys, query } = group.options
+  group.sharedOptions ??= JSON.stringify([keyspace, hasKeys, query.ack])
+  return group.sharedOptions
 }
 
 export class Batcher {
   readonly #transport: Transport
+  readonly #turns: KeyTurns
   readonly #lanes = new Lanes()
   readonly #reads = new Map<string, Group>()
   readonly #writes = new Map<string, Group>()
@@ -116,20 +142,20 @@ export class Batcher {
   /** The size of the last write batch. The next one preallocates this much, so that its buffer seldom has to grow. */
   #lastWriteBytes = 0
 
-  constructor(transport: Transport) {
+  constructor(transport: Transport, turns: KeyTurns) {
     this.#transport = transport
+    this.#turns = turns
   }
 
   /**
    * Adds a copy of the operation to a batch and resolves to its result. It creates only one promise, because promises
-   * account for much of the cost of a call. A write needs `turns`.
+   * account for much of the cost of a call.
    */
   run<Result>(
     operation: PackedOperation<Bytes>,
     scope: Scope,
     options: Options = noOptions,
     decode?: (result: PackedResult) => Result,
-    turns?: KeyTurns,
   ): Promise<Result> {
     return new Promise((resolve, reject) => {
       const transport = this.#transport
@@ -142,13 +168,14 @@ export class Batcher {
       const group = this.#groupFor(op !== 'get', scope, options)
       const idempotencyKey = group.options.hasKeys ? transport.idempotencyKey(options) : undefined
       transport.beginCall()
-      const hash = turns === undefined ? 0 : hashOf(scope.keyspace, key)
-      const last = turns?.last.get(hash)
-      const turn = this.#turnFor(group, key, key.length + (value?.length ?? 0), last, turns)
-      turn.batch.add(operation, { resolve, reject, decode, idempotencyKey, signal })
-      turn.limitLast()
-      if (turns === undefined || turn === last) return
-      turns.last.set(hash, turn)
+      const hash = op === 'get' ? undefined : hashOf(scope.keyspace, key)
+      const last = hash === undefined ? undefined : this.#turns.last.get(hash)
+      const turn = this.#turnFor(group, key, key.length + (value?.length ?? 0), last)
+      const caller = { resolve, reject, decode, idempotencyKey, signal }
+      turn.batch.add(operation, caller)
+      if (turn.isFollower) turn.limit(caller, group.options)
+      if (hash === undefined || turn === last) return
+      this.#turns.last.set(hash, turn)
       turn.hashes.push(hash)
     })
   }
@@ -175,35 +202,24 @@ export class Batcher {
     return group
   }
 
-  #turnFor(
-    group: Group,
-    key: Bytes,
-    bytes: number,
-    last: Followed | undefined,
-    turns: KeyTurns | undefined,
-  ): BatchTurn {
-    if (last instanceof BatchTurn && last.hasRoom(bytes) && optionsNameOf(last.group) === optionsNameOf(group))
-      return last
+  #turnFor(group: Group, key: Bytes, bytes: number, last: Followed | undefined): BatchTurn {
     const { options, batches } = group
+    if (last instanceof BatchTurn && last.hasRoom(bytes) && sharedOptionsOf(last.group) === sharedOptionsOf(group)) {
+      if (last.isFollower || last.group.options.timeoutMs === options.timeoutMs) return last
+    }
     const { nodes } = this.#transport
     const slot = nodes.hasShards ? slotOfKey(key) : 0
     const range = nodes.rangeOf(slot)
-    const open = last === undefined ? batches[range] : last.followers?.[range + optionsNameOf(group)]
+    const open = last === undefined ? batches[range] : last.followers?.[range + sharedOptionsOf(group)]
     if (open?.hasRoom(bytes)) return open
     const expectedBytes = bytes + (options.isWrite && last === undefined ? this.#lastWriteBytes : 0)
-    const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, turns)
-    if (last === undefined) {
-      batches[range] = turn
-      this.#unsent.push(turn)
-    } else {
+    const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, this.#turns, last)
+    if (last === undefined) batches[range] = turn
+    else {
       last.followers ??= {}
-      last.followers[range + optionsNameOf(group)] = turn
-      // The callers of the earlier write may write again at once, so the batch stays open for this iteration.
-      turn.start = endOf([last], options.timeoutMs)?.then(() => {
-        clock.defer(() => turn.send(this.#lanes))
-        return last.hasFailed
-      })
+      last.followers[range + sharedOptionsOf(group)] = turn
     }
+    this.#unsent.push(turn)
     return turn
   }
 
@@ -214,6 +230,6 @@ export class Batcher {
       this.#lastWriteBytes = Math.min(group.batches.at(-1)?.batch.bytes ?? 0, batchBytesMax)
     this.#reads.clear()
     this.#writes.clear()
-    for (const batch of batches) batch.send(this.#lanes)
+    for (const batch of batches) void batch.start(this.#transport, this.#lanes)
   }
 }

@@ -100,11 +100,12 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
   readonly tokens: Tokens
 
   constructor(transport: Transport) {
+    const turns = new KeyTurns()
     super(
       {
         transport,
-        batcher: new Batcher(transport),
-        turns: new KeyTurns(),
+        batcher: new Batcher(transport, turns),
+        turns,
         retries: new RetryQueues(portableClock),
         declarations: new Map(),
         loadQueries: () => import('./queries/index.ts'),

@@ -3,115 +3,186 @@
  * wait for locks, so a write starts only once the earlier writes of its keys have ended. Puts and deletes that share a
  * request share a turn (batcher.ts).
  *
- * Batches with a common key would then take a sync each. A batch behind other batches therefore starts early, and names their
- * receipts. Its shard refuses it unless it has them all, and only then does the batch wait for their ends.
+ * Writes of a common key would then take a sync each. A request to one shard therefore starts early, as soon as the earlier
+ * ones are sent, and names them. The shard refuses it unless it has run them all, and only then does it wait for their ends.
  *
- * Invariant: a turn waits only for earlier turns. Two keys with the same hash therefore cause a needless wait at worst.
+ * A write's timeout counts from its call, or from the last success of an earlier write while it waited. So a queue that
+ * moves times nobody out, and in an outage each write fails at its own timeout.
+ *
+ * Invariant: a turn waits only for earlier turns, and ends after them. Two keys with the same hash cause a needless wait at worst.
  */
 
 import { hasCode, raceAbort } from '@orbitkv/base'
 import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
-import { decodeBytes, type JsonBytes, type NamedKeyspace, type Operation, toBytes } from './encoding.ts'
-import type { Bytes } from './types.ts'
+import { decodeBytes, type NamedKeyspace, type Operation, toBytes } from './encoding.ts'
+import { clientErrors } from './errors.ts'
+import type { Bytes, CallOptions } from './types.ts'
 
-/** A `batch` is one request, and an `indexed` write or a `merge` takes several. A `commit` ends a transaction. */
-export type WriteKind = 'batch' | 'indexed' | 'merge' | 'commit'
+/**
+ * `single` writes share a request, a `batch` is one request, and an `indexed` write or a `merge` takes several. A `commit` ends
+ * a transaction.
+ */
+export type WriteKind = 'single' | 'batch' | 'indexed' | 'merge' | 'commit'
 
-/** Names the record that a shard keeps of a write that it has applied. */
-export interface ReceiptName {
-  /** The write's first key. */
-  readonly key: JsonBytes
-  readonly idempotencyKey: string
-}
+export class Turn {
+  readonly kind: WriteKind
+  /** The hashes of the keys that it writes. */
+  readonly hashes: number[] = []
+  /** The turns that follow each other share the time of their last success. */
+  readonly queue: { movedMs: number }
+  /** The name that its request has given to the shard. */
+  name: string | undefined
+  /** Resolves once it and all earlier turns have ended. */
+  readonly ended: Promise<void>
+  /** Ends its wait for the earlier turns, which it may then overtake. */
+  stopWaiting: (() => void) | undefined
+  readonly #turns: KeyTurns
+  #earlier: readonly Turn[]
+  #hasEnded = false
+  #onEnded!: () => void
+  #onSent!: () => void
+  #sent = this.#nextSending()
 
-export interface Turn {
-  readonly receipt?: ReceiptName | undefined
-  /** Resolves when its request is sent. Undefined if that happened at once. */
-  sent?: Promise<unknown> | undefined
-  readonly kind?: WriteKind
-  /** The wait for a write that fails counts against the timeouts of those behind it. A queue that moves times nobody out. */
-  hasFailed?: boolean
-  /** It never rejects. */
-  readonly ended: Promise<unknown>
+  constructor(turns: KeyTurns, kind: WriteKind, earlier: readonly Turn[]) {
+    this.#turns = turns
+    this.kind = kind
+    this.#earlier = earlier
+    this.queue = earlier[0]?.queue ?? { movedMs: -Infinity }
+    this.ended = new Promise((resolve) => {
+      this.#onEnded = resolve
+    })
+  }
+
+  /** Calls `send` in its turn. If `mayBeEarly`, it first tries to do so earlier, with the names of the earlier requests. */
+  async run<Result>(mayBeEarly: boolean, send: (after?: string[]) => Promise<Result>): Promise<Result> {
+    const earlier = this.#earlier
+    if (earlier.length > 0) {
+      const stopped = new Promise<void>((resolve) => {
+        this.stopWaiting = resolve
+      })
+      if (mayBeEarly) {
+        await Promise.race([stopped, Promise.all(earlier.map((turn) => turn.#sent))])
+        const after = earlier.flatMap(({ name }) => name ?? [])
+        try {
+          if (after.length === earlier.length) return await this.#send(send, after)
+        } catch (error) {
+          // An older server refuses the request as malformed.
+          if (!hasCode(error, 'kv.condition_failed') && !hasCode(error, 'http.bad_request')) throw error
+          this.#sent = this.#nextSending()
+        }
+      }
+      await Promise.race([stopped, endOf(earlier)])
+      // The callers of the earlier writes may write again at once, and can then still join this request.
+      if (this.kind === 'single') await new Promise<void>(clock.defer)
+    }
+    return this.#send(send)
+  }
+
+  /** Says that its writes have ended. One that has failed or was aborted must not let the next one start early. */
+  readonly end = (): void => {
+    if (!this.#earlier.every((turn) => turn.#hasEnded)) return void endOf(this.#earlier).then(this.end)
+    const { last, unsent } = this.#turns
+    unsent.delete(this)
+    for (const hash of this.hashes) if (last.get(hash) === this) last.delete(hash)
+    this.#earlier = []
+    this.#hasEnded = true
+    this.#onSent()
+    this.#onEnded()
+  }
+
+  #send<Result>(send: (after?: string[]) => Promise<Result>, after?: string[]): Promise<Result> {
+    const result = send(after)
+    this.#onSent()
+    return result
+  }
+
+  #nextSending(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onSent = resolve
+    })
+  }
 }
 
 export class KeyTurns {
   /** The last turn of each key that is being written, by `hashOf`. */
   readonly last: Map<number, Turn> = new Map()
   /** The turns with requests that the transport has not seen yet, and for which it would not delay its closing. */
-  readonly #unsent = new Set<Turn>()
+  readonly unsent: Set<Turn> = new Set()
 
-  /** Starts `write` once the earlier writes of its keys have ended, or after `waitMsMax`. */
-  run<Result>(
+  /** Starts `write` in its turn, with what is left of its timeout. With a `name`, it may start early and be followed early. */
+  async run<Result, Options extends CallOptions>(
     kind: WriteKind,
     keys: readonly Pick<Operation, 'keyspace' | 'key'>[],
-    write: (after?: readonly ReceiptName[], leftMs?: number) => Promise<Result>,
-    signal: AbortSignal | null | undefined,
-    waitMsMax?: number,
-    receipt?: ReceiptName,
+    write: (options: Options, after?: string[]) => Promise<Result>,
+    options: Options,
+    timeoutMs: number,
+    name?: string,
   ): Promise<Result> {
+    const { signal } = options
     const hashes = keys.map(({ keyspace, key }) => hashOf(keyspace, typeof key === 'string' ? key : decodeBytes(key)))
     // A transaction would conflict with every merge and transaction that it waited for.
     const earlier = [...new Set(hashes.flatMap((hash) => this.last.get(hash) ?? []))].filter(
       (turn) => kind !== 'commit' || turn.kind !== 'merge',
     )
-    const start = endOf(earlier, waitMsMax)
-    const deadlineMs = clock.monotonic() + (waitMsMax ?? 0)
-    const leftMs = (): number | undefined => {
-      // A batch behind this one may start before this one fails too.
-      turn.hasFailed = earlier.some(({ hasFailed }) => hasFailed)
-      return turn.hasFailed ? Math.max(1, Math.ceil(deadlineMs - clock.monotonic())) : undefined
+    const turn = new Turn(this, kind, earlier)
+    turn.name = name
+    for (const hash of kind === 'commit' ? [] : hashes) {
+      turn.hashes.push(hash)
+      this.last.set(hash, turn)
     }
-    const writeAt = (moment: Promise<unknown> | undefined, after?: readonly ReceiptName[]): Promise<Result> =>
-      moment === undefined
-        ? write()
-        : raceAbort(moment, signal ?? undefined, () => signal?.throwIfAborted()).then(() => write(after, leftMs()))
-    const receipts = earlier.flatMap((turn) => turn.receipt ?? [])
-    const isEarly = start !== undefined && receipt !== undefined && receipts.length === earlier.length
-    const sent = isEarly ? Promise.race([start, Promise.all(earlier.map((turn) => turn.sent))]) : start
-    const retryInTurn = (error: unknown): Promise<Result> => {
-      // An older server refuses the request as malformed.
-      if (!hasCode(error, 'kv.condition_failed') && !hasCode(error, 'http.bad_request')) throw error
-      turn.sent = start
-      return writeAt(start)
+    if (earlier.length > 0 || readsFirst(turn)) this.unsent.add(turn)
+    // Such writes would conflict with each other, so their wait for each other is not part of their timeouts.
+    const isPatient = earlier.length === 0 || (readsFirst(turn) && earlier.every(readsFirst))
+    const calledMs = clock.monotonic()
+    let hasExpired = false
+    const expire = (): void => {
+      hasExpired = true
+      turn.stopWaiting?.()
     }
-    const written = isEarly ? writeAt(sent, receipts).catch(retryInTurn) : writeAt(start)
-    const end = (): void => this.end(turn, hashes)
-    // A write that is aborted while it waits must not let the next one start early.
-    const succeed = (): void => {
-      turn.hasFailed = false
-      end()
+    const isUnlimited = earlier.length === 0 || (isPatient && kind === 'merge')
+    const timer = isUnlimited ? undefined : clock.after(timeoutMs, expire, awaited)
+    const send = (after?: string[]): Promise<Result> => {
+      signal?.throwIfAborted()
+      if (isPatient) return write(options)
+      const startMs = Math.max(calledMs, turn.queue.movedMs)
+      if (hasExpired && startMs === calledMs) throw noReply(timeoutMs)
+      const timeout = Math.max(1, Math.ceil(timeoutMs - (clock.monotonic() - startMs)))
+      return write({ ...options, signal, timeout }, after)
     }
-    const fail = (): unknown => {
-      turn.hasFailed = true
-      return start?.then(end) ?? end()
+    try {
+      const written = turn.run(name !== undefined, send)
+      const result = await raceAbort(written, signal ?? undefined, () => signal?.throwIfAborted() as never)
+      turn.queue.movedMs = clock.monotonic()
+      return result
+    } finally {
+      timer?.cancel()
+      turn.end()
     }
-    const turn: Turn = { kind, receipt, sent, ended: written.then(succeed, fail) }
-    if (kind !== 'commit') for (const hash of hashes) this.last.set(hash, turn)
-    if (start !== undefined || kind === 'indexed' || kind === 'merge') this.#unsent.add(turn)
-    return written
-  }
-
-  end(turn: Turn, hashes: readonly number[]): void {
-    this.#unsent.delete(turn)
-    for (const hash of hashes) if (this.last.get(hash) === turn) this.last.delete(hash)
   }
 
   /** Resolves once the writes with unsent requests have ended, or after `waitMsMax`. Returns undefined if there are none. */
   drain(waitMsMax: number): Promise<void> | undefined {
-    return endOf([...this.#unsent], waitMsMax)
+    if (this.unsent.size === 0) return undefined
+    return new Promise((resolve) => {
+      const timer = clock.after(waitMsMax, resolve, awaited)
+      void endOf([...this.unsent]).then(() => {
+        timer.cancel()
+        resolve()
+      })
+    })
   }
 }
 
-export function endOf(turns: readonly Turn[], waitMsMax: number | undefined): Promise<void> | undefined {
-  if (turns.length === 0) return undefined
-  return new Promise((resolve) => {
-    const timer = waitMsMax === undefined ? undefined : clock.after(waitMsMax, resolve, awaited)
-    void Promise.all(turns.map(({ ended }) => ended)).then(() => {
-      timer?.cancel()
-      resolve()
-    })
-  })
+export function noReply(timeoutMs: number): Error {
+  return clientErrors.timeout({ timeoutMs, reason: 'no reply' })
+}
+
+function readsFirst({ kind }: Turn): boolean {
+  return kind === 'indexed' || kind === 'merge'
+}
+
+function endOf(turns: readonly Turn[]): Promise<unknown> {
+  return Promise.all(turns.map(({ ended }) => ended))
 }
 
 /** FNV-1a, cut to a small integer. Text has the hash of its bytes. */

@@ -225,9 +225,9 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
 
   #writeIndexed(operation: Operation, ifRevision: number | undefined, options: WriteOptions): Promise<Written> {
     const remote = this.#remote
-    const write = async (): Promise<Written> =>
-      (await remote.loadQueries()).writeOne(remote, operation, ifRevision, options)
-    return remote.turns.run('indexed', [operation], write, options.signal, remote.transport.timeoutOf(options))
+    const write = async (given: WriteOptions): Promise<Written> =>
+      (await remote.loadQueries()).writeOne(remote, operation, ifRevision, given)
+    return remote.turns.run('indexed', [operation], write, options, remote.transport.timeoutOf(options))
   }
 
   async count(options?: TypedRange<Key> & ReadOptions): Promise<number> {
@@ -267,9 +267,15 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     checkNames(options, 'merge', this.isStrict)
     const { transport, turns } = this.#remote
     const bytes = new Uint8Array(toBytes(this.codecs.key.encode(key), 'key'))
-    const run = (): Promise<Value | undefined> => this.#merge(key, bytes, change, options)
+    const run = (given: MergeOptions): Promise<Value | undefined> => this.#merge(key, bytes, change, given)
     transport.requireUpgraded('a typed keyspace')
-    return turns.run('merge', [{ keyspace: this.#keyspace, key: encodeBytes(bytes, 'key') }], run, options.signal)
+    return turns.run(
+      'merge',
+      [{ keyspace: this.#keyspace, key: encodeBytes(bytes, 'key') }],
+      run,
+      options,
+      transport.timeoutOf(options),
+    )
   }
 
   async increment(key: Key, by?: Value & (number | bigint), options?: MergeOptions): Promise<Value> {

@@ -59,6 +59,11 @@ export class Nodes {
     return this.#cluster === undiscovered || (this.#cluster.slots?.length ?? 0) > 1
   }
 
+  /** Whether a shard can refuse a write that has overtaken an earlier one. */
+  get checksOrder(): boolean {
+    return (this.#cluster.clusterVersion ?? 1) >= 7
+  }
+
   /** The index of the slot range that contains a slot. All keys of a range are on one shard. */
   rangeOf(slot: number): number {
     if (this.#cluster === undiscovered) return slot

@@ -183,8 +183,12 @@ export class Transport implements Api {
     }
   }
 
+  uniqueName(): string {
+    return `${this.id}-${this.#writeCount++}`
+  }
+
   idempotencyKey({ idempotencyKey: key }: WriteOptions): string | undefined {
-    if (key === undefined) return this.retriesWrites ? `${this.id}-${this.#writeCount++}` : undefined
+    if (key === undefined) return this.retriesWrites ? this.uniqueName() : undefined
     if (typeof key === 'string' && /^[!-~]{1,256}$/.test(key)) return key
     throw clientErrors.bad_argument({ name: 'idempotencyKey', expected: '1 to 256 visible ASCII characters' })
   }

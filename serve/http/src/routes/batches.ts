@@ -6,7 +6,6 @@ import {
   type Condition,
   type Get,
   hasRoomForTransactions,
-  type Idempotency,
   type InKeyspace,
   kvErrors,
   type Mutation,
@@ -15,7 +14,7 @@ import {
   toKeyRange,
   type Write,
 } from '@orbitkv/kv'
-import { CallOrigin, clusterVersions, fromPlainError, type Router } from '@orbitkv/routing'
+import { CallOrigin, fromPlainError, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
@@ -32,6 +31,7 @@ import {
   idempotencyHeader,
   idempotencyOf,
   keyspaceField,
+  orderOf,
   requireUpgradedCluster,
   revisionOfEtag,
   sessionHeader,
@@ -181,14 +181,14 @@ function transactionRoute(router: Router): Route {
     name: 'transaction',
     summary: 'Apply writes atomically if all conditions hold',
     query: v.strictObject(writeQuery),
-    headers: idempotencyHeader,
+    headers: { ...idempotencyHeader, 'Orbit-Write': 'A unique name, which later writes can give in `after`' },
     body: v.strictObject({
       conditions: v.optional(
         v.pipe(v.array(conditionSchema), v.maxLength(operationsMax, tooMany('reads of keys or ranges'))),
         [],
       ),
       operations: v.pipe(v.array(mutationSchema), v.maxLength(operationsMax, tooMany('writes'))),
-      after: v.optional(v.pipe(v.array(v.strictObject({ key: bytes, idempotencyKey })), v.maxLength(earlierWritesMax))),
+      after: v.optional(v.pipe(v.array(idempotencyKey), v.maxLength(earlierWritesMax))),
     }),
     jsonValues: {
       max: 100 * operationsMax,
@@ -210,13 +210,7 @@ function transactionRoute(router: Router): Route {
         // The entries are conditional on the record's revision.
         caller.authorize('get', accessKeyOf(mutation.keyspace, mutation.key))
       }
-      const after = body.after?.map((one) => ({
-        key: one.key,
-        idempotency: idempotencyOf(request, one.idempotencyKey) as Idempotency,
-      }))
-      // An older shard would ignore the condition.
-      if (after !== undefined && router.clusterVersion < clusterVersions.seventh)
-        throw kvErrors.condition_failed({ index: 'after', found: 0 })
+      const order = orderOf(router, request, request.headers['orbit-write'], body.after)
       const giveWayMs = Math.floor((request.query.timeout ?? 0) / 4)
       const { revision, deleted, failedCondition } = await withSession(router, request, (session) =>
         session.write({
@@ -225,7 +219,7 @@ function transactionRoute(router: Router): Route {
           mutations: body.operations,
           idempotency: idempotencyOf(request),
           giveWayMs,
-          ...(after && { after }),
+          order,
         }),
       )
       if (failedCondition >= 0) throw kvErrors.condition_failed({ index: failedCondition, found: revision })

@@ -10,6 +10,8 @@ import {
   type KeyRange,
   KvSession,
   type NamedKeyspace,
+  type Order,
+  outOfOrder,
   parsePosition,
   parseSession,
   type SessionOptions,
@@ -92,6 +94,26 @@ export function idempotencyOf(
   return {
     key: `${caller.user.name} ${validate(idempotencyKey, key, 'Idempotency-Key')}`,
     retainMs: query.idempotencyTtl ?? idempotencyMsDefault,
+  }
+}
+
+/** The request's own name, and those of the requests that it must follow. A name is scoped to the user. */
+export function orderOf(
+  router: Router,
+  { caller }: CallRequest,
+  name: unknown,
+  after: readonly string[] | undefined,
+): Order | undefined {
+  if (name === undefined && after === undefined) return undefined
+  if (router.clusterVersion < clusterVersions.seventh) {
+    // An older shard would ignore the condition.
+    if (after !== undefined) throw outOfOrder()
+    return undefined
+  }
+  const scoped = (one: string): string => `${caller.user.name} ${one}`
+  return {
+    name: name === undefined ? undefined : scoped(validate(idempotencyKey, name, 'Orbit-Write')),
+    after: after?.map(scoped),
   }
 }
 

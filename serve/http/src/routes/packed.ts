@@ -27,7 +27,7 @@ import {
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
 import { type ErrorBody, errorBody, httpErrors } from '../errors.ts'
-import { integer, queryFlag, ttlMsMax, writeQuery } from '../fields.ts'
+import { idempotencyKey, integer, queryFlag, ttlMsMax, writeQuery } from '../fields.ts'
 import { validate } from '../input.ts'
 import { type Route, rawBody, route } from '../route.ts'
 import { fewGetsMax } from './batches.ts'
@@ -36,6 +36,7 @@ import {
   idempotencyMsDefault,
   keyspaceOf,
   keyspaceQuery,
+  orderOf,
   requireUpgradedCluster,
   sessionHeader,
   snapshotQuery,
@@ -103,7 +104,7 @@ function writeRoute(router: Router): Route {
     path: packedWritePath,
     name: 'packedWrite',
     summary: 'Run independent writes that are given in binary',
-    query: v.strictObject({ ...writeQuery, ...keyspaceQuery }),
+    query: v.strictObject({ ...writeQuery, ...keyspaceQuery, after: v.optional(idempotencyKey) }),
     headers: { 'Orbit-Sequence': 'CLIENT.LANE.SEQUENCE; repeated writes with it return their first results' },
     body: rawBody,
     reply: 'bytes',
@@ -112,7 +113,12 @@ function writeRoute(router: Router): Route {
       const keyspace = keyspaceOf(router, request.query)
       const batch = admit(request.caller, readOperations(request.body), keyspace, 'write')
       const writes = batch.admitted.map((operation) => toWrite(operation, keyspace))
-      const outcomes = await withSession(router, request, (session) => session.writeGroup(writes, laneOf(request)))
+      const lane = laneOf(request)
+      const { after } = request.query
+      // The client may send a refused write again, so no later write may follow this request yet.
+      const name = batch.refusals.size === 0 ? request.headers[sequenceHeader] : undefined
+      const order = orderOf(router, request, name, after === undefined ? undefined : [after])
+      const outcomes = await withSession(router, request, (session) => session.writeGroup(writes, lane, order))
       return {
         bytes: encode(
           outcomes.map((outcome, at) => writeResultOf(writes[at]!, outcome)),
