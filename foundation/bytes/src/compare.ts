@@ -62,11 +62,11 @@ export function copyBytes(target: Uint8Array, offset: number, source: Uint8Array
 /** Above this size, `set` is as fast as copying eight bytes at a time. */
 const shortCopyBytesMax = 512
 /** Larger buffers are not cached, because the cached view would keep them alive. */
-const viewedBytesMax = 1024 * 1024
+const viewedBytesMax = 1_048_576
 
 /** The most recent source of `copyPiece`, and its cached view. */
-let viewed: Uint8Array = new Uint8Array(0)
-let view = new DataView(viewed.buffer)
+let viewed: Uint8Array | undefined
+let view: DataView = /* @__PURE__ */ new DataView(/* @__PURE__ */ new ArrayBuffer(0))
 
 /**
  * Like `copyBytes`, but allocation-free when copying many small ranges from one source. `targetView` must cover all of

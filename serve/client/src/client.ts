@@ -12,6 +12,7 @@ import { RemoteKeyspace } from './keyspace.ts'
 import type { ClientDatabase } from './keyspace-types.ts'
 import { remoteLeases } from './leases.ts'
 import type { Platform } from './platform.ts'
+import type * as Queries from './queries/index.ts'
 import { RemoteSnapshot } from './reader.ts'
 import { isTransient, retry } from './retry.ts'
 import { transact } from './transaction.ts'
@@ -93,6 +94,15 @@ export function asDatabase(client: Client): ClientDatabase {
   return client as ClientDatabase
 }
 
+let queries: typeof Queries | undefined
+
+/** Keeps the module, because each `import()` costs a path resolution in Node. A failed download is tried again. */
+async function loadQueries(): Promise<typeof Queries> {
+  // biome-ignore lint/suspicious/noImportCycles: this import runs only after the client has loaded.
+  queries ??= await import('./queries/index.ts')
+  return queries
+}
+
 class RemoteClient extends RemoteWriter implements ClientDatabase {
   readonly isStrict: boolean
   readonly api: Api
@@ -108,7 +118,7 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
         turns,
         retries: new RetryQueues(portableClock),
         declarations: new Map(),
-        loadQueries: () => import('./queries/index.ts'),
+        loadQueries,
       },
       scopeOf(undefined),
     )
