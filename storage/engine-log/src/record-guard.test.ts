@@ -9,7 +9,17 @@ import { tmpdir } from 'node:os'
 import { mock, test } from 'node:test'
 import { KiB, Random } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { copyKey, copyValue, type Engine, latest, load, putChange, type RecordView } from '@orbitkv/engine'
+import {
+  copyKey,
+  copyValue,
+  type Engine,
+  Loads,
+  latest,
+  load,
+  missed,
+  putChange,
+  type RecordView,
+} from '@orbitkv/engine'
 import { Segment } from '@orbitkv/log'
 import { realDisk } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
@@ -241,6 +251,46 @@ test('a scan loads adjacent records in few reads, and no further than its limit'
     assert.ok(disk.counts.reads <= readsMax, `${disk.counts.reads} reads`)
     assert.ok(disk.counts.readBytes <= limit * 1200 + 8 * KiB, `${disk.counts.readBytes} bytes`)
   }
+  await engine.close()
+})
+
+test('a cached record of the usual size costs one question to the kernel, even if it lies on two pages', async (t) => {
+  const mapFile = t.mock.method(Segment.prototype, 'mapFile')
+  const engine = await openLogEngine('/store', { disk: new SimulatedDisk(), config })
+  appendNumbered(engine, 1, 220)
+  engine.publish(await engine.sync())
+  const { mapping } = mapFile.mock.calls[0].this as Segment
+  const questions = t.mock.method(Object.getPrototypeOf(mapping), 'isResident')
+  for (let round = 0; round < 2; round++) {
+    questions.mock.resetCalls()
+    for (let i = 1; i <= 200; i++) assert.equal((await engine.getAsync(0, nthKey(i)))?.revision, i)
+  }
+  assert.equal(questions.mock.callCount(), 200)
+  await engine.close()
+})
+
+test('a record misses if only its second page is on the disk', async () => {
+  const disk = new SimulatedDisk()
+  const engine = await openLogEngine('/store', { disk, config })
+  appendNumbered(engine, 1, 220)
+  engine.publish(await engine.sync())
+  let spanningCount = 0
+  for (let i = 1; i <= 200; i++) {
+    const key = nthKey(i)
+    disk.readsAreResident = false
+    await engine.getAsync(0, key)
+    const { keyStart, valueStart, valueBytes } = engine.get(0, key, 0, key.length) as RecordView
+    if (keyStart >> 12 === (valueStart + valueBytes - 1) >> 12) continue
+    spanningCount++
+    disk.loadedPages.delete([...disk.loadedPages][1])
+    const loads = new Loads()
+    assert.equal(
+      loads.attempt(() => engine.get(0, key, 0, key.length)),
+      missed,
+    )
+    await loads.wait()
+  }
+  assert.ok(spanningCount > 20, `${spanningCount} records lie on two pages`)
   await engine.close()
 })
 

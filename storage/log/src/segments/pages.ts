@@ -52,9 +52,12 @@ export function requireBytes(segment: Segment, start: number, end: number, loadE
   if (mapping?.isResident === undefined || (isKnown && start >= resident.start && end <= resident.end)) return
   // A damaged record may claim any length.
   const first = start - (start % pageBytes)
-  const last = pageEnd(segment, end)
-  if (last > first && !mapping.isResident(first, last - first) && mayLoad(segment, first, last)) {
-    Loads.throwMiss(load(segment, first, pageEnd(segment, Math.max(end, loadEnd))))
+  let last = pageEnd(segment, end)
+  const loadLast = pageEnd(segment, Math.max(end, loadEnd))
+  // A record that probably ends on the next page would otherwise cost a second system call.
+  if (loadLast === last + pageBytes && mapping.isResident(first, loadLast - first)) last = loadLast
+  else if (last > first && !mapping.isResident(first, last - first) && mayLoad(segment, first, last)) {
+    Loads.throwMiss(load(segment, first, loadLast))
   }
   if (!isKnown || first < resident.start || first > resident.end) resident.start = first
   resident.attempt = Loads.attempts
