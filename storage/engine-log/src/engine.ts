@@ -44,6 +44,7 @@ import { scanFiles } from './file-scan.ts'
 import { IndexingWriter } from './indexing-writer.ts'
 import { IndexCap } from './memory/index-cap.ts'
 import { Memory, shareBytesOf } from './memory/memory.ts'
+import { mapCachedPages } from './memory/prefault.ts'
 import type { Horizon } from './sorted/compaction-policy.ts'
 import { Maintenance } from './sorted/maintenance.ts'
 import { LogState, type LogStateOptions } from './state.ts'
@@ -160,6 +161,11 @@ export class LogEngine extends LogState implements Engine {
     this.#memory.start()
     this.#indexCap.publishSize()
     this.#log.publisher?.start(this.publishedPosition, batches.publishedEnd)
+  }
+
+  warmUp(): void {
+    // With a limit, residency.ts decides which pages stay in memory.
+    if (this.#log.prefaults) mapCachedPages(this.#log, this.index.parts.point.size)
   }
 
   // ---- the log

@@ -430,6 +430,8 @@ export interface Engine extends Log, State {
   readonly guarded?: GuardedStore
   /** Makes the finished compactions last, at once. Absent if each does so itself. */
   commitCompactions?(): Promise<void>
+  /** Does now what the first requests after opening would pay for. It blocks the thread, and reads nothing from the disk. */
+  warmUp?(): void
   /** Absent if the engine cannot move data between tiers. */
   readonly tiers?: EngineTiers | undefined
   /** Set once after opening, if tiers are in use. */

@@ -426,6 +426,11 @@ export class EngineStore extends StoreReader implements Store {
     this.engine.observeSyncs?.(observe)
   }
 
+  /** See `Engine.warmUp`. A server calls it before it takes requests. */
+  warmUp(): void {
+    this.engine.warmUp?.()
+  }
+
   async holdFiles(): Promise<FilesHold> {
     this.assertReadable()
     this.#writes.queue.drain()

@@ -1,13 +1,13 @@
 /** Tests the engine's memory settings, on the simulated disk and on the real one (native or plain JavaScript). */
 
 import assert from 'node:assert/strict'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { after, describe, test } from 'node:test'
 import { KiB, MiB } from '@orbitkv/base'
 import { encodeText, largeBuffer } from '@orbitkv/bytes'
 import { copyValue, deleteChange, type Engine, putChange } from '@orbitkv/engine'
-import { type Clock, type Disk, realClock, realDisk } from '@orbitkv/runtime'
+import { type Clock, type Disk, realClock, realDisk, threadDiskReads } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import type { LogConfig } from '../config.ts'
 import { openLogEngine } from '../open.ts'
@@ -155,6 +155,45 @@ test('residentBytesMax is enforced on the native disk', {
   assert.ok((details.releasedBytes as number) > 0, 'pages were evicted')
   assert.ok((details.mappedBytes as number) > 3 * MiB)
   assert.equal(details.residencyProblem, '')
+  assertAll(engine)
+  await engine.close()
+})
+
+/** The bytes of the segments in a folder that are in this process's page tables. */
+function mappedBytesIn(folder: string): number {
+  const sizes = readFileSync('/proc/self/smaps', 'utf8').matchAll(/ (\S+\.log)\n(?:.*\n)*?Rss: +(\d+) kB/g)
+  return [...sizes].reduce((sum, [, path, size]) => sum + (path.includes(folder) ? Number(size) * KiB : 0), 0)
+}
+
+test('warming up maps the cached pages, unless residentBytesMax is set, and reads nothing from the disk', {
+  skip: (realDisk().kind !== 'native' || process.platform !== 'linux') && 'needs the addon on Linux',
+}, async () => {
+  const { disk, path, clock } = places[1][1]()
+  const open = (more: Partial<LogConfig> = {}): Promise<LogEngine> =>
+    openLogEngine(path, { disk, clock, config: { ...config, checkpointBytes: 1 * MiB, ...more } })
+  const first = await open()
+  await fill(first)
+  const { logBytes } = first.stats()
+  await first.close()
+  for (const residentBytesMax of [0, 64 * MiB]) {
+    const engine = await open({ residentBytesMax })
+    const before = mappedBytesIn(path)
+    engine.warmUp?.()
+    assert.ok(before < 0.8 * logBytes, `opening has mapped ${before} bytes`)
+    if (residentBytesMax > 0) assert.equal(mappedBytesIn(path), before)
+    else assert.ok(mappedBytesIn(path) > 0.9 * logBytes)
+    assertAll(engine)
+    await engine.close()
+  }
+  const engine = await open()
+  for (const name of readdirSync(`${path}/log-00`)) {
+    const file = disk.open(`${path}/log-00/${name}`, 'read')
+    await file.dropCached(0, file.size())
+    file.close()
+  }
+  const { faults } = threadDiskReads()
+  engine.warmUp?.()
+  assert.equal(threadDiskReads().faults, faults)
   assertAll(engine)
   await engine.close()
 })

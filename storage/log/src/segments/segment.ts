@@ -229,12 +229,17 @@ export class Segment {
     return this.#verified !== undefined && (this.#verified[bit >>> 5] & (1 << bit)) !== 0
   }
 
+  /** Allocates the bitmap of verified records, if the segment may have one. */
+  prepareVerified(): void {
+    if (this.#verified !== undefined || this.#damage !== undefined || verifiedBytes >= verifiedBytesMax) return
+    // A page that is read before it is written costs two faults, and the second interrupts the other cores.
+    this.#verified = new Int32Array(Math.ceil(this.unverifiedEnd / (24 * 32))).fill(0)
+    verifiedBytes += this.#verified.byteLength
+  }
+
   markVerified(offset8: number): void {
-    if (this.#verified === undefined) {
-      if (this.#damage !== undefined || verifiedBytes >= verifiedBytesMax) return
-      this.#verified = new Int32Array(Math.ceil(this.unverifiedEnd / (24 * 32)))
-      verifiedBytes += this.#verified.byteLength
-    }
+    this.prepareVerified()
+    if (this.#verified === undefined) return
     const bit = (offset8 / 3) | 0
     this.#verified[bit >>> 5] = this.#verified[bit >>> 5] | (1 << bit)
   }

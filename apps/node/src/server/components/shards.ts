@@ -2,6 +2,7 @@
 
 import { type Call, type Endpoint, type Reply, SlotMap } from '@orbitkv/routing'
 import { comfortBytes } from '@orbitkv/runtime'
+import { EngineStore } from '@orbitkv/store'
 import { type OpenOptions, open } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
 import { shardPath } from '../../directory/sharded.ts'
@@ -44,6 +45,7 @@ async function openShard(worker: WorkerContext, id: number, path: string, option
     worker.host.detach(id)
     return store.close()
   })
+  if (store instanceof EngineStore) store.warmUp()
   worker.host.attach(id, store)
 }
 
