@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Random } from '@orbitkv/base'
 import { onOpening, threadDiskReads } from '@orbitkv/runtime'
 import { convert, type OpenOptions, open, restore, type Store, verifyStore } from 'orbitkv'
-import { keyOf as servedKeyOf } from '../steady/load.ts'
+import { inKeyOrder, keyOf as servedKeyOf } from '../steady/load.ts'
 
 export interface Plan {
   readonly path: string
@@ -50,6 +50,8 @@ export type Step = keyof typeof steps
 
 const readsInFlight = 64
 const sampleCount = 200
+/** The served keys load several times as fast in this many sorted runs as in random order. */
+const sortedRuns = 25
 /** A compaction is killed once it has written this much, or a tenth of the store. */
 const killedAtBytesMax = 400e6
 
@@ -83,6 +85,14 @@ async function write(store: Store, count: number, numberOf: (write: number) => n
     await batch.commit()
     if (from >= (samples.length * count) / sampleCount)
       samples.push({ writtenBytes: counters().writtenBytes - start.writtenBytes, diskBytes: diskBytes() })
+  }
+}
+
+async function writeSortedRuns(store: Store): Promise<void> {
+  const runKeys = Math.ceil(plan.keys / sortedRuns)
+  for (let first = 0; first < plan.keys; first += runKeys) {
+    const numbers = inKeyOrder(first, Math.min(runKeys, plan.keys - first))
+    await write(store, numbers.length, (index) => numbers[index])
   }
 }
 
@@ -166,6 +176,7 @@ const steps = {
     report()
   },
   load: () => withStore((store) => write(store, plan.keys, (number) => number)).then(() => report()),
+  loadInSortedRuns: () => withStore(writeSortedRuns).then(() => report()),
   async overwrite(): Promise<void> {
     await overwrite(await open(plan.path, plan.options))
     reportAndDie()

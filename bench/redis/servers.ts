@@ -16,6 +16,8 @@ export interface RunningServer {
   /** The server process. Its launchers exec it, so all of its CPU time is the server's. */
   readonly pid: number
   readonly port: number
+  /** It is 0 unless metrics were requested. */
+  readonly metricsPort: number
   readonly folder: string
   /** Set if TLS was requested. */
   readonly tls: TlsPort | undefined
@@ -53,6 +55,8 @@ export interface ServerOptions {
   readonly peer?: string
   /** Whether to also listen for TLS on a separate port. */
   readonly tls?: boolean
+  /** Whether OrbitKV serves its metrics on a known port. */
+  readonly hasMetrics?: boolean
   /** The core to pin the server to. Default: unpinned. */
   readonly core?: number
   readonly group?: MemoryGroup
@@ -66,7 +70,8 @@ export async function startServer(name: ServerName, options: ServerOptions): Pro
   const { folder, core, group } = options
   const port = await freePort()
   const tls = options.tls === true ? await tlsIn(folder) : undefined
-  const { command, settings } = (name === 'orbit' ? orbit : redis)(port, options, tls)
+  const metricsPort = options.hasMetrics === true ? await freePort() : 0
+  const { command, settings } = (name === 'orbit' ? orbit : redis)(port, options, tls, metricsPort)
   const isProbed = name === 'orbit' && (options.isProbed ?? options.durable)
   const stdio: StdioOptions = ['ignore', 'ignore', 'pipe', ...(isProbed ? ['ipc' as const] : [])]
   const env = { ...process.env, ...options.variables }
@@ -91,6 +96,7 @@ export async function startServer(name: ServerName, options: ServerOptions): Pro
     name,
     pid: child.pid as number,
     port,
+    metricsPort,
     folder,
     tls,
     settings,
@@ -123,9 +129,10 @@ function orbit(
   port: number,
   { folder, durable, isProbed = durable }: ServerOptions,
   tls: TlsFiles | undefined,
+  metricsPort: number,
 ): ServerCommand {
   const durability = ['--durability', durable ? 'always' : 'none']
-  const location = ['--data', join(folder, 'data'), '--redis-port', String(port), '--metrics-port', '0']
+  const location = ['--data', join(folder, 'data'), '--redis-port', String(port), '--metrics-port', String(metricsPort)]
   const node = [process.execPath, ...sourceFlags, ...(isProbed ? ['--import', stallProbe] : [])]
   const secured = tls === undefined ? [] : flagsOf({ port: tls.port, cert: tls.certificateFile, key: tls.keyFile })
   return {

@@ -1,13 +1,13 @@
 /**
  * The life of one node's share of ten billion keys, beside that of a store with a tenth as many. Each step is a process
  * of its own (cold/upkeep-child.ts), and starts with the store's files out of the page cache. It needs root.
+ * The part `served` measures latency at a chosen share of misses (misses.ts).
  */
 
 import { createReadStream, rmSync } from 'node:fs'
 import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import { finished } from 'node:stream/promises'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { GiB, MiB } from '@orbitkv/base'
 import { evictFiles, makeColdGroup } from '../cold/limits.ts'
 import { runStep } from '../cold/upkeep.ts'
@@ -19,13 +19,14 @@ import { type Findings, type Grid, joinFindings, type Limit } from '../harness/r
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { scan } from '../redis/node-targets.ts'
 import { startServer } from '../redis/servers.ts'
-import { peakRate, runLoad, type Target } from '../steady/load.ts'
-import { gridsOf } from '../steady/trial.ts'
+import { peakRate, type Target } from '../steady/load.ts'
+import { measureLatency, measureMisses } from './misses.ts'
 
 const subjects = [
-  { backend: 'mmap', keys: 100_000_000, limitBytes: totalmem(), perSecond: 20_000 },
+  { backend: 'mmap', keys: 100_000_000, limitBytes: totalmem(), perSecond: 0 },
   { backend: 'lsm_tree', keys: 30_000_000, limitBytes: 2 * GiB, perSecond: 5000 },
 ] as const
+const served = { keys: 100_000_000, perSecond: 20_000 }
 
 interface Life extends Omit<(typeof subjects)[number], 'keys'> {
   readonly keys: number
@@ -42,16 +43,21 @@ const growthMax = 2
 export const size: Bench = {
   name: 'size',
   question: 'Does a key cost more in a store of ten times the size?',
-  parts: subjects.map(({ backend }) => backend),
+  parts: [...subjects.map(({ backend }) => backend), 'served'],
   keysMin: 20_000,
   async run(options) {
     const { quick, note, seconds = quick ? 2 : 60 } = options
-    const found: Partial<Findings>[] = [{ settings: { data: 'keys of 50 bytes in random order, with values of 100' } }]
+    const data = 'keys of 50 bytes in random order, with values of 100; `served` has sorted runs, and values of 8'
+    const found: Partial<Findings>[] = [{ settings: { data } }]
     for (const subject of subjects.filter(({ backend }) => isSelected(options, backend))) {
       const keys = options.keys ?? (quick ? 200_000 : subject.keys)
       const tenth = await live({ ...subject, keys: Math.ceil(keys / 10), seconds: 0, note })
       const whole = await live({ ...subject, keys, seconds, note })
       found.push(compare(subject.backend, whole.costs, tenth.costs), { grids: whole.served })
+    }
+    if (isSelected(options, 'served')) {
+      const keys = options.keys ?? (quick ? 200_000 : served.keys)
+      found.push({ grids: await measureMisses({ ...served, keys, seconds }, totalmem(), note) })
     }
     return joinFindings(found)
   },
@@ -89,24 +95,28 @@ async function live(life: Life): Promise<{ costs: Map<string, Cost>; served: Gri
   }
 }
 
-/** Sends the steady load, and then as many requests as the server takes. Writes have 1 KB, and are synced. */
+/** Sends the steady load if it has a rate, and then as many requests as the server takes. Writes have 1 KB, and are synced. */
 async function serve({ backend, keys, perSecond, seconds }: Life, folder: string, group: MemoryGroup): Promise<Grid[]> {
   const variables = { ORBIT_PERSISTENCE_BACKEND: backend }
-  const server = await startServer('orbit', { folder, group, variables, durable: true, isProbed: false })
+  const server = await startServer('orbit', {
+    folder,
+    group,
+    variables,
+    durable: true,
+    isProbed: false,
+    hasMetrics: true,
+  })
   try {
     if (backend === 'mmap') await cacheSegments(folder)
     const target: Target = { ports: [server.port], keys, sizes: 'fixed' }
     const shortSeconds = Math.ceil(seconds / 6)
-    const replies = await runLoad(target, perSecond, () => sleep(1000 * (shortSeconds + seconds)))
-    if (replies.some(({ absent }) => absent > 0)) throw new Error('a read found no key')
+    const latency = perSecond > 0 ? await measureLatency(backend, server, { keys, perSecond, seconds }) : []
     const rows = [
-      { name: 'steady load', values: [perSecond] },
       { name: 'reads', values: [await peakRate(target, 'reads', shortSeconds)] },
       { name: 'scanned keys', values: [await scan(server, shortSeconds)] },
       { name: 'writes', values: [await peakRate(target, 'writes', shortSeconds)] },
     ]
-    const [latency] = gridsOf(backend, replies.slice(shortSeconds))
-    return [latency, { part: backend, title: 'Rate', columns: ['per second'], rows }]
+    return [...latency, { part: backend, title: 'Rate', columns: ['per second'], rows }]
   } finally {
     await server.stop()
   }

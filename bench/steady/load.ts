@@ -24,10 +24,18 @@ export interface Target {
 }
 
 const bucketsPerDoubling = 32
+/** Their product is 1, modulo 2^32. */
+const hashing = { factor: 2654435761, inverse: 244002641 }
 
 export function keyOf(index: number): string {
-  const hash = (Math.imul(index, 2654435761) >>> 0).toString(16).padStart(8, '0')
+  const hash = (Math.imul(index, hashing.factor) >>> 0).toString(16).padStart(8, '0')
   return `account:${hash}:settings:${String(index).padStart(24, '0')}`
+}
+
+/** The indexes from `first` on, in the order of their keys. */
+export function inKeyOrder(first: number, length: number): Uint32Array {
+  const hashes = Uint32Array.from({ length }, (_, i) => Math.imul(first + i, hashing.factor)).sort()
+  return hashes.map((hash) => Math.imul(hash, hashing.inverse))
 }
 
 export async function fill(target: Target, rounds: number): Promise<void> {
