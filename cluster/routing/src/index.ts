@@ -4,9 +4,10 @@ export * from './call.ts'
 export { Channel, type ChannelMessage, type ChannelOptions } from './channel.ts'
 export { clusterVersionMax, clusterVersions } from './cluster-version.ts'
 export { fromPlainError, type PlainError, routingErrors, toPlainError } from './errors.ts'
+export { Intake, type IntakeEntry } from './intake.ts'
 export { endpointName, workerCountOf, workerOfShard } from './node-workers.ts'
 export { CallOrigin } from './origin.ts'
-export { type CallOptions, Router, timeoutMsDefault } from './router.ts'
+export { type CallOptions, Router } from './router.ts'
 export {
   earlyShardCountMax,
   etcdShard,
@@ -18,4 +19,4 @@ export {
 } from './slot-map.ts'
 export { type SlotRange, shardName, shardOfSlot, slotCount, slotOf, slotsOfShard } from './slots.ts'
 export { dealShards, type Topology, type WorkerPlace } from './topology.ts'
-export { type Waiter, WaitingLine } from './waiting-line.ts'
+export { WaitingLine } from './waiting-line.ts'

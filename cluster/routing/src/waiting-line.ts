@@ -13,11 +13,21 @@ export interface Waiter {
   readonly group?: unknown
 }
 
+interface Turn extends PromiseWithResolvers<void> {
+  readonly spareMs: number
+}
+
 const lengthMax = 65_536
 /** The weight of the newest work in the mean running time. */
 const meanWeight = 1 / 64
 /** Work may take this many times the mean. */
 const runFactor = 3
+/**
+ * While the line is clearly longer than anybody waits, work needs this share of its time to start. Otherwise all of it would
+ * start at the last moment, and reach callers who have just given up.
+ */
+const spareShare = 1 / 4
+const excessFactor = 1.25
 /** A client that is asked to wait past its own timeout gives up at once, and its caller would come back all the sooner. */
 const waitMsMax = 8000
 /** Refusals come in thousands, and their callers must not block the event loop. */
@@ -28,7 +38,7 @@ export class WaitingLine<Work extends Waiter> {
   readonly #clock: Clock
   readonly #places: number
   /** No group is empty, and the one that was served last comes last. */
-  readonly #groups = new Map<unknown, Map<Work, PromiseWithResolvers<void>>>()
+  readonly #groups = new Map<unknown, Map<Work, Turn>>()
   readonly #refused: ((error: Error) => void)[] = []
   #latestDeadlineMs = 0
   #meanRunMs = 0
@@ -44,7 +54,8 @@ export class WaitingLine<Work extends Waiter> {
   /** Resolves when the work may start. Fails with `routing.overloaded`. */
   join(work: Work): Promise<void> {
     if (this.length >= lengthMax) throw this.#refusal(lengthMax)
-    const turn = Promise.withResolvers<void>()
+    const spareMs = spareShare * (work.deadlineMs - this.#clock.monotonic())
+    const turn = Object.assign(Promise.withResolvers<void>(), { spareMs })
     this.#groups.set(work.group, (this.#groups.get(work.group) ?? new Map()).set(work, turn))
     this.#latestDeadlineMs = Math.max(this.length++ > 0 ? this.#latestDeadlineMs : 0, work.deadlineMs)
     return turn.promise
@@ -53,8 +64,8 @@ export class WaitingLine<Work extends Waiter> {
   /** Takes the next work that has enough time, and refuses what stands before it. */
   startNext(): Work | undefined {
     const nowMs = this.#clock.monotonic()
-    for (const work of this.#all()) {
-      if (this.#isLate(work, nowMs)) this.refuse(work)
+    for (const [work, turn] of this.#all()) {
+      if (this.#isLate(work, turn, nowMs)) this.refuse(work)
       else {
         // It starts in a later turn. Otherwise work that fails at once could drain the whole line in this one.
         void this.#clock.turn().then(this.#take(work)?.resolve)
@@ -74,7 +85,7 @@ export class WaitingLine<Work extends Waiter> {
 
   refuseLate(): void {
     const nowMs = this.#clock.monotonic()
-    for (const work of this.#all()) if (this.#isLate(work, nowMs)) this.refuse(work)
+    for (const [work, turn] of this.#all()) if (this.#isLate(work, turn, nowMs)) this.refuse(work)
   }
 
   /** Does nothing if the work no longer waits. */
@@ -85,7 +96,7 @@ export class WaitingLine<Work extends Waiter> {
 
   /** Fails the work for which `errorOf` returns an error. */
   dismiss(errorOf: (work: Work) => Error | undefined): void {
-    for (const work of this.#all()) {
+    for (const [work] of this.#all()) {
       const error = errorOf(work)
       if (error !== undefined) this.#take(work)?.reject(error)
     }
@@ -99,13 +110,14 @@ export class WaitingLine<Work extends Waiter> {
     } while (this.#refused.length > 0)
   }
 
-  *#all(): Iterable<Work> {
-    for (const group of this.#groups.values()) yield* group.keys()
+  *#all(): Iterable<[Work, Turn]> {
+    for (const group of this.#groups.values()) yield* group
   }
 
   /** If nobody in the line has time to spare, as at the end of a burst, a refusal would help nobody. */
-  #isLate({ deadlineMs }: Work, nowMs: number): boolean {
-    const endMs = nowMs + runFactor * this.#meanRunMs
+  #isLate({ deadlineMs }: Work, { spareMs }: Turn, nowMs: number): boolean {
+    const hasExcess = this.#meanGapMs * this.length > excessFactor * (this.#latestDeadlineMs - nowMs)
+    const endMs = nowMs + Math.max(runFactor * this.#meanRunMs, hasExcess ? spareMs : 0)
     return nowMs >= deadlineMs || (endMs >= deadlineMs && endMs < this.#latestDeadlineMs)
   }
 
@@ -115,7 +127,7 @@ export class WaitingLine<Work extends Waiter> {
     return routingErrors.overloaded({ max, waitMs: Math.min(Math.ceil(backlogMs / 2), waitMsMax) })
   }
 
-  #take(work: Work): PromiseWithResolvers<void> | undefined {
+  #take(work: Work): Turn | undefined {
     const group = this.#groups.get(work.group)
     const turn = group?.get(work)
     if (group?.delete(work) !== true) return undefined

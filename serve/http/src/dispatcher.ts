@@ -1,6 +1,7 @@
 /**
  * Runs a request, whether it came over HTTP or in a WebSocket frame. Every route passes through the same steps, in this order:
- * origin check, authentication, rate limit, intake, validation, handler, error mapping. No body is read before its sender is authenticated.
+ * origin check, authentication, rate limit, intake, validation, handler, error mapping. No body is read before its sender is
+ * authenticated.
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
@@ -11,11 +12,11 @@ import type { RequestHead } from '@orbitkv/wire'
 import { RegExpRouter } from 'hono/router/reg-exp-router'
 import { SmartRouter } from 'hono/router/smart-router'
 import { TrieRouter } from 'hono/router/trie-router'
+import type { Intake, IntakeEntry } from '@orbitkv/routing'
 import { Caller } from './access.ts'
 import { type ErrorBody, errorBody, httpErrors } from './errors.ts'
 import { type EncodedEvent, EventStreams } from './event-streams.ts'
 import { parseJson, parseQuery, percentDecode, validate } from './input.ts'
-import type { Entry, Intake } from './intake.ts'
 import type { Login } from './login.ts'
 import { type ApiRequest, type EventSource, type Route, rawBody } from './route.ts'
 import { hasLongList, stringifyInSlices } from './slices.ts'
@@ -177,7 +178,11 @@ export class Dispatcher {
     caller?.countBytes(incoming.url.length)
     request.authenticated = route.reply === 'events' ? caller?.forStream() : caller
     if (route.intake === undefined) return this.#run(target, request, incoming, caller, startedMs)
-    const entered = route.intake.enter(caller?.client, incoming, () => timeoutOf(target, incoming.url))
+    const entered = route.intake.enter({
+      connection: caller?.client,
+      timeoutMs: () => timeoutOf(target, incoming.url),
+      onClose: (end) => incoming.onClose(end),
+    })
     return andThen(entered, async (entry) => {
       request.entry = entry
       try {
@@ -344,7 +349,7 @@ class RouteRequest implements ApiRequest {
   body: unknown
   authenticated: Caller | undefined
   record: RequestRecord | undefined
-  entry: Entry | undefined
+  entry: IntakeEntry | undefined
   readonly #template: readonly string[]
   readonly #incoming: Incoming
   readonly #dispatcher: Dispatcher

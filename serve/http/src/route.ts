@@ -5,11 +5,11 @@
 
 import type { IncomingHttpHeaders } from 'node:http'
 import type { TimeSlice } from '@orbitkv/runtime'
+import type { Intake } from '@orbitkv/routing'
 import type { RequestHead } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from './access.ts'
 import type { Statuses } from './errors.ts'
-import type { Intake } from './intake.ts'
 
 export interface ApiRequest<Query = unknown, Body = unknown> {
   readonly caller: Caller

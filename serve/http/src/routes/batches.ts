@@ -20,7 +20,6 @@ import * as v from 'valibot'
 import type { Caller } from '../access.ts'
 import { errorBody, httpErrors } from '../errors.ts'
 import { bytes, error, idempotencyKey, integer, ttlMsMax, writeQuery } from '../fields.ts'
-import { Intake } from '../intake.ts'
 import { type Route, route } from '../route.ts'
 import { mapInSlices } from '../slices.ts'
 import {

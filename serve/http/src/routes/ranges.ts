@@ -2,12 +2,11 @@
 
 import { compileGlob, type Glob } from '@orbitkv/bytes'
 import { type Entry, kvErrors, toKeyRange } from '@orbitkv/kv'
-import { clusterVersions, type Router } from '@orbitkv/routing'
+import { clusterVersions, Intake, type Router } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
 import * as v from 'valibot'
 import { httpErrors } from '../errors.ts'
 import { bytes, callQuery, integer, queryFlag, queryInteger, readQuery } from '../fields.ts'
-import { Intake } from '../intake.ts'
 import { type Route, route } from '../route.ts'
 import { mapInSlices } from '../slices.ts'
 import {

@@ -5,7 +5,8 @@
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { clusterVersions, type Reply, routingErrors } from '@orbitkv/routing'
+import { clusterVersions, Intake, type Reply, routingErrors } from '@orbitkv/routing'
+import { hasRoomForTransactions } from '@orbitkv/transactions'
 import { systemUser } from '../access/built-in-users.ts'
 import { isOn, rehearsalMsMax } from '../config.ts'
 import type { Client, ClientCall } from '../connection/client.ts'
@@ -40,11 +41,13 @@ const notRunCodes = ['routing.unavailable', 'routing.overloaded', 'routing.no_su
 
 export class CrossShardRequests {
   readonly #options: CrossShardOptions
+  readonly #intake: Intake
   #versionDeadlineMs: number | undefined
   #hasAdvised = false
 
   constructor(options: CrossShardOptions) {
     this.#options = options
+    this.#intake = new Intake(options.clock, () => hasRoomForTransactions(options.placement.router!))
   }
 
   /** Whether any command or script may use keys of several shards. */
@@ -160,13 +163,25 @@ export class CrossShardRequests {
     })
   }
 
-  /** A transaction that was aborted because a shard lost its leader is sent again, until the cluster timeout. */
+  /** A transaction that has waited for its turn still gets its whole time, so that its outcome is not left uncertain. */
   async #exec(client: Sender, slot: number, work: Work): Promise<ExecResult> {
-    const { placement, limits, clock } = this.#options
-    const router = placement.router!
+    const { placement, limits } = this.#options
     // The caller must outwait a rehearsal, and its last round and commit, or it would deny a write that follows.
     const mayRunLong = !placement.isCluster || work.commands.some(([name]) => /^eval/i.test(name))
     const runMs = this.spansShards && mayRunLong ? 2 * rehearsalMsMax(limits) : 0
+    const entered = this.#intake.enter({ timeoutMs: () => limits.clusterTimeoutMs + runMs })
+    const { leave } = entered instanceof Promise ? await entered : entered
+    try {
+      return await this.#send(client, slot, work, runMs)
+    } finally {
+      leave()
+    }
+  }
+
+  /** A transaction that was aborted because a shard lost its leader is sent again, until the cluster timeout. */
+  async #send(client: Sender, slot: number, work: Work, runMs: number): Promise<ExecResult> {
+    const { placement, limits, clock } = this.#options
+    const router = placement.router!
     const options = { acknowledgement: client.acknowledgement, timeoutMs: limits.clusterTimeoutMs, runMs }
     const timeoutMs = options.timeoutMs + runMs
     const request = { kind: this.spansShards ? 'rehearse' : 'exec', work } as const

@@ -1,13 +1,14 @@
 /**
- * Holds back the requests of a costly route while the worker is overloaded. A request waits before it is parsed, so
+ * Holds back costly requests of one kind while the worker is overloaded. A request waits where it has arrived, so
  * one that is refused or abandoned has cost almost nothing. Connections take turns.
  *
  * Invariant: a request waits only while many are in progress and the worker has no room for more. Requests that wait for a
  * lock, a disk or another node leave the worker room, so they keep no others out.
  */
 
-import { timeoutMsDefault, type Waiter, WaitingLine } from '@orbitkv/routing'
 import type { Clock, Timer } from '@orbitkv/runtime'
+import { timeoutMsDefault } from './router.ts'
+import { type Waiter, WaitingLine } from './waiting-line.ts'
 
 /** This many requests run whatever the load is. */
 export const intakePlaces = 128
@@ -18,15 +19,20 @@ const sweepMs = 250
 /** The busy share is a mean over about this time. */
 const busyWindowMs = 100
 
-export interface Entry {
+export interface IntakeEntry {
   /** The part of the request's timeout that its wait has left. Undefined if it has not waited. */
   readonly leftMs?: number
   /** It may be called again. */
   leave(): void
 }
 
-interface Closable {
-  onClose(end: () => void): void
+export interface Arrival {
+  /** Requests with the same value share their turns. */
+  readonly connection?: unknown
+  /** It is called only for a request that waits. */
+  timeoutMs(): number | undefined
+  /** Registers what to call once the client has gone, if the request need not run then. */
+  onClose?(end: () => void): void
 }
 
 export class Intake {
@@ -51,15 +57,15 @@ export class Intake {
   }
 
   /** Returns a promise only if the request waits. Fails with `routing.overloaded`. */
-  enter(connection: unknown, request: Closable, timeoutOf: () => number | undefined): Entry | Promise<Entry> {
+  enter(arrival: Arrival): IntakeEntry | Promise<IntakeEntry> {
     if (this.#line.length === 0 && (this.#running < intakePlaces || this.#hasRoom())) {
       this.#running++
       return { leave: this.#started() }
     }
-    const deadlineMs = this.#clock.monotonic() + (timeoutOf() ?? timeoutMsDefault)
-    const waiter = { deadlineMs, group: connection }
+    const deadlineMs = this.#clock.monotonic() + (arrival.timeoutMs() ?? timeoutMsDefault)
+    const waiter = { deadlineMs, group: arrival.connection }
     const turn = this.#line.join(waiter)
-    request.onClose(() => this.#line.refuse(waiter))
+    arrival.onClose?.(() => this.#line.refuse(waiter))
     this.#scheduleTick()
     return turn.then(() => ({
       leftMs: Math.max(1, Math.floor(deadlineMs - this.#clock.monotonic())),

@@ -11,14 +11,15 @@ const workMs = 2
 function startWorker(hasRoom = () => false) {
   const clock = new SimulatedClock()
   const intake = new Intake(clock, hasRoom)
-  const counts = { started: 0, running: 0, runningMax: 0, forNobody: 0 }
+  const counts = { started: 0, running: 0, runningMax: 0, forNobody: 0, leftMsMin: Infinity }
   let busyUntilMs = 0
   /** Resolves to `served`, `late` or the error. */
   async function request(connection: string, timeoutMs: number, onClose = (_: () => void) => {}) {
     const deadlineMs = clock.monotonic() + timeoutMs
     try {
-      const entry = await intake.enter(connection, { onClose }, () => timeoutMs)
+      const entry = await intake.enter({ connection, onClose, timeoutMs: () => timeoutMs })
       counts.started++
+      counts.leftMsMin = Math.min(counts.leftMsMin, entry.leftMs ?? timeoutMs)
       counts.runningMax = Math.max(counts.runningMax, ++counts.running)
       busyUntilMs = Math.max(busyUntilMs, clock.monotonic()) + workMs
       await clock.sleep(Math.ceil(busyUntilMs / 20) * 20 - clock.monotonic())
@@ -54,6 +55,22 @@ test('ten times the capacity costs only the excess, and little is done for calle
   assert.ok(refusals[0].details.waitMs > 1000)
 })
 
+test('under lasting overload, requests start with time to spare for their way back', async () => {
+  const { clock, counts, request, until } = startWorker()
+  const callers: Promise<void>[] = []
+  async function caller(): Promise<void> {
+    while (clock.monotonic() < endMs) await request('crowd', 4000)
+  }
+  const endMs = clock.monotonic() + 6000
+  while (callers.length < 4000) {
+    callers.push(...Array.from({ length: 20 }, caller))
+    await clock.advanceSettling(10)
+  }
+  await until(clock.sleep(4000))
+  assert.ok(counts.leftMsMin >= 950, `${counts.leftMsMin}`)
+  await until(Promise.all(callers))
+})
+
 test('a burst that needs nearly all of its time is not refused', async () => {
   const { many, until } = startWorker()
   assert.deepEqual(new Set(await until(many(950, 'crowd', 2000))), new Set(['served']))
@@ -80,7 +97,7 @@ test('requests that only wait for something else keep no others out', async () =
   const intake = new Intake(clock)
   let started = 0
   for (let index = 0; index < 1000; index++) {
-    const entered = intake.enter('crowd', { onClose() {} }, () => 10_000)
+    const entered = intake.enter({ timeoutMs: () => 10_000 })
     void Promise.resolve(entered).then(() => started++)
   }
   for (let step = 0; step < 100; step++) await clock.advanceSettling(5)
