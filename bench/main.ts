@@ -110,6 +110,7 @@ async function main(args: string[]): Promise<number> {
     startedAt,
     command: `npm run bench -- ${args.filter((argument) => argument !== '--json').join(' ')}`,
     standard,
+    ...(bench.note === undefined ? {} : { note: bench.note }),
     machine: describeMachine(),
     ...findings,
   }

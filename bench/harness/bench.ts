@@ -35,5 +35,7 @@ export interface Bench {
   readonly keysMin: number
   /** The names that `--peers` accepts, if any. */
   readonly peers?: readonly string[]
+  /** How to read the ratios in a chart, if they do not compare OrbitKV with a peer. */
+  readonly note?: string
   run(options: BenchOptions): Promise<Findings>
 }

@@ -81,6 +81,7 @@ export interface Report extends Findings {
   readonly startedAt: string
   readonly command: string
   readonly standard: boolean
+  readonly note?: string
   readonly machine: Machine
 }
 

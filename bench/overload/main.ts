@@ -35,6 +35,7 @@ export const overload: Bench = {
   question: 'Does a cluster keep its rate under more callers than it can serve?',
   parts: Object.keys(kinds),
   keysMin: 1,
+  note: 'Each bar is the acknowledged rate, as a share of the best rate with fewer callers.',
   async run(options) {
     if (missingEtcd) throw new Error(missingEtcd)
     const found: Partial<Findings>[] = []
