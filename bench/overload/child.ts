@@ -1,6 +1,6 @@
 /** A process of callers, or of one reader that has nothing to do with them. */
 
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '@orbitkv/base'
 import { connect } from '@orbitkv/client'
 import { serveSteps } from '../harness/steps.ts'
@@ -18,6 +18,7 @@ export interface Outcome {
 }
 
 const pauseAfterErrorMs = 100
+const callersPerTurn = 512
 const readEveryMs = 50
 let call: Call
 let isReading = false
@@ -27,7 +28,7 @@ async function load({ callers, durationMs }: Load): Promise<Outcome> {
   const startedMs = performance.now()
   const errors: Record<string, number> = {}
   let count = 0
-  async function run(_: unknown, caller: number): Promise<void> {
+  async function run(caller: number): Promise<void> {
     while (performance.now() < startedMs + durationMs) {
       try {
         await call(caller)
@@ -39,7 +40,10 @@ async function load({ callers, durationMs }: Load): Promise<Outcome> {
       }
     }
   }
-  await Promise.all(Array.from({ length: callers }, run))
+  const running: Promise<void>[] = []
+  // Starting all in one turn would keep this process from sending anything for seconds, while the nodes are idle.
+  while (running.length < callers) if (running.push(run(running.length)) % callersPerTurn === 0) await nextTurn()
+  await Promise.all(running)
   return { perSecond: (1000 * count) / (performance.now() - startedMs), errors }
 }
 
