@@ -4,8 +4,8 @@
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
-import type { TimeSlice } from '@orbitkv/runtime'
 import type { Intake } from '@orbitkv/routing'
+import type { TimeSlice } from '@orbitkv/runtime'
 import type { RequestHead } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from './access.ts'

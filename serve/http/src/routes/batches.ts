@@ -14,7 +14,7 @@ import {
   toKeyRange,
   type Write,
 } from '@orbitkv/kv'
-import { CallOrigin, fromPlainError, type Router } from '@orbitkv/routing'
+import { CallOrigin, fromPlainError, Intake, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
