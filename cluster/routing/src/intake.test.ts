@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
-import { Intake, intakePlaces } from './intake.ts'
+import { Intake, placesDefault } from './intake.ts'
 
 const workMs = 2
 
 /** A worker that serves its requests one after another. */
-function startWorker(hasRoom = () => false) {
+function startWorker() {
   const clock = new SimulatedClock()
-  const intake = new Intake(clock, hasRoom)
+  const intake = new Intake(clock, { hasRoom: () => false })
   const counts = { started: 0, running: 0, runningMax: 0, forNobody: 0, leftMsMin: Infinity }
   let busyUntilMs = 0
   /** Resolves to `served`, `late` or the error. */
@@ -48,8 +48,8 @@ test('ten times the capacity costs only the excess, and little is done for calle
   const capacity = 2000 / workMs
   const outcomes = await until(many(10 * capacity, 'crowd', 2000))
   assert.ok(outcomes.filter((outcome) => outcome === 'served').length >= 0.9 * capacity)
-  assert.ok(counts.forNobody <= intakePlaces, `${counts.forNobody}`)
-  assert.equal(counts.runningMax, intakePlaces)
+  assert.ok(counts.forNobody <= placesDefault, `${counts.forNobody}`)
+  assert.equal(counts.runningMax, placesDefault)
   const refusals = outcomes.filter((outcome) => typeof outcome !== 'string')
   assert.deepEqual(new Set(refusals.map(({ code }) => code)), new Set(['routing.overloaded']))
   assert.ok(refusals[0].details.waitMs > 1000)
@@ -80,7 +80,7 @@ test('a request of another connection does not wait for the crowd', async () => 
   const { counts, request, many, until } = startWorker()
   void many(2000, 'crowd', 10_000)
   assert.equal(await until(request('other', 10_000)), 'served')
-  assert.ok(counts.started <= 2 * intakePlaces + 20, `${counts.started}`)
+  assert.ok(counts.started <= 2 * placesDefault + 20, `${counts.started}`)
 })
 
 test('a request whose client has gone never starts', async () => {
@@ -89,7 +89,7 @@ test('a request whose client has gone never starts', async () => {
   const outcomes = many(1000, 'crowd', 10_000, (end) => void ends.push(end))
   for (const end of ends) end()
   await until(outcomes)
-  assert.deepEqual([counts.started, intake.waitingCount], [intakePlaces, 0])
+  assert.deepEqual([counts.started, intake.waitingCount], [placesDefault, 0])
 })
 
 test('requests that only wait for something else keep no others out', async () => {
@@ -102,4 +102,22 @@ test('requests that only wait for something else keep no others out', async () =
   }
   for (let step = 0; step < 100; step++) await clock.advanceSettling(5)
   assert.equal(started, 1000)
+})
+
+test('many callers of a slow disk keep their rate', async () => {
+  const clock = new SimulatedClock()
+  const intake = new Intake(clock)
+  let count = 0
+  async function caller(): Promise<void> {
+    while (clock.monotonic() < endMs) {
+      const { leave } = await intake.enter({ timeoutMs: () => 10_000 })
+      await clock.sleep(200)
+      leave()
+      count++
+    }
+  }
+  const endMs = clock.monotonic() + 3000
+  for (let index = 0; index < 1500; index++) void caller()
+  for (let step = 0; step < 700; step++) await clock.advanceSettling(5)
+  assert.ok(count >= 0.9 * 1500 * 15, `${count}`)
 })

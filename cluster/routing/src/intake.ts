@@ -1,23 +1,31 @@
 /**
- * Holds back costly requests of one kind while the worker is overloaded. A request waits where it has arrived, so
- * one that is refused or abandoned has cost almost nothing. Connections take turns.
+ * Holds back costly requests of one kind while the worker is overloaded. A request waits where it has arrived, so one that is
+ * refused or abandoned has cost almost nothing. Connections take turns.
  *
- * Invariant: a request waits only while many are in progress and the worker has no room for more. Requests that wait for a
- * lock, a disk or another node leave the worker room, so they keep no others out.
+ * Invariants:
+ * 1. A request waits only while many are in progress. The limit grows for as long as the worker has room, so requests that wait
+ *    for a lock, a disk or another node keep no others out.
+ * 2. The requests of a connection start in the order in which they arrived.
  */
 
 import type { Clock, Timer } from '@orbitkv/runtime'
 import { timeoutMsDefault } from './router.ts'
 import { type Waiter, WaitingLine } from './waiting-line.ts'
 
-/** This many requests run whatever the load is. */
-export const intakePlaces = 128
-/** Beyond those, this many start at each tick that finds room. */
-const startsPerTick = 16
+export const placesDefault = 128
+/** At each tick that finds room, the limit grows by this share of the places. */
+const growthShare = 1 / 8
 const tickMs = 5
 const sweepMs = 250
 /** The busy share is a mean over about this time. */
 const busyWindowMs = 100
+
+export interface IntakeOptions {
+  /** This many requests run whatever the load is. */
+  readonly places?: number
+  /** By default, a worker has room while its event loop is mostly on time, which it learns only once a request waits. */
+  readonly hasRoom?: () => boolean
+}
 
 export interface IntakeEntry {
   /** The part of the request's timeout that its wait has left. Undefined if it has not waited. */
@@ -37,18 +45,23 @@ export interface Arrival {
 
 export class Intake {
   readonly #clock: Clock
+  readonly #places: number
   readonly #line: WaitingLine<Waiter>
   readonly #hasRoom: () => boolean
+  /** By connection. It includes the requests that have left the line, and start in the next turn. */
+  readonly #unstarted = new Map<unknown, number>()
   #running = 0
+  #runningMax: number
   #timer: Timer | undefined
   #sweepAtMs = 0
   /** The share of the time by which the ticks have been late. */
   #busyShare = 1
 
-  /** By default, a worker has room while its event loop is mostly on time, which it learns only once a request waits. */
-  constructor(clock: Clock, hasRoom?: () => boolean) {
+  constructor(clock: Clock, { places = placesDefault, hasRoom }: IntakeOptions = {}) {
     this.#clock = clock
-    this.#line = new WaitingLine(clock, intakePlaces)
+    this.#places = places
+    this.#runningMax = places
+    this.#line = new WaitingLine(clock, places)
     this.#hasRoom = hasRoom ?? (() => this.#busyShare < 1 / 2)
   }
 
@@ -56,21 +69,39 @@ export class Intake {
     return this.#line.length
   }
 
+  holdsBack(connection: unknown): boolean {
+    return this.#unstarted.size > 0 && this.#unstarted.has(connection)
+  }
+
   /** Returns a promise only if the request waits. Fails with `routing.overloaded`. */
   enter(arrival: Arrival): IntakeEntry | Promise<IntakeEntry> {
-    if (this.#line.length === 0 && (this.#running < intakePlaces || this.#hasRoom())) {
-      this.#running++
-      return { leave: this.#started() }
-    }
+    const isFirst = this.#line.length === 0 && !this.holdsBack(arrival.connection)
+    if (!isFirst || (this.#running >= this.#runningMax && !this.#hasRoom())) return this.#wait(arrival)
+    this.#running++
+    return { leave: this.#started() }
+  }
+
+  async #wait(arrival: Arrival): Promise<IntakeEntry> {
+    const { connection } = arrival
     const deadlineMs = this.#clock.monotonic() + (arrival.timeoutMs() ?? timeoutMsDefault)
-    const waiter = { deadlineMs, group: arrival.connection }
+    const waiter = { deadlineMs, group: connection }
     const turn = this.#line.join(waiter)
+    this.#count(connection, 1)
     arrival.onClose?.(() => this.#line.refuse(waiter))
+    this.#startWaiting()
     this.#scheduleTick()
-    return turn.then(() => ({
-      leftMs: Math.max(1, Math.floor(deadlineMs - this.#clock.monotonic())),
-      leave: this.#started(),
-    }))
+    try {
+      await turn
+    } finally {
+      this.#count(connection, -1)
+    }
+    return { leftMs: Math.max(1, Math.floor(deadlineMs - this.#clock.monotonic())), leave: this.#started() }
+  }
+
+  #count(connection: unknown, change: number): void {
+    const count = (this.#unstarted.get(connection) ?? 0) + change
+    if (count > 0) this.#unstarted.set(connection, count)
+    else this.#unstarted.delete(connection)
   }
 
   /** Returns the function that frees the place. */
@@ -81,12 +112,12 @@ export class Intake {
       if (hasLeft) return
       hasLeft = true
       this.#line.noteRun(this.#clock.monotonic() - startedMs, this.#running--)
-      if (this.#line.length > 0) this.#startUpTo(intakePlaces)
+      this.#startWaiting()
     }
   }
 
-  #startUpTo(runningMax: number): void {
-    while (this.#running < runningMax && this.#line.startNext() !== undefined) this.#running++
+  #startWaiting(): void {
+    while (this.#line.length > 0 && this.#running < this.#runningMax && this.#line.startNext()) this.#running++
   }
 
   #scheduleTick(): void {
@@ -102,9 +133,14 @@ export class Intake {
       this.#sweepAtMs = nowMs + sweepMs
       this.#line.refuseLate()
     }
-    if (this.#hasRoom()) this.#startUpTo(this.#running + startsPerTick)
+    const wanted = this.#hasRoom() ? this.#running + growthShare * this.#places : this.#runningMax / 2
+    this.#runningMax = Math.max(this.#places, wanted)
+    this.#startWaiting()
     this.#timer = undefined
-    if (this.#line.length > 0 || this.#running >= intakePlaces) this.#scheduleTick()
-    else this.#busyShare = 1
+    if (this.#line.length > 0 || this.#running >= this.#places) this.#scheduleTick()
+    else {
+      this.#busyShare = 1
+      this.#runningMax = this.#places
+    }
   }
 }

@@ -7,7 +7,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { type RequestRecord, slowHttpWords } from '@orbitkv/access'
 import { andThen, assert, type Eventually, OrbitError, orRejected, second } from '@orbitkv/base'
-import type { Intake, IntakeEntry } from '@orbitkv/routing'
+import type { Arrival, Intake, IntakeEntry } from '@orbitkv/routing'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
 import type { RequestHead } from '@orbitkv/wire'
 import { RegExpRouter } from 'hono/router/reg-exp-router'
@@ -77,12 +77,15 @@ export class Dispatcher {
   readonly #router = new SmartRouter<Target>({ routers: [new RegExpRouter(), new TrieRouter()] })
   readonly #streams = new EventStreams()
   readonly #intakes: readonly Intake[]
+  /** The intake whose requests no other may overtake. */
+  readonly #ordered: Intake | undefined
   #resolved: Resolved | undefined
   #shutdown: OrbitError | undefined
 
   constructor(routes: readonly Route[], options: DispatcherOptions) {
     this.#options = options
     this.#intakes = routes.flatMap(({ intake }) => intake ?? [])
+    this.#ordered = routes.find(({ keepsOrder }) => keepsOrder)?.intake
     for (const route of routes) {
       const pattern = route.path.replace(/\{(\w+)\}/g, ':$1').replace(/\{(\w+)\+\}/, ':$1{.+}')
       const target = { route, template: route.path.split('/') }
@@ -177,19 +180,30 @@ export class Dispatcher {
     // Keys are in the URL, so it counts against the byte limit.
     caller?.countBytes(incoming.url.length)
     request.authenticated = route.reply === 'events' ? caller?.forStream() : caller
-    if (route.intake === undefined) return this.#run(target, request, incoming, caller, startedMs)
-    const entered = route.intake.enter({
-      connection: caller?.client,
+    const { intake } = route
+    const ordered = this.#ordered
+    const connection = caller?.client
+    const follows = intake !== ordered && connection !== undefined && ordered?.holdsBack(connection) === true
+    if (intake === undefined && !follows) return this.#run(target, request, incoming, caller, startedMs)
+    const run = (): Eventually<Outgoing> => this.#run(target, request, incoming, caller, startedMs)
+    const arrival: Arrival = {
+      connection,
       timeoutMs: () => timeoutOf(target, incoming.url),
       onClose: (end) => incoming.onClose(end),
-    })
-    return andThen(entered, async (entry) => {
-      request.entry = entry
-      try {
-        return await this.#run(target, request, incoming, caller, startedMs)
-      } finally {
-        entry.leave()
-      }
+    }
+    const runIn = (own: Intake): Eventually<Outgoing> =>
+      andThen(own.enter(arrival), async (entry) => {
+        request.entry = entry
+        try {
+          return await run()
+        } finally {
+          entry.leave()
+        }
+      })
+    if (!follows) return runIn(intake!)
+    return andThen(ordered.enter(arrival), ({ leave }) => {
+      leave()
+      return intake === undefined ? run() : runIn(intake)
     })
   }
 
@@ -329,7 +343,7 @@ function queryOf(target: Target, text: string): unknown {
 function timeoutOf(target: Target, url: string): number | undefined {
   const digits = /[?&]timeout=([1-9]\d{0,4})(?:&|$)/.exec(url)?.[1]
   if (digits !== undefined) return Number(digits)
-  return (queryOf(target, url.slice(pathOf(url).length + 1)) as { timeout?: number }).timeout
+  return (queryOf(target, url.slice(pathOf(url).length + 1)) as { timeout?: number } | undefined)?.timeout
 }
 
 export function refusal(error: ErrorBody, headers: Record<string, string> = {}): Outgoing {

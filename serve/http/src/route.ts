@@ -73,6 +73,8 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly responses?: Readonly<Record<number, object>>
   /** Where its requests wait while the worker is overloaded. Its query must have a `timeout`. */
   readonly intake?: Intake | undefined
+  /** Whether a request that waits in the intake holds back all later ones of its connection. Only one route may. */
+  readonly keepsOrder?: boolean
   /** Whether the request must wait for memory, as a listing does. */
   hasLargeReply?(request: ApiRequest<Query, Body>): boolean
   handle(request: ApiRequest<Query, Body>): ApiReply<NoInfer<Json>> | Promise<ApiReply<NoInfer<Json>>>

@@ -6,7 +6,17 @@ import { readFileSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { MiB, Random, seedsFor } from '@orbitkv/base'
 import { copyKey, copyValue, putChange } from '@orbitkv/engine'
-import { ByteReader, ByteWriter, type Frame, type FrameType, frameTypes, readFrame, writeFrame } from '@orbitkv/wire'
+import { slotOf } from '@orbitkv/routing'
+import {
+  ByteReader,
+  ByteWriter,
+  type Frame,
+  type FrameType,
+  frameTypes,
+  readFrame,
+  writeFrame,
+  writeOperation,
+} from '@orbitkv/wire'
 import * as v from 'valibot'
 import { WebSocket } from 'ws'
 import { httpConfig, route } from './index.ts'
@@ -221,6 +231,26 @@ test('requests past the limit of a connection are refused as not run', async (t)
     frames.map((one) => `${one.id} ${codeOf(one)}`),
     ['0 http.body_too_large', `${exchangesMax} http.rate_limited`],
   )
+})
+
+test('writes that wait for a lock keep no others out, and no request overtakes a write that is held back', async (t) => {
+  const shards = await openShards(t)
+  const server = await serve(t, shards)
+  const { socket, frames } = await open(t, server)
+  const unlock = shards.host.shard(0)!.locks.take([slotOf(Buffer.from('locked'), 0, 6)])
+  function put(id: number, key: string, value: string): Uint8Array {
+    const body = new ByteWriter()
+    writeOperation(body, 0, { op: 'put', key, value })
+    return request(id, 'POST /v1/packed/write', body.written())
+  }
+  const stuck = Array.from({ length: 600 }, (_, id) => put(id, 'locked', 'x'))
+  const later = [put(600, 'free', 'first'), request(601, 'PUT /v1/kv/free', 'second'), request(602, 'GET /livez')]
+  socket.send(Buffer.concat([...stuck, ...later]))
+  await until(() => frames.length === later.length)
+  assert.equal((await server.send('GET /v1/kv/free')).text, 'second')
+  unlock()
+  await until(() => frames.length === stuck.length + later.length)
+  assert.deepEqual(new Set(frames.map(({ head }) => (head as number[])[0])), new Set([200]))
 })
 
 test('an idle connection is closed once its credentials are no longer valid', async (t) => {

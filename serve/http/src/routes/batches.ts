@@ -194,7 +194,7 @@ function transactionRoute(router: Router): Route {
       unit: 'JSON values: the batch or transaction has too many writes and index entries; split it',
     },
     reply: v.object({ revision: integer(), deleted: integer() }),
-    intake: new Intake(router.clock, () => hasRoomForTransactions(router)),
+    intake: new Intake(router.clock, { hasRoom: () => hasRoomForTransactions(router) }),
     async handle(request) {
       const { caller, body } = request
       checkClusterVersion(router, [...body.conditions, ...body.operations])

@@ -12,7 +12,7 @@ import {
   type Outcome,
   type WriteResult,
 } from '@orbitkv/kv'
-import { fromPlainError, type Router } from '@orbitkv/routing'
+import { fromPlainError, Intake, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import {
   ByteWriter,
@@ -48,6 +48,8 @@ const ttlSchema = integer(1, ttlMsMax)
 /** The space reserved for a result, apart from its value. */
 const resultBytes = 21
 const smallReplyBytesMax = 512 * KiB
+/** Writes are cheap, and share their syncs, so more of them run at a time than of other requests. */
+const writePlaces = 512
 
 export function packedRoutes(router: Router): Route[] {
   return [readRoute(router), writeRoute(router)]
@@ -108,6 +110,8 @@ function writeRoute(router: Router): Route {
     headers: { 'Orbit-Sequence': 'CLIENT.LANE.SEQUENCE; repeated writes with it return their first results' },
     body: rawBody,
     reply: 'bytes',
+    intake: new Intake(router.clock, { places: writePlaces }),
+    keepsOrder: true,
     async handle(request) {
       requireUpgradedCluster(router)
       const keyspace = keyspaceOf(router, request.query)
@@ -185,8 +189,12 @@ function writeResultOf({ op, ifRevision }: KeyWrite, outcome: Outcome): PackedRe
   return op === 'put' ? revision : deleted > 0
 }
 
+/** The operations of a failed call share its error, and converting it for each would cost more than running them. */
+const failures = new WeakMap<object, PackedResult>()
+
 function failureOf({ error }: Extract<Outcome, { error: unknown }>): PackedResult {
-  return { error: errorBody(fromPlainError(error) as OrbitError) }
+  if (!failures.has(error)) failures.set(error, { error: errorBody(fromPlainError(error) as OrbitError) })
+  return failures.get(error)!
 }
 
 function encode(results: PackedResult[], { refusals, onError }: Batch): Uint8Array {

@@ -47,7 +47,7 @@ export class CrossShardRequests {
 
   constructor(options: CrossShardOptions) {
     this.#options = options
-    this.#intake = new Intake(options.clock, () => hasRoomForTransactions(options.placement.router!))
+    this.#intake = new Intake(options.clock, { hasRoom: () => hasRoomForTransactions(options.placement.router!) })
   }
 
   /** Whether any command or script may use keys of several shards. */
