@@ -56,7 +56,7 @@ for (const place of placeNames) {
 
 test('a write that keeps its value does not wait, and a rebuild that resumes after a restart is still guarded', async (t) => {
   const { path } = temporaryFolder(t)
-  const options = { durability: 'none', reserveBytes: 0, strict: true } as const
+  const options = { durability: 'none', reserveBytes: 0 } as const
   const first = asDatabase(await open(path, options))
   await fill(first)
   const kept = usersOf(first, 2).put(1, 'USER1')

@@ -221,7 +221,7 @@ export class WritePath {
       if (conflict !== undefined) return this.settle({ durability }).then(() => Promise.reject(conflict))
     }
     if (changes.length === 0) return Promise.resolve(this.engine.publishedRevision)
-    const revision = this.appendWrite(this.#resolved(changes), durability)
+    const revision = this.append(this.#resolved(changes))
     return new Promise((resolve, reject) => {
       this.settleWrite(durability, (error) => (error === undefined ? resolve(revision) : reject(error)))
     })
@@ -284,7 +284,7 @@ export class WritePath {
    * Appends user data and returns its revision. Passing `joining` identifies the caller as a server, and only a server
    * may overwrite the key of a Redis collection.
    */
-  append(changes: readonly Change[], now: number = this.now(), joining?: Joining, mayBlock = true): number {
+  append(changes: readonly Change[], now: number = this.now(), joining?: Joining): number {
     this.assertWritable()
     const firstExpiry = this.#validate(changes, now, joining !== undefined)
     try {
@@ -292,7 +292,7 @@ export class WritePath {
     } catch (error) {
       throw this.#noteRefusal(error)
     }
-    const completed = this.#complete(changes, now, mayBlock)
+    const completed = this.#complete(changes, now)
     const cacheChanges = this.evictor?.expandRangeDeletes(completed)
     this.#appendBatch(completed, now, this.#isBatchOver ? 'alone' : (joining ?? 'alone'), cacheChanges)
     if (joining !== undefined) this.#isBatchOver = false
@@ -303,11 +303,6 @@ export class WritePath {
     this.evictor?.run()
     if (this.#skew.hasChanged) this.#saveSkew()
     return revision
-  }
-
-  /** Appends the write of an embedded program. Unless the store is strict, one that needs no sync blocks for no rebuild of an index. */
-  appendWrite(changes: readonly Change[], durability: Durability): number {
-    return this.append(changes, this.now(), undefined, durability === 'always' || this.isStrict)
   }
 
   /** Closes the current batch, so that later writes get a new revision. */
@@ -418,9 +413,9 @@ export class WritePath {
     return this.engine.keyspaces().some(isCollectionKeyspace)
   }
 
-  #complete(changes: readonly Change[], now: number, mayBlock = true): readonly Change[] {
+  #complete(changes: readonly Change[], now: number): readonly Change[] {
     try {
-      return this.keyspaces.complete(this.#expiries.complete(changes, now), now, mayBlock)
+      return this.keyspaces.complete(this.#expiries.complete(changes, now), now)
     } catch (error) {
       if (Loads.hasMissed) this.#loadReplaced(changes)
       throw error
@@ -451,7 +446,7 @@ export class WritePath {
       if (changes.length === 0) return 'done'
       if (expired === 0) this.appendHousekeeping(changes)
       else {
-        this.#appendBatch(this.keyspaces.complete(changes, now, false), now, 'alone')
+        this.#appendBatch(this.keyspaces.complete(changes, now), now, 'alone')
         this.keyspaces.appended()
       }
       this.keysExpired += expired

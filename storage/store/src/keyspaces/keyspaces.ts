@@ -391,13 +391,10 @@ export class Keyspaces implements KeyspaceDirectory {
     })
   }
 
-  /**
-   * Adds directory records and index updates to a batch. If it throws, no user data has changed. Without `mayBlock`, a unique
-   * index that is being rebuilt checks the batch only against the entries that it has.
-   */
-  complete(changes: readonly Change[], now: number, mayBlock: boolean): readonly Change[] {
+  /** Adds directory records and index updates to a batch. If it throws, no user data has changed. */
+  complete(changes: readonly Change[], now: number): readonly Change[] {
     if (this.#isMerging) throw storeErrors.inside_merge()
-    if (mayBlock && this.hasRebuilds)
+    if (this.hasRebuilds)
       for (const [index, { keyspace }] of this.#rebuildsFor(changes)) this.#builder.finishNow(keyspace, index)
     // If the previous batch was refused, its directory records were never written. Forget that they were in progress.
     if (this.#beingWritten.length > 0) this.#beingWritten = []

@@ -37,16 +37,7 @@ const separateWritesText =
 export type TransactionsOptions = TransactionSource &
   Pick<
     WritePath,
-    | 'clock'
-    | 'gate'
-    | 'queue'
-    | 'load'
-    | 'randomUint32'
-    | 'now'
-    | 'durabilityOf'
-    | 'append'
-    | 'appendWrite'
-    | 'settleWrite'
+    'clock' | 'gate' | 'queue' | 'load' | 'randomUint32' | 'now' | 'durabilityOf' | 'append' | 'settleWrite'
   >
 
 type Run<Result> = (tx: Transaction) => Result | PromiseLike<Result>
@@ -239,7 +230,7 @@ export class Transactions {
     try {
       this.#options.assertOpen()
       if (mustSettle) this.#options.gate.assertLeader(call.tenure)
-      if (isWriting) this.#options.appendWrite(tx.accessed.changes(), call.durability)
+      if (isWriting) this.#options.append(tx.accessed.changes())
     } catch (error) {
       this.#end(tx)
       return Promise.reject(error)
