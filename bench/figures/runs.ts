@@ -106,6 +106,13 @@ const table = {
     seconds: 3100,
     isLong: true,
   },
+  misses: {
+    args: 'size --part served --keys 100000000 --seconds 30',
+    trialArgs: '--keys 200000 --seconds 2',
+    peers: [],
+    seconds: 900,
+    isLong: true,
+  },
   'size-lsm': {
     args: 'size --part lsm_tree --keys 30000000',
     trialArgs: '--keys 50000',

@@ -2,7 +2,7 @@
 
 import { median } from '../harness/statistics.ts'
 import { timelineTitle } from '../steady/trial.ts'
-import { type Cells, format, type Unit } from './cells.ts'
+import { type Cells, format, notRecorded, type Unit } from './cells.ts'
 import type { RunName } from './runs.ts'
 import { concurrencyTable, targetTables } from './targets.ts'
 
@@ -195,20 +195,40 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   'upkeep-lsm': ({ 'size-lsm': size }) => lifeTable(size, `\`lsm_tree\` holds ${size.keys} keys, in 2 GiB of memory.`),
 
   'served-large'({ size, 'size-lsm': lsm }) {
-    const row = (label: string, key: string, unit: Unit): string[] => [
+    const row = (label: string, key: string): string[] => [
       label,
-      ...[size, lsm].map((cells) => cells.value(`* | ${key}`, unit)),
+      ...[size, lsm].map((cells) => cells.value(`* | Rate | ${key} | *`, '/s')),
     ]
     return {
       caption:
         'Each store was then served over the Redis protocol, with synced writes of 1 KB. The files of `mmap` were first read into the page cache.',
       rows: [
         ['Measure', '`mmap`', '`lsm_tree`'],
-        row('Rate of the steady load, for one minute', 'Rate | steady load | *', '/s'),
-        row('Its read p99', 'Latency in ms | reads | p99', 'ms'),
-        row('Its write p99', 'Latency in ms | writes | p99', 'ms'),
-        row('Random reads, 512 in flight', 'Rate | reads | *', '/s'),
-        row('Random writes, 512 in flight', 'Rate | writes | *', '/s'),
+        row('Random reads, 512 in flight', 'reads'),
+        row('Random writes, 512 in flight', 'writes'),
+      ],
+    }
+  },
+
+  misses({ misses, 'size-lsm': lsm }) {
+    const row = (label: string, cells: Cells, part: string, missShare: string): string[] => [
+      label,
+      cells.value(`${part} | * | steady load | per second`, '/s'),
+      missShare,
+      ...['reads | p50', 'reads | p99', 'writes | p50', 'writes | p99'].map((key) =>
+        cells.value(`${part} | Latency in ms | ${key}`, 'ms'),
+      ),
+    ]
+    const mmapRow = (label: string, part: string): string[] =>
+      row(`\`mmap\`, ${label}`, misses, part, misses.value(`${part} | Load | steady load | misses in %`))
+    return {
+      caption: `\`mmap\` holds ${misses.keys} keys, and \`lsm_tree\` ${lsm.keys} in 2 GiB of memory.`,
+      rows: [
+        ['Store', 'Rate', 'Misses in 100 requests', 'Read p50', 'Read p99', 'Write p50', 'Write p99'],
+        mmapRow('all in memory', 'cached'),
+        mmapRow('the least popular keys on disk', '5% misses'),
+        mmapRow('started with an empty page cache', 'cold'),
+        row('`lsm_tree`', lsm, 'lsm_tree', notRecorded),
       ],
     }
   },

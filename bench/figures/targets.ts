@@ -20,8 +20,8 @@ const targets: Readonly<Record<string, readonly Target[]>> = {
   latency: [
     ...Object.entries(mixedGoalsUs).flatMap(([kind, goals]) =>
       Object.entries(goals).map(([rank, goal]): Target => {
-        const key = `mmap | Latency in ms | ${kind.toLowerCase()}s | ${rank}`
-        return [`${kind} ${rank}, one server`, goal / 1000, 'ms', 'size', key]
+        const key = `5% misses | Latency in ms | ${kind.toLowerCase()}s | ${rank}`
+        return [`${kind} ${rank}, one server`, goal / 1000, 'ms', 'misses', key]
       }),
     ),
     ...Object.entries(mixedGoalsUs.Write).map(
