@@ -217,7 +217,9 @@ export class Dispatcher {
     const { route } = target
     const { path, replyHeaders: headers, entry } = request
     const query = queryOf(target, incoming.url.slice(path.length + 1))
-    request.query = entry?.leftMs === undefined ? query : { ...(query as object), timeout: entry.leftMs }
+    // Without a timeout, each route has its own default.
+    const isShortened = entry?.leftMs !== undefined && Object(query).timeout !== undefined
+    request.query = isShortened ? { ...(query as object), timeout: entry.leftMs } : query
     const serve = (record?: RequestRecord): ReturnType<typeof handle> => {
       if (record !== undefined) {
         request.record = record

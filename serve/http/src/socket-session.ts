@@ -1,8 +1,8 @@
 /**
  * The server's side of one WebSocket connection: runs its requests side by side, and sends each reply when it is ready.
  *
- * Invariants: requests start in the order in which they arrived; none starts while the client leaves too much unread; a stream
- * sends only while it has credit; and `drainedCode` is sent only after the reply of every request that was run.
+ * Invariants: requests are dispatched in the order in which they arrived, and none while the client leaves too much unread; a
+ * stream sends only while it has credit; and `drainedCode` is sent only after the reply of every request that was run.
  */
 
 import type { Writable } from 'node:stream'

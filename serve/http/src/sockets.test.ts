@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { MiB, Random, seedsFor } from '@orbitkv/base'
 import { copyKey, copyValue, putChange } from '@orbitkv/engine'
-import { slotOf } from '@orbitkv/routing'
+import { Intake, slotOf } from '@orbitkv/routing'
 import {
   ByteReader,
   ByteWriter,
@@ -19,6 +19,7 @@ import {
 } from '@orbitkv/wire'
 import * as v from 'valibot'
 import { WebSocket } from 'ws'
+import { callQuery } from './fields.ts'
 import { httpConfig, route } from './index.ts'
 import { openShards, serve, type TestServer, until } from './server-suite.ts'
 import { exchangesMax } from './socket-session.ts'
@@ -251,6 +252,34 @@ test('writes that wait for a lock keep no others out, and no request overtakes a
   unlock()
   await until(() => frames.length === stuck.length + later.length)
   assert.deepEqual(new Set(frames.map(({ head }) => (head as number[])[0])), new Set([200]))
+})
+
+test('a wait shortens the timeout of a request, and gives none to a request without one', async (t) => {
+  const shards = await openShards(t)
+  const intake = new Intake(shards.router.clock, { places: 1, hasRoom: () => false })
+  const gate = Promise.withResolvers<void>()
+  const timeouts: (number | undefined)[] = []
+  const costly = route({
+    method: 'GET',
+    path: '/costly',
+    name: 'costly',
+    summary: 'Note the timeout',
+    query: v.strictObject(callQuery),
+    reply: v.null(),
+    intake,
+    async handle({ query }) {
+      timeouts.push(query.timeout)
+      await gate.promise
+      return { json: null }
+    },
+  })
+  const { socket, frames } = await open(t, await serve(t, shards, { routes: [costly] }))
+  socket.send(Buffer.concat(['', '', '?timeout=1m'].map((query, id) => request(id, `GET /costly${query}`))))
+  await until(() => intake.waitingCount === 2)
+  gate.resolve()
+  await until(() => frames.length === 3)
+  assert.deepEqual(timeouts.slice(0, 2), [undefined, undefined])
+  assert.ok(timeouts[2]! < 60_000)
 })
 
 test('an idle connection is closed once its credentials are no longer valid', async (t) => {
