@@ -121,3 +121,20 @@ test('many callers of a slow disk keep their rate', async () => {
   for (let step = 0; step < 700; step++) await clock.advanceSettling(5)
   assert.ok(count >= 0.9 * 1500 * 15, `${count}`)
 })
+
+test('requests that are stuck keep no others out, although other work keeps the worker busy', async () => {
+  const clock = new SimulatedClock()
+  const lateClock = Object.create(clock, {
+    after: { value: (ms: number, run: () => void) => clock.after(10 * ms, run) },
+    monotonic: { value: () => clock.monotonic() },
+    turn: { value: () => clock.turn() },
+  })
+  const intake = new Intake(lateClock)
+  for (let index = 0; index < placesDefault; index++) void intake.enter({ timeoutMs: () => 10_000 })
+  let hasStarted = false
+  void Promise.resolve(intake.enter({ timeoutMs: () => 10_000 })).then(() => (hasStarted = true))
+  await clock.advanceSettling(200)
+  assert.equal(hasStarted, false)
+  for (let step = 0; step < 10; step++) await clock.advanceSettling(50)
+  assert.equal(hasStarted, true)
+})

@@ -19,11 +19,16 @@ const tickMs = 5
 const sweepMs = 250
 /** The busy share is a mean over about this time. */
 const busyWindowMs = 100
+/** If no request has ended for this time, it is other work that keeps the worker busy. */
+const stuckMs = 500
 
 export interface IntakeOptions {
   /** This many requests run whatever the load is. */
   readonly places?: number
-  /** By default, a worker has room while its event loop is mostly on time, which it learns only once a request waits. */
+  /**
+   * By default, a worker has room while the running requests are stuck, or its event loop is mostly on time. It learns the
+   * latter only once a request waits.
+   */
   readonly hasRoom?: () => boolean
 }
 
@@ -54,6 +59,8 @@ export class Intake {
   #runningMax: number
   #timer: Timer | undefined
   #sweepAtMs = 0
+  /** When a request last ended, or the only running one started. */
+  #movedMs = 0
   /** The share of the time by which the ticks have been late. */
   #busyShare = 1
 
@@ -62,7 +69,7 @@ export class Intake {
     this.#places = places
     this.#runningMax = places
     this.#line = new WaitingLine(clock, places)
-    this.#hasRoom = hasRoom ?? (() => this.#busyShare < 1 / 2)
+    this.#hasRoom = hasRoom ?? (() => this.#busyShare < 1 / 2 || clock.monotonic() - this.#movedMs > stuckMs)
   }
 
   get waitingCount(): number {
@@ -107,11 +114,13 @@ export class Intake {
   /** Returns the function that frees the place. */
   #started(): () => void {
     const startedMs = this.#clock.monotonic()
+    if (this.#running === 1) this.#movedMs = startedMs
     let hasLeft = false
     return () => {
       if (hasLeft) return
       hasLeft = true
-      this.#line.noteRun(this.#clock.monotonic() - startedMs, this.#running--)
+      this.#movedMs = this.#clock.monotonic()
+      this.#line.noteRun(this.#movedMs - startedMs, this.#running--)
       this.#startWaiting()
     }
   }
