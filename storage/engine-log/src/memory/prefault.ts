@@ -46,6 +46,8 @@ export function mapCachedPages(log: Pick<Log, 'inOrder'>, keyCount: number): voi
       if (left < 0) return
       if (!mapping.isResident(start, end - start)) continue
       for (let at = start; at < end; at += faultAroundBytes) segment.touched = bytes[at]
+      // Those windows are aligned by address, and the mapping may not be.
+      segment.touched = bytes[end - 1]
       segment.prepareVerified()
     }
   }
