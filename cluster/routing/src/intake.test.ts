@@ -138,3 +138,14 @@ test('requests that are stuck keep no others out, although other work keeps the 
   for (let step = 0; step < 10; step++) await clock.advanceSettling(50)
   assert.equal(hasStarted, true)
 })
+
+test('callers who can all be served in time are not refused, although each waits for most of its time', async () => {
+  const { clock, request, until } = startWorker()
+  const endMs = clock.monotonic() + 6000
+  const outcomes = new Set()
+  async function caller(): Promise<void> {
+    while (clock.monotonic() < endMs) outcomes.add(await request('crowd', 2000))
+  }
+  await until(Promise.all(Array.from({ length: 900 }, caller)))
+  assert.deepEqual(outcomes, new Set(['served']))
+})

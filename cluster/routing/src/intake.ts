@@ -113,14 +113,15 @@ export class Intake {
 
   /** Returns the function that frees the place. */
   #started(): () => void {
-    const startedMs = this.#clock.monotonic()
-    if (this.#running === 1) this.#movedMs = startedMs
+    const noteEnd = this.#line.noteStart()
+    if (this.#running === 1) this.#movedMs = this.#clock.monotonic()
     let hasLeft = false
     return () => {
       if (hasLeft) return
       hasLeft = true
       this.#movedMs = this.#clock.monotonic()
-      this.#line.noteRun(this.#movedMs - startedMs, this.#running--)
+      this.#running--
+      noteEnd()
       this.#startWaiting()
     }
   }

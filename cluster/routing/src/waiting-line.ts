@@ -20,13 +20,15 @@ interface Turn extends PromiseWithResolvers<void> {
 const lengthMax = 65_536
 /** The weight of the newest work in the mean running time. */
 const meanWeight = 1 / 64
-/** Work may take this many times the mean. */
-const runFactor = 3
+/** In a line with an excess, work starts only if it may take this many times the mean. */
+const runFactor = 2
 /**
  * While the line is clearly longer than anybody waits, work needs this share of its time to start. Otherwise all of it would
  * start at the last moment, and reach callers who have just given up.
  */
 const spareShare = 1 / 4
+/** Work with this share of the longest time in the line is as well placed as any. */
+const nearlyShare = 0.8
 const excessFactor = 1.25
 /** A client that is asked to wait past its own timeout gives up at once, and its caller would come back all the sooner. */
 const waitMsMax = 8000
@@ -42,8 +44,9 @@ export class WaitingLine<Work extends Waiter> {
   readonly #refused: ((error: Error) => void)[] = []
   #latestDeadlineMs = 0
   #meanRunMs = 0
-  /** The mean time between the ends of two pieces of work. */
-  #meanGapMs = 0
+  #endCount = 0
+  /** How many pieces of work end while one runs, with it included. */
+  #meanEndsPerRun = 0
 
   /** `places` is the limit that refusals name. */
   constructor(clock: Clock, places: number) {
@@ -77,10 +80,14 @@ export class WaitingLine<Work extends Waiter> {
     return undefined
   }
 
-  /** Records how long some work has kept its place, and how many pieces were running with it included. */
-  noteRun(runMs: number, runningCount: number): void {
-    this.#meanGapMs += (runMs / runningCount - this.#meanGapMs) * meanWeight
-    this.#meanRunMs += (runMs - this.#meanRunMs) * meanWeight
+  /** Notes that some work takes a place. Returns the function to call at its end. */
+  noteStart(): () => void {
+    const startedMs = this.#clock.monotonic()
+    const endCount = this.#endCount
+    return () => {
+      this.#meanRunMs += (this.#clock.monotonic() - startedMs - this.#meanRunMs) * meanWeight
+      this.#meanEndsPerRun += (++this.#endCount - endCount - this.#meanEndsPerRun) * meanWeight
+    }
   }
 
   refuseLate(): void {
@@ -110,15 +117,21 @@ export class WaitingLine<Work extends Waiter> {
     } while (this.#refused.length > 0)
   }
 
+  /** The mean time between the ends of two pieces of work. */
+  get #meanGapMs(): number {
+    return this.#meanRunMs / this.#meanEndsPerRun || 0
+  }
+
   *#all(): Iterable<[Work, Turn]> {
     for (const group of this.#groups.values()) yield* group
   }
 
   /** If nobody in the line has time to spare, as at the end of a burst, a refusal would help nobody. */
   #isLate({ deadlineMs }: Work, { spareMs }: Turn, nowMs: number): boolean {
-    const hasExcess = this.#meanGapMs * this.length > excessFactor * (this.#latestDeadlineMs - nowMs)
-    const endMs = nowMs + Math.max(runFactor * this.#meanRunMs, hasExcess ? spareMs : 0)
-    return nowMs >= deadlineMs || (endMs >= deadlineMs && endMs < this.#latestDeadlineMs)
+    const longestMs = this.#latestDeadlineMs - nowMs
+    const hasExcess = this.#meanGapMs * this.length > excessFactor * longestMs
+    const neededMs = hasExcess ? Math.max(runFactor * this.#meanRunMs, spareMs) : this.#meanRunMs
+    return deadlineMs - nowMs <= Math.max(0, Math.min(neededMs, nearlyShare * longestMs))
   }
 
   /** Clients pause for `waitMs` before they try again, or give up, so a long line is not also flooded with retries. */

@@ -48,7 +48,8 @@ export class Place {
   readonly awaited: Set<number> = new Set()
   /** It awaits the end of a snapshot's pause, which has a time limit and holds back new transactions too. */
   isPaused = false
-  startedMs = 0
+  /** Set once it has started. */
+  noteEnd: (() => void) | undefined
   /** When it last sent a message or got a reply. */
   progressMs = 0
 
@@ -103,7 +104,7 @@ export class Admission {
 
   leave(place: Place): void {
     if (!this.#running.has(place)) return
-    this.#waiting.noteRun(this.#nowMs - place.startedMs, this.#running.size)
+    place.noteEnd?.()
     this.#release(place)
   }
 
@@ -135,7 +136,8 @@ export class Admission {
   }
 
   #start(place: Place): void {
-    place.startedMs = place.progressMs = this.#nowMs
+    place.noteEnd = this.#waiting.noteStart()
+    place.progressMs = this.#nowMs
     this.#running.add(place)
     this.#runningParts += place.parts
   }
