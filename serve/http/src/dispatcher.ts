@@ -188,12 +188,12 @@ export class Dispatcher {
     const run = (): Eventually<Outgoing> => this.#run(target, request, incoming, caller, startedMs)
     const arrival: Arrival = {
       connection,
-      timeoutMs: () => timeoutOf(target, incoming.url),
+      timeoutMs: () => request.entry?.leftMs ?? timeoutOf(target, incoming.url),
       onClose: (end) => incoming.onClose(end),
     }
     const runIn = (own: Intake): Eventually<Outgoing> =>
       andThen(own.enter(arrival), async (entry) => {
-        request.entry = entry
+        request.entry = { ...request.entry, ...entry }
         try {
           return await run()
         } finally {
@@ -201,8 +201,9 @@ export class Dispatcher {
         }
       })
     if (!follows) return runIn(intake!)
-    return andThen(ordered.enter(arrival), ({ leave }) => {
-      leave()
+    return andThen(ordered.enter(arrival), (entry) => {
+      entry.leave()
+      request.entry = entry
       return intake === undefined ? run() : runIn(intake)
     })
   }

@@ -94,6 +94,7 @@ export async function serve(t: TestContext, { router }: Shards, options: ServeOp
   const replies: string[] = []
   const onReply = (route: string): void => void replies.push(route)
   const api = new HttpApi({ access, clock, limits, onReply, onError: (error) => internalErrors.push(error) })
+  api.add(...routes)
   addStandardRoutes(api, router, {
     version: '1',
     nodes: () => nodes,
@@ -101,7 +102,6 @@ export async function serve(t: TestContext, { router }: Shards, options: ServeOp
     metrics: async () => [],
     ...options.info,
   })
-  api.add(...routes)
   const { host, port } = await api.listen({ network, address: { host: '127.0.0.1', port: 0 } })
   t.after(() => api.close())
   const send: TestServer['send'] = async (line, body, headers = {}) => {

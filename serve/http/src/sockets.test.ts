@@ -282,6 +282,37 @@ test('a wait shortens the timeout of a request, and gives none to a request with
   assert.ok(timeouts[2]! < 60_000)
 })
 
+test('a request that follows a waiting one has that wait deducted from its timeout', async (t) => {
+  const shards = await openShards(t)
+  const ordered = new Intake(shards.router.clock, { places: 1, hasRoom: () => false })
+  const gate = Promise.withResolvers<void>()
+  const timeouts: Record<string, number | undefined> = {}
+  const routeOf = (name: string, intake?: Intake) =>
+    route({
+      method: 'GET',
+      path: `/${name}`,
+      name,
+      summary: 'Note the timeout',
+      query: v.strictObject(callQuery),
+      reply: v.null(),
+      intake,
+      keepsOrder: intake === ordered,
+      async handle({ query }) {
+        timeouts[name] = query.timeout
+        await gate.promise
+        return { json: null }
+      },
+    })
+  const routes = [routeOf('first', ordered), routeOf('plain'), routeOf('costly', new Intake(shards.router.clock))]
+  const { socket, frames } = await open(t, await serve(t, shards, { routes }))
+  const names = ['first', 'first', 'plain', 'costly']
+  socket.send(Buffer.concat(names.map((name, id) => request(id, `GET /${name}?timeout=1m`))))
+  await until(() => ordered.waitingCount === 3)
+  gate.resolve()
+  await until(() => frames.length === 4)
+  assert.ok(timeouts.plain! < 60_000 && timeouts.costly! < 60_000, JSON.stringify(timeouts))
+})
+
 test('an idle connection is closed once its credentials are no longer valid', async (t) => {
   const server = await serve(t, await openShards(t), { limits: { requestMsMax: 1000 } })
   const { socket } = await open(t, server)
