@@ -10,6 +10,7 @@ import { drawChart } from '../harness/chart.ts'
 import { drawTimeline } from '../steady/timeline.ts'
 import { Cells } from './cells.ts'
 import { fleetBlock, fleetChart, fleetChartPath } from './fleet.ts'
+import { overloadBars } from './overload.ts'
 import type { Result, Results } from './results.ts'
 import { type RunName, runs } from './runs.ts'
 import { type Bar, type CellsByRun, coldBars, headlines, type Table, tables } from './tables.ts'
@@ -17,11 +18,23 @@ import { type Bar, type CellsByRun, coldBars, headlines, type Table, tables } fr
 export const pages: readonly string[] = ['README.md', 'docs/performance.md', 'docs/scale.md', 'docs/targets.md']
 export const generatedBlock: RegExp = /<!--figures:([\w-]+)-->\n.*?<!--\/figures-->/gs
 
-const charts = {
+interface Chart {
+  readonly title: string
+  readonly bars: readonly Bar[]
+  /** How to read the ratios, if they do not compare OrbitKV with a peer. */
+  readonly note?: string
+}
+
+const charts: Readonly<Record<string, Chart>> = {
   'docs/charts/headlines.svg': { title: 'OrbitKV against its peers', bars: headlines },
   'docs/charts/cold.svg': {
     title: 'Data larger than memory, uniform keys: each backend against the faster peer',
     bars: coldBars,
+  },
+  'docs/charts/overload.svg': {
+    title: 'Three nodes under overload',
+    bars: overloadBars,
+    note: 'Each bar is the acknowledged rate, as a share of the best rate with fewer callers.',
   },
 }
 
@@ -52,8 +65,8 @@ export function render(results: Results): Rendered {
       text.replace(generatedBlock, (_, name) => `<!--figures:${name}-->\n\n${blockOf(name)}\n\n<!--/figures-->`),
     )
   }
-  for (const [path, { title, bars }] of Object.entries(charts)) {
-    const chart = chartOf(title, bars, results, cells)
+  for (const [path, spec] of Object.entries(charts)) {
+    const chart = chartOf(spec, results, cells)
     if (chart !== undefined) files.set(path, chart)
   }
   if (results.steady !== undefined) {
@@ -109,7 +122,7 @@ function groupsOf(results: Results, textOf: (result: Result) => string | undefin
   return [...groups].sort(([, a], [, b]) => b.length - a.length).map(([text, names]) => [text, names.join(', ')])
 }
 
-function chartOf(title: string, bars: readonly Bar[], results: Results, cells: CellsByRun): string | undefined {
+function chartOf({ title, bars, note }: Chart, results: Results, cells: CellsByRun): string | undefined {
   const comparisons = bars.flatMap(({ workload, peer, run, comparison }) => {
     const ratio = cells[run].spread(comparison)
     return ratio === undefined ? [] : [{ part: '', name: workload, other: peer, ratio }]
@@ -121,6 +134,7 @@ function chartOf(title: string, bars: readonly Bar[], results: Results, cells: C
   const machines = [...new Set(sources.map(({ machine }) => machine))]
   return drawChart(title, {
     comparisons,
+    ...(note !== undefined && { note }),
     command:
       flaws === ''
         ? `npm run figures, at ${distinct(sources.map(({ commit }) => commit))}`

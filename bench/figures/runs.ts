@@ -99,6 +99,7 @@ const table = {
     seconds: 90,
   },
   'at-once': { args: 'at-once', peers: [], seconds: 90 },
+  overload: { args: 'overload', trialArgs: '--part puts --seconds 2', peers: [], seconds: 1200, isLong: true },
   size: {
     args: 'size --part mmap --keys 100000000',
     trialArgs: '--keys 50000',

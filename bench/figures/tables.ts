@@ -3,6 +3,7 @@
 import { median } from '../harness/statistics.ts'
 import { timelineTitle } from '../steady/trial.ts'
 import { type Cells, format, notRecorded, type Unit } from './cells.ts'
+import { overloadTable } from './overload.ts'
 import type { RunName } from './runs.ts'
 import { concurrencyTable, targetTables } from './targets.ts'
 
@@ -95,6 +96,7 @@ function intervalsText(steady: Cells, kind: string): string {
 export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   ...targetTables,
   concurrency: concurrencyTable,
+  overload: overloadTable,
 
   headlines: (cells) => ({
     caption: `A cluster of three nodes on one machine has a write p99 of ${cells.cluster.value('writes | p99 at half load', 'ms')} at half its peak rate.`,

@@ -116,9 +116,9 @@ function findingsOf(
   leaderChanges: number,
 ): Partial<Findings> {
   const nameOf = ({ callers }: Point): string => `${callers.toLocaleString('en')} callers`
-  // More callers often raise the rate, so each point is compared with the best of those before it.
+  // More callers often raise the rate, and so does optimized code, which only the last point is sure to have.
   const comparisons = points.slice(1).map((point, index): Comparison => {
-    const peak = Math.max(...points.slice(0, index + 1).map(({ perSecond }) => perSecond))
+    const peak = Math.max(...[...points.slice(0, index + 1), later].map(({ perSecond }) => perSecond))
     const ratios = [point.perSecond / peak]
     const sides = { ours: spreadOf([point.perSecond]), theirs: spreadOf([peak]), ratios, ratio: spreadOf(ratios) }
     return {
