@@ -42,9 +42,8 @@ export function writeAtomically(remote: Remote, write: AtomicWrite, options: Wri
 
 /** Whether one shard can check the order of these writes. Batches across shards wait for each other's locks anyway. */
 function isOnOneShard({ transport: { nodes } }: Remote, operations: readonly Operation[]): boolean {
-  const rangeOf = ({ key }: Operation) => nodes.hasShards && nodes.rangeOf(slotOfKey(decodeBytes(key)))
-  const first = operations[0] && rangeOf(operations[0])
-  return operations.length > 0 && nodes.checksOrder && operations.every((operation) => rangeOf(operation) === first)
+  const ranges = new Set(operations.map(({ key }) => nodes.hasShards && nodes.rangeOf(slotOfKey(decodeBytes(key)))))
+  return ranges.size === 1 && nodes.checksOrder
 }
 
 /** Adds the entries of any declared indexes, and sends the write. */
