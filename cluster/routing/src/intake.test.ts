@@ -149,3 +149,44 @@ test('callers who can all be served in time are not refused, although each waits
   await until(Promise.all(Array.from({ length: 900 }, caller)))
   assert.deepEqual(outcomes, new Set(['served']))
 })
+
+test('the excess is refused only near its deadline, and is told not to come back for the rest of its time', async () => {
+  const { clock, intake, request, until } = startWorker()
+  const refusals: { waitedMs: number; waitMs: number }[] = []
+  async function caller(): Promise<void> {
+    const startedMs = clock.monotonic()
+    const outcome = await request('crowd', 12_000)
+    if (typeof outcome !== 'string') refusals.push({ waitedMs: clock.monotonic() - startedMs, ...outcome.details })
+  }
+  const callers: Promise<void>[] = []
+  while (callers.length < 24_000) {
+    callers.push(...Array.from({ length: 400 }, caller))
+    await clock.advanceSettling(100)
+  }
+  await until(clock.sleep(4500))
+  assert.ok(intake.waitingCount > 18_000, `${intake.waitingCount}`)
+  await until(Promise.all(callers))
+  assert.ok(refusals.length > 12_000, `${refusals.length}`)
+  const waits = refusals.map(({ waitedMs }) => waitedMs).sort((one, other) => one - other)
+  assert.ok(waits[0] >= 11_000 && waits.at(-1)! < 12_500, `${waits[0]} to ${waits.at(-1)} ms`)
+  // The client's own timeout is 15 s.
+  const retryCount = refusals.filter(({ waitedMs, waitMs }) => waitedMs + waitMs < 15_000).length
+  assert.ok(retryCount < refusals.length / 20, `${retryCount}`)
+  assert.equal(intake.waitingCount, 0)
+})
+
+test('requests that were passed over start after all, once nothing with more time waits', async () => {
+  const { clock, counts, many, until } = startWorker()
+  const ends: (() => void)[] = []
+  const early = many(1000, 'early', 4000)
+  await clock.advanceSettling(20)
+  // With so much time in the line, and so much work, the first crowd soon has too little time.
+  const late = many(30_000, 'late', 8000, (end) => void ends.push(end))
+  await until(clock.sleep(3100))
+  const startedCount = counts.started
+  for (const end of ends) end()
+  await until(late)
+  await until(early)
+  assert.ok(counts.started > startedCount + 100, `${counts.started - startedCount}`)
+  assert.ok(counts.forNobody <= placesDefault, `${counts.forNobody}`)
+})

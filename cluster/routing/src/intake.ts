@@ -5,7 +5,7 @@
  * Invariants:
  * 1. A request waits only while many are in progress. The limit grows for as long as the worker has room, so requests that wait
  *    for a lock, a disk or another node keep no others out.
- * 2. The requests of a connection start in the order in which they arrived.
+ * 2. The requests of a connection start in the order in which they arrived, apart from those that give way in the line.
  */
 
 import type { Clock, Timer } from '@orbitkv/runtime'
@@ -68,12 +68,12 @@ export class Intake {
     this.#clock = clock
     this.#places = places
     this.#runningMax = places
-    this.#line = new WaitingLine(clock, places)
+    this.#line = new WaitingLine(clock, places, true)
     this.#hasRoom = hasRoom ?? (() => this.#busyShare < 1 / 2 || clock.monotonic() - this.#movedMs > stuckMs)
   }
 
   get waitingCount(): number {
-    return this.#line.length
+    return this.#line.unansweredCount
   }
 
   holdsBack(connection: unknown): boolean {
@@ -147,7 +147,7 @@ export class Intake {
     this.#runningMax = Math.max(this.#places, wanted)
     this.#startWaiting()
     this.#timer = undefined
-    if (this.#line.length > 0 || this.#running >= this.#places) this.#scheduleTick()
+    if (this.waitingCount > 0 || this.#running >= this.#places) this.#scheduleTick()
     else {
       this.#busyShare = 1
       this.#runningMax = this.#places

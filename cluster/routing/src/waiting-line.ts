@@ -1,7 +1,8 @@
 /**
  * The work that waits for a place on an overloaded worker. Groups take turns, and each group's work starts in arrival order.
  *
- * Invariant: nothing starts after its deadline. Work that would probably miss it gives way to work that has more time.
+ * Invariant: nothing starts after its deadline. Work that would probably miss it gives way to work that has more time, and may
+ * thus be overtaken by later work of its group, as it would be by a refusal and a retry.
  */
 
 import type { Clock } from '@orbitkv/runtime'
@@ -41,26 +42,39 @@ export class WaitingLine<Work extends Waiter> {
   readonly #places: number
   /** No group is empty, and the one that was served last comes last. */
   readonly #groups = new Map<unknown, Map<Work, Turn>>()
+  /** The excess that will not start, and whose refusal is not due yet. */
+  readonly #passedOver = new Map<Work, Turn>()
+  readonly #delaysRefusals: boolean
   readonly #refused: ((error: Error) => void)[] = []
+  /** Whether `#refused` includes work that was passed over. */
+  #refusesExcess = false
   #latestDeadlineMs = 0
   #meanRunMs = 0
   #endCount = 0
   /** How many pieces of work end while one runs, with it included. */
   #meanEndsPerRun = 0
 
-  /** `places` is the limit that refusals name. */
-  constructor(clock: Clock, places: number) {
+  /**
+   * `places` is the limit that refusals name. With `delaysRefusals`, the excess is refused only near its deadline. Its clients
+   * would otherwise send it again, with too little time left.
+   */
+  constructor(clock: Clock, places: number, delaysRefusals = false) {
+    this.#delaysRefusals = delaysRefusals
     this.#clock = clock
     this.#places = places
   }
 
+  /** Unlike `length`, this includes the work that only awaits its refusal. */
+  get unansweredCount(): number {
+    return this.length + this.#passedOver.size + this.#refused.length
+  }
+
   /** Resolves when the work may start. Fails with `routing.overloaded`. */
   join(work: Work): Promise<void> {
-    if (this.length >= lengthMax) throw this.#refusal(lengthMax)
+    if (this.unansweredCount >= lengthMax) throw this.#refusal(lengthMax)
     const spareMs = spareShare * (work.deadlineMs - this.#clock.monotonic())
     const turn = Object.assign(Promise.withResolvers<void>(), { spareMs })
-    this.#groups.set(work.group, (this.#groups.get(work.group) ?? new Map()).set(work, turn))
-    this.#latestDeadlineMs = Math.max(this.length++ > 0 ? this.#latestDeadlineMs : 0, work.deadlineMs)
+    this.#add(work, turn)
     return turn.promise
   }
 
@@ -68,7 +82,7 @@ export class WaitingLine<Work extends Waiter> {
   startNext(): Work | undefined {
     const nowMs = this.#clock.monotonic()
     for (const [work, turn] of this.#all()) {
-      if (this.#isLate(work, turn, nowMs)) this.refuse(work)
+      if (this.#isLate(work, turn, nowMs)) this.#drop(work, turn, nowMs)
       else {
         // It starts in a later turn. Otherwise work that fails at once could drain the whole line in this one.
         void this.#clock.turn().then(this.#take(work)?.resolve)
@@ -92,12 +106,19 @@ export class WaitingLine<Work extends Waiter> {
 
   refuseLate(): void {
     const nowMs = this.#clock.monotonic()
-    for (const [work, turn] of this.#all()) if (this.#isLate(work, turn, nowMs)) this.refuse(work)
+    for (const [work, turn] of this.#all()) if (this.#isLate(work, turn, nowMs)) this.#drop(work, turn, nowMs)
+    const hasNoOther = this.length === 0
+    for (const [work, turn] of this.#passedOver) {
+      const leftMs = work.deadlineMs - nowMs
+      if (leftMs <= turn.spareMs / 4) this.refuse(work)
+      else if (hasNoOther && leftMs > this.#meanRunMs && this.#passedOver.delete(work)) this.#add(work, turn)
+    }
   }
 
   /** Does nothing if the work no longer waits. */
   refuse(work: Work): void {
-    const turn = this.#take(work)
+    const turn = this.#take(work) ?? this.#passedOver.get(work)
+    if (this.#passedOver.delete(work)) this.#refusesExcess = true
     if (turn !== undefined && this.#refused.push(turn.reject) === 1) void this.#sendRefusals()
   }
 
@@ -109,12 +130,25 @@ export class WaitingLine<Work extends Waiter> {
     }
   }
 
+  #add(work: Work, turn: Turn): void {
+    this.#groups.set(work.group, (this.#groups.get(work.group) ?? new Map()).set(work, turn))
+    this.#latestDeadlineMs = Math.max(this.length++ > 0 ? this.#latestDeadlineMs : 0, work.deadlineMs)
+  }
+
+  #drop(work: Work, turn: Turn, nowMs: number): void {
+    if (this.#delaysRefusals && this.#hasExcess(nowMs)) {
+      this.#take(work)
+      this.#passedOver.set(work, turn)
+    } else this.refuse(work)
+  }
+
   async #sendRefusals(): Promise<void> {
     do {
       await this.#clock.turn()
       const error = this.#refusal(this.#places)
       for (const reject of this.#refused.splice(0, refusalsPerTurn)) reject(error)
     } while (this.#refused.length > 0)
+    this.#refusesExcess = false
   }
 
   /** The mean time between the ends of two pieces of work. */
@@ -126,17 +160,20 @@ export class WaitingLine<Work extends Waiter> {
     for (const group of this.#groups.values()) yield* group
   }
 
+  #hasExcess(nowMs: number): boolean {
+    return this.#meanGapMs * this.unansweredCount > excessFactor * (this.#latestDeadlineMs - nowMs)
+  }
+
   /** If nobody in the line has time to spare, as at the end of a burst, a refusal would help nobody. */
   #isLate({ deadlineMs }: Work, { spareMs }: Turn, nowMs: number): boolean {
     const longestMs = this.#latestDeadlineMs - nowMs
-    const hasExcess = this.#meanGapMs * this.length > excessFactor * longestMs
-    const neededMs = hasExcess ? Math.max(runFactor * this.#meanRunMs, spareMs) : this.#meanRunMs
+    const neededMs = this.#hasExcess(nowMs) ? Math.max(runFactor * this.#meanRunMs, spareMs) : this.#meanRunMs
     return deadlineMs - nowMs <= Math.max(0, Math.min(neededMs, nearlyShare * longestMs))
   }
 
   /** Clients pause for `waitMs` before they try again, or give up, so a long line is not also flooded with retries. */
   #refusal(max: number): Error {
-    const backlogMs = this.#meanGapMs * (this.length + this.#refused.length)
+    const backlogMs = this.#refusesExcess ? Infinity : this.#meanGapMs * this.unansweredCount
     return routingErrors.overloaded({ max, waitMs: Math.min(Math.ceil(backlogMs / 2), waitMsMax) })
   }
 
