@@ -10,6 +10,7 @@ import { promisify } from 'node:util'
 import { utf8 } from '@orbitkv/codecs'
 import { type ClusterNode, fields, route } from '@orbitkv/http'
 import { collect, openShards, serve, textOf, until } from '@orbitkv/http/suite'
+import { routingErrors } from '@orbitkv/routing'
 import * as v from 'valibot'
 import { clientOf, proxyTo, testBoth } from './client-suite.ts'
 
@@ -54,6 +55,25 @@ test('a slow call leaves a node that says that it is not ready', async (t) => {
   await until(() => healthy.calls.length === 1)
   healthy.calls[0]!.finish()
   assert.deepEqual([await slow, stuck.calls.length], ['done', 1])
+})
+
+test('a client stays with a node that asks for a pause, and leaves one that refuses without naming one', async (t) => {
+  const shards = await openShards(t)
+  const refusals = [{ max: 1, waitMs: 1 }, { max: 1, waitMs: 1 }, { max: 1 }]
+  const tried: string[] = []
+  function serveAs(name: string) {
+    function handle() {
+      tried.push(name)
+      if (refusals.length > 0) throw routingErrors.overloaded(refusals.shift())
+      return { json: 'done' }
+    }
+    return serve(t, shards, {
+      routes: [route({ ...slowCall, name: 'slow', summary: 'Refuse', reply: v.string(), handle })],
+    })
+  }
+  const db = await clientOf(t, [(await serveAs('first')).url, (await serveAs('second')).url])
+  assert.equal(await db.api.call(slowCall), 'done')
+  assert.deepEqual(tried, ['first', 'first', 'first', 'second'])
 })
 
 test('a server that stops answers its calls first, and refuses the others as not run', async (t) => {

@@ -376,7 +376,9 @@ export class Transport implements Api {
       if (!this.#credentials.noteExpired(authorization)) return error
       return new ServerError({ ...error, message: error.message, retry: 'now' })
     }
-    if (!isTransient(error) || (error instanceof ServerError && error.status === 429)) return error
+    // A node that names a pause is busy or has a locked key, and the others would only pass its requests on to it.
+    if (!isTransient(error) || (error instanceof ServerError && (error.status === 429 || error.details.waitMs)))
+      return error
     this.nodes.failOver(link)
     this.#discoveredAtMs = -Infinity
     return error
