@@ -1,7 +1,7 @@
 /** Sends conditional writes of several keys: the commits of batches, transactions and merges. */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
-import { decodeBytes, type JsonBytes, type NamedKeyspace, type Operation } from './encoding.ts'
+import { type JsonBytes, keyOf, type NamedKeyspace, type Operation } from './encoding.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Remote } from './reader.ts'
 import type { WriteOptions } from './types.ts'
@@ -42,8 +42,12 @@ export function writeAtomically(remote: Remote, write: AtomicWrite, options: Wri
 
 /** Whether one shard can check the order of these writes. Batches across shards wait for each other's locks anyway. */
 function isOnOneShard({ transport: { nodes } }: Remote, operations: readonly Operation[]): boolean {
-  const ranges = new Set(operations.map(({ key }) => nodes.hasShards && nodes.rangeOf(slotOfKey(decodeBytes(key)))))
-  return ranges.size === 1 && nodes.checksOrder
+  const rangeOf = (operation: Operation) => nodes.hasShards && nodes.rangeOf(slotOfKey(keyOf(operation)))
+  return (
+    nodes.checksOrder &&
+    operations.length > 0 &&
+    operations.every((operation) => rangeOf(operation) === rangeOf(operations[0]!))
+  )
 }
 
 /** Adds the entries of any declared indexes, and sends the write. */
@@ -65,7 +69,7 @@ export async function sendWrite(
 ): Promise<Written> {
   const { operations } = body
   if (operations.some(({ keyspace }) => keyspace !== undefined)) transport.requireUpgraded('a typed keyspace')
-  const key = operations[0] && decodeBytes(operations[0].key)
+  const key = operations[0] && keyOf(operations[0])
   try {
     return await transport.write<Written>({ method: 'POST', path: '/v1/txn', key, body, headers }, options)
   } catch (error) {

@@ -131,6 +131,11 @@ export function decodeBytes(json: JsonBytes = ''): ReadBytes {
   return isText ? (encodeText(json) as ReadBytes) : fromLatin1(atob(json.base64))
 }
 
+/** A key that is text stays text, which is cheaper to hash and to route. */
+export function keyOf({ key }: Pick<Operation, 'key'>): Bytes {
+  return typeof key === 'string' ? key : decodeBytes(key)
+}
+
 /**
  * Copies a value out of a reply, so that keeping it does not keep the reply, and so that a typed array can view it. The
  * copy starts at a multiple of 8. Node takes a small one from its pool, which is much faster than a new buffer.
@@ -168,8 +173,15 @@ export function putOperation(
   checkNames(options, keyspace ? 'a buffered typed put' : 'a buffered put', isStrict)
   checkExpiry(options)
   const { ttl, lease } = options
-  const kept = keyspace && keepsExpiry(options) && { keepExpiry: true }
-  return { op: 'put', keyspace, key: encodeBytes(key, 'key'), value: encodeBytes(value, 'value'), ttl, lease, ...kept }
+  const put = {
+    op: 'put',
+    keyspace,
+    key: encodeBytes(key, 'key'),
+    value: encodeBytes(value, 'value'),
+    ttl,
+    lease,
+  } as const
+  return keyspace && keepsExpiry(options) ? { ...put, keepExpiry: true } : put
 }
 
 /** The server applies only the last operation of a key, so one with `keepExpiry` takes over what an earlier one has set. */

@@ -14,7 +14,7 @@
 
 import { hasCode, raceAbort } from '@orbitkv/base'
 import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
-import { decodeBytes, type NamedKeyspace, type Operation, toBytes } from './encoding.ts'
+import { keyOf, type NamedKeyspace, type Operation, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { Bytes, CallOptions } from './types.ts'
 
@@ -27,7 +27,7 @@ export type WriteKind = 'single' | 'batch' | 'indexed' | 'merge' | 'commit'
 export class Turn {
   readonly kind: WriteKind
   /** The hashes of the keys that it writes. */
-  readonly hashes: number[] = []
+  hashes: number[] = []
   /** The turns that follow each other share the time of their last success. */
   readonly queue: { movedMs: number }
   /** The name that its request has given to the shard. */
@@ -119,17 +119,15 @@ export class KeyTurns {
     name?: string,
   ): Promise<Result> {
     const { signal } = options
-    const hashes = keys.map(({ keyspace, key }) => hashOf(keyspace, typeof key === 'string' ? key : decodeBytes(key)))
+    const hashes = keys.map((operation) => hashOf(operation.keyspace, keyOf(operation)))
     // A transaction would conflict with every merge and transaction that it waited for.
-    const earlier = [...new Set(hashes.flatMap((hash) => this.last.get(hash) ?? []))].filter(
-      (turn) => kind !== 'commit' || turn.kind !== 'merge',
+    const earlier = [...new Set(hashes.map((hash) => this.last.get(hash)))].filter(
+      (turn): turn is Turn => turn !== undefined && (kind !== 'commit' || turn.kind !== 'merge'),
     )
     const turn = new Turn(this, kind, earlier)
     turn.name = name
-    for (const hash of kind === 'commit' ? [] : hashes) {
-      turn.hashes.push(hash)
-      this.last.set(hash, turn)
-    }
+    if (kind !== 'commit') turn.hashes = hashes
+    for (const hash of turn.hashes) this.last.set(hash, turn)
     if (earlier.length > 0 || readsFirst(turn)) this.unsent.add(turn)
     // Such writes would conflict with each other, so their wait for each other is not part of their timeouts.
     const isPatient = earlier.length === 0 || (readsFirst(turn) && earlier.every(readsFirst))
