@@ -190,3 +190,18 @@ test('requests that were passed over start after all, once nothing with more tim
   assert.ok(counts.started > startedCount + 100, `${counts.started - startedCount}`)
   assert.ok(counts.forNobody <= placesDefault, `${counts.forNobody}`)
 })
+
+test('a long turn of the event loop does not let a whole burst in', () => {
+  const clock = new SimulatedClock()
+  let stalledMs = 0
+  const intake = new Intake(
+    Object.create(clock, {
+      after: { value: (ms: number, run: () => void) => clock.after(ms, run) },
+      monotonic: { value: () => clock.monotonic() + stalledMs },
+    }),
+  )
+  for (let index = 0; index < placesDefault; index++) void intake.enter({ timeoutMs: () => 10_000 })
+  stalledMs = 600
+  for (let index = 0; index < 1000; index++) void intake.enter({ timeoutMs: () => 10_000 })
+  assert.equal(intake.waitingCount, 1000)
+})

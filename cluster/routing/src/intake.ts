@@ -26,8 +26,8 @@ export interface IntakeOptions {
   /** This many requests run whatever the load is. */
   readonly places?: number
   /**
-   * By default, a worker has room while the running requests are stuck, or its event loop is mostly on time. It learns the
-   * latter only once a request waits.
+   * By default, a worker has room while its event loop is mostly on time, which it learns only once a request waits. The limit
+   * then also grows while the running requests are stuck.
    */
   readonly hasRoom?: () => boolean
 }
@@ -53,6 +53,7 @@ export class Intake {
   readonly #places: number
   readonly #line: WaitingLine<Waiter>
   readonly #hasRoom: () => boolean
+  readonly #seemsStuck: () => boolean
   /** By connection. It includes the requests that have left the line, and start in the next turn. */
   readonly #unstarted = new Map<unknown, number>()
   #running = 0
@@ -69,7 +70,8 @@ export class Intake {
     this.#places = places
     this.#runningMax = places
     this.#line = new WaitingLine(clock, places, true)
-    this.#hasRoom = hasRoom ?? (() => this.#busyShare < 1 / 2 || clock.monotonic() - this.#movedMs > stuckMs)
+    this.#hasRoom = hasRoom ?? (() => this.#busyShare < 1 / 2)
+    this.#seemsStuck = () => hasRoom === undefined && clock.monotonic() - this.#movedMs > stuckMs
   }
 
   get waitingCount(): number {
@@ -143,7 +145,8 @@ export class Intake {
       this.#sweepAtMs = nowMs + sweepMs
       this.#line.refuseLate()
     }
-    const wanted = this.#hasRoom() ? this.#running + growthShare * this.#places : this.#runningMax / 2
+    // Long turns of the event loop make requests seem stuck too. So that only raises the limit, by one step in each turn.
+    const wanted = this.#hasRoom() || this.#seemsStuck() ? this.#running + growthShare * this.#places : this.#runningMax / 2
     this.#runningMax = Math.max(this.#places, wanted)
     this.#startWaiting()
     this.#timer = undefined
