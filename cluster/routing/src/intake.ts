@@ -6,6 +6,7 @@
  * 1. A request waits only while many are in progress. The limit grows for as long as the worker has room, so requests that wait
  *    for a lock, a disk or another node keep no others out.
  * 2. The requests of a connection start in the order in which they arrived, apart from those that give way in the line.
+ *    One with `keepsOrder` never starts once it has given way.
  */
 
 import type { Clock, Timer } from '@orbitkv/runtime'
@@ -39,7 +40,7 @@ export interface IntakeEntry {
   leave(): void
 }
 
-export interface Arrival {
+export interface Arrival extends Pick<Waiter, 'keepsOrder'> {
   /** Requests with the same value share their turns. */
   readonly connection?: unknown
   /** It is called only for a request that waits. */
@@ -91,9 +92,9 @@ export class Intake {
   }
 
   async #wait(arrival: Arrival): Promise<IntakeEntry> {
-    const { connection } = arrival
+    const { connection, keepsOrder } = arrival
     const deadlineMs = this.#clock.monotonic() + (arrival.timeoutMs() ?? timeoutMsDefault)
-    const waiter = { deadlineMs, group: connection }
+    const waiter = { deadlineMs, group: connection, keepsOrder }
     const turn = this.#line.join(waiter)
     this.#count(connection, 1)
     arrival.onClose?.(() => this.#line.refuse(waiter))

@@ -12,6 +12,8 @@ export interface Waiter {
   /** On the monotonic clock. */
   readonly deadlineMs: number
   readonly group?: unknown
+  /** It must not start after later work of its group, so it is refused as soon as it gives way. */
+  readonly keepsOrder?: boolean | undefined
 }
 
 interface Turn extends PromiseWithResolvers<void> {
@@ -136,7 +138,7 @@ export class WaitingLine<Work extends Waiter> {
   }
 
   #drop(work: Work, turn: Turn, nowMs: number): void {
-    if (this.#delaysRefusals && this.#hasExcess(nowMs)) {
+    if (this.#delaysRefusals && work.keepsOrder !== true && this.#hasExcess(nowMs)) {
       this.#take(work)
       this.#passedOver.set(work, turn)
     } else this.refuse(work)

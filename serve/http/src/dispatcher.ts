@@ -186,13 +186,14 @@ export class Dispatcher {
     const follows = intake !== ordered && connection !== undefined && ordered?.holdsBack(connection) === true
     if (intake === undefined && !follows) return this.#run(target, request, incoming, caller, startedMs)
     const run = (): Eventually<Outgoing> => this.#run(target, request, incoming, caller, startedMs)
-    const arrival: Arrival = {
+    const arrivalAt = (line: Intake): Arrival => ({
       connection,
+      keepsOrder: line === ordered,
       timeoutMs: () => request.entry?.leftMs ?? timeoutOf(target, incoming.url),
       onClose: (end) => incoming.onClose(end),
-    }
+    })
     const runIn = (own: Intake): Eventually<Outgoing> =>
-      andThen(own.enter(arrival), async (entry) => {
+      andThen(own.enter(arrivalAt(own)), async (entry) => {
         request.entry = { ...request.entry, ...entry }
         try {
           return await run()
@@ -201,7 +202,7 @@ export class Dispatcher {
         }
       })
     if (!follows) return runIn(intake!)
-    return andThen(ordered.enter(arrival), (entry) => {
+    return andThen(ordered.enter(arrivalAt(ordered)), (entry) => {
       entry.leave()
       request.entry = entry
       return intake === undefined ? run() : runIn(intake)

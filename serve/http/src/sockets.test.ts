@@ -7,6 +7,7 @@ import { type TestContext, test } from 'node:test'
 import { MiB, Random, seedsFor } from '@orbitkv/base'
 import { copyKey, copyValue, putChange } from '@orbitkv/engine'
 import { Intake, slotOf } from '@orbitkv/routing'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import {
   ByteReader,
   ByteWriter,
@@ -311,6 +312,44 @@ test('a request that follows a waiting one has that wait deducted from its timeo
   gate.resolve()
   await until(() => frames.length === 4)
   assert.ok(timeouts.plain! < 60_000 && timeouts.costly! < 60_000, JSON.stringify(timeouts))
+})
+
+test('a request that keeps its order never runs after a later one of its connection', async (t) => {
+  const clock = new SimulatedClock()
+  const intake = new Intake(clock, { places: 1, hasRoom: () => false })
+  const workMs = 100
+  const started: number[] = []
+  const ordered = route({
+    method: 'GET',
+    path: '/ordered/{id}',
+    name: 'ordered',
+    summary: 'Note the start',
+    query: v.strictObject(callQuery),
+    reply: v.null(),
+    intake,
+    keepsOrder: true,
+    async handle(request) {
+      started.push(Number(request.param('id')))
+      await clock.sleep(workMs)
+      return { json: null }
+    },
+  })
+  const { socket, frames } = await open(t, await serve(t, await openShards(t), { routes: [ordered] }))
+  const ids = Array.from({ length: 200 }, (_, id) => id)
+  // The line has an excess, so the first half gives way to the second once it has used three quarters of its time.
+  socket.send(Buffer.concat(ids.map((id) => request(id, `GET /ordered/${id}?timeout=${id < 100 ? 4000 : 8000}`))))
+  await until(() => intake.waitingCount === ids.length - 1)
+  while (started.at(-1)! < 100) await clock.advanceSettling(workMs / 2)
+  const waiting = ids.filter((id) => id > started.at(-1)!)
+  socket.send(Buffer.concat([...waiting.map((id) => frame(frameTypes.cancel, id)), frame(frameTypes.ping, 0)]))
+  await until(() => frames.some(({ type }) => type === frameTypes.pong))
+  while (intake.waitingCount > 0) await clock.advanceSettling(workMs / 2)
+  await clock.advanceSettling(2 * workMs)
+  await until(() => frames.filter(({ type }) => type === frameTypes.reply).length === ids.length - waiting.length)
+  assert.deepEqual(
+    started,
+    started.toSorted((one, other) => one - other),
+  )
 })
 
 test('an idle connection is closed once its credentials are no longer valid', async (t) => {
