@@ -205,3 +205,23 @@ test('a long turn of the event loop does not let a whole burst in', () => {
   for (let index = 0; index < 1000; index++) void intake.enter({ timeoutMs: () => 10_000 })
   assert.equal(intake.waitingCount, 1000)
 })
+
+for (const [burstMs, timeoutMs] of [
+  [5000, 10_000],
+  [12_000, 15_000],
+]) {
+  test(`a burst of ${burstMs} ms succeeds within ${timeoutMs} ms, although each attempt has only 4 s`, async () => {
+    const { clock, request, until } = startWorker()
+    const deadlineMs = clock.monotonic() + timeoutMs
+    async function caller(): Promise<boolean> {
+      for (;;) {
+        const outcome = await request('crowd', 4000)
+        if (typeof outcome === 'string') return clock.monotonic() <= deadlineMs
+        if (clock.monotonic() + outcome.details.waitMs >= deadlineMs) return false
+        await clock.sleep(outcome.details.waitMs)
+      }
+    }
+    const outcomes = await until(Promise.all(Array.from({ length: burstMs / workMs }, caller)))
+    assert.equal(outcomes.filter((isServed) => !isServed).length, 0)
+  })
+}

@@ -147,7 +147,8 @@ export class Intake {
       this.#line.refuseLate()
     }
     // Long turns of the event loop make requests seem stuck too. So that only raises the limit, by one step in each turn.
-    const wanted = this.#hasRoom() || this.#seemsStuck() ? this.#running + growthShare * this.#places : this.#runningMax / 2
+    const wanted =
+      this.#hasRoom() || this.#seemsStuck() ? this.#running + growthShare * this.#places : this.#runningMax / 2
     this.#runningMax = Math.max(this.#places, wanted)
     this.#startWaiting()
     this.#timer = undefined

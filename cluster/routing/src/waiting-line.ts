@@ -35,6 +35,8 @@ const nearlyShare = 0.8
 const excessFactor = 1.25
 /** A client that is asked to wait past its own timeout gives up at once, and its caller would come back all the sooner. */
 const waitMsMax = 8000
+/** Clients give most attempts this timeout, and have time for several. A longer one is nearly all the time that they have. */
+const attemptMs = 4000
 /** Refusals come in thousands, and their callers must not block the event loop. */
 const refusalsPerTurn = 256
 
@@ -48,8 +50,8 @@ export class WaitingLine<Work extends Waiter> {
   readonly #passedOver = new Map<Work, Turn>()
   readonly #delaysRefusals: boolean
   readonly #refused: ((error: Error) => void)[] = []
-  /** Whether `#refused` includes work that was passed over. */
-  #refusesExcess = false
+  /** While `#refused` includes work that was passed over: the pause that keeps it from returning with too little time. */
+  #waitMsMin = 0
   #latestDeadlineMs = 0
   #meanRunMs = 0
   #endCount = 0
@@ -120,8 +122,9 @@ export class WaitingLine<Work extends Waiter> {
   /** Does nothing if the work no longer waits. */
   refuse(work: Work): void {
     const turn = this.#take(work) ?? this.#passedOver.get(work)
-    if (this.#passedOver.delete(work)) this.#refusesExcess = true
-    if (turn !== undefined && this.#refused.push(turn.reject) === 1) void this.#sendRefusals()
+    if (turn === undefined) return
+    if (this.#passedOver.delete(work)) this.#waitMsMin = Math.max(0, turn.spareMs / spareShare - attemptMs) / 2
+    if (this.#refused.push(turn.reject) === 1) void this.#sendRefusals()
   }
 
   /** Fails the work for which `errorOf` returns an error. */
@@ -150,7 +153,7 @@ export class WaitingLine<Work extends Waiter> {
       const error = this.#refusal(this.#places)
       for (const reject of this.#refused.splice(0, refusalsPerTurn)) reject(error)
     } while (this.#refused.length > 0)
-    this.#refusesExcess = false
+    this.#waitMsMin = 0
   }
 
   /** The mean time between the ends of two pieces of work. */
@@ -175,8 +178,8 @@ export class WaitingLine<Work extends Waiter> {
 
   /** Clients pause for `waitMs` before they try again, or give up, so a long line is not also flooded with retries. */
   #refusal(max: number): Error {
-    const backlogMs = this.#refusesExcess ? Infinity : this.#meanGapMs * this.unansweredCount
-    return routingErrors.overloaded({ max, waitMs: Math.min(Math.ceil(backlogMs / 2), waitMsMax) })
+    const waitMs = Math.max(this.#waitMsMin, (this.#meanGapMs * this.unansweredCount) / 2)
+    return routingErrors.overloaded({ max, waitMs: Math.min(Math.ceil(waitMs), waitMsMax) })
   }
 
   #take(work: Work): Turn | undefined {
