@@ -225,3 +225,26 @@ for (const [burstMs, timeoutMs] of [
     assert.equal(outcomes.filter((isServed) => !isServed).length, 0)
   })
 }
+
+test('on a busy worker, the requests of a shard that is down delay no others', async () => {
+  const clock = new SimulatedClock()
+  const lateClock = Object.create(clock, {
+    after: { value: (ms: number, run: () => void) => clock.after(3 * ms, run) },
+    monotonic: { value: () => clock.monotonic() },
+    turn: { value: () => clock.turn() },
+  })
+  const intake = new Intake(lateClock, { places: 512 })
+  const waits: number[] = []
+  async function request(isStuck: boolean): Promise<void> {
+    const { leftMs = 4000, leave } = await intake.enter({ timeoutMs: () => 4000 })
+    if (!isStuck) waits.push(4000 - leftMs)
+    await clock.sleep(isStuck ? leftMs : 5)
+    leave()
+  }
+  for (let step = 0; step < 1000; step++) {
+    for (let index = 0; index < 6; index++) request(index % 2 === 0).catch(() => {})
+    await clock.advanceSettling(6)
+  }
+  assert.equal(waits.length, 3000)
+  assert.ok(Math.max(...waits) < 50, `${Math.max(...waits)}`)
+})

@@ -3,8 +3,8 @@
  * refused or abandoned has cost almost nothing. Connections take turns.
  *
  * Invariants:
- * 1. A request waits only while many are in progress. The limit grows for as long as the worker has room, so requests that wait
- *    for a lock, a disk or another node keep no others out.
+ * 1. A request waits only while many are in progress. The limit grows for as long as the worker has room, and a request that many
+ *    have overtaken stops counting. So requests that wait for a lock, a disk or another node keep no others out.
  * 2. The requests of a connection start in the order in which they arrived, apart from those that give way in the line.
  *    One with `keepsOrder` never starts once it has given way.
  */
@@ -22,6 +22,10 @@ const sweepMs = 250
 const busyWindowMs = 100
 /** If no request has ended for this time, it is other work that keeps the worker busy. */
 const stuckMs = 500
+/** A request stops counting once this many have overtaken it, and it has run for this time and this multiple of the mean. */
+const overtakersMin = 32
+const overtakenMs = 250
+const overtakenFactor = 4
 
 export interface IntakeOptions {
   /** This many requests run whatever the load is. */
@@ -49,12 +53,22 @@ export interface Arrival extends Pick<Waiter, 'keepsOrder'> {
   onClose?(end: () => void): void
 }
 
+interface Run {
+  /** How many requests started before it. */
+  readonly index: number
+  readonly startedMs: number
+}
+
 export class Intake {
   readonly #clock: Clock
   readonly #places: number
   readonly #line: WaitingLine<Waiter>
   readonly #hasRoom: () => boolean
-  readonly #seemsStuck: () => boolean
+  /** A given `hasRoom` knows better which requests are stuck. */
+  readonly #detectsStuck: boolean
+  /** The requests that have started and still count, oldest first. */
+  readonly #runs = new Set<Run>()
+  #startCount = 0
   /** By connection. It includes the requests that have left the line, and start in the next turn. */
   readonly #unstarted = new Map<unknown, number>()
   #running = 0
@@ -72,7 +86,7 @@ export class Intake {
     this.#runningMax = places
     this.#line = new WaitingLine(clock, places, true)
     this.#hasRoom = hasRoom ?? (() => this.#busyShare < 1 / 2)
-    this.#seemsStuck = () => hasRoom === undefined && clock.monotonic() - this.#movedMs > stuckMs
+    this.#detectsStuck = hasRoom === undefined
   }
 
   get waitingCount(): number {
@@ -117,15 +131,26 @@ export class Intake {
   /** Returns the function that frees the place. */
   #started(): () => void {
     const noteEnd = this.#line.noteStart()
-    if (this.#running === 1) this.#movedMs = this.#clock.monotonic()
-    let hasLeft = false
+    const run = { index: this.#startCount++, startedMs: this.#clock.monotonic() }
+    this.#runs.add(run)
+    if (this.#running === 1) this.#movedMs = run.startedMs
     return () => {
-      if (hasLeft) return
-      hasLeft = true
+      if (!this.#runs.delete(run)) return
       this.#movedMs = this.#clock.monotonic()
       this.#running--
       noteEnd()
       this.#startWaiting()
+    }
+  }
+
+  /** Under overload all requests are slow. One that many later ones have overtaken by far waits for something else. */
+  #releaseOvertaken(nowMs: number): void {
+    const slowMs = Math.max(overtakenMs, overtakenFactor * this.#line.meanRunMs)
+    for (const run of this.#runs) {
+      const overtakerCount = this.#startCount - run.index - this.#runs.size
+      if (overtakerCount < overtakersMin || nowMs - run.startedMs < slowMs) return
+      this.#runs.delete(run)
+      this.#running--
     }
   }
 
@@ -146,9 +171,10 @@ export class Intake {
       this.#sweepAtMs = nowMs + sweepMs
       this.#line.refuseLate()
     }
+    if (this.#detectsStuck) this.#releaseOvertaken(nowMs)
     // Long turns of the event loop make requests seem stuck too. So that only raises the limit, by one step in each turn.
-    const wanted =
-      this.#hasRoom() || this.#seemsStuck() ? this.#running + growthShare * this.#places : this.#runningMax / 2
+    const seemsStuck = this.#detectsStuck && nowMs - this.#movedMs > stuckMs
+    const wanted = this.#hasRoom() || seemsStuck ? this.#running + growthShare * this.#places : this.#runningMax / 2
     this.#runningMax = Math.max(this.#places, wanted)
     this.#startWaiting()
     this.#timer = undefined

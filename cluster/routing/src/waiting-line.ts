@@ -73,6 +73,10 @@ export class WaitingLine<Work extends Waiter> {
     return this.length + this.#passedOver.size + this.#refused.length
   }
 
+  get meanRunMs(): number {
+    return this.#meanRunMs
+  }
+
   /** Resolves when the work may start. Fails with `routing.overloaded`. */
   join(work: Work): Promise<void> {
     if (this.unansweredCount >= lengthMax) throw this.#refusal(lengthMax)
