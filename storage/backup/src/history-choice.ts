@@ -8,6 +8,7 @@ import { divergenceOf, lastSeenLive } from './divergence.ts'
 import { backupErrors } from './errors.ts'
 import type { StoreListing } from './listing.ts'
 import { type Divergence, isComplete, type Lag, type Manifest, sequenceOf } from './manifest.ts'
+import { retryMisses } from './miss.ts'
 import { type Moment, planRestore } from './plan.ts'
 
 /** The last manifest of one history, and the full backup that starts the next. */
@@ -18,19 +19,51 @@ export interface HistoryChange extends Divergence {
   readonly liveUntil: number
 }
 
-/** Newest first, back to the first chain that was complete at `since`. It reads both ends of each chain. */
-export function* historyChanges(listing: StoreListing, since = 0): Generator<HistoryChange> {
-  for (let end = listing.keys.length - 1; end > 0; end--) {
+/** The first and last index of a chain in its listing, and its full backup. */
+interface ListedChain {
+  readonly start: number
+  readonly end: number
+  readonly full: Manifest
+}
+
+/** A restore of the newest state looks for abandoned writes in this many chains, so that its reads stay bounded. */
+const warnedChainsMax = 7
+
+/** Newest first, from the manifest at `from`. It reads both ends of each chain. */
+function* chainsOf(listing: StoreListing, from = listing.keys.length - 1): Generator<ListedChain> {
+  for (let end = from; end >= 0; end--) {
     const start = listing.chainStart(end)
-    const next = start <= end ? listing.at(start) : undefined
-    if (next === undefined) continue
-    if (next.finishedAt < since) return
+    const full = start <= end ? listing.at(start) : undefined
+    if (full === undefined) continue
+    yield { start, end, full }
     end = start
-    if (next.follows) continue
-    const earlier = listing.select(listing.keys.slice(Math.max(0, start - 2), start)).manifests
-    const divergence = divergenceOf(next, earlier)
-    if (divergence !== undefined) yield { ...divergence, last: earlier.at(-1)!, next, liveUntil: lastSeenLive(earlier) }
   }
+}
+
+function changeBefore(listing: StoreListing, { start, full: next }: ListedChain): HistoryChange | undefined {
+  if (next.follows) return undefined
+  const earlier = listing.select(listing.keys.slice(Math.max(0, start - 2), start)).manifests
+  const divergence = divergenceOf(next, earlier)
+  return divergence && { ...divergence, last: earlier.at(-1)!, next, liveUntil: lastSeenLive(earlier) }
+}
+
+/** Newest first, back to the first chain that was complete at `since`. */
+export function* historyChanges(listing: StoreListing, since = 0): Generator<HistoryChange> {
+  for (const chain of chainsOf(listing)) {
+    if (chain.full.finishedAt < since) return
+    const change = changeBefore(listing, chain)
+    if (change !== undefined) yield change
+  }
+}
+
+/** Reads what a search of all chains needs. That search would otherwise start over at each miss. */
+export async function readChainEnds(listing: StoreListing): Promise<void> {
+  const readChain = (end: number): number => {
+    const [chain] = chainsOf(listing, end)
+    if (chain !== undefined) changeBefore(listing, chain)
+    return chain?.start ?? 0
+  }
+  for (let start = listing.keys.length; start > 0; ) start = await retryMisses(() => readChain(start - 1))
 }
 
 /** The number of the last manifest that a restore to this point may use. */
@@ -79,16 +112,12 @@ function finishedFrom(listing: StoreListing, time: number): Manifest[] {
   return listing.select(listing.keys.slice(start, end + 2)).manifests.filter(({ finishedAt }) => finishedAt >= time)
 }
 
-/** The first and last index of each chain, newest first, back to the first whose full backup finished before `time`. */
-function chainsSince(listing: StoreListing, time: number): { start: number; end: number }[] {
-  const chains: { start: number; end: number }[] = []
-  for (let end = listing.keys.length - 1; end >= 0; end--) {
-    const start = listing.chainStart(end)
-    const full = start <= end ? listing.at(start) : undefined
-    if (full === undefined) continue
-    chains.push({ start, end })
-    if (full.finishedAt < time) break
-    end = start
+/** Newest first, back to the first chain whose full backup finished before `time`. */
+function chainsSince(listing: StoreListing, time: number): ListedChain[] {
+  const chains: ListedChain[] = []
+  for (const chain of chainsOf(listing)) {
+    chains.push(chain)
+    if (chain.full.finishedAt < time) break
   }
   return chains
 }
@@ -132,9 +161,12 @@ export function momentOfRevision(listing: StoreListing, revision: number): Momen
     : { revision }
 }
 
-/** Says of each abandoned history that it has writes which the next one lacks. */
+/** Says of each recently abandoned history that it has writes which the next one lacks. */
 export function describeAbandoned(listing: StoreListing): string[] {
-  return [...historyChanges(listing)]
+  const chains: ListedChain[] = []
+  for (const chain of chainsOf(listing)) if (chains.push(chain) === warnedChainsMax) break
+  return chains
+    .flatMap((chain) => changeBefore(listing, chain) ?? [])
     .filter(isAbandoning)
     .map(
       ({ last, next }) =>

@@ -54,6 +54,26 @@ for (const days of [1, 30]) {
   })
 }
 
+test('a restore that looks for other histories does not start over for each chain', async (t) => {
+  const chainCount = 40
+  const fixture = new Fixture({ random: new Random(1) })
+  await fixture.open()
+  for (let count = 0; count < chainCount; count++) {
+    await fixture.write()
+    await fixture.backUp('full')
+  }
+  await fixture.store.close()
+  const { vault, clock, newest } = fixture
+  const options = { vault, clock, randomUint32: () => 1, path: '/restored', onWarning: assert.fail }
+  const reads = t.mock.method(vault, 'readManifest').mock
+  const steps = t.mock.method(StoreListing.prototype, 'chainStart').mock
+  await restore({ ...options, disk: new SimulatedDisk(), moment: { revision: newest.revision } })
+  assert.ok(steps.callCount() <= 5 * chainCount, `${steps.callCount()} chains were looked up`)
+  reads.resetCalls()
+  await restore({ ...options, disk: new SimulatedDisk() })
+  assert.ok(reads.callCount() <= 16, `${reads.callCount()} manifests were read for the newest state`)
+})
+
 function outcomeOf(plan: () => RestorePlan): unknown {
   try {
     const { base, last, files, revisionSeen } = plan()
