@@ -27,7 +27,9 @@ test('the backups of an old copy hide no earlier backup', async (t) => {
   await run('put order new --data data')
   const { finishedAt } = JSON.parse((await run('backup --data data --to backups --json')).stdout)
   await run('backup --data copy --to backups')
-  assert.match((await run('backup list --to backups')).stdout, /backup 10000 does not continue the one before/)
+  const list = await run('backup list --to backups')
+  assert.match(list.stderr, /backup 10000 does not continue the one before/)
+  assert.match(list.stdout, /^store .*\n.*kind.*\n +1 +full.*\n *10000 +full.*\nup to .*\n$/)
   assert.match((await run('restore --from backups --data newest')).stderr, new RegExp(`lacks writes.*${finishedAt}`))
   for (const [index, flag] of [`--at ${finishedAt}`, '--backup 1'].entries()) {
     assert.equal((await run(`restore --from backups --data r${index} ${flag}`)).stderr, '')
@@ -82,6 +84,9 @@ test('a converted copy and its original keep their backups apart in one target',
   assert.equal((await run('get owner --data restored')).stdout.trim(), 'original')
   assert.match(stderr, /new id.*--store ID/)
   await run('convert --data data --shards 2 --into divided --keep-id', 2)
+  const divided = await run('convert --data data --shards 2 --into divided')
+  assert.match(divided.stdout, /^copied: .*\nserve it with: .*\n$/)
+  assert.match(divided.stderr, /new id.*--store ID/)
 })
 
 for (const share of [false, true]) {

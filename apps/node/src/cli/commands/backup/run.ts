@@ -52,21 +52,25 @@ async function now(context: Context, repository: Repository): Promise<number> {
   return exitCodes.ok.code
 }
 
-async function list({ output, json, args }: Context, repository: Repository): Promise<number> {
+async function list({ output, notes, json, args }: Context, repository: Repository): Promise<number> {
   const wanted = args.text('store')
   const sets = wanted === undefined ? await listSets(repository) : [await pickSet(repository, wanted)]
   const documents: object[] = []
   const lines: string[] = []
+  const changes: string[] = []
   const unreadable = sets.flatMap((set) => set.unreadable)
   for (const { set, directory, storeId } of sets.flatMap(({ members }) => members)) {
     const { manifests, unreadable: own, parts = [] } = await repository.at(directory).history(storeId)
     unreadable.push(...own)
-    const title = output.styles.bold(directory === '' ? `store ${set}` : `store ${set}, ${directory} (${storeId})`)
+    const name = directory === '' ? `store ${set}` : `store ${set}, ${directory} (${storeId})`
+    const title = output.styles.bold(name)
     documents.push(...manifests.map((manifest) => backupDocument(directory, manifest)))
     lines.push(`${title}, ${counted(manifests.filter(isComplete).length, 'backup')}`, ...tableOf(manifests, parts))
+    changes.push(...changesOf(manifests).map((change) => `${name}: ${change}`))
   }
   if (json) await output.json({ target: repository.where, backups: documents })
   else await output.lines(documents.length + unreadable.length === 0 ? [`no backups in ${repository.where}`] : lines)
+  if (!json) for (const change of changes) notes.line(change)
   if (unreadable.length > 0) throw unreadable[0].error
   return exitCodes.ok.code
 }
@@ -81,14 +85,17 @@ function tableOf(manifests: readonly Manifest[], parts: readonly LogPart[]): str
   ])
   const timeMax = [...manifests, ...parts].reduce((latest, { end }) => Math.max(latest, end.time), 0)
   const heading = ['', 'kind', 'made', 'revisions', 'copied']
-  const changes = manifests.flatMap((one, index) => {
+  return [...table([heading, ...rows], [0, 4]), `up to ${timeText(timeMax) ?? 'the beginning'}`]
+}
+
+function changesOf(manifests: readonly Manifest[]): string[] {
+  return manifests.flatMap((one, index) => {
     const earlier = manifests.slice(Math.max(0, index - 2), index)
     const divergence = one.kind === 'full' ? divergenceOf(one, earlier) : undefined
     return divergence
       ? `backup ${one.sequence} does not continue the one before, and applies from ${timeText(divergence.time)}`
       : []
   })
-  return [...table([heading, ...rows], [0, 4]), ...changes, `up to ${timeText(timeMax) ?? 'the beginning'}`]
 }
 
 async function prune(context: Context, repository: Repository): Promise<number> {

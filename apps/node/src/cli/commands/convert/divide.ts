@@ -57,9 +57,11 @@ export async function divide(context: Context): Promise<number> {
   } else {
     await output.lines([
       `${output.styles.good('copied')}: ${path} to ${counted(shards, 'shard')} in ${into}, ${counted(total(reports, 'records'), 'record')} verified`,
-      'it has a new id: give it a new backup target, or add --store ID to the jobs that verify and prune backups',
       `serve it with: orbit serve --data ${into} --workers ${shards}`,
     ])
+    context.notes.line(
+      'the copy has a new id: give it a new backup target, or add --store ID to the jobs that verify and prune backups',
+    )
   }
   return exitCodes.ok.code
 }
