@@ -304,6 +304,23 @@ for (const isServed of [true, false]) {
   })
 }
 
+test('--replace reads small strings in bulk for the record of a busy source', { skip }, async (t) => {
+  const { source, target, from, to, run } = await prepareBusy(t)
+  await source.client.pipeline(Array.from({ length: 200 }, (_, i) => ['SET', `small:${i}`, i]))
+  let sent = ''
+  to.before = async (commands) => {
+    sent += commands
+  }
+  const args = ['import', from.url, '--url', to.url]
+  assert.match((await run(...args, '--replace')).stderr, /changed during/)
+  assert.equal(sent.match(/\n(GET|TYPE|ORBIT\.GETREV)\r\n\$\d+\r\nsmall:/g)?.length ?? 0, 0)
+  from.before = async () => {}
+  await source.client.pipeline([['MSET', 'small:1', 'new', 'target:session', 'new']])
+  await target.client.call('SET', 'small:2', 'own')
+  assert.match((await run(...args)).stderr, /left 1 key .*small:2/)
+  assert.deepEqual(textsOf(await target.client.call('MGET', 'small:1', 'target:session')), ['new', 'new'])
+})
+
 test('without its file a further pass needs --replace, and an emptied target is filled anew', { skip }, async (t) => {
   const { folder, target, from, run } = await prepareBusy(t)
   const args = ['import', from.url, '--url', target.url]

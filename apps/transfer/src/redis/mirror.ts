@@ -22,7 +22,7 @@ import type { SourceAddress } from './address.ts'
 import type { RedisConnection } from './connection.ts'
 import { GuardedSync } from './guarded-sync.ts'
 import { KeyEvents, readSetting, withAllEvents, writeSetting } from './key-events.ts'
-import { readKey } from './key-state.ts'
+import { readKey, readSmallStrings } from './key-state.ts'
 import { KeySync, type Outcome } from './key-sync.ts'
 import type { Ledger } from './ledger.ts'
 import { type DeferredKey, PageSync, type SyncedKey } from './page-sync.ts'
@@ -505,10 +505,14 @@ export class Mirror {
   async enterKeys(ledger: Ledger): Promise<void> {
     const { target, clock } = this.#options
     for await (const keys of this.#targetKeys()) {
-      await forEachConcurrently(keys, keysAtOnce, async (key) => {
-        const { state, expiresAt } = await readKey(target, key, clock)
-        ledger.set(key, state, expiresAt)
-      })
+      for (let at = 0; at < keys.length; at += groupKeys) {
+        const group = keys.slice(at, at + groupKeys)
+        const small = await readSmallStrings(target, group)
+        await forEachConcurrently([...group.entries()], keysAtOnce, async ([index, key]) => {
+          const { state, expiresAt } = small[index] ?? (await readKey(target, key, clock))
+          ledger.set(key, state, expiresAt)
+        })
+      }
       await ledger.save()
     }
   }
