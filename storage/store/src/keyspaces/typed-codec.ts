@@ -168,6 +168,9 @@ interface Merge<Value> {
   readonly decodeAgain: (() => Value) | undefined
 }
 
+/** The keyspace and source text of each function that has deleted a record by returning nothing. */
+const comparedMerges = new Set<string>()
+
 /** Calls the `change` function passed to `merge`. Returns the new value, or undefined to delete the key. */
 export function merged<Value>(
   change: (value: Value | undefined) => Value | undefined,
@@ -184,27 +187,22 @@ export function merged<Value>(
       found: 'an async function',
     })
   }
-  if (result === undefined && decodeAgain !== undefined) {
-    if (isStrict) throw argumentErrors.merge_without_result({ keyspace, key: shown(key) })
-    if (wasChanged(value, decodeAgain)) {
-      warnOnce(
-        'ORBIT_MERGE_DELETED',
-        `a merge in ${keyspace} changed its argument but returned nothing, which deletes the record`,
-      )
-    }
-  }
-  return result === deleteRecord ? undefined : result
-}
-
-function wasChanged(argument: unknown, decode: () => unknown): boolean {
+  if (result !== undefined || decodeAgain === undefined) return result === deleteRecord ? undefined : result
+  if (isStrict) throw argumentErrors.merge_without_result({ keyspace, key: shown(key) })
+  // The comparison costs several times as much as the merge, so each function gets only one.
+  if (comparedMerges.has(keyspace + change)) return undefined
+  comparedMerges.add(keyspace + change)
   try {
-    if (typeof argument !== 'object') return false
-    const stored = decode()
-    return !isRestored(argument, stored) || !isRestored(stored, argument)
+    const stored = decodeAgain()
+    if (isRestored(value, stored) && isRestored(stored, value)) return undefined
+    warnOnce(
+      'ORBIT_MERGE_DELETED',
+      `a merge in ${keyspace} changed its argument but returned nothing, which deletes the record`,
+    )
   } catch {
     // The search for a warning must not fail a merge that works.
-    return false
   }
+  return undefined
 }
 
 /** Computes a counter's next value. For a new counter without `by`, the codec decides between number and bigint. */
