@@ -24,6 +24,7 @@ export function noteAttempt(
   mutations: readonly Mutation[],
 ): void {
   if (conditions.length === 0 || isMerge({ conditions, mutations })) return
+  if (outcome === 'lost' && isInsertion(conditions)) return
   if (outcome === 'lost' && !contestsByShard.has(shard)) contestsByShard.set(shard, new ContestedKeys(shard.clock))
   const contests = contestsByShard.get(shard)
   if (contests === undefined || (outcome !== 'lost' && contests.isEmpty)) return
@@ -52,6 +53,15 @@ export function giveWay(shard: Shard, write: Write, waitMsMax: number): Promise<
 function isMerge({ conditions, mutations }: Pick<Write, 'conditions' | 'mutations'>): boolean {
   const keepsExpiry = mutations.length === 1 && mutations[0].op === 'put' && mutations[0].keepExpiry === true
   return keepsExpiry && conditions.filter((one) => !('claimant' in one)).length === 1
+}
+
+/**
+ * A put with `ifAbsent` or a unique value is not repeated after its failure. A transaction that has read only a missing key
+ * looks the same, but its next attempt reads the key's revision.
+ */
+function isInsertion(conditions: readonly Condition[]): boolean {
+  const reads = conditions.filter((one) => !('claimant' in one))
+  return reads.length <= 1 && reads.every((one) => 'key' in one && one.revisionIn?.[0] === 0)
 }
 
 function hashOf({ keyspace, key }: Keyed): number {
