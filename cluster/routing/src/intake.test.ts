@@ -206,16 +206,17 @@ test('a long turn of the event loop does not let a whole burst in', () => {
   assert.equal(intake.waitingCount, 1000)
 })
 
-for (const [burstMs, timeoutMs] of [
-  [5000, 10_000],
-  [12_000, 15_000],
+for (const [burstMs, timeoutMs, attemptMs] of [
+  [5000, 10_000, 4000],
+  [12_000, 15_000, 4000],
+  [13_500, 15_000, 12_000],
 ]) {
-  test(`a burst of ${burstMs} ms succeeds within ${timeoutMs} ms, although each attempt has only 4 s`, async () => {
+  test(`a burst of ${burstMs} ms succeeds within ${timeoutMs} ms, although each attempt has only ${attemptMs} ms`, async () => {
     const { clock, request, until } = startWorker()
     const deadlineMs = clock.monotonic() + timeoutMs
     async function caller(): Promise<boolean> {
       for (;;) {
-        const outcome = await request('crowd', 4000)
+        const outcome = await request('crowd', Math.min(attemptMs, 0.8 * (deadlineMs - clock.monotonic())))
         if (typeof outcome === 'string') return clock.monotonic() <= deadlineMs
         if (clock.monotonic() + outcome.details.waitMs >= deadlineMs) return false
         await clock.sleep(outcome.details.waitMs)

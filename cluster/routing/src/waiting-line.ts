@@ -127,7 +127,10 @@ export class WaitingLine<Work extends Waiter> {
   refuse(work: Work): void {
     const turn = this.#take(work) ?? this.#passedOver.get(work)
     if (turn === undefined) return
-    if (this.#passedOver.delete(work)) this.#waitMsMin = Math.max(0, turn.spareMs / spareShare - attemptMs) / 2
+    // A client has about the spare time left for a retry, which succeeds if the line ends before that.
+    if (this.#passedOver.delete(work) && this.#backlogMs > turn.spareMs) {
+      this.#waitMsMin = Math.max(0, turn.spareMs / spareShare - attemptMs) / 2
+    }
     if (this.#refused.push(turn.reject) === 1) void this.#sendRefusals()
   }
 
@@ -165,12 +168,16 @@ export class WaitingLine<Work extends Waiter> {
     return this.#meanRunMs / this.#meanEndsPerRun || 0
   }
 
+  get #backlogMs(): number {
+    return this.#meanGapMs * this.unansweredCount
+  }
+
   *#all(): Iterable<[Work, Turn]> {
     for (const group of this.#groups.values()) yield* group
   }
 
   #hasExcess(nowMs: number): boolean {
-    return this.#meanGapMs * this.unansweredCount > excessFactor * (this.#latestDeadlineMs - nowMs)
+    return this.#backlogMs > excessFactor * (this.#latestDeadlineMs - nowMs)
   }
 
   /** If nobody in the line has time to spare, as at the end of a burst, a refusal would help nobody. */
@@ -182,7 +189,7 @@ export class WaitingLine<Work extends Waiter> {
 
   /** Clients pause for `waitMs` before they try again, or give up, so a long line is not also flooded with retries. */
   #refusal(max: number): Error {
-    const waitMs = Math.max(this.#waitMsMin, (this.#meanGapMs * this.unansweredCount) / 2)
+    const waitMs = Math.max(this.#waitMsMin, this.#backlogMs / 2)
     return routingErrors.overloaded({ max, waitMs: Math.min(Math.ceil(waitMs), waitMsMax) })
   }
 
