@@ -5,7 +5,8 @@ import { test } from 'node:test'
 import { jsonOf, open, u32 } from 'orbitkv'
 
 test('merges that delete do not decode every value twice', async (t) => {
-  await using store = await open('jobs', { backend: 'memory' })
+  const store = await open('jobs', { backend: 'memory' })
+  t.after(() => store.close())
   const value = jsonOf<number[]>()
   const decode = t.mock.fn(value.decode)
   const jobs = store.keyspace('jobs', { key: u32, value: { ...value, decode } })
