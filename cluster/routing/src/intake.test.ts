@@ -43,6 +43,15 @@ function startWorker() {
   return { clock, intake, counts, request, many, until }
 }
 
+/** The clock of a busy worker. */
+function withLateTimers(clock: SimulatedClock, factor: number) {
+  return Object.create(clock, {
+    after: { value: (ms: number, run: () => void) => clock.after(factor * ms, run) },
+    monotonic: { value: () => clock.monotonic() },
+    turn: { value: () => clock.turn() },
+  })
+}
+
 test('ten times the capacity costs only the excess, and little is done for callers who have left', async () => {
   const { counts, many, until } = startWorker()
   const capacity = 2000 / workMs
@@ -124,12 +133,7 @@ test('many callers of a slow disk keep their rate', async () => {
 
 test('requests that are stuck keep no others out, although other work keeps the worker busy', async () => {
   const clock = new SimulatedClock()
-  const lateClock = Object.create(clock, {
-    after: { value: (ms: number, run: () => void) => clock.after(10 * ms, run) },
-    monotonic: { value: () => clock.monotonic() },
-    turn: { value: () => clock.turn() },
-  })
-  const intake = new Intake(lateClock)
+  const intake = new Intake(withLateTimers(clock, 10))
   for (let index = 0; index < placesDefault; index++) void intake.enter({ timeoutMs: () => 10_000 })
   let hasStarted = false
   void Promise.resolve(intake.enter({ timeoutMs: () => 10_000 })).then(() => (hasStarted = true))
@@ -229,12 +233,7 @@ for (const [burstMs, timeoutMs, attemptMs] of [
 
 test('on a busy worker, the requests of a shard that is down delay no others', async () => {
   const clock = new SimulatedClock()
-  const lateClock = Object.create(clock, {
-    after: { value: (ms: number, run: () => void) => clock.after(3 * ms, run) },
-    monotonic: { value: () => clock.monotonic() },
-    turn: { value: () => clock.turn() },
-  })
-  const intake = new Intake(lateClock, { places: 512 })
+  const intake = new Intake(withLateTimers(clock, 3), { places: 512 })
   const waits: number[] = []
   async function request(isStuck: boolean): Promise<void> {
     const { leftMs = 4000, leave } = await intake.enter({ timeoutMs: () => 4000 })
@@ -243,7 +242,7 @@ test('on a busy worker, the requests of a shard that is down delay no others', a
     leave()
   }
   for (let step = 0; step < 1000; step++) {
-    for (let index = 0; index < 6; index++) request(index % 2 === 0).catch(() => {})
+    for (let index = 0; index < 6; index++) void request(index % 2 === 0)
     await clock.advanceSettling(6)
   }
   assert.equal(waits.length, 3000)

@@ -46,7 +46,7 @@ export class WaitingLine<Work extends Waiter> {
   readonly #places: number
   /** No group is empty, and the one that was served last comes last. */
   readonly #groups = new Map<unknown, Map<Work, Turn>>()
-  /** The excess that will not start, and whose refusal is not due yet. */
+  /** The excess whose refusal is not due yet. It starts only if the line empties in time. */
   readonly #passedOver = new Map<Work, Turn>()
   readonly #delaysRefusals: boolean
   readonly #refused: ((error: Error) => void)[] = []
