@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { realClock } from '@orbitkv/runtime'
+import { ContestedKeys } from '@orbitkv/store'
 import { u64, utf8 } from 'orbitkv'
 import { openPlace, placeNames } from './places.ts'
 
@@ -36,4 +37,46 @@ for (const place of placeNames) {
       assert.deepEqual(await stock.getMany(['a', 'b']), [added.a + 6000, added.b + 6000])
     })
   }
+}
+
+const indexed = { ...definition, indexes: { byCount: { by: (count: number) => count } } }
+
+for (const place of ['One shard', 'Several shards'] as const) {
+  test(`${place}: a failed conditional write of an indexed record pauses no merge`, async (t) => {
+    const stock = (await openPlace(t, place)).db.keyspace('stock', indexed)
+    const giveWay = t.mock.method(ContestedKeys.prototype, 'giveWay')
+    const first = await stock.put('a', 0)
+    for (let round = 0; round < 3; round++) {
+      const replaced = await stock.put('a', 1)
+      await stock.put('a', 2)
+      for (const ifRevision of [replaced, first, first]) {
+        await assert.rejects(stock.put('a', 3, { ifRevision }), { code: 'store.conflict' })
+        await assert.rejects(stock.delete('a', { ifRevision }), { code: 'store.conflict' })
+        await stock.merge('a', (n = 0) => n + 1)
+      }
+    }
+    assert.equal(giveWay.mock.calls.filter(({ result }) => result !== undefined).length, 0)
+  })
+
+  test(`${place}: a transaction on one indexed record gets its turn beside a loop of merges`, async (t) => {
+    const { db, other } = await openPlace(t, place)
+    const stock = db.keyspace('stock', indexed)
+    const looped = other.keyspace('stock', indexed)
+    await looped.put('a', 0)
+    let added = 0
+    let isRunning = true
+    const loop = (async () => {
+      for (; isRunning; added++) await looped.merge('a', (n = 0) => n + 1)
+    })()
+    try {
+      await db.transact(async (tx) => {
+        stock.in(tx).put('a', (await stock.in(tx).get('a'))! + 1000)
+        await realClock.sleep(40)
+      })
+    } finally {
+      isRunning = false
+      await loop
+    }
+    assert.equal(await stock.get('a'), added + 1000)
+  })
 }

@@ -8,11 +8,25 @@ import { awaited } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { ContestedKeys } from '@orbitkv/store'
 import type { Condition, Keyed, Mutation, Write } from './messages.ts'
+import { findRecord } from './reads.ts'
 
 /** Only this many of a transaction's reads on a shard are contested, and as many of its writes. */
 const keysMax = 16
 
+const lossMsMax = 10_000
+const lossesMax = 1024
+
+/** The first failure of a write that may be a put with `ifRevision`. */
+interface Loss {
+  readonly endMs: number
+  /** The revision that the key had then. */
+  readonly found: number
+  /** The revision of the key's last merge since then. */
+  merged?: number
+}
+
 const contestsByShard = new WeakMap<Shard, ContestedKeys>()
+const lossesByShard = new WeakMap<Shard, Map<number, Loss>>()
 
 /** A transaction across shards is `undecided` after this shard's vote, and may still conflict on another. */
 export type AttemptOutcome = 'won' | 'lost' | 'undecided'
@@ -23,8 +37,13 @@ export function noteAttempt(
   conditions: readonly Condition[],
   mutations: readonly Mutation[],
 ): void {
-  if (conditions.length === 0 || isMerge({ conditions, mutations })) return
-  if (outcome === 'lost' && isInsertion(conditions)) return
+  if (conditions.length === 0) return
+  if (isMerge({ conditions, mutations })) {
+    const loss = outcome === 'won' ? lossesByShard.get(shard)?.get(hashOf(mutations[0])) : undefined
+    if (loss !== undefined) loss.merged = revisionOf(shard, mutations[0])
+    return
+  }
+  if (outcome === 'lost' && (isInsertion(conditions) || mayBeConditionalPut(shard, conditions, mutations))) return
   if (outcome === 'lost' && !contestsByShard.has(shard)) contestsByShard.set(shard, new ContestedKeys(shard.clock))
   const contests = contestsByShard.get(shard)
   if (contests === undefined || (outcome !== 'lost' && contests.isEmpty)) return
@@ -62,6 +81,31 @@ function isMerge({ conditions, mutations }: Pick<Write, 'conditions' | 'mutation
 function isInsertion(conditions: readonly Condition[]): boolean {
   const reads = conditions.filter((one) => !('claimant' in one))
   return reads.length <= 1 && reads.every((one) => 'key' in one && one.revisionIn?.[0] === 0)
+}
+
+/**
+ * A put or delete of an indexed record with `ifRevision` looks like a transaction on that record alone. It counts as one
+ * only if it has read the key again after a failure, and has then lost to a merge. This notes the first failure.
+ */
+function mayBeConditionalPut(shard: Shard, conditions: readonly Condition[], mutations: readonly Mutation[]): boolean {
+  const reads = conditions.filter((one) => !('claimant' in one))
+  if (reads.length !== 1 || mutations.length !== 1 || mutations[0].indexed === undefined) return false
+  const [read] = reads
+  const key = hashOf(mutations[0])
+  if (!('key' in read) || hashOf(read) !== key) return false
+  const losses = lossesByShard.get(shard) ?? new Map<number, Loss>()
+  lossesByShard.set(shard, losses)
+  const nowMs = shard.clock.monotonic()
+  const found = revisionOf(shard, read)
+  const loss = losses.get(key)
+  if (loss !== undefined && loss.endMs > nowMs) return (read.revisionIn?.[0] ?? 0) < loss.found || found !== loss.merged
+  if (losses.size >= lossesMax) losses.clear()
+  losses.set(key, { endMs: nowMs + lossMsMax, found })
+  return true
+}
+
+function revisionOf({ store }: Shard, keyed: Keyed): number {
+  return findRecord(store.owner, keyed)?.revision ?? 0
 }
 
 function hashOf({ keyspace, key }: Keyed): number {
