@@ -447,7 +447,9 @@ export class OrdersService implements Service<OrdersRequest> {
     const book = this.#book
     const instrument = book.instruments.loaded(name)
     if (instrument.isRetired) return
-    if (instrument.open.size > 0) throw ordersErrors.has_open_orders({ instrument: name, count: instrument.open.size })
+    // An order whose expiry is held back stays, so that it is still settled. The eviction waits for it.
+    const count = instrument.open.size - (instrument.open.liveAt(book.hiddenUntilMs())?.dueCount ?? 0)
+    if (count > 0) throw ordersErrors.has_open_orders({ instrument: name, count })
     book.configure(instrument, { rules: instrument.source, retiredAt: book.owner.now() })
   }
 
@@ -508,7 +510,7 @@ export class OrdersService implements Service<OrdersRequest> {
     return Array.from(names, (name) => instruments.named(name)).flatMap((one) => {
       if (one.isRetired) return []
       const info = one.describe()
-      return { ...info, openOrders: info.openOrders - one.open.expiries.allDue(untilMs).length }
+      return { ...info, openOrders: info.openOrders - (one.open.liveAt(untilMs)?.dueCount ?? 0) }
     })
   }
 }

@@ -4,16 +4,16 @@
  */
 
 import { formatUnits } from '@orbitkv/records'
-import { type Amount, add, amountOf, subtract } from '../commands/amounts.ts'
+import { amountOf } from '../commands/amounts.ts'
 import { assertText, badRequest, integerIn } from '../commands/checks.ts'
 import { readRef } from '../commands/commands.ts'
 import { CommandDraft, type TextInput } from '../commands/draft.ts'
 import { ordersErrors } from '../errors.ts'
 import { type Archived, finishedOrderOf, type KeptEvent } from '../events/kept.ts'
-import { hasClientOrderId, hasUser, idOf, readOrder, unfilledOf } from '../format/record.ts'
+import { hasClientOrderId, hasUser, idOf, readOrder } from '../format/record.ts'
 import { u48Max } from '../format/schema.ts'
 import { hashText, userKey } from '../index/keys.ts'
-import type { OpenOrders, Position } from '../open/open-orders.ts'
+import type { Position } from '../open/open-orders.ts'
 import { recordOf } from '../open/rows.ts'
 import {
   type ActiveQuery,
@@ -173,30 +173,17 @@ export function activeOrders(book: Book, { user, instrument: name, after, limit 
   return orders
 }
 
-/** What the orders that are past their expiry time add to each price level. */
-function dueByLevel(open: OpenOrders, untilMs: number): Map<number, { unfilled: Amount; count: number }> {
-  const due = new Map<number, { unfilled: Amount; count: number }>()
-  for (const row of open.expiries.allDue(untilMs)) {
-    const level = open.levels.of(row)
-    const { unfilled = 0, count = 0 } = due.get(level) ?? {}
-    due.set(level, { unfilled: add(unfilled, unfilledOf(open.rows.view, recordOf(row), open)), count: count + 1 })
-  }
-  return due
-}
-
 export function depthOf({ open, counters }: Instrument, levelCount: number, hiddenUntilMs: number): Depth {
   integerIn('levels', levelCount, 1, limits.depthLevelsMax)
-  const hidden = hiddenUntilMs === 0 ? undefined : dueByLevel(open, hiddenUntilMs)
+  const live = open.liveAt(hiddenUntilMs)?.bySide
   const read = (side: Side): Level[] => {
     const levels: Level[] = []
-    open.levels.scan(side, undefined, (level) => {
-      const due = hidden?.get(level)
-      const orders = open.levels.count(level) - (due?.count ?? 0)
-      if (orders === 0) return true
+    const add = (level: number, total = open.levels.total(level), orders = open.levels.count(level)): boolean => {
       const price = formatUnits(open.levels.price(level), open.priceScale)
-      const quantity = formatUnits(subtract(open.levels.total(level), due?.unfilled ?? 0), open.quantityScale)
-      return levels.push({ price, quantity, orders }) < levelCount
-    })
+      return levels.push({ price, quantity: formatUnits(total, open.quantityScale), orders }) < levelCount
+    }
+    if (live === undefined) open.levels.scan(side, undefined, (level) => add(level))
+    else for (const [level, { total, count }] of live[side]) if (!add(level, total, count)) break
     return levels
   }
   return { sequence: counters.sequence, bids: read('buy'), asks: read('sell') }

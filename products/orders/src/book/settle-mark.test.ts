@@ -4,6 +4,8 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
+import type { Settle } from '../commands/executor.ts'
+import { Levels } from '../open/levels.ts'
 import { Orders } from '../orders.ts'
 import { openStore, placement, temporaryFolder } from '../orders-suite.ts'
 import { ordersService } from '../service.ts'
@@ -20,9 +22,9 @@ async function setUp(t: TestContext) {
     return store.close()
   })
   const store = await openStore(temporaryFolder(t), { clock })
-  function start(opener: 'server' | 'writer', settle?: () => void): Orders {
+  function start(opener: 'server' | 'writer', settle?: Settle): Orders {
     host?.stop()
-    host = hostStore(store, clock, assert.ifError)
+    host = hostStore(store, clock, (error) => assert.match(String(error), /not yet/))
     host.register(ordersService({ instruments }, undefined, settle, opener))
     return new Orders(host.router)
   }
@@ -90,3 +92,48 @@ for (const opener of ['server', 'writer'] as const) {
     assert.equal(await expiredCount(start(opener)), opener === 'server' ? 4 : 3)
   })
 }
+
+test('an instrument whose orders are all past their time retires, and they are settled later', async (t) => {
+  const { clock, start, expiredCount } = await setUp(t)
+  const early = start('writer')
+  await clock.advanceAwaiting(2000)
+  await assert.rejects(early.retire('BTC'), { details: { instrument: 'BTC', count: 1 } })
+  await start('writer', () => {}).cancel({ ...first, id: 4 })
+  const orders = start('writer')
+  await orders.retire('BTC')
+  assert.deepEqual(await orders.instruments(), [])
+  await assert.rejects(orders.place(placement('e')), { code: 'orders.retired' })
+  assert.equal(await expiredCount(orders), 0)
+  assert.equal((await orders.get(first))!.state, 'expired')
+
+  let calls = 0
+  const settled: number[] = []
+  const settling = start('writer', (_, [change]) => {
+    if (calls++ === 0) throw new Error('not yet')
+    settled.push(change!.after.id)
+  })
+  await clock.advanceAwaiting(6000)
+  assert.deepEqual([await expiredCount(settling), settled.toSorted()], [3, [1, 2, 3]])
+  assert.equal((await start('writer').listFinished({ user: 'ann' })).orders.length, 4)
+})
+
+test('the depth follows the clock without visiting the same held-back orders again', async (t) => {
+  const { clock, start } = await setUp(t)
+  const expiring = Array.from({ length: 200 }, (_, n) =>
+    placement('x', { user: `u${n}`, price: String(400 - n), expiresAt: clock.now() + 1000 * (n + 1) }),
+  )
+  await start('writer', () => {}).execute(expiring, { atomic: true })
+  const orders = start('writer')
+  await clock.advanceAwaiting(500)
+  for (let n = 0; n < 200; n++) {
+    assert.deepEqual((await orders.depth('BTC', 1)).bids, [{ price: String(400 - n), quantity: '2', orders: 1 }])
+    await clock.advanceAwaiting(1000)
+  }
+  const bids = async () => (await orders.depth('BTC', 5)).bids
+  await bids()
+  const reads = (['of', 'count'] as const).map((name) => t.mock.method(Levels.prototype, name).mock)
+  assert.deepEqual(await bids(), [{ price: '100', quantity: '5', orders: 1 }])
+  assert.ok(reads.every((read) => read.callCount() <= 1))
+  await orders.reduce({ ...first, id: 4, quantity: '1' })
+  assert.deepEqual(await bids(), [{ price: '100', quantity: '4', orders: 1 }])
+})

@@ -157,7 +157,7 @@ export class Executor {
     const postponed = this.#postponed
     while (postponed.length > 0 && postponed[0]!.retryAtMs <= nowMs) {
       const { instrument, id } = postponed.shift()!
-      const row = instrument.isRetired ? 0 : instrument.open.byId(id)
+      const row = instrument.open.size === 0 ? 0 : instrument.open.byId(id)
       if (row !== 0) instrument.open.expiries.resume(row)
     }
     const targets: Target[] = []

@@ -30,6 +30,7 @@ import { type Side, sides } from '../types.ts'
 import { Accounts } from './accounts.ts'
 import { Expiries } from './expiries.ts'
 import { Levels } from './levels.ts'
+import { LiveLevels } from './live-levels.ts'
 import { link, prefetchWalks, type Rows, recordOf, type Walk } from './rows.ts'
 
 /** A cursor: an order's position in the priority order of the whole book. It stays valid after the order is removed. */
@@ -56,6 +57,7 @@ export class OpenOrders implements Scales {
   readonly #seed: number
   readonly idTable: SplitTable
   readonly clientIdTable: SplitTable
+  #live: LiveLevels | undefined
 
   constructor(rows: Rows, seed: number) {
     this.rows = rows
@@ -102,6 +104,7 @@ export class OpenOrders implements Scales {
       priceScale: Math.max(priceScale, this.priceScale),
       quantityScale: Math.max(quantityScale, this.quantityScale),
     }
+    this.#live = undefined
     this.levels.rescale(this, scales)
     Object.assign(this, scales)
   }
@@ -118,6 +121,7 @@ export class OpenOrders implements Scales {
   }
 
   insert(view: DataView, at: number, userHash: number, clientHash: number): void {
+    this.#live = undefined
     const row = this.rows.add(view, at)
     this.rows.words[row + link.clientHash] = clientHash
     this.idTable.add(hashOfId(idOf(view, at)), row)
@@ -132,6 +136,7 @@ export class OpenOrders implements Scales {
   update(row: number, view: DataView, at: number): void {
     const { rows, levels } = this
     const old = recordOf(row)
+    this.#live = undefined
     if (isFinished(view, at)) this.remove(row)
     else if (lengthOf(view, at) !== lengthOf(rows.view, old)) {
       // Insert before removing, so that the order is unchanged if the table is full.
@@ -155,6 +160,7 @@ export class OpenOrders implements Scales {
 
   remove(row: number): void {
     const { view, words } = this.rows
+    this.#live = undefined
     this.idTable.remove(hashOfId(idOf(view, recordOf(row))), row)
     this.clientIdTable.remove(words[row + link.clientHash]!, row)
     this.accounts.remove(row)
@@ -162,6 +168,13 @@ export class OpenOrders implements Scales {
     this.expiries.remove(row)
     this.rows.free(row)
     this.size--
+  }
+
+  /** The levels without the orders that expire by `untilMs`. With 0, it hides nothing and is undefined. */
+  liveAt(untilMs: number): LiveLevels | undefined {
+    if (untilMs === 0) this.#live = undefined
+    else if (!this.#live?.advance(untilMs)) this.#live = new LiveLevels(this, untilMs)
+    return this.#live
   }
 
   /** Returns the rows of one user's orders, oldest first. */

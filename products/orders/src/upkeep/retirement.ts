@@ -4,8 +4,9 @@
  * 1. `Eviction` lists an instrument under each of its users, and then removes it from memory.
  * 2. `Purge` deletes all of it once its receipts are due.
  *
- * Invariant: a retired instrument gets no new event, and loses no receipt before its purge. Every scan therefore finds
- * the same spans, so either job can start again after a crash, and the purge deletes exactly what the eviction wrote.
+ * Invariant: the eviction starts only once the instrument has no open order. From then on, it gets no new event, and loses
+ * no receipt before its purge. Every scan therefore finds the same spans, so either job can start again after a crash,
+ * and the purge deletes exactly what the eviction wrote.
  */
 
 import { KiB } from '@orbitkv/base'

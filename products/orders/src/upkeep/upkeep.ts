@@ -230,7 +230,7 @@ export class Upkeep {
     }
     let eviction: Eviction | undefined
     steps.push(() => {
-      if (!instrument.isRetired || !this.#mayEvict(instrument)) return 0
+      if (!instrument.isRetired || instrument.open.size > 0 || !this.#mayEvict(instrument)) return 0
       eviction ??= new Eviction(this.#book, instrument, index)
       return eviction.step()
     })
