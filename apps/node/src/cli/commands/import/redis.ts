@@ -19,6 +19,7 @@ import { identityOf } from '../../credentials.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { stoppedError } from '../../interrupts.ts'
 import { Progress } from '../../terminal/progress.ts'
+import { watchAbandonment } from './redis-abandonment.ts'
 import { openRecord } from './redis-record.ts'
 import { type RedisTarget, withRedisTarget } from './redis-target.ts'
 import { type ImportSummary, rejectsPathOf, summaryLines } from './summary.ts'
@@ -69,7 +70,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     clock,
     signal: interrupts.signal,
     follows: args.on('follow'),
-    isAbandoned: () => interrupts.isAbandoned,
+    ...(args.on('follow') && { isAbandoned: watchAbandonment(context) }),
     mayHaveEvicted: () => mayHaveEvicted(target, from !== undefined),
     from,
     isRepeated: record.isRepeated,
@@ -91,8 +92,6 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     },
   })
   interrupts.beforeStoppingNow = () => mirror.restoreSource()
-  // The end of the terminal must not end the process before the source is restored.
-  if (args.on('follow')) interrupts.onHangup(() => interrupts.abandon())
   try {
     result = await mirror.run()
     await rejects?.current.flush()
