@@ -218,18 +218,10 @@ export class RespClient {
   }
 }
 
-const onlyDatabaseZero = 'only database 0 is supported'
-
 /** The databases other than 0 that the URL's `?db=` names. */
 export function queriedDatabases(url: string): number[] {
   const texts = URL.canParse(url) ? new URL(url).searchParams.getAll('db') : []
   return texts.map((text) => Number.parseInt(text, 10)).filter((database) => database > 0)
-}
-
-/** Throws `cli.bad_url` if `?db=` names another database than 0. */
-export function requireDatabaseZero(url: string): void {
-  if (queriedDatabases(url).length > 0)
-    throw cliErrors.bad_url({ url: urlWithoutSecrets(url), fault: onlyDatabaseZero })
 }
 
 /**
@@ -243,7 +235,7 @@ export function parseUrl(url: string): { host: string; port: number; user: strin
   if (protocol !== 'redis:' && protocol !== 'rediss:') throw refuse(`${protocol}// is not redis://`)
   // A password in the URL would be exposed in process listings and messages.
   if (password !== '') throw refuse(`pass the password in ${passwordVariable} instead`)
-  if (pathname !== '' && pathname !== '/' && pathname !== '/0') throw refuse(onlyDatabaseZero)
+  if (pathname !== '' && pathname !== '/' && pathname !== '/0') throw refuse('only database 0 is supported')
   if (hostname === '') throw refuse('it has no host')
   return {
     host: hostname.replace(/^\[(.*)\]$/, '$1'),

@@ -53,7 +53,8 @@ export async function openRecord(context: Context, source: string, target: Redis
   const file = new ParkedFile(folder, source, label)
   const inTarget = await connection.bytes('GET', key)
   const isNew = inTarget === null && !args.on('replace')
-  const keys = isNew ? (await connection.number('DBSIZE')) - (await ownKeys(connection)).length : 0
+  const keys = isNew ? await countKeys(connection) : 0
+  if (args.on('replace') && inTarget === null) await refuseOtherDatabase(target, file)
   if (args.on('replace') || (isNew && keys === 0)) await file.remove()
   const parked = await file.read()
   const value = inTarget ?? parked?.progress ?? null
@@ -121,6 +122,17 @@ async function ledgerOf(
     return args.on('replace') ? undefined : Ledger.load(connection, key)
   }
   return ledger.isStored || (earlier.isCopied && !args.on('follow')) ? ledger : undefined
+}
+
+/** Keeps --replace from deleting keys in a database that the URL does not name, unless an earlier run has filled it. */
+async function refuseOtherDatabase({ connection, label, ignoredDatabase }: RedisTarget, file: ParkedFile): Promise<void> {
+  if (ignoredDatabase === undefined || (await file.read()) !== undefined || (await countKeys(connection)) === 0) return
+  const fault = `--replace would replace the keys of database 0, not ${ignoredDatabase}; if that is intended, remove ?db=`
+  throw cliErrors.bad_url({ url: label, fault })
+}
+
+async function countKeys(connection: Connection): Promise<number> {
+  return (await connection.number('DBSIZE')) - (await ownKeys(connection)).length
 }
 
 async function ownKeys(connection: Connection): Promise<Uint8Array[]> {

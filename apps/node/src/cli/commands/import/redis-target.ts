@@ -5,7 +5,7 @@
 
 import { randomUUID } from 'node:crypto'
 import { RedisConnection } from '@orbitkv/transfer'
-import { RespClient, requireDatabaseZero } from '@orbitkv/transfer/targets'
+import { queriedDatabases, RespClient } from '@orbitkv/transfer/targets'
 import type { Store } from 'orbitkv'
 import { valueBytesMaxOf } from '../../../directory/recorded.ts'
 import { readDirectory } from '../../../directory/stores.ts'
@@ -22,6 +22,8 @@ export interface RedisTarget {
   readonly label: string
   /** The target's maximum value size; undefined for a remote server, whose limit is unknown. */
   readonly valueBytesMax: number | undefined
+  /** The database that `?db=` names in the server's URL. The connection uses database 0 all the same. */
+  readonly ignoredDatabase?: number | undefined
 }
 
 /** Opens the target named on the command line, runs `use`, and always closes the target. */
@@ -32,12 +34,11 @@ export async function withRedisTarget<Result>(
   const { clock, config } = context
   const url = serverOf(context) ?? ownNodeUrl(context, 'redis')
   if (url !== undefined) {
-    // With --replace, the import would delete the keys of a database that the URL does not name.
-    if (context.args.on('replace')) requireDatabaseZero(url)
     noteIgnoredDatabase(context, url)
     const connection = new RedisConnection(await RespClient.connect(url, clock, credentialsOf(context, url)))
     try {
-      return await use({ connection, label: connection.name, valueBytesMax: undefined })
+      const [ignoredDatabase] = queriedDatabases(url)
+      return await use({ connection, label: connection.name, valueBytesMax: undefined, ignoredDatabase })
     } finally {
       await connection.close()
     }
