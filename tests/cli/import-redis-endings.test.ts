@@ -185,12 +185,12 @@ test('a wrong address leaves nothing, and a finished import removes what an earl
 for (const flags of [[], ['--replace']]) {
   test(`a second pass copies what a busy source has changed, after ${flags[0] ?? 'no flag'}`, { skip }, async (t) => {
     const { folder, source, from } = await prepare(t)
-    const args = ['import', from.url, '--data', 'data']
+    const args = ['import', from.url, '--data', 'data', ...flags]
     let round = 1
     from.before = async (commands) => {
       if (commands.includes('\r\nSCAN\r\n')) await source.client.pipeline(writes('source', ++round))
     }
-    assert.match((await runInProcess([...args, ...flags], { folder })).stderr, /run the same command again/)
+    assert.match((await runInProcess(args, { folder })).stderr, /run the same command again/)
     from.before = async () => {}
     await source.client.pipeline([...writes('source', ++round), ['DEL', 'target:list']])
     assert.match((await runInProcess(args, { folder })).stdout, /verified: 14 keys/)
@@ -253,9 +253,21 @@ test('what is left out is counted, ?db= is not ignored silently, and --on-error 
   for (const [url, to, message] of [
     [`${source.url}?db=3`, target.url, /ignores \?db=3, and copies database 0; .* with \/3/],
     [`${source.url}/2?db=3`, target.url, /ignores \?db=3, and copies database 2/],
-    [source.url, `${target.url}?db=3`, /only database 0/],
   ] as const)
     assert.match((await runInProcess(['import', url, '--url', to, '--replace'], { folder })).stderr, message)
+})
+
+test('--replace ignores ?db= in --url, unless database 0 has keys that may belong to others', { skip }, async (t) => {
+  const { folder, source, target } = await prepare(t)
+  const args = ['import', source.url, '--url', `${target.url}?db=3`, '--replace']
+  await target.client.call('SET', 'other', 'kept')
+  assert.match((await runInProcess(args, { folder })).stderr, /database 0.*cli\.bad_url/)
+  assert.equal(textOf(await target.client.call('GETDEL', 'other')), 'kept')
+  assert.match((await runInProcess(args, { folder, isInterrupted: true })).stderr, /ignores \?db=3.*cli\.interrupted/s)
+  await target.client.call('SET', 'source:string', 'outdated')
+  const { code, stderr } = await runInProcess(args, { folder })
+  assert.equal(code, 0, stderr)
+  await assertEqual(target.client, source.client)
 })
 
 test('a command that uses keys says that it ignores ?db=', { skip }, async (t) => {
@@ -304,21 +316,23 @@ for (const isServed of [true, false]) {
   })
 }
 
-test('--replace reads small strings in bulk for the record of a busy source', { skip }, async (t) => {
-  const { source, target, from, to, run } = await prepareBusy(t)
-  await source.client.pipeline(Array.from({ length: 200 }, (_, i) => ['SET', `small:${i}`, i]))
+test('--replace keeps no record of a busy source, and reads no key for one', { skip }, async (t) => {
+  const { folder, target, from, to, run } = await prepareBusy(t)
   let sent = ''
   to.before = async (commands) => {
     sent += commands
   }
-  const args = ['import', from.url, '--url', to.url]
-  assert.match((await run(...args, '--replace')).stderr, /changed during/)
-  assert.equal(sent.match(/\n(GET|TYPE|ORBIT\.GETREV)\r\n\$\d+\r\nsmall:/g)?.length ?? 0, 0)
-  from.before = async () => {}
-  await source.client.pipeline([['MSET', 'small:1', 'new', 'target:session', 'new']])
-  await target.client.call('SET', 'small:2', 'own')
-  assert.match((await run(...args)).stderr, /left 1 key .*small:2/)
-  assert.deepEqual(textsOf(await target.client.call('MGET', 'small:1', 'target:session')), ['new', 'new'])
+  const { code, stderr } = await run('import', from.url, '--url', to.url, '--replace')
+  assert.match(stderr, /changed during/)
+  assert.deepEqual([code, readdirSync(folder), await ownKeys(target.client)], [0, [], []])
+  assert.doesNotMatch(sent, /ORBIT\.GETREV|STRLEN/)
+})
+
+test('an import that was begun with --replace says that a further pass needs it again', { skip }, async (t) => {
+  const { folder, target, from, run } = await prepareBusy(t)
+  const args = ['import', from.url, '--url', target.url]
+  await runInProcess([...args, '--replace'], { folder, isInterrupted: true })
+  assert.match((await run(...args)).stdout, /a further pass needs --replace/)
 })
 
 test('without its file a further pass needs --replace, and an emptied target is filled anew', { skip }, async (t) => {
@@ -331,7 +345,8 @@ test('without its file a further pass needs --replace, and an emptied target is 
   rmSync(join(folder, file))
   assert.match((await run(...args)).stderr, /cli\.target_not_empty/)
   symlinkSync(join(folder, 'missing', 'file'), join(folder, `${file}.partial`))
-  const { code, stdout } = await run(...args, '--replace')
+  await target.client.call('FLUSHALL')
+  const { code, stdout } = await run(...args)
   assert.deepEqual([code, await ownKeys(target.client)], [0, []])
   assert.match(stdout, /a further pass needs --replace/)
 })
@@ -344,6 +359,8 @@ test('after a busy source, --replace starts anew with any flags, and a flushed s
   await run(...args, '--on-error', 'skip')
   const { code, stderr } = await run(...args, '--replace')
   assert.equal(code, 0, stderr)
+  await target.client.call('FLUSHALL')
+  await run(...args)
   from.before = async () => {}
   await source.client.call('FLUSHALL')
   for (let tries = 0; tries < 2; tries++) assert.match((await run(...args)).stderr, /--restart \(cli\.source_emptied/)

@@ -3,7 +3,6 @@
  * collection's revision. A stream's revision ignores its consumer groups, so their contents are hashed too.
  */
 
-import { KiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { Clock } from '@orbitkv/runtime'
 import { ServerError } from '../targets/resp.ts'
@@ -14,8 +13,6 @@ export const absentState = 0
 /** Set in the state of a key that has an expiry, and so may vanish by itself. */
 export const expiringBit = 1
 const presentBit = 2
-/** A larger string is read alone, which bounds the reply to one MGET. */
-const valueBytesSmall = 16 * KiB
 
 export interface TargetKey {
   readonly state: number
@@ -51,22 +48,6 @@ export async function readKey(target: RedisConnection, key: Uint8Array, clock: C
   if (type !== 'stream') return { state: bareState, expiresAt }
   const groups = await groupsHash(new StreamReader(target, key, clock))
   return { state: stateOf(Buffer.from(`${text} ${groups}`), expiresAt), expiresAt, bareState }
-}
-
-/** Reads the small strings among the keys in bulk. The other keys get undefined, and need `readKey`. */
-export async function readSmallStrings(
-  target: RedisConnection,
-  keys: readonly Uint8Array[],
-): Promise<(TargetKey | undefined)[]> {
-  const [lengths, expiries] = await Promise.all([target.each('STRLEN', keys), target.each('PEXPIRETIME', keys)])
-  const isSmall = lengths.map((bytes) => typeof bytes === 'number' && bytes <= valueBytesSmall)
-  const values = await target.try(['MGET', ...keys.filter((_, i) => isSmall[i])])
-  let next = 0
-  return expiries.map((expiresAt, i) => {
-    const value = isSmall[i] && Array.isArray(values) ? values[next++] : undefined
-    const isRead = value instanceof Uint8Array && typeof expiresAt === 'number'
-    return isRead ? { state: stateOf(value, expiresAt), expiresAt } : undefined
-  })
 }
 
 async function groupsHash(stream: StreamReader): Promise<number> {

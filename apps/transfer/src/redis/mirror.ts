@@ -22,7 +22,6 @@ import type { SourceAddress } from './address.ts'
 import type { RedisConnection } from './connection.ts'
 import { GuardedSync } from './guarded-sync.ts'
 import { KeyEvents, readSetting, withAllEvents, writeSetting } from './key-events.ts'
-import { readKey, readSmallStrings } from './key-state.ts'
 import { KeySync, type Outcome } from './key-sync.ts'
 import type { Ledger } from './ledger.ts'
 import { type DeferredKey, PageSync, type SyncedKey } from './page-sync.ts'
@@ -498,22 +497,6 @@ export class Mirror {
       return { verified, ...counts, foreignKey, removedKey }
     } finally {
       stage.finish()
-    }
-  }
-
-  /** Records every key of the target as the import's own, after a run that had no ledger. */
-  async enterKeys(ledger: Ledger): Promise<void> {
-    const { target, clock } = this.#options
-    for await (const keys of this.#targetKeys()) {
-      for (let at = 0; at < keys.length; at += groupKeys) {
-        const group = keys.slice(at, at + groupKeys)
-        const small = await readSmallStrings(target, group)
-        await forEachConcurrently([...group.entries()], keysAtOnce, async ([index, key]) => {
-          const { state, expiresAt } = small[index] ?? (await readKey(target, key, clock))
-          ledger.set(key, state, expiresAt)
-        })
-      }
-      await ledger.save()
     }
   }
 

@@ -1,6 +1,7 @@
 /**
  * What an import from Redis keeps in its target until it succeeds: a progress record and a ledger, under reserved keys. After a
- * busy source, both move into a file. docs/operating/moving.md has the table of states and endings.
+ * busy source, both move into a file, unless --replace has made the ledger unnecessary.
+ * docs/operating/moving.md has the table of states and endings.
  */
 
 import { assert } from '@orbitkv/base'
@@ -8,7 +9,6 @@ import {
   decodeProgress,
   encodeProgress,
   Ledger,
-  type Mirror,
   type MirrorProgress,
   type ProgressRecord,
   progressKey,
@@ -38,8 +38,8 @@ export interface ImportRecord {
   save(progress: MirrorProgress): Promise<void>
   /** Keeps what the run has done, after it has stopped or failed. A run that never began stores nothing. */
   keep(): Promise<void>
-  /** Moves the record out of the target, after the source has changed during the last comparison. Resolves to a note on that. */
-  park(mirror: Mirror): Promise<string>
+  /** Moves the record out of the target, after the source has changed during the last comparison. Resolves to notes on that. */
+  park(): Promise<string[]>
   /** Removes the records of this and of all earlier imports from Redis, which describe the target no longer. */
   remove(): Promise<void>
 }
@@ -87,16 +87,18 @@ export async function openRecord(context: Context, source: string, target: Redis
     async keep() {
       if (saved !== null) await ledger?.save()
     },
-    async park(mirror) {
-      const kept = ledger ?? (await Ledger.load(connection, ledgerKey))
-      if (ledger === undefined) await mirror.enterKeys(kept)
+    async park() {
+      if (ledger === undefined) {
+        await removeKeys()
+        return args.on('replace') ? [] : ['a further pass needs --replace, because the import was begun that way']
+      }
       assert(saved !== null, 'an import saves its progress before it compares')
-      const note = await file.write(saved, kept).then(
+      const note = await file.write(saved, ledger).then(
         () => `a further pass from this folder needs ${file.path}; if none will follow, delete that file`,
         (error) => `a further pass needs --replace, because its record could not be written: ${error.message}`,
       )
       await removeKeys()
-      return note
+      return [note]
     },
     async remove() {
       await file.remove()
@@ -125,7 +127,10 @@ async function ledgerOf(
 }
 
 /** Keeps --replace from deleting keys in a database that the URL does not name, unless an earlier run has filled it. */
-async function refuseOtherDatabase({ connection, label, ignoredDatabase }: RedisTarget, file: ParkedFile): Promise<void> {
+async function refuseOtherDatabase(
+  { connection, label, ignoredDatabase }: RedisTarget,
+  file: ParkedFile,
+): Promise<void> {
   if (ignoredDatabase === undefined || (await file.read()) !== undefined || (await countKeys(connection)) === 0) return
   const fault = `--replace would replace the keys of database 0, not ${ignoredDatabase}; if that is intended, remove ?db=`
   throw cliErrors.bad_url({ url: label, fault })

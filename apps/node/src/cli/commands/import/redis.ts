@@ -108,7 +108,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
   if (!finished) await record.keep()
   else if (comparison?.repaired === 0) await record.remove()
   else if (args.on('follow')) await record.keep()
-  else notes.push(await record.park(mirror))
+  else notes.push(...(await record.park()))
   const { verified = 0, repaired: mended = 0, expired = 0, removed = 0 } = comparison ?? {}
   const rejected = comparison?.refused ?? refused
   return {
