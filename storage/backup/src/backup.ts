@@ -18,7 +18,7 @@ import type { Clock, Disk } from '@orbitkv/runtime'
 import { UpkeepJob } from '@orbitkv/runtime'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
-import { findDivergence, findLag, joinLags } from './divergence.ts'
+import { findDivergence, findLag, joinLags, withFirstChain } from './divergence.ts'
 import { backupErrors } from './errors.ts'
 import {
   type BackupKind,
@@ -214,7 +214,8 @@ class Backup {
       replaced.length === 0 ? [] : chain.manifests.filter(isComplete).flatMap(({ pieces }) => pieces.map(keyOf)),
     )
     const inherited = replaced.flatMap(({ pieces }) => pieces).filter((piece) => !listed.has(keyOf(piece)))
-    const manifest = this.#describe(chain, kind, how, sequence, [...inherited, ...copied])
+    const described = this.#describe(chain, kind, how, sequence, [...inherited, ...copied])
+    const manifest = withFirstChain(described, chain.manifests)
     await vault.writeManifest(manifest, signal)
     chain.add(manifest)
     // Delete the manifests of the replaced archives, whose pieces the new manifest now lists. Delete the newest first,

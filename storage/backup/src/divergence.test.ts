@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hour, Random } from '@orbitkv/base'
 import { openLogEngine } from '@orbitkv/engine-log'
-import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { EngineStore, storeConfig } from '@orbitkv/store'
 import { backUp } from './backup.ts'
 import { assertSameState, Fixture, type State, stateOf } from './fixture-suite.ts'
@@ -58,6 +58,37 @@ for (const isRecorded of [true, false]) {
         assertSameState(await restoredAt(copy, time), copy.stateAtTime(time), `at ${time}`)
     })
   }
+}
+
+for (const isRecorded of [true, false]) {
+  test(`a revision finds its history behind many chains, whose first one is ${isRecorded ? '' : 'not '}recorded`, async (t) => {
+    const chainCount = 20
+    const original = await storeWith(80)
+    await original.backUp('full')
+    const copy = await storeWith(30, original)
+    copy.clock.advance(hour)
+    for (let count = 1; count <= chainCount; count++) {
+      await copy.write()
+      await copy.store.compact()
+      if (count === chainCount) await copy.writes(60)
+      const manifest = (await copy.backUp('full')).manifest!
+      if (!isRecorded) await replaceManifest(copy, { ...manifest, firstChain: undefined })
+    }
+    assertSameState(await restoredAt(copy, 0, { revision: 80 }), original.newest.state, 'the abandoned backup')
+    assertSameState(await restoredAt(copy, 1, { revision: 79 }), copy.stateAt(79), 'no backup')
+    const { vault, clock, newest } = copy
+    const warnings: string[] = []
+    const options = { vault, clock, randomUint32: () => 1, path: '/restored' }
+    const reads = t.mock.method(vault, 'readManifest').mock
+    for (const revision of isRecorded ? [newest.revision, newest.revision - 1] : [newest.revision]) {
+      await restore({ ...options, disk: new SimulatedDisk(), moment: { revision } })
+      assert.ok(reads.callCount() <= 5, `${reads.callCount()} manifests were read for revision ${revision}`)
+      reads.resetCalls()
+    }
+    await restore({ ...options, disk: new SimulatedDisk(), onWarning: (warning) => warnings.push(warning) })
+    assert.ok(reads.callCount() <= (isRecorded ? 5 : 16), `${reads.callCount()} manifests were read`)
+    if (isRecorded) assert.match(warnings.join(), /lacks writes that backup 1 has/)
+  })
 }
 
 /** An old copy with 30 writes that has been backed up, and a copy with 80 that is put back an hour later. */
@@ -189,7 +220,7 @@ test('a manifest whose record of a divergence or a lag is malformed counts as da
   const manifest = (await fixture.backUp('full')).manifest!
   const key = manifestKey(manifest.storeId, manifest.sequence)
   const changes: object[] = [{ divergence: null }, { divergence: { time: 1 } }, { lag: {} }, { lag: null }]
-  for (const change of [...changes, { lag: { from: '1', until: 2 } }, { currentAt: null }]) {
+  for (const change of [...changes, { lag: { from: '1', until: 2 } }, { currentAt: null }, { firstChain: '1' }]) {
     await replaceManifest(fixture, { ...manifest, ...change })
     await assert.rejects(fixture.vault.readManifest(key), { code: 'backup.damaged' }, JSON.stringify(change))
   }

@@ -76,6 +76,13 @@ export function divergenceOf(full: Manifest, earlier: readonly Manifest[]): Dive
   return boundedBy(full.end.time, lastSeenLive(earlier), full.startedAt)
 }
 
+/** Adds `firstChain` to a full backup that belongs to the same history as `chain`, the one before it. */
+export function withFirstChain(manifest: Manifest, chain: readonly Manifest[]): Manifest {
+  const [full] = chain
+  if (manifest.kind !== 'full' || full === undefined || divergenceOf(manifest, chain) !== undefined) return manifest
+  return { ...manifest, firstChain: full.firstChain ?? full.sequence }
+}
+
 /** If the only known write is later than the old history, the new one may have begun at any time since. */
 function boundedBy(writtenAt: number, liveUntil: number, timeMax: number): Divergence {
   const time = writtenAt > liveUntil ? Math.min(liveUntil + 1, timeMax) : timeMax

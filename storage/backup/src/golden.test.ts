@@ -116,6 +116,27 @@ test('the backups of an old copy and of a newer one restore their own revisions 
   assert.deepEqual(revisions, [3, 6])
 })
 
+const chainsDirectory = new URL('../backup-v1-chains/', goldenDirectory)
+if (process.env.ORBIT_WRITE_GOLDEN === 'chains') await writeChains()
+
+test('the full backups of one history name its first chain', async () => {
+  const { vault, targetDisk } = new Fixture({ random: new Random(1) })
+  load(targetDisk, new URL('plain/', chainsDirectory), '/target')
+  const storeId = await pickStore(vault, undefined)
+  assert.deepEqual((await verifyBackups(vault, storeId)).faults, [])
+  const firstChains = (await vault.manifests(storeId)).map(({ firstChain }) => firstChain)
+  assert.deepEqual(firstChains, [undefined, 1, 1])
+})
+
+async function writeChains(): Promise<void> {
+  const fixture = new Fixture({ random: new Random(2) })
+  await fixture.open()
+  await fixture.write()
+  for (let count = 0; count < 3; count++) await fixture.backUp('full')
+  await fixture.store.close()
+  save(fixture.targetDisk, '/target', new URL('plain/', chainsDirectory))
+}
+
 async function writeLag(): Promise<void> {
   const [old, newer] = [2, 2].map((seed) => new Fixture({ random: new Random(seed) }))
   Object.assign(newer, { vault: old.vault })

@@ -1,6 +1,7 @@
 /**
  * Chooses among the histories in one store's backups, which use the same revisions for different writes. A restore from an
- * earlier history sees none of the later manifests, so no later event changes its result. Each function may throw a `Miss`.
+ * earlier history sees none of the later manifests, so no later event changes its result. Each synchronous function may throw
+ * a `Miss`.
  */
 
 import { OrbitError } from '@orbitkv/base'
@@ -26,7 +27,7 @@ interface ListedChain {
   readonly full: Manifest
 }
 
-/** A restore of the newest state looks for abandoned writes in this many chains, so that its reads stay bounded. */
+/** A restore of the newest state reads at most this many chains to find abandoned writes. Skipped ones do not count. */
 const warnedChainsMax = 7
 
 /** Newest first, from the manifest at `from`. It reads both ends of each chain. */
@@ -48,7 +49,7 @@ function changeBefore(listing: StoreListing, { start, full: next }: ListedChain)
 }
 
 /** Newest first, back to the first chain that was complete at `since`. */
-export function* historyChanges(listing: StoreListing, since = 0): Generator<HistoryChange> {
+function* historyChanges(listing: StoreListing, since = 0): Generator<HistoryChange> {
   for (const chain of chainsOf(listing)) {
     if (chain.full.finishedAt < since) return
     const change = changeBefore(listing, chain)
@@ -56,14 +57,35 @@ export function* historyChanges(listing: StoreListing, since = 0): Generator<His
   }
 }
 
-/** Reads what a search of all chains needs. That search would otherwise start over at each miss. */
-export async function readChainEnds(listing: StoreListing): Promise<void> {
-  const readChain = (end: number): number => {
-    const [chain] = chainsOf(listing, end)
-    if (chain !== undefined) changeBefore(listing, chain)
-    return chain?.start ?? 0
+/** The newest chain among the manifests up to this number. */
+function chainUpTo(listing: StoreListing, sequence: number): ListedChain | undefined {
+  const end = listing.keys.findLastIndex((key) => sequenceOf(key) <= sequence)
+  const [chain] = chainsOf(listing, end)
+  return chain
+}
+
+/**
+ * The changes after the manifest with the number `after`, newest first. It skips the chains that a `firstChain` spans, and
+ * repeats only one step after a miss.
+ */
+async function changesAfter(
+  listing: StoreListing,
+  after: number,
+  chainsMax = Number.POSITIVE_INFINITY,
+): Promise<HistoryChange[]> {
+  const changes: HistoryChange[] = []
+  const step = (from: number): number => {
+    const chain = chainUpTo(listing, from)
+    if (chain === undefined || chain.full.sequence <= after) return after
+    const { sequence, firstChain = sequence } = chain.full
+    if (firstChain < sequence) return firstChain
+    const change = changeBefore(listing, chain)
+    if (change !== undefined) changes.push(change)
+    return sequence - 1
   }
-  for (let start = listing.keys.length; start > 0; ) start = await retryMisses(() => readChain(start - 1))
+  for (let from = Number.POSITIVE_INFINITY, count = 0; from > after && count < chainsMax; count++)
+    from = await retryMisses(() => step(from))
+  return changes
 }
 
 /** The number of the last manifest that a restore to this point may use. */
@@ -150,24 +172,38 @@ export function momentOfBackup(listing: StoreListing, sequence: number, where: s
 }
 
 /** A user's revision means the newest backup that ends with it, if there is one, and otherwise the newest history with it. */
-export function momentOfRevision(listing: StoreListing, revision: number): Moment {
-  const changes = [...historyChanges(listing)]
+export async function momentOfRevision(listing: StoreListing, revision: number): Promise<Moment> {
+  const isNamed = (one: Manifest): boolean => isComplete(one) && one.end.revision === revision
+  const recent = (await chainAround(listing, revision)).findLast(isNamed)
+  const changes = await changesAfter(listing, recent?.sequence ?? 0)
   if (changes.every(({ last }) => last.end.revision < revision)) return { revision }
-  const named = listing.all().manifests.findLast((one) => isComplete(one) && one.end.revision === revision)
+  const named = recent ?? (await retryMisses(() => listing.all())).manifests.findLast(isNamed)
   const change = named && changes.findLast(({ next }) => next.sequence > named.sequence)
-  const sequenceMax = change && change.next.sequence - 1
-  return sequenceMax !== undefined && canPlan(listing, sequenceMax, { revision })
+  if (change === undefined) return { revision }
+  const sequenceMax = change.next.sequence - 1
+  return (await retryMisses(() => canPlan(listing, sequenceMax, { revision })))
     ? { revision, sequenceMax }
     : { revision }
 }
 
-/** Says of each recently abandoned history that it has writes which the next one lacks. */
-export function describeAbandoned(listing: StoreListing): string[] {
-  const chains: ListedChain[] = []
-  for (const chain of chainsOf(listing)) if (chains.push(chain) === warnedChainsMax) break
-  return chains
-    .flatMap((chain) => changeBefore(listing, chain) ?? [])
-    .filter(isAbandoning)
+/** The manifests of the newest chain whose full backup ends by a revision. No backup of a later chain ends with it. */
+async function chainAround(listing: StoreListing, revision: number): Promise<readonly Manifest[]> {
+  for (let from = Number.POSITIVE_INFINITY; ; ) {
+    const chain = await retryMisses(() => chainUpTo(listing, from))
+    if (chain === undefined) return []
+    const keys = listing.keys.slice(chain.start, chain.end + 1)
+    if (chain.full.end.revision <= revision) return (await retryMisses(() => listing.select(keys))).manifests
+    from = chain.full.sequence - 1
+  }
+}
+
+/** Says of each abandoned history that it has writes which the next one lacks. */
+export async function describeAbandoned(listing: StoreListing): Promise<string[]> {
+  // If the copy was compacted after its first write, `sharedUntil` is too late to show the loss.
+  const lacksWrites = (change: HistoryChange): boolean =>
+    isAbandoning(change) || change.next.end.revision < change.last.end.revision
+  return (await changesAfter(listing, 0, warnedChainsMax))
+    .filter(lacksWrites)
     .map(
       ({ last, next }) =>
         `backup ${next.sequence} was made of an older copy of the store, and lacks writes that backup ${last.sequence} has; ` +

@@ -84,6 +84,11 @@ export interface Manifest {
   readonly follows: boolean
   /** In a full backup whose log contradicts the previous manifest. Release 0.8.0 and earlier omit it. */
   readonly divergence?: Divergence | undefined
+  /**
+   * In a full backup: an earlier full backup after which no history has diverged, up to this one. Release 0.8.0 and
+   * earlier omit it.
+   */
+  readonly firstChain?: number | undefined
   /** The period that spans the lags which its chain has found so far. Release 0.8.0 and earlier omit it. */
   readonly lag?: Lag | undefined
   /** That of the store's `orbit.json`, if it has one. */
@@ -149,7 +154,7 @@ export function problemOf(value: unknown, key: string): string | undefined {
   )
   if (!hasCounts || !/^[0-9a-f]{32}$/.test(storeId ?? '')) return malformed
   if (manifestKey(storeId as string, sequence as number) !== key) return 'it is the manifest of another backup'
-  if ((contents === undefined) !== (kind === 'archive') || !hasValidTimes(value as Manifest)) return malformed
+  if ((contents === undefined) !== (kind === 'archive') || !hasValidHistory(value as Manifest)) return malformed
   const listed: unknown[] = [files, pieces, contents === undefined ? [] : contents.sorted]
   if (!listed.every(Array.isArray)) return malformed
   const isFile = (file: Partial<BackedUpFile>): boolean =>
@@ -166,11 +171,11 @@ export function problemOf(value: unknown, key: string): string | undefined {
   return isValid ? undefined : malformed
 }
 
-/** These times decide which history a restore takes. */
-function hasValidTimes({ currentAt = 0, divergence, lag }: Manifest): boolean {
+/** These numbers decide which history a restore takes. */
+function hasValidHistory({ currentAt = 0, firstChain = 0, divergence, lag }: Manifest): boolean {
   const ofDivergence = divergence === undefined ? [] : [divergence?.time, divergence?.sharedUntil]
   const ofLag = lag === undefined ? [] : [lag?.from, lag?.until]
-  return [currentAt, ...ofDivergence, ...ofLag].every(Number.isFinite)
+  return [currentAt, firstChain, ...ofDivergence, ...ofLag].every(Number.isFinite)
 }
 
 function isCount(value: unknown): boolean {

@@ -14,7 +14,7 @@ import { type Clock, type Disk, makeDurableDirectory, type RandomUint32, writeFi
 import { createRestoredCatalog } from '@orbitkv/tiering'
 import { appendParts, download } from './download.ts'
 import { backupErrors } from './errors.ts'
-import { describeAbandoned, momentOfBackup, momentOfRevision, readChainEnds } from './history-choice.ts'
+import { describeAbandoned, momentOfBackup, momentOfRevision } from './history-choice.ts'
 import { StoreListing } from './listing.ts'
 import { retryMisses } from './miss.ts'
 import { type Moment, planRestore, type RestorePlan } from './plan.ts'
@@ -89,12 +89,9 @@ export async function resolveMoment(
   { vault, moment, sequence, onWarning }: Pick<RestoreOptions, 'vault' | 'moment' | 'sequence' | 'onWarning'>,
 ): Promise<Moment> {
   if (sequence !== undefined) return retryMisses(() => momentOfBackup(listing, sequence, vault.where))
-  if (moment !== undefined && 'revision' in moment) {
-    await readChainEnds(listing)
-    return retryMisses(() => momentOfRevision(listing, moment.revision))
-  }
+  if (moment !== undefined && 'revision' in moment) return momentOfRevision(listing, moment.revision)
   if (moment === undefined && onWarning !== undefined)
-    for (const warning of await retryMisses(() => describeAbandoned(listing))) onWarning(warning)
+    for (const warning of await describeAbandoned(listing)) onWarning(warning)
   return moment
 }
 
