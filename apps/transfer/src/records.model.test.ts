@@ -61,6 +61,37 @@ test('a rejected row whose cells are complete leaves the rows before a later inc
   }
 })
 
+test('a damaged cell that has ended leaves the rows before a later quote alone', async () => {
+  const ended = [
+    '"a \\"b\\" c\ncell,d"',
+    '"a \\"b\\" c\ncell,5"',
+    '"a "b" c\ncell,d"',
+    '"24" wide\ncell,"b" c\ncell,d"',
+  ]
+  for (const first of ended) {
+    for (const last of [...ended, '"a "b" c"', 'Monitor 27"', 'say "hi"']) {
+      const { keys } = await read(fileOf([first, 'plain', last, 'plain']), 7)
+      const rows = last.startsWith('"') ? [1, 3] : [1, 2, 3]
+      assert.deepEqual(
+        keys.slice(opening),
+        rows.map((row) => `${opening + row}`),
+        `${first} and ${last}`,
+      )
+    }
+  }
+})
+
+test('a damaged cell goes on after a line that ends with a quotation or an inch mark', async () => {
+  for (const start of ['"a "b" c', '"a "b c', '"24" wide']) {
+    for (const middle of ['cell,say "hi"', 'cell,24"', 'cell,a "b" 24"']) {
+      for (const end of ['cell,d"', 'cell,5"']) {
+        const { keys } = await read(fileOf([[start, middle, middle, end].join('\n'), 'plain']), 7)
+        assert.deepEqual(keys.slice(opening), [`${opening + 1}`], `${start}, ${middle} and ${end}`)
+      }
+    }
+  }
+})
+
 for (const seed of seedsFor('damaged quoting', { kept: [], fresh: 1 })) {
   test(`a damaged cell rejects its own row and no other, seed ${seed}`, async () => {
     const rows = fc.array(fc.constantFrom(...sound, ...damaged), { maxLength: 8 })
