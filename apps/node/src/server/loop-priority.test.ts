@@ -1,6 +1,7 @@
 /** Which threads get a lower priority. */
 
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
 import { constants, getPriority } from 'node:os'
@@ -26,4 +27,18 @@ test('thread pool threads get a lower priority, and event loop threads keep thei
     assert.deepEqual([...priorities], [expected], name)
   }
   assert.ok(byName.has('libuv-worker') || process.versions.node.startsWith('22.'), 'the thread pool exists')
+})
+
+const namesThreads = { skip: skip || (process.versions.node.startsWith('22.') && 'Node 22 does not name its threads') }
+
+test('a collection of the young generation waits for no thread of a lower priority', namesThreads, () => {
+  const program = `
+    import { prioritizeEventLoops } from ${JSON.stringify(import.meta.resolve('./loop-priority.ts'))}
+    await prioritizeEventLoops()
+    ;(await import('node:v8')).setFlagsFromString('--trace-gc --trace-parallel-scavenge')
+    const survivors = Array.from({ length: 500_000 }, (_, i) => ({ i }))`
+  const trace = execFileSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' })
+  const collections = trace.split(/: Scavenge /).slice(0, -1)
+  assert.ok(collections.length > 0, trace)
+  for (const collection of collections) assert.equal(collection.match(/scavenge\[/g)?.length, 1, collection)
 })

@@ -31,10 +31,13 @@ export async function prioritizeEventLoops(): Promise<void> {
   await stat(threadsFolder)
   for (const thread of readdirSync(threadsFolder)) {
     try {
-      if (!helpers.includes(readFileSync(`${threadsFolder}/${thread}/comm`, 'utf8').trim())) continue
+      const name = readFileSync(`${threadsFolder}/${thread}/comm`, 'utf8').trim()
+      if (!helpers.includes(name)) continue
       // On Linux, priority is per thread. Do not use the lowest priority: requests wait for the disk syncs that these
       // threads perform, even on a busy machine.
       setPriority(Number(thread), constants.priority.PRIORITY_BELOW_NORMAL)
+      // An event loop stops until all threads that share its collection are done. On busy cores these get their turn late.
+      if (name === 'V8Worker') setFlagsFromString('--no-parallel-scavenge')
     } catch {
       // The thread has exited, or the system forbids the change. This is only an optimization.
     }
