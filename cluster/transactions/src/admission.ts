@@ -17,7 +17,8 @@ import { type Router, routingErrors, WaitingLine } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import { type Message, serviceName } from './protocol.ts'
 
-const runningPartsMax = 1536
+/** The messages of this many parts make up the longest turn of an event loop, for which every other request waits. */
+const runningPartsMax = 1024
 /** A transaction costs its coordinator about as much as this many parts, however few it has. */
 const partsMin = 3
 /** The time without a message after which a transaction is slow, and the time limit of a probe. */

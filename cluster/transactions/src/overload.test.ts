@@ -121,7 +121,7 @@ test('a shard that hands over its role sends its waiting transactions to the nex
   const writes = Array.from({ length: 800 }, () => write([0, 3], 10_000))
   const { store } = host.shard(0)!
   await until(host.drain(0))
-  assert.equal(applied(), 512)
+  assert.equal(applied(), 342)
   host.attach(0, store)
   assert.deepEqual([new Set(await until(Promise.all(writes))), applied()], [new Set(['committed']), 800])
 })
