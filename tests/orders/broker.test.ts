@@ -156,8 +156,8 @@ test('a server', async (t) => {
       { error: { code: 'orders.illegal_transition' } },
     ])
     assert.equal((await post('fill', late)).json.duplicate, true)
-    const { status, json } = await post('fill', { ...late, version: 1 })
-    assert.deepEqual([status, json.error.code], [412, 'orders.stale_version'])
+    const { status, json } = await post('fill', { ...late, quantity: '3' })
+    assert.deepEqual([status, json.error.code], [409, 'orders.report_id_reused'])
     assert.equal((await post('fill', { ...late, reportId: 'r3' })).json.duplicate, false)
     assert.deepEqual(
       (await orders.executions(first)).map(({ reportId }) => reportId),

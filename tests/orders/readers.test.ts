@@ -188,13 +188,3 @@ test('a misspelt option gets a warning, and a strict store refuses it', async (t
   await strict.pages({ instrument: 'BTC' }, new AbortController()).next()
   assert.equal((await strict.top('BTC', { consistency: 'eventual' })).bid, undefined)
 })
-
-test('a strict store refuses a report id with other terms, and recognises one with a stale version', async (t) => {
-  const keep = closeAtEnd(t)
-  const orders = keep(await openOrders(keep(await open(temporaryFolder(t).path, { strict: true })), { instruments }))
-  await orders.place(placement('a'))
-  const fill = { ...first, quantity: '0.5', reportId: 'r', version: 1 }
-  await orders.fill(fill)
-  assert.equal((await orders.fill(fill)).duplicate, true)
-  await assert.rejects(orders.fill({ ...fill, quantity: '1' }), { code: 'orders.report_id_reused' })
-})

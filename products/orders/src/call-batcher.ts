@@ -10,13 +10,11 @@ interface Waiting {
   readonly reject: (error: unknown) => void
 }
 
-/** Whether running the command twice does no harm, and gives its result again. A `version` would be stale by then. */
+/** Whether running the command twice does no harm. */
 export const isRepeatable = (command: Command): boolean =>
   command.type === 'place' ||
   command.type === 'trade' ||
-  ((command.type === 'fill' || command.type === 'reduce') &&
-    command.version === undefined &&
-    reportValueOf(command, 'reportId') !== undefined)
+  ((command.type === 'fill' || command.type === 'reduce') && reportValueOf(command, 'reportId') !== undefined)
 
 export class CallBatcher {
   readonly #execute: (commands: Command[]) => Promise<Result[]>

@@ -34,7 +34,7 @@ test('a report id counts once, in one batch, after a restart and after archiving
   const reports: Command[] = [
     { type: 'fill', ...first, quantity: '2', price: '99', reportId: 'é1' },
     { type: 'reduce', ...first, quantity: '3', reportId: 'r2' },
-    { type: 'reduce', instrument: 'BTC', user: 'ann', clientOrderId: 'a', quantity: '5', reportId: 'r3' },
+    { type: 'reduce', instrument: 'BTC', user: 'ann', clientOrderId: 'a', quantity: '5', reportId: 'r3', version: 3 },
   ]
   const acks = (await embedded.orders.execute(reports.flatMap((one) => [one, one]))) as Ack[]
   assert.deepEqual(
@@ -58,29 +58,10 @@ test('a report id counts once, in one batch, after a restart and after archiving
       [2, 3, 4].map((sequence) => ({ id: 1, state: 'cancelled', version: 4, sequence, duplicate: true })),
     )
     for (const change of [{ quantity: '1' }, { price: '98' }, { type: 'reduce', price: undefined }])
-      await assert.rejects(orders.executeOne({ ...reports[0], ...change } as Command), code('illegal_transition'))
+      await assert.rejects(orders.executeOne({ ...reports[0], ...change } as Command), code('report_id_reused'))
     assert.partialDeepStrictEqual(await orders.get(first), { quantity: '7', filled: '2' })
     assert.partialDeepStrictEqual(await orders.executions(first), [{ quantity: '2', reportId: 'é1' }])
   }
-})
-
-test('each of the commands that share a report id counts once', async (t) => {
-  const { embedded, options } = await setUp(t)
-  const report = { type: 'fill', ...first, quantity: '1', reportId: 'r' } as const
-  const reports: Command[] = [
-    { ...report, price: '98' },
-    { ...report, price: '99' },
-    { ...report, type: 'reduce' },
-  ]
-  await embedded.orders.execute([...reports, { type: 'amend', ...first, price: '101' }, { type: 'cancel', ...first }])
-  for (const archives of [false, true]) {
-    if (archives) await embedded.orders.archiveNow()
-    const { orders } = await embedded.reopen(options)
-    const repeated = [2, 3, 4].map((sequence) => ({ sequence, duplicate: true }))
-    assert.partialDeepStrictEqual(await orders.execute(reports), repeated)
-    assert.equal((await orders.fill({ ...report, version: 6 })).duplicate, true)
-  }
-  assert.deepEqual([report, { ...report, version: 1 }].map(isRepeatable), [true, false])
 })
 
 test("a value that no report field can have is the caller's own", async (t) => {
@@ -147,7 +128,7 @@ for (const [end, state] of [
       assert.deepEqual((await orders.depth('BTC')).bids, [])
       assert.equal((await orders.executeOne({ ...late, quantity: '5' })).state, 'filled')
       await orders.archiveNow()
-      await assert.rejects(orders.executeOne({ ...late, quantity: '1' }), code('illegal_transition'))
+      await assert.rejects(orders.executeOne({ ...late, quantity: '1' }), code('overfill'))
       assert.partialDeepStrictEqual(await orders.place(placement('a', { quantity: '10', data: 'day' })), {
         state: 'filled',
         duplicate: true,

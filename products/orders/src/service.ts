@@ -356,7 +356,7 @@ export class OrdersService implements Service<OrdersRequest> {
       upkeep.noteEvents(instrument)
     }
     this.#upkeep = upkeep
-    this.#executor = new Executor(book, () => upkeep.work(), settle, shard.store.isStrict)
+    this.#executor = new Executor(book, () => upkeep.work(), settle)
     this.#archiver = archive && new Archiver(shard, book, archive, archiveIntervalMs)
     for (const problem of problems) shard.reportError(problem)
   }

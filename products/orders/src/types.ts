@@ -102,8 +102,8 @@ export interface Fill extends Target {
   /** Default: the order's price. */
   readonly price?: string | undefined
   /**
-   * The caller's id for this fill, such as that of an exchange's execution report. Repeating the command with the same
-   * terms changes nothing, for as long as receipts are kept. Only a strict store refuses the id with other terms.
+   * The caller's id for this fill, such as that of an exchange's execution report. It is unique among the fills and
+   * reductions of the order, for as long as receipts are kept. Repeating the command changes nothing.
    */
   readonly reportId?: string | undefined
   /**

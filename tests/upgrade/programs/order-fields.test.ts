@@ -57,30 +57,3 @@ test("a fill ignores a program's own fields named reportId and allowLate", async
   await orders.close()
   await store.close()
 })
-
-test("commands that share a program's own reportId keep their results", async () => {
-  const store = await open('book', { backend: 'memory' })
-  const orders = await openOrders(store, { instruments: { [instrument]: { tick: '1', lot: '1' } } })
-  const own: object = { reportId: 'monday', allowLate: true }
-  const place = async (clientOrderId: string) => ({
-    ...own,
-    instrument,
-    id: (await orders.place({ ...terms, clientOrderId, quantity: '10' })).id,
-  })
-  const order = await place('1')
-  await orders.fill({ ...order, quantity: '1', price: '9' })
-  await orders.fill({ ...order, quantity: '1', price: '8' })
-  await orders.fill({ ...order, quantity: '1', price: '10' })
-  await orders.reduce({ ...order, quantity: '1' })
-  await orders.fill({ ...order, quantity: '2', version: 5 })
-  await assert.rejects(orders.fill({ ...order, quantity: '2', version: 5 }), { code: 'orders.stale_version' })
-  assert.equal((await orders.fill({ ...order, quantity: '4', version: 6 })).state, 'filled')
-  for (const late of [{ quantity: '4', version: 6 }, { quantity: '3' }])
-    await assert.rejects(orders.fill({ ...order, ...late }), { code: 'orders.illegal_transition' })
-
-  await orders.reduce({ ...(await place('2')), quantity: '10' })
-  const { type, price, quantity } = (await orders.history({ instrument, after: 0 })).events.at(-1)!
-  assert.deepEqual([type, price, quantity], ['cancelled', undefined, undefined])
-  await orders.close()
-  await store.close()
-})

@@ -85,7 +85,6 @@ export class Executor {
   readonly #book: Book
   readonly #beforeBatch: () => void
   readonly #settle: Settle | undefined
-  readonly #isStrict: boolean
   /** Orders whose expiry could not be settled, oldest first. They are out of `Expiries` until `retryAtMs`. */
   readonly #postponed: { instrument: Instrument; id: number; retryAtMs: number }[] = []
   readonly #lookahead: Lookahead
@@ -95,8 +94,7 @@ export class Executor {
   #archived = new ArchivedRows()
   #nowMs = 0
 
-  constructor(book: Book, beforeBatch: () => void, settle?: Settle, isStrict = false) {
-    this.#isStrict = isStrict
+  constructor(book: Book, beforeBatch: () => void, settle?: Settle) {
     this.#settle = settle
     this.#book = book
     this.#beforeBatch = beforeBatch
@@ -348,26 +346,18 @@ export class Executor {
     }
   }
 
-  /**
-   * Answers a fill or reduction that repeats an earlier one, and returns false for any other. Unless the store is strict,
-   * the id may be a field of the caller's own, so other terms make a new command, and a stale version fails as usual.
-   */
+  /** Answers a fill or reduction whose report id the order has had before. Returns false if the id is new. */
   #repeatReport(instrument: Instrument, command: CommandDraft): boolean {
     assertText(command.reportId)
     const found = findOrder(this.#book, instrument, command)
     if (found === undefined) return false
-    const view = viewOfFound(found, instrument)
-    const order = orderOfFound(found)
-    if (!this.#isStrict && command.version !== undefined && command.version !== versionOf(view, order)) return false
-    const id = idOf(view, order)
-    let sequence: number | undefined
-    const earlier = this.#book.kept.byReportId(instrument, id, command.reportId, (kept) => {
-      sequence = sequenceOf(kept.view, kept.event)
-      return isSameReport(command, kept)
-    })
-    if (earlier !== undefined) this.#reportDuplicate(instrument, found, sequenceOf(earlier.view, earlier.event))
-    else if (this.#isStrict && sequence !== undefined) throw ordersErrors.report_id_reused({ id, sequence })
-    return earlier !== undefined
+    const id = idOf(viewOfFound(found, instrument), orderOfFound(found))
+    const earlier = this.#book.kept.byReportId(instrument, id, command.reportId)
+    if (earlier === undefined) return false
+    const sequence = sequenceOf(earlier.view, earlier.event)
+    if (!isSameReport(command, earlier)) throw ordersErrors.report_id_reused({ id, sequence })
+    this.#reportDuplicate(instrument, found, sequence)
+    return true
   }
 
   #fillFinished(instrument: Instrument, command: CommandDraft, found: KeptEvent | undefined): void {

@@ -147,8 +147,11 @@ export function recordForLateFill(
     throw tooLate(name, 'the store has no such order, and forgets those that finished more than receiptsKeptMs ago')
   }
   const { view, order, batch } = found
-  if (stateOf(view, order) === 'filled')
-    throw ordersErrors.illegal_transition({ command: 'fill', id: idOf(view, order), state: 'filled' })
+  if (stateOf(view, order) === 'filled') {
+    const { quantity } = instrument.rules
+    const value = quantity.format(quantity.units(command.quantity))
+    throw ordersErrors.overfill({ command: 'fill', id: idOf(view, order), value, remaining: '0' })
+  }
   if (instrument.isRetired) throw tooLate(name, 'the instrument is retired')
   // The rules may have had more decimals when the order finished.
   open.widen(priceScaleOf(view, order), quantityScaleOf(view, order))

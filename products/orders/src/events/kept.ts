@@ -114,17 +114,11 @@ export class KeptEvents {
     return this.#newest(instrument, this.#sequences(instrument, key), matches)
   }
 
-  /** Finds the fill or reduction of an order that had this report id, and that `accepts` accepts. */
-  byReportId(
-    instrument: Instrument,
-    id: number,
-    reportId: TextInput,
-    accepts: (kept: KeptEvent) => boolean,
-  ): KeptEvent | undefined {
+  /** Finds the fill or reduction of an order that had this report id. */
+  byReportId(instrument: Instrument, id: number, reportId: TextInput): KeptEvent | undefined {
     const key = reportKey(instrument.seed, id, reportId.view, 0, reportId.length)
     if (!this.#mayContain(instrument, key)) return undefined
-    const matches: Match = (view, order, event) =>
-      hasReportId(view, event, reportId) && idOf(view, order) === id && accepts({ view, event, order, batch: 0 })
+    const matches: Match = (view, order, event) => hasReportId(view, event, reportId) && idOf(view, order) === id
     return this.#newest(instrument, this.#sequences(instrument, key), matches)
   }
 

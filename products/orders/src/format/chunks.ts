@@ -242,10 +242,7 @@ function readTaken(view: DataView, event: number): Pick<Execution, 'price' | 'qu
 export function readEvent(view: DataView, event: number, instrument: string): OrderEvent {
   const order = readOrder(view, orderOf(view, event), instrument)
   const plain = { sequence: sequenceOf(view, event), type: typeOf(view, event), order }
-  if (!hasAmounts(view, event)) return plain
-  const taken = readTaken(view, event)
-  // A reduction of the whole remainder stores its amounts only so that a repetition is recognised.
-  return plain.type === 'cancelled' ? { ...plain, reportId: taken.reportId! } : { ...plain, ...taken }
+  return hasAmounts(view, event) ? { ...plain, ...readTaken(view, event) } : plain
 }
 
 export function readExecution(view: DataView, event: number, instrument: string): Execution {
