@@ -91,6 +91,22 @@ for (const isRecorded of [true, false]) {
   })
 }
 
+test('the warning reaches behind seven newer histories, however many chains each has', async () => {
+  const original = await storeWith(80)
+  await original.backUp('full')
+  for (let count = 1; count <= 7; count++) {
+    const copy = await storeWith(80 - 10 * count, original)
+    copy.clock.advance(count * hour)
+    for (let chain = 0; chain < 3; chain++) await copy.backUp('full')
+  }
+  const { vault, clock } = original
+  const warnings: string[] = []
+  const options = { vault, clock, randomUint32: () => 1, path: '/restored', disk: new SimulatedDisk() }
+  await restore({ ...options, onWarning: (warning) => warnings.push(warning) })
+  assert.equal(warnings.length, 7)
+  assert.match(warnings[6], /lacks writes that backup 1 has/)
+})
+
 /** An old copy with 30 writes that has been backed up, and a copy with 80 that is put back an hour later. */
 async function oldAndNewer(): Promise<{ old: Fixture; newer: Fixture; manifest: Manifest }> {
   const old = await storeWith(30)

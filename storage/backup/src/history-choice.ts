@@ -27,7 +27,7 @@ interface ListedChain {
   readonly full: Manifest
 }
 
-/** A restore of the newest state reads at most this many chains to find abandoned writes. Skipped ones do not count. */
+/** A restore of the newest state looks for abandoned writes before this many chains. Those with a `firstChain` do not count. */
 const warnedChainsMax = 7
 
 /** Newest first, from the manifest at `from`. It reads both ends of each chain. */
@@ -74,6 +74,7 @@ async function changesAfter(
   chainsMax = Number.POSITIVE_INFINITY,
 ): Promise<HistoryChange[]> {
   const changes: HistoryChange[] = []
+  let count = 0
   const step = (from: number): number => {
     const chain = chainUpTo(listing, from)
     if (chain === undefined || chain.full.sequence <= after) return after
@@ -81,9 +82,10 @@ async function changesAfter(
     if (firstChain < sequence) return firstChain
     const change = changeBefore(listing, chain)
     if (change !== undefined) changes.push(change)
+    count++
     return sequence - 1
   }
-  for (let from = Number.POSITIVE_INFINITY, count = 0; from > after && count < chainsMax; count++)
+  for (let from = Number.POSITIVE_INFINITY; from > after && count < chainsMax; )
     from = await retryMisses(() => step(from))
   return changes
 }
