@@ -335,6 +335,14 @@ test('an import that was begun with --replace says that a further pass needs it 
   assert.match((await run(...args)).stdout, /a further pass needs --replace/)
 })
 
+test('--replace says that a further pass refuses the ?db= that it has accepted', { skip }, async (t) => {
+  const { target, from, run } = await prepareBusy(t)
+  const args = ['import', from.url, '--replace', '--url']
+  assert.match((await run(...args, `${target.url}?db=3`)).stdout, /a further pass needs --url without \?db=/)
+  assert.match((await run(...args, `${target.url}?db=3`)).stderr, /cli\.bad_url/)
+  assert.doesNotMatch((await run(...args, target.url)).stdout, /a further pass/)
+})
+
 test('without its file a further pass needs --replace, and an emptied target is filled anew', { skip }, async (t) => {
   const { folder, target, from, run } = await prepareBusy(t)
   const args = ['import', from.url, '--url', target.url]

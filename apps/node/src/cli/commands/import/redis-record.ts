@@ -90,7 +90,9 @@ export async function openRecord(context: Context, source: string, target: Redis
     async park() {
       if (ledger === undefined) {
         await removeKeys()
-        return args.on('replace') ? [] : ['a further pass needs --replace, because the import was begun that way']
+        const needs = args.on('replace') ? [] : ['--replace, because the import was begun that way']
+        if (target.ignoredDatabase !== undefined) needs.push('--url without ?db=, because database 0 now has keys')
+        return needs.map((need) => `a further pass needs ${need}`)
       }
       assert(saved !== null, 'an import saves its progress before it compares')
       const note = await file.write(saved, ledger).then(
