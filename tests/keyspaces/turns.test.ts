@@ -40,6 +40,8 @@ for (const place of placeNames) {
 }
 
 const indexed = { ...definition, indexes: { byCount: { by: (count: number) => count } } }
+// On several shards, a write of a new unique value is a transaction across all of them.
+const unique = { ...definition, indexes: { byCount: { ...indexed.indexes.byCount, unique: true } } }
 
 for (const place of ['One shard', 'Several shards'] as const) {
   test(`${place}: a failed conditional write of an indexed record pauses no merge`, async (t) => {
@@ -58,25 +60,30 @@ for (const place of ['One shard', 'Several shards'] as const) {
     assert.equal(giveWay.mock.calls.filter(({ result }) => result !== undefined).length, 0)
   })
 
-  test(`${place}: a transaction on one indexed record gets its turn beside a loop of merges`, async (t) => {
-    const { db, other } = await openPlace(t, place)
-    const stock = db.keyspace('stock', indexed)
-    const looped = other.keyspace('stock', indexed)
-    await looped.put('a', 0)
-    let added = 0
-    let isRunning = true
-    const loop = (async () => {
-      for (; isRunning; added++) await looped.merge('a', (n = 0) => n + 1)
-    })()
-    try {
-      await db.transact(async (tx) => {
-        stock.in(tx).put('a', (await stock.in(tx).get('a'))! + 1000)
-        await realClock.sleep(40)
-      })
-    } finally {
-      isRunning = false
-      await loop
-    }
-    assert.equal(await stock.get('a'), added + 1000)
-  })
+  for (const [kind, withIndex] of [
+    ['an ordinary', indexed],
+    ['a unique', unique],
+  ] as const) {
+    test(`${place}: a transaction on one record with ${kind} index gets its turn beside a loop of merges`, async (t) => {
+      const { db, other } = await openPlace(t, place)
+      const stock = db.keyspace('stock', withIndex)
+      const looped = other.keyspace('stock', withIndex)
+      await looped.put('a', 0)
+      let added = 0
+      let isRunning = true
+      const loop = (async () => {
+        for (; isRunning; added++) await looped.merge('a', (n = 0) => n + 1)
+      })()
+      try {
+        await db.transact(async (tx) => {
+          stock.in(tx).put('a', (await stock.in(tx).get('a'))! + 1000)
+          await realClock.sleep(40)
+        })
+      } finally {
+        isRunning = false
+        await loop
+      }
+      assert.equal(await stock.get('a'), added + 1000)
+    })
+  }
 }

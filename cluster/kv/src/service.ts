@@ -162,7 +162,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     if (request.kind === 'write' && !this.#ownsAll(slots)) {
       // The other shards may not have run the earlier writes.
       if (request.order?.after !== undefined && !receiptOf(request)?.find(shard.store.owner)) throw outOfOrder()
-      return writeAcrossShards(shard, request, call.acknowledgement, (work, records) => this.apply(work, records))
+      return this.#writeAcrossShards(request, call)
     }
     if (locks.isEmpty || call.consistency !== 'strong') return this.#run(request, call)
     if (request.kind === 'keyspace' && changesIndexes(request)) return this.#runLocked(request, call, 'all')
@@ -285,6 +285,14 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     noteAttempt(shard, hasWon ? 'won' : 'lost', conditions, mutations)
     const pause = hasWon ? giveWay(shard, write, giveWayMs) : undefined
     return pause === undefined ? result : Promise.all([shard.commit(acknowledgement), pause]).then(() => result)
+  }
+
+  /** A merge spans shards if it claims a unique value. The votes have noted its outcome. */
+  async #writeAcrossShards(write: Write, { acknowledgement }: Call): Promise<WriteResult> {
+    const shard = this.#shard
+    const result = await writeAcrossShards(shard, write, acknowledgement, (work, records) => this.apply(work, records))
+    if (write.giveWayMs && result.failedCondition < 0) await giveWay(shard, write, write.giveWayMs)
+    return result
   }
 
   #announce(changes: readonly Change[]): void {
