@@ -19,7 +19,7 @@ const interrupts = new Interrupts()
 const { npm_lifecycle_event: npmEvent, npm_lifecycle_script: npmScript = '' } = process.env
 const isNpmChild = npmEvent === 'npx' || /\borbit\b/.test(npmScript)
 interrupts.attach(process, stopNow, isNpmChild ? () => realClock.monotonic() : undefined)
-onStopRequest(() => interrupts.abandon())
+onStopRequest(interrupts)
 // A signal sent only to npx kills just the intermediate shell, so watch for the parent's exit. bin/orbit.js does the
 // same, but may have been replaced by this process.
 if (process.env.npm_lifecycle_event === 'npx') {

@@ -83,9 +83,14 @@ export class Interrupts {
     this.#source?.emit?.('configured')
   }
 
-  /** Treats the parent's exit as SIGTERM, unless there was an earlier interrupt. */
+  /** Notes that the parent or the terminal has gone, and stops. */
   abandon(): void {
     this.isAbandoned = true
+    this.stop()
+  }
+
+  /** Acts as SIGTERM, unless there was an earlier interrupt. */
+  stop(): void {
     if (this.#first === undefined) this.#interrupt('SIGTERM')
   }
 

@@ -12,11 +12,12 @@ export function requestStop(): void {
   channel.close()
 }
 
-/** On Windows, calls `stop` for a request, for Ctrl-Break and when the console is closed. Elsewhere a request is SIGTERM. */
-export function onStopRequest(stop: () => void): void {
+/** On Windows, calls `stop` for a request or Ctrl-Break, and `abandon` when the console is closed. Elsewhere a request is SIGTERM. */
+export function onStopRequest(interrupts: { stop(): void; abandon(): void }): void {
   if (process.platform !== 'win32') return
   const channel = new BroadcastChannel(channelName)
-  channel.onmessage = stop
+  channel.onmessage = () => interrupts.stop()
   channel.unref()
-  for (const signal of ['SIGBREAK', 'SIGHUP']) process.on(signal, stop)
+  process.on('SIGBREAK', () => interrupts.stop())
+  process.on('SIGHUP', () => interrupts.abandon())
 }
