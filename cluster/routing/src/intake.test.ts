@@ -80,6 +80,23 @@ test('under lasting overload, requests start with time to spare for their way ba
   await until(Promise.all(callers))
 })
 
+test('one caller with a very long timeout does not hide the excess of the others', async () => {
+  const { clock, counts, request, until } = startWorker()
+  const callers: Promise<void>[] = []
+  async function caller(): Promise<void> {
+    while (clock.monotonic() < endMs) await request('crowd', 12_000)
+  }
+  const endMs = clock.monotonic() + 16_000
+  while (callers.length < 12_000) {
+    callers.push(...Array.from({ length: 400 }, caller))
+    await clock.advanceSettling(100)
+  }
+  assert.equal(await until(request('patient', 300_000)), 'served')
+  await until(clock.sleep(11_000))
+  assert.ok(counts.leftMsMin >= 2900, `${counts.leftMsMin}`)
+  await until(Promise.all(callers))
+})
+
 test('a burst that needs nearly all of its time is not refused', async () => {
   const { many, until } = startWorker()
   assert.deepEqual(new Set(await until(many(950, 'crowd', 2000))), new Set(['served']))

@@ -37,6 +37,8 @@ const excessFactor = 1.25
 const waitMsMax = 8000
 /** Clients give most attempts this timeout, and have time for several. A longer one is nearly all the time that they have. */
 const attemptMs = 4000
+/** The timeout of a client's write by default. Work of others that has more time does not hide an excess from such work. */
+const usualTimeoutMs = 12_000
 /** Refusals come in thousands, and their callers must not block the event loop. */
 const refusalsPerTurn = 256
 
@@ -148,7 +150,7 @@ export class WaitingLine<Work extends Waiter> {
   }
 
   #drop(work: Work, turn: Turn, nowMs: number): void {
-    if (this.#delaysRefusals && work.keepsOrder !== true && this.#hasExcess(nowMs)) {
+    if (this.#delaysRefusals && work.keepsOrder !== true && this.#hasExcess(turn, nowMs)) {
       this.#take(work)
       this.#passedOver.set(work, turn)
     } else this.refuse(work)
@@ -176,14 +178,16 @@ export class WaitingLine<Work extends Waiter> {
     for (const group of this.#groups.values()) yield* group
   }
 
-  #hasExcess(nowMs: number): boolean {
-    return this.#backlogMs > excessFactor * (this.#latestDeadlineMs - nowMs)
+  #hasExcess({ spareMs }: Turn, nowMs: number): boolean {
+    const patienceMs = Math.max(usualTimeoutMs, spareMs / spareShare)
+    return this.#backlogMs > excessFactor * Math.min(patienceMs, this.#latestDeadlineMs - nowMs)
   }
 
   /** If nobody in the line has time to spare, as at the end of a burst, a refusal would help nobody. */
-  #isLate({ deadlineMs }: Work, { spareMs }: Turn, nowMs: number): boolean {
+  #isLate({ deadlineMs }: Work, turn: Turn, nowMs: number): boolean {
     const longestMs = this.#latestDeadlineMs - nowMs
-    const neededMs = this.#hasExcess(nowMs) ? Math.max(runFactor * this.#meanRunMs, spareMs) : this.#meanRunMs
+    const runMs = this.#meanRunMs
+    const neededMs = this.#hasExcess(turn, nowMs) ? Math.max(runFactor * runMs, turn.spareMs) : runMs
     return deadlineMs - nowMs <= Math.max(0, Math.min(neededMs, nearlyShare * longestMs))
   }
 
