@@ -176,7 +176,7 @@ const guards: Readonly<Record<string, Guard>> = {
   ],
   'a handover does not release': [
     'do not wait it out',
-    /longestGapMs.*< holdMs/,
+    /leaves the shard without a leader/,
     'src/replica.ts',
     'this.#hold.release()',
     '0',

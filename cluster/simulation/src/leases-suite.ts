@@ -154,11 +154,13 @@ scenario('a handover and a replica change end the lease, and do not wait it out'
     return longestMs
   }
   await requestTransfer(cluster.admin, 0, a.name)
-  assert.ok((await longestGapMs(() => cluster.leaderOf(0) === a)) < holdMs / 4)
+  const transferMs = await longestGapMs(() => cluster.leaderOf(0) === a)
+  assert.ok(transferMs < holdMs / 4, `a transfer leaves the shard without a leader for ${transferMs} ms`)
   cluster.addMachine()
   await cluster.clock.sleep(1000)
   await drainNode(cluster.admin, leader.name)
-  assert.ok((await longestGapMs(() => !leader.running!.node.replicas.has(0))) < holdMs / 4)
+  const drainMs = await longestGapMs(() => !leader.running!.node.replicas.has(0))
+  assert.ok(drainMs < holdMs / 4, `a drain leaves the shard without a leader for ${drainMs} ms`)
 })
 
 scenario('a change of slots ends local reads until it has committed', async (cluster, leader) => {
