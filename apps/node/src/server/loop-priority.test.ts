@@ -23,7 +23,7 @@ test('thread pool threads get a lower priority, and event loop threads keep thei
   }
   await worker.terminate()
   for (const [name, priorities] of byName) {
-    const expected = ['libuv-worker', 'V8Worker'].includes(name) ? constants.priority.PRIORITY_BELOW_NORMAL : before
+    const expected = /libuv-worker|V8Worker/.test(name) ? constants.priority.PRIORITY_BELOW_NORMAL : before
     assert.deepEqual([...priorities], [expected], name)
   }
   assert.ok(byName.has('libuv-worker') || process.versions.node.startsWith('22.'), 'the thread pool exists')

@@ -13,8 +13,8 @@ import { stat } from 'node:fs/promises'
 import { constants, setPriority } from 'node:os'
 import { setFlagsFromString } from 'node:v8'
 
-/** The helper thread names in Node 24. Where threads are unnamed, nothing matches. */
-const helpers = ['libuv-worker', 'V8Worker']
+/** The helper thread names in Node 24 and 26. Where threads are unnamed, nothing matches. */
+const helpers = ['libuv-worker', 'V8Worker', 'node-V8Worker']
 const threadsFolder = '/proc/self/task'
 /**
  * The thresholds at which V8 starts incremental marking, in percent of the heap's headroom after a collection. By
@@ -37,7 +37,7 @@ export async function prioritizeEventLoops(): Promise<void> {
       // threads perform, even on a busy machine.
       setPriority(Number(thread), constants.priority.PRIORITY_BELOW_NORMAL)
       // An event loop stops until all threads that share its collection are done. On busy cores these get their turn late.
-      if (name === 'V8Worker') setFlagsFromString('--no-parallel-scavenge')
+      if (name.endsWith('V8Worker')) setFlagsFromString('--no-parallel-scavenge')
     } catch {
       // The thread has exited, or the system forbids the change. This is only an optimization.
     }
