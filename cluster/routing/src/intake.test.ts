@@ -8,7 +8,7 @@ import { Intake, placesDefault } from './intake.ts'
 const workMs = 2
 
 /** A worker that serves its requests one after another. */
-function startWorker() {
+function startWorker({ keepsOrder = false } = {}) {
   const clock = new SimulatedClock()
   const intake = new Intake(clock, { hasRoom: () => false })
   const counts = { started: 0, running: 0, runningMax: 0, forNobody: 0, leftMsMin: Infinity }
@@ -17,7 +17,7 @@ function startWorker() {
   async function request(connection: string, timeoutMs: number, onClose = (_: () => void) => {}) {
     const deadlineMs = clock.monotonic() + timeoutMs
     try {
-      const entry = await intake.enter({ connection, onClose, timeoutMs: () => timeoutMs })
+      const entry = await intake.enter({ connection, onClose, keepsOrder, timeoutMs: () => timeoutMs })
       counts.started++
       counts.leftMsMin = Math.min(counts.leftMsMin, entry.leftMs ?? timeoutMs)
       counts.runningMax = Math.max(counts.runningMax, ++counts.running)
@@ -95,6 +95,14 @@ test('one caller with a very long timeout does not hide the excess of the others
   await until(clock.sleep(11_000))
   assert.ok(counts.leftMsMin >= 2900, `${counts.leftMsMin}`)
   await until(Promise.all(callers))
+})
+
+test('one caller with a very long timeout does not cut short a burst of ordered requests', async () => {
+  const { many, request, until } = startWorker({ keepsOrder: true })
+  const capacity = 12_000 / workMs
+  const [outcomes] = await until(Promise.all([many(3 * capacity, 'crowd', 12_000), request('patient', 300_000)]))
+  const servedCount = outcomes.filter((outcome) => outcome === 'served').length
+  assert.ok(servedCount >= 0.97 * capacity, `${servedCount}`)
 })
 
 test('a burst that needs nearly all of its time is not refused', async () => {

@@ -55,6 +55,7 @@ export class WaitingLine<Work extends Waiter> {
   /** While `#refused` includes work that was passed over: the pause that keeps it from returning with too little time. */
   #waitMsMin = 0
   #latestDeadlineMs = 0
+  #lastJoinMs = 0
   #meanRunMs = 0
   #endCount = 0
   /** How many pieces of work end while one runs, with it included. */
@@ -82,7 +83,8 @@ export class WaitingLine<Work extends Waiter> {
   /** Resolves when the work may start. Fails with `routing.overloaded`. */
   join(work: Work): Promise<void> {
     if (this.unansweredCount >= lengthMax) throw this.#refusal(lengthMax)
-    const spareMs = spareShare * (work.deadlineMs - this.#clock.monotonic())
+    this.#lastJoinMs = this.#clock.monotonic()
+    const spareMs = spareShare * (work.deadlineMs - this.#lastJoinMs)
     const turn = Object.assign(Promise.withResolvers<void>(), { spareMs })
     this.#add(work, turn)
     return turn.promise
@@ -178,14 +180,19 @@ export class WaitingLine<Work extends Waiter> {
     for (const group of this.#groups.values()) yield* group
   }
 
-  #hasExcess({ spareMs }: Turn, nowMs: number): boolean {
+  /** The most time that any work in the line has left, apart from work that is more patient than this one and than usual. */
+  #longestMs({ spareMs }: Turn, nowMs: number): number {
     const patienceMs = Math.max(usualTimeoutMs, spareMs / spareShare)
-    return this.#backlogMs > excessFactor * Math.min(patienceMs, this.#latestDeadlineMs - nowMs)
+    return Math.min(this.#lastJoinMs + patienceMs, this.#latestDeadlineMs) - nowMs
+  }
+
+  #hasExcess(turn: Turn, nowMs: number): boolean {
+    return this.#backlogMs > excessFactor * this.#longestMs(turn, nowMs)
   }
 
   /** If nobody in the line has time to spare, as at the end of a burst, a refusal would help nobody. */
   #isLate({ deadlineMs }: Work, turn: Turn, nowMs: number): boolean {
-    const longestMs = this.#latestDeadlineMs - nowMs
+    const longestMs = this.#longestMs(turn, nowMs)
     const runMs = this.#meanRunMs
     const neededMs = this.#hasExcess(turn, nowMs) ? Math.max(runFactor * runMs, turn.spareMs) : runMs
     return deadlineMs - nowMs <= Math.max(0, Math.min(neededMs, nearlyShare * longestMs))
