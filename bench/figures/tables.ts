@@ -320,7 +320,11 @@ export const tables: Readonly<Record<string, (cells: CellsByRun) => Table>> = {
   }),
 
   'cluster-latency': ({ cluster }) => ({
-    rows: [latencyHeading, ['Write at half the peak rate', ...cluster.percentiles('writes | % at half load', 'ms')]],
+    rows: [
+      latencyHeading,
+      ['Write at half the peak rate', ...cluster.percentiles('writes | % at half load', 'ms')],
+      ['The same a little later', '', cluster.value('writes | Below the peak | half again | p99 ms', 'ms'), ''],
+    ],
   }),
 
   'orders-latency': ({ orders }) => ({
