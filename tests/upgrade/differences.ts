@@ -145,6 +145,7 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       wrongResult: /cli\.import_options_changed/,
     },
   ],
+  '6f0ed8a7': [],
 }
 
 export interface Growth {

@@ -10,7 +10,13 @@ import { beatMs, type Dialect, Timeline, timedTypes, World } from '@orbitkv/acto
 import { seedsFor } from '@orbitkv/base'
 import { checkoutOf } from './checkouts.ts'
 
-const releases = { '0.5.0': 'b22ca691', '0.6.0': '52040444', '0.7.0': 'b07fa102', '0.8.0': 'c77eeec1' } as const
+const releases = {
+  '0.5.0': 'b22ca691',
+  '0.6.0': '52040444',
+  '0.7.0': 'b07fa102',
+  '0.8.0': 'c77eeec1',
+  '0.9.0': '6f0ed8a7',
+} as const
 const halfBeatsMax = 60
 const run = { type: 'timed', actor: 'a', id: 'run' }
 
@@ -57,6 +63,8 @@ const comparisons = [
   ['0.7.0', '0.7.0', {}, 14],
   ['0.8.0', '0.7.0', {}, 14],
   ['0.8.0', 'strict 0.8.0', { strict: true }, 14],
+  ['0.9.0', '0.7.0', {}, 14],
+  ['0.9.0', 'strict 0.8.0', { strict: true }, 14],
 ] as const
 
 for (const [release, dialect, options, fresh] of comparisons) {

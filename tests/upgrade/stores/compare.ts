@@ -1,5 +1,5 @@
 /**
- * Part of `npm run test:compare`: generated programs see the same results as on releases 0.6.0 to 0.8.0, embedded, through
+ * Part of `npm run test:compare`: generated programs see the same results as on releases 0.6.0 to 0.9.0, embedded, through
  * the client, and through the release's client. `CANDIDATE=COMMIT` tests that commit instead of this code.
  */
 
@@ -18,7 +18,7 @@ import { excuses } from './excuses.ts'
 import { programOf } from './generate.ts'
 import { Interpreter, type Observation } from './interpret.ts'
 
-const releases = { '0.6.0': '52040444', '0.7.0': 'b07fa102', '0.8.0': 'c77eeec1' } as const
+const releases = { '0.6.0': '52040444', '0.7.0': 'b07fa102', '0.8.0': 'c77eeec1', '0.9.0': '6f0ed8a7' } as const
 const candidate = process.env.CANDIDATE === undefined ? root : checkoutOf(process.env.CANDIDATE)
 /** In these programs, 0.7.0 meets a record twice. */
 const kept = [89091195, 4124088112, 3843288370]
