@@ -23,7 +23,9 @@ export const clusterVersions = {
   sixth: 6,
   /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 7. */
   seventh: 7,
+  /** The formats and peer messages that docs/formats/cluster-v1.md lists for version 8. */
+  eighth: 8,
 } as const
 
 /** The newest version that this release knows. A standalone server is always at it. */
-export const clusterVersionMax: number = clusterVersions.seventh
+export const clusterVersionMax: number = clusterVersions.eighth
