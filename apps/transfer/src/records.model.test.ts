@@ -92,6 +92,25 @@ test('a damaged cell goes on after a line that ends with a quotation or an inch 
   }
 })
 
+test('one misquoted cell in a long list leaves the rows before a distant quote alone', async () => {
+  for (const misquoted of ['"Best"seller mug', '"12" pizza', '"Best "seller mug', '"a "b" c', '"a \\"b', ' "mug']) {
+    for (const later of ['Pipe 3"', 'say "hi"', 'mug"']) {
+      const cells = Array.from({ length: 100 }, (_, row) => (row === 0 ? misquoted : row % 20 === 0 ? later : 'plain'))
+      const { keys, rejectedLines } = await read(fileOf(cells), 60)
+      assert.deepEqual([keys.length - opening, rejectedLines], [99, 1], `${misquoted} and ${later}`)
+    }
+  }
+  assert.equal((await read(fileOf(['"Best"seller mug', 'Pipe 3"', 'Pipe 4"']), 7)).rejectedLines, 1)
+})
+
+test('a long damaged cell is one record, although some of its lines fit the header', async () => {
+  const prose = 'cell,a\ncell,b\nno comma\n\n'.repeat(30)
+  for (const start of ['"a "b" c', '"<a href="x">', '"a ("b', '"a \\"b\\" c']) {
+    const { keys, rejected } = await read(fileOf([`${start}\n${prose}cell,2026"`, 'plain']), 60)
+    assert.deepEqual([keys.slice(opening), rejected.length], [[`${opening + 1}`], 1], start)
+  }
+})
+
 for (const seed of seedsFor('damaged quoting', { kept: [], fresh: 1 })) {
   test(`a damaged cell rejects its own row and no other, seed ${seed}`, async () => {
     const rows = fc.array(fc.constantFrom(...sound, ...damaged), { maxLength: 8 })

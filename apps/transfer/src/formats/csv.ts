@@ -7,7 +7,7 @@
 
 import { assert, formatBytes } from '@orbitkv/base'
 import { exactText } from '@orbitkv/base/text'
-import { closingQuote, DamagedCells } from './damaged-cell.ts'
+import { closingQuote, damagedRecordEnd } from './damaged-cell.ts'
 import {
   countBytes,
   lineFeed,
@@ -58,7 +58,6 @@ export class CsvParser implements Parser<Fields> {
   #hasQuoting = false
   /** Whether a record fits the header. Once this is set, a rejected record includes the rest of a damaged cell. */
   fits: ((record: Fields) => boolean) | undefined
-  readonly #damagedCells: DamagedCells
 
   /** `line` is the line number at the start of the window. `newline` is LF, which also covers CRLF, or CR. */
   constructor(delimiter = ',', line = 1, newline = lineFeed, quoting: Quoting = 'usual') {
@@ -67,7 +66,6 @@ export class CsvParser implements Parser<Fields> {
     this.#delimiterByte = delimiter.charCodeAt(0)
     this.#newline = newline
     this.#quoting = quoting
-    this.#damagedCells = new DamagedCells(this.#delimiterByte, newline)
     this.#line = line
   }
 
@@ -104,7 +102,7 @@ export class CsvParser implements Parser<Fields> {
       const isQuoted = bytes[at] === quote && !this.#startsWithQuotation(window, at)
       if (isQuoted) {
         hasQuotedField = true
-        at = closingQuote(window, at) + 1
+        at = closingQuote(bytes, at) + 1
         if (at > end) failure ??= { at: fieldStart, ...unclosedQuote }
         at = Math.min(at, end)
       }
@@ -137,7 +135,8 @@ export class CsvParser implements Parser<Fields> {
       if (isLast) break
     }
     if (this.fits !== undefined && (hasQuotedField || hasStrayQuote) && (failure !== undefined || !this.fits(record))) {
-      const recordEnd = this.#damagedCells.endOf(window, at)
+      const shape = { delimiter: this.#delimiterByte, newline: this.#newline, fits: this.fits }
+      const recordEnd = damagedRecordEnd(window, at, shape)
       if (recordEnd === undefined) return this.#needMore(window)
       at = recordEnd
     }
@@ -156,7 +155,7 @@ export class CsvParser implements Parser<Fields> {
   #startsWithQuotation(window: Window, at: number): boolean {
     if (this.#delimiterByte !== tab || this.#quoting === 'strict') return false
     const { bytes, end } = window
-    const after = closingQuote(window, at) + 1
+    const after = closingQuote(bytes, at) + 1
     const endsField = (byte: number): boolean => byte === tab || byte === lineFeed || byte === carriageReturn
     return after < end && !endsField(bytes[after]) && !bytes.subarray(at, after).some(endsField)
   }

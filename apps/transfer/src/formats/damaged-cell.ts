@@ -1,107 +1,114 @@
 /**
- * Finds the end of a rejected CSV record whose quoting is damaged, such as `"a \"b\" c` and more lines up to `d"`.
+ * Finds the end of a rejected CSV record whose quoting is damaged, such as `"a "b" c` and more lines up to `d"`.
  *
- * The first quote inside such a cell seems to close it, so its further lines would look like records. They show by a
- * later quote that ends a field and closes none. The record extends to the last such quote before the next well-formed
- * quoted field, within the size limit of a record. Once the record's quotes pair up, it also ends before another damaged cell.
- * If its last quote can only have closed the cell, it ends before a row with an inch mark or a quotation too.
+ * The first quote inside such a cell seems to close it, so its further lines would look like records. The rule:
+ *
+ * 1. A row is rejected alone, unless it leaves a quote open.
+ * 2. It then extends to the quote that closes the cell, if that comes before the next quoted field and before
+ *    `validRowsMax` consecutive lines that fit the header.
+ *
+ * Every row that starts a search also ends the search of an earlier row, so many damaged rows take linear time.
  */
 
 import { recordBytesMax, type Window } from './window.ts'
 
 const quote = 0x22
-const space = 0x20
 const backslash = 0x5c
 const carriageReturn = 0x0d
+const validRowsMax = 10
+/** A quote after one of these characters begins a quotation. */
+const beforeQuotation = Buffer.from(' ([{=:')
 
-export class DamagedCells {
-  readonly #delimiter: number
-  readonly #newline: number
-  /** No record that ends before this file offset is extended. Caching it keeps many damaged records linear. */
-  #searchedTo = 0
+export interface RowShape {
+  readonly delimiter: number
+  readonly newline: number
+  /** Whether a row fits the header. */
+  readonly fits: (record: readonly string[]) => boolean
+}
 
-  constructor(delimiter: number, newline: number) {
-    this.#delimiter = delimiter
-    this.#newline = newline
-  }
-
-  /**
-   * Takes the index at which the window's first record seems to end, and returns the index of its last line's end.
-   * Returns undefined if the window needs more bytes.
-   */
-  endOf(window: Window, lineEnd: number): number | undefined {
-    const { bytes, start, end, final } = window
-    const base = window.offset - start
-    if (base + lineEnd < this.#searchedTo) return lineEnd
-    const pairing = new Pairing(bytes, start, this.#endsField)
-    if (pairing.isClosedAt(lineEnd)) return lineEnd
-    const isFull = end - start > recordBytesMax
-    let hasEnded = false
-    for (let at = window.find(quote, lineEnd); at < end; at = window.find(quote, at + 1)) {
-      if (bytes[at - 1] === backslash) continue
-      const opens =
-        (bytes[at - 1] === this.#delimiter || bytes[at - 1] === this.#newline) && !this.#endsField(bytes[at + 1])
-      const closing = opens ? closingQuote(window, at) : at
-      if (closing + 1 >= end && !final) break
-      const closesField = closing < end && this.#endsField(bytes[closing + 1])
-      if (opens && at > lineEnd && (closesField || pairing.isClosedAt(lineEnd))) {
-        this.#searchedTo = base + at
-        return lineEnd
-      }
-      if (!closesField) continue
-      if (closing > lineEnd) {
-        const isStray = !new Pairing(bytes, lineEnd, this.#endsField).isClosedAt(closing + 1)
-        if (hasEnded && !isStray) return lineEnd
-        lineEnd = window.find(this.#newline, closing)
-        hasEnded = pairing.isClosedAt(lineEnd) && (pairing.hasEscapes || (isStray && !isDigit(bytes[closing - 1])))
-      }
-      at = closing
+/**
+ * Takes the index at which the window's first record seems to end, and returns the index of its last line's end.
+ * Returns undefined if the window needs more bytes.
+ */
+export function damagedRecordEnd(window: Window, lineEnd: number, shape: RowShape): number | undefined {
+  const { bytes, start, end, final } = window
+  const record = new Quotes(bytes, start, shape).readTo(lineEnd)
+  if (!record.isOpen) return lineEnd
+  let recordEnd = lineEnd
+  for (let validRows = 0, from = lineEnd + 1; validRows < validRowsMax; ) {
+    const to = window.find(shape.newline, from)
+    if (to === end && !final) return end - start > recordBytesMax ? recordEnd : undefined
+    const line = new Quotes(bytes, from, shape).readTo(to)
+    if (line.hasQuotedField || (line.startsCell && line.isOpen)) break
+    if (line.closingAt >= 0) {
+      recordEnd = to
+      // An inch mark or the end of a quotation may close the cell too, but only if no later quote does.
+      const isStray = line.isOpen && !isDigit(bytes[line.closingAt - 1])
+      if (!record.readTo(to).isOpen && (isStray || record.hasEscapes)) break
     }
-    if (!final && (!isFull || lineEnd === end)) return undefined
-    // A record near the end of a full window needs a search of its own.
-    this.#searchedTo = base + (final ? end : start + recordBytesMax / 2)
-    return lineEnd
+    if (to === end) break
+    const cells = bytes.toString('latin1', from, to).split(String.fromCharCode(shape.delimiter))
+    if (shape.fits(cells)) validRows++
+    else if (to - from > 1) validRows = 0
+    from = to + 1
   }
-
-  readonly #endsField = (byte: number | undefined): boolean =>
-    byte === undefined || byte === this.#delimiter || byte === this.#newline || byte === carriageReturn
+  return recordEnd
 }
 
 /** Pairs the quotes of a growing range of bytes, each of which it reads once. */
-class Pairing {
+class Quotes {
   /** Whether a backslash precedes a quote. A writer that escapes quotes leaves no others inside a cell. */
   hasEscapes = false
+  /** Whether a field begins with a quote. */
+  startsCell = false
+  /** Whether a field is quoted correctly. */
+  hasQuotedField = false
+  /** The index of the last quote that ends a field, or -1. */
+  closingAt = -1
   readonly #bytes: Buffer
-  readonly #endsField: (byte: number | undefined) => boolean
-  #readTo: number
-  #isOpen = false
+  readonly #shape: RowShape
+  #position: number
+  #isOdd = false
   #last = -1
 
-  constructor(bytes: Buffer, start: number, endsField: (byte: number | undefined) => boolean) {
+  constructor(bytes: Buffer, start: number, shape: RowShape) {
     this.#bytes = bytes
-    this.#readTo = start
-    this.#endsField = endsField
+    this.#position = start
+    this.#shape = shape
   }
 
-  /** Whether the quotes before `end`, other than inch marks, come in pairs, and the last one ends a field or a quotation. */
-  isClosedAt(end: number): boolean {
+  /** Whether a quote other than an inch mark lacks its partner, or the last one begins a quotation. */
+  get isOpen(): boolean {
+    const last = this.#last
+    return this.#isOdd || (last >= 0 && last !== this.closingAt && beforeQuotation.includes(this.#bytes[last - 1]))
+  }
+
+  readTo(end: number): this {
     const bytes = this.#bytes.subarray(0, end)
-    for (let at = bytes.indexOf(quote, this.#readTo); at >= 0; at = bytes.indexOf(quote, at + 1)) {
+    for (let at = bytes.indexOf(quote, this.#position); at >= 0; at = bytes.indexOf(quote, at + 1)) {
       if (bytes[at - 1] === backslash) {
         this.hasEscapes = true
         continue
       }
-      const closesNothing = this.#isOpen
-        ? !this.#endsField(bytes[at + 1])
-        : this.#last < 0 || this.#endsField(bytes[this.#last + 1])
+      const endsField = this.#isBoundary(bytes[at + 1])
+      if (!endsField && this.#isBoundary(bytes[at - 1])) {
+        const closing = closingQuote(bytes, at)
+        this.startsCell = true
+        this.hasQuotedField ||= closing < end && this.#isBoundary(bytes[closing + 1])
+      }
+      const closesNothing = this.#isOdd ? !endsField : this.#last < 0 || this.#isBoundary(bytes[this.#last + 1])
+      if (endsField) this.closingAt = at
       if (closesNothing && isDigit(bytes[at - 1])) continue
-      this.#isOpen = !this.#isOpen
+      this.#isOdd = !this.#isOdd
       this.#last = at
     }
-    this.#readTo = end
-    const last = this.#last
-    const endsQuotation = bytes[last + 1] === space && bytes[last - 1] !== space
-    return !this.#isOpen && (last < 0 || endsQuotation || this.#endsField(bytes[last + 1]))
+    this.#position = end
+    return this
+  }
+
+  #isBoundary(byte: number | undefined): boolean {
+    const { delimiter, newline } = this.#shape
+    return byte === undefined || byte === delimiter || byte === newline || byte === carriageReturn
   }
 }
 
@@ -109,9 +116,9 @@ function isDigit(byte: number): boolean {
   return byte >= 0x30 && byte <= 0x39
 }
 
-/** The index of the quote that closes the one at `open`, or the end of the window. */
-export function closingQuote(window: Window, open: number): number {
-  let at = window.find(quote, open + 1)
-  while (window.bytes[at + 1] === quote) at = window.find(quote, at + 2)
-  return at
+/** The index of the quote that closes the one at `open`, or the end of the bytes. */
+export function closingQuote(bytes: Buffer, open: number): number {
+  let at = bytes.indexOf(quote, open + 1)
+  while (at >= 0 && bytes[at + 1] === quote) at = bytes.indexOf(quote, at + 2)
+  return at < 0 ? bytes.length : at
 }
