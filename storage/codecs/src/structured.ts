@@ -39,7 +39,7 @@ function encode(whole: unknown): string {
     if (type === 'Object' ? !isPlain(value as object) : refusesLosses && hasOwnClass(Object(value)))
       throw cannotEncode(name, expected, value)
     if (type !== 'Object') return tag(type, partsOf(type, value), depth)
-    return mapValues(value as object, (part) => pack(part, depth + 1))
+    return replaceValues({ ...(value as object) }, (part) => pack(part, depth + 1))
   }
   if (whole === undefined) throw cannotEncode(name, 'a value', whole)
   const packed = pack(whole, 0)
@@ -66,8 +66,9 @@ function decode<Value>(source: Uint8Array, offset: number, length: number): Valu
 
 function unpack(packed: unknown): unknown {
   if (typeof packed !== 'object' || packed === null) return packed
-  if (!Array.isArray(packed)) return mapValues(packed, unpack)
-  const [type, ...parts] = packed.map(unpack) as [string, ...never[]]
+  if (!Array.isArray(packed)) return replaceValues(packed as Members, unpack)
+  const parts = packed.map(unpack) as never[]
+  const type: unknown = parts.shift()
   if (type === 'Array') return parts
   if (type === 'Set') return new Set(parts)
   if (type === 'Map') return new Map(parts)
@@ -79,6 +80,10 @@ function unpack(packed: unknown): unknown {
   throw new TypeError('unknown type')
 }
 
-function mapValues(object: object, convert: (value: unknown) => unknown): object {
-  return Object.fromEntries(Object.entries(object).map(([key, value]) => [key, convert(value)]))
+type Members = Record<string, unknown>
+
+/** Changes the object in place. Each key is its own already, so even `__proto__` is assigned as an ordinary member. */
+function replaceValues(object: Members, convert: (value: unknown) => unknown): Members {
+  for (const key of Object.keys(object)) object[key] = convert(object[key])
+  return object
 }

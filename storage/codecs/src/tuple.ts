@@ -17,7 +17,7 @@
  */
 
 import { isBytes } from '@orbitkv/base'
-import { copyBytes, encodeText } from '@orbitkv/bytes/portable'
+import { encodeText, fromLatin1 } from '@orbitkv/bytes/portable'
 import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
 import { readFloat, writeFloat } from './numbers.ts'
 import { assertWellFormed, textAt } from './text.ts'
@@ -92,7 +92,8 @@ function writeElement(element: TupleElement, depth: number): void {
   else if (typeof element === 'bigint') writeBigint(element)
   else if (typeof element === 'string') {
     assertWellFormed('tuple', element)
-    writeEscaped(code.text, encodeText(element))
+    // For a short ASCII text, `TextEncoder` would cost more than all the rest of a tuple.
+    writeEscaped(code.text, /^[ -~]{0,64}$/.test(element) ? fromLatin1(element) : encodeText(element))
   } else if (isBytes(element)) writeEscaped(code.bytes, element)
   else if (Array.isArray(element)) {
     if (depth === depthMax) throw cannotEncode('tuple', `at most ${depthMax} levels of nesting`, element)
@@ -128,13 +129,9 @@ function writeBigint(value: bigint): void {
 function writeEscaped(type: number, bytes: Uint8Array): void {
   reserve(2 * bytes.length + 2)
   target[targetEnd++] = type
-  for (let from = 0; from < bytes.length; ) {
-    const zero = bytes.indexOf(0, from)
-    const to = zero < 0 ? bytes.length : zero + 1
-    copyBytes(target, targetEnd, bytes, from, to)
-    targetEnd += to - from
-    if (zero >= 0) target[targetEnd++] = escape
-    from = to
+  for (let i = 0; i < bytes.length; i++) {
+    target[targetEnd++] = bytes[i]
+    if (bytes[i] === 0) target[targetEnd++] = escape
   }
   target[targetEnd++] = code.end
 }

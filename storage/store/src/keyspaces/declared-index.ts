@@ -55,13 +55,16 @@ export class DeclaredIndex {
     this.#by = by
   }
 
-  /** The distinct encoded index keys of an encoded record. Throws `store.index_failed`. */
-  keysOf(key: Uint8Array, bytes: Uint8Array, offset = 0, length: number = bytes.length): Uint8Array[] {
+  /**
+   * The distinct encoded index keys of an encoded record. Throws `store.index_failed`. A caller that has decoded the value
+   * already passes its `plainCopy`.
+   */
+  keysOf(key: Uint8Array, bytes: Uint8Array, offset = 0, length: number = bytes.length, copy?: unknown): Uint8Array[] {
     const codecs = this.#codecs
     const by = this.#by
     try {
       const result = by(
-        codecs.value.decode(bytes, offset, length) as never,
+        (copy ?? codecs.value.decode(bytes, offset, length)) as never,
         codecs.key.decode(key, 0, key.length) as never,
       )
       if (result === undefined) return []

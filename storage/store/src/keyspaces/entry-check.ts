@@ -30,7 +30,7 @@ export class EntryCheck {
     this.#bytesLeft = source === 'live' ? rememberedBytesMax : 0
   }
 
-  /** Whether the range returns the entry. `isOwn` says that the range's transaction has written the record. */
+  /** Whether the range returns the entry. `isOwn` says that the range's transaction has written the record. `keysOf` describes `copy`. */
   admits(
     entry: Uint8Array,
     key: Uint8Array,
@@ -38,11 +38,15 @@ export class EntryCheck {
     bytes: Uint8Array,
     offset?: number,
     length?: number,
+    copy?: unknown,
   ): boolean {
-    const indexKeys = this.#index.keysOf(key, bytes, offset, length).map(toLatin1)
+    const made = this.#index.keysOf(key, bytes, offset, length, copy)
+    const end = entry.length - key.length - 1
+    if (!made.some((one) => one.length === end && startsWith(entry, one))) return false
+    if (this.#source === 'fixed') return true
+    const indexKeys = made.map(toLatin1)
     const position = toLatin1(entry)
-    const indexKey = position.slice(0, -key.length - 1)
-    if (!indexKeys.includes(indexKey)) return false
+    const indexKey = position.slice(0, end)
     const name = position.slice(indexKey.length)
     const earlier = this.#met.get(name)
     if (earlier?.includes(indexKey) === false) {
@@ -56,4 +60,9 @@ export class EntryCheck {
     }
     return true
   }
+}
+
+function startsWith(bytes: Uint8Array, prefix: Uint8Array): boolean {
+  for (let at = 0; at < prefix.length; at++) if (bytes[at] !== prefix[at]) return false
+  return true
 }

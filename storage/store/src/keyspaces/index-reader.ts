@@ -6,7 +6,16 @@
  */
 
 import { compareKeys } from '@orbitkv/bytes'
-import { type At, copyKey, type Keyspace, published, type Range, type RecordView } from '@orbitkv/engine'
+import {
+  type At,
+  ColdRecord,
+  copyKey,
+  type Keyspace,
+  missed,
+  published,
+  type Range,
+  type RecordView,
+} from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import { notMeasured } from '../read-meter.ts'
@@ -14,13 +23,16 @@ import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-
 import { entryRange, exactly } from './declared-index.ts'
 import { EntryCheck } from './entry-check.ts'
 import { noKeyspace } from './keyspaces.ts'
-import { checkListing, pageOf } from './listing.ts'
+import { checkListing, type Positioned, pageOf } from './listing.ts'
+import { plainCopy } from './plain-copy.ts'
 import {
   countAtOneRevision,
   decodedKey,
   decodedValue,
   isExpired,
   type Reading,
+  readInMemory,
+  recordsPerStepMax,
   type State,
   stateOfRange,
 } from './reading.ts'
@@ -31,6 +43,10 @@ import type { IndexReader, IndexReads, TypedEntry } from './types.ts'
 export interface Found {
   readonly entry: Uint8Array
   readonly key: Uint8Array
+}
+
+function foundIn(record: RecordView): Found {
+  return { entry: copyKey(record), key: keyOfEntry(record) }
 }
 
 /** What a transaction's writes mean for one range. */
@@ -58,7 +74,7 @@ class Merge {
 
   /** Yields the transaction's entries that sort before `record`, and then `record`. Without one, yields the rest. */
   *upTo(record: RecordView | undefined): Generator<Found> {
-    const stored = record && { entry: copyKey(record), key: keyOfEntry(record) }
+    const stored = record && foundIn(record)
     if (stored !== undefined) this.#own?.noteStored(stored)
     for (; this.#next !== undefined; this.#next = this.#own?.entries.next().value) {
       const order = stored === undefined ? -1 : this.#direction * compareKeys(this.#next.entry, stored.entry)
@@ -106,7 +122,10 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
 
   async getAsync(by: IndexKey, ignored?: never): Promise<TypedEntry<Key, Value> | undefined> {
     checkOptionNames(ignored, [], 'getAsync', this.reading.isStrict)
-    for await (const entry of this.entriesAsync(exactly(by), 1, (found) => found)) return entry
+    const range = exactly(by)
+    const cached = this.entriesInMemory(range, 1)
+    if (cached !== undefined) return cached[0]?.[1]
+    for await (const entry of this.entriesAsync(range, 1, (found) => found)) return entry
     return undefined
   }
 
@@ -142,11 +161,35 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   }
 
   *#found(range: Range, state: State): Iterable<Found> {
-    const { engine } = this.reading
-    const merge = new Merge(this.ownWrites(range), range)
-    for (const record of engine.range(this.storeIndex.record.id, { ...merge.storedRange, at: state.at }))
-      yield* merge.upTo(record)
-    yield* merge.upTo(undefined)
+    const own = this.ownWrites(range)
+    const merge = own && new Merge(own, range)
+    const stored = { ...(merge?.storedRange ?? range), at: state.at }
+    for (const record of this.reading.engine.range(this.storeIndex.record.id, stored)) {
+      if (merge === undefined) yield foundIn(record)
+      else yield* merge.upTo(record)
+    }
+    if (merge !== undefined) yield* merge.upTo(undefined)
+  }
+
+  /** The first entries of a range, or undefined unless they are few and in memory. No write can run during this step. */
+  protected entriesInMemory(range: Range, limit: number): Positioned<Key, Value>[] | undefined {
+    if (limit > recordsPerStepMax) return undefined
+    const { engine, keyspace, state } = this.reading
+    const entries = readInMemory(this.reading, () => {
+      this.assertReadable()
+      const check = new EntryCheck(this.storeIndex.functions, 'fixed')
+      const entries: Positioned<Key, Value>[] = []
+      let visited = 0
+      for (const stored of engine.range(this.storeIndex.record.id, { ...range, at: state.at })) {
+        const { entry, key } = foundIn(stored)
+        const record = engine.get(keyspace.record.id, key, 0, key.length, state.at)
+        if (record instanceof ColdRecord || ++visited > recordsPerStepMax) return missed
+        const found = this.#typed(state, check, entry, key, record)
+        if (found !== undefined && entries.push([entry, found]) === limit) break
+      }
+      return entries
+    })
+    return entries === missed ? undefined : entries
   }
 
   protected async *entriesAsync<Item>(
@@ -193,6 +236,15 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   ): TypedEntry<Key, Value> | undefined {
     if (!this.isLive(record, state)) return undefined
     const { bytes, valueStart, valueBytes, revision } = record
+    const { codecs } = this.reading
+    try {
+      const value = codecs.value.decode(bytes, valueStart, valueBytes)
+      if (check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes, plainCopy(value)))
+        return { key: codecs.key.decode(key, 0, key.length), value, revision }
+    } catch {
+      // The check below reports the failure with its context.
+    }
+    // The stored bytes have the last word, since a copy lacks what only a program's own codec can make, such as a getter.
     if (!check.admits(entry, key, revision === 0, bytes, valueStart, valueBytes)) return undefined
     const decoded = decodedKey(this.reading, key, 0, key.length)
     return { key: decoded, value: decodedValue(this.reading, decoded, { bytes, valueStart, valueBytes }), revision }
@@ -260,8 +312,12 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
 
   async page(options: IndexKeyRange & PageCursor = {}): Promise<TypedPage<Key, Value>> {
     checkListing(options, ['cursor'], this.reading.isStrict)
-    return pageOf(entryRange(options), options, (range, limit) =>
-      this.entriesAsync(range, limit, (found, entry) => [entry, found] as const),
+    return pageOf(
+      entryRange(options),
+      options,
+      (range, limit) =>
+        this.entriesInMemory(range, limit) ??
+        this.entriesAsync(range, limit, (found, entry) => [entry, found] as const),
     )
   }
 }

@@ -73,15 +73,16 @@ export async function clearAll(
   return count
 }
 
+/** `scan` may return its entries at once. */
 export async function pageOf<Key, Value>(
   range: ByteRange,
   { limit = defaultPageEntries, cursor }: PageCursor & { readonly limit?: number },
-  scan: (range: ByteRange, limit: number) => AsyncIterable<Positioned<Key, Value>>,
+  scan: (range: ByteRange, limit: number) => AsyncIterable<Positioned<Key, Value>> | Positioned<Key, Value>[],
 ): Promise<TypedPage<Key, Value>> {
   if (limit === 0) throw argumentErrors.bad_range({ problem: 'the limit of a page must be at least 1' })
-  const found: Positioned<Key, Value>[] = []
-  for await (const one of scan(cursor === undefined ? range : after(range, positionOf(cursor)), limit + 1))
-    found.push(one)
+  const scanned = scan(cursor === undefined ? range : after(range, positionOf(cursor)), limit + 1)
+  const found = Array.isArray(scanned) ? scanned : []
+  if (found !== scanned) for await (const one of scanned) found.push(one)
   return {
     entries: found.slice(0, limit).map(([, entry]) => entry),
     cursor: found.length > limit ? cursorOf(found[limit - 1][0]) : undefined,

@@ -61,7 +61,7 @@ export class TypedTransaction<Key, Value, IndexName extends string>
   readonly #changes: ChangesOf<Key, Value>
 
   constructor(reading: Reading<Key, Value>, tx: StoreTransaction, changes: ChangesOf<Key, Value>) {
-    super({ ...reading, ...tx.reading })
+    super({ ...reading, ...tx.reading, isRecorded: true })
     this.#tx = tx
     this.#changes = changes
   }
