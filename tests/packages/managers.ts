@@ -6,8 +6,9 @@
 import assert from 'node:assert/strict'
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { basename, join, resolve } from 'node:path'
 import { test } from 'node:test'
+import { pathToFileURL } from 'node:url'
 import { readJson } from '../../tools/toolchain.mjs'
 import { Collector } from '../monitoring/collector.ts'
 import { root } from '../support/files.ts'
@@ -72,16 +73,22 @@ const managers = {
   Bun: { from: 'bun', command: 'bun', run: ['run'], env },
 }
 
-for (const [name, { from, command, run, env }] of Object.entries(managers)) {
+/** Installs the newest version of a manager, and returns a function that runs it in a project. */
+async function managerFor(folder: string, { from, command, env }: (typeof managers)[keyof typeof managers]) {
+  const home = newProject(`manager of ${basename(folder)}`)
+  // The scripts of pnpm and Bun put their own binaries in place.
+  await npmOutput(
+    ['install', ...quiet, '--no-ignore-scripts', `--allow-scripts=${from}`, `${from}@latest`],
+    home,
+  ).catch(() => npmOutput(['install', ...quiet, '--no-ignore-scripts', `${from}@latest`], home))
+  return (...args: string[]) => output(join(home, 'node_modules/.bin', command), args, folder, env)
+}
+
+for (const [name, settings] of Object.entries(managers)) {
   test(`it installs and runs with the newest ${name}`, async (t) => {
-    const home = newProject(`manager ${name}`)
-    // The scripts of pnpm and Bun put their own binaries in place.
-    await npmOutput(
-      ['install', ...quiet, '--no-ignore-scripts', `--allow-scripts=${from}`, `${from}@latest`],
-      home,
-    ).catch(() => npmOutput(['install', ...quiet, '--no-ignore-scripts', `${from}@latest`], home))
+    const { run } = settings
     const folder = newProject(name)
-    const manager = (...args: string[]) => output(join(home, 'node_modules/.bin', command), args, folder, env)
+    const manager = await managerFor(folder, settings)
     t.diagnostic(`${name} ${(await manager('--version')).trim()}`)
     await manager('add', name === 'Yarn' ? `orbitkv@file:${tarball}` : tarball, 'hyparquet', 'hyparquet-writer')
     writeFileSync(join(folder, 'program.js'), program)
@@ -95,6 +102,19 @@ for (const [name, { from, command, run, env }] of Object.entries(managers)) {
     assert.match(await manager(...run, 'orbit', 'plan', '--preset', 'orbit-1pb'), /nodes/)
   })
 }
+
+test('pnpm installs the last commit from its git URL, and fails unless it may build it', async () => {
+  const url = `git+${pathToFileURL(root).href}#${(await output('git', ['rev-parse', 'HEAD'], root, env)).trim()}`
+  const folder = newProject('pnpm from git')
+  const pnpm = await managerFor(folder, managers.pnpm)
+  const add = () => pnpm('add', '--store-dir', join(top, 'pnpm-store'), url)
+  await assert.rejects(add(), /allowBuilds/)
+  writeFileSync(join(folder, 'pnpm-workspace.yaml'), `allowBuilds:\n  "orbitkv@${url}": true\n`)
+  await add()
+  writeFileSync(join(folder, 'program.js'), program)
+  await output(process.execPath, ['program.js'], folder, {})
+  assert.equal((await pnpm('exec', 'orbit', 'get', 'greeting')).trim(), 'hello')
+})
 
 for (const peer of Object.keys(readJson(join(root, 'package.json')).peerDependenciesMeta)) {
   test(`it installs beside the oldest and the newest major version of ${peer}`, async () => {

@@ -1,5 +1,5 @@
 // @ts-check
-/** The `prepare` script: builds the package for `npm pack` and for an install from git. `--clean` undoes it. */
+/** The `prepare` and `prepack` scripts: one of them builds the package for `npm pack` or an install from git. `--clean` undoes it. */
 
 import { existsSync, realpathSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,10 +8,15 @@ import { setup } from '../setup.mjs'
 import { root, runTool, ToolError } from '../toolchain.mjs'
 import { removeBundle, writeBundle } from './assemble.mjs'
 
-/** npm also runs `prepare` for `npm install` and `npx orbit` inside a checkout, which need no package. */
-function isLocalCommand() {
+/**
+ * `npm pack` runs both scripts. `prepare` also runs for `npm install` and `npx orbit` inside a checkout, which need no package.
+ * pnpm runs that same `npm install` in its clone of a git dependency, and then `prepack` alone.
+ */
+function mustBuild() {
   const { npm_command: command = '', npm_config_local_prefix: prefix } = process.env
-  return !['pack', 'publish'].includes(command) && prefix !== undefined && realpathSync(prefix) === root
+  const isPacking = ['pack', 'publish'].includes(command)
+  if (process.argv.includes('--prepack')) return !isPacking
+  return isPacking || prefix === undefined || realpathSync(prefix) !== root
 }
 
 /**
@@ -31,7 +36,7 @@ await runTool(async () => {
       'npm cannot install a package that needs a build globally from a git URL; run `npm pack` in a clone, and then `npm install --global` with the tarball',
     )
   if (process.argv.includes('--clean')) removeBundle()
-  else if (!isLocalCommand()) {
+  else if (mustBuild()) {
     await setup({ dist: false })
     // Standard output belongs to `npm pack --json`.
     await build({ print: console.error })
