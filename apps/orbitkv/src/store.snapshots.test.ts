@@ -47,6 +47,19 @@ describe('snapshots', () => {
     assert.deepEqual(keysOf(snapshot), [])
   })
 
+  storeTest('a snapshot of the present lacks what has expired, and keeps what expires later', async (setup) => {
+    const { store, clock } = setup
+    await store.put('early', '1', { ttl: 100 })
+    const revision = await store.put('late', '1', { ttl: 5000 })
+    const time = clock.now()
+    // No timer runs, so nothing is deleted.
+    clock.stepWall(200)
+    const [present, past] = [store.snapshot(), store.snapshot({ revision })]
+    assert.deepEqual([present.revision, present.time, present.has('early')], [revision, time, false])
+    await clock.advanceAwaiting(6000)
+    assert.deepEqual([keysOf(present), keysOf(past), keysOf(store)], [['late'], ['early', 'late'], []])
+  })
+
   storeTest('every old revision can be read', async ({ store, clock }) => {
     for (let i = 1; i <= 20; i++) {
       clock.advance(10)

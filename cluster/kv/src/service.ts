@@ -223,6 +223,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         if (request.lastSlot !== undefined && !this.#shard.owns(request.lastSlot)) {
           throw routingErrors.wrong_shard({ shard: this.#shard.id, slot: request.lastSlot })
         }
+        if (request.time === undefined) store.owner.catchUpWithExpiry?.()
         return request.time === undefined ? store.owner.revision : stateAt(store, new Date(request.time)).revision
       case 'lease':
         return this.#lease(request)

@@ -180,6 +180,11 @@ export class StoreOwner implements ShardOwner {
     return isDone
   }
 
+  catchUpWithExpiry(): void {
+    this.#writes.queue.drain()
+    this.#writes.catchUpWithExpiry()
+  }
+
   changes(afterRevision: number): IterableIterator<CommittedBatch> {
     return this.#engine.changes(this.#engine.placeAt(afterRevision).position)
   }

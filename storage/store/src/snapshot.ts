@@ -13,15 +13,17 @@ import type { Bytes, Snapshot } from './types.ts'
 export class StoreSnapshot extends StoreReader implements Snapshot {
   readonly revision: number
   readonly time: number
+  readonly #nowMs: number
   readonly #pin: Pin
   readonly #assertStoreOpen: () => void
   #closed = false
 
-  /** Takes ownership of the pin, and releases it on `close`. */
-  constructor(engine: Engine, pin: Pin, meter: ReadMeter, assertStoreOpen: () => void, isStrict: boolean) {
+  /** Takes ownership of the pin, and releases it on `close`. Only a snapshot of the present gets `nowMs`. */
+  constructor(engine: Engine, pin: Pin, meter: ReadMeter, assertStoreOpen: () => void, isStrict: boolean, nowMs = 0) {
     super(engine, defaultKeyspace, pin.revision, meter, isStrict)
     this.revision = pin.revision
     this.time = engine.timeAt(pin.revision)
+    this.#nowMs = Math.max(this.time, nowMs)
     this.#pin = pin
     this.#assertStoreOpen = assertStoreOpen
   }
@@ -42,7 +44,7 @@ export class StoreSnapshot extends StoreReader implements Snapshot {
   }
 
   protected now(): number {
-    return this.time
+    return this.#nowMs
   }
 
   protected holdForRange(state: State): State {

@@ -293,8 +293,9 @@ export class EngineStore extends StoreReader implements Store {
     this.assertReadable()
     checkKnownOptions(options, snapshotOptions, 'snapshot', this.isStrict)
     const pin = this.#history.pin(this.#revisionOf(options), 'snapshot', options.name)
+    const nowMs = options.at === undefined && options.revision === undefined ? this.now() : undefined
     try {
-      return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable(), this.isStrict)
+      return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable(), this.isStrict, nowMs)
     } catch (error) {
       pin.release()
       throw error

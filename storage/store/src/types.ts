@@ -121,7 +121,10 @@ export interface Reader {
 
 export interface Snapshot extends Reader, Disposable {
   readonly revision: number
-  /** The time, in Unix milliseconds, at which this snapshot evaluates expiry. */
+  /**
+   * When the revision was written, in Unix milliseconds. A snapshot of the past evaluates expiry at this time, and one of the
+   * present at the time when it was taken.
+   */
   readonly time: number
   /** Releases the snapshot, so that the store can reclaim the versions that it needed. */
   close(): void
@@ -488,6 +491,11 @@ export interface ShardOwner extends Owner, CommittedReads, Loader {
    * but after the first of them `settle` waits, and `settled` and `isCurrent` are false. The caller limits the time.
    */
   holdLaterReplies?(): () => void
+  /**
+   * Makes the newest revision stand for the present. A read at a revision evaluates expiry at the revision's time, so this
+   * writes a deletion if a key is due. The caller must call `settle` before it names the revision.
+   */
+  catchUpWithExpiry?(): void
   /** Iterates over the committed batches after a retained revision. See `Log.changes`. */
   changes(afterRevision: number): IterableIterator<CommittedBatch>
 }

@@ -339,6 +339,11 @@ export class WritePath {
     return true
   }
 
+  /** See `ShardOwner.catchUpWithExpiry`. One deletion suffices, because its batch has the present time. */
+  catchUpWithExpiry(): void {
+    if (this.expirer.isDue(this.now())) Loads.outside(() => this.#expire(1))
+  }
+
   #appendBatch(changes: readonly Change[], time: number, how: Joining | 'housekeeping', cacheChanges = changes): void {
     const { engine, committer, compactor } = this.#options
     this.gate.assertLeader()

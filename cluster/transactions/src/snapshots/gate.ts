@@ -78,6 +78,7 @@ export class SnapshotGate {
       throw routingErrors.unavailable({ shard: this.#shard.id })
     this.#shard.signal.throwIfAborted()
     const { owner } = this.#shard.store
+    owner.catchUpWithExpiry?.()
     // Later Redis writes must not join the revision.
     owner.endBatch()
     const { revision } = owner
