@@ -70,6 +70,7 @@ export const brokenWideRules: Readonly<Record<string, readonly [found: RegExp, .
     'ranges.length > 0 ? { hasAllSlots: isOfAll, ranges }',
     'true ? undefined',
   ],
+  'kept-expiry-is-read-again': [/outlived its expiry/, 'kv/src/cross-shard.ts', 'work.kept ?? []', '[]'],
   'check-ignores-locks': [
     /one unique value/,
     'src/participant.ts',

@@ -7,6 +7,7 @@
  * second seed does. With --sickness some nodes stay sick, and the seeds assert progress; there are no drills either.
  * With --redis the seeds run Redis commands and transactions on several workers, without drills.
  * With --wide they run wide transactions and races for unique values, with late and repeated messages, without drills.
+ * With --shards N such a seed starts on N shards. One shard is the oracle, and is never split.
  * With --old-copies one node's disk is put back from a snapshot amid the other faults, without drills.
  * With --snapshots they run snapshots, counts and read-only transactions beside writers, without drills.
  * With --drills TEXT only the drills run whose name contains that text.
@@ -28,6 +29,7 @@ const { values } = parseArgs({
     snapshots: { type: 'boolean' },
     wide: { type: 'boolean' },
     'old-copies': { type: 'boolean' },
+    shards: { type: 'string' },
     workers: { type: 'boolean' },
     mixed: { type: 'boolean' },
     'keep-going': { type: 'boolean' },
@@ -84,7 +86,11 @@ const events = {
   resignations: 'giving up leadership',
   problems: 'has a problem',
 }
-const options = values.workers ? { shards: 2, workers: [1, 2, 2, 3] } : {}
+const options = values.workers
+  ? { shards: 2, workers: [1, 2, 2, 3] }
+  : values.shards
+    ? { shards: Number(values.shards) }
+    : {}
 const totals: Record<string, number> = { operations: 0 }
 for (let seed = first; seed <= last; seed++) {
   const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)

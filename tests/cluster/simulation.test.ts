@@ -35,6 +35,10 @@ test('wide transactions are strictly serializable, and unique values stay unique
   assert.match(simulate('--wide', '--seeds=3'), /^seeds 1 to 3 passed/m)
 })
 
+test('one shard passes the checks of wide transactions, and so is their oracle', () => {
+  assert.match(simulate('--wide', '--shards=1', '--seeds=1'), /^seeds 1 to 1 passed/m)
+})
+
 test('snapshots and reports are strictly serializable', () => {
   assert.match(simulate('--snapshots', '--seeds=3'), /^seeds 1 to 3 passed/m)
 })

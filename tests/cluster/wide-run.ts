@@ -3,6 +3,7 @@
  *
  * Clients append to up to six lists at once, race for the only key of a range, and race for unique values, which they also
  * move, keep and let expire. The appends must be strictly serializable, and every race must have at most one winner.
+ * They also rewrite records that are about to expire or lose their lease (lifetimes.ts).
  * In every third seed one node never learns of cluster version 6, so the old and the new way of locking meet.
  */
 
@@ -14,6 +15,7 @@ import { clusterVersions, routingErrors } from '@orbitkv/routing'
 import type { ServiceDefinition, Shard } from '@orbitkv/shard'
 import { injectFaults, type RunningWorker, type RunResult, SimulatedCluster, splitAtRandom } from '@orbitkv/simulation'
 import { readPrepared, transactionService } from '@orbitkv/transactions'
+import { Lifetimes } from './lifetimes.ts'
 
 type Outcome = HistoryTransaction<unknown>['outcome']
 
@@ -29,16 +31,16 @@ const page = { reverse: false, limit: 10_000, keysOnly: false }
 const unknownCodes =
   /^(engine\.poisoned|routing\.(timeout|outcome_unknown)|replication\.not_ack|store\.leadership_lost)/
 const refusalCodes =
-  /^(routing\.(unavailable|locked)|engine\.(full|corrupt|compacted)|kv\.(stale_entries|cross_shard)|store\.not_unique)/
+  /^(routing\.(unavailable|locked)|engine\.(full|corrupt|compacted)|kv\.(stale_entries|cross_shard)|store\.(not_unique|no_such_lease))/
 
-export async function wideRun(seed: number): Promise<RunResult> {
+export async function wideRun(seed: number, { shards }: { shards?: number } = {}): Promise<RunResult> {
   const random = new Random(~seed)
   const mischief = { isOn: false }
   const repeated: string[] = []
   const cluster: SimulatedCluster = new SimulatedCluster({
     seed,
     services: [watchPrepares(transactionService({ randomUint32: () => random.uint32() }), repeated), kvService()],
-    shards: random.pick([3, 4, 5]),
+    shards: shards ?? random.pick([3, 4, 5]),
     missShare: random.pick([0, 0, 0.1]),
     onWorker: async (worker) => {
       disturbMessages(worker, random, mischief)
@@ -52,7 +54,7 @@ export async function wideRun(seed: number): Promise<RunResult> {
     mischief.isOn = true
     const faults = async () => {
       await cluster.clock.sleep(quietMs)
-      await Promise.all([injectFaults(cluster, faultMs), splitAtRandom(cluster)])
+      await Promise.all([injectFaults(cluster, faultMs), shards !== 1 && splitAtRandom(cluster)])
     }
     await workload.runDuring(faults())
     mischief.isOn = false
@@ -124,10 +126,12 @@ class WideWorkload {
   committed = 0
   readonly #cluster: SimulatedCluster
   readonly #history: HistoryTransaction<ListOperation>[] = []
+  readonly #lifetimes: Lifetimes
   #count = 0
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster
+    this.#lifetimes = new Lifetimes(cluster, (run) => this.#call(run), outcomeOf)
   }
 
   async createIndex(): Promise<void> {
@@ -150,7 +154,10 @@ class WideWorkload {
     const ended = work.finally(() => {
       isDone = true
     })
-    await Promise.all([ended, ...Array.from({ length: clientCount }, client)])
+    const rewriter = async (): Promise<void> => {
+      for (; !isDone; await clock.sleep(random.below(60))) await this.#lifetimes.rewrite().catch(outcomeOf)
+    }
+    await Promise.all([ended, rewriter(), rewriter(), ...Array.from({ length: clientCount }, client)])
   }
 
   async check(): Promise<void> {
@@ -168,6 +175,7 @@ class WideWorkload {
       anomalies.length === 0,
       `the history is not serializable: ${anomalies[0]?.name}, ${anomalies[0]?.explanation}`,
     )
+    await patiently(() => this.#lifetimes.check())
     for (const [scan, problem] of [
       [{ range: rangeOf('seat') }, 'two transactions found one range empty'],
       [{ range: rangeOf('user'), keyspace }, 'two records have one unique value'],

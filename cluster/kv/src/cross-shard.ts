@@ -3,12 +3,20 @@
 import { type Change, gather } from '@orbitkv/engine'
 import { type Acknowledgement, routingErrors, type SlotMap } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
-import { storeErrors } from '@orbitkv/store'
+import { type ShardOwner, storeErrors } from '@orbitkv/store'
 import { checkSize, coordinate, type Decision, type Part, type Vote } from '@orbitkv/transactions'
 import { kvErrors } from './errors.ts'
 import { checkWritable, isHeldInLog } from './indexes/updates.ts'
 import { lockedKeysOf } from './locked-keys.ts'
-import { type Condition, type KvRequest, type Mutation, serviceName, type Write, type WriteResult } from './messages.ts'
+import {
+  type Condition,
+  type KvRequest,
+  type Mutation,
+  type Put,
+  serviceName,
+  type Write,
+  type WriteResult,
+} from './messages.ts'
 import { revisionOfShard } from './position.ts'
 import { slotOfKey, slotOfRead } from './ranges.ts'
 import { findRecord } from './reads.ts'
@@ -21,7 +29,11 @@ export interface Work {
   readonly mutations: Mutation[]
   /** If the part locks keys of unique indexes: the shard's last slot in the slot map that chose their locks. */
   lastSlot?: number
+  /** Set by the vote: the lifetimes that the puts with `keepExpiry` keep, each with the index of its mutation. */
+  readonly kept?: readonly (readonly [index: number, lifetime: Lifetime])[]
 }
+
+type Lifetime = Pick<Change, 'expiresAt' | 'lease'>
 
 export interface Findings extends WriteResult {
   /** The number of this shard's keys in each range condition, by the condition's index. */
@@ -40,14 +52,18 @@ export async function writeAcrossShards(
   const { owner } = shard.store
   const { parts, checks } = partsOf(shard, write)
   const receipt = receiptOf(write)
-  const decide = (votes: readonly Vote<Findings>[], records?: readonly Change[]): Decision<WriteResult> => {
+  const decide = (
+    votes: readonly Vote<Findings>[],
+    records: readonly Change[] | undefined,
+    own: Work,
+  ): Decision<WriteResult> => {
     // Another copy of the request may have been decided while this one waited.
     const recorded = receipt?.find(owner)
     if (recorded !== undefined) return { isCommitted: false, value: recorded }
     const value = records === undefined ? votes.at(-1)!.value : tally(write, votes, owner.revision + 1)
     const receipts = receipt === undefined ? [] : [receipt.toChange(value, owner.now())]
     const isCommitted = records !== undefined && value.failedCondition < 0
-    if (isCommitted) apply(parts.get(shard.id)!.work, [...records, ...receipts])
+    if (isCommitted) apply(own, [...records, ...receipts])
     else append(owner, receipts)
     return { isCommitted, value }
   }
@@ -70,7 +86,8 @@ export async function writeAcrossShards(
   return { revision, deleted, failedCondition, revisions }
 }
 
-export function vote(shard: Shard, { conditions, mutations, lastSlot }: Work): Vote<Findings> {
+export function vote(shard: Shard, work: Work): Vote<Findings> {
+  const { conditions, mutations, lastSlot } = work
   if (lastSlot !== undefined && !shard.owns(lastSlot))
     throw routingErrors.wrong_shard({ shard: shard.id, slot: lastSlot })
   const { owner, leases } = shard.store
@@ -101,16 +118,39 @@ export function vote(shard: Shard, { conditions, mutations, lastSlot }: Work): V
   const deleted = changes.filter(({ kind }) => kind === 'delete').length
   const value = { revision: 0, deleted, failedCondition: -1, counts }
   const mustLog = mutations.length === 0 && conditions.some(([, one]) => 'claimed' in one && isHeldInLog(shard, one))
-  return { canCommit: true, value, ...(mustLog && { mustLog }) }
+  const kept = keptLifetimes(owner, mutations)
+  return { canCommit: true, value, ...(mustLog && { mustLog }), ...(kept.length > 0 && { work: { ...work, kept } }) }
 }
 
-/** If a put's lease has ended since the vote, the put becomes a delete, as if it had run before the lease ended. */
-export function changesOf({ store }: Shard, { mutations }: Work): Change[] {
+function keptLifetimes(owner: ShardOwner, mutations: readonly Mutation[]): [number, Lifetime][] {
+  return mutations.flatMap((mutation, index): [number, Lifetime][] => {
+    const record = mutation.op === 'put' && mutation.keepExpiry === true ? findRecord(owner, mutation) : undefined
+    const { expiresAt = 0, lease = 0 } = record ?? {}
+    return expiresAt === 0 && lease === 0 ? [] : [[index, { expiresAt, lease }]]
+  })
+}
+
+/** A put takes effect as of the vote. If its record would have expired or lost its lease since then, it becomes a delete. */
+export function changesOf({ store }: Shard, work: Work): Change[] {
+  const mutations = [...work.mutations]
+  for (const [index, lifetime] of work.kept ?? [])
+    mutations[index] = withLifetime(store.owner, mutations[index] as Put, lifetime)
   const hasLostLease = (one: Mutation): boolean => one.op === 'put' && !!one.lease && !store.leases.ttl(one.lease)
   return toChanges(
     store.owner,
     mutations.map((one) => (hasLostLease(one) ? { ...one, op: 'delete' } : one)),
   )
+}
+
+/** Spells out what a put keeps, because the record that it was read from may be gone. */
+function withLifetime(owner: ShardOwner, put: Put, kept: Lifetime): Mutation {
+  const leftMs = kept.expiresAt === 0 ? undefined : kept.expiresAt - owner.now()
+  const hasExpired = leftMs !== undefined && leftMs <= 0
+  const { ttl = leftMs, lease = kept.lease } = put
+  // Only the record shows that its lease has ended if another lease has taken the same id.
+  const hasLostLease = lease !== 0 && lease === kept.lease && !hasExpired && findRecord(owner, put) === undefined
+  if (hasLostLease || (hasExpired && put.ttl === undefined)) return { ...put, op: 'delete' }
+  return { ...put, keepExpiry: false, ttl, lease }
 }
 
 /**

@@ -95,7 +95,7 @@ export class Coordinator {
           ? [decisionChange(id, participants), ...dependencyChanges(owner, new Map([...checked, ...prepared]))]
           : undefined
         try {
-          decision = plan.decide(votes, records)
+          decision = plan.decide(votes, records, transaction.ownWork as Work)
           if (!decision.isCommitted) return undefined
         } catch (error) {
           if (!isDecided(owner, id)) throw error

@@ -122,15 +122,15 @@ export class PreparedParts {
   #vote(message: Prepare, unlock: Unlock): Eventually<Step<Vote>> {
     const { store, clock } = this.#shard
     assert(this.#held.get(message.id)?.state !== 'prepared', 'a part is prepared once in a round')
-    const vote = participantOf(this.#shard, message.service).vote(message.work)
+    const { work = message.work, ...vote } = participantOf(this.#shard, message.service).vote(message.work)
     if (!vote.canCommit) {
       unlock()
       return { value: vote, revision: 0 }
     }
-    const changes = preparedChanges(message, this.#chunkBytes)
+    const changes = preparedChanges({ ...message, work }, this.#chunkBytes)
     append(store.owner, changes)
     this.#held.delete(message.id)
-    const part: Prepared = { ...message, chunks: changes.length }
+    const part: Prepared = { ...message, work, chunks: changes.length }
     this.#held.set(message.id, { state: 'prepared', part, unlock, sinceMs: clock.monotonic() })
     return this.#durable(vote)
   }

@@ -21,6 +21,11 @@ export interface Vote<Value = unknown> {
   readonly value: Value
   /** The vote depends on a time that the shard's log has not reached, so a check must become a part. */
   readonly mustLog?: boolean
+  /**
+   * Replaces the part's work from now on. Locks keep no key from expiring, so a vote adds whatever `apply` could not read
+   * again. It stays on the voter's shard.
+   */
+  readonly work?: unknown
 }
 
 /**
@@ -69,9 +74,9 @@ export interface Plan<Work, VoteValue, Value> {
   explore?(ask: Ask<Work, VoteValue>): Promise<ReadonlyMap<number, Work>>
   /**
    * Runs on the coordinator instead of `apply`. If a shard refused, its vote is the last and `records` is undefined. To
-   * commit, this method must write `records` in the same batch as its own work.
+   * commit, this method must write `records` in the same batch as `own`, which is its work as its vote has left it.
    */
-  decide(votes: readonly Vote<VoteValue>[], records: readonly Change[] | undefined): Decision<Value>
+  decide(votes: readonly Vote<VoteValue>[], records: readonly Change[] | undefined, own: Work): Decision<Value>
 }
 
 export interface Outcome<Value, Result> extends Decision<Value> {

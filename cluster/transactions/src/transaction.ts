@@ -65,6 +65,8 @@ export class Transaction {
   readonly prepared: Map<number, number> = new Map()
   /** The shards that passed a check, with the revision that they read. */
   readonly checked: Map<number, number> = new Map()
+  /** The coordinator's own work, once it has voted. */
+  ownWork: unknown
   readonly #shard: Shard
   readonly #place: Place
   readonly #ownParts: PreparedParts
@@ -198,7 +200,11 @@ export class Transaction {
     const keys = this.#isParallel ? part.keys : undefined
     if (!mayWait && !locks.isFree(part.slots, keys)) return undefined
     this.#unlockOwn = await locks.acquire(part.slots, keys)
-    return loadAndRun(this.#shard, () => participantOf(this.#shard, this.#plan.service).vote(part.work))
+    return loadAndRun(this.#shard, () => {
+      const vote = participantOf(this.#shard, this.#plan.service).vote(part.work)
+      this.ownWork = vote.work ?? part.work
+      return vote
+    })
   }
 
   /** Returns a refusal, if there is one. Adds the shards that are busy to `busy`, in ascending order. */
