@@ -24,6 +24,9 @@ test('bad input', async (t) => {
       ...['ttl=0', 'ttl=-1', 'ttl=1.5', 'ttl=', 'ttl=1&ttl=2', 'tll=5', 'ack=two', 'lease=x', '__proto__=1'].map(
         (query): [string] => [`PUT /v1/kv/a?${query}`],
       ),
+      ...['bytes 6-9/10', 'bytes 0-3/10', 'bytes 0-1/4', 'bytes 6-9/*', 'bytes */4', 'lines 0-3/4'].map(
+        (range): Parameters<typeof send> => ['PUT /v1/kv/a', 'tail', { 'content-range': range }],
+      ),
       ['PUT /v1/kv/%zz'],
       ['PUT /v1/kv/a', 'x', { 'if-none-match': 'r1' }],
       ['PUT /v1/kv/a', 'x', { 'idempotency-key': 'k'.repeat(257) }],
@@ -83,6 +86,16 @@ test('bad input', async (t) => {
   }
   assert.equal(shards.stores[0]!.owner.revision, 0)
   assert.deepEqual(internalErrors, [])
+})
+
+test('a Content-Range that covers the whole value is accepted', async (t) => {
+  const { send } = await serve(t, await openShards(t))
+  for (const [body, range] of [
+    ['whole', 'bytes 0-4/5'],
+    ['whole', 'bytes 0-4/*'],
+    ['', 'bytes */0'],
+  ])
+    assert.equal((await send('PUT /v1/kv/a', body, { 'content-range': range })).status, 200, range)
 })
 
 test('slow, truncated and malformed requests end their connection', async (t) => {

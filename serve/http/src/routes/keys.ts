@@ -76,6 +76,7 @@ function putRoute(router: Router): Route {
       const key = request.param('key')
       const { ttl, lease } = request.query
       request.caller.authorize('set', key, 'write')
+      refusePartialBody(request.headers['content-range'], request.body.length)
       const { revision } = await write(router, request, { op: 'put', key, value: request.body, ttl, lease })
       request.replyHeaders.etag = etagOf(revision)
       return { json: { revision } }
@@ -99,6 +100,15 @@ function deleteRoute(router: Router): Route {
       return { json: { deleted: deleted > 0 } }
     },
   })
+}
+
+/** A partial body would replace the whole value (RFC 9110, section 14.5). Some uploaders name a range that covers it all. */
+function refusePartialBody(range: string | undefined, bodyBytes: number): void {
+  if (range === undefined) return
+  const [, last, total] = /^bytes[ =](?:0-(-?\d+)|\*)\/(\d+|\*)$/i.exec(range) ?? []
+  const isWhole = last === undefined ? total === '0' : Number(last) === bodyBytes - 1
+  if (isWhole && (total === '*' || Number(total) === bodyBytes)) return
+  throw httpErrors.bad_request({ problem: 'Content-Range names only a part of the value; send the whole value' })
 }
 
 async function write(router: Router, request: CallRequest, mutation: Mutation): Promise<WriteResult> {
