@@ -250,7 +250,8 @@ function scan(call: Call): void {
     if (isWanted(record, options)) collectKey(call, record, 'scan with a smaller COUNT')
   }
   reply.array(2)
-  reply.bulkInteger(hasMore && last !== undefined ? scans.remember(last) : scans.ended)
+  if (!hasMore || last === undefined) reply.bulkInteger(scans.ended)
+  else reply.bulkInteger(call.isInTransaction ? scans.rememberOnce(last) : scans.remember(last))
   replyKeys(call)
 }
 

@@ -15,6 +15,7 @@
  */
 
 import { MiB } from '@orbitkv/base'
+import { latin1 } from '../protocol/text.ts'
 
 /**
  * The table's memory limit. It fits at least 2,000 concurrent scans with maximum-length keys, and many more with typical
@@ -46,6 +47,8 @@ export class ScanPositions {
   readonly #keys = new Map<number, Uint8Array>()
   /** The cursors that no client has continued from yet. Each stands for a scan that may be in progress. */
   readonly #unused = new Set<number>()
+  /** The cursors that `rememberOnce` has issued, by key. */
+  readonly #repeatable = new Map<string, number>()
   #bytes = 0
   readonly #shard: number
   /** The difference between consecutive cursors. A cursor modulo this step is the number of its shard. */
@@ -79,6 +82,20 @@ export class ScanPositions {
     return cursor
   }
 
+  /** Like `remember`, but a key keeps its cursor. A script across shards runs repeatedly, and must get the same replies. */
+  rememberOnce(key: Uint8Array): number {
+    const name = latin1(key, 0, key.length)
+    const known = this.#repeatable.get(name)
+    if (known !== undefined) {
+      // It becomes the newest entry.
+      this.#forget(known, key)
+      this.add([known, key])
+    }
+    const cursor = known ?? this.remember(key)
+    this.#repeatable.set(name, cursor)
+    return cursor
+  }
+
   add([cursor, key]: ScanPosition): void {
     if (this.#keys.has(cursor)) return
     this.#keys.set(cursor, key)
@@ -86,10 +103,15 @@ export class ScanPositions {
     this.#bytes += key.length + entryOverheadBytes
     for (const [oldest, oldKey] of this.#keys) {
       if (this.#bytes <= tableBytesMax) break
-      this.#keys.delete(oldest)
-      this.#unused.delete(oldest)
-      this.#bytes -= oldKey.length + entryOverheadBytes
+      this.#forget(oldest, oldKey)
     }
+  }
+
+  #forget(cursor: number, key: Uint8Array): void {
+    this.#keys.delete(cursor)
+    this.#unused.delete(cursor)
+    this.#bytes -= key.length + entryOverheadBytes
+    if (this.#repeatable.size > 0) this.#repeatable.delete(latin1(key, 0, key.length))
   }
 
   /** Returns the key to resume after, or undefined to start from the first. A cursor stays valid, because a client may retry. */

@@ -78,7 +78,9 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
   }
 
   vote(work: Work | PieceWork): Vote<Refusal | Trial> {
-    return 'pieces' in work ? { canCommit: true, value: work.trial && this.#trials.try(work) } : this.#check(work)
+    if ('pieces' in work) return { canCommit: true, value: work.trial && this.#trials.try(work) }
+    const vote = this.#check(work)
+    return vote.canCommit ? { ...vote, work: this.#trials.withWatchedKeys(work) } : vote
   }
 
   #check({ watched, commands }: Work): Vote<Refusal> {
@@ -152,7 +154,7 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
     const parts = new Map<number, Part<Work>>()
     for (const [shard, part] of division.parts)
       parts.set(shard, { ...part, keys: lockedKeysOfWork(part.work, this.#runner.find) })
-    const { slots, work } = division.parts.get(id)!
+    const { slots } = division.parts.get(id)!
     const slot = slots.find((one) => !hosted.owns(one))
     if (slot !== undefined) throw routingErrors.wrong_shard({ shard: id, slot })
     if (parts.size === 1) return this.#execAlone(parts.get(id)!, whole)
@@ -162,7 +164,7 @@ export class CrossShardService implements Participant<Work | PieceWork, Refusal 
       parts,
       acknowledgement,
       timeoutMs,
-      decide: (votes, records) => {
+      decide: (votes, records, work) => {
         if (records !== undefined) own = this.apply(work, records)
         return { isCommitted: records !== undefined, value: votes.at(-1)?.value }
       },

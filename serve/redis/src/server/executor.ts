@@ -207,12 +207,12 @@ export class Executor implements CommandRunner {
     return problem !== undefined
   }
 
-  runQueued(command: Command, call: Call): void {
+  /** Permissions may have changed since the command was queued, so they are checked again unless `isAuthorized`. */
+  runQueued(command: Command, call: Call, isAuthorized = false): void {
     if (!this.attempts.mayRun(command, call)) return
     call.server.stats.commandsProcessed++
     const { server, session } = call
-    // Permissions may have changed since the command was queued.
-    const denial = session.user.isFree ? undefined : server.access.refusalInTransaction(command, call)
+    const denial = isAuthorized || session.user.isFree ? undefined : server.access.refusalInTransaction(command, call)
     const problem = denial ?? this.router?.refusal(command, call)
     if (server.monitors.isOn) server.monitors.report(command, call)
     if (problem === undefined) this.#call(command, call)

@@ -16,7 +16,7 @@ import { PendingChanges } from '../collections/pending.ts'
 import type { GateClient } from '../connection/gate.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { Session } from '../core/session.ts'
-import { runAtomically } from '../core/transaction.ts'
+import { revisionOfName, runAtomically } from '../core/transaction.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { BuffersExhausted } from '../protocol/buffers.ts'
 import { OutputLimitReached, ReplyWriter } from '../protocol/reply.ts'
@@ -52,7 +52,19 @@ export class PartRunner {
    * it writes nothing and throws. A part must always finish, so after `coldRetriesMax` attempts, misses become error replies.
    */
   run(shard: RedisShard, hosted: Shard, work: Work, records: readonly Change[]): Uint8Array[] {
-    return this.write(shard, new LimitedChanges(hosted, records), (call) => this.#runCommands(call, work))
+    return this.write(shard, new LimitedChanges(hosted, records, work.nowMs), (call) => {
+      this.restoreExpired(shard, work)
+      return this.#runCommands(call, work)
+    })
+  }
+
+  /** Inside `write`, puts back the keys that a vote saw and that have expired since. It notifies nobody. */
+  restoreExpired({ databases, notifications }: RedisShard, { expiring = [] }: Pick<Work, 'expiring'>): void {
+    for (const piece of expiring) {
+      if (revisionOfName(databases, String.fromCharCode(piece.database) + piece.words[1]) > 0) continue
+      this.runPiece(piece)
+      notifications.take()
+    }
   }
 
   /** Calls `run` as a transaction on `changes`, writes them, and sends what the transaction has queued for others. */
@@ -115,8 +127,10 @@ export class PartRunner {
 
   #runCommands(call: Call, work: Work): Uint8Array[] {
     let bytes = 0
+    // The connection's worker has checked the commands as the client sent them. Here an EVALSHA may be an EVAL.
+    const run = (command: Command): void => this.#turns.executor.runQueued(command, call, true)
     return work.commands.map((words) => {
-      const reply = this.#runAs(work.user, { ...work, words }, (command) => call.executor.runQueued(command, call))
+      const reply = this.#runAs(work.user, { ...work, words }, run)
       bytes += reply.length
       return bytes > call.limits.outputBytesMax ? tooLarge : reply
     })

@@ -15,6 +15,7 @@ import { CommandError } from '../protocol/command-error.ts'
 import { isError, wordOf } from '../protocol/reply-reader.ts'
 import { integer, mergeReplies } from '../workers/merge.ts'
 import { runInPieces } from '../workers/pieces.ts'
+import { cursorShard } from '../workers/placement.ts'
 import { commonShard, crossSlot, indexesOfKeys, slotOfText, slotsOfKeys } from '../workers/routed-keys.ts'
 import { argumentsOf, type Piece, type Words, type Work } from '../workers/shard-messages.ts'
 import { allShardsError, isOfAllKeys, oneShardRemedy } from '../workers/spread.ts'
@@ -131,8 +132,13 @@ export class RehearsalRound {
     const command = this.#trials.runner.find(args)
     const { spread } = command
     if (isOfAllKeys(command)) {
-      if (spread?.kind !== 'all') throw new CommandError(`${allShardsError(command)}. ${oneShardRemedy}`)
+      if (spread?.kind !== 'all' && spread?.kind !== 'cursor')
+        throw new CommandError(`${allShardsError(command)}. ${oneShardRemedy}`)
       this.needsAllSlots = true
+      if (spread.kind === 'cursor') {
+        const { isCluster } = this.#call.server
+        return this.#runOn(cursorShard(piece.words[1], { isCluster, slots: this.#map }), piece)
+      }
       const replies = this.#map.shards.map((shard) => this.#runOn(shard, piece))
       return mergeReplies(spread.merge, replies, (below) => this.#call.random.below(below))
     }

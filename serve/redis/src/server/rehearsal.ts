@@ -165,8 +165,8 @@ export class Rehearsal {
     if ([...shares.values()].some(({ isWatchBroken }) => isWatchBroken)) return this.#endWith({})
     if (refusal !== undefined) return this.#endWith({ refusal })
     const workOf = (shard: number): PieceWork => {
-      const { pieces, tried, expiring = [] } = shares.get(shard)!
-      return { nowMs: this.#nowMs, pieces: writesOf(pieces, tried), expiring }
+      const { pieces, tried, expiring = [], expiries = [] } = shares.get(shard)!
+      return { nowMs: this.#nowMs, pieces: [...writesOf(pieces, tried), ...expiries], expiring }
     }
     const others = [...shares.keys()].filter((shard) => shard !== own.id)
     const works = new Map(

@@ -2,24 +2,25 @@
  * Tries a shard's pieces of a rehearsed transaction, and later applies them.
  *
  * Invariant: applying has the effect that the trial showed. The slots stay locked in between, the pieces see the same time,
- * a random choice is replaced by its result, and a key that expires meanwhile is put back first.
+ * a random choice is replaced by its result, and a key that expires meanwhile is put back first. A collection that was too far
+ * from its expiry to be copied gets that expiry again, so it never becomes permanent.
  */
 
-import { minute, Random } from '@orbitkv/base'
+import { MiB, minute, Random } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { type Change, Loads } from '@orbitkv/engine'
+import { type Change, Loads, type RecordView } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import { checkSize } from '@orbitkv/transactions'
 import { redisKeyspace, storageIndexOfKeys, stringTag } from '../collections/keyspaces.ts'
 import { PendingChanges } from '../collections/pending.ts'
 import type { Call } from '../core/command.ts'
-import { hasChanged, revisionOfName, runAtomically } from '../core/transaction.ts'
+import { hasChanged, runAtomically } from '../core/transaction.ts'
 import type { Notification } from '../notifications/notifications.ts'
 import { elementsOf, isError, isNull, wordOf } from '../protocol/reply-reader.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
 import { latin1 } from '../protocol/text.ts'
 import { indexesOfKeys } from '../workers/routed-keys.ts'
-import { argumentsOf, type Piece, type PieceWork } from '../workers/shard-messages.ts'
+import { argumentsOf, type Piece, type PieceWork, type Work } from '../workers/shard-messages.ts'
 import { LimitedChanges, type PartRunner } from './part-runner.ts'
 import type { RedisShard } from './redis-shard.ts'
 
@@ -35,12 +36,16 @@ export interface TriedPiece {
 export interface Trial {
   readonly tried: TriedPiece[]
   readonly expiring: readonly Piece[]
+  /** PEXPIREAT commands that follow the pieces. A node of release 0.9.0 sends none. */
+  readonly expiries?: readonly Piece[]
   readonly isWatchBroken: boolean
   readonly revision: number
 }
 
 /** A collection is copied into the prepared part only if it expires this soon, since the copy costs its size. */
 const expiringMsMax = minute
+/** The copies of watched keys share a batch with the largest part. */
+const watchedBytesMax = 16 * MiB
 
 export class Trials {
   readonly runner: PartRunner
@@ -75,8 +80,30 @@ export class Trials {
         checkSize(this.hosted, { partBytes })
         return one
       })
-      return { tried, expiring, isWatchBroken, revision: call.owner.revision }
+      const expiries = collectionExpiries(call, pieces, tried)
+      return { tried, expiring, expiries, isWatchBroken, revision: call.owner.revision }
     })
+  }
+
+  /** Adds copies of the watched keys that expire. A client relies on WATCH to run its commands on the keys that it has read. */
+  withWatchedKeys(work: Work): Work {
+    const { databases, owner } = this.shard
+    const { protocol, watched } = work
+    const keys = watched.flatMap(([name]) => {
+      const [database, key] = [name.charCodeAt(0), name.slice(1)]
+      return needsCopy(recordOf(databases, database, key), owner.now()) ? { database, key } : []
+    })
+    if (keys.length === 0) return work
+    const nowMs = owner.now()
+    const copies = this.within(nowMs, 0, (call) =>
+      keys.flatMap(({ database, key }) => this.#copy(call, { database, protocol }, key) ?? []),
+    )
+    let bytes = 0
+    const expiring = copies.filter(({ words }) => {
+      bytes += words[1].length + words[3].length
+      return bytes <= watchedBytesMax
+    })
+    return { ...work, nowMs, expiring }
   }
 
   tryPiece(call: Call, piece: Piece): TriedPiece {
@@ -106,23 +133,17 @@ export class Trials {
   }
 
   /** The pieces' own notifications are dropped. The coordinator sends those of all shards, in order, from `announce`. */
-  apply(
-    { nowMs, pieces, expiring = [] }: PieceWork,
-    records: readonly Change[],
-    announce?: (call: Call) => void,
-  ): void {
+  apply(work: PieceWork, records: readonly Change[], announce?: (call: Call) => void): void {
     const { runner, shard } = this
-    runner.write(shard, new LimitedChanges(this.hosted, records, nowMs), (call) => {
-      const expired = expiring.filter(
-        ({ database, words }) => revisionOfName(shard.databases, String.fromCharCode(database) + words[1]) === 0,
-      )
-      for (const piece of [...expired, ...pieces]) runner.runPiece(piece)
+    runner.write(shard, new LimitedChanges(this.hosted, records, work.nowMs), (call) => {
+      runner.restoreExpired(shard, work)
+      for (const piece of work.pieces) runner.runPiece(piece)
       shard.notifications.take()
       announce?.(call)
     })
   }
 
-  #copyExpiring({ databases, owner }: Call, pieces: readonly Piece[]): Piece[] {
+  #copyExpiring(call: Call, pieces: readonly Piece[]): Piece[] {
     const copies = new Map<string, Piece>()
     for (const { database, protocol, words } of pieces) {
       const args = argumentsOf(words)
@@ -130,17 +151,47 @@ export class Trials {
       for (const index of command.mayWrite ? indexesOfKeys(command, args) : []) {
         const key = words[index]
         const name = String.fromCharCode(database) + key
-        const { expiresAt = 0, tag } =
-          databases.ownerOf(database).get(redisKeyspace, args.bytes, args.start(index), args.end(index)) ?? {}
-        if (expiresAt === 0 || copies.has(name) || (tag !== stringTag && expiresAt > owner.now() + expiringMsMax))
-          continue
-        const payload = this.runner.runPiece({ database, protocol, words: ['dump', key] })
-        if (!isError(payload))
-          copies.set(name, { database, protocol, words: restoreOf(key, payload, String(expiresAt)) })
+        const copy = copies.has(name) ? undefined : this.#copy(call, { database, protocol }, key)
+        if (copy !== undefined) copies.set(name, copy)
       }
     }
     return [...copies.values()]
   }
+
+  /** The command that puts a key back, if the key needs one. */
+  #copy({ databases, owner }: Call, place: Omit<Piece, 'words'>, key: string): Piece | undefined {
+    const record = recordOf(databases, place.database, key)
+    if (!needsCopy(record, owner.now())) return undefined
+    const expiresAt = String(record.expiresAt)
+    const payload = this.runner.runPiece({ ...place, words: ['dump', key] })
+    return isError(payload) ? undefined : { ...place, words: restoreOf(key, payload, expiresAt) }
+  }
+}
+
+function recordOf(databases: Call['databases'], database: number, key: string): RecordView | undefined {
+  return databases.ownerOf(database).get(redisKeyspace, Buffer.from(key, 'latin1'), 0, key.length)
+}
+
+function needsCopy(record: RecordView | undefined, nowMs: number): record is RecordView {
+  if (record === undefined || record.expiresAt === 0) return false
+  return record.tag === stringTag || record.expiresAt <= nowMs + expiringMsMax
+}
+
+/** The commands that set the expiry of each written collection to what the trial has left. */
+function collectionExpiries({ databases }: Call, pieces: readonly Piece[], tried: readonly TriedPiece[]): Piece[] {
+  const expiries = new Map<string, Piece>()
+  for (const [i, { database, protocol }] of pieces.entries()) {
+    for (const key of tried[i].written ?? []) {
+      const { expiresAt = 0, tag } = recordOf(databases, database, key) ?? {}
+      if (expiresAt === 0 || tag === stringTag) continue
+      expiries.set(String.fromCharCode(database) + key, {
+        database,
+        protocol,
+        words: ['pexpireat', key, `${expiresAt}`],
+      })
+    }
+  }
+  return [...expiries.values()]
 }
 
 /** The command that gives a key the state that DUMP and PEXPIRETIME showed. */

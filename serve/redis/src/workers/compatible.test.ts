@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { Loads, putChange } from '@orbitkv/engine'
-import { clusterVersions, type Router } from '@orbitkv/routing'
+import { clusterVersions, Router } from '@orbitkv/routing'
 import { preparedKeyspace } from '@orbitkv/transactions'
 import { redisConfig } from '../config.ts'
 import { Scripts } from '../scripts/scripts.ts'
@@ -56,20 +56,38 @@ test('a script that leaves its shard names the setting that allows it', async (c
   assert.equal(await client.call(...script), ':1\r\n')
 })
 
-test('a script with many dependent steps finishes, and SCAN runs on one shard as its error advises', async (context) => {
+test('a script with many dependent steps finishes', async (context) => {
   const chain = "redis.call('SET', KEYS[1], 1) for i = 1, 200 do assert(redis.call('INCR', ARGV[1]) == i) end"
-  const scan = "return #redis.call('SCAN', 0)[2]"
   const { a, b, client } = await start(context)
   assert.equal(await client.say(encode(['EVAL', chain, 1, a, b]), 1000), '$-1\r\n')
-  assert.match(await client.call('EVAL', scan, 0), /cluster\.shards = 1/)
   assert.equal(await ask(client, `GET ${b}`), '200')
-  const alone = await startTestWorkers({ workers: 1, limits: { compatible: true } })
-  context.after(() => alone.close())
-  assert.equal(
-    flat(await (await alone.connect()).say(encode(['EVAL', chain, 1, a, b]) + encode(['EVAL', scan, 0]))),
-    '$-1 :2',
-  )
 })
+
+for (const [where, connect] of Object.entries({
+  'one shard': async (context: TestContext) => {
+    const alone = await startTestWorkers({ workers: 1, limits: { compatible: true } })
+    context.after(() => alone.close())
+    return alone.connect()
+  },
+  'three shards': async (context: TestContext) => (await start(context, { shards: 3 })).client,
+  'a cluster': async (context: TestContext) => (await startCluster(context)).connect('c'),
+})) {
+  test(`SCAN in a script or a transaction reaches every key once, on ${where}`, async (context) => {
+    const client = await connect(context)
+    const call = async (...words: (string | number)[]) => flat(await client.say(encode(words), 300))
+    const keys = Array.from({ length: 20 }, (_, i) => `token:${i}`)
+    await call('MSET', ...keys.flatMap((key) => [key, 0]))
+    const page = `local page = redis.call('SCAN', redis.call('GET', KEYS[1]) or 0, 'MATCH', 'token:*', 'COUNT', 4)
+      for _, key in ipairs(page[2]) do redis.call('INCR', key) end
+      redis.call('SET', KEYS[1], page[1])`
+    for (let cursor = ''; cursor !== '0'; assert.match(cursor, /^\d+$/))
+      cursor = await call('EVAL', `${page} return page[1]`, 1, 'cursor')
+    assert.equal(await call('EVAL', `repeat ${page} until page[1] == '0' return 1`, 1, 'cursor'), ':1')
+    assert.equal(await call('MGET', ...keys), `*20${' 2'.repeat(20)}`)
+    const scan = 'SCAN 0 MATCH token:* COUNT 100'
+    assert.equal(await ask(client, `MULTI; ${scan}; EXEC`), `+OK +QUEUED *1 ${await ask(client, scan)}`)
+  })
+}
 
 test('EXEC across shards writes nothing once a watched key has changed, on any shard', async (context) => {
   const { workers, a, b, client } = await start(context, { shards: 3 })
@@ -174,6 +192,19 @@ test('a part has the effect that its script saw, on a later leader and after its
   assert.equal(client.received, ':6\r\n')
   assert.equal(await ask(client, 'GET t; GET {t}lock; SINTER s {t}set; SCARD {t}set'), '$-1 me *0 :4')
   assert.equal(await ask(client, 'XRANGE {t}log - +'), `*1 *2 ${await ask(client, 'GET {s}id')} *2 a 1`)
+})
+
+test('a collection keeps its expiry if a part is applied long after its trial', async (context) => {
+  const { workers, a, b, client } = await start(context)
+  await ask(client, `HSET ${b} visits 1; PEXPIRE ${b} 61000`)
+  const { call } = Router.prototype
+  context.mock.method(Router.prototype, 'call', function (this: Router, ...args: Parameters<Router['call']>) {
+    if ((args[2] as { kind: string }).kind === 'commit') workers.clock.stepWall(62_000)
+    return call.apply(this, args)
+  })
+  const script = "redis.call('INCR', KEYS[1]) return redis.call('HINCRBY', KEYS[2], 'visits', 1)"
+  assert.equal(await client.call('EVAL', script, 2, a, b), ':2\r\n')
+  assert.equal(await ask(client, `PTTL ${b}`), ':-2')
 })
 
 test('the golden part of cluster version 5 applies', async (context) => {

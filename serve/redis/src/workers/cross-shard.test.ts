@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { Random } from '@orbitkv/base'
+import { Router } from '@orbitkv/routing'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import type { TestClient } from '../server/server-suite.ts'
 import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
@@ -72,6 +73,57 @@ test('a change to a watched key on any shard aborts the transaction', async (con
     assert.equal(await exec(client, ['INCR', '{a}n'], ['INCR', '{b}n']), changed ? '*-1' : '*2 :1 :1')
   }
 })
+
+test('a watched key that expires after the vote is changed as it was, and still expires', async (context) => {
+  const { workers, keys, client } = await start(context)
+  const { call } = Router.prototype
+  context.mock.method(Router.prototype, 'call', async function (this: Router, ...args: Parameters<Router['call']>) {
+    if ((args[2] as { kind: string }).kind === 'prepare') {
+      const vote = await call.apply(this, args)
+      workers.clock.stepWall(2000)
+      await workers.clock.sleep(1)
+      return vote
+    }
+    return call.apply(this, args)
+  })
+  // The first key is on the coordinator.
+  const [a, b] = keys
+  await client.say(`SET ${a} 5 PX 1000\r\nHSET ${b} n 5\r\nPEXPIRE ${b} 1000\r\nWATCH ${a} ${b}\r\n`)
+  assert.equal(await exec(client, ['INCR', a], ['HINCRBY', b, 'n', '1']), '*2 :6 :6')
+  assert.equal(flat(await client.call('EXISTS', a, b)), ':0')
+})
+
+for (const compatible of [false, true]) {
+  test(`a user needs only the rights of the commands that it sends, with compatible = ${compatible}`, async (context) => {
+    const { workers, keys, client } = await start(context, { limits: { compatible } })
+    const [a, b] = keys
+    const load = async (source: string) => flat(await client.call('SCRIPT', 'LOAD', source))
+    const [add, read] = [
+      await load("return redis.call('INCR', KEYS[1])"),
+      await load("return redis.call('GET', KEYS[1])"),
+    ]
+    const rights = 'multi exec evalsha evalsha_ro incr get msetnx blpop'.split(' ').map((name) => `+${name}`)
+    await client.call('ACL', 'SETUSER', 'shop', 'on', '>secret', '~*', ...rights)
+    for (const worker of [0, 1]) {
+      const shop = await workers.connect(worker)
+      await shop.call('AUTH', 'shop', 'secret')
+      await client.call('FLUSHALL')
+      assert.equal(flat(await shop.call('MSETNX', a, '1', b, '1')), ':1')
+      const scripts = [a, b, a].map((key) => ['EVALSHA', add, '1', key])
+      assert.equal(await exec(shop, ...scripts, ['EVALSHA_RO', read, '1', b]), '*4 :2 :2 :3 2')
+      await client.call('RPUSH', keys[3], 'job')
+      assert.equal(flat(await shop.call('BLPOP', keys[2], keys[3], '1')), `*2 ${keys[3]} job`)
+      assert.equal(await client.call('ACL', 'LOG'), '*0\r\n')
+    }
+    const shop = await workers.connect()
+    await shop.call('AUTH', 'shop', 'secret')
+    await client.call('ACL', 'SETUSER', 'shop', '-incr')
+    assert.match(await exec(shop, ['EVALSHA', add, '1', a], ['EVALSHA', add, '1', b]), /^\*2 -ERR .* -ERR /)
+    await shop.say(`MULTI\r\nEVALSHA ${read} 1 ${a}\r\nEVALSHA ${read} 1 ${b}\r\n`)
+    await client.call('ACL', 'SETUSER', 'shop', '-evalsha')
+    assert.match(await shop.call('EXEC'), /^-NOPERM/)
+  })
+}
 
 test('a blocking pop uses the first non-empty key, waits on all keys, and can be unblocked', async (context) => {
   const { workers, keys, client, other } = await start(context)

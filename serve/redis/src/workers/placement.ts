@@ -84,8 +84,17 @@ export function workerPlacement(
  * Returns the step between a shard's SCAN cursors: a cursor modulo the step is its shard. In a cluster it is the
  * maximum shard count, so that cursors stay valid after a split.
  */
-export function cursorStepOf({ isCluster, slots }: Placement): number {
+export function cursorStepOf({ isCluster, slots }: Pick<Placement, 'isCluster' | 'slots'>): number {
   return isCluster ? shardCountMax : slots.shards.length
+}
+
+/** The shard on which a SCAN with this cursor continues. */
+export function cursorShard(text: string, placement: Pick<Placement, 'isCluster' | 'slots'>): number {
+  if (!/^\d{1,20}$/.test(text)) return 0
+  const { length } = placement.slots.shards
+  // Nodes before cluster version 3 issue cursors in steps of 1,024, which divides the step of later ones.
+  const step = placement.isCluster && length <= 1024 ? 1024 : cursorStepOf(placement)
+  return Number(BigInt(text) % BigInt(step)) % length
 }
 
 export function mapOf({ workers }: Topology, slots: SlotMap, ownShard: number): ClusterMap {

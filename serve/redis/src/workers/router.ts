@@ -34,7 +34,7 @@ import { waitsForLocks } from './lock-waits.ts'
 import { lockedKeysOf } from './locked-keys.ts'
 import { integer, mergeReplies } from './merge.ts'
 import { MessageOrder } from './message-order.ts'
-import { cursorStepOf, type Placement } from './placement.ts'
+import { cursorShard, type Placement } from './placement.ts'
 import { commonShard, crossSlot, indexesOfKeys, isOneSlot, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
 import { wordsOf } from './shard-messages.ts'
 import { SharedScripts } from './shared-scripts.ts'
@@ -510,12 +510,4 @@ function recordLoad({ load }: Shard, { name, keyRange }: Command, { arguments: a
   if (index >= args.count) return
   load.noteSlot(slotOf(args.bytes, args.start(index), args.end(index)))
   load.noteKey(args.bytes, args.start(index), args.end(index))
-}
-
-function cursorShard(text: string, placement: Placement): number {
-  if (!/^\d{1,20}$/.test(text)) return 0
-  const { length } = placement.slots.shards
-  // Nodes before cluster version 3 issue cursors in steps of 1,024, which divides the step of later ones.
-  const step = placement.isCluster && length <= 1024 ? 1024 : cursorStepOf(placement)
-  return Number(BigInt(text) % BigInt(step)) % length
 }

@@ -19,6 +19,9 @@ export interface Work {
   readonly commands: Words[]
   /** The watched keys and their revisions at WATCH time, as the entries of a `Watched` map. */
   readonly watched: [name: string, revision: number][]
+  /** A shard's vote sets these two if a watched key expires. See `PieceWork`. */
+  readonly nowMs?: number
+  readonly expiring?: readonly Piece[]
 }
 
 /** A command whose keys are all on one shard. */

@@ -82,7 +82,7 @@ export class RoutedTransactions {
     const { crossShard, scripts, subscribers } = this.#routing
     if (name === 'pubsub' && subscribers.isOn) return
     const { spansShards } = crossShard
-    const mayUseAll = spansShards && isOfAllKeys(command) && (spread.kind === 'all' || crossShard.hasOneShard)
+    const mayUseAll = spansShards && isOfAllKeys(command)
     if ((spread.kind === 'all' || spread.kind === 'cursor') && !mayUseAll)
       throw crossShard.refusal(call, allShardsError(command))
     const slots = slotsOfKeys(command, call.arguments)
