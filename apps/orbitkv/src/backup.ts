@@ -6,7 +6,7 @@
  */
 
 import { resolve } from 'node:path'
-import type { BackupKind, BackupRepository, Moment, RestoreReport } from '@orbitkv/backup'
+import type { BackupKind, BackupRepository, BackupRepositoryOptions, Moment, RestoreReport } from '@orbitkv/backup'
 import { hasCode, isBytes, isDate, messageOf, warnOnce } from '@orbitkv/base'
 import { readSettingsRecord } from '@orbitkv/engine'
 import type { S3Config } from '@orbitkv/objects'
@@ -92,10 +92,12 @@ export async function restore(source: string, path: string, options: RestoreOpti
   if (backup !== undefined && (!Number.isSafeInteger(backup) || at !== undefined))
     throw badArgument('backup', 'the number of a backup, without the option at', backup)
   const location = resolvePath(disk, path)
-  const repository = await openRepository(source, options, { disk, clock }, true)
+  const { restore: restoreBackup, WithheldObjects } = await import('@orbitkv/backup')
+  const withheld = new WithheldObjects()
+  const reading = { isPatient: true, onWithheld: withheld.add }
+  const repository = await openRepository(source, options, { disk, clock }, reading)
   try {
-    const { restore: restoreBackup } = await import('@orbitkv/backup')
-    return await restoreBackup({
+    const report = await restoreBackup({
       vault: repository,
       disk,
       clock,
@@ -107,6 +109,8 @@ export async function restore(source: string, path: string, options: RestoreOpti
       ...(storeId === undefined ? {} : { storeId }),
       ...(progress === undefined ? {} : { progress }),
     })
+    for (const warning of withheld.warnings) warnOnce('ORBIT_BACKUP_UNREAD', warning)
+    return report
   } finally {
     repository.objects.close()
   }
@@ -250,7 +254,7 @@ async function openRepository(
   target: string,
   { key, s3 }: RepositoryOptions,
   { disk: given, clock }: { readonly disk: Disk | undefined; readonly clock: Clock },
-  isPatient = false,
+  reading: Pick<BackupRepositoryOptions, 'isPatient' | 'onWithheld'> = {},
 ): Promise<BackupRepository> {
   if (typeof target !== 'string') throw badArgument('target', 'a directory path or s3://BUCKET/PREFIX', target)
   const disk = given ?? realDisk()
@@ -267,7 +271,7 @@ async function openRepository(
   const bytes =
     key === undefined ? undefined : parseKey(typeof key === 'string' ? key : Buffer.from(key).toString('hex'))
   const objects = await openObjects(location, { disk, isOffLoop, ...parts, ...(s3 === undefined ? {} : { s3 }) })
-  return new BackupRepository({ objects, ...parts, isPatient, ...(bytes === undefined ? {} : { key: bytes }) })
+  return new BackupRepository({ objects, ...parts, ...reading, ...(bytes === undefined ? {} : { key: bytes }) })
 }
 
 function momentOf(at: number | Date | undefined): Moment {

@@ -66,3 +66,4 @@ export {
 } from './schedule.ts'
 export { planReplicas, planShard, removeSuperseded, type SetMember } from './sets.ts'
 export { type BackupFault, type BackupVerifyReport, verifyBackups } from './verify.ts'
+export { WithheldObjects } from './withheld.ts'

@@ -18,11 +18,17 @@ export interface Span {
 }
 
 const lossCodes = ['objects.not_found', 'objects.corrupt', 'backup.damaged']
+const withheldCodes = ['objects.denied', 'objects.refused', 'objects.no_encryption']
 const keyCodes = ['backup.needs_key', 'backup.wrong_key', 'backup.not_encrypted']
 
 /** Whether a read error means that only this object is lost or damaged. */
 export function isLoss(error: unknown): error is OrbitError {
   return error instanceof OrbitError && lossCodes.includes(error.code)
+}
+
+/** Whether the service has an object but will not return it, as in an archive tier or under a disabled KMS key. */
+export function isWithheld(error: unknown): error is OrbitError {
+  return error instanceof OrbitError && withheldCodes.includes(error.code)
 }
 
 /** Whether an error concerns the encryption key. If the key is known to be right, the object is damaged. */

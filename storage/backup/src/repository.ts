@@ -27,7 +27,7 @@ import {
   storeKey,
   type Unreadable,
 } from './manifest.ts'
-import { isKeyError, isLoss } from './read-results.ts'
+import { isKeyError, isLoss, isWithheld } from './read-results.ts'
 import { isMember, memberCopyKey, memberKey, type SetMember, setsPrefix } from './sets.ts'
 
 /** The number of manifests read concurrently. */
@@ -42,6 +42,11 @@ export interface BackupRepositoryOptions {
   readonly key?: Uint8Array
   /** Whether reads are retried for several minutes while the service throttles or fails. */
   readonly isPatient?: boolean
+  /**
+   * For a restore: a manifest or member record that the service withholds then counts as unreadable, like a damaged one, and is
+   * reported here. A store's newest manifest is the exception, since every restore needs it.
+   */
+  readonly onWithheld?: ((withheld: Unreadable) => void) | undefined
 }
 
 export class BackupRepository {
@@ -49,11 +54,13 @@ export class BackupRepository {
   readonly #reads: Pick<ObjectStore, 'get' | 'list'>
   readonly #clock: Clock
   readonly #cipher: Cipher | undefined
+  readonly #onWithheld: BackupRepositoryOptions['onWithheld']
 
-  constructor({ objects, clock, randomUint32, key, isPatient }: BackupRepositoryOptions) {
+  constructor({ objects, clock, randomUint32, key, isPatient, onWithheld }: BackupRepositoryOptions) {
     this.objects = objects
     this.#reads = isPatient ? waitingOutFailures(objects, { clock, randomUint32 }) : objects
     this.#clock = clock
+    this.#onWithheld = onWithheld
     this.#cipher = key === undefined ? undefined : new Cipher(key, randomUint32)
   }
 
@@ -92,7 +99,9 @@ export class BackupRepository {
    */
   async history(storeId: string, keys?: readonly string[]): Promise<StoreBackups> {
     const read = (key: string): Promise<Manifest> => this.readManifest(key)
-    const { values, unreadable } = await readEach(keys ?? (await this.manifestKeys(storeId)), read)
+    const { values, unreadable } = await this.#readEach(keys ?? (await this.manifestKeys(storeId)), read)
+    const withheld = unreadable.findLast(({ error }) => isWithheld(error))
+    if (withheld !== undefined && withheld.key === (await this.manifestKeys(storeId)).at(-1)) throw withheld.error
     const locked = unreadable.find(({ error }) => isKeyError(error))
     if (locked !== undefined && values.length === 0 && !(await this.#hasKeyOf(storeId))) throw locked.error
     if (keys !== undefined) return { manifests: values, unreadable }
@@ -155,14 +164,14 @@ export class BackupRepository {
 
   async memberRecords(): Promise<{ members: SetMember[]; unreadable: Unreadable[] }> {
     const read = (key: string): Promise<SetMember> => this.#readMember(key)
-    const records = await readEach(await this.#keys(setsPrefix), read)
+    const records = await this.#readEach(await this.#keys(setsPrefix), read)
     const known = new Set(records.values.map(memberCopyKey))
     const copyKeys: string[] = []
     for (const directory of await this.#folders()) {
       if (/^(shard-\d+|etcd)$/.test(directory))
         copyKeys.push(...(await this.#keys(memberCopyKey({ directory, storeId: '' }))))
     }
-    const copies = await readEach(
+    const copies = await this.#readEach(
       copyKeys.filter((key) => !known.has(key)),
       read,
     )
@@ -270,6 +279,29 @@ export class BackupRepository {
     return keys
   }
 
+  async #readEach<Value>(
+    keys: readonly string[],
+    read: (key: string) => Promise<Value>,
+  ): Promise<{ values: Value[]; unreadable: Unreadable[] }> {
+    const values: Value[] = []
+    const unreadable: Unreadable[] = []
+    for (let at = 0; at < keys.length; at += concurrentReadsMax) {
+      const results = await Promise.allSettled(keys.slice(at, at + concurrentReadsMax).map(read))
+      for (const [index, result] of results.entries()) {
+        if (result.status === 'fulfilled') values.push(result.value)
+        else unreadable.push(this.#unreadable(keys[at + index], result.reason))
+      }
+    }
+    return { values, unreadable }
+  }
+
+  /** Rethrows an error that does not concern this object alone. */
+  #unreadable(key: string, error: Error): Unreadable {
+    if (this.#onWithheld !== undefined && isWithheld(error)) this.#onWithheld({ key, error })
+    else if (!isLoss(error) && !isKeyError(error) && !hasCode(error, 'backup.newer_format')) throw error
+    return { key, error }
+  }
+
   /** Leaves out the objects that pruning has deleted between their listing and their read. */
   async #stillListed(unreadable: readonly Unreadable[]): Promise<Unreadable[]> {
     const listed = new Set<string>()
@@ -340,22 +372,4 @@ function encodeJson(value: object): Uint8Array {
 function checksumOf(value: object): number {
   const bytes = encodeText(JSON.stringify(value))
   return crc32c(0, bytes, 0, bytes.length)
-}
-
-async function readEach<Value>(
-  keys: readonly string[],
-  read: (key: string) => Promise<Value>,
-): Promise<{ values: Value[]; unreadable: Unreadable[] }> {
-  const values: Value[] = []
-  const unreadable: Unreadable[] = []
-  for (let at = 0; at < keys.length; at += concurrentReadsMax) {
-    const results = await Promise.allSettled(keys.slice(at, at + concurrentReadsMax).map(read))
-    for (const [index, result] of results.entries()) {
-      if (result.status === 'fulfilled') values.push(result.value)
-      else if (isLoss(result.reason) || isKeyError(result.reason) || hasCode(result.reason, 'backup.newer_format')) {
-        unreadable.push({ key: keys[at + index], error: result.reason })
-      } else throw result.reason
-    }
-  }
-  return { values, unreadable }
 }

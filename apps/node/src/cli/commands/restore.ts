@@ -1,6 +1,6 @@
 /** `orbit restore`: restores a store, a sharded directory or a cluster, and verifies each store. */
 
-import type { Moment } from '@orbitkv/backup'
+import { type Moment, WithheldObjects } from '@orbitkv/backup'
 import { formatBytes, messageOf } from '@orbitkv/base'
 import { describeLoss, type Loss, pickSet } from '@orbitkv/restore'
 import { countUserKeys } from '@orbitkv/store'
@@ -31,7 +31,8 @@ export async function restore(context: Context): Promise<number> {
   if (stray !== undefined)
     throw cliErrors.flag_not_here({ flag: `--${stray.name}`, what: 'orbit restore without --cluster' })
   const startedMs = clock.monotonic()
-  const repository = await Repository.open(context, '--from', { isPatient: true })
+  const withheld = new WithheldObjects()
+  const repository = await Repository.open(context, '--from', { isPatient: true, onWithheld: withheld.add })
   const target = repository.where
   const progress = byteProgress(context, `restoring ${path}`)
   const open = (location: StoreLocation): Promise<Store> => openFolder(context, 'change', location)
@@ -56,6 +57,7 @@ export async function restore(context: Context): Promise<number> {
     )
     .finally(() => repository.close())
   progress.finish()
+  warnings.push(...withheld.warnings)
   for (const line of [...losses.map(describeLoss), ...warnings]) context.progress.write(`${line}\n`)
   const checks = await eachStore(context, { path, stores }, 'change', (store) => check(context, store))
   const keys = checks.map((one) => one.keys)

@@ -1,6 +1,6 @@
 /** Opens the backup target that the command line or the configuration names, with its encryption key. */
 
-import { type BackupConfig, backupConfig, parseKey } from '@orbitkv/backup'
+import { type BackupConfig, type BackupRepositoryOptions, backupConfig, parseKey } from '@orbitkv/backup'
 import { openObjects, s3Config } from '@orbitkv/objects'
 import { BackupTarget } from '@orbitkv/restore'
 import { type Clock, type Disk, realDisk, realRandomUint32 } from '@orbitkv/runtime'
@@ -23,13 +23,13 @@ export class Repository extends BackupTarget {
   static async open(
     { config, env, clock, disk = realDisk(), workerCount }: RepositoryOptions,
     flag: string,
-    { isPatient = false } = {},
+    { isPatient = false, onWithheld }: Pick<BackupRepositoryOptions, 'isPatient' | 'onWithheld'> = {},
   ): Promise<Repository> {
     const target = config.get('backup.target')
     if (target === '') throw cliErrors.no_backup_target({ flag })
     const s3 = s3Config.parse(s3Settings(config.get))
     const key = readKey(config, env)
-    const parts = { disk, clock, randomUint32: realRandomUint32, isPatient, ...(key && { key }) }
+    const parts = { disk, clock, randomUint32: realRandomUint32, isPatient, onWithheld, ...(key && { key }) }
     return new Repository(
       target,
       await openObjects(target, { ...parts, s3, isOffLoop: workerCount !== undefined }),

@@ -2,7 +2,7 @@
 
 import { rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
-import type { Moment } from '@orbitkv/backup'
+import { type Moment, WithheldObjects } from '@orbitkv/backup'
 import { formatBytes, formatDuration, messageOf } from '@orbitkv/base'
 import { etcdStoreOptions } from '@orbitkv/etcd'
 import {
@@ -41,7 +41,8 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
   const unchecked = new Set<string>()
   const losses: Loss[] = []
   const startedMs = clock.monotonic()
-  const repository = await Repository.open(context, '--from', { isPatient: true })
+  const withheld = new WithheldObjects()
+  const repository = await Repository.open(context, '--from', { isPatient: true, onWithheld: withheld.add })
   const { coordinator } = await clientOptions(config, clock, endpoints)
   const restore = new ClusterRestore({
     repository,
@@ -70,11 +71,12 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
     },
     report: (state) => progress.write(`${progressLine(state)}\n`),
   })
-  const { cluster, shards, warnings } = await restore.run().finally(() => {
+  const { cluster, shards, ...restored } = await restore.run().finally(() => {
     coordinator.close()
     repository.close()
   })
-  for (const warning of warnings ?? []) progress.write(`${warning}\n`)
+  const warnings = [...(restored.warnings ?? []), ...withheld.warnings]
+  for (const warning of warnings) progress.write(`${warning}\n`)
   const bytes = total(shards, 'bytes')
   const seconds = (clock.monotonic() - startedMs) / 1000
   if (json)
@@ -87,7 +89,7 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
       bytes,
       ...(unchecked.size > 0 && { unchecked: [...unchecked] }),
       ...(losses.length > 0 && { losses }),
-      ...(warnings && { warnings }),
+      ...(warnings.length > 0 && { warnings }),
       seconds,
     })
   else if (shards.length === 0)
