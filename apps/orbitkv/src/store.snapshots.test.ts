@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import type { Snapshot } from './index.ts'
+import { type Snapshot, utf8 } from './index.ts'
 import { entriesOf, keysOf, read, type Setup, storeTest, turn } from './store-suite.ts'
 
 /** Advances a few seconds, so that history is trimmed. */
@@ -49,6 +49,8 @@ describe('snapshots', () => {
 
   storeTest('a snapshot of the present lacks what has expired, and keeps what expires later', async (setup) => {
     const { store, clock } = setup
+    const offers = store.keyspace('offers', { key: utf8, value: utf8, indexes: { byValue: { by: (value) => value } } })
+    await offers.put('early', '1', { ttl: 100 })
     await store.put('early', '1', { ttl: 100 })
     const revision = await store.put('late', '1', { ttl: 5000 })
     const time = clock.now()
@@ -56,6 +58,7 @@ describe('snapshots', () => {
     clock.stepWall(200)
     const [present, past] = [store.snapshot(), store.snapshot({ revision })]
     assert.deepEqual([present.revision, present.time, present.has('early')], [revision, time, false])
+    assert.deepEqual([[...offers.at(present).range()], [...offers.at(present).index('byValue').range()]], [[], []])
     await clock.advanceAwaiting(6000)
     assert.deepEqual([keysOf(present), keysOf(past), keysOf(store)], [['late'], ['early', 'late'], []])
   })

@@ -43,7 +43,8 @@ export class StoreSnapshot extends StoreReader implements Snapshot {
     this.close()
   }
 
-  protected now(): number {
+  /** The time at which it evaluates expiry. */
+  now(): number {
     return this.#nowMs
   }
 

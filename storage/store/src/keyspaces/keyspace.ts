@@ -140,8 +140,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       throw storeErrors.bad_argument({ name: 'snapshot', expected: 'a snapshot of this store', found: typeof snapshot })
     }
     this.#keyspaces.assertReadable()
-    const { revision, time } = snapshot
-    const state = { at: revision, now: () => time, assertReadable: () => snapshot.assertReadable() }
+    const state = { at: snapshot.revision, now: () => snapshot.now(), assertReadable: () => snapshot.assertReadable() }
     return new StateReader({ ...this.reading, state })
   }
 
