@@ -3,7 +3,7 @@
 import { isBytes } from '@orbitkv/base'
 import { encodeText, toLatin1 } from '@orbitkv/bytes/portable'
 import { type Codec, cannotEncode, exactEncoders } from './codec.ts'
-import { hasOwnClass, refusingLosses, typeOf } from './text.ts'
+import { hasOwnClass, noteBuffer, refusingLosses, typeOf } from './text.ts'
 
 /** The built-in codecs check a value while they encode it. Any other has to decode it again. */
 export function encodeExactly<Value>(codec: Codec<Value>, value: Value): Uint8Array | string {
@@ -21,6 +21,7 @@ export function isRestored(value: unknown, copy: unknown, compared: Set<unknown>
   if (type !== typeOf(copy)) return false
   if (hasOwnClass(value) && value.constructor !== Object(copy).constructor) return false
   if (type === 'Date') return Object.is(Number(value), Number(copy))
+  if (value.constructor !== Object(copy).constructor) noteBuffer(value)
   if (type === 'Uint8Array') return toLatin1(value as Uint8Array) === toLatin1(copy as Uint8Array)
   // An object that is being compared already is part of a cycle.
   if (compared.has(value)) return true

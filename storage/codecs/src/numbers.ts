@@ -87,9 +87,7 @@ export const float64: Codec<number> = /* @__PURE__ */ numbers({
   bytes: 8,
   expected: 'a number other than NaN',
   accepts: (value) => typeof value === 'number' && !Number.isNaN(value),
-  write: (value) => {
-    writeFloat(scratch, 0, value)
-  },
+  write: (value) => writeFloat(scratch, 0, value),
   read: () => readFloat(scratch, 0),
 })
 
@@ -99,10 +97,10 @@ export function writeFloat(view: DataView, offset: number, value: number): void 
   const high = view.getUint32(offset)
   // Invert every bit of a negative number, and only the sign bit of any other.
   if (high >>> 31 === 1) {
-    view.setUint32(offset, ~high >>> 0)
-    view.setUint32(offset + 4, ~view.getUint32(offset + 4) >>> 0)
+    view.setUint32(offset, ~high)
+    view.setUint32(offset + 4, ~view.getUint32(offset + 4))
   } else {
-    view.setUint32(offset, (high | 0x80000000) >>> 0)
+    view.setUint32(offset, high ^ 0x80000000)
   }
 }
 
@@ -110,10 +108,10 @@ export function writeFloat(view: DataView, offset: number, value: number): void 
 export function readFloat(view: DataView, offset: number): number {
   const high = view.getUint32(offset)
   if (high >>> 31 === 0) {
-    view.setUint32(offset, ~high >>> 0)
-    view.setUint32(offset + 4, ~view.getUint32(offset + 4) >>> 0)
+    view.setUint32(offset, ~high)
+    view.setUint32(offset + 4, ~view.getUint32(offset + 4))
   } else {
-    view.setUint32(offset, high & 0x7fffffff)
+    view.setUint32(offset, high ^ 0x80000000)
   }
   return view.getFloat64(offset)
 }

@@ -7,7 +7,7 @@
 
 import { fromLatin1, toBase64 } from '@orbitkv/bytes/portable'
 import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
-import { hasOwnClass, isPlain, refusesLosses, textAt, typeOf } from './text.ts'
+import { hasOwnClass, isPlain, noteBuffer, refusesLosses, textAt, typeOf } from './text.ts'
 
 const name = 'structured'
 const marker = '!'
@@ -50,6 +50,7 @@ function partsOf(type: string, value: unknown): readonly unknown[] {
   if (type === 'Array' || type === 'Set' || type === 'Map') return [...(value as Iterable<unknown>)]
   if (type === 'Number' || type === 'BigInt') return [String(value)]
   if (type === 'Date') return [Number(value)]
+  noteBuffer(value)
   if (type === 'Uint8Array') return [toBase64(value as Uint8Array)]
   if (type === 'Undefined') return []
   throw cannotEncode(name, expected, value)

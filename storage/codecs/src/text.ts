@@ -2,7 +2,7 @@
 
 import { isBytes, warnOnce } from '@orbitkv/base'
 import { decodeText, prefixEnd } from '@orbitkv/bytes/portable'
-import { type Codec, cannotDecode, cannotEncode, exact } from './codec.ts'
+import { type Codec, cannotDecode, cannotEncode, exact, exactEncoders } from './codec.ts'
 
 /** Strings, encoded as UTF-8. Keys sort by code point. */
 export const utf8: Codec<string> = /* @__PURE__ */ exact({
@@ -112,6 +112,30 @@ function noteLoss(what: string, mayBeIntended = false): void {
   if (mayBeIntended && !refusesLosses) return
   const problem = `the codec json does not keep ${what}; convert it, or use the codec structured()`
   if (refusesLosses) throw new TypeError(problem)
+  warnOnce('ORBIT_LOSSY_CODEC', problem)
+}
+
+let refusesBuffers = false
+
+/** Returns a `structured` that refuses Buffers, or any other codec as it is. */
+export function refusingBuffers<Value>(codec: Codec<Value>): Codec<Value> {
+  if (codec?.name !== 'structured' || !exactEncoders.has(codec.encode)) return codec
+  function encode(value: Value): Uint8Array | string {
+    refusesBuffers = true
+    try {
+      return codec.encode(value)
+    } finally {
+      refusesBuffers = false
+    }
+  }
+  return exact({ ...codec, encode })
+}
+
+/** Reports a Buffer that is going to be read as a plain Uint8Array, whose `toString('hex')` differs. */
+export function noteBuffer(value: unknown): void {
+  if (!globalThis.Buffer?.isBuffer(value)) return
+  const problem = 'the codec does not keep a Buffer; convert it with new Uint8Array(buffer)'
+  if (refusesBuffers) throw new TypeError(problem)
   warnOnce('ORBIT_LOSSY_CODEC', problem)
 }
 

@@ -60,7 +60,7 @@ export function tuple<Elements extends readonly TupleElement[]>(): Codec<Element
     name: 'tuple',
     encode: encodeTuple,
     decode: decodeTuple as unknown as Codec<Elements>['decode'],
-    prefixEnd: (prefix) => tuplesEnd(prefix),
+    prefixEnd: tuplesEnd,
   })
 }
 
