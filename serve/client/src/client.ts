@@ -5,7 +5,7 @@ import { portableClock } from '@orbitkv/runtime/portable'
 import { argumentErrors, type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher, scopeOf } from './batcher.ts'
-import { checkNames, encodePathSegment, refuseOption } from './encoding.ts'
+import { checkNames, refuseOption } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { KeyTurns } from './key-turns.ts'
 import { RemoteKeyspace } from './keyspace.ts'
@@ -147,15 +147,8 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
     return transact(this.remote, run, options)
   }
 
-  async *history(key: Bytes, options: ReadOptions = {}): AsyncIterable<Entry<ReadBytes>> {
-    checkNames(options, 'get', this.isStrict)
-    const path = `/v1/history/${encodePathSegment(key)}`
-    let cursor: string | undefined
-    do {
-      const page = await this.readPage({ path, key, query: { cursor } }, options)
-      yield* page.entries
-      cursor = page.cursor
-    } while (cursor !== undefined)
+  async *history(key: Bytes, options?: ReadOptions): AsyncIterable<Entry<ReadBytes>> {
+    yield* (await loadQueries()).history(this.remote.transport, key, options)
   }
 
   async snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {

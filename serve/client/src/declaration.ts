@@ -1,17 +1,15 @@
 /** What a client has declared of one typed keyspace. The code that uses its indexes is loaded on first use. */
 
-import { hasCode, raceAbort } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
 import { checkValueCodec, type KeyspaceDefinition } from '@orbitkv/store/typed-codec'
-import type { DeclaredIndex } from '@orbitkv/store/typed-queries'
-import { type JsonBytes, type NamedKeyspace, toLatin1 } from './encoding.ts'
+import type { NamedKeyspace } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { Description } from './queries/remote-indexes.ts'
 import type { Remote } from './reader.ts'
-import type { Entry, ReadOptions } from './types.ts'
+import type { ReadOptions } from './types.ts'
 
 /** No call waits for the comparison of codecs, but `close` does. */
 const describeMsMax = 1000
-const matchedBytesMax = 8_000_000
 
 export class Declaration {
   readonly remote: Remote
@@ -25,7 +23,7 @@ export class Declaration {
   /** The value codecs that were compared with the stored one, and whether each has written. */
   readonly #codecs = new Map<string, boolean>()
   /** The names of the entries of those indexes that counts have found to match their records. */
-  readonly #matched = new Set<string>()
+  readonly matched: Set<string> = new Set()
 
   constructor(remote: Remote, keyspace: NamedKeyspace) {
     this.remote = remote
@@ -43,35 +41,6 @@ export class Declaration {
     }
   }
 
-  /** The server finds a duplicate only among the entries that exist, so a new unique value waits for its index's rebuild. */
-  async awaitRebuilds(
-    updates: readonly { readonly name: string; readonly before: JsonBytes[]; readonly after: JsonBytes[] }[],
-    signal: AbortSignal | undefined,
-  ): Promise<void> {
-    for (const { name, before, after } of updates) {
-      const rebuild = this.rebuilds.get(name)
-      if (rebuild === undefined || after.length === 0 || JSON.stringify(before) === JSON.stringify(after)) continue
-      // After a failed build, writes must be able to correct the records.
-      await raceAbort(
-        rebuild.catch(() => {}),
-        signal ?? undefined,
-        () => signal?.throwIfAborted(),
-      )
-    }
-  }
-
-  /** Whether an entry can be counted without its record's value. */
-  isTrusted(index: DeclaredIndex, entry: Entry): boolean {
-    return !this.unconfirmed.has(index.id) || this.#matched.has(nameOf(index, entry))
-  }
-
-  noteMatch(index: DeclaredIndex, entry: Entry): void {
-    const name = nameOf(index, entry)
-    // The names of a keyspace have similar lengths, so this estimates their memory.
-    if (this.#matched.size * name.length > matchedBytesMax) this.#matched.clear()
-    this.#matched.add(name)
-  }
-
   /** Warns if the keyspace has another value codec. The server records that of the first writer. */
   noteValueCodec(name: string, isWriting: boolean): void {
     const hasWritten = this.#codecs.get(name)
@@ -85,9 +54,4 @@ export class Declaration {
       // An older server has no such route, and the program's own calls report an outage.
       .catch(() => {})
   }
-}
-
-/** An entry has the revision of its record, so each write of the record gives it a new name. */
-function nameOf(index: DeclaredIndex, entry: Entry): string {
-  return entry.revision + index.id + toLatin1(entry.key)
 }

@@ -86,7 +86,7 @@ const knownOptions = {
   delete: [...write, 'ifRevision'],
   commit: write,
   merge: [...call, 'ack', ...optionNames.expiry],
-  transact: [...call, 'ack', 'attempts'],
+  transact: [...call, 'ack', 'attempts', 'readOnly'],
   range: [...read, ...optionNames.range, 'keysOnly', 'cursor'],
   watch: [...call, 'key', 'prefix', 'range', 'from', 'onStatus'],
   'a buffered put': optionNames.expiry,

@@ -69,8 +69,6 @@ import type {
 import { watchChanges } from './watch.ts'
 import { checkDelete, checkPut, RemoteWriter } from './writer.ts'
 
-const fixedScansMax = 3
-
 type Change<Value> = (value: Value | undefined) => Value | undefined
 
 export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
@@ -135,23 +133,12 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   readonly hasAsync: KeyspaceReader<Key, Value>['has'] = (key, options) => this.has(key, options)
   readonly rangeAsync: KeyspaceReader<Key, Value>['range'] = (options) => this.range(options)
 
-  /**
-   * Gives `scan` the cursor that reads each shard at one revision, so that it meets each record once. If the server
-   * cannot keep those revisions, the last attempt reads each page from the present state. The ranges of a
-   * strict client fix their own revisions, so its last attempt can fail too.
-   */
-  async atFixedRevisions<Result>(scan: (start: Pick<RangeOptions, 'cursor'>) => Promise<Result>): Promise<Result> {
-    for (let attempt = 0; attempt < fixedScansMax && this.raw instanceof RemoteWriter; attempt++) {
-      try {
-        return await scan(this.isStrict ? {} : { cursor: 'fixed' })
-      } catch (error) {
-        const { code } = Object(error)
-        // An older server does not know that cursor.
-        if (code === 'kv.bad_token') break
-        if (!/\.(compacted|not_yet|cross_shard)$/.test(code)) throw error
-      }
-    }
-    return scan({})
+  async count(options?: TypedRange<Key> & ReadOptions): Promise<number> {
+    return (await this.declaration.remote.loadQueries()).count(this, options)
+  }
+
+  async page(options?: TypedRange<Key> & ReadOptions & PageCursor): Promise<TypedPage<Key, Value>> {
+    return (await this.declaration.remote.loadQueries()).page(this, options)
   }
 
   encodeRange(options: TypedRange<Key> & ReadOptions): RangeOptions {
@@ -228,14 +215,6 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     const write = async (given: WriteOptions): Promise<Written> =>
       (await remote.loadQueries()).writeOne(remote, operation, ifRevision, given)
     return remote.turns.run('indexed', [operation], write, options, remote.transport.timeoutOf(options))
-  }
-
-  async count(options?: TypedRange<Key> & ReadOptions): Promise<number> {
-    return (await this.#remote.loadQueries()).count(this, options)
-  }
-
-  async page(options?: TypedRange<Key> & ReadOptions & PageCursor): Promise<TypedPage<Key, Value>> {
-    return (await this.#remote.loadQueries()).page(this, options)
   }
 
   async clear(options?: TypedRange<Key>): Promise<number> {

@@ -5,9 +5,10 @@
  * After a run that only read has conflicted, the next reads one state of all shards, and needs no commit unless it writes.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, warnOnce } from '@orbitkv/base'
 import { prefixEnd } from '@orbitkv/bytes/portable'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
+import { argumentErrors } from '@orbitkv/store/typed-codec'
 import { type Condition, queueOf, writeAtomically } from './atomic-write.ts'
 import {
   after,
@@ -69,7 +70,7 @@ export async function transact<Result>(
   let conflicted: Execution | undefined
   try {
     for (let attempt = 1; ; attempt++) {
-      const tx = new Execution(remote, call, conflicted)
+      const tx = new Execution(remote, call, conflicted, options.readOnly === true)
       let conflict: Condition | undefined
       let result: Result | undefined
       try {
@@ -111,15 +112,18 @@ export function conflictAfter(attempts: number): ServerError {
 class Execution {
   readonly options: TransactOptions
   readonly snapshots: ShardSnapshots
+  readonly isReadOnly: boolean
   isEnded = false
   readonly remote: Remote
   /** The reads and writes in the raw keys, and in each keyspace and index. */
   readonly #parts = new Map<string, RemoteTransaction>()
 
-  constructor(remote: Remote, options: TransactOptions, conflicted: Execution | undefined) {
+  constructor(remote: Remote, options: TransactOptions, conflicted: Execution | undefined, isReadOnly: boolean) {
+    this.isReadOnly = isReadOnly
     this.options = options
     this.snapshots = new ShardSnapshots(remote, options)
     if (conflicted !== undefined && conflicted.#operations.length === 0) this.snapshots.takeWhole(conflicted.snapshots)
+    else if (isReadOnly) this.snapshots.takeWhole(this.snapshots)
     this.remote = remote
   }
 
@@ -194,6 +198,10 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   }
 
   #write(name: string, operation: Operation): void {
+    if (this.#execution.isReadOnly) {
+      if (this.#isStrict) throw argumentErrors.transaction_read_only()
+      warnOnce('ORBIT_UNKNOWN_OPTION', 'a transaction that writes ignores the option "readOnly"')
+    }
     this.writes.set(name, after(this.writes.get(name), operation))
     this.written.push(name)
   }

@@ -211,6 +211,8 @@ export interface Transaction extends Reader {
 export interface TransactOptions extends Omit<WriteOptions, 'idempotencyKey'> {
   /** The maximum number of times to run the function. Default: 10, or until `timeout` once it has had to queue. */
   readonly attempts?: number
+  /** Starts on a snapshot of all shards, so that the reads need no validation. A strict client refuses writes. */
+  readonly readOnly?: boolean
 }
 
 export type StreamStatus = 'connecting' | 'connected' | 'reconnecting' | 'closed'

@@ -23,6 +23,7 @@ export const argumentErrors = defineErrors(area, {
     retry: 'later',
     text: 'a snapshot may have part of a transaction; try again, or at another time',
   },
+  transaction_read_only: { retry: 'no', text: 'cannot write in a readOnly transaction' },
   no_such_index: { retry: 'no', text: 'the keyspace {keyspace} has no index {index}: declare it in its options' },
   schema_async: { retry: 'no', text: 'the schema of {keyspace} returned a promise; it must be synchronous' },
   not_a_number: { retry: 'no', text: 'the value at {key} in {keyspace} is {found}: {by} cannot be added to it' },

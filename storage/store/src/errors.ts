@@ -30,7 +30,6 @@ export const storeErrors = defineErrors('store', {
     retry: 'no',
     text: 'the transaction has ended; use it only inside its function',
   },
-  transaction_read_only: { retry: 'no', text: 'cannot write in a readOnly transaction' },
   transaction_too_old: {
     retry: 'now',
     text: 'the transaction reads revision {revision}, which is no longer kept (the oldest is {oldest}): make it shorter, or keep more history',

@@ -23,7 +23,8 @@ import type { TypedReader } from '../keyspace.ts'
 import { type PageOfRange, pageEntriesMax, type RemoteReader } from '../reader.ts'
 import { RemoteTransaction } from '../transaction.ts'
 import type { Entry, Page, RangeOptions, ReadBytes, ReadOptions } from '../types.ts'
-import { readOptionNames, readOptionsOf } from './listing.ts'
+import { isTrusted, noteMatch } from './index-state.ts'
+import { atFixedRevisions, readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
 
@@ -64,7 +65,7 @@ export class IndexReader<Key, Value> {
     await this.#indexes.prepareRead(this.#index, options)
     if (this.#reader.raw instanceof RemoteTransaction) return countOf(this.range(options))
     const { limit = Number.MAX_SAFE_INTEGER } = options
-    return this.#reader.atFixedRevisions((start) =>
+    return atFixedRevisions(this.#reader, (start) =>
       this.#count({ ...readOptionsOf(options), ...entryRange(options), ...start }, limit),
     )
   }
@@ -84,11 +85,11 @@ export class IndexReader<Key, Value> {
         limit: Math.min(expected, pageEntriesMax),
         keysOnly,
       })
-      isKnown = page.entries.every((found) => declaration.isTrusted(index, found))
+      isKnown = page.entries.every((found) => isTrusted(declaration, index, found))
       if (keysOnly && !isKnown) continue
       for (const found of page.entries as readonly Entry[] as readonly IndexEntry[]) {
         if (isKnown || check.admits(found.key, found.key.subarray(found.keyOffset), false, found.value)) {
-          if (!isKnown) declaration.noteMatch(index, found)
+          if (!isKnown) noteMatch(declaration, index, found)
           if (++count === limit) return count
         } else index.warnOfChange()
       }

@@ -15,6 +15,7 @@ import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
 import { conflictAfter } from '../transaction.ts'
 import type { WriteOptions } from '../types.ts'
+import { awaitRebuilds } from './index-state.ts'
 import { indexesOf } from './remote-indexes.ts'
 
 export async function writeOne(
@@ -102,7 +103,7 @@ async function withEntries(
     before: toJson(replaced && index.storedKeysOf(key, replaced.value)),
     after: toJson(value && index.keysOf(key, value)),
   }))
-  await declaration.awaitRebuilds(updates, signal)
+  await awaitRebuilds(declaration, updates, signal)
   return { ...operation, indexed: { replaces: replaced?.revision ?? 0, updates } }
 }
 

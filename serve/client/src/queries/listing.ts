@@ -5,7 +5,10 @@ import { checkClearing, checkListing, clearAll, countOf, pageOf } from '@orbitkv
 import { writeAtomically } from '../atomic-write.ts'
 import { deleteOperation, toBytes } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
-import type { ReadOptions } from '../types.ts'
+import type { RangeOptions, ReadOptions } from '../types.ts'
+import { RemoteWriter } from '../writer.ts'
+
+const fixedScansMax = 3
 
 export const readOptionNames: readonly string[] = ['timeout', 'signal', 'consistency', 'session']
 
@@ -18,7 +21,29 @@ export function count<Key, Value>(
   options: TypedRange<Key> & ReadOptions = {},
 ): Promise<number> {
   checkListing(options, readOptionNames, reader.isStrict)
-  return reader.atFixedRevisions((start) => countOf(keysOf(reader, { ...options, ...start })))
+  return atFixedRevisions(reader, (start) => countOf(keysOf(reader, { ...options, ...start })))
+}
+
+/**
+ * Gives `scan` the cursor that reads each shard at one revision, so that it meets each record once. If the server
+ * cannot keep those revisions, the last attempt reads each page from the present state. The ranges of a
+ * strict client fix their own revisions, so its last attempt can fail too.
+ */
+export async function atFixedRevisions<Result>(
+  { raw, isStrict }: Pick<TypedReader<unknown, unknown>, 'raw' | 'isStrict'>,
+  scan: (start: Pick<RangeOptions, 'cursor'>) => Promise<Result>,
+): Promise<Result> {
+  for (let attempt = 0; attempt < fixedScansMax && raw instanceof RemoteWriter; attempt++) {
+    try {
+      return await scan(isStrict ? {} : { cursor: 'fixed' })
+    } catch (error) {
+      const { code } = Object(error)
+      // An older server does not know that cursor.
+      if (code === 'kv.bad_token') break
+      if (!/\.(compacted|not_yet|cross_shard)$/.test(code)) throw error
+    }
+  }
+  return scan({})
 }
 
 export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: TypedRange<Key> = {}): Promise<number> {

@@ -23,7 +23,7 @@ import type { IndexKey, IndexKeyRange, PageCursor, TypedPage } from './database-
 import { entryRange, exactly } from './declared-index.ts'
 import { EntryCheck } from './entry-check.ts'
 import { noKeyspace } from './keyspaces.ts'
-import { checkListing, type Positioned, pageOf } from './listing.ts'
+import { checkListing, countOf, type Positioned, pageOf } from './listing.ts'
 import { plainCopy } from './plain-copy.ts'
 import {
   countAtOneRevision,
@@ -134,6 +134,22 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
     return this.entriesAsync(entryRange(options), limit, (found) => found)
   }
 
+  async count(options: IndexKeyRange = {}): Promise<number> {
+    checkListing(options, [], this.reading.isStrict)
+    return countOf(this.rangeAsync(options))
+  }
+
+  async page(options: IndexKeyRange & PageCursor = {}): Promise<TypedPage<Key, Value>> {
+    checkListing(options, ['cursor'], this.reading.isStrict)
+    return pageOf(
+      entryRange(options),
+      options,
+      (range, limit) =>
+        this.entriesInMemory(range, limit) ??
+        this.entriesAsync(range, limit, (found, entry) => [entry, found] as const),
+    )
+  }
+
   *#entries(range: Range, limit: number): Iterable<TypedEntry<Key, Value>> {
     const { engine, keyspace, meter } = this.reading
     let left = limit
@@ -175,7 +191,7 @@ export class EntryReader<Key, Value> implements IndexReads<Key, Value> {
   protected entriesInMemory(range: Range, limit: number): Positioned<Key, Value>[] | undefined {
     if (limit > recordsPerStepMax) return undefined
     const { engine, keyspace, state } = this.reading
-    const entries = readInMemory(this.reading, () => {
+    const entries = readInMemory(() => {
       this.assertReadable()
       const check = new EntryCheck(this.storeIndex.functions, 'fixed')
       const entries: Positioned<Key, Value>[] = []
@@ -283,7 +299,7 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
     return this.reading.build(this.storeIndex)
   }
 
-  async count(options: IndexKeyRange = {}): Promise<number> {
+  override async count(options: IndexKeyRange = {}): Promise<number> {
     checkListing(options, [], this.reading.isStrict)
     const range = entryRange(options)
     return countAtOneRevision(this.reading.state, (at) => this.#count(range, options.limit, at))
@@ -308,16 +324,5 @@ export class StoreIndexReader<Key, Value> extends EntryReader<Key, Value> implem
     }
     if (state.at === published) this.assertReadable(id)
     return count
-  }
-
-  async page(options: IndexKeyRange & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, ['cursor'], this.reading.isStrict)
-    return pageOf(
-      entryRange(options),
-      options,
-      (range, limit) =>
-        this.entriesInMemory(range, limit) ??
-        this.entriesAsync(range, limit, (found, entry) => [entry, found] as const),
-    )
   }
 }

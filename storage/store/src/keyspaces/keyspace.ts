@@ -34,22 +34,12 @@ import type {
   KeyspaceIndex,
   KeyspaceWatch,
   KeyspaceWatchOptions,
-  PageCursor,
-  TypedPage,
 } from './database-types.ts'
 import { DeclaredIndex } from './declared-index.ts'
 import { StoreIndexReader } from './index-reader.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
-import { checkClearing, checkListing, clearAll, countOf, pageOf } from './listing.ts'
-import {
-  countAtOneRevision,
-  declaredIndex,
-  decodedValue,
-  isExpired,
-  type State,
-  stateNow,
-  typedEntry,
-} from './reading.ts'
+import { checkClearing, clearAll } from './listing.ts'
+import { declaredIndex, decodedValue, isExpired, type State, stateNow } from './reading.ts'
 import { validated } from './schema.ts'
 import { checkKeyspace, checkValueCodec, encodedValue, merged, sumOf } from './typed-codec.ts'
 import { TypedReader } from './typed-reader.ts'
@@ -150,30 +140,6 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     }
     this.#keyspaces.assertReadable()
     return new TypedTransaction(this.reading, tx, this.#changes)
-  }
-
-  async count(options: TypedRange<Key> = {}): Promise<number> {
-    checkListing(options, [], this.#host.isStrict)
-    const range = this.toRange(options)
-    return countAtOneRevision(this.reading.state, (at) =>
-      countOf(
-        this.scan(
-          () => ({ ...range, at }),
-          () => undefined,
-        ),
-      ),
-    )
-  }
-
-  async page(options: TypedRange<Key> & PageCursor = {}): Promise<TypedPage<Key, Value>> {
-    checkListing(options, ['cursor'], this.#host.isStrict)
-    const { cursor: _, ...whole } = options
-    return pageOf(this.toRange(whole), options, (range, expected) =>
-      this.scan(
-        () => ({ ...range, expected }),
-        (record) => [copyKey(record), typedEntry(this.reading, record)] as const,
-      ),
-    )
   }
 
   watch(options: KeyspaceWatchOptions<Key> = {}): KeyspaceWatch<Key, Value> {

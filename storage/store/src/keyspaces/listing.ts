@@ -97,7 +97,8 @@ function after(range: ByteRange, position: Uint8Array): ByteRange {
     return lt !== undefined && name > toLatin1(lt) ? range : { ...rest, lt: position }
   }
   const { gte, gt = gte, ...rest } = range
-  return gt !== undefined && name < toLatin1(gt) ? range : { ...rest, gt: position }
+  // A transaction's range of an index takes no `gt`.
+  return gt !== undefined && name < toLatin1(gt) ? range : { ...rest, gte: fromLatin1(`${name}\0`) }
 }
 
 function cursorOf(position: Uint8Array): string {

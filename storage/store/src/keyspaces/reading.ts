@@ -1,7 +1,7 @@
 /** Shared by the keyspace readers: the state that they read, and the decoding of records. Internal to this package. */
 
 import { hasCode } from '@orbitkv/base'
-import { type At, type Engine, Loads, missed, published, type RecordView } from '@orbitkv/engine'
+import { type At, type Engine, Loads, type missed, published, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { Pin } from '../history.ts'
 import type { ReadMeter } from '../read-meter.ts'
@@ -32,8 +32,6 @@ export interface Reading<Key, Value> {
   readonly state: State
   readonly meter: ReadMeter
   readonly isStrict: boolean
-  /** Whether a transaction records the reads, which must then not be repeated. */
-  readonly isRecorded?: boolean
   readonly keyspace: NamedKeyspace
   readonly codecs: Codecs<Key, Value>
   /** Resolves once an index is built. */
@@ -89,11 +87,8 @@ export const recordsPerStepMax = 256
  * The quick way of an asynchronous read: runs its synchronous form, which needs no copies or promises. Returns `missed` if that
  * would wait for the disk, or if `read` gives up by returning `missed`. The caller then reads asynchronously.
  */
-export function readInMemory<Result>(
-  { isRecorded }: Pick<Reading<unknown, unknown>, 'isRecorded'>,
-  read: () => Result | typeof missed,
-): Result | typeof missed {
-  return isRecorded ? missed : new Loads().attempt(read)
+export function readInMemory<Result>(read: () => Result | typeof missed): Result | typeof missed {
+  return new Loads().attempt(read)
 }
 
 export function isExpired(state: State, { expiresAt }: RecordView): boolean {

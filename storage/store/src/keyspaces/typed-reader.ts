@@ -4,12 +4,22 @@
  * Invariant: expired records are never returned, and the engine's memory is exposed only inside the callback of `view`.
  */
 
-import { type At, published, type Range, type RecordView } from '@orbitkv/engine'
+import { type At, ColdRecord, copyKey, missed, published, type Range, type RecordView } from '@orbitkv/engine'
 import { checkArray, checkFunction, checkKnownOptions, checkOptionNames, optionNames } from '../options.ts'
 import { readMany } from '../read-many.ts'
 import { notMeasured } from '../read-meter.ts'
 import { keyEnd, keySource, toOwnBytes } from '../reader.ts'
-import { decodedValue, isExpired, type Reading, stateOfRange, typedEntry } from './reading.ts'
+import type { PageCursor, TypedPage } from './database-types.ts'
+import { checkListing, countOf, pageOf } from './listing.ts'
+import {
+  countAtOneRevision,
+  decodedValue,
+  isExpired,
+  type Reading,
+  readInMemory,
+  stateOfRange,
+  typedEntry,
+} from './reading.ts'
 import { encodedBounds } from './typed-codec.ts'
 import type { KeyspaceEntry, KeyspaceReads, TypedEntry, TypedRange } from './types.ts'
 
@@ -35,8 +45,7 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
     const { meter } = this.reading
     const startedMs = meter.begin()
     const record = this.#find(key)
-    const expiry = record?.expiresAt ? { expiresAt: record.expiresAt } : {}
-    const entry = record && { ...typedEntry(this.reading, record), ...expiry }
+    const entry = record && this.#entryOf(record)
     if (startedMs !== notMeasured) meter.end(startedMs)
     return entry
   }
@@ -52,11 +61,15 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
 
   async getAsync(key: Key, ignored?: never): Promise<Value | undefined> {
     if (ignored !== undefined) checkOptionNames(ignored, [], 'getAsync', this.reading.isStrict)
-    const { engine, state, keyspace, codecs } = this.reading
-    state.assertReadable()
-    const bytes = toOwnBytes(codecs.key.encode(key), 'a key')
-    const record = await engine.getAsync(keyspace.record.id, bytes, state.at)
-    return record === undefined || isExpired(state, record) ? undefined : decodedValue(this.reading, key, record)
+    const value = this.#findInMemory(key, (record) => decodedValue(this.reading, key, record))
+    if (value !== missed) return value
+    const record = await this.#findAsync(key)
+    return record && decodedValue(this.reading, key, record)
+  }
+
+  async getEntryAsync(key: Key): Promise<KeyspaceEntry<Key, Value> | undefined> {
+    const record = await this.#findAsync(key)
+    return record && this.#entryOf(record)
   }
 
   getMany(keys: readonly Key[]): (Value | undefined)[] {
@@ -106,13 +119,37 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
   }
 
   async hasAsync(key: Key): Promise<boolean> {
-    return (await this.getAsync(key)) !== undefined
+    return (await this.#findAsync(key)) !== undefined
   }
 
   rangeAsync(options: TypedRange<Key> = {}): AsyncIterable<TypedEntry<Key, Value>> {
     return this.scan(
       () => this.toRange(options),
       (record) => typedEntry(this.reading, record),
+    )
+  }
+
+  async count(options: TypedRange<Key> = {}): Promise<number> {
+    checkListing(options, [], this.reading.isStrict)
+    const range = this.toRange(options)
+    return countAtOneRevision(this.reading.state, (at) =>
+      countOf(
+        this.scan(
+          () => ({ ...range, at }),
+          () => undefined,
+        ),
+      ),
+    )
+  }
+
+  async page(options: TypedRange<Key> & PageCursor = {}): Promise<TypedPage<Key, Value>> {
+    checkListing(options, ['cursor'], this.reading.isStrict)
+    const { cursor: _, ...whole } = options
+    return pageOf(this.toRange(whole), options, (range, expected) =>
+      this.scan(
+        () => ({ ...range, expected }),
+        (record) => [copyKey(record), typedEntry(this.reading, record)] as const,
+      ),
     )
   }
 
@@ -147,6 +184,24 @@ export class TypedReader<Key, Value> implements KeyspaceReads<Key, Value> {
     const end = keyEnd(codecs.key.encode(key))
     const record = engine.get(keyspace.record.id, keySource, 0, end, state.at)
     return record === undefined || isExpired(state, record) ? undefined : record
+  }
+
+  #findInMemory<Result>(key: Key, use: (record: RecordView) => Result): Result | undefined | typeof missed {
+    return readInMemory(() => {
+      const record = this.#find(key)
+      return record instanceof ColdRecord ? missed : record && use(record)
+    })
+  }
+
+  async #findAsync(key: Key): Promise<RecordView | undefined> {
+    const { engine, state, keyspace, codecs } = this.reading
+    state.assertReadable()
+    const record = await engine.getAsync(keyspace.record.id, toOwnBytes(codecs.key.encode(key), 'a key'), state.at)
+    return record === undefined || isExpired(state, record) ? undefined : record
+  }
+
+  #entryOf(record: RecordView): KeyspaceEntry<Key, Value> {
+    return { ...typedEntry(this.reading, record), ...(record.expiresAt !== 0 && { expiresAt: record.expiresAt }) }
   }
 
   protected toRange(options: TypedRange<Key>): Range & { at: At } {

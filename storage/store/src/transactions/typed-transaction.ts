@@ -35,6 +35,11 @@ class TransactionIndex<Key, Value> extends EntryReader<Key, Value> {
     return new EntryCheck(this.storeIndex.functions, 'transaction')
   }
 
+  /** A transaction records each range that it starts, so it must not start one twice. */
+  protected override entriesInMemory(): undefined {
+    return undefined
+  }
+
   protected override ownWrites(range: Range): OwnWrites | undefined {
     const { accessed } = this.#tx
     if (accessed.writes === 0) return undefined
@@ -61,7 +66,7 @@ export class TypedTransaction<Key, Value, IndexName extends string>
   readonly #changes: ChangesOf<Key, Value>
 
   constructor(reading: Reading<Key, Value>, tx: StoreTransaction, changes: ChangesOf<Key, Value>) {
-    super({ ...reading, ...tx.reading, isRecorded: true })
+    super({ ...reading, ...tx.reading })
     this.#tx = tx
     this.#changes = changes
   }

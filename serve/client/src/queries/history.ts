@@ -1,0 +1,25 @@
+/** Lists the retained versions of a key. */
+
+import { checkNames, decodeEntry, encodePathSegment, type JsonEntry } from '../encoding.ts'
+import type { Transport } from '../transport.ts'
+import type { Bytes, Entry, ReadBytes, ReadOptions } from '../types.ts'
+
+interface Reply {
+  readonly entries: JsonEntry[]
+  readonly cursor: string | null
+}
+
+export async function* history(
+  transport: Transport,
+  key: Bytes,
+  options: ReadOptions = {},
+): AsyncIterable<Entry<ReadBytes>> {
+  checkNames(options, 'get', transport.isStrict)
+  const path = `/v1/history/${encodePathSegment(key)}`
+  let cursor: string | undefined
+  do {
+    const page = await transport.read<Reply>({ method: 'GET', path, key, query: { cursor } }, options)
+    yield* page.entries.map(decodeEntry)
+    cursor = page.cursor ?? undefined
+  } while (cursor !== undefined)
+}
