@@ -7,9 +7,20 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
 import { realDisk } from '@orbitkv/runtime'
-import { convert, divideStore, exportStore, open, repairStore, restore, u64, utf8, verifyStore } from 'orbitkv'
+import {
+  convert,
+  divideStore,
+  exportStore,
+  open,
+  openDatabase,
+  repairStore,
+  restore,
+  u64,
+  utf8,
+  verifyStore,
+} from 'orbitkv'
 import { defineActor, openActors } from 'orbitkv/actors'
-import { actorsOf, connect, createClient } from 'orbitkv/client'
+import { actorsOf, connect, connectDatabase, createClient } from 'orbitkv/client'
 import { defineTable, openRecords, u32 } from 'orbitkv/records'
 import { root, temporaryFolder } from '../support/files.ts'
 import { declarationsOf, lineOf } from '../upgrade/declarations.ts'
@@ -262,6 +273,8 @@ test("embedded actors warn of a misspelt option, and not of those that a client'
 
 const withoutHandle: Record<string, (path: string, options: object) => unknown> = {
   open: (path, options) => open(path, options),
+  openDatabase: (path, options) => openDatabase(path, options),
+  connectDatabase: (path, options) => connectDatabase(path, options),
   verifyStore: (path, options) => verifyStore(path, options),
   convert: (path, options) => convert(path, { backend: 'lsm_tree', ...options }),
   divideStore: (path, options) => divideStore(path, [`${path}-0`], options),
@@ -280,7 +293,9 @@ test('the functions on directories refuse a misspelt option, or warn of it', asy
     const option = misspelt()
     const code = await codeOf(() => call(path, { [option]: 1 }))
     assert.ok(
-      code === 'config.invalid' || (code === 'accepted' && warnings.at(-1)?.includes(option)),
+      code === 'config.invalid' ||
+        code === 'store.unknown_option' ||
+        (code === 'accepted' && warnings.at(-1)?.includes(option)),
       `${name}: ${code}`,
     )
   }

@@ -11,11 +11,19 @@ import { type Item, type Member, readItems } from './model.ts'
 
 /** What each entry point is for, its page in the manual, and the items to read first. */
 const introductions: Record<string, readonly [purpose: string, manual: string, first: string]> = {
-  orbitkv: ['The embedded store', 'keyspaces', 'open OpenOptions Store TypedKeyspace Transaction Watch'],
+  orbitkv: [
+    'The embedded store',
+    'keyspaces',
+    'openDatabase OrbitKeyspace open OpenOptions Store TypedKeyspace Transaction Watch',
+  ],
   'orbitkv/actors': ['Virtual actors', 'actors', 'defineActor ActorDefinition ActorContext openActors Actors'],
   'orbitkv/actors/http': ['Actors in your own HTTP server', 'actors', 'actorHandler ActorHandler'],
   'orbitkv/actors/testing': ['Actors on a simulated clock', 'actors', 'testActors TestActors'],
-  'orbitkv/client': ['The client of a server or cluster', 'client', 'connect ConnectOptions Client actorsOf'],
+  'orbitkv/client': [
+    'The client of a server or cluster',
+    'client',
+    'connectDatabase connect ConnectOptions Client actorsOf',
+  ],
   'orbitkv/react': ['React hooks for actors and watches', 'actors-reference', 'useActor useWatch'],
   'orbitkv/orders': ['The order store', 'orders', 'openOrders Orders connectOrders'],
   'orbitkv/records': ['Tables of fixed-size records', 'records', 'defineTable openRecords Table Query'],

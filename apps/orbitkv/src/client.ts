@@ -37,4 +37,22 @@ export {
   u64Big,
   utf8,
 } from '@orbitkv/codecs'
+export type {
+  OrbitBatch,
+  OrbitDatabase,
+  OrbitIndex,
+  OrbitIndexReads,
+  OrbitKeyspace,
+  OrbitKeyspaceBatch,
+  OrbitKeyspaceOptions,
+  OrbitKeyspaceReads,
+  OrbitKeyspaceTransaction,
+  OrbitLeases,
+  OrbitSnapshot,
+  OrbitTransaction,
+  OrbitTransactOptions,
+  SchemaOf,
+  Sealed,
+} from '@orbitkv/store/database'
 export { actorsOf, type RemoteActorsOptions } from './client-actors.ts'
+export { type ConnectedDatabase, connectDatabase } from './client-database.ts'

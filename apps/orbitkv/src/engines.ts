@@ -21,6 +21,7 @@ export const openErrors = defineErrors('open', {
     retry: 'no',
     text: '{path} consists of links to the files of another store, such as {target}; copy that store with cp -aL',
   },
+  other_handle: { retry: 'no', text: 'this database has a {found}, not a {wanted}; check isEmbedded first' },
   no_such_backend: { retry: 'no', text: 'this version has no backend {backend}; it has {backends}' },
 })
 

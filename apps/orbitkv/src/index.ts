@@ -1,5 +1,5 @@
 /**
- * The entry point of embedded OrbitKV: `open` and the public types.
+ * The entry point of embedded OrbitKV: `openDatabase`, `open` and the public types.
  *
  * This package may import every layer below it: it wires together an engine, the real disk and clock, and the store.
  */
@@ -100,6 +100,23 @@ export type {
 } from '@orbitkv/store'
 export { cachedBytes, deleteRecord, transactionLimits } from '@orbitkv/store'
 export type {
+  OrbitBatch,
+  OrbitDatabase,
+  OrbitIndex,
+  OrbitIndexReads,
+  OrbitKeyspace,
+  OrbitKeyspaceBatch,
+  OrbitKeyspaceOptions,
+  OrbitKeyspaceReads,
+  OrbitKeyspaceTransaction,
+  OrbitLeases,
+  OrbitSnapshot,
+  OrbitTransaction,
+  OrbitTransactOptions,
+  SchemaOf,
+  Sealed,
+} from '@orbitkv/store/database'
+export type {
   AnsweredLike,
   AnyKeyspace,
   Awaitable,
@@ -159,6 +176,7 @@ export {
 } from './database.ts'
 export { exportStore } from './engines.ts'
 export { type OpenOptions, open } from './open.ts'
+export { type OpenDatabaseOptions, type OpenedDatabase, openDatabase } from './open-database.ts'
 export type { ReadOptions } from './read-options.ts'
 export { type RepairOptions, repairStore } from './repair.ts'
 export type { Store } from './store.ts'

@@ -36,6 +36,10 @@ export class StoreBatch implements BatchBuilder {
     return this.#changes.length
   }
 
+  get changes(): readonly Change[] {
+    return this.#changes
+  }
+
   put(key: Bytes, value: Bytes, options: ExpiryOptions = {}): this {
     this.#assertOpen()
     checkKnownOptions(options, optionNames.expiry, 'a put in a batch', this.#target.isStrict)
