@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { type ClickHouseOptions, clickHouseArchive, type Execution, type Order } from 'orbitkv/orders'
+import { recipesOf } from '../hosts/recipes.ts'
 import { noChdb, noClickHouse, openChdb, prepareClickHouse, serveQueries } from './clickhouse.ts'
 
 const instrument = `O'\\{x}`
@@ -54,6 +55,27 @@ async function extendsVersion1(t: TestContext, url: string, query: (sql: string)
   return archive
 }
 
+/** A late fill, and an order that finishes with a lower version after a restore. The outdated rows of both arrive last. */
+async function keepsNewestRows(t: TestContext, url: string, query: (sql: string) => string | Promise<string>) {
+  const outdated = [order(1), order(2, { version: 7 })]
+  const newest = [order(1, { version: 3, filled: '3' }), order(2, { updatedAt: 1e12 + 2 })]
+  await query(version1[0].replace('old', 'orders'))
+  const migrated = await open(t, { url })
+  await migrated.store([{ instrument, id: 1, orders: newest }], signal)
+  for (const statement of recipesOf('operating/order-archive.md', 'sql')[0].split(';').slice(0, -1))
+    await query(statement)
+  const created = await open(t, { url, table: 'created' })
+  await created.store([{ instrument, id: 1, orders: newest }], signal)
+  await (await open(t, { url, table: 'delayed' })).store([{ instrument, id: 1, orders: outdated }], signal)
+  for (const [table, archive] of Object.entries({ orders: migrated, created })) {
+    await query(`INSERT INTO ${table} SELECT * FROM delayed`)
+    assert.equal(await query(`SELECT version FROM ${table} FINAL ORDER BY id`), '3\n2')
+    await query(`OPTIMIZE TABLE ${table} FINAL`)
+    await archive.store([batchOf(3)], signal)
+    assert.deepEqual(await Promise.all([...newest, order(3)].map(archive.get)), [...newest, order(3)])
+  }
+}
+
 test("Debian's ClickHouse", { skip: noClickHouse }, async (t) => {
   const { url, query, start } = await prepareClickHouse(t)
   await start()
@@ -91,6 +113,32 @@ test("Debian's ClickHouse", { skip: noClickHouse }, async (t) => {
       ids.map((id) => order(id)),
     )
     assert.equal(count(/FROM shared/), 1)
+  })
+
+  await t.test('the newest row of an order wins in a new or migrated table', (t) => keepsNewestRows(t, url, query))
+
+  await t.test('an exception in a reply with status 200 fails every kind of query', async (t) => {
+    const exception = 'Code: 241. DB::Exception: Memory limit exceeded'
+    const kinds = [
+      /^SELECT host/,
+      /system.tables/,
+      /version\(\)/,
+      /^CREATE/,
+      /system.settings/,
+      /^SELECT toS/,
+      /^INSERT/,
+    ]
+    for (const [index, failing] of kinds.entries()) {
+      const proxy = await serveQueries(t, async (sql) => {
+        const reply = await query(sql)
+        if (!failing.test(sql)) return reply
+        return sql.startsWith('SELECT') ? JSON.stringify({ data: [], rows: 0, exception }) : exception
+      })
+      const archive = await open(t, { url: proxy, table: `failing${index}` })
+      const failure = { code: 'orders.archive_unavailable', message: /Memory limit/ }
+      await assert.rejects(archive.store([batch], signal), failure, String(failing))
+      if (failing.test('SELECT toString')) await assert.rejects(archive.get(wide), failure)
+    }
   })
 
   // Two databases stand for two servers.
@@ -131,4 +179,9 @@ test('the current ClickHouse syncs new and old tables, and inserts synchronously
   assert.equal(await (await extendsVersion1(t, url, query)).holdMs!(signal), 0)
   for (const table of ['old', 'old_executions']) assert.match(query(`SHOW CREATE ${table}`), /fsync_after_insert = 1/)
   assert.deepEqual([...asyncSettings], ['0'])
+})
+
+test('the newest row of an order wins in the current ClickHouse', { skip: noChdb }, async (t) => {
+  const query = openChdb(t)
+  await keepsNewestRows(t, await serveQueries(t, query), query)
 })

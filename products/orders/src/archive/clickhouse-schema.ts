@@ -34,6 +34,12 @@ export interface Guarantees {
  * and all their amounts in this one, separated by spaces.
  */
 export const wideColumn = 'wide_amounts'
+/**
+ * Decides which row of an order survives a merge, whichever insert arrives last. The time comes before the version, because an order
+ * that finishes again after a restore can have a lower version than in the history that was lost.
+ */
+const rankColumn = 'row_version'
+const rankDefinition = `${rankColumn} UInt64 MATERIALIZED updated_at_ms * 1048576 + least(version, 1048575)`
 /** Holds every amount, since none has more than 39 digits before the point or 18 after it. */
 const wideDecimal = 'Decimal(76, 18)'
 
@@ -101,9 +107,12 @@ function isSynced(engine: string): boolean {
 }
 
 async function create(sql: Sql, { name: table, columns }: Schema): Promise<void> {
-  const definitions = [...columns].map((column) => column.join(' ')).join(', ')
+  const definitions = [...columns].map((column) => column.join(' '))
+  const isRanked = columns.has('version')
+  if (isRanked) definitions.push(rankDefinition)
+  const engine = isRanked ? `ReplacingMergeTree(${rankColumn})` : 'ReplacingMergeTree'
   const key = [...columns.keys()].slice(0, 2).join(', ')
-  const plain = `CREATE TABLE IF NOT EXISTS ${table} (${definitions}) ENGINE = ReplacingMergeTree ORDER BY (${key})`
+  const plain = `CREATE TABLE IF NOT EXISTS ${table} (${definitions.join(', ')}) ENGINE = ${engine} ORDER BY (${key})`
   const synced = `${plain} SETTINGS ${syncClause}`
   const statement = (await isAtLeast(sql, 21, 1)) ? synced : plain
   try {

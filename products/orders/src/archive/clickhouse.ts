@@ -10,6 +10,7 @@
  */
 
 import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
 import type { ClickHouseClient } from '@clickhouse/client'
 import { minute, second } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
@@ -34,6 +35,7 @@ export interface ClickHouseOptions {
 }
 
 const requestMsMax = 30 * second
+const exceptionCharsMax = 2000
 /** The default equals `old_parts_lifetime`, the time that ClickHouse itself allows for new data to reach the disk. */
 const holdMsDefault = 8 * minute
 
@@ -87,22 +89,31 @@ export function assertClickHouseOptions({ url, database, table, holdMs = 0 }: Cl
   }
 }
 
+/** ClickHouse sends its status before a query has ended, so a reply with status 200 can still report a failure in its body. */
 function connectionOf(client: ClickHouseClient): Connection {
+  async function run(statement: Parameters<ClickHouseClient['exec']>[0]): Promise<void> {
+    const reply = await text((await client.exec(statement)).stream)
+    if (/DB::Exception|"exception"\s*:/.test(reply)) throw failed(reply)
+  }
   return {
     sql: (abort_signal) => ({
       async rows(query) {
         const result = await client.query({ query, format: 'JSONCompact', abort_signal })
-        return (await result.json<string[]>()).data
+        const reply = await result.json<string[]>()
+        if ('exception' in reply) throw failed(String(reply.exception))
+        return reply.data
       },
-      run: (query) => client.command({ query, abort_signal }),
+      run: (query) => run({ query, abort_signal }),
     }),
     insert: ({ name, columns }, rows, settings) =>
-      client.insert({
-        table: name,
-        columns: [...columns.keys()] as [string, ...string[]],
+      run({
+        query: `INSERT INTO ${name} (${[...columns.keys()].join(', ')}) FORMAT TabSeparated`,
         values: Readable.from(rows, { objectMode: false }),
-        format: 'TabSeparated',
         clickhouse_settings: settings,
       }),
   }
+}
+
+function failed(exception: string): Error {
+  return ordersErrors.archive_unavailable({ reason: exception.trim().slice(0, exceptionCharsMax) })
 }
