@@ -323,3 +323,36 @@ test('the golden store of version 6 opens whole', async (t) => {
   await orders.close()
   await store.close()
 })
+
+for (const [side, better] of [
+  ['buy', -1],
+  ['sell', 1],
+] as const) {
+  for (const end of ['open', 'cancelled', 'archived']) {
+    test(`a late fill may have any price that an earlier limit allowed: ${side}, ${end}`, async (t) => {
+      const { orders } = (await setUp(t)).embedded
+      const priceAt = (ticks: number) => `${100 + better * ticks}`
+      // The limits after the first, and the worst price that is recorded, as ticks that are better than the first limit.
+      for (const [limits, worst] of [
+        [[], 0],
+        [[2], 0],
+        [[-2], -2],
+        [[-5, 2], -5],
+      ] as const) {
+        const { id } = await orders.place(placement(`${limits}.`, { side, price: '100', quantity: '10' }))
+        const order = { ...first, id }
+        await orders.fill({ ...order, quantity: '1' })
+        for (const ticks of limits) await orders.amend({ ...order, price: priceAt(ticks) })
+        if (end !== 'open') await orders.cancel(order)
+        if (end === 'archived') await orders.archiveNow()
+        const fill = { ...order, quantity: '2', price: priceAt(worst) }
+        if (end === 'open' && limits.at(-1) === 2) await assert.rejects(orders.fill(fill), code('fill_price'))
+        await orders.fill({ ...fill, allowLate: true })
+        assert.equal((await orders.executions(order)).at(-1)?.price, fill.price)
+        assert.partialDeepStrictEqual(await orders.get(order), { filled: '3', price: priceAt(limits.at(-1) ?? 0) })
+        if (limits.length > 1) continue
+        await assert.rejects(orders.fill({ ...fill, price: priceAt(worst - 1), allowLate: true }), code('fill_price'))
+      }
+    })
+  }
+}

@@ -11,18 +11,22 @@ import { Loads } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
 import type { Instrument } from '../book/instruments.ts'
 import { isRejection, ordersErrors } from '../errors.ts'
-import { type Archived, finishedOrderOf, type KeptEvent } from '../events/kept.ts'
+import { type Archived, finishedOrderOf, type KeptEvent, type KeptEvents } from '../events/kept.ts'
 import {
   Amounts,
   idOf,
+  isFinished,
   lengthOf,
   offsets,
   priceScaleOf,
+  priorityOf,
   quantityScaleOf,
+  readAmounts,
   readPlacedAmounts,
   recordBytesMax,
   setId,
   setState,
+  sideOf,
   stateOf,
   versionOf,
   writeAmounts,
@@ -158,6 +162,29 @@ export function recordForLateFill(
   if (batch === 0) copyWords(view, order, order + lengthOf(view, order), record, 0)
   else writeArchived(archived.get(name, found), found, instrument)
   return record
+}
+
+/**
+ * Whether some limit of the order may have allowed this price. Its record has only the first limit and the last. If it has been amended
+ * or reduced more than once, it may have had any other in between.
+ */
+export function mayHaveAllowed(
+  kept: KeptEvents,
+  instrument: Instrument,
+  view: DataView,
+  order: number,
+  price: Amount,
+): boolean {
+  const isWithin = (limit: Amount): boolean => (sideOf(view, order) === 'buy' ? price <= limit : price >= limit)
+  const { price: lastLimit, placedPrice, placedQuantity } = readAmounts(view, order, instrument.open, new Amounts())
+  const knowsFirstLimit = placedQuantity !== 0
+  if (isWithin(lastLimit) || (knowsFirstLimit && isWithin(placedPrice))) return true
+  const id = idOf(view, order)
+  const hasEnded = isFinished(view, order)
+  // A new limit costs an order its priority, which the archive does not keep.
+  if (knowsFirstLimit && !hasEnded && priorityOf(view, order) === id) return false
+  const changeCount = versionOf(view, order) - 1 - Number(hasEnded)
+  return changeCount - kept.executions(instrument, id, 0, Infinity).length > Number(knowsFirstLimit)
 }
 
 /** Rebuilds a record. Only the receipt has the original terms, and only the row has the last ones. */
