@@ -34,7 +34,7 @@ const store = place?.includes('://')
   : await open(place ?? 'exchange', { strict: true, ...(!place && { backend: 'memory' }) })
 const orders = await (store
   ? openOrders(store, { instruments: { [instrument]: rules }, settle })
-  : connectOrders(place!))
+  : connectOrders(place!, { strict: true }))
 const book = await Book.load((cursor) => orders.snapshot({ instrument, cursor }))
 
 async function matchAll(): Promise<void> {

@@ -4,7 +4,8 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { type ConnectedOrders, connectOrders } from 'orbitkv/orders'
+import { open } from 'orbitkv'
+import { type ConnectedOrders, connectOrders, openOrders } from 'orbitkv/orders'
 import { temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
 import { Embedded, placement } from './harness.ts'
@@ -159,4 +160,34 @@ test('every call has the same outcome embedded and remote', async (t) => {
     }
   }
   assert.ok(differences.length === 0, differences.join('\n'))
+  await t.test('a strict client refuses what a strict store refuses, and any other client accepts it', async () => {
+    const url = `http://127.0.0.1:${port}`
+    await assert.rejects(connectOrders(url, Object({ strict: true, retries: 1 })), { code: 'store.unknown_option' })
+    await using strict = (await connectOrders(url, { strict: true })) as ConnectedOrders
+    await using store = await open(join(folder, 'strict'), { strict: true })
+    await using oracle = await openOrders(store, { instruments: { '*': rules } })
+    const order = { instrument: 'STRICT', id: 1 }
+    const fill = { type: 'fill', ...order, quantity: '1' }
+    const unknown = { colour: 'red' }
+    for (const orders of [oracle, strict]) await orders.place(placement('a', { instrument: 'STRICT', quantity: '99' }))
+    const trials: [Call, ...unknown[]][] = [
+      ['fill', { ...fill, reportId: 90412 }],
+      ['fill', { ...fill, allowLate: 'yes' }],
+      ['reduce', { ...order, quantity: '1', reportID: 'r' }],
+      ['execute', [{ ...fill, reportId: '' }]],
+      ['execute', [{ ...fill, allow_late: true }], { atomic: true }],
+      ['execute', [], unknown],
+      ['get', order, unknown],
+      ['rules', 'STRICT', unknown],
+      ['instruments', unknown],
+      ['pages', { instrument: 'STRICT', after: 0 }, unknown],
+      ['depthChanges', { instrument: 'STRICT' }, unknown],
+    ]
+    for (const [call, ...args] of trials) {
+      const expected = await outcomeOf(oracle, call, args)
+      assert.match(String(expected), /bad_request|unknown_option/)
+      assert.equal(await outcomeOf(strict, call, args), expected, call)
+      assert.doesNotMatch(String(await outcomeOf(remote, call, args)), /bad_request|unknown_option/)
+    }
+  })
 })

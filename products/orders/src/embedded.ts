@@ -5,7 +5,7 @@ import { hostStore, type ShardHost } from '@orbitkv/shard'
 import type { Store, Transaction } from '@orbitkv/store'
 import { badRequest } from './commands/checks.ts'
 import type { Settle } from './commands/executor.ts'
-import { checkReportField, reportFieldsOf, reportValueOf } from './commands/fields.ts'
+import { assertReportFields } from './commands/fields.ts'
 import { ordersErrors } from './errors.ts'
 import { checkOrderOptions } from './options.ts'
 import { Orders } from './orders.ts'
@@ -137,10 +137,7 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   }
 
   protected override assertCommand(command: Command): void {
-    if (!this.#isStrict) return
-    const reportFields = reportFieldsOf(command?.type)
-    for (const field of reportFields) reportValueOf(command, field, true)
-    if (reportFields.length > 0) for (const field in command) checkReportField(command, field, true)
+    if (this.#isStrict) assertReportFields(command)
   }
 
   protected override assertOpen(): void {

@@ -9,6 +9,7 @@ export type { Settle } from './commands/executor.ts'
 export {
   type ArgumentKind,
   assertFields,
+  assertReportFields,
   assertTypeOf,
   fieldsOf,
   isReturned,

@@ -17,7 +17,7 @@ const optionNames = {
     'onError',
     'clock',
   ],
-  connectOrders: fieldsOf.connect,
+  connectOrders: [...fieldsOf.connect, 'strict'],
   clickHouseArchive: ['url', 'database', 'table', 'username', 'password', 'holdMs'],
   execute: fieldsOf.execute,
   'a query of orders': ['consistency'],

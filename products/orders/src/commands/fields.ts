@@ -6,7 +6,7 @@
 
 import { nearest, warnOnce } from '@orbitkv/base'
 import { checkOptionNames } from '@orbitkv/store'
-import { type CommandType, commandTypes, limits } from '../types.ts'
+import { type Command, type CommandType, commandTypes, limits } from '../types.ts'
 import { badRequest } from './checks.ts'
 import { TextInput } from './draft.ts'
 
@@ -40,7 +40,7 @@ const reportId = new TextInput('reportId', limits.reportIdBytesMax)
 
 /**
  * The value of one of those fields. A value that the field cannot have is the caller's own too, and reads as undefined.
- * It gets a warning, and a strict store refuses it.
+ * It gets a warning, and a strict store or client refuses it.
  */
 export function reportValueOf(command: object, field: string, isStrict = false): string | boolean | undefined {
   const value: unknown = Reflect.get(command, field)
@@ -94,14 +94,21 @@ export function assertField(value: object, field: string, kind: ArgumentKind): v
 
 /**
  * Warns if the field misspells `reportId` or `allowLate`. Programs may have fields of their own that resemble these, so
- * only a strict store refuses it.
+ * only a strict store or client refuses it.
  */
-export function checkReportField(command: object, field: string, isStrict: boolean): void {
+function checkReportField(command: object, field: string, isStrict: boolean): void {
   const given = command as Record<string, unknown>
   if (given[field] === undefined || terms.includes(field)) return
   const reportFields = reportFieldsOf(given.type)
   if (reportFields.some((one) => given[one] === undefined && misspells(folded(field), one.toLowerCase())))
     checkOptionNames({ [field]: true }, reportFields, String(given.type), isStrict)
+}
+
+/** Refuses a `reportId` or `allowLate` that is misspelt or invalid, as a strict store or client does. */
+export function assertReportFields(command: Command): void {
+  const reportFields = reportFieldsOf(command?.type)
+  for (const field of reportFields) reportValueOf(command, field, true)
+  if (reportFields.length > 0) for (const field in command) checkReportField(command, field, true)
 }
 
 /** Longer words may differ more. Most short words are within two edits of some other word. */

@@ -39,7 +39,7 @@ export class Channel {
 
   constructor(urls: string | readonly string[], options: ConnectOrdersOptions) {
     assertFields(options, 'connect')
-    checkOrderOptions(options, 'connectOrders')
+    checkOrderOptions(options, 'connectOrders', options.strict === true)
     this.#urls = [urls].flat()
     this.#options = options
     this.#timeoutMs = options.timeout ?? 30 * second

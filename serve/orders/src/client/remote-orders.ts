@@ -5,6 +5,7 @@ import type { Init, Method } from '@orbitkv/grpc'
 import {
   type ArgumentKind,
   assertInstrumentName,
+  assertReportFields,
   assertTypeOf,
   CallBatcher,
   type Command,
@@ -43,7 +44,7 @@ export async function connectOrders(
 ): Promise<RemoteOrders> {
   const channel = new Channel(urls, options)
   await channel.open()
-  return remoteOrders(new Calls(channel))
+  return remoteOrders(new Calls(channel, options.strict === true))
 }
 
 function remoteOrders(calls: Calls): ConnectedOrders {
@@ -62,7 +63,7 @@ function remoteOrders(calls: Calls): ConnectedOrders {
     executeOne: (command) => calls.single(command?.type, command),
     async execute(commands, options) {
       const { atomic = false } = requestOf(methods.execute.request, 'execute', options)
-      checkOrderOptions(options, 'execute')
+      checkOrderOptions(options, 'execute', calls.isStrict)
       if (!Array.isArray(commands) || commands.length > limits.batchCommandsMax)
         throw badRequest('commands', `an array of at most ${limits.batchCommandsMax} commands`)
       return calls.run(() => calls.execute(commands.slice(), atomic))
@@ -108,7 +109,7 @@ function remoteOrders(calls: Calls): ConnectedOrders {
     resume: async (instrument) => void (await calls.send(methods.resumeInstrument, named(instrument), idempotent)),
     retire: async (instrument) => void (await calls.send(methods.retireInstrument, named(instrument), idempotent)),
     async rules(instrument, options) {
-      checkOrderOptions(options, 'a query of orders')
+      checkOrderOptions(options, 'a query of orders', calls.isStrict)
       try {
         return present<InstrumentRules>(await calls.send(methods.getRules, named(instrument)))
       } catch (error) {
@@ -118,7 +119,7 @@ function remoteOrders(calls: Calls): ConnectedOrders {
       }
     },
     async instruments(options) {
-      const { instruments } = await calls.send(methods.listInstruments, { eventual: isEventual(options) })
+      const { instruments } = await calls.send(methods.listInstruments, { eventual: calls.isEventual(options) })
       return instruments.map((one) => present<InstrumentInfo>({ ...one, halted: one.halted || undefined }))
     },
     async history(query) {
@@ -143,13 +144,9 @@ function remoteOrders(calls: Calls): ConnectedOrders {
 const badRequest = (field: string, expected: string): Error => ordersErrors.bad_request({ field, expected })
 const named = (instrument: string) => requestOf(methods.getRules.request, 'depth', { instrument })
 
-function isEventual(options: ReadOptions | undefined): boolean {
-  checkOrderOptions(options, 'a query of orders')
-  return options?.consistency === 'eventual'
-}
-
 /** Batches single commands, sends calls in the order in which they were made, and keeps track of them for `close`. */
 class Calls {
+  readonly isStrict: boolean
   readonly #channel: Channel
   readonly #singles = new CallBatcher(
     (commands) => this.#track(this.#executeSingles(commands)),
@@ -158,7 +155,8 @@ class Calls {
   readonly #running = new Set<Promise<unknown>>()
   #closing: Promise<void> | undefined
 
-  constructor(channel: Channel) {
+  constructor(channel: Channel, isStrict: boolean) {
+    this.isStrict = isStrict
     this.#channel = channel
   }
 
@@ -191,13 +189,19 @@ class Calls {
     if ((kind === 'active' || kind === 'list') && typeof (query ?? {}) !== 'object')
       throw ordersErrors.bad_request({ field: 'the query', expected: 'an object' })
     const request = requestOf(method.request, kind, query)
-    return this.send(method, { ...request, eventual: isEventual(options) })
+    return this.send(method, { ...request, eventual: this.isEventual(options) })
+  }
+
+  isEventual(options: ReadOptions | undefined): boolean {
+    checkOrderOptions(options, 'a query of orders', this.isStrict)
+    return options?.consistency === 'eventual'
   }
 
   async execute(commands: readonly Command[], atomic: boolean): Promise<Result[]> {
     const refused = new Map<number, Result>()
     const sent = commands.flatMap((command, index) => {
       try {
+        if (this.isStrict) assertReportFields(command)
         return commandOf(command)
       } catch (error) {
         const plain = toPlainError(error)
@@ -226,7 +230,7 @@ class Calls {
   }
 
   async *pages(query: EventQuery, options: StreamOptions = {}): AsyncGenerator<EventPage> {
-    checkOrderOptions(options, 'a feed of orders')
+    checkOrderOptions(options, 'a feed of orders', this.isStrict)
     const { signal } = options
     this.#begin()
     let request = requestOf(methods.watchEvents.request, 'events', query)
@@ -238,7 +242,7 @@ class Calls {
 
   /** A new connection starts with all the best levels. The levels that it lacks are then reported as removed. */
   async *depthChanges(query: DepthQuery, options: StreamOptions = {}): AsyncGenerator<Depth> {
-    checkOrderOptions(options, 'a feed of orders')
+    checkOrderOptions(options, 'a feed of orders', this.isStrict)
     const { signal } = options
     this.#begin()
     const request = requestOf(methods.watchDepth.request, 'depth', query)
