@@ -107,8 +107,8 @@ export interface Fill extends Target {
    */
   readonly reportId?: string | undefined
   /**
-   * Accepts the fill even if the order has expired or been cancelled, or its instrument is halted. The order does not
-   * reopen. Fails with `orders.too_late` once the order's receipt or archived row is deleted, or its instrument is retired.
+   * Accepts the fill even if the order has expired or been cancelled, its limit has changed since, or its instrument is halted.
+   * The order does not reopen. Fails with `orders.too_late` once the order's receipt or archived row is deleted, or its instrument is retired.
    */
   readonly allowLate?: boolean | undefined
 }
