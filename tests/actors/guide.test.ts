@@ -132,6 +132,21 @@ test('a double click on pay charges once', async (t) => {
   assert.deepEqual([charges, await actors.call('till', 'a', 'receipt')], [1, 'receipt 1'])
 })
 
+test('pay sends one key and charges once, also after an outage and a resend', async (t) => {
+  const actors = await open(t, 'pay.ts')
+  const keys = new Set<string>()
+  let charges = 0
+  services.mail = (_: number, key: string) => keys.add(key) && assert.fail('the payment service is down')
+  for (const _ of ['click', 'click'])
+    await Promise.all([assert.rejects(actors.call('till', 'a', 'pay', [30])), actors.advance(day)])
+  services.mail = (_: number, key: string) => keys.add(key) && `receipt ${++charges}`
+  await Promise.all([actors.call('till', 'a', 'pay', [30]), actors.settle()])
+  for (const letter of (await actors.deadLetters.list()).letters) await actors.deadLetters.resend(letter)
+  await actors.settle()
+  assert.deepEqual([keys.size, charges, await actors.call('till', 'a', 'receipt')], [1, 1, 'receipt 1'])
+  assert.equal(actors.errors.filter((error) => Object(error).code === 'actors.stale_retry').length, 2)
+})
+
 test('the order is paid exactly if it was charged, wherever it is cancelled', async (t) => {
   const actors = await open(t, 'orders.ts')
   const log: string[] = []

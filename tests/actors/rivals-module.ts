@@ -1,8 +1,14 @@
-/** The actor module of rivals.test.ts. It kills its own process after `STEPS_PER_PROCESS` steps of the generated programs. */
+/**
+ * The actor module of rivals.test.ts. It kills its own process after `STEPS_PER_PROCESS` steps of the generated programs.
+ * If `FIRST_LOAD` names a folder, the worker that creates it gets the module half a second before the others.
+ */
 
+import { mkdir } from 'node:fs/promises'
 import { setTimeout } from 'node:timers/promises'
 import { rivalTypes } from '@orbitkv/actors/suite'
 import { defineActor } from 'orbitkv/actors'
+
+if (process.env.FIRST_LOAD) await mkdir(process.env.FIRST_LOAD).catch(() => setTimeout(500))
 
 let steps = 0
 

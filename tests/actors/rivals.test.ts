@@ -53,15 +53,19 @@ async function compareAmid(
   }
 }
 
-test('rivals never overlap through kills, stops and reloads', async (t) => {
-  const args = ['--data', temporaryFolder(t).path, '--http-port', `${await freePort()}`, '--actors', module]
-  let server = await startServer(args, { env })
+test('rivals never overlap through kills, stops and reloads of two workers that start at different times', async (t) => {
+  const { path } = temporaryFolder(t)
+  const args = ['--data', join(path, 'data'), '--http-port', `${await freePort()}`, '--actors', module]
+  let starts = 0
+  const start = () =>
+    startServer(args, { env: { ...env, ORBIT_SERVER_WORKERS: '2', FIRST_LOAD: join(path, `${starts++}`) } })
+  let server = await start()
   const { url } = server.listeners.http
   const faults = ['SIGKILL', 'reload', 'SIGTERM'] as const
   await compareAmid([url], new Set(seedsFor('served rivals', { kept: [], fresh: 40 })), async (round) => {
     const fault = faults[round]
     if (fault === 'reload') await orbitOk(['actors', 'reload', '--url', url])
-    else server = await server.stop(fault).then(() => startServer(args, { env }))
+    else server = await server.stop(fault).then(start)
   }).finally(() => server.stop())
 })
 

@@ -32,7 +32,7 @@ export type Embedded<OwnStore extends Store> = ActorGateway & {
   close(): Promise<void>
 }
 
-const losses = ['actors.signals_dropped', 'actors.work_dropped', 'actors.run_replaced']
+const losses = ['actors.signals_dropped', 'actors.work_dropped', 'actors.run_replaced', 'actors.stale_retry']
 
 /** Starts embedded actors. It validates the definitions and settings before it opens the store. */
 export async function embedActors<OwnStore extends Store>(

@@ -1,51 +1,14 @@
 /** The edges of exclusive and shared methods. generated-rivals.test.ts compares their ordinary use with plain functions. */
 
 import assert from 'node:assert/strict'
-import { type TestContext, test } from 'node:test'
+import { test } from 'node:test'
 import { compareEveryMiss, smallSegments } from '@orbitkv/engine/suite'
-import { defineActor, runsOf, TerminalError } from './api/index.ts'
+import { defineActor, TerminalError } from './api/index.ts'
+import { openLists as open, waitForGo } from './lists-suite.ts'
 import { hang, job } from './run-suite.ts'
-import { gate, outcomeOf, type Script, World } from './world-suite.ts'
+import { gate, outcomeOf, type Script } from './world-suite.ts'
 
 const noLists = { exclusive: undefined, shared: undefined }
-
-/** `hold` is exclusive, `peek` is shared, and `plain` is in neither list. Each runs a function of the test. */
-async function open(t: TestContext, options: object = {}, settings: Parameters<World['open']>[1] = {}) {
-  const scripts: Script[] = []
-  const script = (code: Script): number => scripts.push(code) - 1
-  const run = (ctx: Parameters<Script>[0], index: number): unknown => scripts[index](ctx)
-  const typeWith = (more: object) =>
-    defineActor({
-      name: 's',
-      strict: true,
-      state: () => ({ n: 0 }),
-      exclusive: ['hold'],
-      shared: ['peek'],
-      methods: { hold: run, peek: run, plain: run },
-      ...more,
-    })
-  const type = typeWith(options)
-  const world = new World(t)
-  await world.open([type], settings)
-  const log: unknown[] = []
-  const call = (method: string, code: Script, actor = 'a') =>
-    outcomeOf(world.actors.call('s', actor, method, [script(code)]))
-  return {
-    world,
-    type,
-    typeWith,
-    script,
-    log,
-    call,
-    note: (what: unknown) => () => void log.push(what),
-    find: (id = 'job') => runsOf(world.actors).find({ ...job, id }),
-    start: (code: Script, id = 'job') =>
-      call('plain', (ctx) => ctx.start(id, { method: 'hold', args: [script(code)] })).then(() => world.pass(0)),
-    go: (id = 'job') => world.actors.runs.signal({ ...job, id }, 'go').then(() => world.pass(0)),
-  }
-}
-
-const waitForGo: Script = (ctx) => ctx.waitFor('go')
 
 test('a definition with wrong lists is refused', () => {
   const base = { name: 's', strict: true, state: () => ({}), methods: { a() {}, async b() {} } }
@@ -54,6 +17,8 @@ test('a definition with wrong lists is refused', () => {
     [{ shared: ['a'], strict: undefined }, /shared needs strict/],
     [{ exclusive: true }, /must be a list/],
     [{ shared: ['c'] }, /c, which is not a method/],
+    [{ exclusive: ['onRequest'] }, /onRequest, which is not a method/],
+    [{ shared: ['onRequest'], onRequest() {} }, /onRequest, which is not a method/],
     [{ shared: ['b'] }, /b, which is not synchronous/],
     [{ shared: ['a'], exclusive: ['a'] }, /also exclusive/],
   ] as const) {
@@ -109,8 +74,8 @@ test('queued runs keep their order through a restart and cancellations, and each
   assert.ok(world.actors.store.publishedRevision < 4 * numbers.length)
 })
 
-test('a failed run gives up its place, outlasts a shared Cancel, and queues again when it is retried', async (t) => {
-  const { world, call, start, go, note, log, find } = await open(t)
+test('a failed run gives up its place, and queues again when it is retried', async (t) => {
+  const { world, start, go, note, log, find } = await open(t)
   let isDown = true
   await start(async (ctx) => {
     await ctx.waitFor('go')
@@ -119,7 +84,6 @@ test('a failed run gives up its place, outlasts a shared Cancel, and queues agai
   await start(waitForGo, 'second')
   await start(note('third'), 'third')
   await go()
-  await call('peek', (ctx) => ctx.cancelRun('job'))
   isDown = false
   assert.equal(await world.actors.runs.retry(job), true)
   await world.pass(100)
@@ -268,4 +232,52 @@ test('the order of exclusive methods does not depend on which read misses', asyn
     }
   })
   assert.ok(misses > 0)
+})
+
+test('a connection opens and ends during a step, unless it has a hook or the type has no shared methods', async (t) => {
+  for (const [options, opensAtOnce] of [
+    [{}, true],
+    [{ onDisconnect() {} }, true],
+    [{ onConnect() {} }, false],
+    [{ shared: undefined }, false],
+  ] as const) {
+    const { world, start, script } = await open(t, options)
+    const ended = gate()
+    await start((ctx) => ctx.step('long', () => ended.opened))
+    const page = world.actors.connect('s', 'a')
+    let isOpen = false
+    void page.ready.then(() => (isOpen = true))
+    await world.pass(100)
+    assert.equal(isOpen, opensAtOnce)
+    if (isOpen) {
+      const count = script((ctx) => ctx.connections().length)
+      assert.equal(await Object(page.actor).peek(count), 1)
+      page.close()
+      await world.pass(4000)
+      assert.equal(await world.actors.call('s', 'a', 'peek', [count]), 'onDisconnect' in options ? 1 : 0)
+    }
+    ended.open()
+    await page.ready
+  }
+})
+
+test('an exclusive onRequest takes turns with itself and with methods, and a method of that name keeps the name', async (t) => {
+  let shipments = 0
+  const ship: Script = async (ctx) => {
+    if (ctx.state.n === 0) await ctx.step('ship', () => shipments++)
+    ctx.state.n = 1
+  }
+  const onRequest: Script = async (ctx) => {
+    await ship(ctx)
+    return new Response('ok')
+  }
+  const { world, call, typeWith } = await open(t, { exclusive: ['hold', 'onRequest'], onRequest })
+  const request = { method: 'POST', url: 'http://127.0.0.1/', headers: [], body: new Uint8Array() }
+  const deliver = async (id: string) => (await Object(world.actors).request('s', id, request)).status
+  const replies = await Promise.all([deliver('a'), deliver('a'), call('hold', ship), world.pass(100)])
+  assert.deepEqual([shipments, ...replies.slice(0, 2)], [1, 200, 200])
+
+  await world.open([typeWith({ methods: { onRequest: ship }, exclusive: ['onRequest'], shared: [], onRequest })])
+  await Promise.all([...[1, 2].map(() => world.actors.call('s', 'b', 'onRequest')), world.pass(100)])
+  assert.equal(shipments, 2)
 })

@@ -43,12 +43,16 @@ for (const seed of seedsFor('rivals in time', { kept: [], fresh: 12 })) {
 }
 
 for (const seed of seedsFor('rivals with restarts', { kept: [], fresh: 20 })) {
-  test(`rivals never overlap through failovers and deploys, seed ${seed}`, async (t) => {
+  test(`rivals never overlap through failovers, late workers and deploys, seed ${seed}`, async (t) => {
     const world = new World(t)
     const random = new Random(~seed)
     const stage: Stage = { beatMs, delay: (ms) => world.clock.sleep(ms), onStep() {} }
     const types = Object.values(rivalTypes(stage))
-    const { actors, changeLeader, deploy } = await world.host(types)
+    const { actors, changeLeader, deploy, startCalleesLate } = await world.host(types)
+    function restartUnevenly(): void {
+      changeLeader()
+      startCalleesLate(random.below(10 * beatMs))
+    }
     const ask: Parameters<typeof compareRivals>[2] = (request) =>
       request(actors).catch((error) => (/^routing\./.test(error.code) ? ask(request) : Promise.reject(error)))
     let isOver = false
@@ -56,7 +60,7 @@ for (const seed of seedsFor('rivals with restarts', { kept: [], fresh: 20 })) {
     compared.catch(() => {})
     for (let turns = 0, faults = 0; !isOver; turns++) {
       assert.ok(turns < 5000, 'the program does not end')
-      if (random.below(12) === 0 && faults++ < 8) random.pick([changeLeader, changeLeader, () => deploy(types)])()
+      if (random.below(12) === 0 && faults++ < 8) random.pick([changeLeader, restartUnevenly, () => deploy(types)])()
       await actors.store.flush()
       await world.clock.advanceAwaiting(random.below(beatMs))
     }

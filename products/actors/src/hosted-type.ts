@@ -58,7 +58,8 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
     hooks: hookNames.filter((name) => definition[name] !== undefined),
     internal: definition.internal ?? false,
     reentrant: definition.reentrant ?? false,
-    exclusive: definition.exclusive,
+    // A method may be called `onRequest` too, and the name then means that method.
+    exclusive: definition.exclusive?.map((name) => (Object.hasOwn(definition.methods, name) ? name : requestMethod)),
     shared: definition.shared,
     timeoutMs: definition.timeout ?? 30 * second,
     eventsMax: definition.eventsMax ?? 1000,

@@ -76,6 +76,8 @@ export interface Origin {
   readonly parent?: Parent | undefined
   /** How long the reply `runMarker` is held back while the run only takes steps. An older node replies at once. */
   readonly stayMs?: number | undefined
+  /** After how long a call that waits for an exclusive method is stored as a queued run. Only at cluster version 8. */
+  readonly queueMs?: number | undefined
   /** The parent is strict and cancelled, so the call fails instead of becoming a run. An older node ignores it. */
   readonly isCancelled?: boolean | undefined
   /** The places of the exclusive methods that wait for this call, also through children. An older node ignores it. */
@@ -168,6 +170,8 @@ export interface InspectRequest extends ActorName {
 /** Asks for the actor's edges in the wait-for graph, for deadlock detection. */
 export interface WaitsRequest extends ActorName {
   readonly kind: 'waits'
+  /** Asks only for `queuedCallers`, of the place with this token. Only at cluster version 8. */
+  readonly holder?: string
 }
 
 export interface WaitsReply {
@@ -177,6 +181,8 @@ export interface WaitsReply {
   readonly callers: readonly ActorName[]
   /** The callees and children of all its calls, including the reentrant ones. An older node omits them. */
   readonly awaited?: readonly ActorName[]
+  /** The `Origin.holders` of the calls and runs that are queued behind `holder`. */
+  readonly queuedCallers?: readonly string[]
 }
 
 /** Asks for a page of the shard's dead letters, in key order. */

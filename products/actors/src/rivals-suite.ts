@@ -50,15 +50,22 @@ async function work(stage: Stage, ctx: Context, { name, seed }: Rival): Promise<
         return stage.delay(lengthMs)
       })
     const { total } = ctx.state
+    const helper = ctx.call(Helper, `${ctx.id} ${name}`)
+    // Like a saga, it takes another path if a nested call fails.
+    let bonus = 0
+    const ask = (): Promise<number> => helper.double(left + 1).catch(() => -1)
     await random.pick<() => unknown>([
       () => undefined,
       () => step('alone'),
       () => ctx.sleep(ms),
       () => ctx.waitFor('nothing', { timeout: ms }),
       () => Promise.all([step('slow', 3 * ms), step('first').then(() => step('second'))]),
-      () => ctx.call(Helper, `${ctx.id} ${name}`).rest(ms),
+      () => helper.rest(ms).catch(() => (bonus = -1)),
+      async () => (bonus = await ask()),
+      async () => (bonus = await ctx.sleep(ms).then(ask)),
+      async () => (bonus = await ctx.step('ask', ask)),
     ])()
-    ctx.state.total = (total * 31 + random.below(1000)) % 1_000_003
+    ctx.state.total = (total * 31 + bonus + random.below(1000)) % 1_000_003
     ctx.keys.set('total', ctx.state.total)
   }
   ctx.state.results.push([name, ctx.state.total])
@@ -71,6 +78,7 @@ const Helper = defineActor({
   state: () => ({}),
   methods: {
     rest: (ctx, ms: number) => ctx.sleep(ms),
+    double: (_, n: number) => 2 * n,
     tell: (ctx, actor: string, rival: Rival): void => Object(ctx.send(receiver, actor))[rival.method](rival),
   },
 })
@@ -113,7 +121,7 @@ export async function runInTurn(
     step: async (_: string, step: () => unknown) => step(),
     sleep: stage.delay,
     waitFor: (_: string, { timeout }: { timeout: number }) => stage.delay(timeout),
-    call: () => ({ rest: stage.delay }),
+    call: () => ({ rest: stage.delay, double: async (n: number) => 2 * n }),
   }
   for (const rival of rivals) {
     await untilArrival?.(rival)

@@ -2,7 +2,7 @@
 
 import type { TestContext } from 'node:test'
 import { type LogConfig, openLogEngine } from '@orbitkv/engine-log'
-import type { Router } from '@orbitkv/routing'
+import { type Call, type Router, routingErrors } from '@orbitkv/routing'
 import { type Disk, MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
@@ -44,6 +44,8 @@ interface Hosted {
   deploy(types: readonly ActorType[]): void
   /** Ends all work in progress and rebuilds the service from the store. */
   changeLeader(): void
+  /** Fails the nested calls of the next `ms`, as the worker of their callees does until it has loaded its actors. */
+  startCalleesLate(ms: number, error?: Error): void
 }
 
 export class World {
@@ -84,11 +86,21 @@ export class World {
     }
     const actors = Object.assign(new ActorGateway(host.router, code), { store, close })
     this.actors = actors
+    let outage: { readonly untilMs: number; readonly error: Error } | undefined
+    const { slots } = host.router
+    const call = (one: Call) =>
+      Object(one.request).origin && outage && this.clock.now() < outage.untilMs
+        ? Promise.reject(outage.error)
+        : host.call(one)
     return {
       actors,
       router: host.router,
       deploy: (next) => code.replace(next),
       changeLeader: () => host.attach(0, store),
+      startCalleesLate: (ms, error = routingErrors.no_such_service({ shard: 0, service: 'actors' })) => {
+        outage = { untilMs: this.clock.now() + ms, error }
+        host.router.locator = { slots, locate: () => ({ call }) }
+      },
     }
   }
 

@@ -40,7 +40,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   methods: checkFunctions,
   views: checkFunctions,
   strict: checkBoolean,
-  exclusive: checkStrictList,
+  exclusive: (value, definition) => checkStrictList(value, definition, definition.onRequest && 'onRequest'),
   shared: (value, definition) => checkStrictList(value, definition) ?? checkShared(definition),
   children: (value) => unless(value === 'wait', 'must be wait'),
   version: checkInteger(1, 2 ** 31),
@@ -152,9 +152,10 @@ function checkAllOrSomeMethods(value: unknown, definition: ActorDefinition<unkno
   return unless(typeof value === 'boolean', 'must be a boolean or a list of methods')
 }
 
-function checkStrictList(value: unknown, definition: ActorDefinition<unknown>): string | undefined {
+function checkStrictList(value: unknown, definition: ActorDefinition<unknown>, hook?: string): string | undefined {
   if (!Array.isArray(value) || value.some((name) => typeof name !== 'string')) return 'must be a list of methods'
-  return checkMethodNames(value, definition) ?? unless(definition.strict === true, 'needs strict: true')
+  const methods = value.filter((name) => name !== hook)
+  return checkMethodNames(methods, definition) ?? unless(definition.strict === true, 'needs strict: true')
 }
 
 function checkShared({ shared = [], exclusive = [], methods }: ActorDefinition<unknown>): string | undefined {

@@ -58,6 +58,10 @@ export const actorErrors = defineErrors('actors', {
     retry: 'no',
     text: 'run {run} of {actor} was interrupted after {call}, and would now repeat it with other arguments; check whether it took effect, then cancel the run, or retry it to make the new call',
   },
+  stale_retry: {
+    retry: 'no',
+    text: 'run {run} of {actor} is being retried, but the state or keys that it had read have changed since it failed; it does not repeat its earlier checks, so check whether its work was already done',
+  },
   run_cancelled: { retry: 'no', text: 'run {run} of {actor} was cancelled; its finished steps remain' },
   run_exists: { retry: 'no', text: '{actor} has an unfinished run {run}; nothing was changed' },
   run_failed: { retry: 'no', text: '{actor} has a failed run {run}; retry or cancel it; nothing was changed' },

@@ -273,7 +273,7 @@ export interface ActorDefinition<
   readonly strict?: boolean
   /**
    * The methods that never overlap each other on one actor, from their first line to their end, through steps, waits and restarts.
-   * They wait in order of arrival. It needs `strict`.
+   * They wait in order of arrival. The list may also name the hook `onRequest`. It needs `strict`.
    */
   readonly exclusive?: readonly string[]
   /**

@@ -4,7 +4,8 @@
  */
 
 import { digest } from '../digest.ts'
-import type { SentCall } from '../journal-types.ts'
+import type { NestedCall, SentCall } from '../journal-types.ts'
+import { calleeOf } from './call-places.ts'
 
 const callsMax = 1000
 const digestChars = 8
@@ -52,6 +53,13 @@ export class SentCalls {
     if (this.all.length < callsMax) this.all.push({ callee, args, isOrdered })
     return true
   }
+}
+
+/** How many of the calls have this callee and these arguments. */
+export function countSent(calls: readonly SentCall[], call: NestedCall): number {
+  const callee = shortDigest(calleeOf(call))
+  const args = shortDigest(call.args)
+  return calls.filter((one) => one.callee === callee && one.args === args).length
 }
 
 function shortDigest(text: string): string {

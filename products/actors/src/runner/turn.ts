@@ -40,6 +40,7 @@ import { Keys, listChanged } from './keys.ts'
 import type { LocalInstance } from './local-instance.ts'
 import { Pauses } from './pauses.ts'
 import { createsActor, PendingEffects, type Selection } from './pending-effects.ts'
+import { nameOfRead } from './read-names.ts'
 import { Recording } from './recording.ts'
 import { Rejections } from './rejections.ts'
 import type { RunningStep } from './running-steps.ts'
@@ -217,14 +218,11 @@ export class RunnerTurn implements KeySource {
   }
 
   getKey(id: string, key: string): string {
-    return this.observe(`key ${key}`, () => this.#keysOfSteps?.get(key) ?? this.host.getKey(id, key))
+    return this.observe(nameOfRead(key), () => this.#keysOfSteps?.get(key) ?? this.host.getKey(id, key))
   }
 
   listKeys(id: string, range: KeyRange): KeyEntry[] {
-    const { prefix, after = '', reverse, limit } = range
-    return this.observe(`keys ${limit} ${reverse} ${prefix}\0${after}`, () =>
-      listChanged(this.host, id, range, this.#keysOfSteps),
-    )
+    return this.observe(nameOfRead(range), () => listChanged(this.host, id, range, this.#keysOfSteps))
   }
 
   now(): number {

@@ -15,8 +15,10 @@ import { ActorAddress } from '../storage/keys.ts'
 import { Attempt, type Steps } from './attempt.ts'
 import type { Environment } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
+import { isSharedJob } from './job-checks.ts'
 import { Mailbox, type MailboxTotals } from './mailbox.ts'
 import type { Permits } from './permits.ts'
+import { watchQueuedChild } from './queued-children.ts'
 import type { ShardTurn } from './turn.ts'
 
 export interface ActivationOwner {
@@ -137,10 +139,10 @@ export class Activation {
     return true
   }
 
-  /** The instance in which a shared method can run without the lock. After a reload, that is the old one while it is busy. */
-  sharedInstance(method: string): Instance | undefined {
+  /** The instance in which a shared job can run without the lock. After a reload, that is the old one while it is busy. */
+  sharedInstance(job: Job): Instance | undefined {
     const { instance, isActive } = this
-    if (!isActive || !instance?.type.isShared(method)) return undefined
+    if (!isActive || instance === undefined || !isSharedJob(instance.type, job)) return undefined
     const isBusy = this.mailbox.holder !== undefined || this.mailbox.isPaused
     return instance.status === 'current' || (instance.status === 'outdated' && isBusy) ? instance : undefined
   }
@@ -219,6 +221,7 @@ export class Activation {
     if (typeof result === 'string') this.#ended(attempt, startedMs)
     else {
       this.#track(attempt, result)
+      if (job.origin?.queueMs !== undefined) watchQueuedChild(attempt, result)
       result.then(
         () => this.#ended(attempt, startedMs),
         (error: unknown) => this.#ended(attempt, startedMs, codeOf(error)),

@@ -61,7 +61,7 @@ export class Activations implements ActivationOwner {
     const pending = [...this.#pending]
     const waiting = new Set(runCallees.length === 0 ? [] : [...runCallees, ...pending.map(({ label }) => label)])
     const waits = ({ turn, place }: Attempt): boolean =>
-      place?.wake !== undefined ||
+      place?.state.use === 'waiting' ||
       (turn !== undefined &&
         (turn.isStaying || (turn.callees.length > 0 && turn.callees.every((callee) => waiting.has(labelOf(callee))))))
     return pending.every(({ mailbox, attempts }) => {

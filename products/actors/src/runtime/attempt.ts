@@ -278,11 +278,12 @@ export class Attempt {
   *#runShared(): Steps<string | undefined> {
     const { activation, job } = this
     for (let restarts = 0; activation.mailbox.holder !== this; ) {
-      const instance = activation.sharedInstance(job.method)
+      const instance = activation.sharedInstance(job)
       if (instance === undefined) {
         if (!activation.mailbox.tryLock(this)) yield this.#enqueue()
         continue
       }
+      if (job.kind === 'hook') return yield* attempts(() => writeRecordOnly(this.#environment, job.guard))
       const recorded = job.guard && (yield* this.#findOutcome())
       if (recorded !== undefined) return resultOf(recorded)
       yield* this.#admit()

@@ -14,7 +14,7 @@ import type { Activation } from './activation.ts'
 import { callActor, isFailure, sendCall } from './environment.ts'
 
 /** The part of a limit that a stay may use: of its type's timeout, of the timeout of a child's step, and of the mailbox. */
-const limitShare = 0.9
+export const limitShare = 0.9
 const probedActorsMax = 1024
 const warnAfterMs = 500
 

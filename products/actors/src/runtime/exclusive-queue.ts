@@ -30,17 +30,37 @@ const keptMs = 15 * second
 const backgroundWaitersMax = 1000
 const cachedQueuesMax = 1024
 
+/**
+ * A place's `turn` only moves forward:
+ * - `queued`: an earlier place exists.
+ * - `holding`: its method may run.
+ * - `gone`: its job or run has ended, or its run has failed. An attempt may not have left it yet.
+ *
+ * Its `use` says what memory has of it:
+ * - `stored`: nothing that its run's header could not restore.
+ * - `entered`: an attempt is in progress.
+ * - `waiting`: that attempt waits for its turn. Only a queued place has this use.
+ * - `kept`: its message or reminder has been postponed, and may come back until `expiry`.
+ */
+export type PlaceState = { readonly turn: 'queued' | 'holding' | 'gone' } & (
+  | { readonly use: 'stored' }
+  | { readonly use: 'entered'; readonly attempt: Attempt }
+  | { readonly use: 'waiting'; readonly attempt: Attempt; readonly wake: () => void }
+  | { readonly use: 'kept'; readonly expiry: Timer }
+)
+
 export interface Place {
   readonly queue: ExclusiveQueue
-  readonly key: string
   readonly method: string
-  /** The id of its stored run. */
-  readonly run?: string
-  attempt?: Attempt | undefined
-  /** Set while its attempt waits. */
-  wake?: (() => void) | undefined
-  expiry?: Timer
+  /** The `Origin.holders` that wait for it. */
+  readonly callers: readonly string[] | undefined
+  /** Only `handOver` changes these two. `run` is the id of its stored run. */
+  key: string
+  run?: string
+  state: PlaceState
 }
+
+const noState: PlaceState = { turn: 'gone', use: 'stored' }
 
 export function isExclusiveRun({ registry }: Environment, { type }: ActorName, run: Run): boolean {
   return run.isExclusive ?? registry.find(type)?.isExclusive(run.method) ?? false
@@ -52,12 +72,13 @@ export function runIdentity({ sequence }: Run): string {
 
 export class ExclusiveQueue {
   readonly address: ActorAddress
-  /** The attempts that wait for their places. */
-  readonly waiters = new Set<Attempt>()
   readonly #queues: ExclusiveQueues
-  readonly #holders = new Map<string, Place>()
-  readonly #waiting = new Map<string, Place>()
-  /** The places that the store cannot restore: those that have an attempt or are kept for one. */
+  /** These collections are indexes of the places' states, and `#move` maintains them. */
+  readonly waiters = new Set<Attempt>()
+  readonly #byKey = new Map<string, Place>()
+  readonly #holders = new Set<Place>()
+  readonly #queued = new Set<Place>()
+  /** The places that the store cannot restore. */
   readonly #jobs = new Set<Place>()
   #generation: number | undefined
 
@@ -77,7 +98,7 @@ export class ExclusiveQueue {
 
   /** The ids of the stored runs, in their order. */
   *runs(): Iterable<string> {
-    for (const places of [this.#holders, this.#waiting]) for (const { run } of places.values()) if (run) yield run
+    for (const places of [this.#holders, this.#queued]) for (const { run } of places) if (run) yield run
   }
 
   /** Reads the actor's runs, unless it has done so since the last deploy. */
@@ -85,82 +106,86 @@ export class ExclusiveQueue {
     const { records, registry } = this.#queues.environment
     if (this.#generation === registry.generation) return
     const runs = Array.from(records.range('runs', this.address.range()), ({ key, header }) => ({ key, header }))
-    runs.sort((a, b) => (a.header.queuedAs ?? 0) - (b.header.queuedAs ?? 0))
+    runs.sort((a, b) => (a.header.queuedAs ?? 0) - (b.header.queuedAs ?? 0) || a.header.sequence - b.header.sequence)
     for (const { key, header } of runs) this.onWritten(key.toString('utf8', this.address.prefix.length), header, false)
     this.#generation = registry.generation
   }
 
   onWritten(run: string, header: Run, isRemoved: boolean): void {
     const key = runIdentity(header)
-    const known = this.#find(key)
+    const known = this.#byKey.get(key)
     if (isRemoved || header.failure !== undefined || !isExclusiveRun(this.#queues.environment, this.address, header)) {
-      if (known !== undefined) this.#remove(known)
+      if (known !== undefined) this.#setTurn(known, 'gone')
     } else if (known === undefined) {
-      const places = header.queuedAs === undefined ? this.#holders : this.#waiting
-      places.set(key, { queue: this, key, method: header.method, run })
-      this.#advance()
+      const place = { queue: this, key, method: header.method, callers: header.holders, run, state: noState }
+      this.#setTurn(place, header.queuedAs === undefined ? 'holding' : 'queued')
     }
   }
 
   /** Returns the attempt's place, which is the last unless the job has one. A run that is no longer exclusive gets none. */
   enter(attempt: Attempt): Place | undefined {
-    const { mark, run, method } = attempt.job
+    const { mark, run, method, origin } = attempt.job
     const key = mark === undefined ? this.#queues.environment.uniqueKey() : attempt.identity
-    let place = this.#find(key)
+    let place = this.#byKey.get(key)
     if (place === undefined) {
       if (run !== undefined) return undefined
       if (this.#holders.size > 0) this.#assertMayWait(attempt)
-      place = { queue: this, key, method }
-      this.#waiting.set(key, place)
-      this.#advance()
+      place = { queue: this, key, method, callers: origin?.holders, state: noState }
+      this.#setTurn(place, 'queued')
     }
-    place.expiry?.cancel()
-    place.attempt = attempt
-    this.#jobs.add(place)
+    this.#move(place, { turn: place.state.turn, use: 'entered', attempt })
     this.#queues.keep(this)
     return place
   }
 
   /** Returns a promise unless the place holds the actor. It also resolves if the place's run ends meanwhile. */
   wait(place: Place): Promise<void> | undefined {
-    if (this.#holders.has(place.key)) return undefined
-    const { attempt } = place
-    assert(attempt !== undefined && place.wake === undefined, 'one attempt waits for a place')
+    const { state } = place
+    assert(state.use === 'entered', 'one attempt waits for a place')
+    const { turn, attempt } = state
+    if (turn !== 'queued') return undefined
     if (attempt.job.mark !== undefined && this.#queues.backgroundWaiters >= backgroundWaitersMax) {
       throw actorErrors.overloaded({ max: backgroundWaitersMax, what: 'messages, reminders and runs in a queue' })
     }
     if (attempt.activation.owner.isDraining) throw this.#refusalAtStop(attempt)
-    this.waiters.add(attempt)
-    this.#count(attempt, 1)
-    return new Promise((resolve) => {
-      place.wake = () => {
-        place.wake = undefined
-        this.waiters.delete(attempt)
-        this.#count(attempt, -1)
-        resolve()
-      }
-    })
+    return new Promise((wake) => this.#move(place, { turn, use: 'waiting', attempt, wake }))
+  }
+
+  /** Gives the place of a waiting call to the run that this call has been stored as. */
+  handOver(place: Place, run: string, header: Run): void {
+    assert(place.run === undefined && place.state.turn !== 'gone', 'only a call hands over its place')
+    this.#byKey.delete(place.key)
+    place.key = runIdentity(header)
+    place.run = run
+    this.#byKey.set(place.key, place)
   }
 
   /** Call it at the end of an attempt. A message or reminder that `isPostponed` comes back to its place. */
   leave(place: Place, isPostponed: boolean): void {
-    const { shard } = this.#queues.environment
+    const { clock } = this.#queues.environment.shard
     const release = (): void => {
-      if (place.run === undefined) this.#remove(place)
-      this.#jobs.delete(place)
+      this.#move(place, { turn: place.run === undefined ? 'gone' : place.state.turn, use: 'stored' })
       this.#queues.keep(this)
     }
-    const isKept = isPostponed && place.run === undefined && !this.#queues.isStopped
-    place.wake?.()
-    place.attempt = undefined
-    if (isKept) place.expiry = shard.clock.after(keptMs, release)
-    else release()
+    if (!isPostponed || place.run !== undefined || this.#queues.isStopped) release()
+    else this.#move(place, { turn: place.state.turn, use: 'kept', expiry: clock.after(keptMs, release) })
   }
 
   /** A holder may not end before its shard stops, so the waiting jobs are left to the next leader. */
   stop(): void {
     for (const attempt of this.waiters) attempt.abort(this.#refusalAtStop(attempt))
-    for (const { expiry } of this.#jobs) expiry?.cancel()
+    for (const { state } of this.#jobs) if (state.use === 'kept') state.expiry.cancel()
+  }
+
+  /** The tokens of the holders, apart from this place. */
+  holdersBeside(own: Place | undefined): string[] {
+    return [...this.#holders].filter((place) => place !== own).map((place) => this.tokenOf(place))
+  }
+
+  /** The tokens of the exclusive methods that wait, through a queued call or child, for the holder with this token. */
+  callersBehind(holder: string): string[] {
+    if (!this.holdersBeside(undefined).includes(holder)) return []
+    return [...new Set([...this.#queued].flatMap(({ callers = [] }) => callers))]
   }
 
   /** Names a place in `Origin.holders`. */
@@ -185,29 +210,42 @@ export class ExclusiveQueue {
     return routingErrors.outcome_unknown({ reason: 'its shard stopped while the call waited for an exclusive method' })
   }
 
-  #count({ activation, job }: Attempt, sign: number): void {
+  #count(attempt: Attempt, sign: number): void {
+    const { activation, job } = attempt
+    setMember(this.waiters, attempt, sign > 0)
     countWaiter(activation.owner.totals, job, sign)
     if (job.mark !== undefined) this.#queues.backgroundWaiters += sign
   }
 
-  #find(key: string): Place | undefined {
-    return this.#holders.get(key) ?? this.#waiting.get(key)
+  #setTurn(place: Place, turn: PlaceState['turn']): void {
+    const { state } = place
+    this.#move(place, state.use === 'waiting' ? { turn, use: 'entered', attempt: state.attempt } : { ...state, turn })
   }
 
-  #remove(place: Place): void {
-    this.#holders.delete(place.key)
-    this.#waiting.delete(place.key)
-    place.wake?.()
-    this.#advance()
+  /** Makes every change of a state. It ends what the old use had begun, and gives a free actor to the first queued place. */
+  #move(place: Place, state: PlaceState): void {
+    const old = place.state
+    assert(state.use !== 'waiting' || state.turn === 'queued', 'an attempt waits only while its place is queued')
+    place.state = state
+    if (state.turn !== 'gone') this.#byKey.set(place.key, place)
+    else if (old.turn !== 'gone') this.#byKey.delete(place.key)
+    setMember(this.#holders, place, state.turn === 'holding')
+    setMember(this.#queued, place, state.turn === 'queued')
+    setMember(this.#jobs, place, state.use !== 'stored')
+    if (old.use === 'kept' && state.use !== 'kept') old.expiry.cancel()
+    if (old.use === 'waiting') {
+      this.#count(old.attempt, -1)
+      old.wake()
+    }
+    if (state.use === 'waiting') this.#count(state.attempt, 1)
+    const [next] = this.#holders.size === 0 ? this.#queued : []
+    if (next !== undefined) this.#setTurn(next, 'holding')
   }
+}
 
-  #advance(): void {
-    if (this.#holders.size > 0 || this.#waiting.size === 0) return
-    const [next] = this.#waiting.values()
-    this.#waiting.delete(next.key)
-    this.#holders.set(next.key, next)
-    next.wake?.()
-  }
+function setMember<Member>(set: Set<Member>, member: Member, isMember: boolean): void {
+  if (isMember) set.add(member)
+  else set.delete(member)
 }
 
 /** The queues of a shard that have jobs, and the most recently used of the others. */

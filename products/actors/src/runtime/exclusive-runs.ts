@@ -21,6 +21,8 @@ export function sleepInQueue(run: StoredRun): boolean {
   const ahead = run.sibling(first)
   // It has to wake this run even if a deploy takes its method off the list again.
   if (!ahead?.header.isExclusive) ahead?.update({ isExclusive: true })
+  // A restart can swap a queued child with its neighbour, after the holder's end has woken only one of them.
+  if (ahead?.header.queuedAs !== undefined) ahead.rouse()
   run.isAsleepInQueue = true
   run.wake(run.batch.now + recheckMs)
   return true

@@ -162,11 +162,13 @@ export class Runs {
     const turn = attempt?.turn
     if (isUrgent) attempt?.abort(reason)
     else if (turn !== undefined) {
-      const { checkpoints } = turn
+      const { checkpoints, replyCount } = turn
       turn.stored?.stays?.release()
       this.#environment.shard.clock.after(cancelGraceMs, () => {
         if (attempt?.turn !== turn || turn.checkpoints !== checkpoints) return
-        if (turn.callees.length > 0 || turn.isStaying || turn.isAtCheckpoint) this.interrupt(actor, id, reason, false)
+        if (turn.stored !== undefined && turn.stored.phase !== 'cancelling') return
+        const isCalling = turn.callees.length > 0 || turn.replyCount !== replyCount
+        if (isCalling || turn.isStaying || turn.isAtCheckpoint) this.interrupt(actor, id, reason, false)
         else attempt.abort(reason)
       })
     }

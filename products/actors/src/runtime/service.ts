@@ -25,6 +25,7 @@ import {
   type DeleteRequest,
   labelOf,
   serviceName,
+  type WaitsReply,
 } from '../protocol.ts'
 import type { EventsReply, EventsRequest } from '../protocol-clients.ts'
 import { eraseSome } from '../storage/erasure.ts'
@@ -245,6 +246,7 @@ export class ActorService implements Service<ActorRequest> {
       case 'release':
         return this.#connections.release(request)
       case 'waits':
+        if (request.holder !== undefined) return this.#queuedCallers(request, request.holder)
         return this.#activations.find(request)?.waits ?? { callees: [], callers: [] }
       case 'letters':
         return listDeadLetters(this.#environment, request)
@@ -386,6 +388,13 @@ export class ActorService implements Service<ActorRequest> {
     if (!isSame && type.hasHook('onConnect')) await this.#connections.admitSubscriber(request, caller)
     if (request.connection !== undefined) await this.#connections.assertCaller(request, request.connection, caller)
     return { after: 0, events: [], caller }
+  }
+
+  #queuedCallers(actor: ActorName, holder: string): WaitsReply | Promise<WaitsReply> {
+    return loadAndRun(this.#environment.shard, () => {
+      const queuedCallers = this.#runs.exclusive.of(new ActorAddress(actor)).callersBehind(holder)
+      return { callees: [], callers: [], queuedCallers }
+    })
   }
 
   #admitCall(request: CallRequest): unknown {

@@ -30,6 +30,7 @@ import { senderOfChildEnd, wakeNextInQueue } from './exclusive-runs.ts'
 import { interruptions, OpenEntries, type StepFilter } from './open-entries.ts'
 import { addFinishedRun, deleteFinishedRuns, relist } from './run-index.ts'
 import { phaseOf, type RunPhase, runAfter } from './run-states.ts'
+import { digestOfReads } from './stale-retries.ts'
 
 type NewRun = Pick<
   Run,
@@ -230,7 +231,8 @@ export class StoredRun {
     this.update({ stepCount: stepCount + requests.length, journalBytes, queuedAs: undefined })
     if (requests.some(({ kind }) => kind !== 'step'))
       batch.afterWrite(() => this.environment.runs.onWaiting(address, id))
-    if (activity !== 'failing') this.update({ times: undefined, sent: undefined })
+    const callsBeforeCancel = this.header.callsBeforeCancel && 0
+    if (activity !== 'failing') this.update({ times: undefined, sent: undefined, callsBeforeCancel })
     if (requests.length + ends.length > 0) this.update({ interruptions: 0 })
     // A loop that has come back to what was cancelled is no longer compensating.
     const isBack = requests.some(({ kind, name }) => name !== '' && cancelled?.includes(`${kind} ${name}`))
@@ -289,7 +291,7 @@ export class StoredRun {
       this.#answer({ error: toPlainError(error) })
       // A calling run that is retried gets the outcome of this run's retry.
       const kept = receipt?.parent || receipt?.isNested ? receipt : undefined
-      this.update({ failure: { message: error.message, letter }, receipt: kept })
+      this.update({ failure: { message: error.message, letter }, receipt: kept, readsAtFailure: digestOfReads(this) })
       this.wake(batch.now + messageMs)
       wakeNextInQueue(this)
     }
@@ -333,22 +335,26 @@ export class StoredRun {
   }
 
   /**
-   * The method learns of it at its pending or next entries, and is then left to compensate. A run that has no code to tell ends at
-   * once.
+   * The method learns of it at its pending or next entries, or as cancelled-calls.ts describes, and is then left to compensate. A run
+   * that has no code to tell ends at once. With `keepsFailed`, a failed run stays, and learns of it when it is retried.
    */
-  cancel(): void {
+  cancel(keepsFailed = false): void {
     const { registry, runs } = this.environment
-    const { failure, method, stepCount } = this.header
+    const { failure, method, stepCount, sent = [] } = this.header
     const { cancellation } = this
-    const hasBegun = stepCount > 0 || runs.hasStayed(this.address, this.id)
-    const isOver = failure !== undefined || !hasBegun || !registry.find(this.address.type)?.hasMethod(method)
+    const hasWaited = stepCount > 0 || runs.hasStayed(this.address, this.id)
+    const hasCode = (hasWaited || sent.length > 0) && registry.find(this.address.type)?.hasMethod(method)
+    const isOver = failure === undefined ? !hasCode : !keepsFailed
     if (isOver) {
       this.#dropLetter()
       // The recorded reply stays that of the failure.
       if (failure !== undefined && this.header.receipt?.isNested) this.update({ receipt: undefined })
       this.end({ error: toPlainError(cancellation) })
     } else {
+      const callsBeforeCancel = hasWaited && failure === undefined ? undefined : sent.length
+      if (this.phase === 'active') this.update({ callsBeforeCancel })
       this.update(runAfter(this.header, 'cancel'))
+      if (failure !== undefined) return
       this.batch.afterWrite(() => runs.onPhase(this.address, this.id, this.phase))
       if (!this.isCancelling) return
       this.rouse()
@@ -357,10 +363,14 @@ export class StoredRun {
     this.batch.afterWrite(() => runs.interrupt(this.address, this.id, cancellation, isUrgent))
   }
 
-  /** Returns false unless the run has failed. */
+  /** Returns false unless the run has failed. A cancelled one ends instead if it has nothing to compensate for. */
   retry(): boolean {
     const { failure, receipt, method, sent = [] } = this.header
     if (failure === undefined) return false
+    if (this.phase !== 'active' && this.header.stepCount + sent.length === 0) {
+      this.cancel()
+      return true
+    }
     this.#dropLetter()
     const repeatsStep = this.entries.with('failed').some(([, { kind, isSpent }]) => kind === 'step' && !isSpent)
     // The journal cannot tell a call that undoes earlier work from one that only reports the failure.
@@ -536,9 +546,8 @@ export function changeRuns(
       const header = { method: change.method, version: type.version, rules: type.rules.name }
       const created = StoredRun.create(environment, batch, address, change.run, header, change.args)
       if (created.isExclusive) created.update({ isExclusive: true, queuedAs: created.header.sequence })
-    } else if (change.kind === 'cancel') {
-      if (!(change.keepsFailed && run?.header.failure)) run?.cancel()
-    } else if (run !== undefined) run.signal(change.name, change.value)
+    } else if (change.kind === 'cancel') run?.cancel(change.keepsFailed)
+    else if (run !== undefined) run.signal(change.name, change.value)
     else throw actorErrors.no_such_run({ actor: labelOf(address), run: change.run })
   }
 }

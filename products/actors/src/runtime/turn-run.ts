@@ -22,6 +22,8 @@ export class TurnRun {
   phase: RunPhase
   /** Whether a step that is due waits for the running ones, and then for the calls in the mailbox. */
   holdsSteps = false
+  /** Whether a cancellation has refused one of the calls that the method sent last. */
+  hasRefusedCall = false
   /** Its stays for children since the last checkpoint. */
   stays: ChildStays | undefined
   /** The text of the last state that it has stored in a journal of format 4. */

@@ -6,7 +6,7 @@
  * committed. A turn that has ended changes nothing, even if its code keeps running.
  */
 
-import { assert, day, hasCode } from '@orbitkv/base'
+import { assert, day } from '@orbitkv/base'
 import { load } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
 import { loadAndRun } from '@orbitkv/shard'
@@ -33,7 +33,7 @@ import {
   type Progress,
   runMarker,
 } from '../journal-types.ts'
-import { type ActorName, type CallRequest, labelOf } from '../protocol.ts'
+import type { ActorName, CallRequest } from '../protocol.ts'
 import { misuse } from '../runner/entry-requests.ts'
 import { Batch } from '../storage/batch.ts'
 import { readJournal } from '../storage/journal.ts'
@@ -42,12 +42,16 @@ import type { Activation } from './activation.ts'
 import { getKey, listKeys, readKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
 import { CallKeys } from './call-keys.ts'
+import { originOf } from './call-origin.ts'
+import { refusesCall } from './cancelled-calls.ts'
 import { ChildStays } from './child-stays.ts'
-import { assertSendable, type Environment, isFailure, resume, sendCall } from './environment.ts'
+import { assertSendable, type Environment, isFailure, resume } from './environment.ts'
 import type { Job } from './job.ts'
 import { isSharedJob } from './job-checks.ts'
 import { CallInputs } from './key-patterns.ts'
+import { sendThroughOutages } from './outages.ts'
 import { describeRuns } from './run-reads.ts'
+import { checkRetry } from './stale-retries.ts'
 import { type Advance, StoredRun } from './stored-run.ts'
 import { TurnOutput } from './turn-output.ts'
 import { TurnRun } from './turn-run.ts'
@@ -68,6 +72,8 @@ export class ShardTurn implements TurnHost {
   /** Whether the actor has a state record. */
   isStored = false
   hasCalled = false
+  /** How many of its nested calls have ended. */
+  replyCount = 0
   wasSuspended = false
   /** Whether it started before its module was replaced. */
   wasCurrent = true
@@ -336,25 +342,11 @@ export class ShardTurn implements TurnHost {
   }
 
   async call(call: NestedCall, progress?: Progress): Promise<string> {
-    const { target, method, args, place = '', signal, step } = call
-    const { registry } = this.#environment
-    const { type, id } = this.#activation.address
-    const { chain = [], depth = 0 } = this.#job.origin ?? {}
+    const { target, method, args, place = '', step } = call
     this.#enter()
-    if (depth === actorLimits.callDepthMax) {
-      throw actorErrors.too_large({ what: 'the chain of nested calls', max: depth, unit: 'calls' })
-    }
+    const origin = originOf(this.#attempt, this, this.#job, call)
     this.#callKeys ??= new CallKeys(this.#activation, this)
     const idempotency = this.#callKeys.idempotencyOf(this.#job, call)
-    const parent = signal === undefined ? undefined : { type, id, run: this.runId(), signal }
-    const holders = this.#holders
-    const origin = {
-      chain: this.isReentrant ? chain : [...chain, { type, id }],
-      depth: depth + 1,
-      ...(holders && { holders }),
-      ...(parent && { parent }),
-      ...(parent && this.stored?.rules.staysCancelled && this.stored.phase !== 'active' && { isCancelled: true }),
-    }
     const { traceparent, tracestate, traceHops } = this.#job
     const trace = { traceparent, tracestate, traceHops }
     const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, ...trace }
@@ -363,15 +355,14 @@ export class ShardTurn implements TurnHost {
     if (!call.stays) this.callees.push(target)
     this.#attempt.releasePermit()
     try {
-      const result = await (call.stays ? this.#stay(request, place) : this.#send(request, progress))
+      const result = await (call.stays ? this.#stay(request, place) : this.#send(request, call, progress))
       if (result !== runMarker) this.#callKeys.onReply(target, idempotency)
       return result
     } catch (error) {
       if (isFailure(error)) forget?.()
-      const isAhead = hasCode(error, 'actors.unknown_method') && registry.find(target.type)?.hasMethod(method)
-      const isAboutCall = isAhead && Object(error).details.name === method
-      throw isAboutCall ? actorErrors.not_deployed({ actor: labelOf(target), method }) : error
+      throw error
     } finally {
+      this.replyCount++
       this.#job.run?.lastCalls.onReply(place)
       if (!call.stays) this.callees.splice(this.callees.indexOf(target), 1)
       if (!this.#isEnded) await this.#attempt.retakePermit()
@@ -419,27 +410,41 @@ export class ShardTurn implements TurnHost {
     if (header === undefined) throw actorErrors.run_cancelled({ actor: this.#activation.label, run: this.runId() })
     this.stored = new TurnRun(this.type, header, readJournal(records, address, this.runId(), header))
     this.isFormat4 &&= header.pages === undefined
+    if (header.readsAtFailure !== undefined) this.#environment.runs.change(address, this.runId(), checkRetry)
   }
 
   /** Of the calls that a run sends together, only the first has `progress`. */
-  async #send(request: CallRequest, progress: Progress | undefined): Promise<string> {
+  async #send(request: CallRequest, call: NestedCall, progress: Progress | undefined): Promise<string> {
     const { shard, owner } = this.#environment
+    const { stored } = this
+    if (stored !== undefined && stored.phase !== 'active' && call.step === undefined) {
+      const checked = loadAndRun(shard, () => this.#checkCancelled(request, call, progress !== undefined))
+      if (checked !== undefined) await checked
+    }
     if (progress !== undefined && !this.isFormat4) {
       this.#run.storingProgress = new Promise((resolve) =>
         resolve(loadAndRun(shard, () => this.#storeProgress(progress))),
       )
     }
-    if (this.stored?.storingProgress !== undefined) await this.stored.storingProgress
+    const step = call.step === undefined ? undefined : stored?.steps.get(call.step)
+    if (stored?.storingProgress !== undefined) await stored.storingProgress
     await (owner.settled ? undefined : shard.commit())
-    const mayRepeat = (): boolean => !this.#activation.owner.isDraining
-    try {
-      return await sendCall(shard.router, request, { timeoutMs: this.timeoutMs + deadlineSlackMs, mayRepeat })
-    } catch (error) {
-      // The callee may be a run that continues only after this stop, so the job is left to the next leader.
-      const isLeft = request.idempotency !== undefined && !mayRepeat() && hasCode(error, 'routing.outcome_unknown')
-      if (isLeft && !this.#isEnded) this.#attempt.abort(error)
-      throw error
-    }
+    return sendThroughOutages(this.#attempt, request, {
+      timeoutMs: this.timeoutMs + deadlineSlackMs,
+      allowedMs: step?.timeoutMs ?? this.timeoutMs,
+      caller: () => (this.#isEnded || stored?.steps.get(call.step ?? -1) !== step ? undefined : this.#attempt),
+    })
+  }
+
+  #checkCancelled({ idempotency }: CallRequest, call: NestedCall, isFirst: boolean): void {
+    const stored = this.#run
+    const facts = { isRetried: idempotency?.round !== undefined, isBesideRefused: !isFirst && stored.hasRefusedCall }
+    let refusal: Error | undefined
+    this.#environment.runs.change(this.#activation.address, this.runId(), (run) => {
+      refusal = refusesCall(run, call, facts) ? run.cancellation : undefined
+    })
+    stored.hasRefusedCall = refusal !== undefined || facts.isBesideRefused
+    if (refusal !== undefined) throw refusal
   }
 
   /** A retry of this run tries each failed child again, so each has a place of its own among the last calls. */
@@ -552,14 +557,6 @@ export class ShardTurn implements TurnHost {
     this.#output?.end(this.stored?.steps)
     this.#runningMs = 0
     return written
-  }
-
-  get #holders(): readonly string[] | undefined {
-    const { place } = this.#attempt
-    const callers = this.#job.origin?.holders ?? this.stored?.header.holders
-    return place === undefined
-      ? callers
-      : [...(callers ?? []), place.queue.tokenOf(place)].slice(-actorLimits.callDepthMax)
   }
 
   get #run(): TurnRun {

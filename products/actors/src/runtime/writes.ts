@@ -6,6 +6,7 @@
 import { assert } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { disconnectEvent, type TurnResult } from '../code.ts'
+import type { HostedType } from '../hosted-type.ts'
 import { type Checkpoint, runMarker } from '../journal-types.ts'
 import { labelOf, resultOf } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
@@ -70,31 +71,14 @@ export function writeCheckpoint(
 ): Advance | Parked {
   const { activation, job, runId } = attempt
   const { environment, address } = activation
-  const { guard, method, args, caller, connection } = job
+  const { guard } = job
   const recorded = guard?.isOwnWork && job.run === undefined ? undefined : guard?.find()
   if (recorded !== undefined) return new Parked(resultOf(recorded))
   const batch = batchOf(environment, job)
   let run: StoredRun
   if (job.run !== undefined) run = StoredRun.find(environment, batch, address, runId)!
   else {
-    const { parent, isCancelled, holders } = job.origin ?? {}
-    if (parent !== undefined && isCancelled)
-      throw actorErrors.run_cancelled({ actor: labelOf(parent), run: parent.run })
-    const receipt = guard?.recordRun?.(batch, runId)
-    if (receipt === undefined) guard?.recordResult(batch, '')
-    const { version, rules } = turn.type
-    const header = {
-      method,
-      version,
-      rules: rules.name,
-      caller,
-      connection,
-      receipt,
-      seed: checkpoint.seed,
-      holders,
-      isExclusive: attempt.place !== undefined || undefined,
-    }
-    run = StoredRun.create(environment, batch, address, runId, header, args)
+    run = createRun(attempt, batch, turn.type, checkpoint.seed)
     if (turn.hasCalled && !turn.isFormat4) run.update({ calledAs: guard?.identity })
   }
   // Once every branch is at an entry, an earlier attempt can have made further calls only on another path, as in a `catch`.
@@ -118,6 +102,19 @@ export function writeCheckpoint(
   // Otherwise a step or a reply that this checkpoint does not have may still need its nested calls.
   if (checkpoint.activity === 'idle' && !run.entries.hasFailures) turn.acknowledgeCalls()
   return continuation ?? new Parked(runMarker + runId, run.header)
+}
+
+/** Ends the attempt's call, message or reminder, and stores a run in its place. */
+export function createRun(attempt: Attempt, batch: Batch, { version, rules }: HostedType, seed: string): StoredRun {
+  const { activation, job, runId } = attempt
+  const { guard, method, args, caller, connection } = job
+  const { parent, isCancelled, holders } = job.origin ?? {}
+  if (parent !== undefined && isCancelled) throw actorErrors.run_cancelled({ actor: labelOf(parent), run: parent.run })
+  const receipt = guard?.recordRun?.(batch, runId)
+  if (receipt === undefined) guard?.recordResult(batch, '')
+  const isExclusive = attempt.place !== undefined || undefined
+  const header = { method, version, rules: rules.name, caller, connection, receipt, seed, holders, isExclusive }
+  return StoredRun.create(activation.environment, batch, activation.address, runId, header, args)
 }
 
 /** A job without code, such as the news of a child's end, neither waits for the lock nor activates the actor. */

@@ -82,6 +82,10 @@ export interface Run {
   readonly cancelled?: readonly string[] | undefined
   /** Another cancellation has come while it compensates. */
   readonly isCancelledAgain?: true | undefined
+  /** How many of `sent` came before a cancellation that further calls may have to tell. See runtime/cancelled-calls.ts. */
+  readonly callsBeforeCancel?: number | undefined
+  /** From its failure until the first turn of its retry. See runtime/stale-retries.ts. */
+  readonly readsAtFailure?: string | undefined
   readonly seed?: string | undefined
   /** The number of its pages of observations. Absent in format 4, as is `open`. */
   readonly pages?: number

@@ -1,0 +1,37 @@
+/** What a nested call tells its callee about the methods that wait for it. */
+
+import { clusterVersions } from '@orbitkv/routing'
+import { actorErrors } from '../api/errors.ts'
+import { actorLimits } from '../api/limits.ts'
+import type { NestedCall } from '../journal-types.ts'
+import type { Origin } from '../protocol.ts'
+import type { Attempt } from './attempt.ts'
+import { limitShare } from './child-stays.ts'
+import type { Job } from './job.ts'
+import type { ShardTurn } from './turn.ts'
+
+const { callDepthMax } = actorLimits
+
+/** Throws `actors.too_large`. */
+export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }: NestedCall): Origin {
+  const { activation, place } = attempt
+  const { type, id } = activation.address
+  const { router, clock } = activation.environment.shard
+  const { stored } = turn
+  const { chain = [], depth = 0, holders: callers = stored?.header.holders } = job.origin ?? {}
+  if (depth === callDepthMax) {
+    throw actorErrors.too_large({ what: 'the chain of nested calls', max: depth, unit: 'calls' })
+  }
+  const holders = place === undefined ? callers : [...(callers ?? []), place.queue.tokenOf(place)].slice(-callDepthMax)
+  const origin = {
+    chain: turn.isReentrant ? chain : [...chain, { type, id }],
+    depth: depth + 1,
+    ...(holders && { holders }),
+  }
+  if (signal === undefined) return origin
+  const parent = { type, id, run: attempt.runId, signal }
+  if (stored?.rules.staysCancelled && stored.phase !== 'active') return { ...origin, parent, isCancelled: true }
+  if (router.clusterVersion < clusterVersions.eighth) return { ...origin, parent }
+  const leftMs = turn.timeoutMs - turn.runningMs(clock.monotonic())
+  return { ...origin, parent, queueMs: Math.max(1, Math.floor(limitShare * leftMs)) }
+}

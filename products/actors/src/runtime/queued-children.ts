@@ -1,0 +1,82 @@
+/**
+ * A run's call of an exclusive method waits in memory like any other call, and its parent stays busy. Just before either side's timeout
+ * would end that wait, the call is stored as a queued run. It is then a child that has begun, so its parent waits for as long as it takes.
+ *
+ * Invariants:
+ * 1. The run keeps the call's place in the queue, also through a restart.
+ * 2. A call is not stored if the holder waits for one of its callers, since no timeout would end that cycle.
+ */
+
+import { loadAndRun } from '@orbitkv/shard'
+import { actorErrors } from '../api/errors.ts'
+import { randomKey } from '../digest.ts'
+import { runMarker } from '../journal-types.ts'
+import type { ActorName, WaitsReply } from '../protocol.ts'
+import { Batch } from '../storage/batch.ts'
+import type { Attempt } from './attempt.ts'
+import { limitShare } from './child-stays.ts'
+import { callActor } from './environment.ts'
+import { isExclusiveJob } from './job-checks.ts'
+import { createRun, Parked } from './writes.ts'
+
+const probedHoldersMax = 1024
+
+/** Call it when the attempt of a call from a parent has become asynchronous. */
+export function watchQueuedChild(attempt: Attempt, result: Promise<unknown>): void {
+  const { activation, job } = attempt
+  const { environment, address } = activation
+  const queueMs = job.origin?.queueMs
+  if (queueMs === undefined || attempt.hasStarted || !isExclusiveJob(activation, job)) return
+  const delayMs = Math.min(queueMs, limitShare * environment.registry.get(address.type).timeoutMs)
+  // The runs that are started after the call get higher numbers.
+  const queuedAs = new Batch(environment).nextSequence() - 1
+  // If the call cannot be stored, it goes on waiting until a timeout.
+  const timer = environment.shard.clock.after(delayMs, () => void queueAsRun(attempt, queuedAs).catch(() => {}))
+  void Promise.allSettled([result]).then(() => timer.cancel())
+}
+
+async function queueAsRun(attempt: Attempt, queuedAs: number): Promise<void> {
+  const { environment, address, label } = attempt.activation
+  const { shard, runs, registry } = environment
+  const { method, guard } = attempt.job
+  const isWaiting = (): boolean =>
+    !attempt.isAborted && !attempt.hasStarted && attempt.activation.newcomers.includes(attempt)
+  const holders = await loadAndRun(shard, () => runs.exclusive.of(address).holdersBeside(attempt.place))
+  if (holders.length === 0 || !isWaiting()) return
+  const isCycle = await waitsForCaller(attempt, holders)
+  await loadAndRun(shard, () => {
+    if (!isWaiting() || guard?.find() !== undefined) return
+    if (isCycle) {
+      const cycle = `${method} of ${label} waits for an exclusive method that waits for its caller`
+      const message = `deadlock: ${cycle}; use ctx.send, or take one of these methods out of exclusive`
+      return attempt.abort(Object.assign(actorErrors.deadlock({ cycle }), { message }))
+    }
+    const { place, runId } = attempt
+    const batch = new Batch(environment)
+    const run = createRun(attempt, batch, registry.get(address.type), randomKey())
+    // An interrupted attempt of this call may have made nested calls.
+    run.update({ isExclusive: true, calledAs: guard?.identity, queuedAs: place ? queuedAs : run.header.sequence })
+    batch.afterWrite(() => place?.queue.handOver(place, runId, run.header))
+    batch.write()
+    attempt.abort(new Parked(runMarker + runId))
+  })
+}
+
+/** Follows the waits backwards, from the call's callers to the exclusive methods that wait for those. */
+async function waitsForCaller({ activation, job }: Attempt, holders: readonly string[]): Promise<boolean> {
+  const { router } = activation.environment.shard
+  const reached = new Set(job.origin?.holders)
+  for (const holder of reached) {
+    if (holders.includes(holder)) return true
+    if (reached.size > probedHoldersMax) return false
+    const request = { kind: 'waits', ...actorOf(holder), holder } as const
+    const { queuedCallers = [] } = await callActor<WaitsReply>(router, request, { idempotent: true })
+    for (const caller of queuedCallers) reached.add(caller)
+  }
+  return false
+}
+
+function actorOf(token: string): ActorName {
+  const slash = token.indexOf('/')
+  return { type: token.slice(0, slash), id: token.slice(slash + 1, token.indexOf('\0')) }
+}
