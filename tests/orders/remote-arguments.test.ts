@@ -160,12 +160,13 @@ test('every call has the same outcome embedded and remote', async (t) => {
     }
   }
   assert.ok(differences.length === 0, differences.join('\n'))
-  await t.test('a strict client refuses what a strict store refuses, and any other client accepts it', async () => {
+  await t.test('a strict client refuses what a strict store refuses, and any other client accepts it', async (t) => {
     const url = `http://127.0.0.1:${port}`
     await assert.rejects(connectOrders(url, Object({ strict: true, retries: 1 })), { code: 'store.unknown_option' })
-    await using strict = (await connectOrders(url, { strict: true })) as ConnectedOrders
-    await using store = await open(join(folder, 'strict'), { strict: true })
-    await using oracle = await openOrders(store, { instruments: { '*': rules } })
+    const strict = (await connectOrders(url, { strict: true })) as ConnectedOrders
+    const store = await open(join(folder, 'strict'), { strict: true })
+    const oracle = await openOrders(store, { instruments: { '*': rules } })
+    t.after(() => Promise.all([strict.close(), oracle.close().then(() => store.close())]))
     const order = { instrument: 'STRICT', id: 1 }
     const fill = { type: 'fill', ...order, quantity: '1' }
     const unknown = { colour: 'red' }
