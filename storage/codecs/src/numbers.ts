@@ -96,7 +96,7 @@ export function writeFloat(view: DataView, offset: number, value: number): void 
   view.setFloat64(offset, value + 0)
   const high = view.getUint32(offset)
   // Invert every bit of a negative number, and only the sign bit of any other.
-  if (high >>> 31 === 1) {
+  if (high >= 0x80000000) {
     view.setUint32(offset, ~high)
     view.setUint32(offset + 4, ~view.getUint32(offset + 4))
   } else {
@@ -107,7 +107,7 @@ export function writeFloat(view: DataView, offset: number, value: number): void 
 /** Reverses `writeFloat` in place, and returns the number. */
 export function readFloat(view: DataView, offset: number): number {
   const high = view.getUint32(offset)
-  if (high >>> 31 === 0) {
+  if (high < 0x80000000) {
     view.setUint32(offset, ~high)
     view.setUint32(offset + 4, ~view.getUint32(offset + 4))
   } else {

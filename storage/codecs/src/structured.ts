@@ -27,7 +27,7 @@ function encode(whole: unknown): string {
   let isJson = true
   function tag(type: string, parts: readonly unknown[], depth: number): unknown[] {
     isJson &&= type === 'Array'
-    return [type, ...Array.from(parts, (part) => pack(part, depth + 1))]
+    return [type, ...parts.map((part) => pack(part, depth + 1))]
   }
   function pack(value: unknown, depth: number): unknown {
     if (value === null || typeof value === 'string' || typeof value === 'boolean') return value
@@ -85,6 +85,6 @@ type Members = Record<string, unknown>
 
 /** Changes the object in place. Each key is its own already, so even `__proto__` is assigned as an ordinary member. */
 function replaceValues(object: Members, convert: (value: unknown) => unknown): Members {
-  for (const key of Object.keys(object)) object[key] = convert(object[key])
+  for (const key of Object.keys(object)) if (typeof object[key] !== 'string') object[key] = convert(object[key])
   return object
 }

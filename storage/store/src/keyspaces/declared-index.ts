@@ -118,9 +118,14 @@ function encodeEach(result: unknown): Uint8Array[] {
   throw new RangeError(`it has ${keys.size} index keys; the limit is ${entriesPerRecordMax}`)
 }
 
+/** A look-up encodes the same text for its bounds and for each record that it finds. Nobody changes the bytes. */
+let last: { readonly text: string; readonly encoded: Uint8Array } | undefined
+
 /** A single element is encoded as a tuple of one. */
 function encodeIndexKey(by: IndexKey): Uint8Array {
-  return encodeTuple(Array.isArray(by) ? by.map(toElement) : [toElement(by)])
+  if (typeof by !== 'string') return encodeTuple(Array.isArray(by) ? by.map(toElement) : [toElement(by)])
+  if (last?.text !== by) last = { text: by, encoded: encodeTuple([by]) }
+  return last.encoded
 }
 
 function toElement(by: IndexKey): TupleElement {

@@ -1,7 +1,7 @@
 /** Counts, pages and clears a range, for the store and for the client. Nothing here may import Node modules. */
 
 import { hasCode, isDate } from '@orbitkv/base'
-import { fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
+import { fromLatin1, toLatin1 } from '@orbitkv/bytes/portable'
 import { argumentErrors } from '../argument-errors.ts'
 import { checkOptionNames, checkOptions, optionNames } from '../options.ts'
 import type { TypedEntry } from './codec-types.ts'
@@ -102,7 +102,11 @@ function after(range: ByteRange, position: Uint8Array): ByteRange {
 }
 
 function cursorOf(position: Uint8Array): string {
-  return `k.${toBase64(position).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`
+  // `toBase64` would move a short array out of V8's heap, which costs as much as reading a record.
+  return `k.${btoa(Reflect.apply(String.fromCharCode, 0, position))
+    .replaceAll('+', '-')
+    .replaceAll('/', '_')
+    .replaceAll('=', '')}`
 }
 
 function positionOf(cursor: string): Uint8Array {
