@@ -6,6 +6,7 @@ import { type } from 'arktype'
 import * as v from 'valibot'
 import { z } from 'zod'
 import { type OrbitDatabase, type OrbitKeyspace, openDatabase, structured, tuple, u64, utf8 } from './index.ts'
+import { useWatch } from './react.ts'
 
 type IsSame<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false
 /** Compiles only if the argument has exactly this type. */
@@ -97,4 +98,9 @@ export async function programs(db: OrbitDatabase): Promise<void> {
   users.at({ close() {}, [Symbol.dispose]() {} })
   // @ts-expect-error: it is always strict
   await openDatabase('./shop', { strict: false })
+}
+
+/** Never called. */
+export function useUsers(users: OrbitKeyspace<User>): void {
+  useWatch(users, { prefix: 'a' }, { onChange: (change) => hasType<User | undefined>()(change.value) })
 }

@@ -2,6 +2,8 @@
 
 import type { Actors, ActorType, EventOf, OutputOf, PublicReference, SubscribeOptions } from '@orbitkv/actors/types'
 import type { StreamStatus, Watch } from '@orbitkv/client'
+import type { OrbitKeyspace } from '@orbitkv/store/database'
+import type { KeyspaceChange, KeyspaceWatchOptions } from '@orbitkv/store/typed-codec'
 import * as React from 'react'
 
 const { version } = React
@@ -90,14 +92,24 @@ export function useActor<Type extends ActorType, Data = unknown>(
 }
 
 /** Watches a client or a typed keyspace, which must keep its identity between renders. `range` is compared by value. */
+export function useWatch<Value, Key>(
+  source: Pick<OrbitKeyspace<Value, Key>, 'watch' | '~sealed'>,
+  range: NoInfer<KeyspaceWatchOptions<Key>>,
+  options: UseWatchOptions<KeyspaceChange<Key, Value>>,
+): StreamState
 export function useWatch<Range, Change>(
   source: { watch(options?: Range): Watch<Change> },
   range: NoInfer<Range>,
+  options: UseWatchOptions<Change>,
+): StreamState
+export function useWatch<Change>(
+  source: { watch(options?: object): unknown },
+  range: object,
   { enabled = true, onOpen, onChange }: UseWatchOptions<Change>,
 ): StreamState {
   const rangeText = JSON.stringify(range, (_, part) => (typeof part === 'bigint' ? `${part}n` : part))
   const { status, error } = useStream([source, rangeText], enabled, {
-    open: (onStatus: OnStatus) => source.watch({ ...range, onStatus }),
+    open: (onStatus: OnStatus) => source.watch({ ...range, onStatus }) as Watch<Change>,
     onOpen: async () => void (await onOpen?.()),
     onItem: (change: Change) => void onChange(change),
   })
