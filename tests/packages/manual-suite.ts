@@ -53,16 +53,16 @@ export function manualSuite(installation: Installation, { isThorough }: { isThor
     await reader.run(reader.localize(defaultPorts))
     // tests/packages cannot run `npm test`, and the cluster has a test of its own.
     const readme = read('README.md').replace(/^```sh\n(npm start|npx orbit cluster dev)[\s\S]*?^```$/gm, '')
-    // apps/orbitkv/src/readme.test.ts runs the samples that come before the installation.
-    await reader.follow(readme.slice(readme.indexOf('## Install')))
-    assert.equal(await reader.run(reader.localize('redis-cli -p 7379 mget greeting a')), 'hello\n1\n')
+    await reader.follow(readme)
+    assert.equal(await reader.run('node served.mts'), 'ada 2026\n')
+    assert.equal(await reader.run(reader.localize('redis-cli -p 7379 get greeting')), 'hello\n')
   })
 
   test('the tutorial of an embedded store prints what it says', { skip: needs('bash') }, async (t) => {
     const reader = await Walkthrough.begin(t, installation)
     await reader.follow(read('docs/tutorials/embedded.md'))
     if (isThorough) await reader.run(checkTypes)
-    await t.test('its shop moves up to a cluster by changing one line', { skip: missingEtcd }, (t) =>
+    await t.test('its shop moves up to a cluster by changing one string', { skip: missingEtcd }, (t) =>
       moveShopUp(t, reader),
     )
   })

@@ -10,11 +10,11 @@ import { TestProcess } from '../support/process.ts'
 import type { Walkthrough } from './walkthrough.ts'
 
 /** Adds a product, and lists those that were added at the earlier stages. */
-const visit = `import { products, sales, store } from './shop.ts'
+const visit = `import { db, products, sales } from './shop.ts'
   await products.put(process.argv[2], { category: 'stage', stock: 0 })
   for await (const { key } of products.index('byCategory').range({ prefix: ['stage'] })) console.log(key)
   for await (const { value } of sales.range()) value.at.getTime()
-  await store.close()`
+  await db.close()`
 
 /** `reader` has followed the tutorial. */
 export async function moveShopUp(t: TestContext, reader: Walkthrough): Promise<void> {
@@ -26,8 +26,7 @@ export async function moveShopUp(t: TestContext, reader: Walkthrough): Promise<v
   const runShop = (): Promise<string> => reader.run(`node fill.ts; node sell.ts; node visit.ts ${++stages}`)
   let expected = await runShop()
   async function runShopOn(where: string | string[]): Promise<void> {
-    const connecting = `(await import('orbitkv/client')).connect(${JSON.stringify(where)}, { strict: true, timeout: 90_000 })`
-    const changed = shop.replace(/open\(.*?\)/, connecting)
+    const changed = shop.replace(/'\.\/data', \{/, `${JSON.stringify(where)}, { timeout: 90_000,`)
     assert.notEqual(changed, shop)
     writeFileSync(join(folder, 'shop.ts'), changed)
     expected += `${stages + 1}\n`

@@ -40,7 +40,7 @@ test("the README's JavaScript samples run, and its actor remembers", async (t) =
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'), 'dir')
   const samples = readFileSync(join(root, 'README.md'), 'utf8').match(/(?<=^```js\n)[^`]*/gm)!
   writeFileSync(join(folder, 'example.mjs'), samples.join(''))
-  for (const stdout of ['Ada\n1\n', 'Ada\n2\n']) {
+  for (const stdout of ['1\n', '2\n']) {
     assert.deepEqual(await promisify(execFile)(process.execPath, [...flags, 'example.mjs'], { cwd: folder }), {
       stdout,
       stderr: '',

@@ -1,6 +1,6 @@
 /** Logs the user in, connects to OrbitKV, and shows the room that the address names. */
 
-import { actorsOf, connect, utf8 } from 'orbitkv/client'
+import { actorsOf, connectDatabase, utf8 } from 'orbitkv/client'
 import { StrictMode, useActionState } from 'react'
 import { createRoot } from 'react-dom/client'
 import { RoomView } from './room-view.tsx'
@@ -15,18 +15,17 @@ async function ask(route: string, authorization: string): Promise<string> {
 
 async function enter(session: string): Promise<void> {
   root.render(<p role="status">connecting</p>)
-  const db = await connect((import.meta.env.VITE_ORBIT_URLS ?? 'http://127.0.0.1:7479').split(','), {
-    strict: true,
+  const db = await connectDatabase((import.meta.env.VITE_ORBIT_URLS ?? 'http://127.0.0.1:7479').split(','), {
     token: () => ask('token', session),
     reconnect: 'always',
     // An edit waits this long for an outage to end.
     timeout: 300_000,
   })
   const id = new URLSearchParams(location.search).get('room') || 'notes'
-  const users = db.keyspace('users', { key: utf8, value: utf8 })
+  const users = db.keyspace('users', { value: utf8 })
   root.render(
     <StrictMode>
-      <RoomView actors={actorsOf(db, { credentials: session })} users={users} id={id} />
+      <RoomView actors={actorsOf(db.client, { credentials: session })} users={users} id={id} />
     </StrictMode>,
   )
 }

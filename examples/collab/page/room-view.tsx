@@ -1,13 +1,13 @@
 /** One room: its connection, its members and its document. */
 
-import { type Actors, publicErrorOf, type TypedKeyspace } from 'orbitkv/client'
+import { type Actors, type OrbitKeyspace, publicErrorOf } from 'orbitkv/client'
 import { useActor, useWatch } from 'orbitkv/react'
 import { useState } from 'react'
 import * as Y from 'yjs'
 import type { Room } from '../server/room.ts'
 import { Editor } from './editor.tsx'
 
-export function RoomView({ actors, users, id }: { actors: Actors; users: TypedKeyspace<string, string>; id: string }) {
+export function RoomView({ actors, users, id }: { actors: Actors; users: OrbitKeyspace<string>; id: string }) {
   const [shared] = useState(() => new Y.Doc())
   const [members, setMembers] = useState<string[]>()
   const [names, setNames] = useState<string[]>([])

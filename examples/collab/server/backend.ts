@@ -3,15 +3,15 @@
 import { randomUUID, scrypt } from 'node:crypto'
 import type { IncomingMessage, RequestListener } from 'node:http'
 import { promisify } from 'node:util'
-import { connect, jsonOf, utf8 } from 'orbitkv/client'
+import { connectDatabase, utf8 } from 'orbitkv/client'
 import { sessionOf, userOf } from './session.ts'
 
 const pageRules = ['~actor:room:*', '~keyspace:users:*', '+orbit.actor', '+orbit.watch', '+orbit.range']
 
 export async function backend(urls: string): Promise<RequestListener> {
-  const db = await connect(urls.split(','), { strict: true, password: process.env.ORBIT_REDIS_REQUIREPASS })
-  const passwords = db.keyspace('passwords', { key: utf8, value: jsonOf<{ salt: string; hash: string }>() })
-  const users = db.keyspace('users', { key: utf8, value: utf8 })
+  const db = await connectDatabase(urls.split(','), { password: process.env.ORBIT_REDIS_REQUIREPASS })
+  const passwords = db.keyspace<{ salt: string; hash: string }>('passwords')
+  const users = db.keyspace('users', { value: utf8 })
 
   /** The first login sets a name's password. */
   async function logIn(authorization: string): Promise<string | undefined> {
@@ -27,7 +27,7 @@ export async function backend(urls: string): Promise<RequestListener> {
 
   async function answer({ url, headers: { authorization = '' } }: IncomingMessage): Promise<string | undefined> {
     if (url === '/login') return logIn(authorization)
-    return url === '/token' && userOf(authorization) !== undefined ? db.tokens.issue(pageRules) : undefined
+    return url === '/token' && userOf(authorization) !== undefined ? db.client.tokens.issue(pageRules) : undefined
   }
 
   return (request, response) =>
