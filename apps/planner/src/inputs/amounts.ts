@@ -35,11 +35,13 @@ const timeNames: Readonly<Record<string, number>> = {
   day: 86_400,
   days: 86_400,
 }
+const monthSeconds = 30 * 86_400
+const yearSeconds = 365 * 86_400
 /** The length in seconds of each period that a rate may use, as in `2000/s` or `5M/day`. */
 const periods = new Map([
   ...Object.entries(timeNames),
   ...Object.entries({ sec: 1, second: 1, minute: 60, hr: 3600, hour: 3600, week: 7 * 86_400 }),
-  ...Object.entries({ mo: 30 * 86_400, month: 30 * 86_400, y: 365 * 86_400, year: 365 * 86_400 }),
+  ...Object.entries({ mo: monthSeconds, month: monthSeconds, y: yearSeconds, year: yearSeconds }),
 ])
 const countNames: Readonly<Record<string, number>> = {
   k: 1e3,
@@ -100,7 +102,11 @@ function rateScale(rate: string, unitText: string): number | undefined {
     .filter((name) => !own.includes(name) && !own.includes(name.toUpperCase()))
   if (foreign.length === 0) return 1
   const [given, wanted] = [periods.get(foreign.join('/')), own.map((name) => periods.get(name)).find(Boolean)]
-  return given === undefined || wanted === undefined ? undefined : wanted / given
+  if (given === undefined || wanted === undefined) return undefined
+  // A year has 12 monthly bills.
+  if (unitText.startsWith('$') && Math.min(given, wanted) === monthSeconds && Math.max(given, wanted) === yearSeconds)
+    return given === yearSeconds ? 1 / 12 : 12
+  return wanted / given
 }
 
 function finite(value: number, fault: { readonly fault: string }): Amount {

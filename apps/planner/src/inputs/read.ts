@@ -59,9 +59,9 @@ export const wordInputs: Readonly<Record<string, string>> = {
   'node.kind': 'a node kind from node-kinds.toml or --kinds',
   'storage.backend': 'the backend: mmap, lsm, rocksdb, btree or objects',
 }
-/** Alternative names of inputs, with the factor that converts to the input's unit. */
-const aliases: Readonly<Record<string, { readonly id: string; readonly factor: number }>> = {
-  'workload.operations_per_second': { id: 'workload.operations_per_day', factor: 86_400 },
+/** Alternative names of inputs, each with its own unit and the factor that converts to the input's unit. */
+const aliases: Readonly<Record<string, { readonly id: string; readonly unit: string; readonly factor: number }>> = {
+  'workload.operations_per_second': { id: 'workload.operations_per_day', unit: 'op/s', factor: 86_400 },
 }
 
 interface Entry {
@@ -157,7 +157,7 @@ class Reading {
     }
     this.#unreadable.add(spec.id)
     this.#onlyOnce(spec.id, path, raw, origin, here)
-    const amount = readAmount(raw, spec.unit)
+    const amount = readAmount(raw, alias?.unit ?? spec.unit)
     if ('fault' in amount) {
       fault(amount.fault)
       return
