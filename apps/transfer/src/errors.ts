@@ -56,6 +56,14 @@ export const cliErrors = defineErrors('cli', {
     retry: 'later',
     text: '{url} closed the connection ({reason}); check the server and try again',
   },
+  server_partial: {
+    retry: 'no',
+    text: '{url} lists only a part of the keys, because it is {what}; {advice}',
+  },
+  shards_changed: {
+    retry: 'later',
+    text: 'a shard of {url} was split while it was read, so keys may be missing; run the command again, and give an export --force instead of --resume',
+  },
   not_redis: { retry: 'no', text: '{url} does not speak the Redis protocol ({problem}); correct --url' },
   bad_record: {
     retry: 'no',

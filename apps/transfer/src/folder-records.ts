@@ -47,6 +47,10 @@ export class FolderRecords implements Records<FolderPosition, KeyFault> {
     return problem === undefined ? { entry: { key, value, expiresAt: 0 } } : { problem, key }
   }
 
+  faultOf(problem: string): KeyFault {
+    return { problem, key: this.#page[this.#next - 1].key }
+  }
+
   async more(): Promise<boolean> {
     const { records, lastKey } = this.#position
     if (lastKey !== undefined)

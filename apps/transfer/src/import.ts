@@ -3,13 +3,17 @@
  *
  * Memory is bounded by one block of the file, the batch being filled, and `batchesInFlightMax` unacknowledged batches.
  *
- * Invariant: every entry before the recorded position is stored. Batches are applied in order, so the latest stored
- * progress record is correct even if later batches were lost.
+ * Invariant: every entry before the recorded position is stored. No batch is sent after one has failed, and a target
+ * stores no progress behind a batch in flight that fails.
+ *
+ * Only a server knows its limit on values. To skip the records above it, an import sends each value that is larger than
+ * all accepted ones by itself.
  */
 
 import { MiB, raceAbort } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import type { Entry } from './formats/mapping.ts'
+import { serverValueBytesMax, valueProblem } from './limits.ts'
 import type { ImportCounts } from './progress-record.ts'
 import type { Rejects } from './rejects.ts'
 import type { Target } from './targets/target.ts'
@@ -36,6 +40,8 @@ export interface Records<Position extends RecordCount, Fault> {
   readonly position: Position
   /** Returns the next entry or rejected record, or undefined if the caller must first read input with `more`. */
   next(): { readonly entry: Entry } | Fault | undefined
+  /** Describes the entry that `next` has just returned as a rejected record. */
+  faultOf(problem: string): Fault
   /** Reads more input. Resolves to false at the end. */
   more(): Promise<boolean>
 }
@@ -69,7 +75,7 @@ export interface ImportResult<Position> {
 export async function runImport<Position extends RecordCount, Fault extends AnyFault>(
   job: ImportJob<Position, Fault>,
 ): Promise<ImportResult<Position>> {
-  const { reader, rejects, signal } = job
+  const { reader, rejects, signal, target } = job
   const counts = { ...job.counts }
   const inFlight: Promise<void>[] = []
   let failure: unknown
@@ -77,21 +83,27 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
   let batchBytes = 0
   let position = reader.position
   let committed = position
+  let acceptedBytes = 0
+  // A server may have stored batches behind the saved progress. Their records would count as replacing themselves.
+  const isResumedOnServer = position.records > 0 && target.valueBytesMax === undefined
+  const repeatedUpTo = isResumedOnServer ? position.records + batchesInFlightMax * batchEntriesMax : 0
 
   const commit = async (): Promise<void> => {
     if (position.records === committed.records) return
     await rejects?.flush()
+    if (failure !== undefined) throw failure
     const entries = batch
     const upTo = position
+    const mayRepeat = committed.records < repeatedUpTo
     if (job.progressEntry !== undefined) entries.push(job.progressEntry(upTo, counts, rejects?.bytes ?? 0))
     batch = []
     batchBytes = 0
     committed = upTo
     if (entries.length > 0) {
       inFlight.push(
-        job.target.write(entries).then(
+        target.write(entries).then(
           ({ replaced }) => {
-            counts.replaced += replaced
+            if (!mayRepeat) counts.replaced += replaced
             job.report(upTo, counts)
           },
           (error: unknown) => {
@@ -102,6 +114,27 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
     }
     while (inFlight.length >= batchesInFlightMax) await inFlight.shift()
     if (failure !== undefined) throw failure
+  }
+
+  const drain = async (): Promise<void> => {
+    await commit()
+    await Promise.all(inFlight.splice(0))
+    if (failure !== undefined) throw failure
+  }
+
+  const writeOrReject = async (entry: Entry, rejects: Rejects<Fault>): Promise<void> => {
+    await drain()
+    // A server ends the connection instead of refusing such a value.
+    const problem = valueProblem(entry.value.length, serverValueBytesMax)
+    const outcome = problem === undefined ? await target.writeIfFits!(entry) : { problem }
+    if ('problem' in outcome) {
+      rejects.add(reader.faultOf(outcome.problem))
+      counts.rejected++
+      return
+    }
+    acceptedBytes = entry.value.length
+    counts.stored++
+    if (position.records >= repeatedUpTo) counts.replaced += outcome.replaced
   }
 
   try {
@@ -116,6 +149,8 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
         const { entry } = step
         if (entry.expiresAt > 0 && entry.expiresAt <= job.clock.now()) {
           counts.expired++
+        } else if (rejects !== undefined && target.writeIfFits !== undefined && entry.value.length > acceptedBytes) {
+          await writeOrReject(entry, rejects)
         } else {
           batch.push(entry)
           batchBytes += entry.key.length + entry.value.length
@@ -123,7 +158,7 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
         }
       } else if (rejects === undefined || step.isFatal === true) {
         // Store the preceding records. The next run resumes at the rejected one.
-        await commit()
+        await drain()
         throw job.refuse(step)
       } else {
         rejects.add(step)
@@ -133,9 +168,7 @@ export async function runImport<Position extends RecordCount, Fault extends AnyF
       const heldBytes = batchBytes + (rejects?.pendingChars ?? 0)
       if (position.records - committed.records >= batchEntriesMax || heldBytes >= batchBytesMax) await commit()
     }
-    await commit()
-    await Promise.all(inFlight)
-    if (failure !== undefined) throw failure
+    await drain()
     return { counts, position, finished }
   } finally {
     await Promise.all(inFlight)

@@ -1,7 +1,11 @@
 /** Checks an entry against the store's limits before it is written. Used by every import source. */
 
+import { MiB } from '@orbitkv/base'
 import { userKeyBytesMax } from '@orbitkv/engine'
 import { isOwnKey } from './targets/target.ts'
+
+/** The largest value that a server accepts, whatever its settings. */
+export const serverValueBytesMax = 64 * MiB
 
 /**
  * Why the store would reject the entry, or undefined. `valueBytesMax` is undefined if only the server knows the limit.
@@ -21,4 +25,10 @@ export function keyProblem(key: Uint8Array): string | undefined {
 export function valueProblem(bytes: number, bytesMax: number | undefined): string | undefined {
   if (bytesMax === undefined || bytes <= bytesMax) return undefined
   return `the value has ${bytes} bytes, the limit is ${bytesMax} (store.value_bytes_max)`
+}
+
+/** If a server's error message refuses a value for its size, returns the problem as `valueProblem` words it. */
+export function serverValueProblem(message: string): string | undefined {
+  const sizes = /the value has (\d+) bytes; the limit is (\d+)/.exec(message)
+  return sizes === null ? undefined : valueProblem(Number(sizes[1]), Number(sizes[2]))
 }

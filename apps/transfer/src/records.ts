@@ -87,6 +87,7 @@ export class RecordReader {
   readonly #window: Window
   readonly #blocks: AsyncIterator<Uint8Array>
   readonly #tally: Tally
+  #last: Pick<Problem, 'line' | 'raw'> = { line: 1, raw: new Uint8Array(0) }
 
   private constructor(
     options: RecordReaderOptions,
@@ -165,12 +166,19 @@ export class RecordReader {
     const step = this.#step()
     if (step === undefined) return undefined
     this.#tally.records++
-    if ('problem' in step) {
-      // A record with an open quote includes the file's last line end.
-      const inner = step.raw.subarray(0, -1)
-      this.#tally.joinedLines += countBytes(inner, this.#lines.newline)
-    }
-    return step
+    return 'problem' in step ? this.#counted(step) : step
+  }
+
+  /** Describes the entry that `next` has just returned as a rejected record. */
+  faultOf(problem: string): RecordFault {
+    const { line, raw } = this.#last
+    return this.#counted({ problem, line, column: 1, raw })
+  }
+
+  #counted(fault: RecordFault): RecordFault {
+    // A record with an open quote includes the file's last line end.
+    this.#tally.joinedLines += countBytes(fault.raw.subarray(0, -1), this.#lines.newline)
+    return fault
   }
 
   #step(): Step | undefined {
@@ -178,6 +186,7 @@ export class RecordReader {
     if (step === undefined) return undefined
     if ('problem' in step) return step
     const { line, raw } = step
+    this.#last = step
     const key = this.#options.fitKey?.(step.entry.key, this.#lines.hasEncodedKeys)
     if (typeof key === 'string') return { problem: key, line, column: 1, raw }
     const entry = key === undefined ? step.entry : { ...step.entry, key }

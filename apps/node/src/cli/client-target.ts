@@ -7,6 +7,7 @@ import {
   isOwnKey,
   pageEntriesMax,
   type ScanRange,
+  serverValueProblem,
   type Target,
   type TargetKeyspace,
   type WriteReport,
@@ -97,6 +98,17 @@ export class ClientTarget implements Target {
     })
     this.#lastWrite = written
     return written
+  }
+
+  async writeIfFits(entry: Entries[number]): Promise<WriteReport | { readonly problem: string }> {
+    try {
+      return { replaced: await this.#write([entry]) }
+    } catch (error) {
+      const { message } = error as Error
+      const problem = hasCode(error, 'http.body_too_large') ? message : serverValueProblem(message)
+      if (problem === undefined) throw error
+      return { problem }
+    }
   }
 
   stats(): Promise<Readonly<Record<string, unknown>>> {

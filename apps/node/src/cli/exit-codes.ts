@@ -85,6 +85,8 @@ export const exitCodes = {
       'backup',
       'objects',
       'cli.server_error',
+      'cli.server_partial',
+      'cli.shards_changed',
       'cli.server_password',
       'cli.collection',
       'cli.no_store',

@@ -9,6 +9,7 @@ import { KiB, MiB } from '@orbitkv/base'
 import { counted } from '@orbitkv/base/text'
 import { encodeText } from '@orbitkv/bytes'
 import { cliErrors } from '../errors.ts'
+import { serverValueBytesMax } from '../limits.ts'
 import { unescapeCell } from './csv.ts'
 import { findColumn, isBlankRow } from './dialect.ts'
 import { bytesFromJson, fromBase64 } from './encoding.ts'
@@ -53,8 +54,6 @@ const emptyKey = 'has an empty key'
 
 /** JSON takes up to six times the space of its text, so the size of a longer row is computed before the row is built. */
 const smallRowChars = 512 * KiB
-/** The largest value that a server accepts, whatever its settings. */
-const serverValueBytesMax = 64 * MiB
 
 const exportedColumns = ['key', 'value', 'encoding', 'expires_at']
 /** The maximum number of omitted field names to report. In NDJSON, every record may introduce new names. */

@@ -218,6 +218,11 @@ export class RespClient {
   }
 }
 
+/** The value of a line `name:value` in the reply to INFO. */
+export function infoField(info: string, name: string): string | undefined {
+  return new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1]
+}
+
 /** The databases other than 0 that the URL's `?db=` names. */
 export function queriedDatabases(url: string): number[] {
   const texts = URL.canParse(url) ? new URL(url).searchParams.getAll('db') : []
@@ -392,7 +397,7 @@ export class ReplyParser {
   }
 
   #integer(text: string): number {
-    if (!/^-?\d{1,16}$/.test(text)) throw new ReplyProblem(`${JSON.stringify(text.slice(0, 20))} is not a number`)
+    if (!/^-?\d{1,19}$/.test(text)) throw new ReplyProblem(`${JSON.stringify(text.slice(0, 20))} is not a number`)
     return Number(text)
   }
 

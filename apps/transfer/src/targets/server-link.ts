@@ -3,24 +3,27 @@
  *
  * `orderedKeys` requires a server that scans in key order, as OrbitKV does within each shard. A SCAN cursor below the
  * shard count means the start of that shard. A scan therefore begins with the shard's number as its cursor, and ends
- * when the server returns another such cursor.
+ * when the server returns another such cursor: the next shard's number, or 0 after the last shard.
  */
 
 import { compareKeys, prefixEnd } from '@orbitkv/bytes'
+import { slotCount } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
 import type { Keyed } from './merge.ts'
 import { type Argument, answerError, type Credentials, type Reply, RespClient, ServerError } from './resp.ts'
-import { isHiddenKey, type ScanRange } from './target.ts'
+import { isHiddenKey, ownKeyPrefix, type ScanRange } from './target.ts'
 
 export const scanKeys = 1000
 /** The number of values fetched per request. With the store's default limit, each is at most 1 MiB. */
 export const valuesAtOnce = 64
 const noBytes = new Uint8Array(0)
+/** The reply of PTTL and PEXPIRETIME for a key that does not exist. */
+const absent = -2
 
 /** A key returned by SCAN, with its value. */
 export interface Found extends Keyed {
-  /** Undefined if the key has since been deleted or does not hold a plain value. */
+  /** Undefined if the key does not hold a plain value. */
   readonly value: Uint8Array | undefined
   readonly expiresAt: number
 }
@@ -36,6 +39,7 @@ export class ServerLink {
   readonly url: string
   readonly #client: RespClient
   readonly #clock: Clock
+  #hasExpireTime = true
 
   private constructor(client: RespClient, clock: Clock) {
     this.#client = client
@@ -93,46 +97,88 @@ export class ServerLink {
     }
   }
 
+  /** The number of the shard that SCAN visits after this one, or 0 after the last. It lists no keys. */
+  async shardAfter(shard: number, prefix: Uint8Array = noBytes): Promise<number> {
+    // The user may be allowed to scan only below the prefix.
+    const unused = Buffer.concat([prefix, ownKeyPrefix, Buffer.from('none')])
+    let cursor = String(shard)
+    do cursor = (await this.#scanPage(cursor, unused, scanKeys)).cursor
+    while (Number(cursor) >= slotCount)
+    return Number(cursor)
+  }
+
   async *scan(
     prefix: Uint8Array | undefined,
     { shard, shardCount, count }: ShardScan,
   ): AsyncGenerator<readonly Uint8Array[]> {
-    const pattern = prefix === undefined ? [] : ['MATCH', globOfPrefix(prefix)]
     let cursor = String(shard)
     do {
-      const reply = await this.call('SCAN', cursor, ...pattern, 'COUNT', String(count))
-      const [next, keys] = Array.isArray(reply) ? (reply as readonly Reply[]) : []
-      if (!(next instanceof Uint8Array) || !Array.isArray(keys)) throw this.notRedis('SCAN answered in another form')
-      cursor = Buffer.from(next).toString('latin1')
-      yield keys.map((key: Reply) => this.bytes(key)).filter((key) => !isHiddenKey(key, prefix))
+      const page = await this.#scanPage(cursor, prefix, count)
+      cursor = page.cursor
+      yield page.keys.filter((key) => !isHiddenKey(key, prefix))
     } while (Number(cursor) >= shardCount)
   }
 
-  /** Fetches the values of keys in pages of `valuesAtOnce`, up to `range.limit` keys. */
+  async #scanPage(
+    cursor: string,
+    prefix: Uint8Array | undefined,
+    count: number,
+  ): Promise<{ cursor: string; keys: Uint8Array[] }> {
+    const pattern = prefix === undefined ? [] : ['MATCH', globOfPrefix(prefix)]
+    const reply = await this.call('SCAN', cursor, ...pattern, 'COUNT', String(count))
+    const [next, keys] = Array.isArray(reply) ? (reply as readonly Reply[]) : []
+    if (!(next instanceof Uint8Array) || !Array.isArray(keys)) throw this.notRedis('SCAN answered in another form')
+    return { cursor: Buffer.from(next).toString('latin1'), keys: keys.map((key: Reply) => this.bytes(key)) }
+  }
+
+  /**
+   * Fetches the values of keys in pages of `valuesAtOnce`, up to `range.limit` plain values. It omits the keys that have
+   * expired or been deleted since they were listed.
+   */
   async *found(keys: AsyncIterable<readonly Keyed[]>, range: ScanRange): AsyncGenerator<readonly Found[]> {
     let left = range.limit ?? Number.POSITIVE_INFINITY
     for await (const page of keys) {
-      for (let start = 0; start < page.length && left > 0; start += valuesAtOnce) {
-        const wanted = page.slice(start, Math.min(start + valuesAtOnce, start + left))
-        left -= wanted.length
-        yield await this.#find(wanted, range)
+      for (let start = 0; start < page.length && left > 0; ) {
+        const wanted = page.slice(start, start + Math.min(valuesAtOnce, left))
+        const found = await this.#find(wanted, range)
+        start += wanted.length
+        left -= found.filter(({ value }) => value !== undefined).length
+        yield found
       }
       if (left <= 0) return
     }
   }
 
-  async #find(keys: readonly Keyed[], range: ScanRange): Promise<Found[]> {
-    if (range.keysOnly === true) return keys.map(({ key }) => ({ key, value: noBytes, expiresAt: 0 }))
-    const now = this.#clock.now()
-    const [values, times] = await Promise.all([
-      this.call('MGET', ...keys.map(({ key }) => key)),
-      range.withExpiry === true ? Promise.all(keys.map(({ key }) => this.call('PTTL', key))) : undefined,
+  async #find(listed: readonly Keyed[], range: ScanRange): Promise<Found[]> {
+    const keys = listed.map(({ key }) => key)
+    if (range.keysOnly === true) return keys.map((key) => ({ key, value: noBytes, expiresAt: 0 }))
+    const [values, expiries] = await Promise.all([
+      this.call('MGET', ...keys),
+      range.withExpiry === true ? this.#expiries(keys) : undefined,
     ])
     if (!Array.isArray(values)) throw this.notRedis('MGET answered in another form')
-    return keys.map(({ key }, index) => {
-      const ttlMs = times === undefined ? -1 : this.number(times[index])
-      return { key, value: this.bytesOrNone(values[index] as Reply), expiresAt: ttlMs >= 0 ? now + ttlMs : 0 }
-    })
+    const found = await Promise.all(
+      keys.map(async (key, index) => {
+        const value = this.bytesOrNone(values[index] as Reply)
+        const expiresAt = expiries?.[index] ?? 0
+        const isGone = expiresAt === absent || (value === undefined && (await this.ask('EXISTS', key)) === 0)
+        return isGone ? [] : [{ key, value, expiresAt: Math.max(expiresAt, 0) }]
+      }),
+    )
+    return found.flat()
+  }
+
+  /** The expiry of each key in Unix milliseconds, -1 for none, or `absent`. */
+  async #expiries(keys: readonly Uint8Array[]): Promise<number[]> {
+    if (this.#hasExpireTime) {
+      const times = await this.#client.sendAll(keys.map((key) => ['PEXPIRETIME', key]))
+      if (times.every((time) => typeof time === 'number')) return [...times]
+      // The server is older than Redis 7.0, or the user may not run the command.
+      this.#hasExpireTime = false
+    }
+    const now = this.#clock.now()
+    const replies = await Promise.all(keys.map((key) => this.call('PTTL', key)))
+    return replies.map((reply) => this.number(reply)).map((ttlMs) => (ttlMs < 0 ? ttlMs : now + ttlMs))
   }
 
   // ---- reply type checks

@@ -1,27 +1,34 @@
 /**
  * A running server, accessed over one Redis protocol connection.
  *
- * A batch is one atomic MSET, preceded by one SET for each entry with an expiry. A server in cluster mode rejects such
- * an MSET, so there each key is set separately.
+ * A batch is one MSET, and one SET for each entry with an expiry. A server in cluster mode rejects such an MSET, so there
+ * each key is set separately. An import's progress record follows once this batch and all earlier ones have succeeded.
  *
  * Keys are read with SCAN. OrbitKV scans each shard in key order, so the shards are merged as a stream. For other
  * servers, and for reverse scans, the keys are first collected and sorted, up to `sortedKeysMax`.
+ *
+ * Invariant: a scan that ends without an error has read every shard. The shards are counted by following SCAN's own
+ * cursors, because INFO counts only those that one node leads.
  */
 
+import type { OrbitError } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 import type { Clock } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
 import type { Entry } from '../formats/mapping.ts'
+import { serverValueProblem } from '../limits.ts'
 import { type Keyed, mergeOrdered } from './merge.ts'
-import type { Argument, Credentials } from './resp.ts'
+import { type Credentials, infoField, type Reply } from './resp.ts'
 import { type Found, rangeTest, ServerLink, scanKeys, valuesAtOnce } from './server-link.ts'
 import { isOwnKey, type ScanRange, type Target, type WriteReport } from './target.ts'
 
 const sortedKeysMax = 1_000_000
 
 interface ServerKind {
-  /** The shard count of an OrbitKV server, which scans each shard in key order; 0 if the scan order is unknown. */
-  readonly shardCount: number
+  /** True for OrbitKV, which scans each shard in key order and accepts absolute expiry times. */
+  readonly isOrbit: boolean
+  /** True on a port whose SCAN covers only the shards of one worker. */
+  readonly isWorkerPort: boolean
   /** True if the server is in cluster mode, where one command cannot set keys in different slots. */
   readonly isCluster: boolean
 }
@@ -33,6 +40,7 @@ export class ServerTarget implements Target {
   readonly #link: ServerLink
   readonly #clock: Clock
   #kind: Promise<ServerKind> | undefined
+  #lastWrite: Promise<unknown> = Promise.resolve()
 
   private constructor(link: ServerLink, clock: Clock) {
     this.#link = link
@@ -75,43 +83,43 @@ export class ServerTarget implements Target {
     return this.#link.number(await this.#link.call('DBSIZE'))
   }
 
-  async write(entries: readonly Entry[]): Promise<WriteReport> {
-    const { isCluster } = await this.#kindOfServer()
-    const now = this.#clock.now()
-    const names = new Set<string>()
-    const asked: Argument[] = ['EXISTS']
-    const commands: Argument[][] = []
-    const persistent: Entry[] = []
-    let replaced = 0
-    for (const entry of entries) {
-      const { key, value, expiresAt } = entry
-      if (!isOwnKey(key)) {
-        const name = Buffer.from(key).toString('latin1')
-        if (names.has(name)) replaced++
-        else asked.push(key)
-        names.add(name)
-      }
-      if (expiresAt > 0) commands.push(['SET', key, value, 'PX', String(Math.max(expiresAt - now, 1))])
-      else persistent.push(entry)
-    }
-    // The commands run in order on one connection. EXISTS sees the previous state, and MSET, which may carry the
-    // import's progress record, is applied after the entries with an expiry.
-    if (asked.length > 1) commands.unshift(asked)
-    const before = Promise.all(commands.map((command) => this.#link.call(...command)))
-    const [replies] = await Promise.all([before, this.#setAll(persistent, before, isCluster)])
-    if (asked.length > 1) replaced += this.#link.number(replies[0])
-    return { replaced }
+  write(entries: readonly Entry[]): Promise<WriteReport> {
+    const stored = this.#store(entries.filter(({ key }) => !isOwnKey(key)))
+    const written = Promise.all([stored, this.#lastWrite]).then(async ([report]) => {
+      for (const { key, value } of entries) if (isOwnKey(key)) await this.put(key, value)
+      return report
+    })
+    this.#lastWrite = written
+    return written
   }
 
-  async #setAll(entries: readonly Entry[], before: Promise<unknown>, isCluster: boolean): Promise<void> {
-    if (!isCluster) {
-      if (entries.length > 0) await this.#link.call('MSET', ...entries.flatMap(({ key, value }) => [key, value]))
-      return
+  writeIfFits(entry: Entry): Promise<WriteReport | { readonly problem: string }> {
+    return this.#store([entry]).catch((error: OrbitError) => {
+      const problem = serverValueProblem(String(error.details?.answer))
+      if (problem === undefined) throw error
+      return { problem }
+    })
+  }
+
+  async #store(entries: readonly Entry[]): Promise<WriteReport> {
+    const { isOrbit, isCluster } = await this.#kindOfServer()
+    if (entries.length === 0) return { replaced: 0 }
+    // The commands do not keep the order of the entries, so only the last entry of each key is sent.
+    const last = [...new Map(entries.map((entry) => [Buffer.from(entry.key).toString('latin1'), entry])).values()]
+    // The commands of one key run in order, so EXISTS sees the previous state.
+    const calls = [this.#link.call('EXISTS', ...last.map(({ key }) => key))]
+    const now = this.#clock.now()
+    const persistent: Uint8Array[] = []
+    for (const { key, value, expiresAt } of last) {
+      if (expiresAt > 0) {
+        const expiry = isOrbit ? ['PXAT', String(expiresAt)] : ['PX', String(Math.max(expiresAt - now, 1))]
+        calls.push(this.#link.call('SET', key, value, ...expiry))
+      } else if (isCluster) calls.push(this.#link.call('SET', key, value))
+      else persistent.push(key, value)
     }
-    // There is no ordering across shards, so the import's progress record is written after all other keys.
-    const set = ({ key, value }: Entry) => this.#link.call('SET', key, value)
-    await Promise.all([before, ...entries.filter(({ key }) => !isOwnKey(key)).map(set)])
-    await Promise.all(entries.filter(({ key }) => isOwnKey(key)).map(set))
+    if (persistent.length > 0) calls.push(this.#link.call('MSET', ...persistent))
+    const [existing] = await Promise.all(calls)
+    return { replaced: entries.length - last.length + this.#link.number(existing) }
   }
 
   async stats(): Promise<Readonly<Record<string, unknown>>> {
@@ -141,8 +149,10 @@ export class ServerTarget implements Target {
   #kindOfServer(): Promise<ServerKind> {
     this.#kind ??= this.#link.ask('INFO', 'default').then((reply) => {
       const info = reply === undefined ? '' : this.#link.text(reply)
+      const [led, all] = ['shards', 'shards_total'].map((name) => infoField(info, `orbitkv_${name}`))
       return {
-        shardCount: Number(/^orbitkv_shards:(\d+)/m.exec(info)?.[1] ?? 0),
+        isOrbit: led !== undefined,
+        isWorkerPort: infoField(info, 'orbitkv_scope') === 'worker' && led !== all,
         isCluster: /^(redis_mode:cluster|cluster_enabled:1)/m.test(info),
       }
     })
@@ -150,14 +160,51 @@ export class ServerTarget implements Target {
   }
 
   async #found(range: ScanRange): Promise<AsyncIterable<readonly Found[]>> {
-    const { shardCount } = await this.#kindOfServer()
-    if (range.reverse === true || shardCount === 0) return this.#link.found(this.#sortedKeys(range), range)
+    const { isOrbit, isWorkerPort, isCluster } = await this.#kindOfServer()
+    if (isWorkerPort) throw this.#workerPortError()
+    if (!isOrbit && isCluster) await this.#refuseOtherPrimaries()
+    const isSorted = range.reverse === true || !isOrbit
+    return this.#link.found(isSorted ? this.#sortedKeys(range) : this.#mergedKeys(range), range)
+  }
+
+  /** Counts the shards that SCAN visits on an OrbitKV server. */
+  async #shardCount(prefix: Uint8Array | undefined): Promise<number> {
+    for (let count = 1; ; count++) {
+      const next = await this.#link.shardAfter(count - 1, prefix)
+      if (next === 0) return count
+      if (next !== count) throw this.#workerPortError()
+    }
+  }
+
+  async *#mergedKeys(range: ScanRange): AsyncGenerator<readonly Keyed[]> {
+    const shardCount = await this.#shardCount(range.prefix)
+    // A split moves keys to a new last shard, which the merge does not read.
+    const refuseSplit = async (): Promise<void> => {
+      if ((await this.#link.shardAfter(shardCount - 1, range.prefix)) !== 0)
+        throw cliErrors.shards_changed({ url: this.label })
+    }
     // Divide one page of keys among the shards, since the merge holds a page from each.
     const count = Math.max(Math.ceil(scanKeys / shardCount), valuesAtOnce)
     const keys = Array.from({ length: shardCount }, (_, shard) =>
       this.#link.orderedKeys(range, { shard, shardCount, count }),
     )
-    return this.#link.found(mergeOrdered(keys), range)
+    for await (const page of mergeOrdered(keys)) {
+      await refuseSplit()
+      yield page
+    }
+    await refuseSplit()
+  }
+
+  #workerPortError(): Error {
+    const advice = "put the server's redis.port into --url"
+    return cliErrors.server_partial({ url: this.label, what: 'the port of one worker', advice })
+  }
+
+  async #refuseOtherPrimaries(): Promise<void> {
+    const info: Reply = (await this.#link.ask('CLUSTER', 'INFO')) ?? ''
+    if (Number(infoField(this.#link.text(info), 'cluster_size') ?? 1) <= 1) return
+    const advice = 'use a server that has all of them'
+    throw cliErrors.server_partial({ url: this.label, what: 'one node of a Redis Cluster', advice })
   }
 
   async *#sortedKeys(range: ScanRange): AsyncGenerator<readonly Keyed[]> {

@@ -48,8 +48,13 @@ export interface Target {
   readonly keysLeftOut: number
   /** The number of keys, obtained without a scan. */
   count(): Promise<number>
-  /** Stores all entries; resolves once they are acknowledged. Writes take effect in the order of the calls. */
+  /**
+   * Stores all entries; resolves once they are acknowledged. Writes take effect in the order of the calls. An import's
+   * progress record is stored only if the other entries and all writes in flight succeed.
+   */
   write(entries: readonly Entry[]): Promise<WriteReport>
+  /** For a target without `valueBytesMax`: stores one entry, or says that it is too large. No write may be in flight. */
+  writeIfFits?(entry: Entry): Promise<WriteReport | { readonly problem: string }>
   stats(): Promise<Readonly<Record<string, unknown>>>
   close(): Promise<void>
 }

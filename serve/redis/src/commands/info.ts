@@ -78,6 +78,7 @@ function server(call: Call): Lines {
     redis_version: redisVersion,
     orbitkv_version: facts.version,
     orbitkv_shards: server.ledShards.length,
+    orbitkv_shards_total: server.clusterMap().slots.shards.length,
     orbitkv_services: server.services.join(','),
     redis_git_sha1: '00000000',
     redis_git_dirty: 0,

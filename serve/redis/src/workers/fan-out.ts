@@ -21,7 +21,7 @@ import { Gather } from './gather.ts'
 import { discardReply, type Lane, NotRun } from './lane.ts'
 import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
-import { asStandalone, inKeyOrder, integer, list, mergeReplies, withRunId } from './merge.ts'
+import { asStandalone, inKeyOrder, integer, list, mergeReplies, withRunId, withWorkerScope } from './merge.ts'
 import type { Placement } from './placement.ts'
 import { type Words, wordsOf } from './shard-messages.ts'
 import { isOfAllKeys } from './spread.ts'
@@ -232,6 +232,8 @@ function mergerOf(kind: MergeKind, call: ClientCall): Merge {
   const entriesMax =
     kind === 'newest' ? requestedSlowLogCount(call) : kind === 'youngest' ? requestedDenialCount(call) : undefined
   const merge: Merge = (replies) => mergeReplies(kind, replies, (below) => random.below(below), entriesMax)
+  if (kind === 'info' && isOnWorkerPort(call))
+    return (replies) => withWorkerScope(withRunId(merge(replies), call.server.runId))
   if (kind === 'info' && isOnAnnouncedPort(call)) return (replies) => withRunId(merge(replies), call.server.runId)
   if (kind === 'info' && isOnPlainPort(call)) return (replies) => asStandalone(merge(replies))
   // The other workers answer without knowing who asks.

@@ -59,6 +59,11 @@ export function asStandalone(info: Uint8Array): Uint8Array {
   return isError(info) ? info : joined(info, textOf(info).replace('redis_mode:cluster', 'redis_mode:standalone'))
 }
 
+/** Tells a command that reads every key that this port lists only the shards of one worker. */
+export function withWorkerScope(info: Uint8Array): Uint8Array {
+  return isError(info) ? info : joined(info, textOf(info).replace(/^orbitkv_shards:/m, 'orbitkv_scope:worker\r\n$&'))
+}
+
 /** Cluster clients drop a node whose run ID is that of another, so each worker's port reports that worker's. */
 export function withRunId(info: Uint8Array, runId: string): Uint8Array {
   return isError(info) ? info : joined(info, textOf(info).replace(/^run_id:\w+/m, `run_id:${runId}`))

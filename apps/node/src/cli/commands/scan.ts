@@ -1,13 +1,14 @@
 /** `orbit scan`: prints entries in key order, one per line. */
 
 import { jsonFromBytes, textFromBytes } from '@orbitkv/transfer/basics'
+import { counted } from '../../text.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'
 import { encodingOf, rangeOf } from '../range-flags.ts'
 
 export async function scan(context: Context): Promise<number> {
-  const { args, output, json } = context
+  const { args, output, notes, json } = context
   const encoding = encodingOf(args)
   const keysOnly = args.on('keys-only')
   const range = { ...rangeOf(args, encoding), reverse: args.on('reverse'), keysOnly }
@@ -23,6 +24,8 @@ export async function scan(context: Context): Promise<number> {
       }
     }
     await output.flush()
+    if (target.keysLeftOut > 0 && !json)
+      notes.line(`${counted(target.keysLeftOut, 'key')} without a plain value skipped`)
   })
   return exitCodes.ok.code
 }

@@ -7,13 +7,16 @@ import { exitCodes } from '../exit-codes.ts'
 import { withTarget } from '../open-target.ts'
 
 export async function stats(context: Context): Promise<number> {
-  const { output, json } = context
+  const { output, notes, json } = context
   const { label, values } = await withTarget(context, 'read', async (target) => ({
     label: target.label,
     values: await target.stats(),
   }))
   if (json) await output.json({ target: label, stats: values })
   else await output.lines([output.styles.bold(label), ...table(rows(values))])
+  const { orbitkv_shards: led, orbitkv_shards_total: all = led } = (values.server ?? {}) as Record<string, string>
+  if (led !== all && !json)
+    notes.line(`these figures cover the ${led} of ${all} shards that are led here; \`orbit cluster status\` shows all`)
   return exitCodes.ok.code
 }
 
