@@ -23,19 +23,40 @@ const packages = {
   'docker-compose': 'docker-compose=5.5.1',
 }
 
-const prefix = join(cacheFolder, 'conda')
+/** The versions of Redis besides Debian's 7.0. Each needs a folder of its own. */
+const redisPackages = { 6: 'redis-server=6.2.6', 8: 'redis-server=8.8.0' }
+
+const sharedPrefix = join(cacheFolder, 'conda')
+/** @param {number | string} major */
+const redisPrefix = (major) => join(cacheFolder, `conda-redis-${major}`)
 
 /**
  * The path of a program, or undefined if it is not installed.
  * @param {keyof typeof packages} program
  */
 export function condaProgram(program) {
+  return installedIn(sharedPrefix, program)
+}
+
+/**
+ * The path of another version of redis-server, or undefined if it is not installed.
+ * @param {keyof typeof redisPackages} major
+ */
+export function condaRedis(major) {
+  return installedIn(redisPrefix(major), 'redis-server')
+}
+
+/** @param {string} prefix @param {string} program */
+function installedIn(prefix, program) {
   const path = join(prefix, 'bin', program)
   return existsSync(path) ? path : undefined
 }
 
-/** Installs the missing programs, or says which tests will be skipped. */
-function installCondaPackages() {
+/**
+ * Installs the missing programs, or says which tests will be skipped.
+ * @param {string} prefix @param {Record<string, string>} packages
+ */
+function installCondaPackages(prefix, packages) {
   const missing = Object.entries(packages)
     .filter(([program]) => !existsSync(join(prefix, 'bin', program)))
     .map(([, name]) => name)
@@ -54,4 +75,8 @@ function installCondaPackages() {
   if (status !== 0) console.log(`setup: micromamba failed (exit code ${status}); ${skipped}`)
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) installCondaPackages()
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  installCondaPackages(sharedPrefix, packages)
+  for (const [major, name] of Object.entries(redisPackages))
+    installCondaPackages(redisPrefix(major), { 'redis-server': name })
+}

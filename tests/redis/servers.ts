@@ -76,12 +76,12 @@ export interface RealRedis {
 }
 
 /** Starts a Redis without persistence on a free port, with extra arguments. */
-export async function startRealRedis(further: readonly string[] = []): Promise<RealRedis> {
+export async function startRealRedis(further: readonly string[] = [], program = 'redis-server'): Promise<RealRedis> {
   const port = await freePort()
   const folder = mkdtempSync(join(tmpdir(), 'orbit-real-redis-'))
   const args = ['--port', String(port), '--save', '', '--appendonly', 'no', '--dir', folder, '--bind', '127.0.0.1']
-  const server = new TestProcess(['redis-server', ...args, ...further])
-  const [, version] = await server.says(/Redis version=([\d.]+).*Ready to accept connections/s)
+  const server = new TestProcess([program, ...args, ...further])
+  const [, version] = await server.says(/(?:Redis|Valkey) version=([\d.]+).*Ready to accept connections/s)
   return {
     port,
     version,

@@ -7,6 +7,7 @@
  * and counts as SIGTERM. Only a command that asks for it handles SIGHUP.
  */
 
+import { fstatSync } from 'node:fs'
 import { isatty } from 'node:tty'
 import type { OrbitError } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
@@ -28,6 +29,8 @@ export class Interrupts {
   readonly #forwarded: Record<InterruptKind, number> = { SIGINT: 0, SIGTERM: 0 }
   #first: InterruptKind | undefined
   #source: SignalSource | undefined
+  #isDetached = false
+  #hasOutlivedHangup = false
   /** What a command must undo outside this process even at the second interrupt. It gets a second for that. */
   beforeStoppingNow: (() => Promise<void>) | undefined
   /** Whether the terminal or the launcher has gone, which nobody may have intended. */
@@ -74,8 +77,22 @@ export class Interrupts {
 
   /** Calls `reload` for each SIGHUP. One that comes because the terminal has closed counts as SIGTERM instead. */
   onHangup(reload: () => void): void {
+    if (this.#isDetached) return
     const terminals = [0, 1, 2].filter((fd) => isatty(fd))
     this.#source?.on('SIGHUP', () => (terminals.every((fd) => isatty(fd)) ? reload() : this.abandon()))
+  }
+
+  /**
+   * Lets a command under nohup go on after a logout. Node undoes what nohup does to SIGHUP, so the sign is the one that
+   * remains: no stream is a terminal, and the output goes to files.
+   */
+  outliveLogout(): void {
+    const isFile = (fd: number): boolean => fstatSync(fd).isFile() || fstatSync(fd).isCharacterDevice()
+    this.#isDetached = ![0, 1, 2].some((fd) => isatty(fd)) && isFile(1) && isFile(2)
+    if (!this.#isDetached) return
+    this.#source?.on('SIGHUP', () => {
+      this.#hasOutlivedHangup = true
+    })
   }
 
   /** Tells the launcher to stop ignoring SIGHUP. */
@@ -85,6 +102,8 @@ export class Interrupts {
 
   /** Notes that the parent or the terminal has gone, and stops. */
   abandon(): void {
+    // The logout has also ended npx or the launcher.
+    if (this.#hasOutlivedHangup) return
     this.isAbandoned = true
     this.stop()
   }

@@ -23,6 +23,12 @@ export interface CollectionPair {
   readonly clock: Clock
 }
 
+/**
+ * What a stream of Redis 8 has and its copy lacks: pending entries that XNACK has left without a consumer, or the IDs by
+ * which XADD recognizes a repeated message.
+ */
+export type StreamGap = 'handedBack' | 'idempotency'
+
 export interface CollectionOutcome {
   readonly hasChanged: boolean
   /** Whether the target's key was deleted and recreated, which clears its expiry. */
@@ -31,6 +37,7 @@ export interface CollectionOutcome {
   readonly problem?: string
   /** The pending entries of a stream that were not copied, because their stream entries are deleted. */
   readonly pendingLeftOut?: number
+  readonly gaps?: readonly StreamGap[]
 }
 
 /** The function that synchronizes each collection type, keyed by the reply to TYPE. */

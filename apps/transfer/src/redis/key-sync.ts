@@ -9,7 +9,7 @@
 import { assert, MiB } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { keyProblem, valueProblem } from '../limits.ts'
-import { collectionTypes } from './collections.ts'
+import { collectionTypes, type StreamGap } from './collections.ts'
 import { type RedisConnection, ReplyError } from './connection.ts'
 import type { RedisSource } from './source.ts'
 
@@ -18,7 +18,11 @@ import type { RedisSource } from './source.ts'
  * differs, but another client has written it. A removed one was copied, and the target has since deleted or evicted it.
  */
 export type Outcome =
-  | { readonly is: 'equal' | 'stored' | 'changed'; readonly pendingLeftOut?: number | undefined }
+  | {
+      readonly is: 'equal' | 'stored' | 'changed'
+      readonly pendingLeftOut?: number | undefined
+      readonly gaps?: readonly StreamGap[] | undefined
+    }
   | { readonly is: 'deleted' | 'expired' | 'absent' | 'foreign' | 'removed' }
   | { readonly is: 'refused'; readonly problem: string }
 
@@ -30,6 +34,8 @@ const triesMax = 5
 const argumentBytesMax = 64 * MiB
 /** Values of at least this size are held in memory one at a time. */
 const largeBytes = 1 * MiB
+/** The expiry that Redis reports for a key that does not exist. */
+const absent = -2
 
 /**
  * A key's type and expiry in the source and the target (`own`). Expiry is Unix time in milliseconds, or negative for
@@ -51,6 +57,7 @@ interface KeyState {
   ownExpiresAt: number
   hasChanged: boolean
   pendingLeftOut?: number | undefined
+  gaps?: readonly StreamGap[] | undefined
 }
 
 export class KeySync {
@@ -109,9 +116,9 @@ export class KeySync {
   async #sync(key: Uint8Array, { type, expiresAt, ownType, ownExpiresAt }: KeyMetadata): Promise<Outcome> {
     const isOwn = ownType !== 'none'
     const isExpired = expiresAt > 0 && expiresAt <= this.#clock.now()
-    if (type === 'none' || isExpired) {
+    if (type === 'none' || expiresAt === absent || isExpired) {
       if (isOwn) await this.#target.call('DEL', key)
-      if (isExpired) return { is: 'expired' }
+      if (isExpired || this.#isDue(ownExpiresAt) || (isOwn && ownExpiresAt === absent)) return { is: 'expired' }
       return { is: isOwn ? 'deleted' : 'absent' }
     }
     const isCollection = Object.hasOwn(collectionTypes, type)
@@ -128,9 +135,18 @@ export class KeySync {
     const refused = isCollection ? await this.#collection(type, state) : await this.#string(state)
     if (refused !== undefined) return this.#refuse(key, refused)
     await this.#syncExpiry(state)
-    const { hasChanged, pendingLeftOut } = state
-    if (!hasChanged && existsInTarget === isOwn) return { is: 'equal', pendingLeftOut }
-    return { is: isOwn ? 'changed' : 'stored', pendingLeftOut }
+    const { hasChanged, pendingLeftOut, gaps } = state
+    if (!hasChanged && existsInTarget === isOwn) return { is: 'equal', pendingLeftOut, gaps }
+    if (this.#isDue(expiresAt) && (await this.#source.connection.number('EXISTS', key)) === 0) {
+      await this.#target.call('DEL', key)
+      return { is: 'expired' }
+    }
+    return { is: isOwn ? 'changed' : 'stored', pendingLeftOut, gaps }
+  }
+
+  /** Whether a key with this expiry may have expired in the source, which is then no sign of a writer. */
+  #isDue(expiresAt: number): boolean {
+    return expiresAt > 0 && expiresAt <= this.#clock.now() + ttlToleranceMs
   }
 
   /** Deletes the key from the target, so that no partial or stale value remains. */
@@ -186,6 +202,7 @@ export class KeySync {
       isRecreated = false,
       problem,
       pendingLeftOut,
+      gaps,
     } = await sync({
       source: this.#source.connection,
       target: this.#target,
@@ -196,6 +213,7 @@ export class KeySync {
     })
     state.hasChanged = hasChanged
     state.pendingLeftOut = pendingLeftOut
+    state.gaps = gaps
     if (isRecreated) state.ownExpiresAt = -1
     return problem
   }

@@ -16,10 +16,10 @@ import { forEachConcurrently, second } from '@orbitkv/base'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
 import type { KeyFault } from '../folder-records.ts'
-import { otherDatabases } from '../not-exported.ts'
 import { isOwnKey } from '../targets/target.ts'
 import type { SourceAddress } from './address.ts'
-import type { RedisConnection } from './connection.ts'
+import type { StreamGap } from './collections.ts'
+import { type RedisConnection, ReplyError } from './connection.ts'
 import { GuardedSync } from './guarded-sync.ts'
 import { KeyEvents, readSetting, withAllEvents, writeSetting } from './key-events.ts'
 import { KeySync, type Outcome } from './key-sync.ts'
@@ -27,6 +27,7 @@ import type { Ledger } from './ledger.ts'
 import { type DeferredKey, PageSync, type SyncedKey } from './page-sync.ts'
 import { openConnection, type RedisSource, sourceError } from './source.ts'
 import { SourceLink } from './source-link.ts'
+import { emptySurvey, type SourceSurvey, surveySource } from './source-survey.ts'
 
 const keysAtOnce = 128
 const pageKeys = '4096'
@@ -100,14 +101,12 @@ export interface Comparison {
   readonly removed: number
   /** Pending entries of deleted stream entries, which are not copied. */
   readonly pendingLeftOut: number
+  /** The number of streams that the target cannot hold exactly, by the reason. */
+  readonly streamGaps: Readonly<Record<StreamGap, number>>
 }
 
-export interface MirrorResult {
+export interface MirrorResult extends SourceSurvey {
   readonly finished: boolean
-  /** The source's databases that are not copied. */
-  readonly otherDatabases: readonly string[]
-  /** Hashes that have fields with an expiry, which is not copied. */
-  readonly expiringHashes: number
   /** Keys copied, including those of earlier runs. */
   readonly records: number
   /** Keys copied again because they changed during the follow phase. */
@@ -129,8 +128,7 @@ export class Mirror {
   #isCopied: boolean
   #records: number
   #followed = 0
-  #otherDatabases: readonly string[] = []
-  #expiringHashes = 0
+  #survey = emptySurvey
   #events: KeyEvents | undefined
   /** The source's original `notify-keyspace-events`, to restore on close; undefined if there is nothing to restore. */
   #settingBefore: string | undefined
@@ -182,8 +180,7 @@ export class Mirror {
       followed: this.#followed,
       followedBy: undefined,
       comparison,
-      otherDatabases: this.#otherDatabases,
-      expiringHashes: this.#expiringHashes,
+      ...this.#survey,
     }
   }
 
@@ -292,7 +289,7 @@ export class Mirror {
         await this.#drain(() => signal.aborted)
         stage.update(this.#followed)
         await this.#untilWoken()
-        if (how === 'comparisons' && !signal.aborted)
+        if (this.#events === undefined && !this.#hasMissedEvents && !signal.aborted)
           this.#followed += (await this.#compare(() => signal.aborted))?.repaired ?? 0
       }
       return how
@@ -320,7 +317,9 @@ export class Mirror {
       } catch (error) {
         // If the source is down, this marks the command connection as lost too, and both are reopened.
         await connection.call('PING')
-        throw error
+        // Since Redis 7, a new user has no channels.
+        if (!(error instanceof ReplyError) || !/^NOPERM .*\bchannels?\b/.test(error.message)) throw error
+        await this.restoreSource()
       }
     })
   }
@@ -437,12 +436,12 @@ export class Mirror {
   async #compare(isStopped: () => boolean): Promise<Comparison | undefined> {
     const { view, address, stageBegins } = this.#options
     await stageBegins()
-    const keyspace = await this.#link.use(({ connection }) => connection.text('INFO', 'keyspace'))
-    this.#otherDatabases = otherDatabases(keyspace, address.database)
-    this.#expiringHashes = Number(new RegExp(`^db${address.database}:.*subexpiry=(\\d+)`, 'm').exec(keyspace)?.[1] ?? 0)
+    const survey = () => this.#link.use(({ connection }) => surveySource(connection, address.database))
+    const before = await survey()
     const total = await this.#link.use(({ connection }) => connection.number('DBSIZE'))
     const stage = view.stage(`comparing ${address.url}`, 'keys', 2 * total)
     const counts = { repaired: 0, refused: 0, expired: 0, foreign: 0, removed: 0, pendingLeftOut: 0 }
+    const streamGaps = { handedBack: 0, idempotency: 0 }
     let foreignKey: Uint8Array | undefined
     let removedKey: Uint8Array | undefined
     let stored = 0
@@ -455,6 +454,7 @@ export class Mirror {
         if (isRepaired(outcome)) counts.repaired++
         if (outcome.is === 'stored') stored++
         if ('pendingLeftOut' in outcome) counts.pendingLeftOut += outcome.pendingLeftOut ?? 0
+        if ('gaps' in outcome) for (const gap of outcome.gaps ?? []) streamGaps[gap]++
         const { is } = outcome
         if (is === 'refused' || is === 'expired' || is === 'foreign' || is === 'removed') counts[is]++
       }
@@ -494,7 +494,10 @@ export class Mirror {
         counts.repaired -= stored
         counts.removed += stored
       }
-      return { verified, ...counts, foreignKey, removedKey }
+      // A replica that has only just regained its link was compared in its old state.
+      const after = await survey()
+      this.#survey = { ...after, lostPrimary: after.lostPrimary ?? before.lostPrimary }
+      return { verified, ...counts, streamGaps, foreignKey, removedKey }
     } finally {
       stage.finish()
     }

@@ -2,7 +2,7 @@
 
 import type { Clock } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
-import { answerError, RespClient } from '../targets/resp.ts'
+import { answerError, infoField, RespClient } from '../targets/resp.ts'
 import type { SourceAddress } from './address.ts'
 import { RedisConnection, ReplyError } from './connection.ts'
 
@@ -27,14 +27,14 @@ export async function connectSource(address: SourceAddress, clock: Clock): Promi
   const connection = await openConnection(address, clock)
   try {
     const info = await connection.text('INFO', 'default')
-    const infoField = (name: string) => new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? ''
-    if (infoField('redis_mode') === 'cluster' || infoField('cluster_enabled') === '1')
+    const field = (name: string): string => infoField(info, name) ?? ''
+    if (field('redis_mode') === 'cluster' || field('cluster_enabled') === '1')
       throw cliErrors.source_cluster({ source: address.url })
-    const hasExpireTime = Number.parseInt(infoField('redis_version'), 10) >= 7
+    const hasExpireTime = Number.parseInt(field('redis_version'), 10) >= 7
     const database = new RegExp(`^db${address.database}:.*\\bexpires=0\\b`, 'm')
     const counts = !/^(orbitkv|dragonfly|garnet|kvrocks)_version:/m.test(info)
     const hasExpiring = async () => !counts || !database.test(await connection.text('INFO', 'keyspace'))
-    return { connection, runId: infoField('run_id'), hasExpireTime, hasExpiring }
+    return { connection, runId: field('run_id'), hasExpireTime, hasExpiring }
   } catch (error) {
     await connection.close()
     throw sourceError(address, error)

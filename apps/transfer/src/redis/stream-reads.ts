@@ -15,6 +15,8 @@ export type StreamId = bigint
 const sequenceBits = 64n
 const idMax = (1n << 128n) - 1n
 const pageEntries = '512'
+/** The delivery time given to an entry that XNACK has handed back. It is so early that any consumer can claim the entry. */
+const handedBackAt = Date.UTC(1971, 0)
 
 export interface StreamEntry {
   readonly id: StreamId
@@ -28,6 +30,8 @@ export interface StreamState {
   readonly lastId: StreamId
   readonly entriesAdded: number | undefined
   readonly maxDeletedId: StreamId | undefined
+  /** Whether the server remembers idempotency IDs of the stream's producers. */
+  readonly hasIdempotencyIds: boolean
 }
 
 export interface Group {
@@ -43,6 +47,8 @@ export interface Pending {
   /** The time of the last delivery, in Unix milliseconds on this process's clock. */
   readonly deliveredAt: number
   readonly deliveries: number
+  /** Whether XNACK has released the entry. Its consumer's name is then empty. */
+  readonly isHandedBack: boolean
 }
 
 export function formatId(id: StreamId): string {
@@ -77,6 +83,7 @@ export class StreamReader {
       lastId: this.#id(info.get('last-generated-id')),
       entriesAdded: this.#numberOrNone(info.get('entries-added')),
       maxDeletedId: deleted === undefined ? undefined : this.#id(deleted),
+      hasIdempotencyIds: (this.#numberOrNone(info.get('iids-tracked')) ?? 0) > 0,
     }
   }
 
@@ -118,11 +125,14 @@ export class StreamReader {
       const now = this.#clock.now()
       const pendings = page.map((item) => {
         const [id, consumer, idleMs, deliveries] = this.#items(item)
+        const isHandedBack = this.#number(idleMs) < 0 && this.#bytes(consumer).length === 0
         return {
           id: this.#id(id),
           consumer: this.#bytes(consumer),
-          deliveredAt: now - this.#number(idleMs),
-          deliveries: this.#number(deliveries),
+          deliveredAt: isHandedBack ? handedBackAt : now - this.#number(idleMs),
+          // XNACK FATAL sets the largest 64-bit integer.
+          deliveries: Math.min(this.#number(deliveries), Number.MAX_SAFE_INTEGER),
+          isHandedBack,
         }
       })
       const last = pendings.at(-1)

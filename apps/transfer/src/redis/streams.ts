@@ -11,7 +11,7 @@ import { assert, KiB } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { valueProblem } from '../limits.ts'
 import type { Argument } from '../targets/resp.ts'
-import type { CollectionOutcome, CollectionPair } from './collections.ts'
+import type { CollectionOutcome, CollectionPair, StreamGap } from './collections.ts'
 import { type RedisConnection, ReplyError } from './connection.ts'
 import { formatId, type Group, type Pending, type StreamEntry, type StreamId, StreamReader } from './stream-reads.ts'
 
@@ -50,6 +50,7 @@ class StreamPair {
   #lastRead: StreamId = 0n
   #hasChanged = false
   #pendingLeftOut = 0
+  readonly #gaps = new Set<StreamGap>()
 
   constructor({ source, target, key, clock, elementBytesMax }: CollectionPair, existsInTarget: boolean) {
     this.#key = key
@@ -70,7 +71,7 @@ class StreamPair {
     const state = await this.#state()
     if (state === 'conflict') return undefined
     if (state === 'set') await this.#groups()
-    return { hasChanged: this.#hasChanged, pendingLeftOut: this.#pendingLeftOut }
+    return { hasChanged: this.#hasChanged, pendingLeftOut: this.#pendingLeftOut, gaps: [...this.#gaps] }
   }
 
   /**
@@ -127,6 +128,7 @@ class StreamPair {
     }
     const theirs = await this.#theirs.state()
     if (theirs === undefined || own === undefined) return this.#sourceChanged()
+    if (theirs.hasIdempotencyIds) this.#gaps.add('idempotency')
     const { lastId, entriesAdded = own.entriesAdded ?? 0, maxDeletedId = own.maxDeletedId ?? 0n } = theirs
     if (lastId < this.#lastRead || entriesAdded < own.length) return this.#sourceChanged()
     if (lastId === own.lastId && entriesAdded === own.entriesAdded && maxDeletedId === own.maxDeletedId) return 'set'
@@ -167,7 +169,8 @@ class StreamPair {
   async #consumers({ name }: Group, existsInTarget: boolean): Promise<void> {
     const consumers = await this.#theirs.consumers(name)
     const ownConsumers = existsInTarget ? await this.#own.consumers(name) : []
-    const wanted = new Set(consumers.map(textOf))
+    // In the target, a consumer with an empty name holds the entries that XNACK has handed back.
+    const wanted = new Set(['', ...consumers.map(textOf)])
     const own = new Set(ownConsumers.map(textOf))
     for (const consumer of ownConsumers)
       if (!wanted.has(textOf(consumer))) await this.#write(['XGROUP', 'DELCONSUMER', this.#key, name, consumer])
@@ -180,6 +183,7 @@ class StreamPair {
   async #pendings({ name }: Group, existsInTarget: boolean): Promise<void> {
     const pairs = merged(this.#theirs.pendings(name), existsInTarget ? this.#own.pendings(name) : nothing())
     for await (const { theirs, own } of pairs) {
+      if (theirs?.isHandedBack) this.#gaps.add('handedBack')
       if (theirs === undefined) {
         if (own !== undefined) await this.#write(['XACK', this.#key, name, formatId(own.id)])
       } else if (own === undefined || !isSamePending(theirs, own)) await this.#claim(name, theirs, own !== undefined)

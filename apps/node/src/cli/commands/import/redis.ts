@@ -31,6 +31,8 @@ interface RedisSummary extends ImportSummary {
   readonly followed_by: 'events' | 'comparisons' | null
 }
 
+const besidesKeysLabel = 'not imported, since only keys are: '
+
 export async function importRedis(context: Context): Promise<number> {
   const { args, env, notes, output, json, interrupts } = context
   const address = {
@@ -41,10 +43,10 @@ export async function importRedis(context: Context): Promise<number> {
     notes.line(
       `this command ignores ?db=${other}, and copies database ${address.database}; for the other, end the URL with /${other}`,
     )
-  const summary = await withRedisTarget(context, (target) => importInto(context, address, target))
+  const { isCutOff, ...summary } = await withRedisTarget(context, (target) => importInto(context, address, target))
   const { finished, mended, records, file } = summary
   if (json) await output.json(summary)
-  else if (finished) await output.lines(redisLines(summary))
+  else if (finished) await output.lines(redisLines(summary, isCutOff))
   if (!finished) {
     throw stoppedError(interrupts, `${counted(records, 'key')} of ${file} imported; run the same command to continue`)
   }
@@ -55,7 +57,11 @@ export async function importRedis(context: Context): Promise<number> {
   return exitCodes.ok.code
 }
 
-async function importInto(context: Context, address: SourceAddress, target: RedisTarget): Promise<RedisSummary> {
+async function importInto(
+  context: Context,
+  address: SourceAddress,
+  target: RedisTarget,
+): Promise<RedisSummary & { readonly isCutOff: boolean }> {
   const { args, clock, interrupts } = context
   const startedAt = clock.monotonic()
   const record = await openRecord(context, address.url, target)
@@ -105,6 +111,9 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
   }
   const { finished, comparison } = result
   const notes = omissionsOf(result)
+  const { lostPrimary } = result
+  if (lostPrimary !== undefined)
+    notes.push(`${address.url} is a replica without a link to its primary ${lostPrimary}, so it may lack later writes`)
   if (!finished) await record.keep()
   else if (comparison?.repaired === 0) await record.remove()
   else if (args.on('follow')) await record.keep()
@@ -127,6 +136,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     mended,
     followed: result.followed,
     followed_by: result.followedBy ?? null,
+    isCutOff: lostPrimary !== undefined,
     seconds: Math.round(clock.monotonic() - startedAt) / 1000,
   }
 }
@@ -153,9 +163,16 @@ async function mayHaveEvicted({ connection }: RedisTarget, isResumed: boolean): 
   return /^evicted_keys:[1-9]/m.test(info) || (isResumed && isCache)
 }
 
-function omissionsOf({ otherDatabases, expiringHashes, comparison }: MirrorResult): string[] {
+function omissionsOf({ otherDatabases, expiringHashes, besidesKeys, comparison }: MirrorResult): string[] {
   const { removed = 0, pendingLeftOut = 0 } = comparison ?? {}
+  const { handedBack = 0, idempotency = 0 } = comparison?.streamGaps ?? {}
   const notes = otherDatabases.map((keys) => `not imported: ${keys}`)
+  for (const part of besidesKeys) notes.push(`${besidesKeysLabel}${part}`)
+  if (handedBack > 0)
+    notes.push(
+      `in ${counted(handedBack, 'stream')}, the messages that XNACK handed back now belong to a consumer with an empty name; XAUTOCLAIM takes them`,
+    )
+  if (idempotency > 0) notes.push(`not imported: the idempotency IDs of ${counted(idempotency, 'stream')}`)
   if (pendingLeftOut > 0)
     notes.push(`not imported: the pending state of ${counted(pendingLeftOut, 'deleted stream message')}`)
   if (expiringHashes > 0) notes.push(`not imported: the expiry of hash fields in ${counted(expiringHashes, 'key')}`)
@@ -212,18 +229,19 @@ function viewOf({ progress: surface, notes, clock, json }: Context): MirrorView 
   }
 }
 
-function redisLines(summary: RedisSummary): string[] {
+function redisLines(summary: RedisSummary, isCutOff: boolean): string[] {
   const { file, target, verified, mended, followed, followed_by } = summary
   const lines = summaryLines(summary, 'key')
   if (followed_by !== null) lines.push(`${counted(followed, 'change')} followed by ${followed_by}`)
   const exception =
-    summary.rejected > 0 || summary.notes.some((note) => !/ in database \d+$/.test(note))
+    summary.rejected > 0 ||
+    summary.notes.some((note) => !/ in database \d+$/.test(note) && !note.startsWith(besidesKeysLabel))
       ? ', except as noted above'
       : ''
-  lines.push(
-    mended === 0
-      ? `verified: ${counted(verified, 'key')} compared, ${file} and ${target} are equal${exception}`
-      : `${counted(verified, 'key')} compared, of which ${thousands(mended)} differed and were copied again`,
-  )
+  const compared = `${counted(verified, 'key')} compared`
+  if (mended > 0) lines.push(`${compared}, of which ${thousands(mended)} differed and were copied again`)
+  else if (isCutOff)
+    lines.push(`${compared} with the replica only; if its primary still runs, import that with --replace`)
+  else lines.push(`verified: ${compared}, ${file} and ${target} are equal${exception}`)
   return lines
 }
