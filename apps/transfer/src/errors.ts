@@ -12,11 +12,11 @@ export const cliErrors = defineErrors('cli', {
   bad_url: { retry: 'no', text: 'invalid URL {url}: {fault}; expected redis://HOST:PORT' },
   no_key_column: {
     retry: 'no',
-    text: '{file} has no column {column}; its columns are {columns}: check --key, --value, --delimiter and --header-line',
+    text: '{file} has no column {column}; its columns are {columns}: check --key, --value, --delimiter and --header-line; for a file without a header, pass --columns',
   },
   key_needed: {
     retry: 'no',
-    text: '{file} has no columns key and value; name the key with --key COLUMN (columns: {columns})',
+    text: '{file} has no columns key and value; name the key with --key COLUMN (columns: {columns}); for a file without a header, pass --columns',
   },
   unknown_format: {
     retry: 'no',

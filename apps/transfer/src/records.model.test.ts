@@ -103,6 +103,11 @@ test('one misquoted cell in a long list leaves the rows before a distant quote a
   assert.equal((await read(fileOf(['"Best"seller mug', 'Pipe 3"', 'Pipe 4"']), 7)).rejectedLines, 1)
 })
 
+test('a damaged cell whose quotes have paired up ends before the next misquoted row', async () => {
+  const { keys } = await read(fileOf(['"a "b\ncell,c" d"', 'plain', '"a "b" c"', '24"']), 7)
+  assert.deepEqual(keys.slice(opening), [`${opening + 1}`, `${opening + 3}`])
+})
+
 test('a long damaged cell is one record, although some of its lines fit the header', async () => {
   const prose = 'cell,a\ncell,b\nno comma\n\n'.repeat(30)
   for (const start of ['"a "b" c', '"<a href="x">', '"a ("b', '"a \\"b\\" c']) {

@@ -9,8 +9,10 @@ import type { Hash } from 'node:crypto'
 import { KiB } from '@orbitkv/base'
 import { counted } from '@orbitkv/base/text'
 import { cliErrors } from './errors.ts'
+import { looksNumeric, NumericColumns } from './formats/column-types.ts'
 import { CsvParser } from './formats/csv.ts'
 import { csvDialect, type DialectFlags, findColumn, isBlankRow, jsonLayout, newlineOf } from './formats/dialect.ts'
+import { nestedArrayPath } from './formats/json-path.ts'
 import { JsonStreamParser } from './formats/json-stream.ts'
 import {
   csvMapping,
@@ -20,6 +22,7 @@ import {
   type MappingFlags,
   ndjsonMapping,
   sizeFault,
+  untypedColumns,
   wantedColumns,
   widthTest,
 } from './formats/mapping.ts'
@@ -41,6 +44,7 @@ export type Format = 'csv' | 'ndjson'
 /** The dialect is detected from this many bytes or lines, whichever limit is reached first. */
 const sampleBytes = 64 * KiB
 const sampleLines = 50
+const usualAdvice = 'correct it, or skip such records with --on-error skip'
 
 export type RecordFault = Problem
 
@@ -76,6 +80,8 @@ export interface RecordReaderOptions extends DialectFlags {
   readonly file: string
   readonly format: Format
   readonly mapping: MappingFlags
+  /** The path of the JSON array that holds the records, if it is nested. */
+  readonly arrayPath?: string | undefined
   readonly valueBytesMax: number | undefined
   /** For a typed keyspace: returns the key to store, or why the record is rejected. */
   readonly fitKey?: ((key: Uint8Array, isEncoded: boolean) => Uint8Array | string) | undefined
@@ -87,6 +93,9 @@ export class RecordReader {
   readonly #window: Window
   readonly #blocks: AsyncIterator<Uint8Array>
   readonly #tally: Tally
+  /** The first rejected record with a backslash before a quote. */
+  #escapeLine: number | undefined
+  #isFirstRejected = false
   #last: Pick<Problem, 'line' | 'raw'> = { line: 1, raw: new Uint8Array(0) }
 
   private constructor(
@@ -138,16 +147,23 @@ export class RecordReader {
 
   /** Notes for the user about the detected dialect and omitted columns. */
   get notes(): string[] {
-    const { unused, doubtfulLine, strayLine } = this.#lines
+    const { unused, doubtfulLine, strayLine, nestedArray, numbers } = this.#lines
+    const escapeLine = this.#escapeLine ?? this.#lines.escapeLine
     const notes = [...this.#lines.notes]
     if (doubtfulLine !== undefined)
       notes.push(`line ${doubtfulLine} suggests that the file has no quoting; if so, import it again with --no-quoting`)
     if (strayLine !== undefined)
       notes.push(
-        `line ${strayLine} may be the rest of an earlier cell, since its quote closes no field; if so, double the quotes in that cell`,
+        `line ${strayLine} may be the rest of an earlier cell, since its quote closes no field; if so, double the quotes in that cell, or pass --backslash-escapes if a backslash precedes them`,
       )
+    if (escapeLine !== undefined)
+      notes.push(
+        `line ${escapeLine} has a backslash before a quote; if it is an escape, import the file with --backslash-escapes`,
+      )
+    if (nestedArray !== undefined && (this.#isFirstRejected || this.#tally.records === 1))
+      notes.push(`if the records are nested in the array ${nestedArray}, import the file with --array ${nestedArray}`)
     if (unused.size > 0) notes.push(`--value leaves out ${[...unused].join(', ').slice(0, 1000)}`)
-    return notes
+    return [...notes, ...(numbers?.notes ?? [])]
   }
 
   /** Where the next record begins. */
@@ -166,7 +182,29 @@ export class RecordReader {
     const step = this.#step()
     if (step === undefined) return undefined
     this.#tally.records++
-    return 'problem' in step ? this.#counted(step) : step
+    return 'problem' in step ? this.#counted(this.#advised(step)) : step
+  }
+
+  /** Names the flag that may make a rejected record readable. */
+  #advised(fault: RecordFault): RecordFault {
+    const { format, hasBackslashEscapes } = this.#options
+    const { nestedArray } = this.#lines
+    const { problem, line, raw, advice = usualAdvice } = fault
+    if (
+      format === 'csv' &&
+      !hasBackslashEscapes &&
+      Buffer.from(raw.buffer, raw.byteOffset, raw.length).includes('\\"')
+    ) {
+      this.#escapeLine ??= line
+      return { ...fault, advice: `pass --backslash-escapes if a backslash escapes quotes; otherwise ${advice}` }
+    }
+    if (nestedArray === undefined || this.#tally.records > 1) return fault
+    this.#isFirstRejected = true
+    return {
+      ...fault,
+      problem: problem.startsWith('is not JSON') ? 'begins a JSON object that does not end on this line' : problem,
+      advice: `pass --array ${nestedArray} if the records are nested in that array; otherwise ${advice}`,
+    }
   }
 
   /** Describes the entry that `next` has just returned as a rejected record. */
@@ -212,7 +250,7 @@ export function recordError(file: string, { line, column, problem, advice }: Omi
     line,
     column,
     problem,
-    advice: advice ?? 'correct it, or skip such records with --on-error skip',
+    advice: advice ?? usualAdvice,
   })
 }
 
@@ -245,6 +283,9 @@ interface Findings {
   readonly hasEncodedKeys: boolean
   readonly notes: readonly string[]
   readonly unused: ReadonlySet<string>
+  /** The path of an array of objects in the first JSON record. */
+  readonly nestedArray?: string | undefined
+  readonly numbers?: NumericColumns
 }
 
 /** A parser with its mapping. */
@@ -252,6 +293,7 @@ interface BoundParser extends Findings {
   readonly line: number
   readonly doubtfulLine: number | undefined
   readonly strayLine: number | undefined
+  readonly escapeLine: number | undefined
   next(window: Window, number: number): Mapped | undefined
   /** Returns a parser with the same settings that resumes at `line`. Its input must start at a record boundary. */
   at(line: number): BoundParser
@@ -274,6 +316,9 @@ function bind<Record>(
     get strayLine() {
       return parser.strayLine
     },
+    get escapeLine() {
+      return parser.escapeLine
+    },
     next(window, number) {
       for (;;) {
         const parsed = parser.next(window)
@@ -281,8 +326,9 @@ function bind<Record>(
         const { record, line, raw } = parsed
         if (Array.isArray(record) && isBlankRow(record)) continue
         const mapped = mapping(record, number)
-        if (!('fault' in mapped)) return { entry: mapped, line, raw }
-        return { problem: mapped.fault, line, column: columnOf(record, mapped.field), raw }
+        if ('fault' in mapped) return { problem: mapped.fault, line, column: columnOf(record, mapped.field), raw }
+        if (Array.isArray(record)) findings.numbers?.observe(record)
+        return { entry: mapped, line, raw }
       }
     },
     at: (line) => bind(again(line), again, mapping, findings),
@@ -299,16 +345,16 @@ function sampleOf({ bytes, start }: Window): Buffer {
   return bytes.subarray(start, start + sampleBytes)
 }
 
-function openJson({ mapping, valueBytesMax = 0 }: RecordReaderOptions, window: Window): BoundParser {
+function openJson({ mapping, arrayPath, valueBytesMax = 0 }: RecordReaderOptions, window: Window): BoundParser {
   const sample = sampleOf(window)
   const newline = newlineOf(sample)
-  const layout = jsonLayout(sample)
+  const layout = arrayPath === undefined ? jsonLayout(sample) : 'array'
   // Each JSON value takes at least two bytes, so this limit admits every record that is small enough to store.
   const valuesMax = Math.max(jsonValuesMax, valueBytesMax / 2)
   const parser = (line: number, isResumed: boolean) =>
     layout === 'lines'
       ? new NdjsonParser(line, newline, valuesMax)
-      : new JsonStreamParser({ line, newline, valuesMax, isArray: layout === 'array', isResumed })
+      : new JsonStreamParser({ line, newline, valuesMax, isArray: layout === 'array', arrayPath, isResumed })
   const unused = new Set<string>()
   const hasEncodedKeys = (mapping.key ?? mapping.keyTemplate) === undefined
   return bind(parser(1, false), (line) => parser(line, true), ndjsonMapping(mapping, unused), {
@@ -316,6 +362,7 @@ function openJson({ mapping, valueBytesMax = 0 }: RecordReaderOptions, window: W
     notes: [],
     unused,
     hasEncodedKeys,
+    nestedArray: arrayPath === undefined ? nestedArrayPath(sample) : undefined,
   })
 }
 
@@ -324,7 +371,7 @@ async function openCsv(
   window: Window,
   blocks: AsyncIterator<Uint8Array>,
 ): Promise<BoundParser> {
-  const { file, mapping } = options
+  const { file, mapping, columns, hasBackslashEscapes } = options
   const isWhole = window.final && window.end - window.start <= sampleBytes
   const { delimiter, newline, headerLine } = csvDialect(sampleOf(window), isWhole, wantedColumns(mapping), options)
   for (let line = 1; line < headerLine && (window.start < window.end || !window.final); ) {
@@ -335,15 +382,18 @@ async function openCsv(
     else if (!window.final) await fill(window, blocks)
   }
   const quoting = options.hasNoQuoting ? 'none' : 'usual'
-  const parser = new CsvParser(delimiter, headerLine, newline, quoting)
-  let header = parser.next(window)
-  while (header === undefined && !window.final) {
+  const newParser = (line: number) => new CsvParser(delimiter, line, newline, quoting, hasBackslashEscapes)
+  const parser = newParser(headerLine)
+  const hasHeader = columns === undefined || options.headerLine !== undefined
+  let header = hasHeader ? parser.next(window) : undefined
+  while (hasHeader && header === undefined && !window.final) {
     await fill(window, blocks)
     header = parser.next(window)
   }
+  if (columns !== undefined) header = { record: columns, line: headerLine, raw: new Uint8Array(0) }
   const refuse = (problem: string, advice: string) =>
     recordError(file, { line: header?.line ?? 1, column: 1, problem, advice })
-  const otherHeader = 'correct the header, or name its line with --header-line'
+  const otherHeader = 'correct the header, or name its line with --header-line; for a file without one, pass --columns'
   if (header === undefined) throw refuse('there is no header line', 'add one that names the columns')
   if (isProblem(header)) throw recordError(file, { advice: otherHeader, ...header })
   // Without --value, the names are part of every value.
@@ -351,7 +401,7 @@ async function openCsv(
   if (tooLarge !== undefined) throw refuse(`the header is too large: ${tooLarge.fault}`, otherHeader)
   const fits = widthTest(header.record)
   parser.fits = fits
-  const parserAt = (line: number) => Object.assign(new CsvParser(delimiter, line, newline, quoting), { fits })
+  const parserAt = (line: number) => Object.assign(newParser(line), { fits })
   const seen = new Set<string>()
   for (const name of header.record.map((column) => column.trim())) {
     if (name !== '' && seen.has(name))
@@ -364,11 +414,16 @@ async function openCsv(
   if (extra !== undefined)
     throw refuse(`the column ${JSON.stringify(extra.slice(0, 60))} would be lost`, 'keep whole records with --key key')
   const notes: string[] = []
-  if (options.headerLine === undefined && headerLine > 1)
+  if (columns === undefined && header.record.some(looksNumeric))
+    notes.push(
+      `line ${header.line} was read as the header, but has a number; for a file without a header, pass --columns`,
+    )
+  if (columns === undefined && options.headerLine === undefined && headerLine > 1)
     notes.push(`skipped ${counted(headerLine - 1, 'line')} above the header; --header-line overrides this`)
   if (options.delimiter === undefined && delimiter !== ',')
     notes.push(`the delimiter is ${JSON.stringify(delimiter)}; --delimiter overrides this`)
   const hasEncodedKeys =
     (mapping.key ?? mapping.keyTemplate) === undefined && findColumn(header.record, 'encoding') >= 0
-  return bind(parser, parserAt, mapRow, { newline, notes, unused, hasEncodedKeys })
+  const numbers = new NumericColumns(header.record, untypedColumns(header.record, mapping))
+  return bind(parser, parserAt, mapRow, { newline, notes, unused, hasEncodedKeys, numbers })
 }

@@ -45,7 +45,7 @@ export const importCommand: Command = {
   name: 'import',
   summary: 'load a file, LevelDB, LMDB, Redis or etcd',
   description: [
-    'Files are CSV or TSV with a header, NDJSON or a JSON array, optionally gzipped. An exported file needs no flags. For any other, --key names the key columns and the value is the record as JSON. If keys repeat, the last record wins.',
+    'Files are CSV, TSV, NDJSON or a JSON array, optionally gzipped. An exported file needs no flags. For any other, --key names the key columns and the value is the record as JSON. If keys repeat, the last record wins.',
     'Run the same command again to resume an interrupted import. See docs/operating/moving.md for each source.',
   ],
   operands: [
@@ -74,6 +74,29 @@ export const importCommand: Command = {
     },
     { name: 'exact-keys', kind: 'switch', help: 'Keep the spaces around a key, and accept an empty key.' },
     { name: 'no-quoting', kind: 'switch', help: 'Read every quote in a CSV or TSV file as text.' },
+    {
+      name: 'backslash-escapes',
+      kind: 'switch',
+      help: 'In a CSV or TSV file, a backslash escapes a quote, delimiter, line end or backslash.',
+    },
+    {
+      name: 'columns',
+      kind: 'text',
+      value: 'NAME[,NAME...]',
+      help: 'Column names for a CSV or TSV file without a header.',
+    },
+    {
+      name: 'types',
+      kind: 'text',
+      value: 'COLUMN:TYPE[,...]',
+      help: 'Types of CSV or TSV columns: string (the default), number, decimal-comma or boolean.',
+    },
+    {
+      name: 'array',
+      kind: 'text',
+      value: 'PATH',
+      help: 'Path of the nested JSON array that holds the records, such as data.items.',
+    },
     { name: 'separator', kind: 'text', value: 'TEXT', default: ':', help: 'Separator of the --key columns.' },
     {
       name: 'value',

@@ -4,12 +4,17 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { CsvParser, csvLine } from './csv.ts'
-import { isProblem, recordBytesMax, Window } from './window.ts'
+import { isProblem, lineFeed, recordBytesMax, Window } from './window.ts'
 
 /** Parses a text in blocks of `blockBytes`. An error is shown as `line:column problem [raw]`. */
-function parse(input: string | Uint8Array, blockBytes = 7, delimiter = ','): (readonly string[] | string)[] {
+function parse(
+  input: string | Uint8Array,
+  blockBytes = 7,
+  delimiter = ',',
+  hasEscapes = false,
+): (readonly string[] | string)[] {
   const bytes = typeof input === 'string' ? Buffer.from(input) : input
-  const parser = new CsvParser(delimiter)
+  const parser = new CsvParser(delimiter, 1, lineFeed, 'usual', hasEscapes)
   const window = new Window()
   const found: (readonly string[] | string)[] = []
   for (let position = 0; ; position += blockBytes) {
@@ -138,6 +143,20 @@ test(`records round-trip with any block size, seed ${seed}`, () => {
   fc.assert(
     fc.property(records, fc.integer({ min: 1, max: 40 }), (wanted, blockBytes) => {
       assert.deepEqual(parse(wanted.map(csvLine).join(''), blockBytes), wanted)
+    }),
+    { seed, numRuns: 500 },
+  )
+})
+
+test(`records with backslash escapes round-trip with any block size, seed ${seed}`, () => {
+  const text = fc.string({ unit: fc.constantFrom('"', '\\', ',', '\n', 'a', ' '), minLength: 1 })
+  const quoted = (cell: string) => `"${cell.replace(/["\\]/g, '\\$&')}"`
+  const bare = (cell: string) => cell.replace(/["\\,\n]/g, '\\$&')
+  const rows = fc.array(fc.array(text, { minLength: 1, maxLength: 3 }), { maxLength: 4 })
+  fc.assert(
+    fc.property(rows, fc.constantFrom(quoted, bare), fc.integer({ min: 1, max: 9 }), (wanted, write, blockBytes) => {
+      const file = wanted.map((row) => `${row.map(write).join()}\r\n`).join('')
+      assert.deepEqual(parse(file, blockBytes, ',', true), wanted)
     }),
     { seed, numRuns: 500 },
   )

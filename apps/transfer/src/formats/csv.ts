@@ -1,5 +1,5 @@
 /**
- * Reads and writes CSV (RFC 4180). By default, a quote inside an unquoted field is text.
+ * Reads and writes CSV (RFC 4180). By default, a quote inside an unquoted field is text, and a backslash escapes nothing.
  *
  * A malformed record is read to its end and reported as one problem, so that text inside its quotes never becomes a
  * record. A record over the size limit has no known end, which is fatal. Empty lines are skipped.
@@ -21,6 +21,7 @@ import {
 
 const carriageReturn = 0x0d
 const quote = 0x22
+const backslash = 0x5c
 const tab = 0x09
 const space = 0x20
 const fieldsMax = 65_536
@@ -48,6 +49,7 @@ export class CsvParser implements Parser<Fields> {
   readonly #delimiterByte: number
   readonly #newline: number
   readonly #quoting: Quoting
+  readonly #hasEscapes: boolean
   #line: number
   /** The unread input has no quote character before this file offset. Caching it saves a search on every line. */
   #noQuoteBefore = 0
@@ -55,17 +57,23 @@ export class CsvParser implements Parser<Fields> {
   doubtfulLine: number | undefined
   /** The first line with an unquoted field that ends with a quote, after quoted fields. It may be the rest of a cell. */
   strayLine: number | undefined
+  /** The first line with a backslash before a quote in an unquoted field, unless backslashes escape. */
+  escapeLine: number | undefined
   #hasQuoting = false
   /** Whether a record fits the header. Once this is set, a rejected record includes the rest of a damaged cell. */
   fits: ((record: Fields) => boolean) | undefined
 
-  /** `line` is the line number at the start of the window. `newline` is LF, which also covers CRLF, or CR. */
-  constructor(delimiter = ',', line = 1, newline = lineFeed, quoting: Quoting = 'usual') {
+  /**
+   * `line` is the line number at the start of the window. `newline` is LF, which also covers CRLF, or CR. With `hasEscapes`,
+   * a backslash makes text of a quote, delimiter, line end or backslash that follows it.
+   */
+  constructor(delimiter = ',', line = 1, newline = lineFeed, quoting: Quoting = 'usual', hasEscapes = false) {
     assert(delimiter.length === 1 && delimiter.charCodeAt(0) < 0x80, 'the delimiter is one ASCII character')
     this.#delimiter = delimiter
     this.#delimiterByte = delimiter.charCodeAt(0)
     this.#newline = newline
     this.#quoting = quoting
+    this.#hasEscapes = hasEscapes
     this.#line = line
   }
 
@@ -78,6 +86,8 @@ export class CsvParser implements Parser<Fields> {
       const lineEnd = window.find(this.#newline, window.start)
       if (lineEnd === window.end && !window.final) return this.#needMore(window)
       if (this.#quoting !== 'none' && this.#quoteBefore(window, lineEnd)) return this.#quoted(window)
+      if (this.#hasEscapes && window.bytes.subarray(window.start, lineEnd).includes(backslash))
+        return this.#quoted(window)
       const line = this.#line++
       const raw = take(window, lineEnd)
       if (raw.length === 0) continue
@@ -88,10 +98,11 @@ export class CsvParser implements Parser<Fields> {
     return undefined
   }
 
-  /** Reads a record with a quote in its first line, field by field. */
+  /** Reads a record with a quote or an escape in its first line, field by field. */
   #quoted(window: Window): Parsed<Fields> | undefined {
     const { bytes, start, end } = window
     const isTsv = this.#delimiterByte === tab
+    const hasQuotes = this.#quoting !== 'none'
     const record: string[] = []
     let failure: (Cause & { at: number }) | undefined
     let hasQuotedField = false
@@ -99,21 +110,22 @@ export class CsvParser implements Parser<Fields> {
     let at = start
     for (; ; at++) {
       const fieldStart = at
-      const isQuoted = bytes[at] === quote && !this.#startsWithQuotation(window, at)
+      const isQuoted = hasQuotes && bytes[at] === quote && !this.#startsWithQuotation(window, at)
       if (isQuoted) {
         hasQuotedField = true
-        at = closingQuote(bytes, at) + 1
+        at = closingQuote(bytes, at, this.#hasEscapes) + 1
         if (at > end) failure ??= { at: fieldStart, ...unclosedQuote }
         at = Math.min(at, end)
       }
       const bareStart = at
       for (let isBlank = true; at < end && bytes[at] !== this.#delimiterByte && bytes[at] !== this.#newline; at++) {
         // A quote after nothing but spaces may be meant to open a quoted field.
-        if (bytes[at] === quote && !isQuoted && !isTsv && (isBlank || this.#quoting === 'strict')) {
+        if (bytes[at] === quote && hasQuotes && !isQuoted && !isTsv && (isBlank || this.#quoting === 'strict')) {
           failure ??= { at, ...strayQuote }
           hasStrayQuote = true
         }
         isBlank &&= bytes[at] === space || bytes[at] === tab
+        if (this.#hasEscapes) at += this.#escapedBytes(bytes, at)
       }
       if (at === end && !window.final) return this.#needMore(window)
       const isLast = bytes[at] !== this.#delimiterByte
@@ -121,14 +133,15 @@ export class CsvParser implements Parser<Fields> {
       if (isQuoted && bareEnd > bareStart) failure ??= { at: bareStart, ...textAfterQuote }
       if (record.length === fieldsMax) failure ??= { at: start, ...tooManyFields }
       if (failure === undefined) {
-        const field = isQuoted
-          ? undoubled(bytes.subarray(fieldStart + 1, bareStart - 1))
-          : bytes.subarray(fieldStart, bareEnd)
+        const written = isQuoted ? bytes.subarray(fieldStart + 1, bareStart - 1) : bytes.subarray(fieldStart, bareEnd)
+        const field = this.#hasEscapes ? this.#unescaped(written, isQuoted) : isQuoted ? undoubled(written) : written
         const isDoubtful =
           isTsv && (isQuoted ? field.includes(tab) && field.includes(this.#newline) : field[0] === quote)
-        if (isDoubtful) this.doubtfulLine ??= this.#line
-        if (this.#hasQuoting && !isQuoted && field.at(-1) === quote) this.strayLine ??= this.#line
+        if (isDoubtful && hasQuotes) this.doubtfulLine ??= this.#line
+        const isEscaped = this.#hasEscapes && written.at(-2) === backslash
+        if (this.#hasQuoting && !isQuoted && field.at(-1) === quote && !isEscaped) this.strayLine ??= this.#line
         const text = exactText(field)
+        if (!isQuoted && !this.#hasEscapes && text?.includes('\\"')) this.escapeLine ??= this.#line
         if (text === undefined) failure = { at: fieldStart, ...notUtf8 }
         else record.push(text)
       }
@@ -151,11 +164,29 @@ export class CsvParser implements Parser<Fields> {
     return { ...cause, line: line + countBytes(before, this.#newline), column, raw }
   }
 
+  /** The number of bytes that a backslash at this index escapes. Before any other character, a backslash is text. */
+  #escapedBytes(bytes: Buffer, at: number): number {
+    if (bytes[at] !== backslash) return 0
+    const next = bytes[at + 1]
+    if (next === carriageReturn && bytes[at + 2] === lineFeed) return 2
+    return next === quote || next === backslash || next === this.#delimiterByte || next === this.#newline ? 1 : 0
+  }
+
+  #unescaped(field: Buffer, isQuoted: boolean): Buffer {
+    const copy = Buffer.allocUnsafe(field.length)
+    let length = 0
+    for (let at = 0; at < field.length; at++) {
+      if (this.#escapedBytes(field, at) > 0 || (isQuoted && field[at] === quote)) at++
+      copy[length++] = field[at]
+    }
+    return copy.subarray(0, length)
+  }
+
   /** Whether a field of TSV is text like `"Hello" again`. As a quoted field it would be malformed. */
   #startsWithQuotation(window: Window, at: number): boolean {
     if (this.#delimiterByte !== tab || this.#quoting === 'strict') return false
     const { bytes, end } = window
-    const after = closingQuote(bytes, at) + 1
+    const after = closingQuote(bytes, at, this.#hasEscapes) + 1
     const endsField = (byte: number): boolean => byte === tab || byte === lineFeed || byte === carriageReturn
     return after < end && !endsField(bytes[after]) && !bytes.subarray(at, after).some(endsField)
   }

@@ -39,7 +39,7 @@ export function damagedRecordEnd(window: Window, lineEnd: number, shape: RowShap
     const to = window.find(shape.newline, from)
     if (to === end && !final) return end - start > recordBytesMax ? recordEnd : undefined
     const line = new Quotes(bytes, from, shape).readTo(to)
-    if (line.hasQuotedField || (line.startsCell && line.isOpen)) break
+    if (line.hasQuotedField || (line.startsCell && (line.isOpen || !record.isOpen))) break
     if (line.closingAt >= 0) {
       recordEnd = to
       // An inch mark or the end of a quotation may close the cell too, but only if no later quote does.
@@ -117,7 +117,13 @@ function isDigit(byte: number): boolean {
 }
 
 /** The index of the quote that closes the one at `open`, or the end of the bytes. */
-export function closingQuote(bytes: Buffer, open: number): number {
+export function closingQuote(bytes: Buffer, open: number, hasEscapes = false): number {
+  if (hasEscapes) {
+    let at = open + 1
+    while (at < bytes.length && (bytes[at] !== quote || bytes[at + 1] === quote))
+      at += bytes[at] === quote || bytes[at] === backslash ? 2 : 1
+    return Math.min(at, bytes.length)
+  }
   let at = bytes.indexOf(quote, open + 1)
   while (at >= 0 && bytes[at + 1] === quote) at = bytes.indexOf(quote, at + 2)
   return at < 0 ? bytes.length : at

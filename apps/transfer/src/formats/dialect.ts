@@ -15,11 +15,15 @@ export interface DialectFlags {
   readonly headerLine: number | undefined
   /** Whether every quote is text. */
   readonly hasNoQuoting?: boolean
+  readonly hasBackslashEscapes?: boolean
+  /** The names of the columns. The file then has no header, unless `headerLine` names one to skip. */
+  readonly columns?: readonly string[] | undefined
 }
 
 export interface CsvDialect {
   readonly delimiter: string
   readonly newline: number
+  /** For a file without a header, the line of the first record. */
   readonly headerLine: number
 }
 
@@ -86,10 +90,18 @@ export function csvDialect(
   const firstLine = flags.headerLine ?? (declared === undefined ? 1 : 2)
   const tables = (given === undefined ? delimiters : [given]).map((delimiter) => ({
     delimiter,
-    rows: rowsOf(sample, isWhole, new CsvParser(delimiter, 1, newline, quoting)).filter(
+    rows: rowsOf(sample, isWhole, new CsvParser(delimiter, 1, newline, quoting, flags.hasBackslashEscapes)).filter(
       ({ line }) => line >= firstLine,
     ),
   }))
+  const { columns } = flags
+  if (columns !== undefined) {
+    const fitting = (rows: readonly Row[]): number => rows.filter(({ cells }) => cells.length === columns.length).length
+    const [best] = tables.sort((a, b) => fitting(b.rows) - fitting(a.rows))
+    if (fitting(best.rows) > 0 || quoting !== 'strict')
+      return { delimiter: best.delimiter, newline, headerLine: firstLine }
+    return csvDialect(sample, isWhole, wanted, flags, 'usual')
+  }
   const byName = (rows: readonly Row[]) => (wanted.length === 0 ? -1 : headerByName(rows, wanted))
   for (const find of [byName, headerByShape]) {
     const candidates = tables.flatMap(({ delimiter, rows }) => {

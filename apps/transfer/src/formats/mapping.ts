@@ -10,6 +10,7 @@ import { counted } from '@orbitkv/base/text'
 import { encodeText } from '@orbitkv/bytes'
 import { cliErrors } from '../errors.ts'
 import { serverValueBytesMax } from '../limits.ts'
+import { type ColumnType, cellJson } from './column-types.ts'
 import { unescapeCell } from './csv.ts'
 import { findColumn, isBlankRow } from './dialect.ts'
 import { bytesFromJson, fromBase64 } from './encoding.ts'
@@ -41,6 +42,8 @@ export interface MappingFlags {
   readonly keyTemplate: string | undefined
   readonly separator: string
   readonly value: string | undefined
+  /** The types of a CSV file's columns. Any other column is a string. */
+  readonly types?: ReadonlyMap<string, ColumnType> | undefined
   /** Whether keys keep their surrounding spaces, and may be empty. */
   readonly hasExactKeys?: boolean
   /** Called for each part of a key that loses its surrounding spaces. */
@@ -96,9 +99,11 @@ export function csvMapping(
     if (valueIndex === undefined || index === valueIndex || keyFields.includes(index)) continue
     if (unused.size < unusedNamesMax) unused.add(name.trim() || `column_${index + 1}`)
   }
+  const types: (ColumnType | undefined)[] = []
+  for (const [column, type] of flags.types ?? []) types[indexOf(column)] = type
   const valueOf =
     valueIndex === undefined
-      ? rowWriter(header, valueBytesMax)
+      ? rowWriter(header, types, valueBytesMax)
       : (fields: readonly string[]) => encodeText(fields[valueIndex] ?? '')
   return checkingWidth(header, (fields, number) => {
     let key = ''
@@ -113,6 +118,13 @@ export function csvMapping(
     const value = valueOf(fields)
     return 'fault' in value ? value : entry(key, value, 0)
   })
+}
+
+/** The indexes of the named columns that a row's JSON has as strings, although no flag says so. Key columns do not count. */
+export function untypedColumns(header: readonly string[], flags: MappingFlags): number[] {
+  if (keyParts(flags) === undefined || flags.value !== undefined) return []
+  const named = [...wantedColumns(flags), ...(flags.types?.keys() ?? [])].map((column) => findColumn(header, column))
+  return [...header.keys()].filter((index) => header[index].trim() !== '' && !named.includes(index))
 }
 
 /** A row may differ from the header only by the empty cells that spreadsheets leave at the end. */
@@ -235,6 +247,7 @@ function rowText(number: number): string {
 /** Writes a row as a JSON object in column order. Unnamed columns appear only if they are not empty. */
 function rowWriter(
   header: readonly string[],
+  types: readonly (ColumnType | undefined)[],
   valueBytesMax: number | undefined,
 ): (fields: readonly string[]) => Uint8Array | Unmapped {
   const names = header.map((name) => name.trim())
@@ -251,7 +264,9 @@ function rowWriter(
     let comma = ''
     for (let i = 0; i < labels.length; i++) {
       if (names[i] === '' && !fields[i]) continue
-      json += `${comma}${labels[i]}${JSON.stringify(fields[i])}`
+      const cell = cellJson(fields[i], types[i])
+      if (typeof cell !== 'string') return { ...fieldFault(names[i], cell.fault), field: i }
+      json += `${comma}${labels[i]}${cell}`
       comma = ','
       if (!isLarge) continue
       // The bytes are outside the heap.

@@ -107,6 +107,8 @@ export interface Parser<Record> {
   readonly doubtfulLine?: number | undefined
   /** The first line that may be the rest of an earlier cell. */
   readonly strayLine?: number | undefined
+  /** The first line in which a backslash may have been meant to escape a quote. */
+  readonly escapeLine?: number | undefined
   /** The next record or problem. Undefined if the window needs more bytes, or is final and empty. */
   next(window: Window): Parsed<Record> | undefined
 }

@@ -14,6 +14,7 @@ import {
   inputSource,
   type MappingFlags,
   type Position,
+  parseColumnTypes,
   progressKey,
   type RecordFault,
   RecordReader,
@@ -99,6 +100,9 @@ async function importInto(context: Context, plan: Plan, source: Source, target: 
       delimiter: plan.delimiter,
       headerLine: context.args.number('header-line'),
       hasNoQuoting: context.args.on('no-quoting'),
+      hasBackslashEscapes: context.args.on('backslash-escapes'),
+      columns: context.args.text('columns')?.split(','),
+      arrayPath: context.args.text('array'),
       mapping: plan.mapping,
       valueBytesMax: target.valueBytesMax,
       fitKey: keyspace && ((key, isEncoded) => fitKey(keyspace.keyCodec, key, isEncoded)),
@@ -227,7 +231,8 @@ function addsRereadingFlag(before: string, now: string): boolean {
     options.split(/ (?=--)/).filter((flag) => !flag.startsWith('--on-error '))
   const [earlier, present] = [flagsOf(before), flagsOf(now)]
   const added = present.filter((flag) => !earlier.includes(flag))
-  const isAdvised = (flag: string): boolean => /^--(no-quoting$|encoding |key )/.test(flag)
+  const isAdvised = (flag: string): boolean =>
+    /^--(no-quoting$|backslash-escapes$|(encoding|key|types|columns|array) )/.test(flag)
   return added.length > 0 && added.every(isAdvised) && earlier.every((flag) => present.includes(flag))
 }
 
@@ -236,16 +241,21 @@ function planOf(context: Context, format: FileFormat): Plan {
   const file = args.operand(0) as string
   const path = resolve(folder, file)
   const delimiter = delimiterOf(args) ?? (format === 'tsv' ? '\t' : undefined)
+  const types = args.text('types')
   const mapping = {
     key: args.text('key'),
     keyTemplate: args.text('key-template'),
     separator: args.text('separator') ?? ':',
     value: args.text('value'),
+    types: types === undefined ? undefined : parseColumnTypes(types),
     hasExactKeys: args.on('exact-keys'),
   }
-  if (mapping.value !== undefined && mapping.key === undefined && mapping.keyTemplate === undefined) {
-    throw cliErrors.flag_needs_flag({ flag: '--value', other: '--key' })
+  for (const name of ['value', 'types']) {
+    if (args.text(name) !== undefined && (mapping.key ?? mapping.keyTemplate) === undefined)
+      throw cliErrors.flag_needs_flag({ flag: `--${name}`, other: '--key' })
   }
+  if (types !== undefined && mapping.value !== undefined)
+    throw cliErrors.flags_conflict({ first: '--types', second: '--value' })
   const rejects = rejectsPathOf(context, file === '-' ? 'standard-input' : file)
   const deciding = [
     'key',
@@ -256,6 +266,9 @@ function planOf(context: Context, format: FileFormat): Plan {
     'encoding',
     'on-error',
     'keyspace',
+    'types',
+    'columns',
+    'array',
   ] as const
   const headerLine = args.number('header-line')
   const options = [
@@ -264,6 +277,7 @@ function planOf(context: Context, format: FileFormat): Plan {
     ...(headerLine === undefined ? [] : [`--header-line ${headerLine}`]),
     ...(mapping.hasExactKeys ? ['--exact-keys'] : []),
     ...(args.on('no-quoting') ? ['--no-quoting'] : []),
+    ...(args.on('backslash-escapes') ? ['--backslash-escapes'] : []),
   ].join(' ')
   return {
     file,

@@ -71,6 +71,57 @@ for (const [name, content, expected, flags = '--key id', says = /imported/] of [
     { '0.12345678901234567891': '{"id":0.12345678901234567891}' },
   ],
   ['number-value.ndjson', '{"id":1,"price":19.90}\n', { 1: '19.90' }, '--key id --value price'],
+  [
+    'prices.csv',
+    'id,price,zip\n7,9.5,01234\n',
+    { 7: '{"id":"7","price":"9.5","zip":"01234"}' },
+    undefined,
+    /as text; .*--types price:number\n/,
+  ],
+  [
+    'spaced.csv',
+    'id,Unit price\n7,9\n',
+    { 7: '{"id":"7","Unit price":"9"}' },
+    undefined,
+    /--types 'Unit price:number'/,
+  ],
+  [
+    'typed.csv',
+    'id,Price,sold,zip\r\n7, +09.50 ,TRUE,1\r\n8,,no,2\r\n9,-.5E+3,,3\r\n',
+    {
+      7: '{"id":7,"Price":9.50,"sold":true,"zip":"1"}',
+      8: '{"id":8,"Price":null,"sold":false,"zip":"2"}',
+      9: '{"id":9,"Price":-0.5E+3,"sold":null,"zip":"3"}',
+    },
+    '--key id --types id:number,price:number,sold:boolean,zip:string',
+    /^imported [^\n]*\n$/,
+  ],
+  ['german.csv', 'id;n\n7;-2,5\n', { 7: '{"id":"7","n":-2.5}' }, '--key id --types n:decimal-comma'],
+  ['headerless.csv', '\ufeff7;Ada\r\n', ada, '--key id --columns id,name'],
+  ['renamed.csv', 'Nr,Vorname\n7,Ada\n', ada, '--key id --columns id,name --header-line 1'],
+  ['no-header.csv', '6,Bob\n7,Ada\n', { '0000000001': 'Ada' }, '--key {row} --value Bob', /has a number; .*--columns/],
+  [
+    'escapes.csv',
+    'id,name\n1,"a \\"b\\"\nc\\\\"\n2,5\\" x\\,y\\\nz\n3,"C:\\dir ""q"" "\n',
+    { 1: 'a "b"\nc\\', 2: '5" x,y\nz', 3: 'C:\\dir "q" ' },
+    '--key id --value name --backslash-escapes',
+    /^imported [^\n]*\n$/,
+  ],
+  [
+    'unescaped.csv',
+    'id,name\n1,5\\" pipe\n',
+    { 1: '5\\" pipe' },
+    '--key id --value name',
+    /line 2 .*--backslash-escapes/,
+  ],
+  [
+    'nested.json',
+    '{"a":"\\"items\\":[","b":[{"items":[5]}],"items":[{"id":1},\n{"id":2}],"c":{}}',
+    two,
+    '--key id --array items',
+  ],
+  ['pages.ndjson', '{"d":{"i":[{"id":1}]}}\n{"d":{"i":[]}}\n{"d":{"i":[{"id":2}]}}\n', two, '--key id --array d.i'],
+  ['whole.json', '{"id":1,"rows":[{}]}', { 1: '{"id":1,"rows":[{}]}' }, undefined, /--array rows/],
 ] as const) {
   test(`${name} is imported`, async () => {
     const { code, text, data } = await load(name, content, flags)
@@ -92,6 +143,26 @@ for (const [name, content, flags, message] of [
   ['escape-header.csv', () => '\x1b[31mid,n\n1,2\n', '--key id', /its columns are \\x1b\[31mid, n/],
   ['data-like-header.csv', () => 'name,kind\nx,id\n', '--key id', /no column id; its columns are name, kind/],
   ['twice.csv', () => 'id,a,a\n', '--key id', /names "a" twice; correct the header/],
+  [
+    'grouped.csv',
+    () => 'id,n\n1,"1,234"\n',
+    '--key id --types n:number',
+    /:2:3: "n" is "1,234", not a number .*decimal-comma/,
+  ],
+  ['point.csv', () => 'id;n\n1;1.234\n', '--key id --types n:decimal-comma', /"n" is "1.234", not a number/],
+  ['no-type.csv', () => 'id,n\n', '--key id --types n:int', /one of string, number, decimal-comma, boolean/],
+  ['no-column.csv', () => 'id,n\n', '--key id --types m:number', /has no column m/],
+  ['no-names.csv', () => '7,Ada\n', '--key id', /without a header, pass --columns/],
+  ['backslashes.csv', () => 'id,n\n1,"a \\"b\\" c"\n', '--key id', /pass --backslash-escapes/],
+  [
+    'geo.json',
+    () => '{"type":"x","features":[{"id":1},\n{"id":2}]}',
+    '--key id',
+    /not end on this line; pass --array features/,
+  ],
+  ['api.json', () => '{\n "data": {"items": [\n {"id":1}]}}', '--key id', /"id" is missing; pass --array data\.items/],
+  ['other-path.json', () => '{"items":[{"id":1}]}', `${skipping} --array rows`, /there is no array at rows/],
+  ['cut-nested.json', () => '{"items":[{"id":1}],"next":', `${skipping} --array items`, /ends inside a JSON value/],
   ['cut.csv.gz', () => gzipSync('id,name\n7,Ada\n').subarray(0, -6), '--key id', /invalid gzip data/],
   ['book.csv', () => 'PK\x03\x04', '--key id', /is a ZIP archive or a spreadsheet/],
   ['cut.json', () => '[{"id":1},', skipping, /the JSON array is not closed/],
@@ -126,6 +197,18 @@ test('a compressed UTF-16 JSON array resumes after a corrected record', async ()
   const { text } = await orbit(`import resumed.json.gz --key id --data ${data}`, { 'resumed.json.gz': file(two[2]) })
   assert.match(text, /continuing resumed\.json\.gz after record 1/)
   assert.deepEqual(await stored(data), two)
+})
+
+test('a nested array and a file without a header resume after a corrected record', async () => {
+  for (const [name, file, bad, good, flags] of [
+    ['resumed.json', (second: string) => `{"d":{"i":[{"id":1},${second}]},"n":2}`, '5', two[2], '--array d.i'],
+    ['resumed.csv', (second: string) => `1\n${second}\n`, 'x', '2', '--columns id --types id:number'],
+  ] as const) {
+    const { data } = await load(name, file(bad), `--key id ${flags}`)
+    const { text } = await orbit(`import ${name} --key id ${flags} --data ${data}`, { [name]: file(good) })
+    assert.match(text, /imported 2 of 2.*after record 1/s)
+    assert.deepEqual(await stored(data), two)
+  }
 })
 
 test('a CSV export has no formulas or control characters, and reads back exactly', async () => {
