@@ -109,6 +109,17 @@ test('in Chromium', { skip: noChromium }, async (t) => {
     }
   }
 
+  await t.test('connectDatabase stores a record with the default codecs, and finds it through an index', async (t) => {
+    const { server, token } = await start(t)
+    const found =
+      await page.evaluate(`orbit.connectDatabase('${server.url}', { token: '${token}' }).then(async (db) => {
+      const users = db.keyspace('users', { indexes: { byCity: { by: (user) => user.city } } })
+      await users.put('ada', { city: 'Oslo', joined: new Date(7) })
+      return users.index('byCity').get('Oslo').finally(() => db.close())
+    }).then(({ key, value }) => [key, value.joined.getTime()])`)
+    assert.deepEqual(found, ['ada', 7])
+  })
+
   await t.test('a password, a revoked token and a foreign origin are refused', async (t) => {
     const { server, backend, connectWith, token } = await start(t)
     const codeOf = (options: object) => page.evaluate(`${connectWith(options)}.catch((error) => error.code)`)
