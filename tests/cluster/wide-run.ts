@@ -31,7 +31,7 @@ const page = { reverse: false, limit: 10_000, keysOnly: false }
 const unknownCodes =
   /^(engine\.poisoned|routing\.(timeout|outcome_unknown)|replication\.not_ack|store\.leadership_lost)/
 const refusalCodes =
-  /^(routing\.(unavailable|locked)|engine\.(full|corrupt|compacted)|kv\.(stale_entries|cross_shard)|store\.(not_unique|no_such_lease))/
+  /^(routing\.(unavailable|locked)|engine\.(full|corrupt|compacted)|kv\.(stale_entries|cross_shard)|store\.(not_unique|no_such_lease|lease_exists))/
 
 export async function wideRun(seed: number, { shards }: { shards?: number } = {}): Promise<RunResult> {
   const random = new Random(~seed)
