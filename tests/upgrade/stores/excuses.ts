@@ -46,7 +46,20 @@ export const excuses: readonly Excuse[] = [
       return card !== undefined && firstMet === undefined && isDeepStrictEqual(written, card)
     },
   },
+  {
+    what: 'a snapshot showed an expired record, which a get had already reported missing',
+    releases: ['0.6.0', '0.7.0', '0.8.0', '0.9.0'],
+    page: 'docs/expiry.md',
+    quote: 'A key is never returned after its time, on any protocol.',
+    explains: (released, ours) => showsMissingKey(released) && !showsMissingKey(ours),
+  },
 ]
+
+function showsMissingKey({ where, seen, asked, missing }: Observation): boolean {
+  if (where !== 'snapshot' || !Array.isArray(seen)) return false
+  const shown: readonly string[] = asked?.filter((_, i) => seen[0][i] !== null) ?? [seen[0]]
+  return shown.some((key) => missing.includes(key))
+}
 
 /** Describes a record that a loop has met in a transaction's range of an index. */
 function visitOf({ where, loop, seen }: Observation) {

@@ -25,6 +25,10 @@ export interface Observation {
   readonly step: Step
   readonly where: 'store' | 'transaction' | 'snapshot'
   readonly seen: unknown
+  /** The keys that the same program found missing just before this step. */
+  readonly missing: readonly string[]
+  /** For a get: its keys. */
+  readonly asked?: readonly string[]
   /** For a step of a loop: the loop, each record as the loop first met it, and its latest write of each key. */
   readonly loop?: {
     readonly scan: Scan
@@ -43,6 +47,7 @@ export class Interpreter {
   readonly #pass: (ms: number) => void
   readonly #revisions = new Map<string, number>()
   #step: Step | undefined
+  #missing = keys
   #where: Observation['where'] = 'store'
 
   constructor(
@@ -70,7 +75,9 @@ export class Interpreter {
       this.#step = step
       await awaiting(this.#act(step)).catch((error) => this.#see({ error: error.code ?? error.message }))
       this.#where = 'store'
-      this.#see({ after: await this.#cards.getMany(keys) })
+      const after = await this.#cards.getMany(keys)
+      this.#see({ after })
+      this.#missing = keys.filter((_, i) => after[i] === undefined)
     }
     return this.#observations
   }
@@ -151,7 +158,8 @@ export class Interpreter {
   }
 
   *#read(reads: Reads, writes: Writes, step: Read): Task {
-    if (step.op === 'get') return this.#see([yield reads.getMany(step.keys), yield reads.has(step.keys[0])])
+    if (step.op === 'get')
+      return this.#see([yield reads.getMany(step.keys), yield reads.has(step.keys[0])], { asked: step.keys })
     if (step.op === 'find') return this.#see(pairOf(yield reads.index(step.index).get(step.by)))
     const { scan, reaction } = step
     const entries = (scan.index === undefined ? reads : reads.index(scan.index)).range(scan.range as never)
@@ -161,7 +169,7 @@ export class Interpreter {
     try {
       for (let visit = 1; visit <= visitsMax; visit++) {
         const { value: entry }: { value?: orbitkv.TypedEntry<string, Card> } = yield iterator.next()
-        this.#see(pairOf(entry), { scan, met: new Map(met), written: new Map(written) })
+        this.#see(pairOf(entry), { loop: { scan, met: new Map(met), written: new Map(written) } })
         if (entry === undefined) return
         if (!met.has(entry.key)) met.set(entry.key, entry.value)
         for (const one of [reactTo(entry, reaction, visit), step.writes[visit - 1]]) {
@@ -175,7 +183,7 @@ export class Interpreter {
     }
   }
 
-  #see(seen: unknown, loop?: Observation['loop']): void {
+  #see(seen: unknown, context?: Pick<Observation, 'loop' | 'asked'>): void {
     const plain = JSON.stringify(seen, (_, value) =>
       value instanceof Uint8Array ? [...value] : (value?.data ?? value),
     )
@@ -183,7 +191,8 @@ export class Interpreter {
       step: this.#step!,
       where: this.#where,
       seen: JSON.parse(plain ?? 'null'),
-      ...(loop && { loop }),
+      missing: this.#missing,
+      ...context,
     })
   }
 }
