@@ -26,7 +26,7 @@ function programOf(page: string): string {
   const samples = Array.from(page.matchAll(/^ *```[jt]s\n([\s\S]*?)^ *```$/gm), ([, sample]) => sample)
   const imports = new Map<string, string>()
   // The guide of keyspaces tells its reader to import further codecs.
-  for (const [line, names, from] of [...samples, "import { structured, tuple, u64 } from 'orbitkv'"]
+  for (const [line, names, from] of [...samples, "import { tuple, u64 } from 'orbitkv'"]
     .join('\n')
     .matchAll(importPattern)) {
     if (names === undefined) imports.set(line, line)
