@@ -38,6 +38,15 @@ const samples: Readonly<Record<string, readonly [line: string, body?: unknown, h
   revokeLease: ['DELETE /v1/leases/1'],
   packedRead: ['POST /v1/packed/read', packed(reads)],
   packedWrite: ['POST /v1/packed/write', packed(writes), { 'orbit-sequence': 'aaaaaaaaaaaaaaaa.0.1' }],
+  packedScan: [
+    'POST /v1/packed/scan',
+    packed(
+      [
+        { gte: 'a', limit: 2 },
+        { limit: 3, reverse: true },
+      ].map((scan) => ({ op: 'scan', key: '', scan })),
+    ),
+  ],
   issueToken: ['POST /v1/tokens', { rules: ['~*', '+get'] }],
   revokeToken: ['POST /v1/tokens/revoke'],
   watch: ['GET /v1/watch?key=a'],

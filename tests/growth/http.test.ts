@@ -3,7 +3,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hostShards, serve, type TestServer } from '@orbitkv/http/suite'
-import { ByteWriter, type PackedOperation, packedReadPath, packedWritePath, writeOperation } from '@orbitkv/wire'
+import {
+  ByteWriter,
+  type PackedOperation,
+  packedReadPath,
+  packedScanPath,
+  packedWritePath,
+  writeOperation,
+} from '@orbitkv/wire'
 import { assertNoGrowth, type Requests, uncovered } from './requests.ts'
 import { backends, openCounted } from './work.ts'
 
@@ -58,6 +65,8 @@ function requestsOf({ send: sendAny, url }: TestServer): Requests {
       await send('POST /v1/keyspace', { action: 'describe', keyspace })
     },
     packedRead: () => send(`POST ${packedReadPath}`, packed({ op: 'get', key: 'hot' })),
+    packedScan: () =>
+      send(`POST ${packedScanPath}`, packed({ op: 'scan', key: '', scan: { prefix: 'own/', limit: 8 } })),
     packedWrite: () => send(`POST ${packedWritePath}`, packed({ op: 'put', key: 'own/3', value: 'v' })),
     'grantLease+getLease+keepLeaseAlive+revokeLease': inOrder(
       'PUT /v1/leases/7?ttl=600000',

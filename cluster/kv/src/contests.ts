@@ -1,13 +1,15 @@
 /**
  * Lets the merges on a shard give way to transactions that have conflicted, whichever clients sent them. contested-keys.ts
  * in @orbitkv/store has the rules.
+ *
+ * A write states its intent. That of a released client does not, so the last functions here guess it from the write's shape.
  */
 
 import { crc32 } from 'node:zlib'
 import { awaited } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { ContestedKeys } from '@orbitkv/store'
-import type { Condition, Keyed, Mutation, Write } from './messages.ts'
+import type { Condition, GroupedWrite, Increment, Intent, Keyed, Mutation, Write, WriteResult } from './messages.ts'
 import { findRecord } from './reads.ts'
 
 /** Only this many of a transaction's reads on a shard are contested, and as many of its writes. */
@@ -36,14 +38,15 @@ export function noteAttempt(
   outcome: AttemptOutcome,
   conditions: readonly Condition[],
   mutations: readonly Mutation[],
+  intent?: Intent,
 ): void {
-  if (conditions.length === 0) return
-  if (isMerge({ conditions, mutations })) {
-    const loss = outcome === 'won' ? lossesByShard.get(shard)?.get(hashOf(mutations[0])) : undefined
-    if (loss !== undefined) loss.merged = revisionOf(shard, mutations[0])
+  if (conditions.length === 0 || intent === 'batch') return
+  if (isMerge({ conditions, mutations, intent })) {
+    if (outcome === 'won' && mutations.length > 0) noteMerge(shard, mutations[0])
     return
   }
-  if (outcome === 'lost' && (isInsertion(conditions) || mayBeConditionalPut(shard, conditions, mutations))) return
+  const isGuessed = outcome === 'lost' && intent === undefined
+  if (isGuessed && (isInsertion(conditions) || mayBeConditionalPut(shard, conditions, mutations))) return
   if (outcome === 'lost' && !contestsByShard.has(shard)) contestsByShard.set(shard, new ContestedKeys(shard.clock))
   const contests = contestsByShard.get(shard)
   if (contests === undefined || (outcome !== 'lost' && contests.isEmpty)) return
@@ -54,10 +57,42 @@ export function noteAttempt(
   }
 }
 
+function noteMerge(shard: Shard, merged: Keyed): void {
+  const loss = lossesByShard.get(shard)?.get(hashOf(merged))
+  if (loss !== undefined) loss.merged = revisionOf(shard, merged)
+}
+
+/**
+ * Notes the result of a write in a group, and returns whether its caller should give way. The reply is shared with other
+ * writes, so the caller waits in a request of its own: a merge with a condition on the key, and no mutation.
+ */
+export function noteGrouped(
+  shard: Shard,
+  write: Increment | GroupedWrite,
+  { failedCondition, isStale }: WriteResult,
+): boolean {
+  if (write.op === 'write') {
+    const { conditions, mutations, intent } = write
+    // The client repeats a stale write without running its function again, and a taken value ends the call.
+    const isConflict = failedCondition >= 0 && !isStale && 'key' in (conditions[failedCondition] ?? {})
+    if (failedCondition < 0 || isConflict)
+      noteAttempt(shard, isConflict ? 'lost' : 'won', conditions, mutations, intent)
+    return failedCondition < 0 && intent === 'merge' && pauseOf(shard, mutations[0]) !== undefined
+  }
+  if (failedCondition >= 0) return false
+  noteMerge(shard, write)
+  return pauseOf(shard, write) !== undefined
+}
+
+function pauseOf(shard: Shard, merged: Keyed): Promise<void> | undefined {
+  const contests = contestsByShard.get(shard)
+  return contests?.isEmpty === false ? contests.giveWay(hashOf(merged)) : undefined
+}
+
 /** What the reply to a successful write must wait for, if anything. */
 export function giveWay(shard: Shard, write: Write, waitMsMax: number): Promise<void> | undefined {
-  const contests = contestsByShard.get(shard)
-  const pause = contests?.isEmpty === false && isMerge(write) ? contests.giveWay(hashOf(write.mutations[0])) : undefined
+  const merged = write.mutations.at(0) ?? write.conditions.at(0)
+  const pause = merged !== undefined && 'key' in merged && isMerge(write) ? pauseOf(shard, merged) : undefined
   if (pause === undefined) return undefined
   return new Promise((resolve) => {
     const timer = shard.clock.after(waitMsMax, resolve, awaited)
@@ -69,7 +104,8 @@ export function giveWay(shard: Shard, write: Write, waitMsMax: number): Promise<
 }
 
 /** A merge has one condition, and one put that keeps its record's expiry. A transaction with such a put repeats its conditions. */
-function isMerge({ conditions, mutations }: Pick<Write, 'conditions' | 'mutations'>): boolean {
+function isMerge({ conditions, mutations, intent }: Pick<Write, 'conditions' | 'mutations' | 'intent'>): boolean {
+  if (intent !== undefined) return intent === 'merge'
   const keepsExpiry = mutations.length === 1 && mutations[0].op === 'put' && mutations[0].keepExpiry === true
   return keepsExpiry && conditions.filter((one) => !('claimant' in one)).length === 1
 }

@@ -29,6 +29,8 @@ export interface Work {
   readonly mutations: Mutation[]
   /** If the part locks keys of unique indexes: the shard's last slot in the slot map that chose their locks. */
   lastSlot?: number
+  /** From cluster version 8. */
+  readonly intent?: Write['intent']
   /** Set by the vote: the lifetimes that the puts with `keepExpiry` keep, each with the index of its mutation. */
   readonly kept?: readonly (readonly [index: number, lifetime: Lifetime])[]
 }
@@ -157,12 +159,19 @@ function withLifetime(owner: ShardOwner, put: Put, kept: Lifetime): Mutation {
  * A shard on which the write has only claims gets a check. Two writes that claim one value each lock it on their record's
  * shard before they check the others, so one of them meets the other's lock or entry.
  */
-function partsOf(shard: Shard, { conditions, mutations }: Write): Record<'parts' | 'checks', Map<number, Part<Work>>> {
+function partsOf(
+  shard: Shard,
+  { conditions, mutations, intent }: Write,
+): Record<'parts' | 'checks', Map<number, Part<Work>>> {
   const map = shard.router.slots
   const parts = new Map<number, { slots: number[] | 'all'; lastSlot: number; work: Work }>()
   const workOn = (id: number, slot: number | undefined): Work => {
     const lastSlot = map.lastSlotOf(id)
-    const part = parts.get(id) ?? { slots: [], lastSlot, work: { conditions: [], mutations: [] } }
+    const part = parts.get(id) ?? {
+      slots: [],
+      lastSlot,
+      work: { conditions: [], mutations: [], ...(intent && { intent }) },
+    }
     if (id === shard.id && !shard.owns(slot ?? lastSlot))
       throw routingErrors.wrong_shard({ shard: id, slot: slot ?? lastSlot })
     if (slot === undefined) part.slots = 'all'

@@ -15,6 +15,10 @@ export const kvErrors = defineErrors('kv', {
     retry: 'no',
     text: 'the snapshot or revision does not cover every shard of the request; use a snapshot of all the keys that it reads',
   },
+  spans_shards: {
+    retry: 'no',
+    text: 'the writes of this request need several shards, and were not run; send each to /v1/txn',
+  },
   bad_token: { retry: 'no', text: 'invalid {name}: pass it exactly as the server returned it' },
   idempotency_mismatch: { retry: 'no', text: 'this idempotency key was already used for a different write' },
   stale_sequence: { retry: 'no', text: 'the client has since sent later writes on this lane; these were not run' },
@@ -42,7 +46,7 @@ export const kvErrors = defineErrors('kv', {
 })
 
 /** An error without a code is a bug, and fails the whole call. */
-export function failedOutcome(error: unknown): Outcome {
+export function failedOutcome(error: unknown): Outcome<never> {
   if (!(error instanceof OrbitError)) throw error
   return { error: toPlainError(error) }
 }

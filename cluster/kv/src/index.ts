@@ -3,6 +3,7 @@
 export { hasRoomForTransactions } from '@orbitkv/transactions'
 export { kvErrors } from './errors.ts'
 export { indexesMax } from './indexes/build.ts'
+export { checkClaims, withClaims } from './indexes/updates.ts'
 export { accessKeyOf, describeNamedKeyspaces } from './keyspaces.ts'
 export type * from './messages.ts'
 export {

@@ -1,5 +1,6 @@
 /** Typed keyspaces on a shard. They are the embedded store's keyspaces, and each shard assigns its own numbers. */
 
+import { copyBytes } from '@orbitkv/bytes'
 import type { Keyspace } from '@orbitkv/engine'
 import { directoryEntries, type KeyspaceDescription, type ShardOwner, storeErrors } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
@@ -35,10 +36,21 @@ export function keyspaceToWrite(owner: ShardOwner, named: NamedKeyspace | undefi
     : keyspace
 }
 
+/** Most keys of a request are in the same keyspace. */
+let lastPrefix: { readonly name?: string; readonly bytes: Uint8Array } = { bytes: new Uint8Array(0) }
+
 /** The name under which access rules see a key or prefix: `keyspace:NAME:KEY`, with `:` and `%` in the name escaped. */
 export function accessKeyOf(named: NamedKeyspace | undefined, key: Uint8Array): Uint8Array {
   if (named === undefined) return key
-  return Buffer.concat([Buffer.from(`keyspace:${named.name.replace(/[%:]/g, encodeURIComponent)}:`), key])
+  if (named.name !== lastPrefix.name) {
+    const bytes = Buffer.from(`keyspace:${named.name.replace(/[%:]/g, encodeURIComponent)}:`)
+    lastPrefix = { name: named.name, bytes }
+  }
+  const { bytes } = lastPrefix
+  const name = Buffer.allocUnsafe(bytes.length + key.length)
+  copyBytes(name, 0, bytes, 0, bytes.length)
+  copyBytes(name, bytes.length, key, 0, key.length)
+  return name
 }
 
 /** Describes the typed keyspaces and their indexes, by number. */

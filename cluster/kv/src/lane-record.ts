@@ -10,14 +10,28 @@ import { minute } from '@orbitkv/base'
 import { type Change, copyValue, engineErrors, keyspaceTable, putChange } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
+import { counterBytesMax } from './increment.ts'
 import type { Lane, WriteResult } from './messages.ts'
 
 const laneKeyspace = keyspaceTable.kv.lanes
-const formatVersion = 1
+/** A record has version 1 while its results fit that. */
+const formatVersion = 2
 const keyBytes = 16
 const headerBytes = 9
 const resultBytes = 10
-const outcomes = { written: 1, deleted: 2, conflict: 3 } as const
+/** Only version 2 has the outcomes from `stale` on. The last four are followed by a u16, and the last two by that many bytes. */
+const outcomes = {
+  written: 1,
+  deleted: 2,
+  conflict: 3,
+  stale: 4,
+  counted: 5,
+  failed: 6,
+  added: 7,
+  notAdded: 8,
+} as const
+/** The length of a counter that was absent. */
+const absent = 0xffff
 
 /** The keys of the lanes in use, since hashing a name takes as long as the write that it guards. */
 const recordKeys = new Map<string, Buffer>()
@@ -31,6 +45,9 @@ export class LaneRecord {
   readonly #key: Buffer
   readonly #sequence: number
   readonly #expiresAt: number
+  /** The bytes of `results`, which each further record repeats, and how many results they hold. */
+  #encoded: Uint8Array | undefined
+  #encodedCount = 0
 
   /** Throws `kv.stale_sequence` for a delayed copy of a request that its client has finished with. */
   constructor(owner: Owner, { key, sequence, retainMs }: Lane) {
@@ -42,7 +59,7 @@ export class LaneRecord {
     this.#expiresAt = Math.max(expiresAt, record?.expiresAt ?? 0)
     if (record === undefined) return
     const { bytes, valueStart } = record
-    if (bytes[valueStart] !== formatVersion) {
+    if (bytes[valueStart] === 0 || bytes[valueStart] > formatVersion) {
       throw engineErrors.newer_format({ path: 'a lane record', found: bytes[valueStart], known: formatVersion })
     }
     const stored = readNumber(bytes, valueStart + 1)
@@ -51,31 +68,72 @@ export class LaneRecord {
   }
 
   #readResults(value: Uint8Array): void {
-    for (let at = headerBytes; at < value.length; at += resultBytes) {
-      const outcome = value[at + 1]
-      this.results.set(value[at]!, {
-        revision: readNumber(value, at + 2),
-        deleted: outcome === outcomes.deleted ? 1 : 0,
-        failedCondition: outcome === outcomes.conflict ? 0 : -1,
+    for (let at = headerBytes; at < value.length; ) {
+      const [index, outcome] = [value[at], value[at + 1]]
+      const revision = readNumber(value, at + 2)
+      at += resultBytes
+      const count = outcome < outcomes.counted ? 0 : (value[at++] << 8) | value[at++]
+      const isOfCounter = outcome >= outcomes.added
+      const bytes = isOfCounter && count !== absent ? value.subarray(at, at + count) : undefined
+      at += bytes?.length ?? 0
+      const hasSucceeded = [outcomes.written, outcomes.deleted, outcomes.counted, outcomes.added].some(
+        (one) => one === outcome,
+      )
+      this.results.set(index, {
+        revision,
+        deleted: outcome === outcomes.counted ? count : outcome === outcomes.deleted ? 1 : 0,
+        failedCondition: hasSucceeded ? -1 : outcome === outcomes.failed ? count : 0,
+        ...(outcome === outcomes.stale && { isStale: true }),
+        ...(isOfCounter && { found: bytes === undefined ? null : { revision: 0, value: bytes } }),
       })
     }
   }
 
   /** Returns the change that adds results to the record. The caller appends it in the same batch as their writes. */
   changeWith(added: readonly IndexedResult[]): Change {
-    const all = [...this.results, ...added]
-    const value = Buffer.allocUnsafe(headerBytes + all.length * resultBytes)
-    value[0] = formatVersion
-    writeNumber(value, 1, this.#sequence)
-    let at = headerBytes
-    for (const [index, { revision, deleted, failedCondition }] of all) {
-      value[at] = index
-      value[at + 1] = failedCondition >= 0 ? outcomes.conflict : deleted > 0 ? outcomes.deleted : outcomes.written
-      writeNumber(value, at + 2, revision)
-      at += resultBytes
+    // The last change was appended exactly if the caller has added its results since.
+    const known = this.#encodedCount === this.results.size ? this.#encoded : undefined
+    const rest = known === undefined ? [...this.results, ...added] : added
+    let at = known?.length ?? headerBytes
+    const value = Buffer.allocUnsafe(rest.reduce((sum, [, result]) => sum + bytesOf(result), at))
+    if (known !== undefined) value.set(known)
+    else {
+      value[0] = 1
+      writeNumber(value, 1, this.#sequence)
     }
+    for (const [index, result] of rest) {
+      const outcome = outcomeOf(result)
+      if (outcome > outcomes.conflict) value[0] = formatVersion
+      value[at] = index
+      value[at + 1] = outcome
+      writeNumber(value, at + 2, result.revision)
+      if (outcome >= outcomes.counted) value.writeUInt16BE(countOf(result, outcome), at + resultBytes)
+      if (outcome >= outcomes.added && result.found) value.set(result.found.value, at + resultBytes + 2)
+      at += bytesOf(result)
+    }
+    this.#encoded = value
+    this.#encodedCount = this.results.size + added.length
     return putChange(laneKeyspace, this.#key, value, { expiresAt: this.#expiresAt })
   }
+}
+
+function outcomeOf({ deleted, failedCondition, isStale, found }: WriteResult): number {
+  if (isStale) return outcomes.stale
+  if (found === null || (found !== undefined && found.value.length <= counterBytesMax))
+    return failedCondition < 0 ? outcomes.added : outcomes.notAdded
+  if (failedCondition >= 0) return failedCondition === 0 ? outcomes.conflict : outcomes.failed
+  return deleted === 0 ? outcomes.written : deleted === 1 ? outcomes.deleted : outcomes.counted
+}
+
+function countOf({ deleted, failedCondition, found }: WriteResult, outcome: number): number {
+  if (outcome >= outcomes.added) return found?.value.length ?? absent
+  return outcome === outcomes.counted ? deleted : failedCondition
+}
+
+function bytesOf(result: WriteResult): number {
+  const outcome = outcomeOf(result)
+  if (outcome < outcomes.counted) return resultBytes
+  return resultBytes + 2 + (outcome >= outcomes.added ? (result.found?.value.length ?? 0) : 0)
 }
 
 function recordKeyOf(lane: string): Buffer {

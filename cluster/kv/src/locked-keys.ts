@@ -8,6 +8,8 @@ import { toLatin1 } from '@orbitkv/bytes/portable'
 import type { LockedKeys } from '@orbitkv/shard'
 import type { Condition, Get, KvRequest, Mutation, NamedKeyspace, Scan } from './messages.ts'
 
+type Written = Pick<Mutation, 'keyspace' | 'key' | 'indexed'>
+
 /** It sorts after every byte. */
 const beyondBytes = '\u0100'
 
@@ -18,10 +20,15 @@ export function lockedKeysOfRequest(request: KvRequest): LockedKeys | undefined 
       return lockedKeysOf([], [request])
     case 'scan':
       return lockedKeysOf([], [request.scan])
+    case 'scans':
+      return lockedKeysOf([], request.scans)
     case 'write':
       return lockedKeysOf(request.mutations, request.conditions)
     case 'writes':
-      return lockedKeysOf(request.writes, [])
+      return lockedKeysOf(
+        request.writes.flatMap<Written>((one) => (one.op === 'write' ? one.mutations : one)),
+        request.writes.flatMap((one) => (one.op === 'write' ? one.conditions : [])),
+      )
     case 'batch':
       return lockedKeysOf(
         request.requests.flatMap((one) => (one.kind === 'write' ? one.mutations : [])),
@@ -33,7 +40,7 @@ export function lockedKeysOfRequest(request: KvRequest): LockedKeys | undefined 
 }
 
 /** A write locks the index entries that its record keeps too, because a look-up returns the record. */
-export function lockedKeysOf(mutations: readonly Mutation[], read: readonly (Condition | Get | Scan)[]): LockedKeys {
+export function lockedKeysOf(mutations: readonly Written[], read: readonly (Condition | Get | Scan)[]): LockedKeys {
   const writes: string[] = []
   const reads: string[] = []
   const ranges: [string, string][] = []

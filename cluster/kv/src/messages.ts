@@ -94,6 +94,31 @@ export type Mutation = Put | Delete
 /** One of several independent writes. `index` is below 256 and identifies the write within its group. */
 export type KeyWrite = Mutation & { readonly index: number; readonly ifRevision?: number | undefined }
 
+/** Adds to a counter, which keeps its expiry and lease as in a put with `keepExpiry`. Cluster version 8. */
+export interface Increment extends Keyed {
+  readonly op: 'increment'
+  readonly index: number
+  /** The name of a built-in codec. */
+  readonly codec: string
+  /** A number, or a bigint with the suffix `n`. It is empty for 1 in the counter's own type. */
+  readonly step: string
+  readonly ttl?: number | undefined
+  readonly lease?: number | undefined
+}
+
+/** An atomic write on one shard, among independent writes. It has a mutation. Cluster version 8. */
+export interface GroupedWrite extends Pick<Write, 'conditions' | 'mutations' | 'intent'> {
+  readonly op: 'write'
+  readonly index: number
+  /** It fails unless the write with the index before its own has succeeded, and then expects that write's revision. */
+  readonly follows?: boolean | undefined
+}
+
+export type GroupMember = KeyWrite | Increment | GroupedWrite
+
+/** A `transaction` or `merge` is computed again after a conflict, and a `batch` is not. */
+export type Intent = 'batch' | 'transaction' | 'merge'
+
 /** A client has at most one group of writes in flight on each of its lanes, and numbers the groups in rising order. */
 export interface Lane {
   /** Names the user, the client and the lane. */
@@ -152,6 +177,12 @@ export interface Get extends InKeyspace {
   readonly at?: number | undefined
 }
 
+/** The entry that a get has read at a snapshot of its shard, which was taken for it. */
+export interface SnapshotRead {
+  readonly snapshot: string
+  readonly entry: Entry | undefined
+}
+
 /** Applies all mutations atomically, in one revision of each shard, if all conditions hold. */
 export interface Write {
   readonly kind: 'write'
@@ -163,6 +194,8 @@ export interface Write {
   /** How long the caller still waits. An older shard ignores it. */
   readonly timeoutMs?: number | undefined
   readonly order?: Order | undefined
+  /** From cluster version 8. A released client does not state it, so contests.ts guesses. */
+  readonly intent?: Intent | undefined
 }
 
 export interface WriteResult {
@@ -174,6 +207,12 @@ export interface WriteResult {
   readonly failedCondition: number
   /** After a write across shards: a revision that includes it, by shard. */
   readonly revisions?: readonly (readonly [shard: number, revision: number])[]
+  /** In a group: nothing was written, because a record does not have the revision that its index entries replace. */
+  readonly isStale?: boolean
+  /** In a group: the caller of this merge or increment should give way to a transaction. */
+  readonly isContested?: boolean
+  /** The record that an increment or a stale write has found. It is null for none, and undefined if it is left out. */
+  readonly found?: { readonly revision: number; readonly value: Uint8Array } | null | undefined
 }
 
 export interface Scan extends InIndex {
@@ -275,7 +314,9 @@ export interface KeyspaceState {
   readonly lacksEntries?: boolean
 }
 
-export type Outcome = { readonly value: Entry | WriteResult | undefined } | { readonly error: PlainError }
+export type Outcome<Value = Entry | WriteResult | undefined> =
+  | { readonly value: Value }
+  | { readonly error: PlainError }
 
 export type KvRequest =
   | Get
@@ -286,12 +327,14 @@ export type KvRequest =
   // Cluster version 2.
   | {
       readonly kind: 'writes'
-      readonly writes: readonly KeyWrite[]
+      readonly writes: readonly GroupMember[]
       readonly lane: Lane | undefined
       readonly order?: Order | undefined
     }
   | { readonly kind: 'batch'; readonly requests: readonly (Get | Write)[] }
   | { readonly kind: 'scan'; readonly scan: Scan; readonly at: number | undefined }
+  // Cluster version 8. Each scan is short, and none is fixed.
+  | { readonly kind: 'scans'; readonly scans: readonly Scan[]; readonly at: number | undefined }
   | { readonly kind: 'history'; readonly key: Uint8Array; readonly limit: number; readonly at: number | undefined }
   | {
       readonly kind: 'revision'

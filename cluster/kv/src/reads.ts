@@ -53,7 +53,10 @@ export class ValueSlab {
 
   copy({ bytes, valueStart, valueBytes }: RecordView): Uint8Array {
     if (this.#used + valueBytes > this.#bytes.length) {
-      this.#bytes = new Uint8Array(Math.max(valueBytes, Math.min(valueBytes * this.#valuesLeft, slabBytesMax)))
+      const size = Math.max(valueBytes, Math.min(valueBytes * this.#valuesLeft, slabBytesMax))
+      // Node's pool serves a small one. Only bytes that were written are ever handed out.
+      const { buffer, byteOffset } = Buffer.allocUnsafe(size)
+      this.#bytes = new Uint8Array(buffer, byteOffset, size)
       this.#used = 0
     }
     const start = this.#used
@@ -70,12 +73,13 @@ export function scanPage(shard: Shard, scan: Scan, at: At, nowMs = 0): Page {
   const { range, reverse, limit, keysOnly, keyspace } = scan
   const { owner } = shard.store
   const entries: Entry[] = []
+  const values = new ValueSlab(limit)
   let bytes = 0
   for (const record of owner.range(keyspaceToRead(owner, keyspace), { ...range, reverse, at, expected: limit + 1 })) {
     if (record.expiresAt !== 0 && record.expiresAt <= nowMs) continue
     if (!ownsKey(shard, record.bytes, record.keyStart, record.keyStart + record.keyBytes)) continue
     if (entries.length === limit || bytes >= replyBytesMax) return { entries, hasMore: true }
-    const entry = toEntry(copyKey(record), record, keysOnly)
+    const entry = toEntry(copyKey(record), record, keysOnly, values)
     bytes += entry.key.length + entry.value.length
     entries.push(entry)
   }
@@ -84,13 +88,14 @@ export function scanPage(shard: Shard, scan: Scan, at: At, nowMs = 0): Page {
 
 function indexPage(shard: Shard, scan: Scan, at: At, nowMs: number): Page {
   const entries: Entry[] = []
+  const values = new ValueSlab(scan.limit)
   let bytes = 0
   for (const { entry, key, record } of validEntries(shard, scan, scan.limit + 1, at)) {
     if (record.expiresAt !== 0 && record.expiresAt <= nowMs) continue
     if (entries.length === scan.limit || bytes >= replyBytesMax) return { entries, hasMore: true }
-    const found = { ...toEntry(entry, record, scan.keysOnly), keyOffset: entry.length - key.length }
-    bytes += entry.length + found.value.length
-    entries.push(found)
+    const { value, type, size, revision, expiresAt } = toEntry(entry, record, scan.keysOnly, values)
+    bytes += entry.length + value.length
+    entries.push({ key: entry, value, type, size, revision, expiresAt, keyOffset: entry.length - key.length })
   }
   return { entries, hasMore: false }
 }

@@ -15,17 +15,21 @@ import {
 } from '@orbitkv/shard'
 import { keyspacesOf, suppliedUpdates } from '@orbitkv/store'
 import type { Participant, Vote } from '@orbitkv/transactions'
-import { type AttemptOutcome, giveWay, noteAttempt } from './contests.ts'
+import { type AttemptOutcome, giveWay, noteAttempt, noteGrouped } from './contests.ts'
 import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
 import { changesIndexes, runKeyspaceRequest } from './indexes/build.ts'
 import { indexesOf } from './indexes/entries.ts'
+import { checkWritable } from './indexes/updates.ts'
 import { accessKeyOf } from './keyspaces.ts'
 import { LaneRecord } from './lane-record.ts'
 import { lockedKeysOfRequest } from './locked-keys.ts'
 import {
+  type Condition,
   dataKeyspace,
   type Get,
+  type GroupedWrite,
+  type GroupMember,
   type Keyed,
   type KvRequest,
   type LeaseRequest,
@@ -40,10 +44,10 @@ import { ownsKey, slotOfRead } from './ranges.ts'
 import { beforeDeletion, entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
 import { receiptOf } from './receipt.ts'
 import { outOfOrder, RunOrder } from './run-order.ts'
-import { historyInSlices, partSize, scanInSlices } from './slices.ts'
+import { historyInSlices, partSize, scanEach, scanInSlices } from './slices.ts'
 import { runTokenRequest } from './tokens.ts'
 import { WatchTable } from './watch-table.ts'
-import { applyWriteGroup } from './write-group.ts'
+import { applyWriteGroup, loadWriteGroup, refuseWriteGroup } from './write-group.ts'
 import { append, applyWrite } from './writes.ts'
 
 /** Named as in Redis keyspace notifications. */
@@ -106,6 +110,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     const keys = [...keysOf(request), ...writes.flatMap(({ conditions }) => conditions.filter((one) => 'key' in one))]
     gather(keys.length, (index) => findRecord(owner, keys[index]))
     if (writes.length > 1) gather(writes.length, (index) => receiptOf(writes[index])?.find(owner))
+    if (request.kind === 'writes') loadWriteGroup(this.#shard, request.writes)
   }
 
   /** Keeps the write groups of one client in order across all of its lanes. */
@@ -115,7 +120,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
 
   isRead(request: KvRequest): boolean {
     if (request.kind === 'batch') return request.requests.every(({ kind }) => kind === 'get')
-    return request.kind === 'get' || request.kind === 'scan' || request.kind === 'history'
+    return request.kind === 'get' || request.kind === 'scan' || request.kind === 'scans' || request.kind === 'history'
   }
 
   vote(work: Work): Vote<Findings> {
@@ -132,12 +137,13 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     this.#noteAttempt(work, 'won')
   }
 
-  #noteAttempt({ conditions, mutations }: Work, outcome: AttemptOutcome): void {
+  #noteAttempt({ conditions, mutations, intent }: Work, outcome: AttemptOutcome): void {
     noteAttempt(
       this.#shard,
       outcome,
       conditions.map(([, condition]) => condition),
       mutations,
+      intent,
     )
   }
 
@@ -158,7 +164,12 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   #admit(request: KvRequest, call: Call): unknown {
     const shard = this.#shard
     const { locks } = shard
-    const slots = request.kind === 'write' ? slotsOf(request) : (call.slots ?? [])
+    const isAtomic = request.kind === 'write' || (request.kind === 'writes' && request.writes.some(isGrouped))
+    // Finding the slots of every key would be wasted on a server with one shard.
+    if (isAtomic && locks.isEmpty && this.#ownsAll('all')) return this.#run(request, call)
+    const slots = isAtomic ? slotsOf(request) : (call.slots ?? [])
+    if (request.kind === 'writes' && isAtomic && !this.#ownsAll(slots))
+      return refuseWriteGroup(shard.store.owner, request.writes, request.lane)
     if (request.kind === 'write' && !this.#ownsAll(slots)) {
       // The other shards may not have run the earlier writes.
       if (request.order?.after !== undefined && !receiptOf(request)?.find(shard.store.owner)) throw outOfOrder()
@@ -215,6 +226,8 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         return this.#batch(request.requests, call)
       case 'scan':
         return scanInSlices(this.#shard, request.scan, this.#state(request.at, call))
+      case 'scans':
+        return scanEach(this.#shard, request.scans, this.#state(request.at, call))
       case 'history': {
         const at = this.#state(request.at ?? beforeDeletion(store, request.key, store.publishedRevision), call)
         return historyInSlices(this.#shard, request.key, request.limit, at)
@@ -270,20 +283,25 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     const { owner } = this.#shard.store
     const isInOrder = this.#order.allows(order)
     if (!isInOrder && !(lane && new LaneRecord(owner, lane).results.size)) throw outOfOrder()
-    const { outcomes, changes } = applyWriteGroup(owner, writes, lane)
+    const { outcomes, changes } = applyWriteGroup(this.#shard, writes, lane)
     // The client may send a failed write again.
     if (isInOrder && outcomes.every((outcome) => 'value' in outcome)) this.#order.noteRun(order)
     this.#announce(changes)
+    for (const [at, write] of writes.entries()) {
+      if (write.op === 'put' || write.op === 'delete' || 'error' in outcomes[at]) continue
+      const result = outcomes[at].value as WriteResult
+      if (noteGrouped(this.#shard, write, result)) outcomes[at] = { value: { ...result, isContested: true } }
+    }
     return outcomes
   }
 
   #writeGivingWay(write: Write, { acknowledgement }: Call): WriteResult | Promise<WriteResult> {
     const shard = this.#shard
-    const { conditions, mutations, giveWayMs } = write
+    const { conditions, mutations, giveWayMs, intent } = write
     const result = this.#write(write)
-    if (!giveWayMs || mutations.length === 0) return result
+    if (!giveWayMs || (mutations.length === 0 && intent !== 'merge')) return result
     const hasWon = result.failedCondition < 0
-    noteAttempt(shard, hasWon ? 'won' : 'lost', conditions, mutations)
+    noteAttempt(shard, hasWon ? 'won' : 'lost', conditions, mutations, intent)
     const pause = hasWon ? giveWay(shard, write, giveWayMs) : undefined
     return pause === undefined ? result : Promise.all([shard.commit(acknowledgement), pause]).then(() => result)
   }
@@ -291,6 +309,12 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   /** A merge spans shards if it claims a unique value. The votes have noted its outcome. */
   async #writeAcrossShards(write: Write, { acknowledgement }: Call): Promise<WriteResult> {
     const shard = this.#shard
+    // A client may have guessed that its key is new. Its overwrite must not depend on the shards that a claim needs.
+    const { owner } = shard.store
+    const [only, other] = write.mutations
+    if (write.intent && other === undefined && only?.indexed?.replaces === 0 && write.conditions.every(isClaim)) {
+      if (!receiptOf(write)?.find(owner)) checkWritable(owner, only)
+    }
     const result = await writeAcrossShards(shard, write, acknowledgement, (work, records) => this.apply(work, records))
     if (write.giveWayMs && result.failedCondition < 0) await giveWay(shard, write, write.giveWayMs)
     return result
@@ -336,11 +360,15 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     let bytes = 0
     let isFetching = false
     const values = new ValueSlab(requests.length)
+    // Checking a revision takes a search in the log, and the gets of a batch have few different ones.
+    const states = new Map<number | undefined, At>()
     const outcomes = requests.map((request): Outcome | Promise<Outcome> | undefined => {
       try {
         if (request.kind === 'write') return { value: this.#write(request) }
         if (bytes >= replyBytesMax) throw kvErrors.reply_too_large({ max: replyBytesMax })
-        const record = findRecord(this.#shard.store.owner, request, this.#state(request.at, call))
+        const at = states.get(request.at) ?? this.#state(request.at, call)
+        if (request.at !== undefined) states.set(request.at, at)
+        const record = findRecord(this.#shard.store.owner, request, at)
         const entry = entryOf(request, record, values)
         if (!request.keysOnly) bytes += record?.valueBytes ?? 0
         if (!(entry instanceof Promise)) return { value: entry }
@@ -412,25 +440,40 @@ function writesOf(request: KvRequest): readonly Write[] {
 function keysOf(request: KvRequest): readonly Keyed[] {
   if (request.kind === 'get') return [request]
   if (request.kind === 'write') return request.mutations
-  if (request.kind === 'writes') return request.writes
+  if (request.kind === 'writes') {
+    const { writes } = request
+    return writes.some(isGrouped)
+      ? writes.flatMap<Keyed>((one) => (isGrouped(one) ? one.mutations : one))
+      : (writes as readonly Keyed[])
+  }
   if (request.kind !== 'batch') return []
   const { requests } = request
   return requests.every((one) => one.kind === 'get') ? requests : requests.flatMap(keysOf)
 }
 
-function slotsOf({ mutations, conditions }: Write): LockedSlots {
-  const slots = [...mutations, ...conditions].map(slotOfRead)
+function isGrouped(write: GroupMember): write is GroupedWrite {
+  return write.op === 'write'
+}
+
+function isClaim(condition: Condition): boolean {
+  return 'claimed' in condition
+}
+
+function slotsOf(request: KvRequest): LockedSlots {
+  const writes = request.kind === 'writes' ? request.writes.filter(isGrouped) : writesOf(request)
+  const slots = [...keysOf(request), ...writes.flatMap(({ conditions }) => conditions)].map(slotOfRead)
   return slots.includes(undefined) ? 'all' : (slots as number[])
 }
 
 function spansSlots(request: KvRequest): boolean {
   if (request.kind === 'revision') return request.slot === undefined
+  if (request.kind === 'scans') return request.at === undefined
   return request.kind === 'scan' && request.at === undefined && slotOfRead(request.scan) === undefined
 }
 
 function readsNewestKeys(request: KvRequest): boolean {
   if (request.kind === 'batch') return request.requests.some(readsNewestKeys)
-  if (request.kind === 'get' || request.kind === 'scan') return request.at === undefined
+  if (request.kind === 'get' || request.kind === 'scan' || request.kind === 'scans') return request.at === undefined
   return request.kind === 'write' || request.kind === 'writes' || request.kind === 'revision'
 }
 
@@ -445,6 +488,5 @@ function eventsOf(changes: readonly Change[]): KeyEvent[] {
 }
 
 function readsAt(request: KvRequest, revision: number): boolean {
-  const first = request.kind === 'batch' ? request.requests[0] : request
-  return first !== undefined && 'at' in first && first.at === revision
+  return (request.kind === 'batch' ? request.requests : [request]).some((one) => 'at' in one && one.at === revision)
 }

@@ -4,14 +4,14 @@ import { andThen, type Eventually, hasCode, orRejected } from '@orbitkv/base'
 import type { CallOptions, Router, SlotMap } from '@orbitkv/routing'
 import { CallOrigin } from '@orbitkv/routing'
 import { failedOutcome, kvErrors } from './errors.ts'
-import { claimsOf, notUnique } from './indexes/updates.ts'
+import { checkClaims, withClaims } from './indexes/updates.ts'
 import {
   type Entry,
   type Get,
+  type GroupMember,
   type KeyRange,
   type KeyspaceRequest,
   type KeyspaceState,
-  type KeyWrite,
   type KvRequest,
   type Lane,
   type LeaseRequest,
@@ -20,6 +20,7 @@ import {
   type Page,
   type Scan,
   type ShardStats,
+  type SnapshotRead,
   serviceName,
   type TokenRequest,
   type Version,
@@ -62,16 +63,14 @@ export class KvSession {
 
   /** Sends the write to the shard of its first key, which coordinates it if it spans shards. Throws `store.not_unique`. */
   async write(given: Write): Promise<WriteResult> {
-    const claims = claimsOf(given.mutations)
-    const write = claims.length === 0 ? given : { ...given, conditions: [...given.conditions, ...claims] }
+    const write = withClaims(given)
     const first = write.mutations.at(0) ?? write.conditions.at(0) ?? { key: new Uint8Array(0) }
     const key = 'key' in first ? first.key : 'range' in first ? first.range.gte : first.claimant
     const result = await this.#onShardOf(key, (to) =>
       this.#callLeader<WriteResult>(to, { ...write, timeoutMs: to.timeoutMs }, isRepeatable(write)),
     )
     for (const [shard, revision] of result.revisions ?? []) this.#note(shard, revision)
-    const refused = claims[result.failedCondition - given.conditions.length]
-    if (refused !== undefined) throw notUnique(refused)
+    checkClaims(write, result)
     return result
   }
 
@@ -105,7 +104,7 @@ export class KvSession {
     if (snapshot !== undefined || slots.length === 0 || slots.some((slot) => map.shardOfSlot(slot) !== shard)) {
       return this.batch(gets)
     }
-    const { consistency, minRevision } = this.#readOptionsOf({ shard, slots })
+    const { consistency, minRevision } = this.#readOptionsOf({ shard, slots }, gets)
     const options = { consistency, minRevision, idempotent: true, slots, timeoutMs, origin: this.#origin }
     const request: KvRequest = { kind: 'batch', requests: gets }
     const reply = orRejected(() => this.#router.callAtOnce<Outcome[]>(shard, serviceName, request, options))
@@ -117,18 +116,63 @@ export class KvSession {
     return this.#perShard(gets, slots, (target, own) => this.#batchOn(target, own), outcomes)
   }
 
-  /** Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. */
-  writeGroup(writes: readonly KeyWrite[], lane: Lane | undefined, order?: Order): Promise<Outcome[]> {
+  /** Takes a snapshot of each shard that the gets need, and reads them at it. */
+  getAtNewSnapshots(gets: readonly Get[]): Promise<Outcome<SnapshotRead>[]> {
+    const slots = gets.map(({ key }) => slotOfKey(key))
+    return this.#perShard(gets, slots, async (target, own) => {
+      const map = this.#router.slots
+      const request = {
+        kind: 'revision',
+        time: undefined,
+        slot: target.slots[0],
+        lastSlot: map.lastSlotOf(target.shard),
+      } as const
+      const at = await this.#callLeader<number>(target, request)
+      const snapshot = formatPosition(map, new Map([[target.shard, at]]))
+      const outcomes = await this.#batchOn(
+        target,
+        own.map((get) => ({ ...get, at })),
+      )
+      return outcomes.map((one) =>
+        'error' in one ? one : { value: { snapshot, entry: one.value as Entry | undefined } },
+      )
+    })
+  }
+
+  /**
+   * Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. A group with
+   * an atomic write is not divided, since that could change the order of a key's writes. It fails with `kv.spans_shards` instead.
+   */
+  writeGroup(writes: readonly GroupMember[], lane: Lane | undefined, order?: Order): Promise<Outcome[]> {
     const call = (target: TimedTarget, own = writes): Promise<Outcome[]> =>
       this.#callLeader(target, { kind: 'writes', writes: own, lane, order }, lane !== undefined)
-    if (writes.length === 1) return this.#onShardOf(writes[0].key, call).catch((error) => [failedOutcome(error)])
-    const slots = writes.map(({ key }) => slotOfKey(key))
-    return this.#perShard(writes, slots, call)
+    const slots = writes.map((write) => slotOfKey(write.op === 'write' ? write.mutations[0].key : write.key))
+    if (writes.length !== 1 && writes.every(({ op }) => op !== 'write')) return this.#perShard(writes, slots, call)
+    const send = (map: SlotMap, timeoutMs: number): Promise<Outcome[]> => {
+      const shard = map.shardOfSlot(slots[0])
+      return call({ shard, slots: slots.filter((slot) => map.shardOfSlot(slot) === shard), timeoutMs })
+    }
+    return this.#router
+      .withSlotMap(send, this.#options.timeoutMs)
+      .catch((error) => new Array<Outcome>(writes.length).fill(failedOutcome(error)))
   }
 
   async scan(scan: Scan): Promise<Page> {
     const read = (to: TimedTarget) => this.#read<Page>(to, { kind: 'scan', scan, at: this.#snapshotOf(to) })
     return mergePages(await this.#onShards(slotOfRead(scan), read), scan)
+  }
+
+  /** Runs short scans with one call for each shard. Each has its own outcome. */
+  async scanEach(scans: readonly Scan[]): Promise<Outcome<Page>[]> {
+    const read = (to: TimedTarget) =>
+      this.#read<Outcome<Page>[]>(to, { kind: 'scans', scans, at: this.#snapshotOf(to) })
+    const byShard = await this.#onShards(undefined, read)
+    if (byShard.length === 1) return byShard[0]
+    return scans.map((scan, at) => {
+      const outcomes = byShard.map((own) => own[at])
+      const pages = outcomes.flatMap((outcome) => ('value' in outcome ? outcome.value : []))
+      return outcomes.find((outcome) => 'error' in outcome) ?? { value: mergePages(pages, scan) }
+    })
   }
 
   /** Versions from revision `at` backwards. */
@@ -182,13 +226,13 @@ export class KvSession {
    * Sends each shard its items. If a split has moved their slots, it sends them again to the new owner. `started` is the
    * first call, if the caller has just made it with all the items.
    */
-  async #perShard<Item>(
+  async #perShard<Item, Value>(
     items: readonly Item[],
     slots: readonly number[],
-    call: (target: TimedTarget, own: readonly Item[]) => Promise<Outcome[]>,
-    started?: Promise<Outcome[]>,
-  ): Promise<Outcome[]> {
-    const outcomes = new Array<Outcome | undefined>(items.length).fill(undefined)
+    call: (target: TimedTarget, own: readonly Item[]) => Promise<Outcome<Value>[]>,
+    started?: Promise<Outcome<Value>[]>,
+  ): Promise<Outcome<Value>[]> {
+    const outcomes = new Array<Outcome<Value> | undefined>(items.length).fill(undefined)
     const sendTo = async (shard: number, indexes: readonly number[], timeoutMs: number): Promise<void> => {
       const target = { shard, slots: indexes.map((index) => slots[index]), timeoutMs }
       try {
@@ -216,13 +260,14 @@ export class KvSession {
       for (const ended of await Promise.allSettled(calls)) if (ended.status === 'rejected') throw ended.reason
     }
     const failure = await this.#router.withSlotMap(send, this.#options.timeoutMs).catch(failedOutcome)
-    return outcomes.map((outcome) => outcome ?? (failure as Outcome))
+    return outcomes.map((outcome) => outcome ?? (failure as Outcome<never>))
   }
 
   #batchOn(target: TimedTarget, own: readonly (Get | Write)[]): Promise<Outcome[]> {
     const at = this.#snapshotOf(target)
     const requests = at === undefined ? own : own.map((one) => (one.kind === 'get' ? { ...one, at } : one))
-    if (requests.every(({ kind }) => kind === 'get')) return this.#read(target, { kind: 'batch', requests })
+    if (requests.every((one) => one.kind === 'get'))
+      return this.#call(target, { kind: 'batch', requests }, this.#readOptionsOf(target, requests))
     // Only a quorum confirms that the node which answered the gets is still the leader.
     const { acknowledgement: asked, consistency = 'strong' } = this.#options
     const hasStrongGet = consistency === 'strong' && requests.some(({ kind }) => kind === 'get')
@@ -262,10 +307,11 @@ export class KvSession {
     return this.#call(target, request, this.#readOptionsOf(target))
   }
 
-  #readOptionsOf({ shard, slots }: Target): CallOptions {
+  #readOptionsOf({ shard, slots }: Target, gets: readonly Get[] = []): CallOptions {
     const { consistency, after, snapshot } = this.#options
     const floor = (snapshot && partsWith(snapshot, slots)) ?? (consistency === 'session' ? after : undefined)
-    const minRevision = floor && revisionOfShard(floor, this.#router.slots, shard)
+    let minRevision = floor && revisionOfShard(floor, this.#router.slots, shard)
+    for (const { at } of gets) if (at !== undefined) minRevision = Math.max(at, minRevision ?? 0)
     // A read of a lost snapshot has errors of its own, and must not report a lost session.
     const toleratesLoss = snapshot || floor?.some((part) => part.revision === minRevision && part.toleratesLoss)
     const level = toleratesLoss && consistency === 'session' ? 'eventual' : consistency

@@ -4,11 +4,12 @@
  */
 
 import { andThen } from '@orbitkv/base'
-import { type At, engineErrors, latest, published, readTogether } from '@orbitkv/engine'
+import { type At, engineErrors, Loads, latest, published, readTogether } from '@orbitkv/engine'
 import { TimeSlice } from '@orbitkv/runtime'
 import { loadAndRun, type Shard } from '@orbitkv/shard'
+import { failedOutcome, kvErrors } from './errors.ts'
 import { holdRevision, renewHold } from './held-revisions.ts'
-import { type Entry, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
+import { type Entry, type Outcome, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
 import { rangeAfter } from './ranges.ts'
 import { historyPage, scanPage } from './reads.ts'
 
@@ -34,6 +35,24 @@ export function scanInSlices(shard: Shard, scan: Scan, at: At): Page | Promise<P
     if (revision > store.publishedRevision) await shard.commit()
     return { ...page, revisions: [[shard.id, revision]] }
   })
+}
+
+/** Reads a short page of each scan. Once the reply is large enough, the remaining scans must be sent again. */
+export function scanEach(shard: Shard, scans: readonly Scan[], at: At): Outcome<Page>[] {
+  let bytes = 0
+  const outcomes = scans.map((scan) => {
+    try {
+      if (bytes >= replyBytesMax) throw kvErrors.reply_too_large({ max: replyBytesMax })
+      const value = readPart(shard, () => scanPage(shard, scan, at))
+      for (const entry of value.entries) bytes += entry.key.length + entry.value.length
+      return { value }
+    } catch (error) {
+      // The other scans go on, so that their loads start together.
+      return Loads.hasMissed ? undefined : failedOutcome(error)
+    }
+  })
+  Loads.throwIfMissed()
+  return outcomes as Outcome<Page>[]
 }
 
 function revisionOf({ store }: Shard, at: At): number {

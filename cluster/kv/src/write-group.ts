@@ -1,34 +1,64 @@
 /**
- * Independent writes of one key each, appended together.
+ * The independent writes of one request, in their order. Puts, deletes and increments are appended together, and an atomic
+ * write gets a revision of its own.
  *
  * Invariants: a write and its result in the lane record are in the same batch; and no batch changes a key twice, so each
  * version of a key has a revision of its own.
  */
 
-import { type Change, Loads } from '@orbitkv/engine'
+import { assert, hasCode, KiB } from '@orbitkv/base'
+import { type Change, ColdRecord, copyValue, gather, Loads } from '@orbitkv/engine'
+import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
-import { failedOutcome } from './errors.ts'
-import { checkWritable } from './indexes/updates.ts'
+import { failedOutcome, kvErrors } from './errors.ts'
+import { encodedSum } from './increment.ts'
+import { checkWritable, isUnclaimed } from './indexes/updates.ts'
 import { type IndexedResult, LaneRecord } from './lane-record.ts'
-import type { KeyWrite, Lane, Outcome, WriteResult } from './messages.ts'
-import { appendWithRecord, revisionOf, toChange } from './writes.ts'
+import type {
+  Condition,
+  GroupedWrite,
+  GroupMember,
+  Increment,
+  Keyed,
+  KeyWrite,
+  Lane,
+  Outcome,
+  WriteResult,
+} from './messages.ts'
+import { findRecord } from './reads.ts'
+import { appendWithRecord, planWrite, revisionOf, toChange } from './writes.ts'
+
+/** A reply carries the records that its refused writes have found up to about this size. The client reads the others. */
+const foundBytesMax = 512 * KiB
+
+interface Plan {
+  readonly changes: readonly Change[]
+  readonly results: readonly IndexedResult[]
+}
 
 /** Returns an outcome for each write, and the changes to user keys; a repeated write makes none. */
 export function applyWriteGroup(
-  owner: ShardOwner,
-  writes: readonly KeyWrite[],
+  shard: Shard,
+  writes: readonly GroupMember[],
   lane: Lane | undefined,
 ): { outcomes: Outcome[]; changes: Change[] } {
+  const { owner } = shard.store
   const record = lane && new LaneRecord(owner, lane)
   const results = record?.results ?? new Map<number, WriteResult>()
   const failures = new Map<number, Outcome>()
   const changes: Change[] = []
-  const apply = (run: readonly KeyWrite[]): void => {
+  let foundBytes = 0
+  const apply = (run: readonly GroupMember[]): void => {
     try {
-      const planned = plan(owner, run)
+      const [first] = run
+      const planned = first.op === 'write' ? planAtomic(shard, first, results) : plan(owner, run as KeyWrite[])
       appendWithRecord(owner, planned.changes, record?.changeWith(planned.results))
-      for (const [index, result] of planned.results) results.set(index, result)
-      changes.push(...planned.changes)
+      for (const [index, result] of planned.results) {
+        const isRefused = result.found && result.failedCondition >= 0
+        if (isRefused) foundBytes += result.found.value.length
+        results.set(index, isRefused && foundBytes > foundBytesMax ? { ...result, found: undefined } : result)
+      }
+      for (const change of planned.changes) changes.push(change)
     } catch (error) {
       Loads.throwIfMissed()
       const failure = failedOutcome(error)
@@ -43,32 +73,118 @@ export function applyWriteGroup(
   return { outcomes: writes.map(({ index }) => failures.get(index) ?? { value: results.get(index) }), changes }
 }
 
-function plan(owner: ShardOwner, run: readonly KeyWrite[]): { changes: Change[]; results: IndexedResult[] } {
+/** The outcomes of a group with keys of other shards. It may have run before a split, and can never run now. */
+export function refuseWriteGroup(owner: ShardOwner, writes: readonly GroupMember[], lane: Lane | undefined): Outcome[] {
+  const results = lane && new LaneRecord(owner, lane).results
+  const refusal = failedOutcome(kvErrors.spans_shards())
+  return writes.map(({ index }) => (results?.has(index) ? { value: results.get(index) } : refusal))
+}
+
+/** Loads what a group reads apart from the headers of its keys, because a disk read after the first write would block. */
+export function loadWriteGroup(shard: Shard, writes: readonly GroupMember[]): void {
+  const { owner } = shard.store
+  const reads = writes.flatMap<Condition | Increment>((write) =>
+    write.op === 'write' ? write.conditions : write.op === 'increment' ? write : [],
+  )
+  gather(reads.length, (at) => {
+    const read = reads[at]
+    if ('claimed' in read) isUnclaimed(shard, read, [])
+    else if ('op' in read) foundBy(owner, read)
+    else if ('key' in read) findRecord(owner, read)
+  })
+}
+
+function plan(owner: ShardOwner, run: readonly (KeyWrite | Increment)[]): Plan {
   const changes: Change[] = []
-  const results = run.map((write): IndexedResult => {
-    checkWritable(owner, write)
-    const found = write.ifRevision === undefined ? undefined : revisionOf(owner, write)
-    if (found !== write.ifRevision) return [write.index, { revision: found as number, deleted: 0, failedCondition: 0 }]
-    const change = toChange(owner, write)
+  const planned = run.map((write) => {
+    const { result, change } = write.op === 'increment' ? planIncrement(owner, write) : planKeyWrite(owner, write)
     if (change !== undefined) changes.push(change)
-    const revision = change === undefined ? owner.revision : owner.revision + 1
-    return [write.index, { revision, deleted: change?.kind === 'delete' ? 1 : 0, failedCondition: -1 }]
+    return { result, change }
+  })
+  // The first write of a keyspace creates it in a batch of its own, so the revision is known only now.
+  const results = planned.map(({ result, change }, at): IndexedResult => {
+    if (result.failedCondition < 0) result.revision = change === undefined ? owner.revision : owner.revision + 1
+    return [run[at].index, result]
   })
   return { changes, results }
 }
 
-/** Splits the writes into runs in which no key repeats. A hash collision only makes a run shorter. */
-function* distinctRuns(writes: readonly KeyWrite[]): Iterable<readonly KeyWrite[]> {
+interface Planned {
+  readonly result: Omit<WriteResult, 'revision'> & { revision: number }
+  readonly change: Change | undefined
+}
+
+function planKeyWrite(owner: ShardOwner, write: KeyWrite): Planned {
+  checkWritable(owner, write)
+  const found = write.ifRevision === undefined ? undefined : revisionOf(owner, write)
+  if (found !== write.ifRevision)
+    return { result: { revision: found as number, deleted: 0, failedCondition: 0 }, change: undefined }
+  const change = toChange(owner, write)
+  return { result: { revision: 0, deleted: change?.kind === 'delete' ? 1 : 0, failedCondition: -1 }, change }
+}
+
+function planIncrement(owner: ShardOwner, increment: Increment): Planned {
+  const { key, keyspace, ttl, lease } = increment
+  const found = foundBy(owner, increment)
+  const value = encodedSum(increment, found?.value)
+  if (value === undefined) return { result: { revision: 0, deleted: 0, failedCondition: 0, found }, change: undefined }
+  const put = { op: 'put', key, keyspace, value, ttl, lease, keepExpiry: true } as const
+  checkWritable(owner, put)
+  return { result: { revision: 0, deleted: 0, failedCondition: -1, found }, change: toChange(owner, put) }
+}
+
+function planAtomic(shard: Shard, write: GroupedWrite, results: ReadonlyMap<number, WriteResult>): Plan {
+  const { owner } = shard.store
+  const refused = { revision: 0, deleted: 0, failedCondition: 0 }
+  const before = write.follows ? results.get(write.index - 1) : undefined
+  if (write.follows && before?.failedCondition !== -1) return { changes: [], results: [[write.index, refused]] }
+  try {
+    const { changes, result } = planWrite(shard, before === undefined ? write : following(write, before.revision))
+    return { changes, results: [[write.index, result]] }
+  } catch (error) {
+    if (!hasCode(error, 'kv.stale_entries')) throw error
+    // This refusal is recorded too: a delayed copy must not succeed after the client has sent the write in another form.
+    const [only, other] = write.mutations
+    const isCarried = other === undefined && !(findRecord(owner, only) instanceof ColdRecord)
+    const found = isCarried ? foundBy(owner, only) : undefined
+    return { changes: [], results: [[write.index, { ...refused, isStale: true, found }]] }
+  }
+}
+
+/** The client could not know the revision of the write before this one, so it has sent any number but 0 for it. */
+function following(
+  { conditions, mutations }: GroupedWrite,
+  revision: number,
+): Pick<GroupedWrite, 'conditions' | 'mutations'> {
+  return {
+    conditions: conditions.map((one) =>
+      'key' in one && one.revisionIn?.[0] ? { ...one, revisionIn: [revision] } : one,
+    ),
+    mutations: mutations.map((one) =>
+      one.indexed?.replaces ? { ...one, indexed: { ...one.indexed, replaces: revision } } : one,
+    ),
+  }
+}
+
+function foundBy(owner: ShardOwner, keyed: Keyed): NonNullable<WriteResult['found']> | null {
+  assert(keyed.keyspace !== undefined, 'only typed keyspaces have counters and indexes')
+  const record = findRecord(owner, keyed)
+  return record === undefined ? null : { revision: record.revision, value: copyValue(record) }
+}
+
+/** Splits the writes into runs in which no key repeats, and an atomic write is alone. A hash collision only makes a run shorter. */
+function* distinctRuns(writes: readonly GroupMember[]): Iterable<readonly GroupMember[]> {
   const seen = new Set<number>()
   let start = 0
   for (let at = 0; at < writes.length; at++) {
-    const hash = hashOf(writes[at]!.key)
-    if (seen.has(hash)) {
+    const write = writes[at]!
+    const hash = write.op === 'write' ? undefined : hashOf(write.key)
+    if (at > start && (hash === undefined || writes[start].op === 'write' || seen.has(hash))) {
       yield writes.slice(start, at)
       seen.clear()
       start = at
     }
-    seen.add(hash)
+    if (hash !== undefined) seen.add(hash)
   }
   if (start < writes.length) yield writes.slice(start)
 }

@@ -23,21 +23,28 @@ const outOfSpace = ['engine.full', 'engine.store_full', 'engine.index_full', 'st
 /** Returns the result and the changes to user keys; a repeated write makes none. */
 export function applyWrite(shard: Shard, write: Write): { result: WriteResult; changes: readonly Change[] } {
   const { owner } = shard.store
-  const { conditions, mutations } = write
   const receipt = receiptOf(write)
   const recorded = receipt?.find(owner)
   if (recorded !== undefined) return { result: recorded, changes: [] }
+  const planned = planWrite(shard, write)
+  // A refusal gets a receipt too: a delayed copy of the request must not succeed after the caller saw it fail.
+  appendWithRecord(owner, planned.changes, receipt?.toChange(planned.result, owner.now()))
+  return planned
+}
 
+/** Checks a write. Its result holds if the caller appends the changes as the next batch. */
+export function planWrite(
+  shard: Shard,
+  { conditions, mutations }: Pick<Write, 'conditions' | 'mutations'>,
+): { result: WriteResult; changes: readonly Change[] } {
+  const { owner } = shard.store
   const failedCondition = conditions.findIndex((condition) => !holds(shard, condition, mutations))
-  const failed = conditions[failedCondition]
+  const failed = failedCondition < 0 ? undefined : conditions[failedCondition]
   if (failed === undefined) for (const mutation of mutations) checkWritable(owner, mutation)
   const changes = failed === undefined ? toChanges(owner, mutations) : []
   const revision = failed === undefined ? owner.revision + Math.min(changes.length, 1) : revisionOf(owner, failed)
   const deleted = changes.filter(({ kind }) => kind === 'delete').length
-  const result: WriteResult = { revision, deleted, failedCondition }
-  // A refusal gets a receipt too: a delayed copy of the request must not succeed after the caller saw it fail.
-  appendWithRecord(owner, changes, receipt?.toChange(result, owner.now()))
-  return { result, changes }
+  return { result: { revision, deleted, failedCondition }, changes }
 }
 
 /** Appends changes together with the record that makes them safe to repeat. */
@@ -59,11 +66,14 @@ export function append(owner: ShardOwner, changes: readonly Change[]): void {
 }
 
 export function toChanges(owner: ShardOwner, mutations: readonly Mutation[]): Change[] {
-  return [...lastPerKey(mutations)].flatMap((mutation) => {
+  const changes: Change[] = []
+  for (const mutation of lastPerKey(mutations)) {
     const change = toChange(owner, mutation)
-    if (change !== undefined && mutation.indexed !== undefined) suppliedUpdates.set(change, mutation.indexed.updates)
-    return change ?? []
-  })
+    if (change === undefined) continue
+    if (mutation.indexed !== undefined) suppliedUpdates.set(change, mutation.indexed.updates)
+    changes.push(change)
+  }
+  return changes
 }
 
 /** Undefined for the deletion of an absent key. The caller has checked that the keyspace is writable. */

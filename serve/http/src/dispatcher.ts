@@ -234,7 +234,9 @@ export class Dispatcher {
     const served = andThen(route.body === undefined ? undefined : incoming.readBody(), (body) => {
       if (route.body !== undefined && body !== undefined) {
         caller?.countBytes(body.length)
-        request.body = route.body === rawBody ? body : validate(route.body, parseJson(body, route.jsonValues), 'body')
+        request.body =
+          route.unpack?.(body) ??
+          (route.body === rawBody ? body : validate(route.body, parseJson(body, route.jsonValues), 'body'))
       }
       const { traceparent, tracestate } = incoming.headers
       return withRoom(route, request, () => caller?.serve(route.name, traceparent, serve, tracestate) ?? serve())
@@ -291,9 +293,10 @@ function withRoom(route: Route, request: RouteRequest, serve: () => Eventually<H
   const client = request.authenticated?.client
   if (client === undefined || route.exemptRight !== undefined) return serve()
   const isListing = route.method === 'GET' && Object(route.query).entries?.limit !== undefined
-  if (!isListing && route.hasLargeReply?.(request) !== true) return serve()
+  const large = isListing || (route.hasLargeReply?.(request) ?? false)
+  if (large === false) return serve()
   const { limit = Number.POSITIVE_INFINITY, timeout } = request.query as { limit?: number; timeout?: number }
-  const reserved = client.room.reserve(client, limit, timeout)
+  const reserved = client.room.reserve(client, large === true ? limit : large, timeout)
   // It may wait long for clients that do not read, and the memory limits how many run then.
   if (reserved instanceof Promise) request.entry?.leave()
   return andThen(reserved, async (release) => {

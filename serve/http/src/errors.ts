@@ -56,6 +56,7 @@ const commonStatuses: Statuses = {
   409: [
     'kv.wrong_type',
     'kv.stale_sequence',
+    'kv.spans_shards',
     'kv.keyspace_indexed',
     'kv.stale_entries',
     'kv.index_missing',

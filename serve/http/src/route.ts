@@ -62,6 +62,8 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly query?: v.GenericSchema<unknown, Query>
   /** A JSON schema, or `rawBody`. */
   readonly body?: v.GenericSchema<unknown, Body>
+  /** Decodes a body that is packed. If it returns undefined, the body is what `body` says. */
+  unpack?(body: Uint8Array): Body | undefined
   /** Replaces the usual limit on the values in a JSON body, and the words with which its error ends. */
   readonly jsonValues?: { readonly max: number; readonly unit: string }
   readonly reply: v.GenericSchema<Json, unknown> | 'bytes' | 'events'
@@ -75,8 +77,8 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly intake?: Intake | undefined
   /** Whether a request that waits in the intake holds back all later ones of its connection. Only one route may. */
   readonly keepsOrder?: boolean
-  /** Whether the request must wait for memory, as a listing does. */
-  hasLargeReply?(request: ApiRequest<Query, Body>): boolean
+  /** Whether the request must wait for memory, as a listing does. A number is the most entries that its reply can have. */
+  hasLargeReply?(request: ApiRequest<Query, Body>): boolean | number
   handle(request: ApiRequest<Query, Body>): ApiReply<NoInfer<Json>> | Promise<ApiReply<NoInfer<Json>>>
 }
 

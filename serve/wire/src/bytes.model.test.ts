@@ -46,7 +46,10 @@ for (const seed of seedsFor('wire bytes', { kept: [], fresh: 2 })) {
           integer(8, put.ttl),
           integer(8, put.ifRevision),
         ])
-        assert.deepEqual(readOperations(bytes), [{ ...put, index: 255, keysOnly: undefined, lease: undefined }])
+        const fields = readOperations(bytes).map((one) =>
+          Object.entries(one).filter(([, value]) => value !== undefined),
+        )
+        assert.deepEqual(fields.map(Object.fromEntries), [{ ...put, index: 255 }])
         return bytes
       },
       (writer: ByteWriter) => {

@@ -4,5 +4,23 @@ export { ByteReader, ByteWriter } from './bytes.ts'
 export { wireErrors } from './errors.ts'
 export * from './frames.ts'
 export { maskedFrame, plainFrame, Unmasker } from './masking.ts'
+export { readOperations } from './operation-reader.ts'
+export { writeOperation } from './operation-writer.ts'
 export { type OperationsHead, requestHeadOf } from './operations.ts'
-export * from './packed.ts'
+export {
+  type IndexedOperation,
+  isBeyondVersion1,
+  isPackedWrite,
+  type PackedIndexing,
+  type PackedKeyspace,
+  type PackedOperation,
+  type PackedScan,
+  type PackedWrite,
+  packedOperationsMax,
+  packedReadPath,
+  packedScanPath,
+  packedWritePath,
+  sequenceHeader,
+  sharedScanEntriesMax,
+} from './packed.ts'
+export * from './results.ts'

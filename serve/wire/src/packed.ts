@@ -1,129 +1,115 @@
 /**
- * The bodies of the packed routes: single-key operations, and a result for each in the same order.
+ * The operations of a packed body. operation-writer.ts and operation-reader.ts have their bytes, and results.ts has those of
+ * the reply. Spec: docs/formats/client-wire-v3.md
  *
- *   operation  u8 kind | u8 index | u8 flags | blob key | blob value (put) | u64 ttl | u64 lease | u64 ifRevision (by flags)
- *   result     u8 tag | the fields of that tag
+ * Version 1 has only gets, puts and deletes, with `keysOnly`, `ttl`, `lease` and `ifRevision`.
  */
-
-import { ByteReader, type ByteWriter, decodeJson } from './bytes.ts'
-import { wireErrors } from './errors.ts'
 
 export const packedReadPath = '/v1/packed/read'
 export const packedWritePath = '/v1/packed/write'
+export const packedScanPath = '/v1/packed/scan'
 /** `CLIENT.LANE.SEQUENCE`, which makes a packed write safe to repeat. */
 export const sequenceHeader = 'orbit-sequence'
 export const packedOperationsMax = 256
+/** The limits of the scans that share a body add up to at most this. */
+export const sharedScanEntriesMax = 1024
 
-const kinds = ['get', 'put', 'delete'] as const
-const flags = { keysOnly: 1, ttl: 2, lease: 4, ifRevision: 8, all: 15 } as const
-const tags = { absent: 1, entry: 2, written: 3, deleted: 4, error: 5 } as const
+/** An operation's kind is its position here, from 1. */
+export const kinds = ['get', 'put', 'delete', 'increment', 'write', 'scan'] as const
+export const intents = ['batch', 'transaction', 'merge', 'next merge'] as const
+export const boundNames = ['prefix', 'gt', 'gte', 'lt', 'lte'] as const
+
+export const flags = {
+  keysOnly: 1,
+  ttl: 2,
+  lease: 4,
+  ifRevision: 8,
+  keyspace: 16,
+  /** These two are of a get. */
+  at: 32,
+  takesSnapshot: 64,
+  /** These three are of a put or delete. */
+  indexed: 32,
+  keepExpiry: 64,
+  idempotencyKey: 128,
+} as const
 
 export interface PackedOperation<Bytes = Uint8Array> {
   readonly op: (typeof kinds)[number]
+  /** Empty for a write or a scan. */
   readonly key: Bytes
+  /** Of an increment, the text `CODEC STEP`. */
   readonly value?: Bytes | undefined
   readonly keysOnly?: boolean | undefined
   readonly ttl?: number | undefined
   readonly lease?: number | undefined
   readonly ifRevision?: number | undefined
+  readonly keyspace?: PackedKeyspace | undefined
+  /** The revision of its shard at which a get reads. */
+  readonly at?: number | undefined
+  /** Whether a get takes a snapshot of its shard, reads at it, and returns its token too. */
+  readonly takesSnapshot?: boolean | undefined
+  readonly keepExpiry?: boolean | undefined
+  readonly idempotencyKey?: string | undefined
+  readonly indexed?: PackedIndexing | undefined
+  readonly write?: PackedWrite<Bytes> | undefined
+  readonly scan?: PackedScan<Bytes> | undefined
 }
 
 /** The index names an operation within its sequence number, also when only some are sent again. */
 export type IndexedOperation = PackedOperation & { readonly index: number }
 
-export interface PackedEntry {
-  readonly value: Uint8Array
-  readonly revision: number
-  /** 0 for never. */
-  readonly expiresAt: number
+export interface PackedKeyspace {
+  readonly name: string
+  readonly keyCodec: string
 }
 
-/** Of a get, its entry or undefined; of a put, the revision; of a delete, whether the key existed. */
-export type PackedResult = PackedEntry | undefined | number | boolean | { readonly error: unknown }
+/** What a put or delete changes in the indexes of its keyspace, if its record has the revision `replaces`. */
+export interface PackedIndexing {
+  readonly replaces: number
+  readonly updates: readonly {
+    readonly name: string
+    readonly version: number
+    readonly unique: boolean
+    readonly multiEntry?: boolean | undefined
+    readonly before: readonly Uint8Array[]
+    readonly after: readonly Uint8Array[]
+  }[]
+}
 
-export function writeOperation(
-  writer: ByteWriter,
-  index: number,
-  operation: PackedOperation<Uint8Array | string>,
-): void {
-  const { op, key, value = '', keysOnly, ttl, lease, ifRevision } = operation
-  writer.u8(kinds.indexOf(op) + 1)
-  writer.u8(index)
-  writer.u8(
-    (keysOnly === true ? flags.keysOnly : 0) |
-      (ttl === undefined ? 0 : flags.ttl) |
-      (lease === undefined ? 0 : flags.lease) |
-      (ifRevision === undefined ? 0 : flags.ifRevision),
+/** An atomic write. */
+export interface PackedWrite<Bytes = Uint8Array> {
+  /** A `next merge` was computed from the value that the operation before it writes. */
+  readonly intent: (typeof intents)[number]
+  /**
+   * A get requires its `ifRevision` or, without one, that its key exists. A scan requires that its range has `limit` entries,
+   * and is unchanged since the snapshot in its `cursor`.
+   */
+  readonly conditions: readonly PackedOperation<Bytes>[]
+  /** Puts and deletes. */
+  readonly operations: readonly PackedOperation<Bytes>[]
+  /** The names of the requests that the shard must have run before this one. */
+  readonly after?: readonly string[] | undefined
+}
+
+export type PackedScan<Bytes = Uint8Array> = { readonly [Name in (typeof boundNames)[number]]?: Bytes | undefined } & {
+  readonly limit: number
+  readonly reverse?: boolean | undefined
+  readonly cursor?: string | undefined
+  readonly index?:
+    | { readonly name: string; readonly version: number; readonly isPartial?: boolean | undefined }
+    | undefined
+}
+
+/** Whether an operation has anything that version 1 lacks. */
+export function isBeyondVersion1(operation: PackedOperation<unknown>): boolean {
+  const { op, keyspace, at, takesSnapshot, keepExpiry, idempotencyKey, indexed } = operation
+  return (
+    kinds.indexOf(op) > 2 || (keyspace ?? at ?? takesSnapshot ?? keepExpiry ?? idempotencyKey ?? indexed) !== undefined
   )
-  writer.blob(key)
-  if (op === 'put') writer.blob(value)
-  if (ttl !== undefined) writer.u64(ttl)
-  if (lease !== undefined) writer.u64(lease)
-  if (ifRevision !== undefined) writer.u64(ifRevision)
 }
 
-/** Indexes must rise, which also limits a body to `packedOperationsMax` operations. */
-export function readOperations(body: Uint8Array): IndexedOperation[] {
-  const operations: IndexedOperation[] = []
-  for (let reader = new ByteReader(body), indexMin = 0; !reader.isAtEnd; ) {
-    const op = kinds[reader.u8() - 1]
-    const index = reader.u8()
-    const set = reader.u8()
-    if (op === undefined || set > flags.all) throw wireErrors.malformed({ problem: 'unknown operation or flag' })
-    if (index < indexMin) throw wireErrors.malformed({ problem: 'the indexes of the operations do not rise' })
-    indexMin = index + 1
-    operations.push({
-      op,
-      index,
-      key: reader.blob(),
-      value: op === 'put' ? reader.blob() : undefined,
-      keysOnly: set & flags.keysOnly ? true : undefined,
-      ttl: set & flags.ttl ? reader.u64() : undefined,
-      lease: set & flags.lease ? reader.u64() : undefined,
-      ifRevision: set & flags.ifRevision ? reader.u64() : undefined,
-    })
-  }
-  return operations
-}
-
-export function writeResult(writer: ByteWriter, result: PackedResult): void {
-  if (result === undefined) writer.u8(tags.absent)
-  else if (typeof result === 'number') {
-    writer.u8(tags.written)
-    writer.u64(result)
-  } else if (typeof result === 'boolean') {
-    writer.u8(tags.deleted)
-    writer.u8(Number(result))
-  } else if ('error' in result) {
-    writer.u8(tags.error)
-    writer.blob(JSON.stringify(result.error))
-  } else {
-    writer.u8(tags.entry)
-    writer.u64(result.revision)
-    writer.u64(result.expiresAt)
-    writer.blob(result.value)
-  }
-}
-
-export function readResults(body: Uint8Array): PackedResult[] {
-  const results: PackedResult[] = []
-  for (const reader = new ByteReader(body); !reader.isAtEnd; ) results.push(readResult(reader))
-  return results
-}
-
-function readResult(reader: ByteReader): PackedResult {
-  switch (reader.u8()) {
-    case tags.absent:
-      return undefined
-    case tags.entry:
-      return { revision: reader.u64(), expiresAt: reader.u64(), value: reader.blob() }
-    case tags.written:
-      return reader.u64()
-    case tags.deleted:
-      return reader.u8() !== 0
-    case tags.error:
-      return { error: decodeJson(reader.blob()) }
-    default:
-      throw wireErrors.malformed({ problem: 'unknown result' })
-  }
+/** Whether a body starts with an atomic write. No JSON text starts with that byte. */
+export function isPackedWrite(body: Uint8Array): boolean {
+  return kinds[body[0] - 1] === 'write'
 }

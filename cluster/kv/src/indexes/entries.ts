@@ -60,7 +60,7 @@ export function* validEntries(
     const entries = loadEntries(owner, index, { ...range, reverse, limit, at })
     for (const stored of entries) {
       const record = recordOf(shard, index, stored, at)
-      if (record !== undefined) yield { ...stored, record }
+      if (record !== undefined) yield { entry: stored.entry, key: stored.key, revision: stored.revision, record }
       else index.noteStaleEntry()
     }
     if (entries.length < limit) return
@@ -70,7 +70,8 @@ export function* validEntries(
 
 /** Reads entries, and loads their records together. */
 function loadEntries(owner: ShardOwner, { record: { id, of } }: StoreIndex, range: Range): StoredEntry[] {
-  const entries = Array.from(owner.range(id, range), storedEntryOf)
+  const entries: StoredEntry[] = []
+  for (const found of owner.range(id, range)) entries.push(storedEntryOf(found))
   if (owner.mayMiss) gather(entries.length, (i) => owner.get(of, entries[i].key, 0, entries[i].key.length, range.at))
   return entries
 }

@@ -12,7 +12,7 @@ import type { Shard } from '@orbitkv/shard'
 import { entriesWith, entryBytesMax, isSameIndex, keysWithout, type ShardOwner, storeErrors } from '@orbitkv/store'
 import { kvErrors } from '../errors.ts'
 import { checkCreatable } from '../keyspaces.ts'
-import type { Claim, Keyed, Mutation } from '../messages.ts'
+import type { Claim, Keyed, Mutation, Write, WriteResult } from '../messages.ts'
 import { findRecord } from '../reads.ts'
 import { findIndex, indexesOf, outdated, validEntries } from './entries.ts'
 
@@ -43,21 +43,39 @@ export function checkWritable(owner: ShardOwner, mutation: Mutation): void {
   }
 }
 
+/** Adds the write's claims to its conditions. Throws `store.not_unique` if two of its own records collide. */
+export function withClaims<Given extends Pick<Write, 'conditions' | 'mutations'>>(write: Given): Given {
+  const claims = claimsOf(write.mutations)
+  return claims.length === 0 ? write : { ...write, conditions: [...write.conditions, ...claims] }
+}
+
+/** Throws `store.not_unique` if the write has failed at one of its claims. */
+export function checkClaims(
+  { conditions }: Pick<Write, 'conditions'>,
+  { failedCondition, isStale }: WriteResult,
+): void {
+  const failed = failedCondition < 0 || isStale ? undefined : conditions[failedCondition]
+  if (failed !== undefined && 'claimed' in failed) throw notUnique(failed)
+}
+
 /** The claims of a write, one for each key that it adds to a unique index. Throws if two of its own records collide. */
-export function claimsOf(mutations: readonly Mutation[]): Claim[] {
+function claimsOf(mutations: readonly Mutation[]): Claim[] {
   const claims: Claim[] = []
-  const holders = new Map<string, boolean>()
-  for (const { op, keyspace, key, indexed } of lastPerKey(mutations.filter((one) => one.indexed !== undefined))) {
+  const withEntries = mutations.filter((one) => one.indexed !== undefined)
+  // The keys of one record are distinct.
+  const holders = withEntries.length > 1 ? new Map<string, boolean>() : undefined
+  for (const { op, keyspace, key, indexed } of lastPerKey(withEntries)) {
     if (op !== 'put' || keyspace === undefined) continue
     for (const { name, version, before, after } of indexed!.updates.filter(({ unique }) => unique)) {
       const added = new Set(indexed!.replaces === 0 ? after : keysWithout(after, before))
       for (const claimed of after) {
         const claim = { keyspace, index: { name, version, isPartial: true }, claimed, claimant: key }
-        const id = JSON.stringify([keyspace.name, name, toLatin1(claimed)])
         const isAdded = added.has(claimed)
+        if (isAdded) claims.push(claim)
+        if (holders === undefined) continue
+        const id = JSON.stringify([keyspace.name, name, toLatin1(claimed)])
         if (holders.has(id) && (isAdded || holders.get(id))) throw notUnique(claim)
         holders.set(id, isAdded)
-        if (isAdded) claims.push(claim)
       }
     }
   }
@@ -89,7 +107,7 @@ export function isHeldInLog(shard: Shard, claim: Claim): boolean {
 }
 
 /** It does not name the other record, which the user may have no right to see. The client finds it by the claim. */
-export function notUnique({ keyspace, index, claimed, claimant }: Claim): Error {
+function notUnique({ keyspace, index, claimed, claimant }: Claim): Error {
   return storeErrors.not_unique({
     keyspace: keyspace.name,
     index: index.name,
@@ -105,5 +123,5 @@ export function lastPerKey(mutations: readonly Mutation[]): Iterable<Mutation> {
 }
 
 function nameOf({ keyspace, key }: Keyed): string {
-  return `${keyspace?.name.length ?? 0} ${keyspace?.name ?? ''}${Buffer.from(key).toString('latin1')}`
+  return `${keyspace?.name.length ?? 0} ${keyspace?.name ?? ''}${toLatin1(key)}`
 }

@@ -56,6 +56,6 @@ async function readFixedPage(
   return { ...page, cursorAfter: (key) => `${cursorOfKey(key)}~${revisions}` }
 }
 
-function cursorOfKey(key: Uint8Array): string {
+export function cursorOfKey(key: Uint8Array): string {
   return `k.${Buffer.from(key).toString('base64url')}`
 }

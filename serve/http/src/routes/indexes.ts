@@ -36,7 +36,7 @@ export const indexedField = {
 }
 
 /** Other bytes could end in the start of a primary key, and so name the entry of another user's record. */
-function isTuple(indexKey: Uint8Array): boolean {
+export function isTuple(indexKey: Uint8Array): boolean {
   try {
     decodeTuple(indexKey, 0, indexKey.length)
     return true

@@ -1,39 +1,42 @@
-/** The client's fast path: independent reads, or independent writes, in a binary body. Spec: docs/formats/client-wire-v1.md */
+/** The client's gets and independent writes, in a binary body. Spec: docs/formats/client-wire-v3.md */
 
 import type { ClientEntry } from '@orbitkv/access'
-import { andThen, KiB, MiB, OrbitError } from '@orbitkv/base'
+import { andThen, type Eventually, KiB, MiB } from '@orbitkv/base'
 import {
   accessKeyOf,
+  checkClaims,
   type Entry,
   type Get,
+  type GroupMember,
   type KeyWrite,
   type Lane,
   type NamedKeyspace,
   type Outcome,
+  type SnapshotRead,
+  type Write,
   type WriteResult,
+  withClaims,
 } from '@orbitkv/kv'
-import { fromPlainError, Intake, type Router } from '@orbitkv/routing'
+import { Intake, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import {
-  ByteWriter,
   type IndexedOperation,
   type PackedResult,
   packedReadPath,
   packedWritePath,
   readOperations,
   sequenceHeader,
-  writeResult,
 } from '@orbitkv/wire'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
-import { type ErrorBody, errorBody, httpErrors } from '../errors.ts'
-import { idempotencyKey, integer, queryFlag, ttlMsMax, writeQuery } from '../fields.ts'
-import { validate } from '../input.ts'
+import { httpErrors } from '../errors.ts'
+import { idempotencyKey, queryFlag, writeQuery } from '../fields.ts'
 import { type Route, rawBody, route } from '../route.ts'
 import { fewGetsMax } from './batches.ts'
 import {
   type CallRequest,
   idempotencyMsDefault,
+  idempotencyOf,
   keyspaceOf,
   keyspaceQuery,
   orderOf,
@@ -42,14 +45,13 @@ import {
   snapshotQuery,
   withSession,
 } from './common.ts'
+import { admitWrite, authorizeMutation, unpackWrite } from './transactions.ts'
+import { checkTtl, failureOf, PackedBatch, refusalOf, toMutation, unpack } from './unpacking.ts'
 
-const commands = { get: 'get', put: 'set', delete: 'del' } as const
-const ttlSchema = integer(1, ttlMsMax)
-/** The space reserved for a result, apart from its value. */
-const resultBytes = 21
 const smallReplyBytesMax = 512 * KiB
 /** Writes are cheap, and share their syncs, so more of them run at a time than of other requests. */
 const writePlaces = 512
+const incrementPattern = /^(\w{1,16}) (|-?\d{1,40}n|-?[\d.]{1,32}(?:e[+-]\d{1,3})?)$/
 
 export function packedRoutes(router: Router): Route[] {
   return [readRoute(router), writeRoute(router)]
@@ -77,24 +79,44 @@ function readRoute(router: Router): Route {
       return !isTrusted && readOperations(body).length > fewGetsMax
     },
     handle(request) {
-      const keyspace = keyspaceOf(router, request.query)
-      const batch = admit(request.caller, readOperations(request.body), keyspace, 'read')
-      const { ifCached } = request.query
-      const gets = batch.admitted.map(({ key, keysOnly }): Get => ({ kind: 'get', key, keysOnly, keyspace, ifCached }))
-      const read = withSession(router, request, (session) => session.getAtOnce(gets))
+      const { caller, query } = request
+      const common = keyspaceOf(router, query)
+      const operations = unpack(router, request.body)
+      const takesSnapshots = operations[0]?.takesSnapshot
+      const batch = new PackedBatch(caller, operations, (operation): Get => {
+        const { op, key, keysOnly, keyspace = common, at, takesSnapshot } = operation
+        if (op !== 'get') throw httpErrors.bad_request({ problem: `${op} is not a read` })
+        if (takesSnapshot !== takesSnapshots || ((at ?? takesSnapshot) !== undefined && query.snapshot !== undefined))
+          throw httpErrors.bad_request({ problem: 'the gets of a request differ in how they get their snapshot' })
+        checkTtl(operation)
+        if ((at ?? takesSnapshot) !== undefined) caller.authorize('orbit.at')
+        caller.authorize('get', accessKeyOf(keyspace, key))
+        const get = { kind: 'get', key, keysOnly, keyspace, ifCached: query.ifCached } as const
+        return at === undefined ? get : { ...get, at }
+      })
+      const gets = batch.admitted
+      const read = withSession(
+        router,
+        request,
+        (session): Eventually<Outcome<unknown>[]> =>
+          takesSnapshots ? session.getAtNewSnapshots(gets) : session.getAtOnce(gets),
+      )
       if (read instanceof Promise && gets.length > fewGetsMax) {
         pendingCount++
         read.then(endPending, endPending)
       }
       return andThen(read, (outcomes) => {
-        const results = outcomes.map((outcome) => ('error' in outcome ? failureOf(outcome) : (outcome.value as Entry)))
-        const bytes = encode(results, batch)
-        const { client } = request.caller
+        const reply = batch.reply(
+          outcomes.map((outcome) =>
+            'error' in outcome ? failureOf(outcome) : (outcome.value as Entry | SnapshotRead),
+          ),
+        )
+        const { client } = caller
         if (client !== undefined && gets.length > fewGetsMax) {
-          if (bytes.length <= smallReplyBytesMax) smallReaders.add(client)
+          if (reply.bytes.length <= smallReplyBytesMax) smallReaders.add(client)
           else smallReaders.delete(client)
         }
-        return { bytes }
+        return reply
       })
     },
   })
@@ -114,63 +136,81 @@ function writeRoute(router: Router): Route {
     keepsOrder: true,
     async handle(request) {
       requireUpgradedCluster(router)
-      const keyspace = keyspaceOf(router, request.query)
-      const batch = admit(request.caller, readOperations(request.body), keyspace, 'write')
-      const writes = batch.admitted.map((operation) => toWrite(operation, keyspace))
+      const { caller, query } = request
+      const common = keyspaceOf(router, query)
+      const operations = unpack(router, request.body)
+      if (operations.some((operation) => operation.idempotencyKey !== undefined))
+        return await writeWithReceipts(router, request, operations, common)
+      const batch = new PackedBatch(caller, operations, (operation) => admitMember(router, caller, operation, common))
+      const writes = batch.admitted
       const lane = laneOf(request)
-      const { after } = request.query
       // The client may send a refused write again, so no later write may follow this request yet.
-      const name = batch.refusals.size === 0 ? request.headers[sequenceHeader] : undefined
-      const order = orderOf(router, request, name, after === undefined ? undefined : [after])
+      const name = batch.isWhole ? request.headers[sequenceHeader] : undefined
+      const order = orderOf(router, request, name, query.after === undefined ? undefined : [query.after])
       const outcomes = await withSession(router, request, (session) => session.writeGroup(writes, lane, order))
-      return {
-        bytes: encode(
-          outcomes.map((outcome, at) => writeResultOf(writes[at]!, outcome)),
-          batch,
-        ),
-      }
+      return batch.reply(outcomes.map((outcome, at) => writeResultOf(writes[at]!, outcome)))
     },
   })
 }
 
-interface Batch {
-  /** The results of refused operations, by their position in the request. */
-  readonly refusals: ReadonlyMap<number, PackedResult>
-  readonly onError: ReturnType<Caller['noteBatch']>
-}
-
-function admit(
-  caller: Caller,
+/** Runs puts and deletes that each have the caller's own idempotency key, as `/v1/batch` does. */
+async function writeWithReceipts(
+  router: Router,
+  request: CallRequest,
   operations: readonly IndexedOperation[],
-  keyspace: NamedKeyspace | undefined,
-  use: 'read' | 'write',
-): Batch & { admitted: IndexedOperation[] } {
-  const refusals = new Map<number, PackedResult>()
-  const admitted = operations.filter(({ op, key, ttl }, position) => {
-    try {
-      if ((op === 'get') !== (use === 'read')) throw httpErrors.bad_request({ problem: `${op} is not a ${use}` })
-      if (ttl !== undefined) validate(ttlSchema, ttl, 'ttl')
-      // The request itself counted as one operation.
-      if (position > 0) caller.admit()
-      caller.authorize(commands[op], accessKeyOf(keyspace, key), use)
-      return true
-    } catch (refusal) {
-      if (!(refusal instanceof OrbitError)) throw refusal
-      refusals.set(position, { error: errorBody(refusal) })
-      return false
-    }
+  common: NamedKeyspace | undefined,
+): Promise<{ bytes: Uint8Array }> {
+  const batch = new PackedBatch(request.caller, operations, (operation): [KeyWrite, Write] => {
+    if (operation.idempotencyKey === undefined)
+      throw httpErrors.bad_request({ problem: 'all writes of a request or none must have an idempotency key' })
+    const write = admitKeyWrite(request.caller, operation, common)
+    const { key, keyspace, ifRevision } = write
+    const conditions = ifRevision === undefined ? [] : [{ key, keyspace, revisionIn: [ifRevision] }]
+    const idempotency = idempotencyOf(request, operation.idempotencyKey)
+    return [write, { kind: 'write', conditions, mutations: [write], idempotency }]
   })
-  return { admitted, refusals, onError: caller.noteBatch(operations.length) }
+  const outcomes = await withSession(router, request, (session) => session.batch(batch.admitted.map(([, one]) => one)))
+  return batch.reply(outcomes.map((outcome, at) => writeResultOf(batch.admitted[at][0], outcome)))
 }
 
-/** Only the fields that are set, since the write may travel to another node. */
-function toWrite(operation: IndexedOperation, keyspace: NamedKeyspace | undefined): KeyWrite {
-  const { index, key, value, ttl, lease, ifRevision } = operation
-  const write: KeyWrite = value === undefined ? { op: 'delete', index, key } : { op: 'put', index, key, value }
-  return (ttl ?? lease ?? ifRevision ?? keyspace) === undefined
-    ? write
-    : Object.assign(write, { ttl, lease, ifRevision, keyspace })
+function admitMember(
+  router: Router,
+  caller: Caller,
+  operation: IndexedOperation,
+  common: NamedKeyspace | undefined,
+): GroupMember {
+  const { op, index, key, keyspace, value, ttl, lease, write } = operation
+  if (write !== undefined) {
+    if (write.operations.length === 0 || write.after !== undefined || write.conditions.some(({ scan }) => scan))
+      throw httpErrors.bad_request({
+        problem: 'a write with a range, with `after` or without operations needs /v1/txn',
+      })
+    const { conditions, mutations, intent } = withClaims(admitWrite(router, caller, unpackWrite(write)))
+    return { op: 'write', index, conditions, mutations, intent, follows: write.intent === 'next merge' }
+  }
+  if (op !== 'increment') return admitKeyWrite(caller, operation, common)
+  const [, codec, step] = (value!.length < 64 && incrementPattern.exec(String.fromCharCode(...value!))) || []
+  if (codec === undefined || keyspace === undefined)
+    throw httpErrors.bad_request({ problem: 'an increment needs a keyspace, a codec and a step' })
+  checkTtl(operation)
+  // Its result reveals the value.
+  const name = accessKeyOf(keyspace, key)
+  caller.authorize('get', name)
+  caller.authorize('set', name, 'write')
+  return { op, index, key, keyspace, codec, step, ttl, lease }
 }
+
+function admitKeyWrite(caller: Caller, operation: IndexedOperation, common: NamedKeyspace | undefined): KeyWrite {
+  const { op, index, ifRevision, keyspace = common } = operation
+  if (op !== 'put' && op !== 'delete') throw httpErrors.bad_request({ problem: `${op} is not a write` })
+  const write = toMutation(operation, keyspace) as Mutable<KeyWrite>
+  authorizeMutation(caller, write)
+  write.index = index
+  if (ifRevision !== undefined) write.ifRevision = ifRevision
+  return write
+}
+
+type Mutable<Type> = { -readonly [Name in keyof Type]: Type[Name] }
 
 /** A lane is scoped to the user, whose name cannot contain a space. */
 function laneOf({ caller, headers, query }: CallRequest): Lane | undefined {
@@ -182,30 +222,16 @@ function laneOf({ caller, headers, query }: CallRequest): Lane | undefined {
   return { key: `${caller.user.name} ${lane}`, sequence: Number(sequence), retainMs }
 }
 
-function writeResultOf({ op, ifRevision }: KeyWrite, outcome: Outcome): PackedResult {
+function writeResultOf(write: GroupMember, outcome: Outcome): PackedResult {
   if ('error' in outcome) return failureOf(outcome)
-  const { revision, deleted, failedCondition } = outcome.value as WriteResult
-  if (failedCondition >= 0) return { error: errorBody(storeErrors.conflict({ found: revision, expected: ifRevision })) }
-  return op === 'put' ? revision : deleted > 0
-}
-
-/** The operations of a failed call share its error, and converting it for each would cost more than running them. */
-const failures = new WeakMap<object, PackedResult>()
-
-function failureOf({ error }: Extract<Outcome, { error: unknown }>): PackedResult {
-  if (!failures.has(error)) failures.set(error, { error: errorBody(fromPlainError(error) as OrbitError) })
-  return failures.get(error)!
-}
-
-function encode(results: PackedResult[], { refusals, onError }: Batch): Uint8Array {
-  for (const [position, refusal] of refusals) results.splice(position, 0, refusal)
-  let bytes = results.length * resultBytes
-  for (const result of results) {
-    if (typeof result !== 'object') continue
-    if ('value' in result) bytes += result.value.length
-    else onError(result.error as ErrorBody)
+  const result = outcome.value as WriteResult
+  if (write.op === 'increment') return result
+  try {
+    if (write.op === 'write') checkClaims(write, result)
+    else if (result.failedCondition >= 0)
+      throw storeErrors.conflict({ found: result.revision, expected: write.ifRevision })
+  } catch (error) {
+    return refusalOf(error)
   }
-  const writer = new ByteWriter(bytes)
-  for (const result of results) writeResult(writer, result)
-  return writer.written()
+  return write.op === 'write' ? result : write.op === 'put' ? result.revision : result.deleted > 0
 }

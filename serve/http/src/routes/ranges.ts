@@ -1,13 +1,16 @@
 /** Paged reads of key ranges and key histories, and snapshots. The server keeps no state between pages. */
 
 import { compileGlob, type Glob } from '@orbitkv/bytes'
-import { type Entry, kvErrors, toKeyRange } from '@orbitkv/kv'
+import { type Entry, type KeyRange, kvErrors, type Page, type Scan, toKeyRange } from '@orbitkv/kv'
 import { clusterVersions, Intake, type Router } from '@orbitkv/routing'
 import type { TimeSlice } from '@orbitkv/runtime'
+import { type IndexedOperation, type PackedPage, packedScanPath, sharedScanEntriesMax } from '@orbitkv/wire'
 import * as v from 'valibot'
+import type { Caller } from '../access.ts'
 import { httpErrors } from '../errors.ts'
 import { bytes, callQuery, integer, queryFlag, queryInteger, readQuery } from '../fields.ts'
-import { type Route, route } from '../route.ts'
+import { validate } from '../input.ts'
+import { type Route, rawBody, route } from '../route.ts'
 import { mapInSlices } from '../slices.ts'
 import {
   authorizeRange,
@@ -20,10 +23,12 @@ import {
   toJsonEntry,
   withSession,
 } from './common.ts'
-import { readPage } from './cursors.ts'
+import { cursorOfKey, readPage } from './cursors.ts'
 import { authorizeIndex, indexName } from './indexes.ts'
+import { failureOf, PackedBatch, unpack } from './unpacking.ts'
 
-const pageQuery = { limit: v.optional(queryInteger(1, 10_000), '100'), cursor: v.optional(v.string()) }
+const pageEntriesMax = 10_000
+const pageQuery = { limit: v.optional(queryInteger(1, pageEntriesMax), '100'), cursor: v.optional(v.string()) }
 /** With `match`, one request looks at this many keys. */
 const matchedKeysMax = 5000
 const matchHelp = 'A Redis glob pattern for keys; needs keysOnly. A page may be short or empty although it has a cursor'
@@ -31,7 +36,7 @@ const matchHelp = 'A Redis glob pattern for keys; needs keysOnly. A page may be 
 const timeMsMax = 8.64e15
 
 export function rangeRoutes(router: Router): Route[] {
-  return [rangeRoute(router), historyRoute(router), snapshotRoute(router)]
+  return [rangeRoute(router), packedScanRoute(router), historyRoute(router), snapshotRoute(router)]
 }
 
 function rangeRoute(router: Router): Route {
@@ -66,14 +71,14 @@ function rangeRoute(router: Router): Route {
       const { cursor, limit, reverse, keysOnly, match } = request.query
       if (match !== undefined && !keysOnly) throw httpErrors.bad_request({ problem: 'match needs keysOnly' })
       const glob = match === undefined ? undefined : compileGlob(match)
-      const whole = toKeyRange(request.query)
-      const keyspace = keyspaceOf(router, request.query)
       const { index: name, indexVersion: version, partial: isPartial } = request.query
-      const inIndex = name === undefined ? undefined : { index: { name, version, isPartial } }
-      if (inIndex !== undefined) authorizeIndex(router, request.caller, keyspace)
-      else authorizeRange(request.caller, 'orbit.range', whole, keyspace)
-      const scanned = glob === undefined ? limit : matchedKeysMax
-      const scan = { range: whole, limit: scanned, reverse, keysOnly, keyspace, ...inIndex }
+      const scan = admitScan(router, request.caller, toKeyRange(request.query), {
+        keyspace: keyspaceOf(router, request.query),
+        index: name === undefined ? undefined : { name, version, isPartial },
+        limit: glob === undefined ? limit : matchedKeysMax,
+        reverse,
+        keysOnly,
+      })
       const page = await readPage(router, request, scan, cursor)
       const found = glob === undefined ? page.entries : await matching(page.entries, glob, request.slice)
       const last = found.length > limit ? found[limit - 1] : page.hasMore ? page.entries.at(-1) : undefined
@@ -81,6 +86,66 @@ function rangeRoute(router: Router): Route {
       return { json: { entries, cursor: last === undefined ? null : page.cursorAfter(last.key) } }
     },
   })
+}
+
+function admitScan(router: Router, caller: Caller, range: KeyRange, given: Omit<Scan, 'range'>): Scan {
+  const { keyspace, index, limit, reverse, keysOnly } = given
+  if (index !== undefined) authorizeIndex(router, caller, keyspace)
+  else authorizeRange(caller, 'orbit.range', range, keyspace)
+  return index === undefined
+    ? { range, limit, reverse, keysOnly, keyspace }
+    : { range, limit, reverse, keysOnly, keyspace, index }
+}
+
+/** The client's ranges, look-ups and pages. Spec: docs/formats/client-wire-v3.md */
+function packedScanRoute(router: Router): Route {
+  const entriesOf = (operations: readonly IndexedOperation[]): number =>
+    operations.reduce((sum, { scan }) => sum + (scan?.limit ?? 0), 0)
+  const query = v.strictObject(snapshotQuery)
+  return route<v.InferOutput<typeof query>, IndexedOperation[], never>({
+    method: 'POST',
+    path: packedScanPath,
+    name: 'packedScan',
+    summary: 'Read pages of ranges and indexes that are given in binary',
+    query,
+    headers: sessionHeader,
+    // `unpack` decodes every body.
+    body: rawBody as never,
+    unpack: (body) => unpack(router, body),
+    reply: 'bytes',
+    intake: new Intake(router.clock),
+    hasLargeReply: ({ body }) => entriesOf(body),
+    async handle(request) {
+      const { caller, body: operations } = request
+      const isShared = operations.length > 1
+      if (isShared && (entriesOf(operations) > sharedScanEntriesMax || operations.some(({ scan }) => scan?.cursor))) {
+        const problem = `the scans of one request may have no cursor, and ${sharedScanEntriesMax} entries together`
+        throw httpErrors.bad_request({ problem })
+      }
+      const batch = new PackedBatch(caller, operations, ({ op, scan, keyspace, keysOnly = false }) => {
+        if (scan === undefined) throw httpErrors.bad_request({ problem: `${op} is not a scan` })
+        const { index, limit, reverse = false } = scan
+        if (limit < 1 || limit > pageEntriesMax) validate(pageQuery.limit, String(limit), 'query.limit')
+        return admitScan(router, caller, toKeyRange(scan), { keyspace, index, limit, reverse, keysOnly })
+      })
+      const scans = batch.admitted
+      if (scans.length === 0) return batch.reply([])
+      if (!isShared) {
+        const page = await readPage(router, request, scans[0], operations[0].scan?.cursor)
+        return batch.reply([packedPageOf(page, page.cursorAfter)])
+      }
+      const outcomes = await withSession(router, request, (session) => session.scanEach(scans))
+      return batch.reply(
+        outcomes.map((one) => ('error' in one ? failureOf(one) : packedPageOf(one.value, cursorOfKey))),
+      )
+    },
+  })
+}
+
+function packedPageOf({ entries, hasMore }: Page, cursorAfter: (key: Uint8Array) => string): PackedPage {
+  const last = hasMore ? entries.at(-1) : undefined
+  const named = entries.map((entry) => (entry.type === 'string' ? entry : { ...entry, collection: entry.type }))
+  return { entries: named, cursor: last && cursorAfter(last.key) }
 }
 
 async function matching(entries: readonly Entry[], glob: Glob, slice: TimeSlice): Promise<Entry[]> {

@@ -1,0 +1,108 @@
+/** What the routes with packed bodies share: the version check, the admission of each operation, and the reply. */
+
+import { OrbitError } from '@orbitkv/base'
+import type { Mutation, Outcome } from '@orbitkv/kv'
+import { clusterVersions, fromPlainError, type Router } from '@orbitkv/routing'
+import {
+  ByteWriter,
+  type IndexedOperation,
+  isBeyondVersion1,
+  type PackedOperation,
+  type PackedResult,
+  readOperations,
+  wireErrors,
+  writeResult,
+} from '@orbitkv/wire'
+import type { Caller } from '../access.ts'
+import { type ErrorBody, errorBody, httpErrors } from '../errors.ts'
+import { integer, ttlMsMax } from '../fields.ts'
+import { validate } from '../input.ts'
+import { isTuple } from './indexes.ts'
+
+const ttlSchema = integer(1, ttlMsMax)
+/** The space reserved for a result or an entry of a page, apart from its key and value. */
+const resultBytes = 32
+
+/** Until every node knows version 3 of the bodies, a node refuses it as an older one would, and the client falls back to JSON. */
+export function unpack(router: Router, body: Uint8Array): IndexedOperation[] {
+  const operations = readOperations(body)
+  if (router.clusterVersion < clusterVersions.eighth && operations.some(isBeyondVersion1))
+    throw wireErrors.malformed({ problem: `its operations need cluster version ${clusterVersions.eighth}` })
+  return operations
+}
+
+export function checkTtl({ ttl }: PackedOperation): void {
+  if (ttl !== undefined) validate(ttlSchema, ttl, 'ttl')
+}
+
+/** Checks a put or delete as the schema of the JSON routes does. It sets only the fields in use, since they may travel to another node. */
+export function toMutation(operation: PackedOperation, keyspace = operation.keyspace): Mutation {
+  const { key, value, ttl, lease, keepExpiry, indexed } = operation
+  checkTtl(operation)
+  if (indexed?.updates.some(({ before, after }) => !before.every(isTuple) || !after.every(isTuple)))
+    throw httpErrors.bad_request({ problem: 'an index key is not an encoded tuple' })
+  if (value === undefined)
+    return (keyspace ?? indexed) ? { op: 'delete', key, keyspace, indexed } : { op: 'delete', key }
+  if ((ttl ?? lease ?? keepExpiry ?? indexed) !== undefined)
+    return { op: 'put', key, value, keyspace, ttl, lease, keepExpiry, indexed }
+  return keyspace === undefined ? { op: 'put', key, value } : { op: 'put', key, value, keyspace }
+}
+
+/** The operations of one body. Each is admitted or refused by itself, and counts against the rate limits. */
+export class PackedBatch<Admitted> {
+  readonly admitted: Admitted[] = []
+  /** The results of refused operations, by their position in the request. */
+  readonly #refusals = new Map<number, PackedResult>()
+  readonly #onError: ReturnType<Caller['noteBatch']>
+
+  constructor(
+    caller: Caller,
+    operations: readonly IndexedOperation[],
+    admit: (operation: IndexedOperation) => Admitted,
+  ) {
+    for (let position = 0; position < operations.length; position++) {
+      try {
+        // The request itself counted as one operation.
+        if (position > 0) caller.admit()
+        this.admitted.push(admit(operations[position]))
+      } catch (refusal) {
+        this.#refusals.set(position, refusalOf(refusal))
+      }
+    }
+    this.#onError = caller.noteBatch(operations.length)
+  }
+
+  get isWhole(): boolean {
+    return this.#refusals.size === 0
+  }
+
+  /** Encodes the reply, from the results of the admitted operations. */
+  reply(results: PackedResult[]): { bytes: Uint8Array } {
+    for (const [position, refusal] of this.#refusals) results.splice(position, 0, refusal)
+    let bytes = results.length * resultBytes
+    for (const result of results) {
+      if (typeof result !== 'object') continue
+      if ('value' in result) bytes += result.value.length
+      else if ('error' in result) this.#onError(result.error as ErrorBody)
+      else if ('entries' in result)
+        for (const { key, value } of result.entries) bytes += resultBytes + key.length + value.length
+    }
+    const writer = new ByteWriter(bytes)
+    for (const result of results) writeResult(writer, result)
+    return { bytes: writer.written() }
+  }
+}
+
+/** An error without a code is a bug, and fails the whole request. */
+export function refusalOf(error: unknown): PackedResult {
+  if (!(error instanceof OrbitError)) throw error
+  return { error: errorBody(error) }
+}
+
+/** The operations of a failed call share its error, and converting it for each would cost more than running them. */
+const failures = new WeakMap<object, PackedResult>()
+
+export function failureOf({ error }: Extract<Outcome, { error: unknown }>): PackedResult {
+  if (!failures.has(error)) failures.set(error, refusalOf(fromPlainError(error)))
+  return failures.get(error)!
+}

@@ -1,0 +1,183 @@
+/**
+ * Decodes a packed body. operation-writer.ts shows the layout.
+ *
+ * Invariant: every count is checked before anything is made for it, so the limits here bound the work and memory of any body.
+ */
+
+import { ByteReader, decodeShortText } from './bytes.ts'
+import { wireErrors } from './errors.ts'
+import {
+  boundNames,
+  flags,
+  type IndexedOperation,
+  intents,
+  kinds,
+  type PackedIndexing,
+  type PackedKeyspace,
+  type PackedScan,
+  type PackedWrite,
+} from './packed.ts'
+
+type Kind = IndexedOperation['op']
+
+/** Of one write, for its conditions and for its operations. A body may have twice as many parts in all its writes. */
+const partsMax = 10_000
+const indexKeysMax = 500_000
+const indexKeysPerRecordMax = 1000
+const indexesMax = 64
+const earlierWritesMax = 256
+const nameCharsMax = 255
+const textBytesMax = 512 * 1024
+
+const { keysOnly, ttl, lease, ifRevision, keyspace, at, takesSnapshot, indexed, keepExpiry, idempotencyKey } = flags
+/** Version 1 accepts its four flags on each of its kinds. */
+const ofVersion1 = keysOnly | ttl | lease | ifRevision
+const allowedFlags: Record<'alone' | 'condition' | 'mutation', Partial<Record<Kind, number>>> = {
+  alone: {
+    get: ofVersion1 | keyspace | at | takesSnapshot,
+    put: ofVersion1 | keyspace | keepExpiry | idempotencyKey,
+    delete: ofVersion1 | keyspace | idempotencyKey,
+    increment: ttl | lease | keyspace,
+    write: 0,
+    scan: keysOnly | keyspace,
+  },
+  condition: { get: ifRevision | keyspace, scan: keyspace },
+  mutation: { put: ttl | lease | keyspace | keepExpiry | indexed, delete: keyspace | indexed },
+}
+
+/** Indexes must rise, which also limits a body to `packedOperationsMax` operations. */
+export function readOperations(body: Uint8Array): IndexedOperation[] {
+  const operations: IndexedOperation[] = []
+  for (let reader = new OperationReader(body), indexMin = 0; !reader.isAtEnd; ) {
+    const operation = reader.operation(allowedFlags.alone)
+    if (operation.index < indexMin) throw malformed('the indexes of the operations do not rise')
+    indexMin = operation.index + 1
+    operations.push(operation)
+  }
+  return operations
+}
+
+class OperationReader extends ByteReader {
+  #partsLeft = 2 * partsMax
+  #indexKeysLeft = indexKeysMax
+  /** Most operations of a body name the same keyspace, and can share its object. */
+  #keyspace: PackedKeyspace | undefined
+
+  operation(allowed: Partial<Record<Kind, number>>): IndexedOperation {
+    const op = kinds[this.u8() - 1]
+    const index = this.u8()
+    const set = this.u8()
+    if (allowed[op] === undefined || (set & ~allowed[op]) !== 0) throw malformed('unknown operation or flag')
+    const isGet = op === 'get'
+    return {
+      op,
+      index,
+      key: this.blob(),
+      value: op === 'put' || op === 'increment' ? this.blob() : undefined,
+      keysOnly: set & keysOnly ? true : undefined,
+      ttl: set & ttl ? this.u64() : undefined,
+      lease: set & lease ? this.u64() : undefined,
+      ifRevision: set & ifRevision ? this.u64() : undefined,
+      keyspace: set & keyspace ? this.#readKeyspace() : undefined,
+      at: isGet && set & at ? this.u64() : undefined,
+      takesSnapshot: isGet && set & takesSnapshot ? true : undefined,
+      keepExpiry: !isGet && set & keepExpiry ? true : undefined,
+      idempotencyKey: set & idempotencyKey ? this.#text(256) : undefined,
+      indexed: !isGet && set & indexed ? this.#indexing() : undefined,
+      write: op === 'write' ? this.#write() : undefined,
+      scan: op === 'scan' ? this.#scan() : undefined,
+    }
+  }
+
+  #readKeyspace(): PackedKeyspace {
+    const last = this.#keyspace
+    const name = this.#text(nameCharsMax, last?.name)
+    const keyCodec = this.#text(nameCharsMax, last?.keyCodec)
+    if (name === '') throw malformed('a keyspace has no name')
+    if (name !== last?.name || keyCodec !== last.keyCodec) this.#keyspace = { name, keyCodec }
+    return this.#keyspace!
+  }
+
+  #indexing(): PackedIndexing {
+    const replaces = this.u64()
+    const updates = this.#list(indexesMax, 'indexes', () => {
+      const name = this.#text(nameCharsMax)
+      const version = this.#version()
+      const set = this.#flags(3)
+      const update = { name, version, unique: (set & 1) !== 0, before: this.#indexKeys(), after: this.#indexKeys() }
+      return set & 2 ? { ...update, multiEntry: true } : update
+    })
+    return { replaces, updates }
+  }
+
+  #indexKeys(): Uint8Array[] {
+    const keys = this.#list(Math.min(indexKeysPerRecordMax, this.#indexKeysLeft), 'index keys', () => this.blob())
+    // An empty list costs memory too.
+    this.#indexKeysLeft -= keys.length || 1
+    return keys
+  }
+
+  #write(): PackedWrite {
+    const intent = intents[this.u8() - 1]
+    if (intent === undefined) throw malformed('unknown kind of write')
+    const after = this.#list(earlierWritesMax, 'earlier writes', () => this.#text(256))
+    const conditions = this.#parts(allowedFlags.condition)
+    const operations = this.#parts(allowedFlags.mutation)
+    return { intent, after: after.length === 0 ? undefined : after, conditions, operations }
+  }
+
+  #parts(allowed: Partial<Record<Kind, number>>): IndexedOperation[] {
+    const parts = this.#list(Math.min(partsMax, this.#partsLeft), 'parts of writes', () => this.operation(allowed))
+    this.#partsLeft -= parts.length
+    return parts
+  }
+
+  #scan(): PackedScan {
+    const set = this.#flags(7)
+    const limit = this.u32()
+    const cursor = this.#text(textBytesMax) || undefined
+    const index =
+      set & 2 ? { name: this.#text(nameCharsMax), version: this.#version(), isPartial: (set & 4) !== 0 } : undefined
+    const [prefix, gt, gte, lt, lte] = boundNames.map(() => (this.#flags(1) ? this.blob() : undefined))
+    return { reverse: (set & 1) !== 0, limit, cursor, index, prefix, gt, gte, lt, lte }
+  }
+
+  #list<Item>(countMax: number, what: string, read: () => Item): Item[] {
+    const count = this.u32()
+    if (count > countMax) throw malformed(`it has too many ${what}`)
+    const items: Item[] = []
+    while (items.length < count) items.push(read())
+    return items
+  }
+
+  /** Returns `likely` without decoding, if the bytes are that ASCII text. */
+  #text(charsMax: number, likely?: string): string {
+    const bytes = this.blob()
+    if (likely !== undefined && isAsciiOf(bytes, likely)) return likely
+    const text = bytes.length > 3 * charsMax ? undefined : decodeShortText(bytes)
+    if (text === undefined || text.length > charsMax) throw malformed(`a text has more than ${charsMax} characters`)
+    return text
+  }
+
+  #version(): number {
+    const version = this.u64()
+    if (version === 0) throw malformed('an index has version 0')
+    return version
+  }
+
+  #flags(max: number): number {
+    const set = this.u8()
+    if (set > max) throw malformed('unknown flag')
+    return set
+  }
+}
+
+function isAsciiOf(bytes: Uint8Array, text: string): boolean {
+  if (bytes.length !== text.length) return false
+  for (let at = 0; at < bytes.length; at++) if (bytes[at] > 0x7f || bytes[at] !== text.charCodeAt(at)) return false
+  return true
+}
+
+function malformed(problem: string): Error {
+  return wireErrors.malformed({ problem })
+}
