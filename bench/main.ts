@@ -9,6 +9,7 @@
 import { parseArgs } from 'node:util'
 import { actors } from './actors/main.ts'
 import { aged } from './aged/main.ts'
+import { application } from './application/main.ts'
 import { atOnce } from './at-once/main.ts'
 import { backends } from './backends/main.ts'
 import { cluster } from './cluster/main.ts'
@@ -29,6 +30,7 @@ import { steady } from './steady/main.ts'
 import { store } from './store/main.ts'
 
 const benches: readonly Bench[] = [
+  application,
   engines,
   backends,
   store,
@@ -51,7 +53,7 @@ const benches: readonly Bench[] = [
 
 const usage = `usage: npm run bench -- NAME [options]
 
-${benches.map(({ name, question }) => `  ${name.padEnd(10)} ${question}`).join('\n')}
+${benches.map(({ name, question }) => `  ${name.padEnd(12)} ${question}`).join('\n')}
 
   --quick        fewer keys and rounds, for a quick check
   --keys N       keys in the data set
@@ -61,7 +63,7 @@ ${benches.map(({ name, question }) => `  ${name.padEnd(10)} ${question}`).join('
   --rate N       requests per second (cluster: latency, mixed; steady)
   --seconds N    duration of each measurement (cluster: mixed, region; steady; overload)
   --floor LINE   command that starts a node of a baseline quorum log (cluster: writes, latency; see bench/cluster/floor.ts)
-  --release REF  commit or checkout to compare with, instead of the last release (release)
+  --release REF  commit or checkout to compare with, instead of the last release (release), or to measure (application)
   --json         print the report as JSON on standard output; progress goes to standard error
   --help         print this help
 

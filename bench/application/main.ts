@@ -1,0 +1,138 @@
+/** Compares the calls of an ordinary application with PostgreSQL when served, and with SQLite when embedded. Every write is synced. */
+
+import assert from 'node:assert/strict'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { root } from '../../tests/support/files.ts'
+import { checkoutOf } from '../../tests/upgrade/checkouts.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
+import { type Findings, joinFindings } from '../harness/report.ts'
+import { Samples } from '../harness/samples.ts'
+import { median } from '../harness/statistics.ts'
+import { orbitkvShop, type Place } from './orbitkv.ts'
+import { postgresqlShop } from './postgresql.ts'
+import { type After, type CallName, callNames, openingBalance, type Shop } from './shop.ts'
+import { sqliteShop } from './sqlite.ts'
+
+interface Part {
+  readonly place: Place
+  readonly callers: number
+  /** The targets for the geometric mean of the ratios, and for each call. */
+  readonly targets?: readonly [mean: number, lowest: number]
+}
+
+const parts: Readonly<Record<string, Part>> = {
+  served: { place: 'one worker', callers: 32, targets: [2.5, 1] },
+  'one-caller': { place: 'one worker', callers: 1, targets: [0.7, 0.5] },
+  'many-callers': { place: 'one worker', callers: 128, targets: [2.5, 1] },
+  'two-workers': { place: 'two workers', callers: 32, targets: [1.3, 0.7] },
+  'three-nodes': { place: 'three nodes', callers: 32 },
+  embedded: { place: 'embedded', callers: 32 },
+}
+const sides = ['ours', 'theirs'] as const
+
+export const application: Bench = {
+  name: 'application',
+  question: "How fast are an application's calls, beside PostgreSQL and SQLite?",
+  parts: Object.keys(parts),
+  keysMin: 1000,
+  async run(options) {
+    const found: Partial<Findings>[] = []
+    for (const name of Object.keys(parts).filter((one) => isSelected(options, one))) {
+      const cleanups: (() => unknown)[] = []
+      try {
+        found.push(await runPart(name, options, (cleanup) => cleanups.unshift(cleanup)))
+      } finally {
+        for (const cleanup of cleanups) await cleanup()
+      }
+    }
+    return joinFindings(found)
+  },
+}
+
+async function runPart(part: string, options: BenchOptions, after: After): Promise<Partial<Findings>> {
+  const { place, callers, targets } = parts[part]
+  const { quick, note, release, keys = quick ? 5000 : 50_000, rounds = quick ? 1 : 3 } = options
+  const other = place === 'embedded' ? 'SQLite' : 'PostgreSQL'
+  const shops = {
+    ours: await orbitkvShop(release === undefined ? root : checkoutOf(release), place, keys, after),
+    theirs: await (place === 'embedded' ? sqliteShop(keys, after) : postgresqlShop(keys, callers, after)),
+  }
+  const roundMs = quick ? 300 : 1000
+  const samples = new Samples()
+  for (const name of callNames) {
+    note(`${part}: ${name}`)
+    // V8 needs this long to compile both of our processes.
+    await measure(shops.ours, name, callers, 3 * roundMs)
+    await measure(shops.theirs, name, callers, roundMs / 2)
+    for (let round = 0; round < rounds; round++) {
+      for (const side of sides) {
+        for (const [figure, value] of Object.entries(await measure(shops[side], name, callers, roundMs)))
+          samples.add(`${side} ${name} ${figure}`, value)
+      }
+    }
+    for (const side of sides) {
+      const rate = median(samples.of(`${side} ${name} rate`)) / 2
+      samples.add(`${side} ${name} p99`, await p99Ms(shops[side].calls[name], rate, roundMs))
+    }
+  }
+  for (const side of sides) assert.equal(await shops[side].total(), keys * openingBalance, 'transfers keep the total')
+  const plan = { part, unit: 'calls/s', lessIsBetter: false, other, ...(targets && { target: targets[1] }) }
+  const comparisons = callNames.map((name) =>
+    samples.compare({ ...plan, name, ours: `ours ${name} rate`, theirs: `theirs ${name} rate` }),
+  )
+  const mean = Math.exp(comparisons.reduce((sum, { ratio }) => sum + Math.log(ratio.median), 0) / comparisons.length)
+  const figures = { caller: 'caller µs', server: 'server µs', p99: 'p99 ms' }
+  return {
+    settings: { [part]: `${place}, ${callers} callers, ${keys} records` },
+    comparisons,
+    limits: [{ part, name: 'geometric mean', unit: 'ratio', value: mean, bound: targets?.[0] ?? 0, isAtMost: false }],
+    grids: [
+      {
+        part,
+        title: "CPU time of a call, and its p99 at half of each side's peak rate",
+        columns: ['OrbitKV', other].flatMap((side) => Object.values(figures).map((figure) => `${side} ${figure}`)),
+        rows: callNames.map((name) => ({
+          name,
+          values: sides.flatMap((side) =>
+            Object.keys(figures).map((one) => median(samples.of(`${side} ${name} ${one}`))),
+          ),
+        })),
+      },
+    ],
+  }
+}
+
+/** The rate of callers that each wait for their last call, and the CPU microseconds of a call on both sides. */
+async function measure(
+  shop: Shop,
+  name: CallName,
+  callers: number,
+  durationMs: number,
+): Promise<Record<string, number>> {
+  const [own, served, startMs] = [process.cpuUsage(), shop.serverSeconds(), performance.now()]
+  const call = shop.calls[name]
+  let count = 0
+  const loop = async (): Promise<void> => {
+    for (; performance.now() < startMs + durationMs; count++) await call()
+  }
+  await Promise.all(Array.from({ length: callers }, loop))
+  const rate = (1000 * count) / (performance.now() - startMs)
+  const { user, system } = process.cpuUsage(own)
+  return { rate, caller: (user + system) / count, server: (1e6 * (shop.serverSeconds() - served)) / count }
+}
+
+/** Starts calls at a fixed rate, whether or not earlier ones have ended. Each is timed from when it was due, to within a timer's 1 ms. */
+async function p99Ms(call: () => unknown, perSecond: number, durationMs: number): Promise<number> {
+  const timed = async (dueMs: number): Promise<number> => {
+    await call()
+    return performance.now() - dueMs
+  }
+  const calls: Promise<number>[] = []
+  const startMs = performance.now()
+  for (let dueMs = startMs; dueMs < startMs + durationMs; dueMs += 1000 / perSecond) {
+    while (dueMs > performance.now()) await sleep(1)
+    calls.push(timed(dueMs))
+  }
+  const sorted = (await Promise.all(calls)).sort((one, other) => one - other)
+  return sorted[Math.floor(0.99 * (sorted.length - 1))]
+}
