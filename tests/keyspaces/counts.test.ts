@@ -7,6 +7,7 @@ import { realClock } from '@orbitkv/runtime'
 import { asDatabase, type Codec, type Database, open, u64, utf8 } from 'orbitkv'
 import { type ConnectOptions, connect } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
+import { interceptScans } from './places.ts'
 
 const recordCount = 2500
 const definition = { key: u64, value: u64, indexes: { byRank: { by: (rank: number) => rank } } }
@@ -32,11 +33,10 @@ async function fill(db: Database) {
 }
 
 /** Runs `between` before each later page of the client's ranges. */
-function betweenPages(t: TestContext, { api }: Awaited<ReturnType<typeof connect>>, between: () => Promise<unknown>) {
-  const read = api.read.bind(api)
-  t.mock.method(api, 'read', async (...[call, options]: Parameters<typeof read>) => {
-    if (String(call.query?.cursor).startsWith('k.')) await between()
-    return read(call, options)
+function betweenPages(t: TestContext, client: object, between: () => Promise<unknown>): void {
+  interceptScans(t, client, async (cursor) => {
+    if (cursor?.startsWith('k.')) await between()
+    return cursor
   })
 }
 

@@ -3,6 +3,7 @@
 import type { TestContext } from 'node:test'
 import { openShards, serve } from '@orbitkv/http/suite'
 import type { Router } from '@orbitkv/routing'
+import { ByteWriter, packedScanPath, readOperations, writeOperation } from '@orbitkv/wire'
 import { asDatabase, type Database, open } from 'orbitkv'
 import { connect } from 'orbitkv/client'
 import { temporaryFolder } from '../support/files.ts'
@@ -43,4 +44,21 @@ export function interceptRequests(
     call[0].method === 'POST' ? around(() => send(...call)) : send(...call),
   )
   return () => mock.restore()
+}
+
+/** Lets `change` wait before each packed scan of a client, or return another cursor for it. */
+export function interceptScans(
+  t: TestContext,
+  client: object,
+  change: (cursor: string | undefined) => Promise<string | undefined>,
+): void {
+  const { api } = client as { api: { send(request: { url: string; body: Uint8Array }, ...rest: unknown[]): unknown } }
+  const send = api.send.bind(api)
+  t.mock.method(api, 'send', async (...[request, ...rest]: Parameters<typeof send>) => {
+    if (!request.url.startsWith(packedScanPath)) return send(request, ...rest)
+    const body = new ByteWriter()
+    for (const { scan, ...operation } of readOperations(request.body))
+      writeOperation(body, operation.index, { ...operation, scan: { ...scan!, cursor: await change(scan!.cursor) } })
+    return send({ ...request, body: body.written() }, ...rest)
+  })
 }

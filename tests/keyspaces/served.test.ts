@@ -64,7 +64,7 @@ test('a user with some keys writes their entries, and sees and changes no others
   await assert.rejects(reader.dropIndex('all'), forbidden)
 })
 
-test('a put takes two requests, and a look-up takes one that reads a few records on each shard', async (t) => {
+test('an overwrite takes two requests, and a look-up takes one that reads a few records on each shard', async (t) => {
   const { db, server, stores } = await start(t)
   const names = db.keyspace('names', definitionOf())
   const batch = names.batch()
@@ -77,7 +77,7 @@ test('a put takes two requests, and a look-up takes one that reads a few records
   assert.equal((await names.index('all').get('same'))?.key, 'k0')
   assert.deepEqual(
     server.replies.filter((name) => name !== 'cluster'),
-    ['packedRead', 'transaction', 'range'],
+    ['packedWrite', 'packedWrite', 'packedScan'],
   )
   for (const calls of gets) assert.ok(calls.callCount() <= 4, `${calls.callCount()} reads`)
 })

@@ -135,8 +135,12 @@ for (const [what, writes, options] of [
     ] as const) {
       const { held, restore } = holdRequests(t, db)
       server.replies.length = 0
-      const written = writes.map((write, at) => write(db, key, `${at + 1}`))
-      await passTurns()
+      const written: Promise<unknown>[] = []
+      // The writes of one turn would share a request.
+      for (const write of writes) {
+        written.push(write(db, key, `${written.length + 1}`))
+        await passTurns()
+      }
       restore()
       for (const send of key === 'reversed' ? held.toReversed() : held) await send()
       await Promise.all(written)

@@ -8,6 +8,7 @@ import { MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { type AwaitIterable, asDatabase, type Database, type OpenOptions, open, u32 } from 'orbitkv'
 import { connect } from 'orbitkv/client'
+import { interceptScans } from '../keyspaces/places.ts'
 import { entriesOf, openPlace, placeNames, quick } from './places.ts'
 
 const definition = { key: u32, value: u32, indexes: { byRank: { by: (rank: number) => rank } } }
@@ -143,14 +144,11 @@ test("a client's range is fixed after a page's cursor, and on a cluster that can
 
 test("a client's short range takes one request and no hold, and a long one fails if it loses its revision", async (t) => {
   const { db, ranks } = await startServer(t)
-  const read = db.api.read.bind(db.api)
   const cursors: unknown[] = []
-  t.mock.method(db.api, 'read', (...[call, options]: Parameters<typeof read>) => {
-    if (call.path !== '/v1/kv') return read(call, options)
-    const cursor = call.query?.cursor as string | undefined
+  interceptScans(t, db, async (cursor) => {
     cursors.push(cursor)
     // A new leader may not have the revision that its predecessor has served.
-    return read({ ...call, query: { ...call.query, cursor: cursor?.replace(/(?<=~.*)\.\d+/, '.999999') } }, options)
+    return cursor?.replace(/(?<=~.*)\.\d+/, '.999999')
   })
   await entriesOf(db.range({ limit: 10 }))
   await ranks.page()

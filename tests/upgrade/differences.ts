@@ -145,7 +145,15 @@ export const corrections: Readonly<Record<string, readonly Correction[]>> = {
       wrongResult: /cli\.import_options_changed/,
     },
   ],
-  '6f0ed8a7': [],
+  '6f0ed8a7': [
+    {
+      tests: [
+        'serve/redis/src/workers/compatible.test.ts: a script with many dependent steps finishes, and SCAN runs on one shard as its error advises',
+      ],
+      program: 'script-scan.test.ts',
+      wrongResult: /SCAN applies to all shards/,
+    },
+  ],
 }
 
 export interface Growth {
@@ -156,15 +164,6 @@ export interface Growth {
 
 /** Failures that change no result, and so correct none. Each is recognized by its error, and printed on every run. */
 export const growth: readonly Growth[] = [
-  {
-    what: 'the client has outgrown the size budget of a release before 0.9.0, which has added strict',
-    explains(test, { message = '' }) {
-      const budget = Number(/the bundle has under (\d+) bytes/.exec(test)?.[1])
-      // The present budgets lie between those of 0.8.0, so a bound would excuse them as well.
-      const isOutgrown = budget <= 33_500 || [35_600, 37_500, 39_800].includes(budget)
-      return isOutgrown && /^\d+ bytes( at once| for indexes)?$/.test(message)
-    },
-  },
   {
     what: 'a test that calls every route has no body for the added routes /v1/keyspace and /v1/streams',
     explains: (test, { message = '' }) =>

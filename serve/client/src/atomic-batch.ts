@@ -44,7 +44,7 @@ export class AtomicBatch implements BatchBuilder {
     checkNames(options, 'commit', this.#remote.transport.isStrict)
     this.#isCommitted = true
     const operations = withKeptExpiries(this.#operations)
-    return (await writeAtomically(this.#remote, { operations }, options)).revision
+    return (await writeAtomically(this.#remote, { intent: 'batch', conditions: [], operations }, options)).revision
   }
 
   #assertOpen(): void {

@@ -1,87 +1,138 @@
-/** Sends conditional writes of several keys: the commits of batches, transactions and merges. */
+/**
+ * Sends conditional writes of several keys: the commits of batches, transactions and merges. A write on one shard shares a
+ * request with others, and is safe to repeat through its lane. Any other goes alone to `/v1/txn`, and gets a receipt.
+ */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
-import { type JsonBytes, keyOf, type NamedKeyspace, type Operation } from './encoding.ts'
+import { ByteWriter, type PackedOperation, type PackedOutcome, type PackedWrite, writeOperation } from '@orbitkv/wire'
+import { batchWeightMax, revisionWeight, type Sending } from './batcher.ts'
+import { type Operation, toBytes, toLatin1 } from './encoding.ts'
+import { isUnsupported } from './errors.ts'
+import { hashOf } from './key-turns.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Remote } from './reader.ts'
-import type { WriteOptions } from './types.ts'
+import type { Bytes, CallOptions, WriteOptions } from './types.ts'
 
-export interface Condition {
-  readonly keyspace: NamedKeyspace | undefined
-  /** Absent for a range. */
-  readonly key?: JsonBytes
-}
+export type Condition = PackedOperation<Bytes>
 
-export interface AtomicWrite {
-  readonly conditions?: readonly Condition[]
+export interface AtomicWrite extends PackedWrite<Bytes> {
   readonly operations: readonly Operation[]
-  readonly after?: readonly string[] | undefined
+  /** Whether it adds a key to a unique index, which every shard must check. */
+  readonly hasClaims?: boolean
 }
 
-export interface Written {
-  /** After a failed condition, the revision of the key that it tested. */
-  readonly revision: number
-  readonly deleted?: number
-  readonly failed?: Condition
-}
+type Headers = Readonly<Record<string, string | undefined>>
 
-/** Commits a transaction, after this client's earlier writes of its keys. One that has read nothing is a batch. */
-export function writeAtomically(remote: Remote, write: AtomicWrite, options: WriteOptions = {}): Promise<Written> {
+/** The bytes that a condition or operation weighs apart from its keys and value. */
+const partWeight = 32
+
+/** Commits a batch or transaction, after this client's earlier writes of its keys. */
+export function writeAtomically(
+  remote: Remote,
+  write: AtomicWrite,
+  options: WriteOptions = {},
+): Promise<PackedOutcome> {
   const { transport, turns } = remote
-  const { conditions, operations } = write
-  const kind = conditions?.length ? 'commit' : hasIndexes(remote, operations) ? 'indexed' : 'batch'
-  const name = kind === 'batch' && isOnOneShard(remote, operations) ? transport.uniqueName() : undefined
+  const { operations } = write
+  const hashes = operations.map(({ keyspace, key }) => hashOf(keyspace, key))
+  const isIndexed = operations.some(({ keyspace }) => keyspace && remote.declarations.get(keyspace.name)?.indexes.size)
+  const kind = write.intent === 'transaction' ? 'commit' : isIndexed ? 'indexed' : 'batch'
+  const timeoutMs = transport.timeoutOf(options)
+  if (isIndexed) {
+    const send = async (given: WriteOptions): Promise<PackedOutcome> =>
+      (await transport.loadQueries()).writeIndexed(remote, write, given)
+    return turns.run(kind, hashes, send, options, timeoutMs)
+  }
+  const [last, other] = turns.before(kind, hashes)
+  const weight = sharedWeightOf(remote, write, options)
+  // Without a lane, a shared request has no name, so the next batch could not start early.
+  if (weight !== undefined && other === undefined && transport.retriesWrites)
+    return sendShared(remote, write, options, { weight, last, hashes: kind === 'batch' ? hashes : [] })
+  // Batches across shards wait for each other's locks anyway.
+  const isNamed = kind === 'batch' && transport.nodes.checksOrder && isOnOneShard(remote, write)
+  const name = isNamed ? transport.uniqueName() : undefined
   // A batch that is sent again in its turn must keep its idempotency key.
-  const key = name && transport.idempotencyKey(options)
-  const send = (given: WriteOptions, after?: string[]): Promise<Written> =>
-    name === undefined
-      ? writeNow(remote, write, given)
-      : sendWrite(remote, { ...write, after }, given, { 'orbit-write': name, ...(key && { 'idempotency-key': key }) })
-  return turns.run(kind, operations, send, options, transport.timeoutOf(options), name)
+  const headers = { 'orbit-write': name, 'idempotency-key': transport.idempotencyKey(options) }
+  const send = (given: WriteOptions, after?: string[]): Promise<PackedOutcome> =>
+    sendAlone(remote, { ...write, after }, given, headers)
+  return turns.run(kind, hashes, send, options, timeoutMs, { name })
 }
 
-/** Whether one shard can check the order of these writes. Batches across shards wait for each other's locks anyway. */
-function isOnOneShard({ transport: { nodes } }: Remote, operations: readonly Operation[]): boolean {
-  const rangeOf = (operation: Operation) => nodes.hasShards && nodes.rangeOf(slotOfKey(keyOf(operation)))
-  return (
-    nodes.checksOrder &&
-    operations.length > 0 &&
-    operations.every((operation) => rangeOf(operation) === rangeOf(operations[0]!))
-  )
+/** The weight of a write that can share a request, or undefined for any other. */
+export function sharedWeightOf(remote: Remote, write: AtomicWrite, options: WriteOptions): number | undefined {
+  if (!remote.transport.takesAllOperations || options.idempotencyKey !== undefined) return undefined
+  let weight = 0
+  for (const { key, scan } of write.conditions) weight += scan ? Infinity : partWeight + key.length
+  for (const { key, value, indexed } of write.operations) {
+    weight += partWeight + key.length + (value?.length ?? 0)
+    for (const { before, after } of indexed?.updates ?? [])
+      for (const indexKey of [...before, ...after]) weight += partWeight + indexKey.length
+  }
+  return weight <= batchWeightMax && isOnOneShard(remote, write) ? Math.max(weight, revisionWeight) : undefined
 }
 
-/** Adds the entries of any declared indexes, and sends the write. */
-export function writeNow(remote: Remote, write: AtomicWrite, options: WriteOptions | undefined): Promise<Written> {
-  if (!hasIndexes(remote, write.operations)) return sendWrite(remote, write, options)
-  return remote.loadQueries().then(({ writeIndexed }) => writeIndexed(remote, write, options))
+function isOnOneShard({ transport: { nodes } }: Remote, { conditions, operations, hasClaims }: AtomicWrite): boolean {
+  if (operations.length === 0 || !nodes.hasShards) return operations.length > 0
+  const [first, ...ranges] = [...operations, ...conditions].map(({ key }) => nodes.rangeOf(slotOfKey(key)))
+  return !hasClaims && ranges.every((range) => range === first)
 }
 
-function hasIndexes({ declarations }: Remote, operations: readonly Operation[]): boolean {
-  return operations.some(({ keyspace }) => keyspace && declarations.get(keyspace.name)?.indexes.size)
+export function sendShared(
+  remote: Remote,
+  write: AtomicWrite,
+  options: WriteOptions,
+  sending: Sending<PackedOutcome>,
+): Promise<PackedOutcome> {
+  // A merge that depends on the write before it is computed again.
+  const alone = async (): Promise<PackedOutcome> =>
+    write.intent === 'next merge' ? { revision: 0, deleted: 0, failedCondition: 0 } : sendAlone(remote, write, options)
+  return remote.batcher.run({ op: 'write', key: '', write }, options, { alone, ...sending })
 }
 
 /** Sends a write to the leader of its first key. */
-export async function sendWrite(
-  { transport }: Remote,
-  body: AtomicWrite,
-  options: WriteOptions | undefined,
-  headers: Readonly<Record<string, string>> = {},
-): Promise<Written> {
-  const { operations } = body
+export async function sendAlone(
+  remote: Remote,
+  write: AtomicWrite,
+  options: WriteOptions,
+  given: Headers = { 'idempotency-key': remote.transport.idempotencyKey(options) },
+): Promise<PackedOutcome> {
+  const { transport } = remote
+  const { operations } = write
   if (operations.some(({ keyspace }) => keyspace !== undefined)) transport.requireUpgraded('a typed keyspace')
-  const key = operations[0] && keyOf(operations[0])
+  const headers = Object.fromEntries(Object.entries(given).filter(([, value]) => value)) as Record<string, string>
+  const send = async (body: object): Promise<PackedOutcome> => ({
+    ...(await transport.write<PackedOutcome>(
+      { method: 'POST', path: '/v1/txn', key: operations[0]?.key, body, headers },
+      options,
+    )),
+    failedCondition: -1,
+  })
+  const sendJson = async (): Promise<PackedOutcome> => send((await transport.loadQueries()).jsonWriteOf(write))
   try {
-    return await transport.write<Written>({ method: 'POST', path: '/v1/txn', key, body, headers }, options)
+    if (!transport.takesAllOperations) return await sendJson()
+    const body = new ByteWriter()
+    writeOperation(body, 0, { op: 'write', key: '', write })
+    // The JSON form also has the errors that name the limits of a write.
+    return await send(body).catch((error) => (isUnsupported(error) ? sendJson() : Promise.reject(error)))
   } catch (error) {
-    if (!hasCode(error, 'kv.condition_failed')) throw error
-    const { index, found } = (error as OrbitError).details
-    const failed = body.conditions?.[Number(index)]
-    if (failed === undefined) throw error
-    return { revision: Number(found), failed }
+    const { index, found } = (error as OrbitError)?.details ?? {}
+    if (!hasCode(error, 'kv.condition_failed') || write.conditions[Number(index)] === undefined) throw error
+    return { revision: Number(found), deleted: 0, failedCondition: Number(index) }
   }
 }
 
+/** Waits while a transaction tries to win a key that this client has merged. See contests.ts in @orbitkv/kv. */
+export async function giveWay(
+  remote: Remote,
+  { keyspace, key }: Pick<Condition, 'keyspace' | 'key'>,
+  { timeout, signal }: CallOptions,
+): Promise<void> {
+  const write: AtomicWrite = { intent: 'merge', conditions: [{ op: 'get', keyspace, key }], operations: [] }
+  // The merge has taken effect, whatever becomes of this request.
+  await sendAlone(remote, write, { timeout, signal }).catch(() => {})
+}
+
 /** The retry queue for conflicts on a key. The ranges of a keyspace share one. */
-export function queueOf({ keyspace, key }: Condition): string {
-  return JSON.stringify([keyspace?.name, key])
+export function queueOf({ keyspace, key, scan }: Condition): string {
+  return JSON.stringify([keyspace?.name, scan ? null : toLatin1(toBytes(key, 'key'))])
 }

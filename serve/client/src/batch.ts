@@ -1,10 +1,10 @@
 /**
- * Sends independent single-key operations in one request. Each has its own result, and a retry resends only the
- * operations that have no result yet.
+ * Sends independent operations in one request. Each has its own result, and a retry resends only the operations that have no
+ * result yet.
  *
- * Invariant: once a write may have been executed, every retry of it is deduplicated in the same way. The packed
- * (binary) route uses the batch's lane and sequence number (see `Lanes` in batcher.ts). The JSON route, which every server version
- * has, uses the write's idempotency key.
+ * Invariant: once a write may have been executed, every retry of it is deduplicated in the same way. A packed request uses
+ * the batch's lane and sequence number (see `Lanes` in batcher.ts). The JSON route, which every server version has, uses
+ * the write's idempotency key.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -15,40 +15,50 @@ import {
   type PackedOperation,
   type PackedResult,
   packedReadPath,
+  packedScanPath,
   packedWritePath,
-  readOperations,
   readResults,
   requestHeadOf,
   sequenceHeader,
   writeOperation,
 } from '@orbitkv/wire'
-import { jsonOf, type Request, type Response } from './channel.ts'
-import { alignedCopy, decodeBytes, encodeBytes, type JsonEntry, type NamedKeyspace } from './encoding.ts'
-import { clientErrors, type ErrorBody, ServerError } from './errors.ts'
+import type { Request, Response } from './channel.ts'
+import { alignedCopy, type NamedKeyspace } from './encoding.ts'
+import { clientErrors, type ErrorBody, isUnsupported, ServerError } from './errors.ts'
 import { type Attempt, mayHaveRun, retry, wasNotRun } from './retry.ts'
 import { isStrong, type Transport } from './transport.ts'
 import type { ApiCall, Bytes, Query } from './types.ts'
 
 export interface BatchOptions {
-  readonly isWrite: boolean
+  /** A `first get` takes the snapshot of a transaction, and so waits for the writes in progress. */
+  readonly kind: 'get' | 'first get' | 'scan' | 'write'
   /** Whether the caller gave each write an idempotency key. */
   readonly hasKeys: boolean
+  /** Whether the server takes only version 1 of the bodies, whose operations name no keyspace and have no keys. */
+  readonly isOfVersion1: boolean
   readonly query: Query
+  /** In version 1, the keyspace of all operations. */
   readonly keyspace: NamedKeyspace | undefined
   readonly timeoutMs: number
   readonly traceparent: string | undefined
 }
 
 export interface Caller {
+  /** Its key and value may have changed since the batch has copied them. */
+  readonly operation: PackedOperation<Bytes>
   resolve(result: never): void
   reject(error: unknown): void
-  readonly decode: ((result: PackedResult) => unknown) | undefined
+  readonly decode: ((result: never) => unknown) | undefined
+  /** Makes the call with requests of its own. An operation needs this if `/v1/batch` has no form for it. */
+  readonly alone: (() => Promise<unknown>) | undefined
   readonly signal: AbortSignal | undefined
   idempotencyKey: string | undefined
   onAbort?: () => void
   /** Enforces the caller's timeout, if that of the batch does not. */
   timer?: Timer
 }
+
+const paths = { get: packedReadPath, 'first get': packedReadPath, scan: packedScanPath, write: packedWritePath }
 
 export class Batch {
   options: BatchOptions
@@ -70,7 +80,7 @@ export class Batch {
    */
   #hasColdReads = false
 
-  constructor(transport: Transport, options: BatchOptions, slot: number, expectedBytes: number) {
+  constructor(transport: Transport, options: BatchOptions, slot: number | undefined, expectedBytes: number) {
     this.#operations = new ByteWriter(expectedBytes + 128)
     this.#transport = transport
     this.options = options
@@ -105,25 +115,50 @@ export class Batch {
    * callers resume.
    */
   send(onEnd?: (hasReply: boolean) => void, after?: string): Promise<void> {
-    const transport = this.#transport
-    const { isWrite, hasKeys, timeoutMs } = this.options
-    this.#isPacked = transport.isUpgraded && !hasKeys
+    const { hasKeys, isOfVersion1 } = this.options
+    this.#isPacked = this.#transport.isUpgraded && !(hasKeys && isOfVersion1)
     this.#after = after
-    const isRepeatable = !isWrite || hasKeys || transport.retriesWrites
-    return retry((attempt) => this.#attempt(attempt, isRepeatable, onEnd), {
-      timeoutMs,
-      isRepeatable,
-      signal: undefined,
-    })
+    return this.#retry(onEnd)
+  }
+
+  /** Sends the open operations in the forms that every server takes, after a refusal that `isUnsupported` knows. */
+  async sendUnpacked(): Promise<void> {
+    this.#isPacked = false
+    this.#transport.rediscover()
+    const open = this.#openIndexes()
+    if (!open.some((index) => this.#callers[index]?.alone)) return this.#retry()
+    const sent: Promise<unknown>[] = []
+    for (const index of open) {
+      const result = this.#callers[index]?.alone?.() ?? this.#retry(undefined, index)
+      const settled = result.then(
+        (value) => this.#take(index)?.resolve(value as never),
+        (error) => this.fail(error, [index]),
+      )
+      if (this.options.kind === 'write') await settled
+      sent.push(settled)
+    }
+    await Promise.all(sent)
+  }
+
+  #retry(onEnd?: (hasReply: boolean) => void, only?: number): Promise<void> {
+    const { kind, hasKeys, timeoutMs } = this.options
+    const isRepeatable = kind !== 'write' || hasKeys || this.#transport.retriesWrites
+    const attemptOf = (attempt: Attempt): Promise<void> => this.#attempt(attempt, isRepeatable, onEnd, only)
+    return retry(attemptOf, { timeoutMs, isRepeatable, signal: undefined })
   }
 
   /**
    * Sends the unfinished operations and settles those that get a final result. If any should be retried, throws its
    * error, preferring an error that leaves the outcome unknown.
    */
-  async #attempt(attempt: Attempt, isRepeatable: boolean, onEnd?: (hasReply: boolean) => void): Promise<void> {
+  async #attempt(
+    attempt: Attempt,
+    isRepeatable: boolean,
+    onEnd: ((hasReply: boolean) => void) | undefined,
+    only: number | undefined,
+  ): Promise<void> {
     let hasReply = false
-    for (let open = this.#openIndexes(); open.length > 0; open = this.#openIndexes()) {
+    for (let open = this.#openIndexes(only); open.length > 0; open = this.#openIndexes(only)) {
       const results = await (this.#isPacked ? this.#sendPacked(open, attempt) : this.#sendJson(open, attempt))
       if (results.length !== open.length) throw clientErrors.bad_reply({ status: 200 })
       hasReply = true
@@ -134,14 +169,15 @@ export class Batch {
         const error = errorIn(result)
         if (error === undefined) {
           const caller = this.#take(open[at]!)
-          caller?.resolve((caller.decode === undefined ? result : caller.decode(result)) as never)
+          caller?.resolve((caller.decode === undefined ? result : caller.decode(result as never)) as never)
         }
         // Cold reads, and reads that did not fit in the reply, are resent without backoff: the batch made progress.
         else if (error.code === 'engine.cold' && !this.#hasColdReads) hasColdReads = true
         else if (error.code !== 'kv.reply_too_large') {
           const refusal = new ServerError(error)
+          const isOfRequest = error.code === 'kv.condition_failed' || error.code === 'kv.spans_shards'
           if (isRepeatable && mayHaveRun(refusal)) failure = refusal
-          else if (wasNotRun(refusal) || error.code === 'kv.condition_failed') failure ??= refusal
+          else if (wasNotRun(refusal) || isOfRequest) failure ??= refusal
           else this.#take(open[at]!)?.reject(refusal)
         }
       }
@@ -153,26 +189,29 @@ export class Batch {
 
   async #sendPacked(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const transport = this.#transport
-    const { isWrite } = this.options
-    const request = this.#packedRequest(this.#bodyOf(open), !isWrite && !this.#hasColdReads && open.length > 1)
+    const { kind, timeoutMs } = this.options
+    const ifCached = kind.endsWith('get') && !this.#hasColdReads && open.length > 1
+    const request = this.#packedRequest(this.#bodyOf(open), ifCached)
     try {
-      return await transport.send(request, attempt, { slot: this.#slot, decode: packedResultsIn, failureIn })
+      return await transport.send(request, attempt, { slot: this.#slot, decode: resultsIn, failureIn })
     } catch (error) {
-      if (!hasCode(error, 'http.no_such_route')) throw error
-      // The server has been replaced by an older version, which has neither the packed routes nor lanes.
-      transport.isUpgraded = this.#isPacked = false
-      if (isWrite && attempt.isInDoubt)
-        throw clientErrors.timeout({ timeoutMs: this.options.timeoutMs, reason: 'the server was downgraded' })
-      return this.#sendJson(open, attempt)
+      // The server has been replaced by a version that has neither the packed routes nor lanes.
+      if (kind !== 'scan' && hasCode(error, 'http.no_such_route')) transport.isUpgraded = false
+      if (kind !== 'write' || !attempt.isInDoubt || !isUnsupported(error)) throw error
+      throw clientErrors.timeout({ timeoutMs, reason: 'the server was downgraded' })
     }
   }
 
   #packedRequest(body: Uint8Array, ifCached: boolean): Request {
-    const { isWrite, query, keyspace, traceparent } = this.options
+    const { kind, query, keyspace, traceparent } = this.options
     const after = this.#after
-    if ((keyspace ?? after ?? traceparent ?? query.consistency ?? query.snapshot ?? query.ack) === undefined) {
+    if (
+      kind !== 'scan' &&
+      isStrong(query) &&
+      (keyspace ?? after ?? traceparent ?? query.snapshot ?? query.ack) === undefined
+    ) {
       const operations: OperationsHead = {
-        kind: isWrite ? 'write' : ifCached ? 'cached-read' : 'read',
+        kind: kind === 'write' ? kind : ifCached ? 'cached-read' : 'read',
         timeout: Number(query.timeout),
         idempotencyTtl: Number(query.idempotencyTtl ?? 0),
         sequence: this.sequence ?? '',
@@ -182,7 +221,7 @@ export class Batch {
     }
     const call: ApiCall = {
       method: 'POST',
-      path: isWrite ? packedWritePath : packedReadPath,
+      path: paths[kind],
       query: {
         ...query,
         after,
@@ -195,16 +234,16 @@ export class Batch {
     return { ...this.#transport.toRequest(call, traceparent), body }
   }
 
-  #sendJson(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
+  async #sendJson(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const transport = this.#transport
-    const { isWrite, query, keyspace, traceparent } = this.options
-    const operations = readOperations(this.#bodyOf(open)).map(({ index, key, value, ...fields }) => {
-      const caller = this.#callers[index]
-      if (isWrite && caller !== undefined) caller.idempotencyKey ??= transport.idempotencyKey({})
-      const bytes = { key: encodeBytes(key, 'key'), value: value && encodeBytes(value, 'value') }
-      return { ...fields, ...bytes, keyspace, idempotencyKey: caller?.idempotencyKey }
-    })
-    const request = transport.toRequest({ method: 'POST', path: '/v1/batch', query, body: { operations } }, traceparent)
+    const callers = open.map((index) => this.#callers[index]!)
+    const { jsonBatchOf, jsonResultsIn } = await transport.loadQueries()
+    const request = jsonBatchOf(
+      transport,
+      this.options,
+      callers,
+      open.map((index) => this.#bodyOf([index])),
+    )
     return transport.send(request, attempt, { slot: this.#slot, decode: jsonResultsIn, failureIn })
   }
 
@@ -215,9 +254,10 @@ export class Batch {
     return body.written()
   }
 
-  #openIndexes(): number[] {
+  #openIndexes(only?: number): number[] {
     const open: number[] = []
-    for (let index = 0; index < this.size; index++) if (this.#callers[index] !== undefined) open.push(index)
+    for (let index = 0; index < this.size; index++)
+      if (this.#callers[index] !== undefined && (only ?? index) === index) open.push(index)
     return open
   }
 
@@ -233,27 +273,8 @@ export class Batch {
   }
 }
 
-interface JsonResult {
-  readonly entry?: JsonEntry | null
-  readonly revision?: number
-  readonly deleted?: boolean
-  readonly error?: ErrorBody
-}
-
-function packedResultsIn({ body }: Response): PackedResult[] {
-  return readResults(body).map((result) =>
-    typeof result === 'object' && 'value' in result
-      ? { value: alignedCopy(result.value), revision: result.revision, expiresAt: result.expiresAt }
-      : result,
-  )
-}
-
-function jsonResultsIn(response: Response): PackedResult[] {
-  return jsonOf<{ results: JsonResult[] }>(response).results.map(({ entry, revision, deleted, error }) => {
-    if (error !== undefined) return { error }
-    if (!entry) return revision ?? deleted
-    return { value: decodeBytes(entry.value), revision: entry.revision, expiresAt: entry.expiresAt ?? 0 }
-  })
+function resultsIn({ body }: Response): PackedResult[] {
+  return readResults(body, alignedCopy)
 }
 
 function errorIn(result: PackedResult): ErrorBody | undefined {

@@ -1,34 +1,40 @@
 /**
- * Groups the single-key operations issued in one event loop iteration into one batch per shard and set of options.
+ * Groups the operations issued in one event loop iteration into one batch per shard, kind and set of options.
  *
  * A write of a key that is still being written joins the earlier write's batch if that has not been sent. Otherwise it joins
  * a follower: a batch that follows the earlier write's turn (key-turns.ts). The writes of a follower may differ in their timeouts.
  */
 
 import { KiB } from '@orbitkv/base'
-import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
-import { type PackedOperation, type PackedResult, packedOperationsMax } from '@orbitkv/wire'
+import { portableClock as clock } from '@orbitkv/runtime/portable'
+import { type PackedOperation, packedOperationsMax } from '@orbitkv/wire'
 import { Batch, type BatchOptions, type Caller } from './batch.ts'
-import { checkBytes, checkOptions, type NamedKeyspace } from './encoding.ts'
-import { hashOf, type KeyTurns, noReply, Turn } from './key-turns.ts'
+import { checkBytes, checkOptions } from './encoding.ts'
+import { isUnsupported } from './errors.ts'
+import { hashOf, type KeyTurns, Turn } from './key-turns.ts'
 import { slotOfKey } from './nodes.ts'
 import type { Transport } from './transport.ts'
 import type { Bytes, ReadOptions, WriteOptions } from './types.ts'
 
-/** The size limit of a batch. A larger operation is sent alone, so that its rejection affects no other operation. */
-const batchBytesMax = 256 * KiB
-const noOptions = {}
+/** The limit on the weights in a batch. A heavier operation is sent alone, so that its rejection affects no other operation. */
+export const batchWeightMax: number = 256 * KiB
+/** A shard records the results of a batch again with each revision that it takes, so only 64 of its writes may need their own. */
+export const revisionWeight: number = 4 * KiB
+const nothing = {}
 
-/** The keyspace and snapshot that an operation applies to. Undefined means the raw keys and the latest state. */
-export interface Scope {
-  readonly keyspace: NamedKeyspace | undefined
-  readonly snapshot: string | undefined
-  /** Identifies the scope: equal scopes have equal names. */
-  readonly name: string
-}
-
-export function scopeOf(keyspace: NamedKeyspace | undefined, snapshot?: string): Scope {
-  return { keyspace, snapshot, name: JSON.stringify([keyspace, snapshot]) }
+/** How an operation is sent. */
+export interface Sending<Result> {
+  readonly snapshot?: string | undefined
+  readonly decode?: ((result: never) => Result) | undefined
+  /** See `Caller.alone`. */
+  readonly alone?: (() => Promise<Result>) | undefined
+  /** Default: the bytes of its key and value. */
+  readonly weight?: number
+  /** Of an atomic write: the turn that it follows, and the keys whose later writes follow it. Without them, it is in its turn. */
+  readonly last?: Turn | undefined
+  readonly hashes?: readonly number[]
+  /** Whether it starts a batch, to leave room for the operations that the caller adds next. */
+  readonly isFirst?: boolean
 }
 
 type Options = ReadOptions & WriteOptions & { readonly at?: unknown; readonly durability?: unknown }
@@ -68,67 +74,45 @@ class BatchTurn extends Turn {
   readonly batch: Batch
   readonly group: Group
   readonly isFollower: boolean
-  /** Once it has been sent: when its queue had last moved. */
-  #movedMs: number | undefined
+  /** The weights of its operations. It is infinite once the batch has been sent. */
+  weight = 0
 
   constructor(batch: Batch, group: Group, turns: KeyTurns, last: Turn | undefined) {
-    super(turns, 'single', last === undefined ? [] : [last])
+    super(turns, 'shared', last === undefined ? [] : [last])
     this.batch = batch
     this.group = group
     this.isFollower = last !== undefined
   }
 
   async start(transport: Transport, lanes: Lanes): Promise<void> {
-    const { batch, queue } = this
-    const { isWrite, hasKeys } = batch.options
-    const taken = isWrite && !hasKeys && transport.retriesWrites ? lanes.take() : undefined
+    const { batch } = this
+    const { kind, hasKeys } = batch.options
+    const taken = kind === 'write' && !hasKeys && transport.retriesWrites ? lanes.take() : undefined
     const mayBeEarly = !hasKeys && transport.nodes.checksOrder
     batch.sequence = taken && `${transport.id}.${taken.lane}.${taken.sequence}`
     if (mayBeEarly) this.name = batch.sequence
-    const onEnd = (hasReply: boolean): void => {
-      if (hasReply) queue.movedMs = clock.monotonic()
-      this.end()
-    }
     try {
       await this.run(mayBeEarly, (after) => {
-        this.#movedMs = queue.movedMs
-        return batch.send(onEnd, after?.[0])
+        this.weight = Infinity
+        return batch.send((hasReply) => this.end(hasReply), after?.[0])
       })
     } catch (error) {
-      batch.fail(error)
-      this.end()
+      if (isUnsupported(error)) await batch.sendUnpacked().catch((other) => batch.fail(other))
+      else batch.fail(error)
+      this.end(isUnsupported(error))
     }
     if (taken !== undefined) lanes.release(taken.lane)
   }
 
-  /** Gives the write that was added last its own timeout. The batch takes the longest. */
-  limit(caller: Caller, options: BatchOptions): void {
-    const { batch } = this
-    const { timeoutMs } = options
-    const index = batch.size - 1
-    const calledMs = clock.monotonic()
-    const fail = (): void => batch.fail(noReply(timeoutMs), [index])
-    const expire = (): void => {
-      const extraMs = (this.#movedMs ?? this.queue.movedMs) - calledMs
-      if (extraMs > 0) {
-        this.stopWaiting?.()
-        caller.timer = clock.after(extraMs, fail, awaited)
-      } else fail()
-    }
-    caller.timer = clock.after(timeoutMs, expire, awaited)
-    if (timeoutMs > batch.options.timeoutMs) batch.options = options
-  }
-
-  hasRoom(bytes: number): boolean {
-    const { size } = this.batch
-    return this.#movedMs === undefined && size < packedOperationsMax && this.batch.bytes + bytes <= batchBytesMax
+  hasRoom(weight: number): boolean {
+    return this.batch.size < packedOperationsMax && this.weight + weight <= batchWeightMax
   }
 }
 
 /** The options that all writes of a request share. With the trace, the traced writes of one key would each need a request. */
 function sharedOptionsOf(group: Group): string {
-  const { keyspace, hasKeys, query } = group.options
-  group.sharedOptions ??= JSON.stringify([keyspace, hasKeys, query.ack])
+  const { keyspace, hasKeys, isOfVersion1, query } = group.options
+  group.sharedOptions ??= JSON.stringify([keyspace, hasKeys, isOfVersion1, query.ack])
   return group.sharedOptions
 }
 
@@ -136,8 +120,7 @@ export class Batcher {
   readonly #transport: Transport
   readonly #turns: KeyTurns
   readonly #lanes = new Lanes()
-  readonly #reads = new Map<string, Group>()
-  readonly #writes = new Map<string, Group>()
+  readonly #groups = new Map<string, Group>()
   #unsent: BatchTurn[] = []
   /** The size of the last write batch. The next one preallocates this much, so that its buffer seldom has to grow. */
   #lastWriteBytes = 0
@@ -153,66 +136,80 @@ export class Batcher {
    */
   run<Result>(
     operation: PackedOperation<Bytes>,
-    scope: Scope,
-    options: Options = noOptions,
-    decode?: (result: PackedResult) => Result,
+    options: Options = nothing,
+    sending: Sending<Result> = nothing,
   ): Promise<Result> {
     return new Promise((resolve, reject) => {
       const transport = this.#transport
-      const { op, key, value } = operation
+      const { op, key, value, keyspace, write } = operation
       checkOptions(options)
       const { signal } = options
       checkBytes(key, 'key')
       if (op === 'put') checkBytes(value, 'value')
       signal?.throwIfAborted()
-      const group = this.#groupFor(op !== 'get', scope, options)
-      const idempotencyKey = group.options.hasKeys ? transport.idempotencyKey(options) : undefined
+      const group = this.#groupFor(operation, sending.snapshot, options)
+      const { kind, hasKeys, isOfVersion1, timeoutMs } = group.options
+      const idempotencyKey = hasKeys ? transport.idempotencyKey(options) : undefined
       transport.beginCall()
-      const hash = op === 'get' ? undefined : hashOf(scope.keyspace, key)
-      const last = hash === undefined ? undefined : this.#turns.last.get(hash)
-      const turn = this.#turnFor(group, key, key.length + (value?.length ?? 0), last)
-      const caller = { resolve, reject, decode, idempotencyKey, signal }
-      turn.batch.add(operation, caller)
-      if (turn.isFollower) turn.limit(caller, group.options)
-      if (hash === undefined || turn === last) return
-      this.#turns.last.set(hash, turn)
-      turn.hashes.push(hash)
+      const hash = kind === 'write' && write === undefined ? hashOf(keyspace, key) : undefined
+      const { decode, alone, weight = key.length + (value?.length ?? 0) } = sending
+      const last = hash === undefined ? sending.last : this.#turns.last.get(hash)
+      const turn = this.#turnFor(group, write?.operations[0].key ?? key, weight, last, sending.isFirst)
+      const { batch } = turn
+      const caller: Caller = { operation, resolve, reject, decode, alone, idempotencyKey, signal }
+      const fields = isOfVersion1 ? keyspace && { keyspace: undefined } : hasKeys && { idempotencyKey }
+      batch.add(fields ? { ...operation, ...fields } : operation, caller)
+      turn.weight += weight
+      if (hash !== undefined) turn.claim(hash)
+      else for (const written of sending.hashes ?? []) turn.claim(written)
+      if (kind === 'write' && alone !== undefined) this.#turns.unsent.add(turn)
+      if (!turn.isFollower) return
+      const index = batch.size - 1
+      caller.timer = turn.limit(timeoutMs, (error) => batch.fail(error, [index]))
+      if (timeoutMs > batch.options.timeoutMs) batch.options = group.options
     })
   }
 
-  #groupFor(isWrite: boolean, scope: Scope, options: Options): Group {
+  #groupFor(operation: PackedOperation<Bytes>, snapshot: string | undefined, options: Options): Group {
     const transport = this.#transport
-    const groups = isWrite ? this.#writes : this.#reads
+    const { op } = operation
+    const kind = operation.takesSnapshot ? 'first get' : op === 'get' || op === 'scan' ? op : 'write'
     const { timeout, consistency, session, ack, idempotencyKey, at, durability } = options
     // A request belongs to one trace, so traced operations share a batch only with those of the same span.
     const traceparent = transport.traceparent()
+    if (operation.keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
+    const isOfVersion1 = !transport.takesAllOperations
+    const keyspace = isOfVersion1 ? operation.keyspace : undefined
     const hasDefaults =
-      (traceparent ?? timeout ?? consistency ?? session ?? ack ?? idempotencyKey ?? at ?? durability) === undefined
-    if (scope.keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
-    const known = hasDefaults ? groups.get(scope.name) : undefined
+      (traceparent ?? timeout ?? session ?? ack ?? idempotencyKey ?? at ?? durability) === undefined &&
+      transport.isDefault(consistency)
+    let name: string = kind
+    if (isOfVersion1 || snapshot !== undefined)
+      name += `${+isOfVersion1} ${snapshot} ${keyspace?.name.length} ${keyspace?.name}${keyspace?.keyCodec}`
+    const known = hasDefaults ? this.#groups.get(name) : undefined
     if (known !== undefined) return known
-    const query = isWrite ? transport.writeQuery(options) : transport.readQuery(options, scope.snapshot)
-    const hasKeys = isWrite && idempotencyKey !== undefined
+    const query = kind === 'write' ? transport.writeQuery(options) : transport.readQuery(options, snapshot)
+    const hasKeys = kind === 'write' && idempotencyKey !== undefined
     const timeoutMs = transport.timeoutOf(options)
-    const batchOptions = { isWrite, hasKeys, query, keyspace: scope.keyspace, timeoutMs, traceparent }
-    const name = hasDefaults ? scope.name : JSON.stringify(batchOptions)
-    const group = groups.get(name) ?? { options: batchOptions, batches: [] }
-    if (this.#reads.size + this.#writes.size === 0) clock.defer(this.#flush)
-    groups.set(name, group)
+    const batchOptions: BatchOptions = { kind, hasKeys, isOfVersion1, query, keyspace, timeoutMs, traceparent }
+    if (!hasDefaults) name = JSON.stringify(batchOptions)
+    const group = this.#groups.get(name) ?? { options: batchOptions, batches: [] }
+    if (this.#groups.size === 0) clock.defer(this.#flush)
+    this.#groups.set(name, group)
     return group
   }
 
-  #turnFor(group: Group, key: Bytes, bytes: number, last: Followed | undefined): BatchTurn {
+  #turnFor(group: Group, key: Bytes, weight: number, last: Followed | undefined, isFirst = false): BatchTurn {
     const { options, batches } = group
-    if (last instanceof BatchTurn && last.hasRoom(bytes) && sharedOptionsOf(last.group) === sharedOptionsOf(group)) {
+    if (last instanceof BatchTurn && last.hasRoom(weight) && sharedOptionsOf(last.group) === sharedOptionsOf(group)) {
       if (last.isFollower || last.group.options.timeoutMs === options.timeoutMs) return last
     }
     const { nodes } = this.#transport
-    const slot = nodes.hasShards ? slotOfKey(key) : 0
-    const range = nodes.rangeOf(slot)
+    const slot = options.kind === 'scan' ? undefined : nodes.hasShards ? slotOfKey(key) : 0
+    const range = nodes.rangeOf(slot ?? 0)
     const open = last === undefined ? batches[range] : last.followers?.[range + sharedOptionsOf(group)]
-    if (open?.hasRoom(bytes)) return open
-    const expectedBytes = bytes + (options.isWrite && last === undefined ? this.#lastWriteBytes : 0)
+    if (!isFirst && open?.hasRoom(weight)) return open
+    const expectedBytes = options.kind === 'write' && last === undefined ? this.#lastWriteBytes : 0
     const turn = new BatchTurn(new Batch(this.#transport, options, slot, expectedBytes), group, this.#turns, last)
     if (last === undefined) batches[range] = turn
     else {
@@ -224,12 +221,13 @@ export class Batcher {
   }
 
   readonly #flush = (): void => {
-    const batches = this.#unsent
+    const turns = this.#unsent
     this.#unsent = []
-    for (const group of this.#writes.values())
-      this.#lastWriteBytes = Math.min(group.batches.at(-1)?.batch.bytes ?? 0, batchBytesMax)
-    this.#reads.clear()
-    this.#writes.clear()
-    for (const batch of batches) void batch.start(this.#transport, this.#lanes)
+    this.#groups.clear()
+    for (const turn of turns) {
+      const { options, bytes } = turn.batch
+      if (options.kind === 'write' && !turn.isFollower) this.#lastWriteBytes = Math.min(bytes, batchWeightMax)
+      void turn.start(this.#transport, this.#lanes)
+    }
   }
 }

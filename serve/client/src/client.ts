@@ -4,7 +4,7 @@ import { warnOnce } from '@orbitkv/base'
 import { portableClock } from '@orbitkv/runtime/portable'
 import { argumentErrors, type KeyspaceDefinition, RetryQueues } from '@orbitkv/store/typed-codec'
 import { AtomicBatch } from './atomic-batch.ts'
-import { Batcher, scopeOf } from './batcher.ts'
+import { Batcher } from './batcher.ts'
 import { checkNames, refuseOption } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { KeyTurns } from './key-turns.ts'
@@ -49,7 +49,7 @@ export type Connect = (
 export function connectWith(platform: Platform): Connect {
   return async (url, options = {}) => {
     const urls = [url].flat()
-    const transport = new Transport(platform, urls, options)
+    const transport = new Transport(platform, urls, options, loadQueries)
     const patience = { timeoutMs: Infinity, isRepeatable: true }
     for (let tried = 1; ; tried++) {
       try {
@@ -73,9 +73,14 @@ export function createClientWith(platform: Platform): CreateClient {
     const isPath = (text: string): boolean => text?.[0] === '/'
     const urls = given.map((text) => (isPath(text) ? new URL(text, page ?? 'http://localhost').href : text))
     // Server rendering makes the client too, but does not use it.
-    const transport = new Transport(page === undefined && given.some(isPath) ? withoutPage : platform, urls, options)
+    const transport = new Transport(
+      page === undefined && given.some(isPath) ? withoutPage : platform,
+      urls,
+      options,
+      loadQueries,
+    )
     // The first call discovers the nodes, and corrects this if they are old.
-    transport.isUpgraded = true
+    transport.isUpgraded = transport.takesAllOperations = true
     return new RemoteClient(transport)
   }
 }
@@ -118,9 +123,8 @@ class RemoteClient extends RemoteWriter implements ClientDatabase {
         turns,
         retries: new RetryQueues(portableClock),
         declarations: new Map(),
-        loadQueries,
       },
-      scopeOf(undefined),
+      {},
     )
     this.isStrict = transport.isStrict
     this.api = transport

@@ -16,7 +16,7 @@ export class Declaration {
   readonly keyspace: NamedKeyspace
   /** For each index, the keyspace definition that declared it last. */
   readonly indexes: Map<string, KeyspaceDefinition<unknown, unknown, string>> = new Map()
-  /** The last rebuild of each unique index that this client has taken part in, by the index's name. */
+  /** The running rebuild of each unique index that this client takes part in, by the index's name. */
   readonly rebuilds: Map<string, Promise<void>> = new Map()
   /** The ids of the indexes that the server has recorded with another source text. Their entries may be stale. */
   readonly unconfirmed: Set<string> = new Set()

@@ -3,6 +3,7 @@
 import { isBytes } from '@orbitkv/base'
 import { encodeText, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
 import { checkOptionNames, type KeepExpiryOption, keepsExpiry, optionNames } from '@orbitkv/store/typed-codec'
+import type { PackedOperation } from '@orbitkv/wire'
 import { clientErrors } from './errors.ts'
 import type { Bytes, CallOptions, Entry, ExpiryOptions, Query, ReadBytes } from './types.ts'
 
@@ -25,20 +26,17 @@ export interface NamedKeyspace {
   readonly index?: { readonly name: string; readonly version: number; readonly isPartial?: true }
 }
 
-/** An operation of a transaction. */
-export interface Operation {
+/** The record that a write replaces, or null if there is none. */
+export type Replaced = { readonly revision: number; readonly value: Uint8Array } | null
+
+/** A put or delete of an atomic write. It has its own copies of the caller's bytes. */
+export interface Operation extends PackedOperation<Bytes> {
   readonly op: 'put' | 'delete'
-  readonly key: JsonBytes
-  readonly keyspace: NamedKeyspace | undefined
-  readonly value?: JsonBytes
-  readonly ttl?: number | undefined
-  readonly lease?: number | undefined
-  readonly keepExpiry?: boolean
+  /** Set if a condition of the write fixes that record, so that its index entries need no read. */
+  readonly replaced?: Replaced | undefined
 }
 
 const ttlMsMax = 100 * 365 * 86_400_000
-/** Longer strings are sent as base64, whose size is predictable. JSON escapes can make a string six times as long. */
-const plainCharsMax = 64 * 1024
 
 export function checkInteger(
   name: string,
@@ -119,9 +117,14 @@ export function toBytes(bytes: Bytes, name: string): Uint8Array {
   return typeof bytes === 'string' ? encodeText(bytes) : bytes
 }
 
-export function encodeBytes(bytes: Bytes, name: string): JsonBytes {
-  if (typeof bytes === 'string' && bytes.length <= plainCharsMax && !/\p{Surrogate}/u.test(bytes)) return bytes
-  return { base64: toBase64(toBytes(bytes, name)) }
+function copyOf(bytes: Bytes, name: string): Bytes {
+  checkBytes(bytes, name)
+  return typeof bytes === 'string' ? bytes : alignedCopy(bytes)
+}
+
+/** The bytes of a key or value, in memory of their own. */
+export function bytesFrom(bytes: Bytes = ''): ReadBytes {
+  return typeof bytes === 'string' ? decodeBytes(bytes) : alignedCopy(bytes)
 }
 
 export function decodeBytes(json: JsonBytes = ''): ReadBytes {
@@ -131,30 +134,13 @@ export function decodeBytes(json: JsonBytes = ''): ReadBytes {
   return isText ? (encodeText(json) as ReadBytes) : fromLatin1(atob(json.base64))
 }
 
-/** A key that is text stays text, which is cheaper to hash and to route. */
-export function keyOf({ key }: Pick<Operation, 'key'>): Bytes {
-  return typeof key === 'string' ? key : decodeBytes(key)
-}
-
 /**
  * Copies a value out of a reply, so that keeping it does not keep the reply, and so that a typed array can view it. The
  * copy starts at a multiple of 8. Node takes a small one from its pool, which is much faster than a new buffer.
  */
 export function alignedCopy(bytes: Uint8Array): ReadBytes {
   const buffer = globalThis.Buffer?.from(bytes)
-  return buffer === undefined ? bytes.slice() : new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
-}
-
-export function decodeEntry({ key, value, revision, expiresAt, type, time, keyOffset }: JsonEntry): Entry<ReadBytes> {
-  return {
-    key: decodeBytes(key),
-    value: decodeBytes(value),
-    revision,
-    ...(expiresAt !== undefined && { expiresAt }),
-    ...(type !== 'string' && { collection: type }),
-    ...(time !== undefined && { time }),
-    ...(keyOffset !== undefined && { keyOffset }),
-  }
+  return buffer === undefined ? new Uint8Array(bytes) : new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
 }
 
 /** Validates expiry options on the client, because the server rejects a whole batch if one operation is malformed. */
@@ -173,15 +159,8 @@ export function putOperation(
   checkNames(options, keyspace ? 'a buffered typed put' : 'a buffered put', isStrict)
   checkExpiry(options)
   const { ttl, lease } = options
-  const put = {
-    op: 'put',
-    keyspace,
-    key: encodeBytes(key, 'key'),
-    value: encodeBytes(value, 'value'),
-    ttl,
-    lease,
-  } as const
-  return keyspace && keepsExpiry(options) ? { ...put, keepExpiry: true } : put
+  const keepExpiry = (keyspace && keepsExpiry(options)) || undefined
+  return { op: 'put', keyspace, key: copyOf(key, 'key'), value: copyOf(value, 'value'), ttl, lease, keepExpiry }
 }
 
 /** The server applies only the last operation of a key, so one with `keepExpiry` takes over what an earlier one has set. */
@@ -198,7 +177,7 @@ export function deleteOperation(
   isStrict = false,
 ): Operation {
   checkNames(ignored, 'a buffered delete', isStrict)
-  return { op: 'delete', keyspace, key: encodeBytes(key, 'key') }
+  return { op: 'delete', keyspace, key: copyOf(key, 'key') }
 }
 
 /** Percent-encodes text or bytes for `ApiCall.path`. `name` is what an error calls the argument. */

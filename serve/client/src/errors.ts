@@ -1,6 +1,6 @@
 /** Errors of the client (documented in docs/errors.md), and those that the server sends. */
 
-import { defineErrors, type ErrorDetails, OrbitError, type Retry } from '@orbitkv/base'
+import { defineErrors, type ErrorDetails, hasCode, OrbitError, type Retry } from '@orbitkv/base'
 
 export const clientErrors = defineErrors('client', {
   bad_argument: { retry: 'no', text: '{name} must be {expected}' },
@@ -42,4 +42,14 @@ export class ServerError extends OrbitError {
 /** Gives an error that the client has found the form in which the server would report it. */
 export function asServerError(status: number, { code, message, retry, details }: OrbitError): ServerError {
   return new ServerError({ status, code, message, retry, details })
+}
+
+/**
+ * Whether a server has refused a request in this form, and has run none of it. It may be older, or part of a cluster that is
+ * not upgraded, or a split has moved some keys of the request.
+ */
+export function isUnsupported(error: unknown): boolean {
+  return ['wire.malformed', 'http.bad_request', 'http.no_such_route', 'kv.spans_shards'].some((code) =>
+    hasCode(error, code),
+  )
 }

@@ -3,48 +3,38 @@
  * stays silent for too long is treated as dead.
  */
 
-import { messageOf, second } from '@orbitkv/base'
+import { messageOf } from '@orbitkv/base'
 import { ByteWriter } from '@orbitkv/wire'
 import { type Channel, errorOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { clientErrors } from './errors.ts'
-import { eventParser } from './event-stream.ts'
-import type { HttpLimits, HttpResponse, HttpStack } from './platform.ts'
+import type { LinkOptions } from './link.ts'
+import type { HttpLimits, HttpResponse } from './platform.ts'
+import type { HttpStreams } from './queries/http-streams.ts'
 import type { Attempt } from './retry.ts'
-import { SharedStreams } from './shared-streams.ts'
 
-const heartbeatMsMax = 5 * second
+type Options = Pick<LinkOptions, 'http' | 'attemptMs' | 'loadQueries'>
 
 export class HttpChannel implements Channel {
   readonly authorization: string | undefined
   readonly hasPings = false
-  readonly #http: HttpStack
+  readonly #options: Options
   readonly #origin: string
-  readonly #silenceMs: number
-  readonly #shared = new SharedStreams((request, signal) => this.#events(request, Infinity, signal))
+  #streams: HttpStreams | undefined
 
-  constructor(http: HttpStack, origin: string, authorization: string | undefined, silenceMs: number) {
+  constructor(origin: string, authorization: string | undefined, options: Options) {
     this.authorization = authorization
-    this.#http = http
+    this.#options = options
     this.#origin = origin
-    this.#silenceMs = silenceMs
   }
 
   async request(request: Request, { deadlineMs }: Attempt): Promise<Response> {
-    return this.#readWhole(await this.#open(request, { silenceMs: this.#silenceMs, deadlineMs }))
+    return this.#readWhole(await this.#open(request, { silenceMs: this.#options.attemptMs, deadlineMs }))
   }
 
-  stream(request: Request, { deadlineMs }: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {
-    return this.#shared.takes(request)
-      ? this.#shared.stream(request, signal)
-      : this.#events(request, deadlineMs, signal)
-  }
-
-  async *#events(request: Request, deadlineMs: number, signal: AbortSignal): AsyncGenerator<StreamEvent> {
-    const limits = { silenceMs: heartbeatMsMax + this.#silenceMs, deadlineMs, stream: signal }
-    const { chunks } = await this.#open(request, limits)
-    const parse = eventParser()
-    const decoder = new (globalThis.TextDecoder ?? process.getBuiltinModule('node:util').TextDecoder)()
-    for await (const chunk of chunks) yield* parse(decoder.decode(chunk, { stream: true }))
+  async *stream(request: Request, attempt: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent> {
+    const { httpStreams } = await this.#options.loadQueries()
+    this.#streams ??= httpStreams((...call) => this.#open(...call), this.#options.attemptMs)
+    yield* this.#streams(request, attempt, signal)
   }
 
   async #open(request: Request, limits: HttpLimits): Promise<HttpResponse> {
@@ -54,7 +44,7 @@ export class HttpChannel implements Channel {
       ...(authorization !== undefined && { authorization }),
       ...request.headers,
     }
-    const response = await this.#http.open(this.#origin, { ...request, headers }, limits)
+    const response = await this.#options.http.open(this.#origin, { ...request, headers }, limits)
     if (response.status < 300) return response
     throw errorOf(this.#origin, await this.#readWhole(response))
   }

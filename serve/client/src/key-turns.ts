@@ -1,105 +1,149 @@
 /**
- * Orders a client's writes of each key. Requests can overtake each other on separate connections, in retries and while they
- * wait for locks, so a write starts only once the earlier writes of its keys have ended. Puts and deletes that share a
- * request share a turn (batcher.ts).
+ * Orders and times a client's writes of each key. Requests can overtake each other on separate connections, in retries and
+ * while they wait for locks, so a write starts only once the earlier writes of its keys have ended. Writes that share a request
+ * share a turn (batcher.ts).
  *
  * Writes of a common key would then take a sync each. A request to one shard therefore starts early, as soon as the earlier
  * ones are sent, and names them. The shard refuses it unless it has run them all, and only then does it wait for their ends.
  *
- * A write's timeout counts from its call, or from the last success of an earlier write while it waited. So a queue that
- * moves times nobody out, and in an outage each write fails at its own timeout.
+ * A write's timeout counts from its call, or from the last success in its queue while it waited. So a queue that moves times
+ * nobody out, and in an outage each write fails at its own timeout.
  *
- * Invariant: a turn waits only for earlier turns, and ends after them. Two keys with the same hash cause a needless wait at worst.
+ * Invariants: a turn waits only for earlier turns, ends after them, and never overtakes them. Two keys with the same hash
+ * cause a needless wait at worst.
  */
 
 import { hasCode, raceAbort } from '@orbitkv/base'
-import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
-import { keyOf, type NamedKeyspace, type Operation, toBytes } from './encoding.ts'
-import { clientErrors } from './errors.ts'
+import { awaited, portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
+import { type NamedKeyspace, toBytes } from './encoding.ts'
+import { clientErrors, isUnsupported } from './errors.ts'
+import type { QueuedMerge } from './queries/merges.ts'
 import type { Bytes, CallOptions } from './types.ts'
 
 /**
- * `single` writes share a request, a `batch` is one request, and an `indexed` write or a `merge` takes several. A `commit` ends
- * a transaction.
+ * `shared` writes share a request, and a `batch` is one request. An `indexed` write or a `merge` may take several. A `commit`
+ * ends a transaction.
  */
-export type WriteKind = 'single' | 'batch' | 'indexed' | 'merge' | 'commit'
+export type WriteKind = 'shared' | 'batch' | 'indexed' | 'merge' | 'commit'
+
+/** A turn is waiting again if the shard refuses its early request. */
+const states = { waiting: 0, sent: 1, ended: 2 } as const
+
+/** The turns that follow each other. A turn that follows several joins their queues. */
+interface Queue {
+  /** The time of the last success. */
+  movedMs: number
+  joined?: Queue
+}
 
 export class Turn {
   readonly kind: WriteKind
   /** The hashes of the keys that it writes. */
-  hashes: number[] = []
-  /** The turns that follow each other share the time of their last success. */
-  readonly queue: { movedMs: number }
+  readonly hashes: number[] = []
   /** The name that its request has given to the shard. */
   name: string | undefined
-  /** Resolves once it and all earlier turns have ended. */
-  readonly ended: Promise<void>
-  /** Ends its wait for the earlier turns, which it may then overtake. */
-  stopWaiting: (() => void) | undefined
+  merge: QueuedMerge | undefined
   readonly #turns: KeyTurns
   #earlier: readonly Turn[]
-  #hasEnded = false
-  #onEnded!: () => void
-  #onSent!: () => void
-  #sent = this.#nextSending()
+  #queue: Queue
+  #state: number = states.waiting
+  #waiters: (() => void)[] | undefined
 
   constructor(turns: KeyTurns, kind: WriteKind, earlier: readonly Turn[]) {
     this.#turns = turns
     this.kind = kind
     this.#earlier = earlier
-    this.queue = earlier[0]?.queue ?? { movedMs: -Infinity }
-    this.ended = new Promise((resolve) => {
-      this.#onEnded = resolve
-    })
+    const queue = earlier.length > 0 ? earlier[0].#joinedQueue() : { movedMs: -Infinity }
+    for (const turn of earlier) if (turn.#joinedQueue() !== queue) turn.#queue.joined = queue
+    this.#queue = queue
+  }
+
+  /** Makes the later writes of a key follow this turn. */
+  claim(hash: number): void {
+    const { last } = this.#turns
+    if (last.get(hash) === this) return
+    last.set(hash, this)
+    this.hashes.push(hash)
   }
 
   /** Calls `send` in its turn. If `mayBeEarly`, it first tries to do so earlier, with the names of the earlier requests. */
-  async run<Result>(mayBeEarly: boolean, send: (after?: string[]) => Promise<Result>): Promise<Result> {
+  run<Result>(mayBeEarly: boolean, send: (after?: string[]) => Promise<Result>): Promise<Result> {
+    return this.#earlier.length === 0 ? this.#send(send) : this.#runLater(mayBeEarly, send)
+  }
+
+  async #runLater<Result>(mayBeEarly: boolean, send: (after?: string[]) => Promise<Result>): Promise<Result> {
     const earlier = this.#earlier
-    if (earlier.length > 0) {
-      const stopped = new Promise<void>((resolve) => {
-        this.stopWaiting = resolve
-      })
-      if (mayBeEarly) {
-        await Promise.race([stopped, Promise.all(earlier.map((turn) => turn.#sent))])
-        const after = earlier.flatMap(({ name }) => name ?? [])
-        try {
-          if (after.length === earlier.length) return await this.#send(send, after)
-        } catch (error) {
-          // An older server refuses the request as malformed.
-          if (!hasCode(error, 'kv.condition_failed') && !hasCode(error, 'http.bad_request')) throw error
-          this.#sent = this.#nextSending()
-        }
+    if (mayBeEarly) {
+      await Turn.reach(earlier, states.sent)
+      const after = earlier.flatMap(({ name }) => name ?? [])
+      try {
+        if (after.length === earlier.length) return await this.#send(send, after)
+      } catch (error) {
+        if (!hasCode(error, 'kv.condition_failed') && !isUnsupported(error)) throw error
+        if (this.#state === states.sent) this.#state = states.waiting
       }
-      await Promise.race([stopped, endOf(earlier)])
-      // The callers of the earlier writes may write again at once, and can then still join this request.
-      if (this.kind === 'single') await new Promise<void>(clock.defer)
     }
+    await Turn.reach(earlier, states.ended)
+    // The callers of the earlier writes may write again at once, and can then still join this request.
+    if (this.kind === 'shared') await new Promise<void>(clock.defer)
     return this.#send(send)
   }
 
+  /** What is left of the timeout of a write that was called at `calledMs`. */
+  leftMs(calledMs: number, timeoutMs: number): number {
+    return Math.max(calledMs, this.#joinedQueue().movedMs) + timeoutMs - clock.monotonic()
+  }
+
+  /** Calls `fail` once the timeout of a write that is called now has passed. */
+  limit(timeoutMs: number, fail: (error: Error) => void): Timer {
+    let startMs = clock.monotonic()
+    const check = (): void => {
+      const { movedMs } = this.#joinedQueue()
+      if (movedMs > startMs) timer = clock.after(Math.max(0, this.leftMs(startMs, timeoutMs)), check, awaited)
+      else fail(clientErrors.timeout({ timeoutMs, reason: 'no reply' }))
+      startMs = movedMs
+    }
+    let timer = clock.after(timeoutMs, check, awaited)
+    return { cancel: () => timer.cancel() }
+  }
+
   /** Says that its writes have ended. One that has failed or was aborted must not let the next one start early. */
-  readonly end = (): void => {
-    if (!this.#earlier.every((turn) => turn.#hasEnded)) return void endOf(this.#earlier).then(this.end)
+  end(hasSucceeded: boolean): void {
+    if (hasSucceeded) this.#joinedQueue().movedMs = clock.monotonic()
+    if (this.#earlier.some((turn) => turn.#state !== states.ended))
+      return void Turn.reach(this.#earlier, states.ended).then(() => this.end(false))
     const { last, unsent } = this.#turns
     unsent.delete(this)
     for (const hash of this.hashes) if (last.get(hash) === this) last.delete(hash)
     this.#earlier = []
-    this.#hasEnded = true
-    this.#onSent()
-    this.#onEnded()
+    this.#advance(states.ended)
+  }
+
+  static async reach(turns: readonly Turn[], state: number): Promise<void> {
+    for (const turn of turns) {
+      while (turn.#state < state) {
+        await new Promise<void>((resolve) => {
+          turn.#waiters ??= []
+          turn.#waiters.push(resolve)
+        })
+      }
+    }
   }
 
   #send<Result>(send: (after?: string[]) => Promise<Result>, after?: string[]): Promise<Result> {
     const result = send(after)
-    this.#onSent()
+    this.#advance(states.sent)
     return result
   }
 
-  #nextSending(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onSent = resolve
-    })
+  #advance(state: number): void {
+    this.#state = Math.max(state, this.#state)
+    for (const resolve of this.#waiters?.splice(0) ?? []) resolve()
+  }
+
+  #joinedQueue(): Queue {
+    while (this.#queue.joined !== undefined) this.#queue = this.#queue.joined
+    return this.#queue
   }
 }
 
@@ -109,52 +153,60 @@ export class KeyTurns {
   /** The turns with requests that the transport has not seen yet, and for which it would not delay its closing. */
   readonly unsent: Set<Turn> = new Set()
 
-  /** Starts `write` in its turn, with what is left of its timeout. With a `name`, it may start early and be followed early. */
+  /** The turns that a write of these keys must follow. A transaction would conflict with every merge that it waited for. */
+  before(kind: WriteKind, hashes: readonly number[]): Turn[] {
+    let earlier: Set<Turn> | undefined
+    for (const hash of hashes) {
+      const turn = this.last.get(hash)
+      if (turn !== undefined && (kind !== 'commit' || turn.kind !== 'merge')) earlier = (earlier ?? new Set()).add(turn)
+    }
+    return earlier === undefined ? [] : [...earlier]
+  }
+
+  /** Starts `write` in a turn of its own, with what is left of its timeout. With a `name`, it may start early and be followed early. */
   async run<Result, Options extends CallOptions>(
     kind: WriteKind,
-    keys: readonly Pick<Operation, 'keyspace' | 'key'>[],
+    hashes: readonly number[],
     write: (options: Options, after?: string[]) => Promise<Result>,
     options: Options,
     timeoutMs: number,
-    name?: string,
+    { name, merge }: Partial<Pick<Turn, 'name' | 'merge'>> = {},
   ): Promise<Result> {
     const { signal } = options
-    const hashes = keys.map((operation) => hashOf(operation.keyspace, keyOf(operation)))
-    // A transaction would conflict with every merge and transaction that it waited for.
-    const earlier = [...new Set(hashes.map((hash) => this.last.get(hash)))].filter(
-      (turn): turn is Turn => turn !== undefined && (kind !== 'commit' || turn.kind !== 'merge'),
-    )
+    const earlier = this.before(kind, hashes)
     const turn = new Turn(this, kind, earlier)
     turn.name = name
-    if (kind !== 'commit') turn.hashes = hashes
-    for (const hash of turn.hashes) this.last.set(hash, turn)
-    if (earlier.length > 0 || readsFirst(turn)) this.unsent.add(turn)
-    // Such writes would conflict with each other, so their wait for each other is not part of their timeouts.
-    const isPatient = earlier.length === 0 || (readsFirst(turn) && earlier.every(readsFirst))
-    const calledMs = clock.monotonic()
-    let hasExpired = false
-    const expire = (): void => {
-      hasExpired = true
-      turn.stopWaiting?.()
-    }
-    const isUnlimited = earlier.length === 0 || (isPatient && kind === 'merge')
-    const timer = isUnlimited ? undefined : clock.after(timeoutMs, expire, awaited)
+    turn.merge = merge
+    if (kind !== 'commit') for (const hash of hashes) turn.claim(hash)
+    this.unsent.add(turn)
+    // Writes that read first would conflict with each other, so their wait for each other is not part of their timeouts.
+    const isTimed = earlier.length > 0 && ![turn, ...earlier].every(readsFirst)
+    const calledMs = isTimed ? clock.monotonic() : 0
+    let timer: Timer | undefined
+    let isOver = false
+    let hasSucceeded = false
     const send = (after?: string[]): Promise<Result> => {
       signal?.throwIfAborted()
-      if (isPatient) return write(options)
-      const startMs = Math.max(calledMs, turn.queue.movedMs)
-      if (hasExpired && startMs === calledMs) throw noReply(timeoutMs)
-      const timeout = Math.max(1, Math.ceil(timeoutMs - (clock.monotonic() - startMs)))
-      return write({ ...options, signal, timeout }, after)
+      if (isOver) throw clientErrors.closed({ what: 'call' })
+      if (!isTimed) return write(options, after)
+      if (after === undefined) timer?.cancel()
+      return write({ ...options, signal, timeout: Math.max(1, Math.ceil(turn.leftMs(calledMs, timeoutMs))) }, after)
     }
     try {
-      const written = turn.run(name !== undefined, send)
-      const result = await raceAbort(written, signal ?? undefined, () => signal?.throwIfAborted() as never)
-      turn.queue.movedMs = clock.monotonic()
+      let written = turn.run(name !== undefined, send)
+      if (isTimed) {
+        written = new Promise((resolve, reject) => {
+          timer = turn.limit(timeoutMs, reject)
+          written.then(resolve, reject)
+        })
+      }
+      const result = await (signal ? raceAbort(written, signal, () => signal.throwIfAborted() as never) : written)
+      hasSucceeded = true
       return result
     } finally {
+      isOver = true
       timer?.cancel()
-      turn.end()
+      turn.end(hasSucceeded)
     }
   }
 
@@ -163,7 +215,7 @@ export class KeyTurns {
     if (this.unsent.size === 0) return undefined
     return new Promise((resolve) => {
       const timer = clock.after(waitMsMax, resolve, awaited)
-      void endOf([...this.unsent]).then(() => {
+      void Turn.reach([...this.unsent], states.ended).then(() => {
         timer.cancel()
         resolve()
       })
@@ -171,16 +223,8 @@ export class KeyTurns {
   }
 }
 
-export function noReply(timeoutMs: number): Error {
-  return clientErrors.timeout({ timeoutMs, reason: 'no reply' })
-}
-
 function readsFirst({ kind }: Turn): boolean {
   return kind === 'indexed' || kind === 'merge'
-}
-
-function endOf(turns: readonly Turn[]): Promise<unknown> {
-  return Promise.all(turns.map(({ ended }) => ended))
 }
 
 /** FNV-1a, cut to a small integer. Text has the hash of its bytes. */

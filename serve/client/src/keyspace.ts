@@ -1,6 +1,5 @@
 /** Typed keyspaces. The client applies codecs and schemas as the embedded store does; the server sees only bytes. */
 
-import { portableClock as clock } from '@orbitkv/runtime/portable'
 import {
   argumentErrors,
   badRecord,
@@ -8,26 +7,28 @@ import {
   encodedBounds,
   encodedValue,
   encodedWatch,
+  isBuiltIn,
   type KeepExpiryOption,
   type KeyspaceDefinition,
   type KeyspaceEntry,
   keepsExpiry,
-  merged,
   type PageCursor,
   shown,
   sumOf,
   type TypedPage,
   validated,
 } from '@orbitkv/store/typed-codec'
+import type { PackedOutcome } from '@orbitkv/wire'
 import { AtomicBatch } from './atomic-batch.ts'
-import { type Written, writeNow } from './atomic-write.ts'
-import { scopeOf } from './batcher.ts'
+import { giveWay } from './atomic-write.ts'
+import { revisionWeight } from './batcher.ts'
 import { Declaration } from './declaration.ts'
 import {
+  alignedCopy,
+  checkExpiry,
   checkInteger,
   checkNames,
   deleteOperation,
-  encodeBytes,
   type NamedKeyspace,
   type Operation,
   putOperation,
@@ -35,6 +36,7 @@ import {
   toBytes,
 } from './encoding.ts'
 import { clientErrors } from './errors.ts'
+import { hashOf } from './key-turns.ts'
 import type {
   ClientIndex,
   ClientKeyspace,
@@ -48,11 +50,11 @@ import type {
   TypedRange,
   TypedWatchOptions,
 } from './keyspace-types.ts'
-import type { IndexReader } from './queries/index.ts'
+import type { IndexReader, LoadQueries } from './queries/index.ts'
+import type { Merged, QueuedMerge } from './queries/merges.ts'
 import type { RemoteReader } from './reader.ts'
 import { type Remote, RemoteSnapshot } from './reader.ts'
-import { backoffMs } from './retry.ts'
-import { conflictAfter, RemoteTransaction } from './transaction.ts'
+import { RemoteTransaction } from './transaction.ts'
 import type {
   BatchBuilder,
   Bytes,
@@ -77,6 +79,7 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   readonly codecs: KeyspaceOptions<Key, Value>
   readonly raw: RemoteReader | RemoteTransaction
   readonly isStrict: boolean
+  protected readonly loadQueries: LoadQueries
 
   constructor(declaration: Declaration, codecs: KeyspaceOptions<Key, Value>, raw: RemoteReader | RemoteTransaction) {
     this.name = declaration.keyspace.name
@@ -84,12 +87,12 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
     this.codecs = codecs
     this.raw = raw
     this.isStrict = declaration.remote.transport.isStrict
+    this.loadQueries = declaration.remote.transport.loadQueries
   }
 
   index(name: string): ClientIndex<Key, Value> {
     if (!this.declaration.indexes.has(name)) throw argumentErrors.no_such_index({ keyspace: this.name, index: name })
-    const load = async (): Promise<IndexReader<Key, Value>> =>
-      new (await this.declaration.remote.loadQueries()).IndexReader(this, name)
+    const load = async (): Promise<IndexReader<Key, Value>> => new (await this.loadQueries()).IndexReader(this, name)
     const get: ClientIndex<Key, Value>['get'] = async (by, options) => (await load()).get(by, options)
     const range: ClientIndex<Key, Value>['range'] = async function* (options) {
       yield* (await load()).range(options)
@@ -134,11 +137,11 @@ export class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
   readonly rangeAsync: KeyspaceReader<Key, Value>['range'] = (options) => this.range(options)
 
   async count(options?: TypedRange<Key> & ReadOptions): Promise<number> {
-    return (await this.declaration.remote.loadQueries()).count(this, options)
+    return (await this.loadQueries()).count(this, options)
   }
 
   async page(options?: TypedRange<Key> & ReadOptions & PageCursor): Promise<TypedPage<Key, Value>> {
-    return (await this.declaration.remote.loadQueries()).page(this, options)
+    return (await this.loadQueries()).page(this, options)
   }
 
   encodeRange(options: TypedRange<Key> & ReadOptions): RangeOptions {
@@ -179,7 +182,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   constructor(remote: Remote, name: string, options: KeyspaceDefinition<Key, Value, string>) {
     checkKeyspace(name, options, remote.transport.isStrict)
     const keyspace = { name, keyCodec: options.key.name }
-    const raw = new RemoteWriter(remote, scopeOf(keyspace))
+    const raw = new RemoteWriter(remote, { keyspace })
     const known = remote.declarations.get(name)
     const declaration =
       known?.keyspace.keyCodec === keyspace.keyCodec && known ? known : new Declaration(remote, keyspace)
@@ -193,13 +196,26 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   }
 
   async put(key: Key, value: Value, options: PutOptions & KeepExpiryOption = {}): Promise<number> {
-    const encoded = this.#encode(key, value)
-    const keepExpiry = keepsExpiry(options)
-    // The batches of single writes cannot carry `keepExpiry`.
-    if (this.declaration.indexes.size === 0 && !keepExpiry) return this.#raw.put(...encoded, options)
+    const [encodedKey, encoded] = this.#encode(key, value)
+    const keepExpiry = keepsExpiry(options) || undefined
+    const { transport, batcher } = this.#remote
     const ifRevision = checkPut(options, this.isStrict, 'a typed put')
     const { ttl, lease } = options
-    const operation = { ...putOperation(this.#keyspace, ...encoded, { keepExpiry }), ttl, lease }
+    const keyspace = this.#keyspace
+    if (this.declaration.indexes.size === 0 && (!keepExpiry || transport.takesAllOperations)) {
+      const operation = {
+        op: 'put',
+        keyspace,
+        key: encodedKey,
+        value: encoded,
+        ttl,
+        lease,
+        ifRevision,
+        keepExpiry,
+      } as const
+      return await batcher.run(operation, options)
+    }
+    const operation = { ...putOperation(keyspace, encodedKey, encoded), ttl, lease, keepExpiry }
     return (await this.#writeIndexed(operation, ifRevision, options)).revision
   }
 
@@ -210,19 +226,20 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     return (await this.#writeIndexed(operation, checkDelete(options, this.isStrict), options)).deleted === 1
   }
 
-  #writeIndexed(operation: Operation, ifRevision: number | undefined, options: WriteOptions): Promise<Written> {
+  #writeIndexed(operation: Operation, ifRevision: number | undefined, options: WriteOptions): Promise<PackedOutcome> {
     const remote = this.#remote
-    const write = async (given: WriteOptions): Promise<Written> =>
-      (await remote.loadQueries()).writeOne(remote, operation, ifRevision, given)
-    return remote.turns.run('indexed', [operation], write, options, remote.transport.timeoutOf(options))
+    const write = async (given: WriteOptions): Promise<PackedOutcome> =>
+      await (await this.loadQueries()).writeOne(remote, operation, ifRevision, given)
+    const hashes = [hashOf(this.#keyspace, operation.key)]
+    return remote.turns.run('indexed', hashes, write, options, remote.transport.timeoutOf(options))
   }
 
   async clear(options?: TypedRange<Key>): Promise<number> {
-    return (await this.#remote.loadQueries()).clear(this, options)
+    return (await this.loadQueries()).clear(this, options)
   }
 
   async dropIndex(name: string): Promise<void> {
-    return (await this.#remote.loadQueries()).indexesOf(this.declaration).drop(name)
+    return (await this.loadQueries()).indexesOf(this.declaration).drop(name)
   }
 
   batch(shared: BatchBuilder = new AtomicBatch(this.#remote)): KeyspaceBatch<Key, Value> {
@@ -241,28 +258,43 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
 
   async merge(key: Key, change: Change<Value>, options: MergeOptions = {}): Promise<Value | undefined> {
     if (typeof change !== 'function') throw clientErrors.bad_argument({ name: 'change', expected: 'a function' })
-    checkInteger('lease', options.lease, 0)
-    refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
-    checkNames(options, 'merge', this.isStrict)
     const { transport, turns } = this.#remote
-    const bytes = new Uint8Array(toBytes(this.codecs.key.encode(key), 'key'))
-    const run = (given: MergeOptions): Promise<Value | undefined> => this.#merge(key, bytes, change, given)
-    transport.requireUpgraded('a typed keyspace')
-    return turns.run(
-      'merge',
-      [{ keyspace: this.#keyspace, key: encodeBytes(bytes, 'key') }],
-      run,
-      options,
-      transport.timeoutOf(options),
-    )
+    const merge = this.#mergeOf(key, change, options)
+    const hash = hashOf(this.#keyspace, merge.bytes)
+    const last = turns.last.get(hash)?.merge
+    if (last !== undefined) last.next = merge
+    const run = (given: MergeOptions): Promise<Merged> => this.#merge(merge, given)
+    const { value, isContested } = await turns.run('merge', [hash], run, options, transport.timeoutOf(options), {
+      merge,
+    })
+    if (isContested) await giveWay(this.#remote, { keyspace: this.#keyspace, key: merge.bytes }, options)
+    return value as Value | undefined
   }
 
-  async increment(key: Key, by?: Value & (number | bigint), options?: MergeOptions): Promise<Value> {
-    return (await this.merge(
-      key,
-      (value) => sumOf(this.name, this.codecs.value, key, value, by) as Value,
-      options,
-    )) as Value
+  async increment(key: Key, by?: Value & (number | bigint), options: MergeOptions = {}): Promise<Value> {
+    const { transport, batcher } = this.#remote
+    const { value: codec, schema } = this.codecs
+    const add = (value: Value | undefined): Value => sumOf(this.name, codec, key, value, by) as Value
+    const step = by === undefined ? '' : typeof by === 'bigint' ? `${by}n` : Number.isFinite(by) ? `${by}` : undefined
+    const isPlain = isBuiltIn(codec) && schema === undefined && this.declaration.indexes.size === 0
+    if (isPlain && step !== undefined && step.length < 32 && transport.takesAllOperations && transport.hasRoom) {
+      const merge = this.#mergeOf(key, add, options)
+      const { ttl, lease } = options
+      if (ttl !== undefined) checkExpiry({ ttl })
+      this.declaration.noteValueCodec(codec.name, true)
+      const value = `${codec.name} ${step}`
+      const operation = { op: 'increment', keyspace: this.#keyspace, key: merge.bytes, value, ttl, lease } as const
+      const sending = { alone: () => this.#merge(merge, options), weight: revisionWeight }
+      const added = await batcher.run<PackedOutcome | Merged>(operation, options, sending)
+      if ('value' in added) return added.value as Value
+      const { found, failedCondition, isContested } = added
+      // The shard has computed the same from this value, so this throws the reason of a refusal. It leaves out only a long value.
+      const sum = add(found ? this.decodeValue(key, found.value) : found === null ? undefined : ({} as Value))
+      if (isContested) await giveWay(this.#remote, operation, options)
+      if (failedCondition < 0) return sum
+      this.encodeValue(key, sum)
+    }
+    return (await this.merge(key, add, options)) as Value
   }
 
   watch(options: TypedWatchOptions<Key> = {}): Watch<TypedChange<Key, Value>> {
@@ -292,51 +324,29 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     return Object.assign(new TypedReader(this.declaration, this.codecs, raw), writes)
   }
 
-  /** Reads, changes and conditionally writes the value, retrying after conflicts until the timeout has passed. */
-  async #merge(key: Key, bytes: Uint8Array, change: Change<Value>, options: MergeOptions): Promise<Value | undefined> {
-    const keyspace = this.#keyspace
-    const { ttl, lease, ...call } = options
-    const deadlineMs = clock.monotonic() + this.#remote.transport.timeoutOf(options)
-    for (let attempts = 1; ; attempts++) {
-      const entry = await this.#raw.getEntry(bytes, {
-        timeout: call.timeout,
-        signal: call.signal,
-        consistency: 'strong',
-      })
-      const decode = entry && ((): Value => this.decodeValue(key, entry.value))
-      const made = merged(change, decode?.(), {
-        keyspace: this.name,
-        key,
-        isStrict: this.isStrict,
-        decodeAgain: decode,
-      })
-      const value = made === undefined ? undefined : this.#validated(key, made)
-      const operation =
-        value === undefined
-          ? deleteOperation(keyspace, bytes)
-          : {
-              ...putOperation(keyspace, bytes, this.#encodeValue(key, value), ttl === undefined ? {} : { ttl }),
-              lease,
-              keepExpiry: true,
-            }
-      const conditions = [{ keyspace, key: encodeBytes(bytes, 'key'), revision: entry?.revision ?? 0 }]
-      if ((await writeNow(this.#remote, { conditions, operations: [operation] }, call)).failed === undefined)
-        return value
-      if (clock.monotonic() >= deadlineMs) throw conflictAfter(attempts)
-      await clock.sleep(backoffMs(attempts))
-    }
+  #mergeOf(key: Key, change: Change<Value>, options: MergeOptions): QueuedMerge {
+    checkInteger('lease', options.lease, 0)
+    refuseOption(options, 'idempotencyKey', 'each attempt of a merge is a different write')
+    checkNames(options, 'merge', this.isStrict)
+    const bytes = alignedCopy(toBytes(this.codecs.key.encode(key), 'key'))
+    this.#remote.transport.requireUpgraded('a typed keyspace')
+    return { handle: this, key, bytes, change, options } as QueuedMerge
+  }
+
+  async #merge(merge: QueuedMerge, options: MergeOptions): Promise<Merged> {
+    return await (await this.loadQueries()).merge(merge, options)
   }
 
   #encode(key: Key, value: Value): [key: Bytes, value: Bytes] {
-    return [this.codecs.key.encode(key), this.#encodeValue(key, this.#validated(key, value))]
+    return [this.codecs.key.encode(key), this.encodeValue(key, this.validated(key, value))]
   }
 
-  #encodeValue(key: Key, value: Value): Bytes {
+  encodeValue(key: Key, value: Value): Bytes {
     this.declaration.noteValueCodec(this.codecs.value.name, true)
     return encodedValue(this.name, this.codecs.value, key, value, this.isStrict)
   }
 
-  #validated(key: Key, value: Value): Value {
+  validated(key: Key, value: Value): Value {
     const { schema } = this.codecs
     return schema === undefined ? value : validated(schema, this.name, key, value)
   }

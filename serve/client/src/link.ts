@@ -9,6 +9,7 @@ import type { Channel } from './channel.ts'
 import { Connection } from './connection.ts'
 import { HttpChannel } from './http-channel.ts'
 import type { HttpStack, Platform } from './platform.ts'
+import type { LoadQueries } from './queries/index.ts'
 import type { ConnectOptions } from './types.ts'
 
 const upgradeDelayMsMin = 100
@@ -18,6 +19,7 @@ export interface LinkOptions extends Pick<ConnectOptions, 'tls' | 'transport'> {
   readonly platform: Platform
   readonly http: HttpStack
   readonly attemptMs: number
+  readonly loadQueries: LoadQueries
 }
 
 export class Link {
@@ -40,7 +42,7 @@ export class Link {
 
   overHttp(authorization: string | undefined): Channel {
     if (this.#http === undefined || this.#http.authorization !== authorization) {
-      this.#http = new HttpChannel(this.#options.http, this.origin, authorization, this.#options.attemptMs)
+      this.#http = new HttpChannel(this.origin, authorization, this.#options)
     }
     return this.#http
   }

@@ -30,7 +30,8 @@ export function platformOf(directory: string): Platform {
 export async function connectToOwner(directory: string): Promise<OwnerConnection> {
   const platform = platformOf(directory)
   const socket = new Connection(platform, ownerUrl, { authorization: undefined, tls: undefined }, silenceMsMax)
-  const http = new HttpChannel(platform.http({}), ownerUrl, undefined, silenceMsMax)
+  const options = { http: platform.http({}), attemptMs: silenceMsMax, loadQueries: () => import('./queries/index.ts') }
+  const http = new HttpChannel(ownerUrl, undefined, options)
   await socket.opened
   return {
     get isOpen() {

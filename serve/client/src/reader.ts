@@ -3,15 +3,14 @@
  * `getEntry` and `range`. `RemoteReader` sends the reads to the server.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, isBytes } from '@orbitkv/base'
 import type { RetryQueues } from '@orbitkv/store/typed-codec'
-import type { PackedEntry, PackedResult } from '@orbitkv/wire'
-import { type Batcher, type Scope, scopeOf } from './batcher.ts'
+import { type PackedEntry, sharedScanEntriesMax } from '@orbitkv/wire'
+import { type Batcher, batchWeightMax } from './batcher.ts'
 import type { Declaration } from './declaration.ts'
-import { checkInteger, checkNames, decodeEntry, type JsonEntry, type NamedKeyspace, toBytes } from './encoding.ts'
+import { checkNames, type NamedKeyspace, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import type { KeyTurns } from './key-turns.ts'
-import type * as Queries from './queries/index.ts'
 import type { Transport } from './transport.ts'
 import type {
   ApiCall,
@@ -27,7 +26,6 @@ import type {
   Snapshot,
 } from './types.ts'
 
-export const pageEntriesMax = 1000
 /** A failover can outlast one request's search for a whole snapshot. */
 const searchesMax = 5
 
@@ -37,17 +35,15 @@ interface SnapshotReply {
   readonly retry?: boolean
 }
 
-export interface PageOfRange extends Page<ReadBytes> {
-  /** The reader of the next page. */
-  readonly reader: RemoteReader
+/** The keyspace and snapshot that a reader reads. Undefined means the raw keys and the latest state. */
+export interface Scope {
+  readonly keyspace?: NamedKeyspace | undefined
+  readonly snapshot?: string | undefined
 }
-
-type IsEnough = (page: Page<ReadBytes>) => boolean
 
 export interface Remote {
   readonly transport: Transport
   readonly batcher: Batcher
-  readonly loadQueries: () => Promise<typeof Queries>
   readonly turns: KeyTurns
   readonly retries: RetryQueues<string>
   /** What this client has declared of each typed keyspace, by name. All handles of a keyspace share it. */
@@ -88,8 +84,8 @@ export abstract class BaseReader implements Reader {
 }
 
 export class RemoteReader extends BaseReader {
-  protected readonly remote: Remote
-  protected readonly scope: Scope
+  readonly remote: Remote
+  readonly scope: Scope
   /** Set only when reading from a snapshot. It throws if that snapshot has been closed. */
   readonly #assertOpen: (() => void) | undefined
 
@@ -102,7 +98,7 @@ export class RemoteReader extends BaseReader {
 
   /** Returns a reader with the same snapshot, if any, for a typed keyspace or (given undefined) for the raw keys. */
   in(keyspace: NamedKeyspace | undefined): RemoteReader {
-    return new RemoteReader(this.remote, scopeOf(keyspace, this.scope.snapshot), this.#assertOpen)
+    return new RemoteReader(this.remote, { keyspace, snapshot: this.scope.snapshot }, this.#assertOpen)
   }
 
   override get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined> {
@@ -112,7 +108,8 @@ export class RemoteReader extends BaseReader {
     } catch (error) {
       return Promise.reject(error)
     }
-    return this.remote.batcher.run({ op: 'get', key }, this.scope, options, valueOf)
+    const { keyspace, snapshot } = this.scope
+    return this.remote.batcher.run({ op: 'get', key, keyspace }, options, { snapshot, decode: valueOf })
   }
 
   getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
@@ -127,81 +124,38 @@ export class RemoteReader extends BaseReader {
     this.#assertOpen?.()
     checkNames(options, 'get', this.remote.transport.isStrict)
     const key = new Uint8Array(toBytes(given, 'key'))
-    const entry = await this.remote.batcher.run<ReadEntry | undefined>(
-      { op: 'get', key, keysOnly },
-      this.scope,
-      options,
-    )
-    if (entry === undefined) return undefined
-    const { value, revision, expiresAt } = entry
-    return { key, value, revision, ...(expiresAt !== 0 && { expiresAt }) }
+    const { keyspace, snapshot } = this.scope
+    const decode = (entry: PackedEntry | undefined): Entry<ReadBytes> | undefined => entryOf(key, entry)
+    return await this.remote.batcher.run({ op: 'get', key, keyspace, keysOnly }, options, { snapshot, decode })
   }
 
   async page(options: RangeOptions = {}): Promise<Page<ReadBytes>> {
     this.#assertOpen?.()
-    const { prefix, gt, gte, lt, lte, reverse, limit, keysOnly, cursor } = options
+    const { transport, batcher } = this.remote
+    const { prefix, gt, gte, lt, lte, reverse, limit = 100, keysOnly, cursor } = options
     const { snapshot, keyspace } = this.scope
-    if (keyspace !== undefined) this.remote.transport.requireUpgraded('a typed keyspace')
-    const bounds = { prefix, gt, gte, lt, lte, keyspace: keyspace?.name, keyCodec: keyspace?.keyCodec }
-    const { name: index, version: indexVersion, isPartial: partial } = keyspace?.index ?? {}
-    checkNames(options, 'range', this.remote.transport.isStrict)
-    return this.readPage(
-      {
-        path: '/v1/kv',
-        query: { ...bounds, index, indexVersion, partial, reverse, limit, keysOnly, cursor, snapshot },
-      },
-      options,
-    )
+    if (keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
+    checkNames(options, 'range', transport.isStrict)
+    const index = keyspace?.index
+    const scan = { prefix, gt, gte, lt, lte, reverse, limit, cursor, index }
+    const operation = { op: 'scan', key: '', keyspace, keysOnly, scan } as const
+    const alone = async (): Promise<Page<ReadBytes>> =>
+      (await transport.loadQueries()).jsonPage(transport, operation, snapshot, options)
+    // The JSON route converts or refuses the arguments that have no packed form.
+    const isPackable =
+      [prefix, gt, gte, lt, lte].every((bound) => bound === undefined || typeof bound === 'string' || isBytes(bound)) &&
+      [reverse, keysOnly].every((flag) => flag === undefined || typeof flag === 'boolean') &&
+      limit >>> 0 === limit &&
+      (cursor === undefined || (typeof cursor === 'string' && cursor !== ''))
+    if (!transport.takesAllOperations || !isPackable) return await alone()
+    // Scans that share a request go to every shard, which a range of one hash tag need not depend on.
+    const isShared = cursor === undefined && (index !== undefined || !transport.nodes.hasShards)
+    const weight = isShared ? (limit * batchWeightMax) / sharedScanEntriesMax : Infinity
+    return await batcher.run(operation, options, { snapshot, alone, weight })
   }
 
-  range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
-    return this.scan(options, pageEntriesMax)
-  }
-
-  /**
-   * Like `range`, for a caller that is likely to stop after `expected` entries. Each further page is twice as long. A caller
-   * that can tell whether it will stop within a page passes `isEnough`.
-   */
-  async *scan(options: RangeOptions, expected: number, isEnough?: IsEnough): AsyncIterable<Entry<ReadBytes>> {
-    checkInteger('limit', options.limit, 0)
-    let reader: RemoteReader = this
-    for (let { cursor, limit: left = Infinity } = options; left > 0; expected *= 2) {
-      const limit = Math.min(left, expected, pageEntriesMax)
-      if (limit === left) isEnough = ({ entries }) => entries.length === left
-      const page: PageOfRange = await reader.pageOfRange({ ...options, cursor, limit }, isEnough)
-      yield* page.entries
-      if (page.cursor === undefined) return
-      left -= page.entries.length
-      cursor = page.cursor
-      reader = page.reader
-    }
-  }
-
-  /**
-   * Fetches the next page of a range. A strict client fixes the revisions with the first page, unless that page is all that
-   * its caller needs, which spares the server a hold.
-   */
-  async pageOfRange(options: RangeOptions, isEnough?: IsEnough): Promise<PageOfRange> {
-    const { remote, scope } = this
-    const { cursor } = options
-    if (!remote.transport.isStrict || scope.snapshot !== undefined || isFixed(cursor))
-      return { ...(await this.page(options)), reader: this }
-    const first = isEnough && (await this.page(options))
-    if (first && (first.cursor === undefined || isEnough(first))) return { ...first, reader: this }
-    const page = await this.page({ ...options, cursor: cursor === undefined ? 'fixed' : `${cursor}~fixed` }).catch(
-      (error) => {
-        if (!hasCode(error, 'kv.bad_token')) throw error
-      },
-    )
-    if (page && (page.cursor === undefined || isFixed(page.cursor))) return { ...page, reader: this }
-    // An older server or cluster cannot hold revisions for a range, so the range depends on its history.
-    return (await RemoteSnapshot.take(remote, {}, options)).in(scope.keyspace).pageOfRange(options)
-  }
-
-  protected async readPage(call: Omit<ApiCall, 'method'>, options: ReadOptions): Promise<Page<ReadBytes>> {
-    type Reply = { entries: JsonEntry[]; cursor: string | null }
-    const { entries, cursor } = await this.remote.transport.read<Reply>({ method: 'GET', ...call }, options)
-    return { entries: entries.map(decodeEntry), cursor: cursor ?? undefined }
+  async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
+    yield* (await this.remote.transport.loadQueries()).scan(this, options)
   }
 }
 
@@ -223,7 +177,7 @@ export class RemoteSnapshot extends RemoteReader implements Snapshot {
   }
 
   constructor(remote: Remote, token: string, isWhole?: boolean) {
-    super(remote, scopeOf(undefined, token), () => {
+    super(remote, { snapshot: token }, () => {
       if (this.#isClosed) throw clientErrors.closed({ what: 'snapshot' })
     })
     this.token = token
@@ -239,14 +193,13 @@ export class RemoteSnapshot extends RemoteReader implements Snapshot {
   }
 }
 
-/** The batcher copies each value out of its reply, so no value is in shared memory. */
-type ReadEntry = Omit<PackedEntry, 'value'> & { readonly value: ReadBytes }
-
-/** Whether a cursor names the revisions of its range. */
-function isFixed(cursor: string | undefined): boolean {
-  return String(cursor).includes('~')
+/** The batcher copies each key and value out of its reply, so none is in shared memory. */
+export function entryOf(key: Uint8Array, found: PackedEntry | undefined): Entry<ReadBytes> | undefined {
+  if (found === undefined) return undefined
+  const { value, revision, expiresAt } = found
+  return (expiresAt === 0 ? { key, value, revision } : { key, value, revision, expiresAt }) as Entry<ReadBytes>
 }
 
-function valueOf(result: PackedResult): ReadBytes | undefined {
-  return (result as ReadEntry | undefined)?.value
+function valueOf(entry: PackedEntry | undefined): ReadBytes | undefined {
+  return entry?.value as ReadBytes | undefined
 }

@@ -1,9 +1,11 @@
-/** The snapshots that a transaction reads from. Each shard's snapshot is taken when first needed, and then reused. */
+/** The snapshots that a transaction reads from. Each shard's snapshot is taken by its first read, and then reused. */
 
-import { Mutex } from '@orbitkv/base'
+import { hasCode, Mutex } from '@orbitkv/base'
 import { slotCount, slotOf } from '@orbitkv/routing/slots'
+import type { PackedEntry, PackedSnapshotRead } from '@orbitkv/wire'
+import type { NamedKeyspace } from './encoding.ts'
 import { type Remote, RemoteSnapshot } from './reader.ts'
-import type { CallOptions, Query } from './types.ts'
+import type { CallOptions, Query, ReadOptions } from './types.ts'
 
 /** How long a transaction waits for a snapshot of all shards if it reads only some, since one of the others may be down. */
 const optionalSnapshotMs = 1000
@@ -11,8 +13,8 @@ const optionalSnapshotMs = 1000
 export class ShardSnapshots {
   readonly #remote: Remote
   readonly #options: CallOptions
-  /** The parts of the snapshot token, each `FIRST-LAST.REVISION`: a range of slots and the revision to read it at. */
-  readonly #parts: string[] = []
+  /** The parts of the snapshot token: each has a range of slots and the revision to read it at. */
+  readonly #parts: [first: number, last: number, revision: number][] = []
   readonly #slotsRead = new Set<number>()
   #hasReadRange = false
   #slotsCovered = 0
@@ -41,45 +43,75 @@ export class ShardSnapshots {
   takeWhole(earlier: ShardSnapshots): void {
     const options = { ...this.#options }
     if (earlier.#slotsCovered < slotCount) options.timeout = optionalSnapshotMs
-    this.#extend({}, () => false, options).catch(() => {})
+    this.#extensions.run(() => this.#take({}, options)).catch(() => {})
   }
 
-  ofKey(key: Uint8Array): Promise<RemoteSnapshot> {
+  /** Reads a key at the snapshot of its shard. */
+  async get(keyspace: NamedKeyspace | undefined, key: Uint8Array): Promise<PackedEntry | undefined> {
+    const { transport, batcher } = this.#remote
+    const { timeout, signal } = this.#options
+    const options: ReadOptions = { timeout, signal, consistency: 'strong' }
     const slot = slotOf(key, 0, key.length)
     this.#slotsRead.add(slot)
-    return this.#extend({ key }, () => this.#covers(slot))
+    const readFirst = async (): Promise<PackedSnapshotRead | undefined> => {
+      if (this.#revisionOf(slot) !== undefined) return undefined
+      let read: PackedSnapshotRead | undefined
+      try {
+        if (transport.takesAllOperations)
+          read = await batcher.run({ op: 'get', key, keyspace, takesSnapshot: true }, options, {
+            alone: async () => undefined,
+          })
+      } catch (error) {
+        // A transaction can go on after this error, and needs the snapshot then.
+        if (!hasCode(error, 'kv.wrong_type')) throw error
+      }
+      if (read === undefined) await this.#take({ key })
+      else this.#add(read.snapshot, false)
+      return read
+    }
+    // Concurrent reads of a shard share one snapshot.
+    const first = this.#revisionOf(slot) === undefined ? await this.#extensions.run(readFirst) : undefined
+    if (first !== undefined) return first.entry
+    const at = this.#revisionOf(slot)
+    const alone = async (): Promise<PackedEntry | undefined> => {
+      const entry = await this.#snapshot.in(keyspace).getEntry(key, { timeout, signal })
+      return entry && { expiresAt: 0, ...entry }
+    }
+    return transport.takesAllOperations && at !== undefined
+      ? await batcher.run({ op: 'get', key, keyspace, at }, options, { alone })
+      : await alone()
   }
 
+  /** Takes any snapshots that the range still needs, and returns the combined snapshot. */
   ofRange(bounds: Query): Promise<RemoteSnapshot> {
     this.#hasReadRange = true
-    return this.#extend(bounds, () => this.#slotsCovered === slotCount)
-  }
-
-  #covers(slot: number): boolean {
-    return this.#parts.map(slotsOf).some(([first, last]) => first <= slot && slot <= last)
-  }
-
-  /**
-   * Takes any snapshots that `bounds` still needs, and returns the combined snapshot. Calls run one at a time, so that
-   * concurrent reads of a shard share one snapshot.
-   */
-  #extend(bounds: Query, isCovered: () => boolean, options: CallOptions = this.#options): Promise<RemoteSnapshot> {
     return this.#extensions.run(async () => {
-      if (!isCovered()) {
-        const { token, isWhole } = await RemoteSnapshot.take(this.#remote, bounds, options)
-        this.#isWhole = isWhole === true && this.#slotsCovered === 0
-        for (const part of token.split(',')) {
-          const [first, last] = slotsOf(part)
-          if (this.#covers(first)) continue
-          this.#parts.push(part)
-          this.#slotsCovered += last - first + 1
-        }
-      }
-      return new RemoteSnapshot(this.#remote, this.#parts.join(','))
+      if (this.#slotsCovered < slotCount) await this.#take(bounds)
+      return this.#snapshot
     })
   }
-}
 
-function slotsOf(part: string): number[] {
-  return part.split(/[-.]/, 2).map(Number)
+  get #snapshot(): RemoteSnapshot {
+    const token = this.#parts.map(([first, last, revision]) => `${first}-${last}.${revision}`).join()
+    return new RemoteSnapshot(this.#remote, token)
+  }
+
+  #revisionOf(slot: number): number | undefined {
+    return this.#parts.find(([first, last]) => first <= slot && slot <= last)?.[2]
+  }
+
+  async #take(bounds: Query, options: CallOptions = this.#options): Promise<void> {
+    const { token, isWhole } = await RemoteSnapshot.take(this.#remote, bounds, options)
+    this.#add(token, isWhole === true)
+  }
+
+  #add(token: string, isWhole: boolean): void {
+    this.#isWhole = isWhole && this.#slotsCovered === 0
+    for (const part of token.split(',')) {
+      const [first, last, revision] = part.split(/[-.]/).map(Number)
+      if (this.#revisionOf(first) !== undefined) continue
+      this.#parts.push([first, last, revision])
+      this.#slotsCovered += last - first + 1
+    }
+  }
 }

@@ -6,28 +6,26 @@
  */
 
 import { hasCode, warnOnce } from '@orbitkv/base'
-import { prefixEnd } from '@orbitkv/bytes/portable'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { argumentErrors } from '@orbitkv/store/typed-codec'
+import type { PackedScan } from '@orbitkv/wire'
 import { type Condition, queueOf, writeAtomically } from './atomic-write.ts'
 import {
   after,
+  bytesFrom,
   checkInteger,
   checkNames,
-  decodeBytes,
   deleteOperation,
-  encodeBytes,
   fromLatin1,
-  type JsonBytes,
   type NamedKeyspace,
   type Operation,
   putOperation,
-  refuseOption,
+  type Replaced,
   toBytes,
   toLatin1,
 } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
-import { BaseReader, type Remote } from './reader.ts'
+import { BaseReader, entryOf, type Remote } from './reader.ts'
 import { backoffMs } from './retry.ts'
 import { ShardSnapshots } from './shard-snapshots.ts'
 import type {
@@ -40,20 +38,6 @@ import type {
   Transaction,
   TransactOptions,
 } from './types.ts'
-
-const repeatedConditionsMax = 1000
-
-/** A range of keys. This file holds keys as Latin-1 strings, which sort in the same order as their bytes. */
-interface Interval {
-  gte: string
-  lt: string | undefined
-}
-
-interface RangeRead {
-  walked: Interval
-  count: number
-  readonly snapshot: string
-}
 
 export async function transact<Result>(
   remote: Remote,
@@ -109,7 +93,7 @@ export function conflictAfter(attempts: number): ServerError {
 }
 
 /** One run of a transaction's function. */
-class Execution {
+export class Execution {
   readonly options: TransactOptions
   readonly snapshots: ShardSnapshots
   readonly isReadOnly: boolean
@@ -149,7 +133,7 @@ class Execution {
   }
 
   get #operations(): Operation[] {
-    return [...this.#parts.values()].flatMap((part) => [...part.writes.values()])
+    return [...this.#parts.values()].flatMap((part) => part.operations)
   }
 
   get #conditions(): Condition[] {
@@ -158,48 +142,50 @@ class Execution {
 
   async #send(operations: readonly Operation[]): Promise<Condition | undefined> {
     const conditions = this.#conditions
-    // A shard takes a lone condition with such a put for a merge, and would not make other merges give way to it.
-    if (conditions.length <= repeatedConditionsMax && operations.some(({ keepExpiry }) => keepExpiry))
-      conditions.push(...conditions.filter((read) => 'key' in read))
-    return (await writeAtomically(this.remote, { conditions, operations }, this.options)).failed
+    const intent = conditions.length === 0 ? 'batch' : 'transaction'
+    const { failedCondition } = await writeAtomically(this.remote, { intent, conditions, operations }, this.options)
+    return failedCondition < 0 ? undefined : conditions[failedCondition]
   }
 }
 
 /** Tracks the reads and buffers the writes of one `Execution` in one keyspace: the raw keys or a typed keyspace. */
 export class RemoteTransaction extends BaseReader implements Transaction {
-  readonly #execution: Execution
-  readonly #keyspace: NamedKeyspace | undefined
-  readonly #isStrict: boolean
+  readonly execution: Execution
+  readonly keyspace: NamedKeyspace | undefined
+  readonly isStrict: boolean
   readonly writes: Map<string, Operation> = new Map()
   /** The key of each write, in the order of the calls. */
   readonly written: string[] = []
-  readonly #keyReads = new Map<string, { revision: number } | { exists: true }>()
-  readonly #rangeReads: RangeRead[] = []
+  /** The revision of each key that was read, or undefined for a Redis collection, which must still exist. */
+  readonly #keyReads = new Map<string, number | undefined>()
+  /** The records that were read, if the keyspace has indexes. */
+  readonly #records = new Map<string, Replaced>()
+  readonly rangeReads: PackedScan[] = []
 
   constructor(execution: Execution, keyspace: NamedKeyspace | undefined) {
     super()
-    this.#execution = execution
-    this.#keyspace = keyspace
-    this.#isStrict = execution.remote.transport.isStrict
+    this.execution = execution
+    this.keyspace = keyspace
+    this.isStrict = execution.remote.transport.isStrict
   }
 
   in(keyspace: NamedKeyspace): RemoteTransaction {
-    return this.#execution.in(keyspace)
+    return this.execution.in(keyspace)
   }
 
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void {
     this.#assertOpen()
-    this.#write(nameOf(key), putOperation(this.#keyspace, key, value, options, this.#isStrict))
+    this.#write(nameOf(key), putOperation(this.keyspace, key, value, options, this.isStrict))
   }
 
   delete(key: Bytes, ignored?: never): void {
     this.#assertOpen()
-    this.#write(nameOf(key), deleteOperation(this.#keyspace, key, ignored, this.#isStrict))
+    this.#write(nameOf(key), deleteOperation(this.keyspace, key, ignored, this.isStrict))
   }
 
   #write(name: string, operation: Operation): void {
-    if (this.#execution.isReadOnly) {
-      if (this.#isStrict) throw argumentErrors.transaction_read_only()
+    if (this.execution.isReadOnly) {
+      if (this.isStrict) throw argumentErrors.transaction_read_only()
       warnOnce('ORBIT_UNKNOWN_OPTION', 'a transaction that writes ignores the option "readOnly"')
     }
     this.writes.set(name, after(this.writes.get(name), operation))
@@ -208,102 +194,57 @@ export class RemoteTransaction extends BaseReader implements Transaction {
 
   async getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen()
-    checkNames(options, 'get', this.#isStrict)
+    checkNames(options, 'get', this.isStrict)
     const name = nameOf(key)
     if (this.writes.has(name)) return this.ownEntry(name)
-    const snapshot = await this.#execution.snapshots.ofKey(fromLatin1(name))
-    const { timeout, signal } = this.#execution.options
+    const { remote, snapshots } = this.execution
+    const bytes = fromLatin1(name)
     try {
-      const entry = await snapshot.in(this.#keyspace).getEntry(fromLatin1(name), { timeout, signal })
+      const entry = await snapshots.get(this.keyspace, bytes)
       // Validate the first read of a key, since a later one may have seen a newer snapshot.
-      if (!this.#keyReads.has(name)) this.#keyReads.set(name, { revision: entry?.revision ?? 0 })
-      return entry
+      if (!this.#keyReads.has(name)) {
+        this.#keyReads.set(name, entry?.revision ?? 0)
+        if (this.keyspace && remote.declarations.get(this.keyspace.name)?.indexes.size)
+          this.#records.set(name, entry ? { revision: entry.revision, value: bytesFrom(entry.value) } : null)
+      }
+      return entryOf(bytes, entry)
     } catch (error) {
-      if (hasCode(error, 'kv.wrong_type')) this.#keyReads.set(name, { exists: true })
+      if (hasCode(error, 'kv.wrong_type')) this.#keyReads.set(name, undefined)
       throw error
     }
   }
 
   async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
     this.#assertOpen()
-    checkInteger('limit', options.limit, 0)
-    refuseOption(options, 'cursor', 'a transaction has no pages')
-    checkNames(options, 'range', this.#isStrict)
-    const { limit = Infinity, ...unlimited } = options
-    if (limit === 0) return
-    let count = 0
-    for await (const entry of this.scan(unlimited, limit)) {
-      if (entry === undefined) continue
-      yield entry
-      if (++count === limit) return
-    }
+    yield* (await this.execution.remote.transport.loadQueries()).rangeIn(this, options)
+  }
+
+  get operations(): Operation[] {
+    const records = this.#records
+    return Array.from(this.writes, ([name, one]) => (records.has(name) ? { ...one, replaced: records.get(name) } : one))
   }
 
   /** The conditions for the commit, which require every key and range that was read to be unchanged. */
   get conditions(): Condition[] {
-    const keyspace = this.#keyspace && { name: this.#keyspace.name, keyCodec: this.#keyspace.keyCodec }
-    const encode = (name: string): JsonBytes => encodeBytes(fromLatin1(name), 'key')
-    return [
-      ...Array.from(this.#keyReads, ([name, state]) => ({ keyspace, key: encode(name), ...state })),
-      ...this.#rangeReads.map(({ walked: { gte, lt }, ...seen }) => ({
-        keyspace,
-        index: this.#keyspace?.index,
-        range: { gte: encode(gte), lt: lt && encode(lt) },
-        ...seen,
-      })),
-    ]
-  }
-
-  /** Merges the stored entries with the transaction's own writes. Yields undefined for a key that it has deleted. */
-  async *scan(options: RangeOptions, expected: number): AsyncIterable<Entry<ReadBytes> | undefined> {
-    let entries = this.#stored(options, expected)
-    if (this.writes.size > 0) {
-      const { withOwnWrites } = await this.#execution.remote.loadQueries()
-      entries = withOwnWrites(this, { ...options, ...intervalOf(options) }, entries)
-    }
-    for await (const entry of entries) {
-      const name = nameOf(entry.key)
-      yield this.writes.has(name) ? this.ownEntry(name) : entry
-    }
-  }
-
-  /** Scans the snapshot, and records for validation only the part of the range that was actually iterated. */
-  async *#stored(options: RangeOptions, expected: number): AsyncIterable<Entry<ReadBytes>> {
-    const whole = intervalOf(options)
-    // The entries of an index are on every shard, whatever hash tag their bytes may seem to have.
-    const bounds = this.#keyspace?.index
-      ? { gte: '' }
-      : { gte: fromLatin1(whole.gte), lt: whole.lt && fromLatin1(whole.lt) }
-    const snapshot = await this.#execution.snapshots.ofRange(bounds)
-    const { timeout, signal } = this.#execution.options
-    const read: RangeRead = { walked: whole, count: 0, snapshot: snapshot.token }
-    this.#rangeReads.push(read)
-    for await (const entry of snapshot.in(this.#keyspace).scan({ ...options, timeout, signal }, expected)) {
-      const name = nameOf(entry.key)
-      read.walked = options.reverse === true ? { ...whole, gte: name } : { ...whole, lt: `${name}\0` }
-      read.count++
-      yield entry
-    }
-    read.walked = whole
+    const keyspace = this.keyspace && { name: this.keyspace.name, keyCodec: this.keyspace.keyCodec }
+    const conditions: Condition[] = []
+    for (const [name, ifRevision] of this.#keyReads)
+      conditions.push({ op: 'get', keyspace, key: fromLatin1(name), ifRevision })
+    for (const scan of this.rangeReads) conditions.push({ op: 'scan', keyspace, key: '', scan })
+    return conditions
   }
 
   ownEntry(name: string): Entry<ReadBytes> | undefined {
     const { op, key, value } = this.writes.get(name) as Operation
-    return op === 'put' ? { key: decodeBytes(key), value: decodeBytes(value), revision: 0 } : undefined
+    return op === 'put' ? { key: bytesFrom(key), value: bytesFrom(value), revision: 0 } : undefined
   }
 
   #assertOpen(): void {
-    if (this.#execution.isEnded) throw clientErrors.closed({ what: 'transaction' })
+    if (this.execution.isEnded) throw clientErrors.closed({ what: 'transaction' })
   }
 }
 
-function nameOf(key: Bytes): string {
+/** A key as a Latin-1 string. */
+export function nameOf(key: Bytes): string {
   return toLatin1(toBytes(key, 'key'))
-}
-
-function intervalOf({ prefix, gt, gte = prefix ?? '', lt, lte }: RangeOptions): Interval {
-  const start = gt === undefined ? nameOf(gte) : `${nameOf(gt)}\0`
-  if (lte !== undefined) return { gte: start, lt: `${nameOf(lte)}\0` }
-  const end = prefix === undefined ? lt : prefixEnd(toBytes(prefix, 'prefix'))
-  return { gte: start, lt: end === undefined ? undefined : nameOf(end) }
 }

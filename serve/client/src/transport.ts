@@ -5,7 +5,7 @@
 import { hasCode, messageOf, minute, OrbitError, second } from '@orbitkv/base'
 import { utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
 import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
-import { headBytesMax, messageBytesMax } from '@orbitkv/wire'
+import { ByteWriter, headBytesMax, messageBytesMax } from '@orbitkv/wire'
 import { type Channel, jsonOf, type Request, type Response, type StreamEvent } from './channel.ts'
 import { Credentials } from './credentials.ts'
 import { checkInteger, checkNames, encodeQuery, refuseOption } from './encoding.ts'
@@ -13,6 +13,7 @@ import { clientErrors, ServerError } from './errors.ts'
 import type { Link } from './link.ts'
 import { type ClusterReply, Nodes, parseUrls, slotOfKey } from './nodes.ts'
 import type { Platform } from './platform.ts'
+import type { LoadQueries } from './queries/index.ts'
 import { type Attempt, isTransient, retry, wasNotRun } from './retry.ts'
 import { Subscription } from './subscription.ts'
 import type {
@@ -53,11 +54,14 @@ export interface SendOptions<Reply> {
 
 export class Transport implements Api {
   readonly nodes: Nodes
+  readonly loadQueries: LoadQueries
   /** A random id for this client, which makes its idempotency keys and batch sequence numbers unique. */
   readonly id: string = Array.from({ length: 4 }, () => realRandomUint32().toString(36)).join('-')
   readonly retriesWrites: boolean
   /** Whether every node is new enough to support the packed (binary) batch routes and typed keyspaces. */
   isUpgraded = false
+  /** Whether every node also takes version 3 of the packed bodies, which has all kinds of operation. */
+  takesAllOperations = false
   readonly isStrict: boolean
   readonly #options: ConnectOptions
   readonly #credentials: Credentials
@@ -76,7 +80,8 @@ export class Transport implements Api {
   #onIdle: (() => void) | undefined
   #closing: Promise<void> | undefined
 
-  constructor(platform: Platform, texts: readonly string[], options: ConnectOptions) {
+  constructor(platform: Platform, texts: readonly string[], options: ConnectOptions, loadQueries: LoadQueries) {
+    this.loadQueries = loadQueries
     checkInteger('timeout', options.timeout, 1, timeoutMsMax)
     checkInteger('attemptTimeout', options.attemptTimeout, 1, timeoutMsMax)
     checkInteger('connections', options.connections, 1)
@@ -97,7 +102,7 @@ export class Transport implements Api {
     this.#options = { ...options, discover: options.discover ?? urls[0]!.pathname === '/' }
     this.#credentials = new Credentials(urls[0]!, options, this.timeoutOf({}))
     this.#attemptMs = options.attemptTimeout ?? 5 * second
-    const linkOptions = { ...options, platform, http: platform.http(options), attemptMs: this.#attemptMs }
+    const linkOptions = { ...options, platform, http: platform.http(options), attemptMs: this.#attemptMs, loadQueries }
     this.nodes = new Nodes(urls, linkOptions, (link) => this.#probe(link))
   }
 
@@ -205,10 +210,25 @@ export class Transport implements Api {
     throw clientErrors.unsupported({ what, needs: 'a newer server on every node' })
   }
 
+  get hasRoom(): boolean {
+    return this.#callCount < callsMax
+  }
+
+  /** Whether reads with this option have the client's default consistency. */
+  isDefault(consistency: ReadOptions['consistency']): boolean {
+    return consistency === undefined || consistency === (this.#options.consistency ?? 'strong')
+  }
+
+  /** Asks for the cluster's version and slots again, after a sign that they have changed. */
+  rediscover(): void {
+    this.#discoveredAtMs = -Infinity
+    this.#refreshNodes()
+  }
+
   /** Counts a call as in progress until `endCall`. */
   beginCall(): void {
     this.#assertOpen()
-    if (this.#callCount >= callsMax) throw clientErrors.overloaded({ max: callsMax })
+    if (!this.hasRoom) throw clientErrors.overloaded({ max: callsMax })
     this.#callCount++
   }
 
@@ -228,7 +248,8 @@ export class Transport implements Api {
     const headers: Record<string, string> = traceparent === undefined ? {} : { traceparent }
     for (const name in given) headers[name.toLowerCase()] = String(given[name])
     if (query?.consistency === 'session') headers['orbit-session'] = this.session
-    return { method, url: path + encodeQuery(query), headers, body: JSON.stringify(body) }
+    const url = path + encodeQuery(query)
+    return { method, url, headers, body: body instanceof ByteWriter ? body.written() : JSON.stringify(body) }
   }
 
   /** Sends a request once, without retries, and decodes the reply. */
@@ -403,6 +424,7 @@ export class Transport implements Api {
   #learn(link: Link, cluster: ClusterReply): void {
     this.#discoveredAtMs = clock.monotonic()
     this.isUpgraded = (cluster.clusterVersion ?? 1) >= 2
+    this.takesAllOperations = (cluster.clusterVersion ?? 1) >= 8
     const slots = cluster.slots ?? []
     // Even without discovery, the slot ranges are needed to decide which keys can share a batch.
     this.nodes.update(link, this.#options.discover === false ? { nodes: [], slots } : cluster)

@@ -11,7 +11,8 @@ export class RemoteWriter extends RemoteReader {
     try {
       const ifRevision = checkPut(options, this.remote.transport.isStrict, this.scope.keyspace && 'a typed put')
       const { ttl, lease } = options
-      return this.remote.batcher.run({ op: 'put', key, value, ttl, lease, ifRevision }, this.scope, options)
+      const { keyspace } = this.scope
+      return this.remote.batcher.run({ op: 'put', key, value, keyspace, ttl, lease, ifRevision }, options)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -19,7 +20,7 @@ export class RemoteWriter extends RemoteReader {
 
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
     const ifRevision = checkDelete(options, this.remote.transport.isStrict)
-    return this.remote.batcher.run({ op: 'delete', key, ifRevision }, this.scope, options)
+    return this.remote.batcher.run({ op: 'delete', key, keyspace: this.scope.keyspace, ifRevision }, options)
   }
 }
 

@@ -21,12 +21,17 @@ export interface Codec<Value> {
   readonly prefixEnd?: (prefix: Uint8Array) => Uint8Array | undefined
 }
 
-/** The `encode` functions that refuse by themselves what their codec would not restore. */
+/** The `encode` functions that refuse by themselves what their codec would not restore, and those codecs. */
 export const exactEncoders: WeakSet<object> = /* @__PURE__ */ new WeakSet()
 
 export function exact<Value>(codec: Codec<Value>): Codec<Value> {
-  exactEncoders.add(codec.encode)
+  exactEncoders.add(codec.encode).add(codec)
   return codec
+}
+
+/** Whether this package has made the codec, so that its name says how it behaves. */
+export function isBuiltIn(codec: object): boolean {
+  return exactEncoders.has(codec)
 }
 
 /** The error for a value that a codec does not support. */

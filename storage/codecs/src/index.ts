@@ -1,6 +1,6 @@
 /** Codecs convert values to bytes and back. Key codecs preserve the order of their values. */
 
-export type { Codec } from './codec.ts'
+export { type Codec, isBuiltIn } from './codec.ts'
 export { codecErrors } from './errors.ts'
 export { encodeExactly, isRestored } from './exact.ts'
 export { isolated } from './isolated.ts'

@@ -12,8 +12,9 @@ import { seedsFor } from '@orbitkv/base'
 import { realClock } from '@orbitkv/runtime'
 import type * as orbitkv from 'orbitkv'
 import type * as client from 'orbitkv/client'
+import { runOverlapping } from '../../keyspaces/overlapping.ts'
 import { root, temporaryFolder } from '../../support/files.ts'
-import { checkoutOf } from '../checkouts.ts'
+import { checkoutOf, lastRelease } from '../checkouts.ts'
 import { excuses } from './excuses.ts'
 import { programOf } from './generate.ts'
 import { Interpreter, type Observation } from './interpret.ts'
@@ -93,6 +94,33 @@ for (const place of ['embedded', 'through the client'] as const) {
       if (!isRemote) continue
       const mixed = await observe(t, candidate, checkout)
       await t.test(`see the same through the client of ${release}`, (t) => compare(t, release, released, mixed))
+      if (commit !== lastRelease) continue
+      const reversed = await observe(t, checkout, candidate)
+      await t.test(`see the same on a server of ${release}`, (t) => compare(t, release, released, reversed))
     }
   })
 }
+
+test('overlapping calls have the results of the last release, also with only its client or its server', async (t) => {
+  const released = checkoutOf(lastRelease)
+  const libraryOf = (checkout: string): Promise<typeof orbitkv> => import(join(checkout, 'apps/orbitkv/src/index.ts'))
+  async function run(storeOf: string, clientOf: string | undefined, seed: number): Promise<unknown> {
+    const library = await libraryOf(clientOf ?? storeOf)
+    const remote: typeof client | undefined = clientOf && (await import(join(clientOf, 'apps/orbitkv/src/client.ts')))
+    const settings = { durability: 'none', reserveBytes: 0, share: remote !== undefined } as const
+    const store = await (await libraryOf(storeOf)).open(temporaryFolder(t).path, settings)
+    const db = remote ? library.asDatabase(await remote.connect(store.path)) : library.asDatabase(store)
+    try {
+      return await runOverlapping(library, db, seed, { isInTurn: remote === undefined })
+    } finally {
+      await db.close()
+      await store.close()
+    }
+  }
+  for (const seed of seedsFor('overlapping calls of releases', { kept: [], fresh: 12 })) {
+    const expected = await run(released, undefined, seed)
+    for (const storeOf of [released, candidate])
+      for (const clientOf of [released, candidate])
+        assert.deepEqual(await run(storeOf, clientOf, seed), expected, `seed ${seed}`)
+  }
+})

@@ -17,16 +17,19 @@ import {
   exactly,
   type Positioned,
   pageOf,
+  plainCopy,
 } from '@orbitkv/store/typed-queries'
 import { checkNames, toLatin1 } from '../encoding.ts'
 import type { TypedReader } from '../keyspace.ts'
-import { type PageOfRange, pageEntriesMax, type RemoteReader } from '../reader.ts'
+import type { RemoteReader } from '../reader.ts'
 import { RemoteTransaction } from '../transaction.ts'
-import type { Entry, Page, RangeOptions, ReadBytes, ReadOptions } from '../types.ts'
+import type { Entry, Page, RangeOptions, ReadOptions } from '../types.ts'
 import { isTrusted, noteMatch } from './index-state.ts'
 import { atFixedRevisions, readOptionNames, readOptionsOf } from './listing.ts'
 import { orderOf, withOwnWrites } from './own-writes.ts'
+import { type PageOfRange, pageEntriesMax, pageOfRange, scan } from './ranges.ts'
 import { type IndexEntry, indexesOf, type RemoteIndexes, referenceOf } from './remote-indexes.ts'
+import { storedIn } from './transaction-ranges.ts'
 
 export class IndexReader<Key, Value> {
   readonly #reader: TypedReader<Key, Value>
@@ -51,8 +54,7 @@ export class IndexReader<Key, Value> {
 
   async get(by: IndexKey, options: ReadOptions = {}): Promise<TypedEntry<Key, Value> | undefined> {
     checkNames(options, 'get', this.#reader.isStrict)
-    for await (const [, entry] of this.#scan(exactly(by), 1, options)) return entry
-    return undefined
+    return (await this.#read(exactly(by), 1, options))[0]?.[1]
   }
 
   async *range(options: IndexKeyRange & ReadOptions = {}): AsyncIterable<TypedEntry<Key, Value>> {
@@ -79,7 +81,7 @@ export class IndexReader<Key, Value> {
     let reader = this.#entries as RemoteReader
     for (let { cursor } = range, isKnown = true, expected = limit; count < limit; expected *= 2) {
       const keysOnly: boolean = isKnown
-      const page: PageOfRange = await reader.pageOfRange({
+      const page: PageOfRange = await pageOfRange(reader, {
         ...range,
         cursor,
         limit: Math.min(expected, pageEntriesMax),
@@ -102,7 +104,48 @@ export class IndexReader<Key, Value> {
 
   page(options: IndexKeyRange & ReadOptions & PageCursor = {}): Promise<TypedPage<Key, Value>> {
     checkListing(options, [...readOptionNames, 'cursor'], this.#reader.isStrict)
-    return pageOf(entryRange(options), options, (range, limit) => this.#scan(range, limit, options))
+    return pageOf(entryRange(options), options, (range, limit) => this.#read(range, limit, options))
+  }
+
+  /** Reads the first entries of a range. One request nearly always has them all, and needs none of the steps of a scan. */
+  async #read(range: ByteRange, limit: number, options: ReadOptions): Promise<Positioned<Key, Value>[]> {
+    const found: Positioned<Key, Value>[] = []
+    const reader = this.#entries
+    if (!(reader instanceof RemoteTransaction) && limit <= pageEntriesMax) {
+      const preparing = this.#indexes.prepareRead(this.#index, options)
+      if (preparing !== undefined) await preparing
+      const page = await reader.page({ ...readOptionsOf(options), ...range, limit })
+      const check = new EntryCheck(this.#index, 'fixed')
+      for (const stored of page.entries as readonly Entry[] as readonly IndexEntry[]) {
+        const entry = this.#admit(check, stored.key, stored.key.subarray(stored.keyOffset), stored, false)
+        if (entry !== undefined) found.push([stored.key, entry])
+      }
+      if (page.cursor === undefined || found.length === limit) return found
+      found.length = 0
+    }
+    for await (const one of this.#scan(range, limit, options)) found.push(one)
+    return found
+  }
+
+  /** Decodes a record if it produces the index entry. The index function gets a copy of the value, since it may change it. */
+  #admit(
+    check: EntryCheck,
+    position: Uint8Array,
+    key: Uint8Array,
+    { value: bytes, revision }: Entry,
+    isOwn: boolean,
+  ): TypedEntry<Key, Value> | undefined {
+    const record = { key, value: bytes, revision }
+    try {
+      const entry = this.#reader.decodeEntry(record)
+      if (check.admits(position, key, isOwn, bytes, 0, bytes.length, plainCopy(entry.value))) return entry
+    } catch {
+      // The check below reports the failure with its context.
+    }
+    // The stored bytes have the last word, since a copy lacks what only a program's own codec can make, such as a getter.
+    if (check.admits(position, key, isOwn, bytes)) return this.#reader.decodeEntry(record)
+    if (!isOwn) this.#index.warnOfChange()
+    return undefined
   }
 
   async *#scan(range: ByteRange, limit: number, options: ReadOptions): AsyncIterable<Positioned<Key, Value>> {
@@ -124,22 +167,22 @@ export class IndexReader<Key, Value> {
         )
       )
     }
-    const stored = this.#entries.scan(
-      storedRange,
-      limit,
-      limit > pageEntriesMax ? undefined : isEnough,
-    ) as AsyncIterable<Entry<ReadBytes>>
+    const entries = this.#entries
+    const stored =
+      entries instanceof RemoteTransaction
+        ? storedIn(entries, storedRange, limit)
+        : scan(entries, storedRange, limit, limit > pageEntriesMax ? undefined : isEnough)
     const check = new EntryCheck(index, tx ? 'transaction' : this.#reader.isStrict ? 'fixed' : 'live')
     let count = 0
     for await (const found of tx ? withOwnWrites(tx, interval, stored, index) : stored) {
       const key = found.key.subarray((found as Entry as IndexEntry).keyOffset)
       const isOwn = tx?.writes.has(toLatin1(key)) === true
       if (found.revision > 0) rest?.note(found.key, isOwn)
-      const record = isOwn ? tx?.ownEntry(toLatin1(key)) : { ...found, key }
-      if (record && check.admits(found.key, key, isOwn, record.value)) {
-        yield [found.key, this.#reader.decodeEntry(record)]
-        if (++count === limit) return
-      } else if (!isOwn) index.warnOfChange()
+      const record = isOwn ? tx?.ownEntry(toLatin1(key)) : found
+      const entry = record && this.#admit(check, found.key, key, record, isOwn)
+      if (entry === undefined) continue
+      yield [found.key, entry]
+      if (++count === limit) return
     }
   }
 

@@ -2,8 +2,9 @@
 
 import { raceAbort } from '@orbitkv/base'
 import type { DeclaredIndex } from '@orbitkv/store/typed-queries'
+import type { PackedIndexing } from '@orbitkv/wire'
 import type { Declaration } from '../declaration.ts'
-import { type JsonBytes, toLatin1 } from '../encoding.ts'
+import { toLatin1 } from '../encoding.ts'
 import type { Entry } from '../types.ts'
 
 const matchedBytesMax = 8_000_000
@@ -11,12 +12,12 @@ const matchedBytesMax = 8_000_000
 /** The server finds a duplicate only among the entries that exist, so a new unique value waits for its index's rebuild. */
 export async function awaitRebuilds(
   { rebuilds }: Declaration,
-  updates: readonly { readonly name: string; readonly before: JsonBytes[]; readonly after: JsonBytes[] }[],
+  indexed: PackedIndexing | undefined,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  for (const { name, before, after } of updates) {
+  for (const { name, before, after } of indexed?.updates ?? []) {
     const rebuild = rebuilds.get(name)
-    if (rebuild === undefined || after.length === 0 || JSON.stringify(before) === JSON.stringify(after)) continue
+    if (rebuild === undefined || !mayAddKeys(before, after)) continue
     // After a failed build, writes must be able to correct the records.
     await raceAbort(
       rebuild.catch(() => {}),
@@ -24,6 +25,13 @@ export async function awaitRebuilds(
       () => signal?.throwIfAborted(),
     )
   }
+}
+
+/** False if a record has no keys in an index, or the same ones as before. */
+export function mayAddKeys(before: readonly Uint8Array[], after: readonly Uint8Array[]): boolean {
+  const isKept = (key: Uint8Array, at: number): boolean =>
+    key.length === before[at].length && key.every((byte, offset) => byte === before[at][offset])
+  return after.length > 0 && (before.length !== after.length || !after.every(isKept))
 }
 
 /** Whether an entry can be counted without its record's value. */

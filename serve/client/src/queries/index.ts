@@ -1,12 +1,21 @@
-/** The part of the client that is loaded on first use: indexes, counts, pages, `clear`, histories, and ranges over own writes. */
+/**
+ * The part of the client that is loaded on first use: ranges, indexes, counts, `clear`, merges, histories, streams
+ * without a WebSocket, and the JSON forms for older servers.
+ */
 
 // Without this import, esbuild divides the rest of the client into two chunks, which costs several hundred compressed bytes.
 // biome-ignore lint/suspicious/noImportCycles: the client has loaded before it imports this module.
 import '../client.ts'
 
 export { history } from './history.ts'
+export { httpStreams } from './http-streams.ts'
 export { IndexReader } from './index-reader.ts'
 export { writeIndexed, writeOne } from './indexed-write.ts'
 export { clear, count, page } from './listing.ts'
-export { withOwnWrites } from './own-writes.ts'
+export { merge } from './merges.ts'
+export { jsonBatchOf, jsonPage, jsonResultsIn, jsonWriteOf } from './older-servers.ts'
+export { scan } from './ranges.ts'
 export { indexesOf } from './remote-indexes.ts'
+export { rangeIn } from './transaction-ranges.ts'
+
+export type LoadQueries = () => Promise<typeof import('./index.ts')>

@@ -1,69 +1,149 @@
 /**
- * Writes to keyspaces that have indexes. The client reads the records that a write replaces, and sends their index keys
- * and the new ones with the write. If a record has changed in between, the server refuses, and the client starts again.
+ * Writes to keyspaces that have indexes. The client sends the index keys of the records that a write replaces, and the new
+ * ones, with the write. If a record is not as the client has assumed, the server refuses, and the client starts again.
  *
- * Invariant: all attempts share one idempotency key, so the write takes effect at most once.
+ * A put assumes that its key is new, which saves a read. A wrong guess costs a sync, so the puts of a keyspace read first for
+ * as long as they find records.
+ *
+ * Invariant: the write takes effect at most once. A lane records each refusal, and the attempts that go alone share a receipt.
  */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import { indexErrors } from '@orbitkv/store/typed-queries'
-import { type AtomicWrite, sendWrite, type Written } from '../atomic-write.ts'
-import { decodeBytes, encodeBytes, type JsonBytes, type Operation, toBase64 } from '../encoding.ts'
+import type { PackedOutcome } from '@orbitkv/wire'
+import { type AtomicWrite, queueOf, sendAlone, sendShared, sharedWeightOf } from '../atomic-write.ts'
+import { bytesFrom, decodeBytes, type Operation, type Replaced, toBase64 } from '../encoding.ts'
 import { asServerError } from '../errors.ts'
 import type { Remote } from '../reader.ts'
 import { backoffMs } from '../retry.ts'
 import { conflictAfter } from '../transaction.ts'
 import type { WriteOptions } from '../types.ts'
-import { awaitRebuilds } from './index-state.ts'
-import { indexesOf } from './remote-indexes.ts'
+import { awaitRebuilds, mayAddKeys } from './index-state.ts'
+import { indexesOf, type RemoteIndexes } from './remote-indexes.ts'
 
 export async function writeOne(
   remote: Remote,
   operation: Operation,
-  revision: number | undefined,
+  ifRevision: number | undefined,
   options: WriteOptions,
-): Promise<Written> {
+): Promise<PackedOutcome> {
   const { keyspace, key } = operation
-  const conditions = revision === undefined ? [] : [{ keyspace, key, revision }]
-  const written = await writeIndexed(remote, { conditions, operations: [operation] }, options)
-  if (written.failed === undefined) return written
-  throw asServerError(412, indexErrors.conflict({ found: written.revision, expected: revision }))
+  const conditions = ifRevision === undefined ? [] : [{ op: 'get', keyspace, key, ifRevision } as const]
+  const operations = [ifRevision === 0 ? { ...operation, replaced: null } : operation]
+  const written = await writeIndexed(remote, { intent: 'batch', conditions, operations }, options)
+  if (written.failedCondition < 0) return written
+  throw asServerError(412, indexErrors.conflict({ found: written.revision, expected: ifRevision }))
 }
 
-export async function writeIndexed(remote: Remote, write: AtomicWrite, options: WriteOptions = {}): Promise<Written> {
+export async function writeIndexed(remote: Remote, given: AtomicWrite, options: WriteOptions): Promise<PackedOutcome> {
   const { transport, retries } = remote
-  const idempotencyKey = transport.idempotencyKey(options)
-  const headers = idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey }
+  const { operations } = given
+  const read = { timeout: options.timeout, signal: options.signal, consistency: 'strong' } as const
+  const indexes = operations.map((operation) => indexesFor(remote, operation))
+  // Only the shard of the first key can refuse a wrong guess before it needs the others.
+  const mayGuess =
+    transport.takesAllOperations &&
+    options.idempotencyKey === undefined &&
+    (given.intent === 'transaction' || given.conditions.length === 0) &&
+    (operations.length === 1 || !transport.nodes.hasShards)
+  let isGuess = false
+  let replaced = operations.map(({ op, replaced: known }, at) => {
+    if (known !== undefined || !mayGuess || op !== 'put' || !indexes[at]?.expectsNewKeys) return known
+    isGuess = true
+    return null
+  })
+  let idempotencyKey = transport.idempotencyKey(options)
+  let isAlone = false
   let deadlineMs: number | undefined
   try {
-    for (let attempt = 1; ; attempt++) {
-      const operations = await Promise.all(write.operations.map((one) => withEntries(remote, one, options)))
-      try {
-        return await sendWrite(remote, { ...write, operations }, options, headers)
-      } catch (error) {
-        if (!hasCode(error, 'kv.stale_entries')) return await findConflict(remote, write, options, error)
-        if (clock.monotonic() >= (deadlineMs ?? Infinity)) throw conflictAfter(attempt)
-        await retries.enter(write, JSON.stringify((error as OrbitError).details))
-        deadlineMs ??= clock.monotonic() + transport.timeoutOf(options)
-        if (attempt > 1) await clock.sleep(backoffMs(attempt))
+    for (let conflicts = 0; ; isGuess = false) {
+      const waits = indexes
+        .flatMap((one, at) => [
+          one?.prepareWrite(read) ?? [],
+          one === undefined || replaced[at] !== undefined
+            ? []
+            : one.readReplaced(operations[at], read).then((found) => (replaced[at] = found)),
+        ])
+        .flat()
+      if (waits.length > 0) await Promise.all(waits)
+      const write = withEntries(remote, given, replaced)
+      for (const [at, one] of indexes.entries())
+        if (one?.declaration.rebuilds.size)
+          await awaitRebuilds(one.declaration, write.operations[at].indexed, read.signal)
+      const alone = (): Promise<PackedOutcome> => {
+        isAlone = true
+        return sendAlone(remote, write, options, { 'idempotency-key': idempotencyKey })
       }
+      const weight = isAlone ? undefined : sharedWeightOf(remote, write, options)
+      let found: Replaced | undefined
+      try {
+        const written = await (weight === undefined ? alone() : sendShared(remote, write, options, { weight, alone }))
+        if (!written.isStale) return written
+        found = written.found
+      } catch (error) {
+        // A record that exists need not claim the values that it keeps. The receipt has recorded this refusal.
+        if (isGuess && hasCode(error, 'store.not_unique')) idempotencyKey = transport.idempotencyKey({})
+        else if (!hasCode(error, 'kv.stale_entries')) return await findConflict(remote, given, options, error)
+      }
+      replaced = isGuess && found !== undefined ? [found] : []
+      if (isGuess) {
+        if (found) indexes[0]!.noteReplaced(found)
+        continue
+      }
+      if (clock.monotonic() >= (deadlineMs ?? Infinity)) throw conflictAfter(conflicts + 1)
+      await retries.enter(given, `entries ${queueOf(operations[0])}`)
+      deadlineMs ??= clock.monotonic() + transport.timeoutOf(options)
+      if (++conflicts > 1) await clock.sleep(backoffMs(conflicts))
     }
   } finally {
-    retries.leave(write)
+    retries.leave(given)
   }
 }
 
+/** Adds the entries of any declared indexes to a write, given the record that each of its operations replaces. */
+export function withEntries(
+  remote: Remote,
+  write: AtomicWrite,
+  replaced: readonly (Replaced | undefined)[],
+): AtomicWrite {
+  let hasClaims = false
+  const operations = write.operations.map((operation, at): Operation => {
+    const indexes = indexesFor(remote, operation)
+    if (indexes === undefined) return operation
+    const old = replaced[at]
+    // A program's codec may return a view, which its index function may change.
+    const key = bytesFrom(operation.key)
+    const value = operation.value === undefined ? undefined : bytesFrom(operation.value)
+    const updates = indexes.all.map((index) => {
+      const before = old ? index.storedKeysOf(key, old.value) : []
+      const after = value ? index.keysOf(key, value) : []
+      hasClaims ||= index.identity.unique && mayAddKeys(before, after)
+      return { ...index.identity, before, after }
+    })
+    return { ...operation, indexed: { replaces: old?.revision ?? 0, updates } }
+  })
+  return { ...write, operations, hasClaims }
+}
+
+function indexesFor({ declarations }: Remote, { keyspace }: Operation): RemoteIndexes | undefined {
+  const declaration = keyspace && declarations.get(keyspace.name)
+  return declaration?.indexes.size ? indexesOf(declaration) : undefined
+}
+
 /** A duplicate may be due to an outdated read, which a later shard would have reported. That conflict takes precedence. */
-async function findConflict(
+export async function findConflict(
   remote: Remote,
   write: AtomicWrite,
   options: WriteOptions,
   error: unknown,
-): Promise<Written> {
+): Promise<PackedOutcome> {
   if (!hasCode(error, 'store.not_unique')) throw error
-  const checked = write.conditions?.length ? await sendWrite(remote, { ...write, operations: [] }, options) : undefined
-  if (checked?.failed !== undefined) return checked
+  // The shard has checked the one condition of a merge that follows another, and the client does not know its revision.
+  if (write.conditions.length > 0 && write.intent !== 'next merge') {
+    const checked = await sendAlone(remote, { ...write, intent: 'batch', operations: [] }, options)
+    if (checked.failedCondition >= 0) return checked
+  }
   throw await withKeys(remote, write, error as OrbitError).catch(() => error)
 }
 
@@ -76,37 +156,12 @@ async function withKeys(remote: Remote, { operations }: AtomicWrite, error: Orbi
   const key = index.formatKey(decodeBytes({ base64: claimant }))
   const written = operations
     .filter((one) => one.op === 'put' && one.keyspace?.name === keyspace)
-    .filter((one) => index.keysOf(decodeBytes(one.key), decodeBytes(one.value)).map(toBase64).includes(claimed))
-    .map((one) => index.formatKey(decodeBytes(one.key)))
+    .filter((one) => index.keysOf(bytesFrom(one.key), bytesFrom(one.value)).map(toBase64).includes(claimed))
+    .map((one) => index.formatKey(bytesFrom(one.key)))
   const holders = [...written, ...(await indexes.holdersOf(index, decodeBytes({ base64: claimed }))), other]
   const details = { keyspace, index: name, key, other: holders.find((one) => one !== key) }
   const named = asServerError(409, indexErrors.not_unique(details))
   // Programs compare `details.key` with their key, so it keeps the server's form, which has no quotes.
   Object.assign(named.details, { key: error.details.key })
   return named
-}
-
-async function withEntries(
-  remote: Remote,
-  operation: Operation,
-  { timeout, signal }: WriteOptions,
-): Promise<Operation & { indexed?: object }> {
-  const declaration = operation.keyspace && remote.declarations.get(operation.keyspace.name)
-  if (!declaration?.indexes.size) return operation
-  const indexes = indexesOf(declaration)
-  const key = decodeBytes(operation.key)
-  const value = operation.op === 'put' ? decodeBytes(operation.value) : undefined
-  const read = { timeout, signal, consistency: 'strong' } as const
-  const [replaced] = await Promise.all([indexes.records.getEntry(key, read), indexes.prepare(indexes.all, read)])
-  const updates = indexes.all.map((index) => ({
-    ...index.identity,
-    before: toJson(replaced && index.storedKeysOf(key, replaced.value)),
-    after: toJson(value && index.keysOf(key, value)),
-  }))
-  await awaitRebuilds(declaration, updates, signal)
-  return { ...operation, indexed: { replaces: replaced?.revision ?? 0, updates } }
-}
-
-function toJson(indexKeys: readonly Uint8Array[] = []): JsonBytes[] {
-  return indexKeys.map((indexKey) => encodeBytes(indexKey, 'an index key'))
 }

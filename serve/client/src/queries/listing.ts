@@ -50,7 +50,11 @@ export function clear<Key, Value>(reader: TypedReader<Key, Value>, options: Type
   checkClearing(options, reader.isStrict)
   const { remote, keyspace } = reader.declaration
   return clearAll(keysOf(reader, { ...options, consistency: 'strong' }), (keys) =>
-    writeAtomically(remote, { operations: keys.map((key) => deleteOperation(keyspace, key)) }, {}),
+    writeAtomically(
+      remote,
+      { intent: 'batch', conditions: [], operations: keys.map((key) => deleteOperation(keyspace, key)) },
+      {},
+    ),
   )
 }
 

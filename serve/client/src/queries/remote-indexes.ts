@@ -15,11 +15,11 @@ import {
   isSameIndex,
   sampledRecords,
 } from '@orbitkv/store/typed-queries'
-import { scopeOf } from '../batcher.ts'
 import type { Declaration } from '../declaration.ts'
-import { encodeBytes, toLatin1 } from '../encoding.ts'
+import { type Operation, type Replaced, toLatin1 } from '../encoding.ts'
 import { RemoteReader } from '../reader.ts'
 import type { Entry, RangeOptions, ReadOptions } from '../types.ts'
+import { encodeBytes } from './older-servers.ts'
 
 /** A step of a build ends with the record that reaches one of these limits. */
 const stepEntriesMax = 500
@@ -59,7 +59,7 @@ export function indexesOf(declaration: Declaration): RemoteIndexes {
 
 export class RemoteIndexes {
   readonly records: RemoteReader
-  readonly #declaration: Declaration
+  readonly declaration: Declaration
   readonly #byName = new Map<string, [definition: object, index: DeclaredIndex]>()
   /** The running builds, by index name and version. */
   readonly #builds = new Map<string, Promise<void>>()
@@ -70,23 +70,39 @@ export class RemoteIndexes {
   /** The ids of the dropped indexes that this client left uncreated while it used others. */
   readonly #deferred = new Set<string>()
   #mayReadAll = false
+  #hasFoundRecord = false
 
   constructor(declaration: Declaration) {
-    this.#declaration = declaration
-    this.records = new RemoteReader(declaration.remote, scopeOf(declaration.keyspace))
+    this.declaration = declaration
+    this.records = new RemoteReader(declaration.remote, { keyspace: declaration.keyspace })
   }
 
   get all(): DeclaredIndex[] {
-    return Array.from(this.#declaration.indexes.keys(), (name) => this.named(name))
+    return [...this.declaration.indexes.keys()].map((name) => this.named(name))
+  }
+
+  /** Whether a put should assume that its key is new. During a rebuild, only the record shows whether the put must wait. */
+  get expectsNewKeys(): boolean {
+    return !this.#hasFoundRecord && this.declaration.rebuilds.size === 0
+  }
+
+  noteReplaced(found: Replaced): void {
+    this.#hasFoundRecord = found !== null
+  }
+
+  async readReplaced({ op, key }: Operation, options: ReadOptions): Promise<Replaced> {
+    const found = (await this.records.getEntry(key, options)) ?? null
+    if (op === 'put') this.noteReplaced(found)
+    return found
   }
 
   named(name: string): DeclaredIndex {
-    const definition = this.#declaration.indexes.get(name)
+    const definition = this.declaration.indexes.get(name)
     if (definition === undefined)
-      throw argumentErrors.no_such_index({ keyspace: this.#declaration.keyspace.name, index: name })
+      throw argumentErrors.no_such_index({ keyspace: this.declaration.keyspace.name, index: name })
     const known = this.#byName.get(name)
     if (known?.[0] === definition) return known[1]
-    const index = new DeclaredIndex(this.#declaration.keyspace.name, definition, name, definition.indexes![name])
+    const index = new DeclaredIndex(this.declaration.keyspace.name, definition, name, definition.indexes![name])
     this.#byName.set(name, [definition, index])
     return index
   }
@@ -95,16 +111,30 @@ export class RemoteIndexes {
    * An index stops the writers that lack it, so a read brings back no dropped index but its own. A program may count on
    * that build having begun earlier, so the reads of a deferred index wait for it, up to their timeout.
    */
-  async prepareRead(index: DeclaredIndex, options: ReadOptions): Promise<void> {
-    await this.prepare([index], options)
-    let leftMs = this.#deferred.has(index.id) ? this.#declaration.remote.transport.timeoutOf(options) : 0
+  prepareRead(index: DeclaredIndex, options: ReadOptions): Promise<void> | undefined {
+    return this.#isPrepared && !this.#deferred.has(index.id) ? undefined : this.#prepareRead(index, options)
+  }
+
+  /** Like `prepareRead`, it returns a promise only if there is something to wait for. */
+  prepareWrite(options: ReadOptions): Promise<void> | undefined {
+    return this.#isPrepared ? undefined : this.#prepare(this.all, options)
+  }
+
+  get #isPrepared(): boolean {
+    for (const name of this.declaration.indexes.keys()) if (!this.#found.has(this.named(name).id)) return false
+    return true
+  }
+
+  async #prepareRead(index: DeclaredIndex, options: ReadOptions): Promise<void> {
+    await this.#prepare([index], options)
+    let leftMs = this.#deferred.has(index.id) ? this.declaration.remote.transport.timeoutOf(options) : 0
     for (; leftMs > 0 && this.#builds.has(JSON.stringify(index.identity)); leftMs -= buildPollMs) {
       options.signal?.throwIfAborted()
       await clock.sleep(buildPollMs)
     }
   }
 
-  async prepare(used: readonly DeclaredIndex[], { timeout, consistency, signal }: ReadOptions): Promise<void> {
+  async #prepare(used: readonly DeclaredIndex[], { timeout, consistency, signal }: ReadOptions): Promise<void> {
     const [needed, unseen] = [used, this.all].map((indexes) =>
       indexes.map(({ id }) => id).filter((id) => !this.#found.has(id)),
     )
@@ -137,17 +167,17 @@ export class RemoteIndexes {
   }
 
   #entriesOf(index: DeclaredIndex): RemoteReader {
-    return this.records.in({ ...this.#declaration.keyspace, index: { ...referenceOf(index), isPartial: true } })
+    return this.records.in({ ...this.declaration.keyspace, index: { ...referenceOf(index), isPartial: true } })
   }
 
   async drop(name: string): Promise<void> {
     const { mayChange, shards } = await this.#send({ action: 'describe' })
     const isKnown =
-      this.#declaration.indexes.has(name) || shards.some(({ indexes }) => indexes?.some((one) => one.name === name))
+      this.declaration.indexes.has(name) || shards.some(({ indexes }) => indexes?.some((one) => one.name === name))
     if (mayChange && !isKnown)
-      throw argumentErrors.no_such_index({ keyspace: this.#declaration.keyspace.name, index: name })
+      throw argumentErrors.no_such_index({ keyspace: this.declaration.keyspace.name, index: name })
     await this.#send({ action: 'drop', name })
-    this.#declaration.indexes.delete(name)
+    this.declaration.indexes.delete(name)
     this.#found.clear()
     this.#prepared.clear()
   }
@@ -176,7 +206,7 @@ export class RemoteIndexes {
         this.#deferred.add(index.id)
         warnOnce(
           'ORBIT_INDEX_DROPPED',
-          `the index ${index.identity.name} of ${this.#declaration.keyspace.name} was dropped: await its ready()`,
+          `the index ${index.identity.name} of ${this.declaration.keyspace.name} was dropped: await its ready()`,
         )
       }
     }
@@ -187,14 +217,16 @@ export class RemoteIndexes {
   async #resume(index: DeclaredIndex, description: Description, isAwaited: boolean): Promise<void> {
     const copies = copiesOf(index, description)
     const isChanged = copies.some((copy) => (copy?.source ?? index.source) !== index.source)
-    if (isChanged) this.#declaration.unconfirmed.add(index.id)
+    if (isChanged) this.declaration.unconfirmed.add(index.id)
     if (copies.length === 0 || copies.some((copy) => !copy?.isBuilt)) {
       if (!description.mayChange && !isAwaited) return
       const id = JSON.stringify(index.identity)
       const build = this.#builds.get(id) ?? this.#build(index, copies).finally(() => this.#builds.delete(id))
       this.#builds.set(id, build)
-      if (copies.some((copy) => copy?.isRebuilding)) this.#declaration.rebuilds.set(index.identity.name, build)
-      await build
+      const { rebuilds } = this.declaration
+      const { name } = index.identity
+      if (copies.some((copy) => copy?.isRebuilding)) rebuilds.set(name, build)
+      await build.finally(() => rebuilds.get(name) === build && rebuilds.delete(name))
       if (!isChanged) return
     }
     const isFull = isAwaited && description.mayChange && isChanged
@@ -215,7 +247,7 @@ export class RemoteIndexes {
     }
     if (!isFull) return
     await this.#send({ action: 'finish', index: referenceOf(index), source: index.source })
-    this.#declaration.unconfirmed.delete(index.id)
+    this.declaration.unconfirmed.delete(index.id)
   }
 
   async #build(index: DeclaredIndex, copies: readonly (StoredIndex | undefined)[]): Promise<void> {
@@ -239,7 +271,7 @@ export class RemoteIndexes {
     let bytes = 0
     for await (const { key, value, revision } of this.records.range({ ...range, ...strong })) {
       const keys = index.keysOf(key, value)
-      records.push({ key: encodeBytes(key, 'key'), revision, indexKeys: keys.map((by) => encodeBytes(by, 'key')) })
+      records.push({ key: encodeBytes(key), revision, indexKeys: keys.map(encodeBytes) })
       lastKey = key
       entries += keys.length || 1
       bytes += key.length
@@ -263,7 +295,7 @@ export class RemoteIndexes {
         const [other, key] = await this.holdersOf(index, indexKey)
         if (key !== undefined)
           throw indexErrors.not_unique({
-            keyspace: this.#declaration.keyspace.name,
+            keyspace: this.declaration.keyspace.name,
             index: index.identity.name,
             key,
             other,
@@ -274,7 +306,7 @@ export class RemoteIndexes {
   }
 
   #send(request: object, options: ReadOptions = strong): Promise<Description> {
-    return this.#declaration.send(request, options)
+    return this.declaration.send(request, options)
   }
 }
 

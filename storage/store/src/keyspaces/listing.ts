@@ -1,6 +1,6 @@
 /** Counts, pages and clears a range, for the store and for the client. Nothing here may import Node modules. */
 
-import { hasCode, isDate } from '@orbitkv/base'
+import { type Eventually, hasCode, isDate } from '@orbitkv/base'
 import { fromLatin1, toLatin1 } from '@orbitkv/bytes/portable'
 import { argumentErrors } from '../argument-errors.ts'
 import { checkOptionNames, checkOptions, optionNames } from '../options.ts'
@@ -73,14 +73,18 @@ export async function clearAll(
   return count
 }
 
-/** `scan` may return its entries at once. */
+/** `scan` may return all its entries together. */
 export async function pageOf<Key, Value>(
   range: ByteRange,
   { limit = defaultPageEntries, cursor }: PageCursor & { readonly limit?: number },
-  scan: (range: ByteRange, limit: number) => AsyncIterable<Positioned<Key, Value>> | Positioned<Key, Value>[],
+  scan: (
+    range: ByteRange,
+    limit: number,
+  ) => AsyncIterable<Positioned<Key, Value>> | Eventually<Positioned<Key, Value>[]>,
 ): Promise<TypedPage<Key, Value>> {
   if (limit === 0) throw argumentErrors.bad_range({ problem: 'the limit of a page must be at least 1' })
-  const scanned = scan(cursor === undefined ? range : after(range, positionOf(cursor)), limit + 1)
+  const started = scan(cursor === undefined ? range : after(range, positionOf(cursor)), limit + 1)
+  const scanned = started instanceof Promise ? await started : started
   const found = Array.isArray(scanned) ? scanned : []
   if (found !== scanned) for await (const one of scanned) found.push(one)
   return {

@@ -11,6 +11,7 @@ import type { StandardSchema, TypedRange } from './codec-types.ts'
 import type { KeyspaceWatchOptions } from './database-types.ts'
 import { shown } from './schema.ts'
 
+export { isBuiltIn } from '@orbitkv/codecs'
 export { checkOptionNames, keepsExpiry, optionNames, warnOfUnknown } from '../options.ts'
 export { RetryQueues } from '../transactions/retry-queues.ts'
 export type {

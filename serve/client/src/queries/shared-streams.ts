@@ -9,8 +9,8 @@
 import { hasCode, MiB } from '@orbitkv/base'
 import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
 import { sharedStreamsMax, sharedStreamsPath } from '@orbitkv/wire'
-import type { Request, StreamEvent } from './channel.ts'
-import { clientErrors, ServerError } from './errors.ts'
+import type { Request, StreamEvent } from '../channel.ts'
+import { clientErrors, ServerError } from '../errors.ts'
 
 type Events = AsyncGenerator<StreamEvent>
 

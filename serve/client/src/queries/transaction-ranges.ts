@@ -1,0 +1,62 @@
+/** The ranges of a transaction. Each reads the snapshot, adds the transaction's own writes, and becomes a condition of the commit. */
+
+import { prefixEnd } from '@orbitkv/bytes/portable'
+import { checkInteger, checkNames, fromLatin1, refuseOption, toBytes } from '../encoding.ts'
+import { nameOf, type RemoteTransaction } from '../transaction.ts'
+import type { Entry, RangeOptions, ReadBytes } from '../types.ts'
+import { withOwnWrites } from './own-writes.ts'
+import { scan } from './ranges.ts'
+
+export async function* rangeIn(tx: RemoteTransaction, options: RangeOptions): AsyncIterable<Entry<ReadBytes>> {
+  checkInteger('limit', options.limit, 0)
+  refuseOption(options, 'cursor', 'a transaction has no pages')
+  checkNames(options, 'range', tx.isStrict)
+  const { limit = Infinity, ...unlimited } = options
+  if (limit === 0) return
+  let count = 0
+  for await (const found of withOwnWrites(
+    tx,
+    { ...unlimited, ...intervalOf(options) },
+    storedIn(tx, unlimited, limit),
+  )) {
+    const name = nameOf(found.key)
+    const entry = tx.writes.has(name) ? tx.ownEntry(name) : found
+    if (entry === undefined) continue
+    yield entry
+    if (++count === limit) return
+  }
+}
+
+/** Scans the snapshot, and records for validation only the part of the range that was actually iterated. */
+export async function* storedIn(
+  { execution, keyspace, rangeReads }: RemoteTransaction,
+  options: RangeOptions,
+  expected: number,
+): AsyncIterable<Entry<ReadBytes>> {
+  const { gte, lt } = intervalOf(options)
+  const whole = { gte: fromLatin1(gte), lt: lt === undefined ? lt : fromLatin1(lt) }
+  const index = keyspace?.index
+  // The entries of an index are on every shard, whatever hash tag their bytes may seem to have.
+  const snapshot = await execution.snapshots.ofRange(index ? { gte: '' } : whole)
+  const { timeout, signal } = execution.options
+  const read = { ...whole, limit: 0, cursor: snapshot.token, index }
+  rangeReads.push(read)
+  for await (const entry of scan(snapshot.in(keyspace), { ...options, timeout, signal }, expected)) {
+    if (options.reverse === true) read.gte = entry.key.slice()
+    else read.lt = fromLatin1(`${nameOf(entry.key)}\0`)
+    read.limit++
+    yield entry
+  }
+  Object.assign(read, whole)
+}
+
+/** Keys are Latin-1 strings here, which sort in the same order as their bytes. */
+function intervalOf({ prefix, gt, gte = prefix ?? '', lt, lte }: RangeOptions): {
+  gte: string
+  lt: string | undefined
+} {
+  const start = gt === undefined ? nameOf(gte) : `${nameOf(gt)}\0`
+  if (lte !== undefined) return { gte: start, lt: `${nameOf(lte)}\0` }
+  const end = prefix === undefined ? lt : prefixEnd(toBytes(prefix, 'prefix'))
+  return { gte: start, lt: end === undefined ? undefined : nameOf(end) }
+}

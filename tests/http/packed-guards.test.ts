@@ -1,0 +1,161 @@
+/** Each kind of packed operation meets the guards of its JSON route. The oracle is the same call on a cluster of version 7. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import type { RequestRecord } from '@orbitkv/access'
+import { MiB } from '@orbitkv/base'
+import { openShards, serve, until } from '@orbitkv/http/suite'
+import { Intake } from '@orbitkv/routing'
+import { asDatabase, type ConnectOptions, connect, u64, utf8 } from 'orbitkv/client'
+
+const password = 'secret'
+const traceparent = `00-${'1'.repeat(32)}-${'2'.repeat(16)}-01`
+
+async function start(t: TestContext, clusterVersion: number, settings: Parameters<typeof serve>[2] = {}) {
+  const shards = await openShards(t)
+  shards.router.clusterVersion = clusterVersion
+  const server = await serve(t, shards, { ...settings, access: { password, ...settings.access } })
+  async function callsOf(options: ConnectOptions, value = 'v') {
+    const db = asDatabase(await connect(server.url, options))
+    t.after(() => db.close())
+    const texts = db.keyspace('texts', { key: utf8, value: utf8, indexes: { all: { by: (text) => text[0] } } })
+    const counts = db.keyspace('counts', { key: utf8, value: u64 })
+    const calls: Record<string, () => Promise<unknown>> = {
+      range: () => db.page({ prefix: 'a' }),
+      'look-up': () => texts.index('all').get('v'),
+      batch: () => db.batch().put('a1', value).delete('a2').commit(),
+      'batch with a key': () =>
+        db
+          .batch()
+          .put('a1', value)
+          .delete('a2')
+          .commit({ idempotencyKey: `k${value.length}` }),
+      'put with a key': () => db.put('a1', value, { idempotencyKey: `p${value.length}` }),
+      'put with keepExpiry': () => counts.put('a', 1, { keepExpiry: true }),
+      insert: () => texts.put('new', value),
+      'indexed delete': () => texts.delete('old'),
+      increment: () => counts.increment('a'),
+      merge: () => texts.merge('old', () => value),
+      transaction: () => db.transact(async (tx) => tx.put('a3', `${await tx.get('a1')}${await tx.get('a2')}${value}`)),
+    }
+    return { db, texts, calls }
+  }
+  const admin = await callsOf({ password })
+  await admin.texts.put('old', 'v')
+  await admin.texts.index('all').ready()
+  return { ...shards, server, admin, callsOf }
+}
+
+async function outcomesOf(calls: Record<string, () => Promise<unknown>>): Promise<Record<string, string>> {
+  const outcomes: Record<string, string> = {}
+  for (const [name, call] of Object.entries(calls))
+    outcomes[name] = await call().then(
+      () => 'ok',
+      (error) => `${error.status} ${error.code}`,
+    )
+  return outcomes
+}
+
+/** Asserts that `observe` sees the same packed and as JSON, and returns that. */
+async function inBothForms<Seen>(observe: (clusterVersion: number) => Promise<Seen>): Promise<Seen> {
+  const [packed, json] = [await observe(8), await observe(7)]
+  assert.deepEqual(packed, json)
+  return packed
+}
+
+test('rights bind users and tokens', async (t) => {
+  const allRules = [
+    ['~*', '+@all'],
+    ['%R~*', '+@all'],
+    ['%W~*', '+@all'],
+    ['~a1', '~keyspace:texts:new', '+@all'],
+    ...['get', 'set', 'del', 'orbit.range', 'orbit.at'].map((command) => ['~*', '+@all', `-${command}`]),
+  ]
+  const seen = await inBothForms(async (version) => {
+    const { server, admin, callsOf } = await start(t, version)
+    const all = []
+    for (const [at, rules] of allRules.entries()) {
+      await server.access.update((users) => users.set(`u${at}`, ['on', '>pw', ...rules]))
+      const ofUser = await outcomesOf((await callsOf({ username: `u${at}`, password: 'pw' })).calls)
+      assert.deepEqual(await outcomesOf((await callsOf({ token: await admin.db.tokens.issue(rules) })).calls), ofUser)
+      all.push(ofUser)
+    }
+    return all
+  })
+  for (const name of Object.keys(seen[0]))
+    assert.deepEqual(new Set(seen.map((outcomes) => outcomes[name])), new Set(['ok', '403 http.forbidden']), name)
+})
+
+test('the limits on values and bodies hold', async (t) => {
+  const seen = await inBothForms(async (version) => {
+    const { callsOf } = await start(t, version, { limits: { bodyBytesMax: 4 * MiB } })
+    const all = []
+    for (const bytes of [MiB + 1, 5 * MiB])
+      all.push(await outcomesOf((await callsOf({ password }, 'v'.repeat(bytes))).calls))
+    return all
+  })
+  assert.deepEqual(
+    seen.map(({ batch }) => batch),
+    ['413 engine.value_too_large', '413 http.body_too_large'],
+  )
+})
+
+test('each operation counts against the rate limit, also in a shared request', async (t) => {
+  const { server, admin } = await start(t, 8)
+  for (const [name, call] of Object.entries(admin.calls)) {
+    await call()
+    const admitted = t.mock.method(server.access.rates, 'admit', () => undefined).mock
+    const isOn = t.mock.getter(server.access.rates, 'isOn', () => true).mock
+    await Promise.all(Array.from({ length: 20 }, call))
+    assert.ok(admitted.callCount() >= 20, `${name}: ${admitted.callCount()}`)
+    admitted.restore()
+    isOn.restore()
+  }
+  const limited = await start(t, 8)
+  const revision = limited.stores[0].owner.revision
+  t.mock.getter(limited.server.access.rates, 'isOn', () => true)
+  t.mock.method(limited.server.access.rates, 'admit', () => ({ what: 'commands', metered: 'user', waitMs: 600_000 }))
+  assert.deepEqual(new Set(Object.values(await outcomesOf(limited.admin.calls))), new Set(['429 http.rate_limited']))
+  assert.equal(limited.stores[0].owner.revision, revision)
+})
+
+test('scans and writes pass an intake, and scans reserve memory for their entries', async (t) => {
+  const { server, admin } = await start(t, 8)
+  const entered = t.mock.method(Intake.prototype, 'enter').mock
+  for (const [name, call] of Object.entries(admin.calls)) {
+    entered.resetCalls()
+    await call()
+    assert.ok(entered.callCount() > 0, name)
+  }
+  const reserved = t.mock.method(server.access.clients.room, 'reserve').mock
+  await Promise.all([admin.db.page({ limit: 7 }), admin.calls['look-up']()])
+  assert.deepEqual(
+    reserved.calls.map((call) => call.arguments[1]),
+    [8],
+  )
+})
+
+test('the records of requests, which feed the metrics and traces, and the audit log say the same', async (t) => {
+  const seen = await inBothForms(async (version) => {
+    const { server, callsOf } = await start(t, version, { access: { limits: { auditDeletes: true } } })
+    const { calls } = await callsOf({ password, traceparent: () => traceparent })
+    const all: Record<string, unknown> = {}
+    for (const [name, call] of Object.entries(calls)) {
+      const records: RequestRecord[] = []
+      const deleted: unknown[] = []
+      server.access.requests.onEnd = (record) =>
+        void (/cluster|keyspace/.test(record.operation) || records.push(record))
+      server.access.audit.write = ({ keys = [] }) => void deleted.push(...keys)
+      await call()
+      await until(() => records.length > 0)
+      assert.ok(
+        records.every((record) => record.traceparent === traceparent && record.user === 'default'),
+        name,
+      )
+      const { isWrite, keys, operationCount, status } = records.at(-1)!
+      all[name] = { isWrite, keys, operationCount, status, deleted }
+    }
+    return all
+  })
+  assert.deepEqual(seen.batch, { isWrite: true, keys: { key: 'a1' }, operationCount: 1, status: 200, deleted: ['a2'] })
+})

@@ -1,0 +1,159 @@
+/** How many requests each call of the client takes, and what the shard records for it. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { collect, openShards, serve } from '@orbitkv/http/suite'
+import { asDatabase, connect, json, structured, u64, u64Big, utf8, withEntries } from 'orbitkv/client'
+import { interceptRequests } from './places.ts'
+
+interface User {
+  readonly email: string
+  readonly visits?: number
+}
+
+const receiptKeyspace = 288
+const indexes = { byEmail: { by: (user: User) => user.email, unique: true } }
+
+async function start(t: TestContext, shardCount = 1) {
+  const shards = await openShards(t, shardCount)
+  const server = await serve(t, shards)
+  const db = asDatabase(await connect(server.url, { strict: true, timeout: 60_000 }))
+  t.after(() => db.close())
+  const users = db.keyspace('users', { key: utf8, value: structured<User>(), indexes })
+  const counts = db.keyspace('counts', { key: utf8, value: u64 })
+  await Promise.all([users.put('ann', { email: 'ann@' }), counts.put('a', 1), counts.put('b', 2)])
+  await users.index('byEmail').ready()
+  async function requestsOf(call: () => Promise<unknown>): Promise<string[]> {
+    server.replies.length = 0
+    await call()
+    return server.replies.filter((name) => name !== 'cluster' && name !== 'keyspace')
+  }
+  return { ...shards, server, db, users, counts, requestsOf }
+}
+
+const [read, write, scan] = ['packedRead', 'packedWrite', 'packedScan']
+const visit = (user: User | undefined): User => ({ ...user!, visits: (user!.visits ?? 0) + 1 })
+
+test('each call takes as few requests as it can, and none leaves a receipt', async (t) => {
+  const { db, users, counts, requestsOf, stores } = await start(t)
+  const byEmail = users.index('byEmail')
+  const transfer = () =>
+    db.transact(async (tx) => {
+      const [own, named] = [counts.in(tx), users.in(tx)]
+      own.put('a', (await own.get('a'))! + (await own.get('b'))!)
+      named.put('ann', visit(await named.get('ann')))
+    })
+  const calls: [string, () => Promise<unknown>, string[]][] = [
+    ['look-up', () => byEmail.get('ann@'), [scan]],
+    ['page', () => byEmail.page({ limit: 20 }), [scan]],
+    ['insert', () => users.put('bob', { email: 'bob@' }), [write]],
+    ['overwrite after an insert', () => users.put('bob', { email: 'robert@' }), [write, write]],
+    ['overwrite', () => users.put('bob', { email: 'rob@' }), [read, write]],
+    ['insert with ifAbsent', () => users.put('cat', { email: 'cat@' }, { ifAbsent: true }), [write]],
+    ['insert after an overwrite', () => users.put('dan', { email: 'dan@' }), [read, write]],
+    ['the next insert', () => users.put('eve', { email: 'eve@' }), [write]],
+    ['increment', () => counts.increment('a'), [write]],
+    ['merge with indexes', () => users.merge('ann', visit), [read, write]],
+    ['batch', () => counts.batch().put('c', 1).delete('d').commit(), [write]],
+    ['transaction with three reads', transfer, [read, read, read, write]],
+  ]
+  for (const [name, call, expected] of calls) assert.deepEqual(await requestsOf(call), expected, name)
+  assert.equal(stores[0].owner.count(receiptKeyspace), 0)
+})
+
+test('the calls of one turn share a request, whatever their keyspaces and transactions are', async (t) => {
+  const { db, users, counts, requestsOf } = await start(t)
+  const several = (call: (key: string) => Promise<unknown>[]) => () => Promise.all(['x', 'y', 'z'].flatMap(call))
+  const writes = several((key) => [
+    db.put(key, ''),
+    counts.increment(key),
+    users.put(key, { email: key }),
+    counts.batch().put(`${key}2`, 1).commit(),
+  ])
+  assert.deepEqual(await requestsOf(writes), [write])
+  assert.deepEqual(await requestsOf(several((key) => [db.get(key), counts.get(key), users.get(key)])), [read])
+  assert.deepEqual(await requestsOf(several((key) => [users.index('byEmail').get(key), counts.page({ gte: key })])), [
+    scan,
+  ])
+  const transactions = several((key) => [
+    db.transact(async (tx) => tx.put(key, `${await tx.get(key)}${await tx.get(`${key}2`)}`)),
+  ])
+  assert.deepEqual(await requestsOf(transactions), [read, read, write])
+})
+
+test('queued merges share one read and one request, and each has its own result and revision', async (t) => {
+  const { users, requestsOf } = await start(t)
+  const watch = users.watch()
+  await watch.ready
+  const change = t.mock.fn(visit)
+  const numbers = Array.from({ length: 40 }, (_, at) => at + 1)
+  let results: unknown[] = []
+  const merges = async (): Promise<void> => {
+    results = await Promise.all(numbers.map(async () => (await users.merge('ann', change))?.visits))
+  }
+  assert.deepEqual(await requestsOf(merges), [read, write])
+  assert.deepEqual([results, change.mock.callCount()], [numbers, numbers.length])
+  assert.equal(new Set((await collect(watch, numbers.length)).map(({ revision }) => revision)).size, numbers.length)
+})
+
+test('queued merges start again after a conflict, and keep their order', async (t) => {
+  const { db, server } = await start(t)
+  const rival = await connect(server.url)
+  t.after(() => rival.close())
+  const [texts, other] = [db, asDatabase(rival)].map((one) => one.keyspace('texts', { key: utf8, value: utf8 }))
+  await texts.put('a', '')
+  let requests = 0
+  interceptRequests(t, db, async (send) => {
+    if (++requests === 2) await other.put('a', '>')
+    return send()
+  })
+  assert.deepEqual(await Promise.all([...'123'].map((digit) => texts.merge('a', (text) => text + digit))), [
+    '>1',
+    '>12',
+    '>123',
+  ])
+})
+
+test('an increment on the shard keeps the expiry and the lease, and has the errors of a merge', async (t) => {
+  const { db, counts, requestsOf } = await start(t)
+  const lease = await db.leases.grant(600_000)
+  await counts.put('kept', 1, { ttl: 500_000, lease })
+  const { expiresAt } = (await withEntries(counts).getEntry('kept'))!
+  assert.equal(await counts.increment('kept', 2), 3)
+  assert.equal((await withEntries(counts).getEntry('kept'))?.expiresAt, expiresAt)
+  await db.leases.revoke(lease)
+  assert.equal(await counts.get('kept'), undefined)
+  assert.equal(await db.keyspace('large', { key: utf8, value: u64Big }).increment('a'), 1n)
+  const notes = db.keyspace('notes', { key: utf8, value: json })
+  await notes.put('text', 'x'.repeat(1000))
+  for (const [call, code] of [
+    [() => counts.increment('a', -2), 'store.invalid_value'],
+    [() => counts.increment('a', Number.MAX_SAFE_INTEGER), 'store.counter_too_large'],
+    [() => notes.increment('text'), 'store.not_a_number'],
+    [() => counts.increment('a', 1, { lease }), 'store.no_such_lease'],
+  ] as const)
+    assert.deepEqual(await requestsOf(() => assert.rejects(call, { code })), [write], code)
+})
+
+test("a program's own codec, a schema or an index makes an increment a merge", async (t) => {
+  const { db, requestsOf } = await start(t)
+  const schema = {
+    '~standard': { version: 1, vendor: 'test', validate: (value: unknown) => ({ value: value as number }) },
+  } as const
+  const definitions = [{ value: { ...u64 } }, { value: u64, schema }, { value: u64, indexes: { all: { by: Number } } }]
+  for (const [at, definition] of definitions.entries()) {
+    const counts = db.keyspace(`counts ${at}`, { key: utf8, ...definition })
+    await counts.put('a', 1)
+    assert.equal(
+      (await requestsOf(() => counts.increment('a'))).filter((name) => name !== scan).join(),
+      [read, write].join(),
+    )
+  }
+})
+
+test('on several shards, an overwrite that keeps its unique value needs no other shard', async (t) => {
+  const { users, host, router } = await start(t, 2)
+  host.detach(1 - router.slots.shardOfKey(Buffer.from('ann')))
+  await users.put('ann', { email: 'ann@', visits: 1 })
+  assert.equal((await users.get('ann'))?.visits, 1)
+})
