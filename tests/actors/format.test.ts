@@ -17,6 +17,7 @@ import { Lobby } from './golden-v2.ts'
 import { Hall } from './golden-v3.ts'
 import { outside, Purchase } from './golden-v4.ts'
 import { Courier, Parcel } from './golden-v5.ts'
+import { bank, Cart, Till } from './golden-v5-cancellations.ts'
 import { Desk } from './golden-v5-queue.ts'
 import { optionsByRules, workerOf } from './golden-v5-rules.ts'
 import { Counter, take } from './harness.ts'
@@ -151,4 +152,33 @@ test('the queued runs of format 5 keep their order', async (t) => {
   await actors.runs.signal({ type: 'desk', actor: 'a', id: 'c' }, 'go')
   await eventually(() => clock.advanceAwaiting(0).then(async () => (await runsOf(actors).count()).done === 3))
   assert.deepEqual((await actors.inspect(Desk, 'a')).state, { served: 'cba' })
+})
+
+test('the queued children and the failed runs of format 5 heed cancellations and report a stale retry', async (t) => {
+  const clock = new SimulatedClock(goldenTime + day)
+  const reports: string[] = []
+  const onError = (error: unknown) => void reports.push(`${Object(error).code} ${Object(error).details.actor}`)
+  const options = { actors: [Till, Cart], store: { clock }, onError }
+  const actors = await openActors(copyOfFixture(t, 'actors-v5-cancellations'), options)
+  t.after(() => actors.close())
+  const headers = Array.from(actors.store.owner.range(363, {}), (record) => Buffer.from(copyValue(record))).join()
+  for (const field of ['callsBeforeCancel', 'readsAtFailure', 'parentSequence']) assert.match(headers, RegExp(field))
+  const runs = runsOf(actors)
+  const jobOf = (actor: string) => ({ type: 'cart', actor, id: 'job' })
+  bank.isUp = true
+  await runs.cancel(jobOf('withdrawn'))
+  for (const actor of ['edited', 'cancelled']) await runs.retry(jobOf(actor))
+  await runs.signal({ type: 'till', actor: 'a', id: 'hold' }, 'go')
+  const counts = () => clock.advanceAwaiting(0).then(() => runs.count())
+  await eventually(() => counts().then(({ running, waiting }) => running + waiting === 0))
+  const found = await Promise.all(['queued', 'withdrawn', 'edited', 'cancelled'].map((id) => runs.find(jobOf(id))))
+  assert.deepEqual(
+    found.map((run) => run?.status),
+    ['done', 'cancelled', 'done', 'cancelled'],
+  )
+  assert.deepEqual((await actors.inspect(Till, 'a')).state, { charged: ['queued'] })
+  assert.deepEqual(
+    reports.filter((report) => report.startsWith('actors.stale_retry')),
+    ['actors.stale_retry cart/edited'],
+  )
 })

@@ -78,6 +78,8 @@ export interface Origin {
   readonly stayMs?: number | undefined
   /** After how long a call that waits for an exclusive method is stored as a queued run. Only at cluster version 8. */
   readonly queueMs?: number | undefined
+  /** Comes with `queueMs`, and tells the parent from a later run with the same id. */
+  readonly parentSequence?: number | undefined
   /** The parent is strict and cancelled, so the call fails instead of becoming a run. An older node ignores it. */
   readonly isCancelled?: boolean | undefined
   /** The places of the exclusive methods that wait for this call, also through children. An older node ignores it. */
@@ -172,6 +174,8 @@ export interface WaitsRequest extends ActorName {
   readonly kind: 'waits'
   /** Asks only for `queuedCallers`, of the place with this token. Only at cluster version 8. */
   readonly holder?: string
+  /** Asks only whether this run `wantsChild`. Only at cluster version 8. */
+  readonly parent?: QueuedParent
 }
 
 export interface WaitsReply {
@@ -183,6 +187,12 @@ export interface WaitsReply {
   readonly awaited?: readonly ActorName[]
   /** The `Origin.holders` of the calls and runs that are queued behind `holder`. */
   readonly queuedCallers?: readonly string[]
+  readonly wantsChild?: boolean
+}
+
+/** The parent of a child that has waited for its turn, and has yet to begin. */
+export interface QueuedParent extends Parent {
+  readonly sequence: number
 }
 
 /** Asks for a page of the shard's dead letters, in key order. */

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
+import { clusterVersions } from '@orbitkv/routing'
 import { runsOf, TerminalError } from './api/index.ts'
 import { openLists } from './lists-suite.ts'
 import { job } from './run-suite.ts'
@@ -130,4 +131,51 @@ test('a retry is reported once if, and only if, what its run has read has change
     const reports = world.errors.filter((error) => Object(error).code === 'actors.stale_retry')
     assert.deepEqual([log, reports.length], [['charged'], reportCount], String(read))
   }
+})
+
+test('a run that is cancelled during its first call does no further work, however it goes on', async (t) => {
+  const { world, start, call, outside, send, work, log, find } = await open(t)
+  const sequels: Script[] = [
+    (ctx) => ctx.state.n++,
+    (ctx) => ctx.step('pay', () => work('paid'), { cancellable: false }),
+    () => assert.fail('sold out'),
+  ]
+  for (const sequel of sequels) {
+    const busy = gate()
+    outside.busy = busy.opened
+    await start((ctx) => send(ctx, 'first').then(() => sequel(ctx)))
+    assert.equal(await world.actors.runs.cancel(job), true)
+    busy.open()
+    await world.pass(100)
+    const seen = [log.splice(0), (await find())?.status, await call('peek', (ctx) => ctx.state.n)]
+    assert.deepEqual(seen, [['first'], 'cancelled', 0], String(sequel))
+  }
+})
+
+test('a method can cancel a run that awaits its first call, and start another under the same id', async (t) => {
+  const { world, start, call, script, outside, send, find } = await open(t, { reentrant: true })
+  const busy = gate()
+  outside.busy = busy.opened
+  await start((ctx) => send(ctx, 'first').then(() => 'old'))
+  const refusal = await call('plain', (ctx) => {
+    ctx.cancelRun('job')
+    ctx.start('job', { method: 'hold', args: [script(() => 'new')] })
+  })
+  await world.pass(100)
+  busy.open()
+  await world.pass(100)
+  assert.deepEqual([refusal, (await find())?.result], [undefined, 'new'])
+})
+
+test('while a node of an earlier release may take a run over, a cancellation during its first call ends it at once', async (t) => {
+  const { world, type, start, outside, send, find } = await open(t)
+  await world.actors.close()
+  const { router } = await world.host([type])
+  router.clusterVersion = clusterVersions.seventh
+  const busy = gate()
+  outside.busy = busy.opened
+  await start((ctx) => send(ctx, 'first').then(() => send(ctx, 'paid')))
+  await world.actors.runs.cancel(job)
+  assert.equal((await find())?.status, 'cancelled')
+  busy.open()
 })

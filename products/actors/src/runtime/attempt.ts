@@ -28,6 +28,7 @@ import type { Place } from './exclusive-queue.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { assertNoCycle, assertRoom, hostedTypeOf, isExclusiveJob, isRefusal, isSharedJob } from './job-checks.ts'
 import type { Permits } from './permits.ts'
+import { askParent } from './queued-children.ts'
 import { ShardTurn } from './turn.ts'
 import { Parked, writeDeletion, writeOutcome, writeRecordOnly } from './writes.ts'
 
@@ -238,6 +239,7 @@ export class Attempt {
         recorded = yield* this.#findOutcome()
       }
       if (recorded !== undefined) return resultOf(recorded)
+      if (job.run?.parent !== undefined) yield askParent(this, job.run.parent)
       if (job.kind === 'delete') return yield* attempts(() => writeDeletion(this, job.guard))
       if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* this.#deactivate()
       yield* this.#admit()

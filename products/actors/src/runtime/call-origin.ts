@@ -33,5 +33,6 @@ export function originOf(attempt: Attempt, turn: ShardTurn, job: Job, { signal }
   if (stored?.rules.staysCancelled && stored.phase !== 'active') return { ...origin, parent, isCancelled: true }
   if (router.clusterVersion < clusterVersions.eighth) return { ...origin, parent }
   const leftMs = turn.timeoutMs - turn.runningMs(clock.monotonic())
-  return { ...origin, parent, queueMs: Math.max(1, Math.floor(limitShare * leftMs)) }
+  const queueMs = Math.max(1, Math.floor(limitShare * leftMs))
+  return { ...origin, parent, queueMs, parentSequence: stored?.header.sequence }
 }

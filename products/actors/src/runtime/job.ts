@@ -2,7 +2,7 @@
 
 import type { OrbitError } from '@orbitkv/base'
 import type { Access } from '../code.ts'
-import type { Origin, Outcome, Trace } from '../protocol.ts'
+import type { Origin, Outcome, QueuedParent, Trace } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 import type { RunReceipt } from '../storage/records.ts'
 import type { LastCalls } from './last-calls.ts'
@@ -53,6 +53,8 @@ export interface AttemptMark {
 
 /** What one attempt knows of its stored run, and needs in order to record a failure. */
 export interface RunJob {
+  /** Present if the run has to ask its parent before it begins. */
+  readonly parent?: QueuedParent | undefined
   readonly id: string
   readonly isExclusive: boolean
   readonly lastCalls: LastCalls

@@ -1,22 +1,25 @@
 /**
  * A run's call of an exclusive method waits in memory like any other call, and its parent stays busy. Just before either side's timeout
- * would end that wait, the call is stored as a queued run. It is then a child that has begun, so its parent waits for as long as it takes.
+ * would end that wait, the call is stored as a queued run. It is then a child, so its parent waits for as long as it takes.
  *
  * Invariants:
  * 1. The run keeps the call's place in the queue, also through a restart.
  * 2. A call is not stored if the holder waits for one of its callers, since no timeout would end that cycle.
+ * 3. The child begins only if its parent has neither ended nor been cancelled by then, since nobody would compensate for it.
  */
 
 import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { randomKey } from '../digest.ts'
 import { runMarker } from '../journal-types.ts'
-import type { ActorName, WaitsReply } from '../protocol.ts'
+import type { ActorName, QueuedParent, WaitsReply } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
+import { ActorAddress } from '../storage/keys.ts'
 import type { Attempt } from './attempt.ts'
 import { limitShare } from './child-stays.ts'
-import { callActor } from './environment.ts'
+import { callActor, type Environment } from './environment.ts'
 import { isExclusiveJob } from './job-checks.ts'
+import { StoredRun } from './stored-run.ts'
 import { createRun, Parked } from './writes.ts'
 
 const probedHoldersMax = 1024
@@ -38,7 +41,7 @@ export function watchQueuedChild(attempt: Attempt, result: Promise<unknown>): vo
 async function queueAsRun(attempt: Attempt, queuedAs: number): Promise<void> {
   const { environment, address, label } = attempt.activation
   const { shard, runs, registry } = environment
-  const { method, guard } = attempt.job
+  const { method, guard, origin } = attempt.job
   const isWaiting = (): boolean =>
     !attempt.isAborted && !attempt.hasStarted && attempt.activation.newcomers.includes(attempt)
   const holders = await loadAndRun(shard, () => runs.exclusive.of(address).holdersBeside(attempt.place))
@@ -56,10 +59,30 @@ async function queueAsRun(attempt: Attempt, queuedAs: number): Promise<void> {
     const run = createRun(attempt, batch, registry.get(address.type), randomKey())
     // An interrupted attempt of this call may have made nested calls.
     run.update({ isExclusive: true, calledAs: guard?.identity, queuedAs: place ? queuedAs : run.header.sequence })
+    run.update({ parentSequence: origin?.parentSequence })
     batch.afterWrite(() => place?.queue.handOver(place, runId, run.header))
     batch.write()
     attempt.abort(new Parked(runMarker + runId))
   })
+}
+
+/** Call it when a queued child has its turn. Throws the child's cancellation unless its parent still wants it. */
+export async function askParent({ activation, runId }: Attempt, parent: QueuedParent): Promise<void> {
+  const { environment, address, label } = activation
+  const { shard, runs } = environment
+  const request = { kind: 'waits', type: parent.type, id: parent.id, parent } as const
+  const { wantsChild } = await callActor<WaitsReply>(shard.router, request, { idempotent: true })
+  if (!wantsChild) throw actorErrors.run_cancelled({ actor: label, run: runId })
+  await loadAndRun(shard, () => runs.change(address, runId, (run) => run.update({ parentSequence: undefined })))
+}
+
+/** The parent's answer to `askParent`. Unless it is strict, a run may call children while it compensates. */
+export function wantsChild(environment: Environment, parent: QueuedParent): boolean {
+  const run = StoredRun.find(environment, new Batch(environment), new ActorAddress(parent), parent.run)
+  if (run === undefined || run.header.sequence !== parent.sequence) return false
+  if (run.phase === 'active') return true
+  if (run.phase === 'cancelling' || run.rules.staysCancelled) return false
+  return !run.header.cancelled?.includes(`signal ${parent.signal}`)
 }
 
 /** Follows the waits backwards, from the call's callers to the exclusive methods that wait for those. */

@@ -315,7 +315,7 @@ class NextTurn implements Guard, AttemptMark {
   readonly #sequence: number
 
   constructor(environment: Environment, address: ActorAddress, id: string, stored: Stored<'runs'>, dueAt: number) {
-    const { sequence, method, caller, connection } = stored.header
+    const { sequence, method, caller, connection, receipt, parentSequence } = stored.header
     this.#environment = environment
     this.#address = address
     this.#id = id
@@ -327,6 +327,8 @@ class NextTurn implements Guard, AttemptMark {
       lastCalls: new LastCalls(),
       stepCalls: new StepCalls(),
       isExclusive: isExclusiveRun(environment, address, stored.header),
+      parent:
+        parentSequence === undefined ? undefined : receipt?.parent && { ...receipt.parent, sequence: parentSequence },
     }
     this.job = {
       kind: 'method',

@@ -24,6 +24,7 @@ import {
   type CancelRequest,
   type DeleteRequest,
   labelOf,
+  type QueuedParent,
   serviceName,
   type WaitsReply,
 } from '../protocol.ts'
@@ -44,6 +45,7 @@ import type { Job } from './job.ts'
 import { KeyReads } from './key-reads.ts'
 import { warnOfRecheck } from './login-guesses.ts'
 import { deliverChannel, isPending, receive } from './messages.ts'
+import { wantsChild } from './queued-children.ts'
 import { inspect, query } from './reads.ts'
 import { Receipt } from './receipt.ts'
 import { RecentCalls } from './recent-calls.ts'
@@ -247,6 +249,7 @@ export class ActorService implements Service<ActorRequest> {
         return this.#connections.release(request)
       case 'waits':
         if (request.holder !== undefined) return this.#queuedCallers(request, request.holder)
+        if (request.parent !== undefined) return this.#wantsChild(request.parent)
         return this.#activations.find(request)?.waits ?? { callees: [], callers: [] }
       case 'letters':
         return listDeadLetters(this.#environment, request)
@@ -395,6 +398,15 @@ export class ActorService implements Service<ActorRequest> {
       const queuedCallers = this.#runs.exclusive.of(new ActorAddress(actor)).callersBehind(holder)
       return { callees: [], callers: [], queuedCallers }
     })
+  }
+
+  #wantsChild(parent: QueuedParent): WaitsReply | Promise<WaitsReply> {
+    const environment = this.#environment
+    return loadAndRun(environment.shard, () => ({
+      callees: [],
+      callers: [],
+      wantsChild: wantsChild(environment, parent),
+    }))
   }
 
   #admitCall(request: CallRequest): unknown {

@@ -89,7 +89,7 @@ export class StoredRun {
     return stored && new StoredRun(environment, batch, address, id, stored)
   }
 
-  /** Stores a new run that is due now. It replaces a failed one. Throws `actors.run_exists` or `actors.too_large`. */
+  /** Stores a new run that is due now. It replaces one that has failed or `isCancelledEarly`. Throws `actors.run_exists` or `actors.too_large`. */
   static create(
     environment: Environment,
     batch: Batch,
@@ -99,6 +99,8 @@ export class StoredRun {
     args: string,
   ): StoredRun {
     const actor = labelOf(address)
+    const replaced = StoredRun.find(environment, batch, address, id)
+    if (replaced?.isCancelledEarly) replaced.#abandon()
     const old = StoredRun.find(environment, batch, address, id)
     const previous = runsOfBatch.get(batch)!.get(`${actor}\0${id}`)
     if (old !== undefined && old.header.failure === undefined) throw actorErrors.run_exists({ actor, run: id })
@@ -194,6 +196,15 @@ export class StoredRun {
     return this.phase === 'cancelling' && !this.entries.isShielded
   }
 
+  /**
+   * Whether it was cancelled before its first entry, and has yet to be told. It lasts only so that it can compensate for its nested calls.
+   * If its method ends instead, it counts as cancelled and commits nothing.
+   */
+  get isCancelledEarly(): boolean {
+    const { callsBeforeCancel, stepCount, failure } = this.header
+    return this.phase === 'cancelling' && callsBeforeCancel !== undefined && stepCount === 0 && failure === undefined
+  }
+
   /** Whether no turn has continued the run since it had this header, and none is due. */
   isWaitingSince({ sequence, pages }: Run): boolean {
     const { header } = this
@@ -227,7 +238,9 @@ export class StoredRun {
       throw actorErrors.too_large({ what, max: journalBytesMax, unit: 'bytes' })
     }
     for (const one of observations) if (one.kind === 'outcome') entries.close(one.index)
-    for (const [index, request] of requests.entries()) entries.add(stepCount + index, request)
+    // A method that knows of no cancellation is not compensating, so even a step that is not cancellable is rejected.
+    const unshielded = this.isCancelledEarly && { isShielded: undefined }
+    for (const [index, request] of requests.entries()) entries.add(stepCount + index, { ...request, ...unshielded })
     this.update({ stepCount: stepCount + requests.length, journalBytes, queuedAs: undefined })
     if (requests.some(({ kind }) => kind !== 'step'))
       batch.afterWrite(() => this.environment.runs.onWaiting(address, id))
@@ -284,6 +297,8 @@ export class StoredRun {
     } else if (interruptions.includes(error.code) && this.header.interruptions + 1 < interruptionsMax) {
       this.update({ interruptions: this.header.interruptions + 1 })
       this.wake(this.retryAt(this.header.interruptions, error))
+    } else if (this.isCancelledEarly) {
+      this.end({ error: toPlainError(this.cancellation) })
     } else {
       const { method, receipt } = this.header
       const given = { source: runSource + this.id, method, args: this.#args }
@@ -343,7 +358,9 @@ export class StoredRun {
     const { failure, method, stepCount, sent = [] } = this.header
     const { cancellation } = this
     const hasWaited = stepCount > 0 || runs.hasStayed(this.address, this.id)
-    const hasCode = (hasWaited || sent.length > 0) && registry.find(this.address.type)?.hasMethod(method)
+    // A node of an earlier release would let the run go on with its calls.
+    const hasCalled = sent.length > 0 && this.batch.clusterVersion >= clusterVersions.eighth
+    const hasCode = (hasWaited || hasCalled) && registry.find(this.address.type)?.hasMethod(method)
     const isOver = failure === undefined ? !hasCode : !keepsFailed
     if (isOver) {
       this.#dropLetter()
@@ -447,6 +464,12 @@ export class StoredRun {
     const { sequence, startedAt } = this.header
     const key = digest(`${labelOf(this.address)} ${this.id} ${sequence} ${startedAt} ${index + 1}`)
     return Buffer.from(key, 'base64').toString('hex')
+  }
+
+  #abandon(): void {
+    const { environment, address, id, cancellation } = this
+    this.end({ error: toPlainError(cancellation) })
+    this.batch.afterWrite(() => environment.runs.interrupt(address, id, cancellation, true))
   }
 
   #close(outcome: Outcome): void {

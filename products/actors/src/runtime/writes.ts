@@ -44,6 +44,8 @@ export function writeOutcome(attempt: Attempt, job: Job, turn: ShardTurn | undef
   if (recorded !== undefined) return resultOf(recorded)
   const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
   const batch = batchOf(environment, job)
+  const run = job.run && StoredRun.find(environment, batch, attempt.activation.address, job.run.id)
+  if (run?.isCancelledEarly) throw run.cancellation
   if (!(isRead && attempt.isOnlyCopy)) guard?.recordResult(batch, result, isRead)
   else if (guard !== undefined) environment.order.onUnrecorded(guard.identity)
   write(attempt, batch, turn, outcome)

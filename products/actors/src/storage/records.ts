@@ -61,6 +61,8 @@ export interface Run {
   readonly isExclusive?: true | undefined
   /** Orders it in that queue, from its start or retry until its next checkpoint. */
   readonly queuedAs?: number | undefined
+  /** The `sequence` of its parent, until this queued child begins. See runtime/queued-children.ts. */
+  readonly parentSequence?: number | undefined
   /** `Origin.holders` of the call that began it. */
   readonly holders?: readonly string[] | undefined
   /** The identity of the job that became this run, if that made nested calls, until no branch is busy. See `Idempotency.formerKey`. */
