@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
+import { deleteRangeChange } from '@orbitkv/engine'
 import { type Snapshot, utf8 } from './index.ts'
 import { entriesOf, keysOf, read, type Setup, storeTest, turn } from './store-suite.ts'
 
@@ -62,6 +63,21 @@ describe('snapshots', () => {
     await clock.advanceAwaiting(6000)
     assert.deepEqual([keysOf(present), keysOf(past), keysOf(store)], [['late'], ['early', 'late'], []])
   })
+
+  for (const isFirstGone of [false, true]) {
+    const first = isFirstGone ? 'was deleted in a range' : 'exists'
+    storeTest(`a shard's present revision lacks what has expired, if the first due key ${first}`, async (setup) => {
+      const { store, clock } = setup
+      for (const [key, ttl] of Object.entries({ a: 100, b: 150, c: 5000 })) await store.put(key, '1', { ttl })
+      store.owner.beginTurn()
+      if (isFirstGone) store.owner.write([deleteRangeChange(0, encodeText('a'), encodeText('b'))])
+      clock.stepWall(200)
+      store.owner.catchUpWithExpiry!()
+      const { revision } = store.owner
+      await clock.advanceAwaiting(100)
+      assert.deepEqual(keysOf(store.snapshot({ revision })), ['c'])
+    })
+  }
 
   storeTest('every old revision can be read', async ({ store, clock }) => {
     for (let i = 1; i <= 20; i++) {

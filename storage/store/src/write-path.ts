@@ -341,7 +341,7 @@ export class WritePath {
 
   /** See `ShardOwner.catchUpWithExpiry`. One deletion suffices, because its batch has the present time. */
   catchUpWithExpiry(): void {
-    if (this.expirer.isDue(this.now())) Loads.outside(() => this.#expire(1))
+    if (this.expirer.isDue(this.now())) Loads.outside(() => this.#expire(1, true))
   }
 
   #appendBatch(changes: readonly Change[], time: number, how: Joining | 'housekeeping', cacheChanges = changes): void {
@@ -442,14 +442,14 @@ export class WritePath {
 
   /**
    * Deletes up to `limit` expired keys. A timer calls this, so a refused write is reported in the result instead of
-   * thrown.
+   * thrown. With `needsRevision`, the batch gets a revision even if a range deletion has already removed those keys.
    */
-  #expire(limit: number): Expired {
+  #expire(limit: number, needsRevision = false): Expired {
     const now = this.now()
     try {
       const { changes, expired } = this.#expiries.expire(now, limit)
       if (changes.length === 0) return 'done'
-      if (expired === 0) this.appendHousekeeping(changes)
+      if (expired === 0 && !needsRevision) this.appendHousekeeping(changes)
       else {
         this.#appendBatch(this.keyspaces.complete(changes, now), now, 'alone')
         this.keyspaces.appended()
