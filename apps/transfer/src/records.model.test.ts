@@ -93,14 +93,14 @@ test('a damaged cell goes on after a line that ends with a quotation or an inch 
 })
 
 test('one misquoted cell in a long list leaves the rows before a distant quote alone', async () => {
-  for (const misquoted of ['"Best"seller mug', '"12" pizza', '"Best "seller mug', '"a "b" c', '"a \\"b', ' "mug']) {
-    for (const later of ['Pipe 3"', 'say "hi"', 'mug"']) {
+  for (const misquoted of ['"Best"seller mug', '"12" pizza', '"Best "seller mug', '"a "b" c', ' "mug']) {
+    for (const later of ['Pipe 3"', 'say "hi"']) {
       const cells = Array.from({ length: 100 }, (_, row) => (row === 0 ? misquoted : row % 20 === 0 ? later : 'plain'))
       const { keys, rejectedLines } = await read(fileOf(cells), 60)
       assert.deepEqual([keys.length - opening, rejectedLines], [99, 1], `${misquoted} and ${later}`)
     }
   }
-  assert.equal((await read(fileOf(['"Best"seller mug', 'Pipe 3"', 'Pipe 4"']), 7)).rejectedLines, 1)
+  assert.equal((await read(fileOf(['"Best"seller mug', 'Pipe 3"', 'mug"']), 7)).rejectedLines, 1)
 })
 
 test('a damaged cell whose quotes have paired up ends before the next misquoted row', async () => {
@@ -113,6 +113,21 @@ test('a long damaged cell is one record, although some of its lines fit the head
   for (const start of ['"a "b" c', '"<a href="x">', '"a ("b', '"a \\"b\\" c']) {
     const { keys, rejected } = await read(fileOf([`${start}\n${prose}cell,2026"`, 'plain']), 60)
     assert.deepEqual([keys.slice(opening), rejected.length], [[`${opening + 1}`], 1], start)
+  }
+})
+
+test('a damaged cell that holds a long table is one record', async () => {
+  const table = 'cell,a\n'.repeat(30)
+  const cells = [
+    `"a "b" c\n${table}cell,end"`,
+    `"<a href="x">\n${table}no comma\n${table}"`,
+    `"a \\"b\\" c\n${table}cell,\\"d\\"\n${table}cell,2026"`,
+  ]
+  for (const cell of cells) {
+    for (const blockBytes of [7, 60, 65_536]) {
+      const { keys, rejected } = await read(fileOf([cell, 'plain', 'Pipe 3"']), blockBytes)
+      assert.deepEqual([keys.slice(opening), rejected.length], [[`${opening + 1}`, `${opening + 2}`], 1], cell)
+    }
   }
 })
 

@@ -4,8 +4,8 @@
  * The first quote inside such a cell seems to close it, so its further lines would look like records. The rule:
  *
  * 1. A row is rejected alone, unless it leaves a quote open.
- * 2. It then extends to the quote that closes the cell, if that comes before the next quoted field and before
- *    `validRowsMax` consecutive lines that fit the header.
+ * 2. It then extends to the quote that closes the cell, if that comes before the next quoted field. After `validRowsMax`
+ *    consecutive lines that fit the header, an inch mark or a quotation ends the search instead.
  *
  * Every row that starts a search also ends the search of an earlier row, so many damaged rows take linear time.
  */
@@ -35,16 +35,19 @@ export function damagedRecordEnd(window: Window, lineEnd: number, shape: RowShap
   const record = new Quotes(bytes, start, shape).readTo(lineEnd)
   if (!record.isOpen) return lineEnd
   let recordEnd = lineEnd
-  for (let validRows = 0, from = lineEnd + 1; validRows < validRowsMax; ) {
+  for (let validRows = 0, from = lineEnd + 1; validRows < validRowsMax || record.isOpen; ) {
+    const isDistant = validRows === validRowsMax
+    if (isDistant) from = bytes.lastIndexOf(shape.newline, unescapedQuote(window, from) - 1) + 1
     const to = window.find(shape.newline, from)
     if (to === end && !final) return end - start > recordBytesMax ? recordEnd : undefined
     const line = new Quotes(bytes, from, shape).readTo(to)
     if (line.hasQuotedField || (line.startsCell && (line.isOpen || !record.isOpen))) break
+    // An inch mark or the end of a quotation may close the cell too, but only if no later quote does.
+    const isCertain = line.closingAt >= 0 && (record.hasEscapes || (line.isOpen && !isDigit(bytes[line.closingAt - 1])))
+    if (isDistant) return isCertain ? to : recordEnd
     if (line.closingAt >= 0) {
       recordEnd = to
-      // An inch mark or the end of a quotation may close the cell too, but only if no later quote does.
-      const isStray = line.isOpen && !isDigit(bytes[line.closingAt - 1])
-      if (!record.readTo(to).isOpen && (isStray || record.hasEscapes)) break
+      if (!record.readTo(to).isOpen && (isCertain || record.hasEscapes)) break
     }
     if (to === end) break
     const cells = bytes.toString('latin1', from, to).split(String.fromCharCode(shape.delimiter))
@@ -53,6 +56,13 @@ export function damagedRecordEnd(window: Window, lineEnd: number, shape: RowShap
     from = to + 1
   }
   return recordEnd
+}
+
+/** The index of the next quote without a backslash before it, or the end of the window. */
+function unescapedQuote(window: Window, from: number): number {
+  let at = window.find(quote, from)
+  while (at < window.end && window.bytes[at - 1] === backslash) at = window.find(quote, at + 1)
+  return at
 }
 
 /** Pairs the quotes of a growing range of bytes, each of which it reads once. */
